@@ -44,14 +44,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("descriptors.bin"), &encoded)?;
 
     let mut config = tonic_prost_build::Config::new();
-    // By its name, a message finds its descriptor.
+    // Type names let a message look up its descriptor.
     config.enable_type_names();
     tonic_prost_build::configure()
         .build_transport(true)
         .compile_well_known_types(true)
         .extern_path(".google.protobuf", "::pbjson_types")
         .bytes(".")
-        // Same state, same octets.
+        // Ordered maps make equal states encode to equal bytes.
         .btree_map(".sluice.cluster")
         .btree_map(WITH_LABELS)
         .btree_map(WITH_SETTINGS[0])
@@ -62,7 +62,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map([WITH_LABELS])
         .btree_map(WITH_SETTINGS)
         .ignore_unknown_fields()
-        // A script that asks for `difference` or `programmed` finds it when it is 0 or false, too.
+        // Emit default values too, so that a script finds `difference` or `programmed` even when it is 0 or false.
         .emit_fields()
         .build(&[".sluice.v1"])?;
     Ok(())

@@ -1,6 +1,6 @@
-//! The assignment of designated forwarders, as the log holds it (redundancy rule 2).
+//! The assignment of designated forwarders (DFs), as stored in the Raft log (redundancy rule 2).
 //!
-//! Plain data for the compiler and the replicated state. The crate `failover` decides what goes in it.
+//! Plain data for the compiler and the replicated state. The `failover` crate decides its contents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,12 +11,12 @@ use crate::replicated::NodeId;
 use crate::topology::{Failover, VlanSet};
 use crate::types::{Name, VlanId};
 
-/// The number of an assignment. Each is one more than the one before; 0: none yet.
+/// Sequence number of an assignment, incremented for each new one. 0 means no assignment yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u64);
 
 impl Generation {
-    /// The one that follows.
+    /// Returns the next generation.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
@@ -29,7 +29,7 @@ impl fmt::Display for Generation {
     }
 }
 
-/// Which run of a member's process: another one for each start, and the later the greater.
+/// Identifies one run of a cluster member's process. Increases with each start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
@@ -39,40 +39,39 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The most arbiters that there are.
-const MOST: usize = 5;
+/// Maximum number of arbiters.
+const MAX_ARBITERS: usize = 5;
 
-/// The members that acknowledge leases: three or five, or nobody.
+/// The cluster members that acknowledge leases: three, five or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Arbiters(BTreeSet<NodeId>);
 
-/// So many members cannot be the arbiters.
+/// The number of arbiters is neither three nor five.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{count} arbiters: expected 3 or 5 (gateways and witnesses); add a witness with `sluice \
      cluster token --join witness`"
 )]
 pub struct InvalidArbiters {
-    /// How many there are.
     pub count: usize,
 }
 
 impl Arbiters {
-    /// These members.
+    /// Creates an arbiter set, which must have three or five members.
     pub fn new(members: impl IntoIterator<Item = NodeId>) -> Result<Self, InvalidArbiters> {
         let members: BTreeSet<NodeId> = members.into_iter().collect();
         match members.len() {
-            3 | MOST => Ok(Self(members)),
+            3 | MAX_ARBITERS => Ok(Self(members)),
             count => Err(InvalidArbiters { count }),
         }
     }
 
-    /// Nobody: no majority is ever reached. What holds before the first generation.
-    pub const fn nobody() -> Self {
+    /// The empty set, used before the first generation. It never reaches a majority.
+    pub const fn none() -> Self {
         Self(BTreeSet::new())
     }
 
-    /// Whether this member is one of them.
+    /// Whether `member` is an arbiter.
     pub fn contains(&self, member: NodeId) -> bool {
         self.0.contains(&member)
     }
@@ -82,134 +81,132 @@ impl Arbiters {
         self.0.iter().copied()
     }
 
-    /// Whether those that satisfy `test` are a majority.
+    /// Whether a majority of the arbiters satisfy `test`.
     pub fn has_majority(&self, mut test: impl FnMut(NodeId) -> bool) -> bool {
         self.iter().filter(|arbiter| test(*arbiter)).count() > self.0.len() / 2
     }
 
-    /// The greatest value that a majority reaches or exceeds, of one from each arbiter.
+    /// Given one value per arbiter, returns the greatest value that a majority reaches or exceeds.
     pub fn majority<T: Ord>(&self, value: impl FnMut(NodeId) -> Option<T>) -> Option<T> {
-        let mut values: ArrayVec<T, MOST> = self.iter().filter_map(value).collect();
+        let mut values: ArrayVec<T, MAX_ARBITERS> = self.iter().filter_map(value).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));
         values.into_iter().nth(self.0.len() / 2)
     }
 }
 
-/// Who forwards, and who does when that host is fenced.
+/// The DF of a VID, and the backup that takes over when the DF is fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Line {
-    /// The host that forwards.
+pub struct DfPair {
+    /// The designated forwarder.
     pub designated: NodeId,
-    /// Another host that takes over, if there is one. The same host: by the site there can be no other.
+    /// The host that takes over, if any. Equals `designated` if the site allows no other host.
     pub backup: Option<NodeId>,
 }
 
-impl Line {
-    /// That of the only host that has a trunk for the VID.
+impl DfPair {
+    /// The pair for a VID that only `host` has a trunk for.
     pub const fn alone(host: NodeId) -> Self {
         Self { designated: host, backup: Some(host) }
     }
 
-    /// Whether no other host has one.
+    /// Whether the DF is the only host with a trunk for the VID.
     pub fn is_alone(self) -> bool {
         self.backup == Some(self.designated)
     }
 
-    /// Whoever may forward by it.
+    /// The hosts that may forward: the DF, then the backup.
     pub fn holders(self) -> impl Iterator<Item = NodeId> {
         [Some(self.designated), self.backup].into_iter().flatten()
     }
 }
 
-/// The line of each VID of a segment: few lines, one octet for each VID.
+/// Maps each VID of a segment to its DF pair, using one byte per VID.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Table {
-    /// Ascending, each in use.
-    lines: Vec<Line>,
-    /// By VID the line's number, or [`NO_LINE`].
-    of_vid: Box<[u8]>,
+pub struct DfTable {
+    /// The distinct pairs in use, sorted.
+    pairs: Vec<DfPair>,
+    /// Index of each VID's pair, or [`NO_PAIR`].
+    index_by_vid: Box<[u8]>,
 }
 
-const NO_LINE: u8 = u8::MAX;
+const NO_PAIR: u8 = u8::MAX;
 
-/// A segment has more different lines than a table holds.
+/// A segment has more distinct DF pairs than a table can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{count} pairs of designated and backup forwarder on one Ethernet segment: expected at most 255"
 )]
-pub struct TooManyLines {
-    /// How many there are.
+pub struct TooManyPairs {
     pub count: usize,
 }
 
-impl Table {
-    /// Of VIDs, each of them once and with its line. A VID that is not among them is forwarded by nobody.
-    pub fn new(by_vid: impl IntoIterator<Item = (VlanId, Line)>) -> Result<Self, TooManyLines> {
-        // Numbered as they come, and then in their order.
-        let mut lines: BTreeMap<Line, usize> = BTreeMap::new();
-        let number = |(vid, line): (VlanId, Line)| {
-            let next = lines.len();
-            (vid, *lines.entry(line).or_insert(next))
+impl DfTable {
+    /// Builds a table from (VID, pair) entries, one per VID. A VID without an entry has no forwarder.
+    pub fn new(by_vid: impl IntoIterator<Item = (VlanId, DfPair)>) -> Result<Self, TooManyPairs> {
+        // Number the pairs in order of appearance, then renumber them in sorted order.
+        let mut pairs: BTreeMap<DfPair, usize> = BTreeMap::new();
+        let number = |(vid, pair): (VlanId, DfPair)| {
+            let next = pairs.len();
+            (vid, *pairs.entry(pair).or_insert(next))
         };
         let by_vid: Vec<(VlanId, usize)> = by_vid.into_iter().map(number).collect();
-        if lines.len() > usize::from(NO_LINE) {
-            return Err(TooManyLines { count: lines.len() });
+        if pairs.len() > usize::from(NO_PAIR) {
+            return Err(TooManyPairs { count: pairs.len() });
         }
-        let mut numbers = vec![NO_LINE; lines.len()];
-        for (at, came) in (0..).zip(lines.values()) {
-            numbers[*came] = at;
+        let mut numbers = vec![NO_PAIR; pairs.len()];
+        for (at, seen_index) in (0..).zip(pairs.values()) {
+            numbers[*seen_index] = at;
         }
-        let mut of_vid = vec![NO_LINE; usize::from(VlanId::MAX) + 1].into_boxed_slice();
-        for (vid, came) in by_vid {
-            of_vid[usize::from(vid.get())] = numbers[came];
+        let mut index_by_vid = vec![NO_PAIR; usize::from(VlanId::MAX) + 1].into_boxed_slice();
+        for (vid, seen_index) in by_vid {
+            index_by_vid[usize::from(vid.get())] = numbers[seen_index];
         }
-        Ok(Self { lines: lines.into_keys().collect(), of_vid })
+        Ok(Self { pairs: pairs.into_keys().collect(), index_by_vid })
     }
 
-    /// The lines, ascending.
-    pub fn lines(&self) -> &[Line] {
-        &self.lines
+    /// The distinct DF pairs, sorted.
+    pub fn pairs(&self) -> &[DfPair] {
+        &self.pairs
     }
 
-    /// The line of a VID.
-    pub fn line(&self, vid: VlanId) -> Option<Line> {
-        self.lines.get(usize::from(self.number(vid)?)).copied()
+    /// The DF pair of a VID.
+    pub fn pair(&self, vid: VlanId) -> Option<DfPair> {
+        self.pairs.get(usize::from(self.pair_index(vid)?)).copied()
     }
 
-    /// The place of the line of a VID among the lines.
-    pub fn number(&self, vid: VlanId) -> Option<u8> {
-        self.of_vid.get(usize::from(vid.get())).copied().filter(|number| *number != NO_LINE)
+    /// The index of a VID's pair in [`Self::pairs`].
+    pub fn pair_index(&self, vid: VlanId) -> Option<u8> {
+        self.index_by_vid.get(usize::from(vid.get())).copied().filter(|number| *number != NO_PAIR)
     }
 
-    /// Every VID with its line, ascending.
-    pub fn iter(&self) -> impl Iterator<Item = (VlanId, Line)> + '_ {
-        VlanId::all().filter_map(|vid| Some((vid, self.line(vid)?)))
+    /// Every VID with its DF pair, in VID order.
+    pub fn iter(&self) -> impl Iterator<Item = (VlanId, DfPair)> + '_ {
+        VlanId::all().filter_map(|vid| Some((vid, self.pair(vid)?)))
     }
 }
 
 /// The tables of all segments, by gateway bridge.
-pub type Segments = BTreeMap<Name, Table>;
+pub type Segments = BTreeMap<Name, DfTable>;
 
-/// What holds in one generation.
+/// The forwarders, arbiters and timers of one generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Assignment {
-    /// Its number.
     pub generation: Generation,
-    /// Who acknowledges leases.
+    /// The cluster members that acknowledge leases.
     pub arbiters: Arbiters,
-    /// Which run of each member may hold a lease and be an arbiter.
+    /// The incarnation of each cluster member that may hold a lease and be an arbiter.
     pub members: BTreeMap<NodeId, Incarnation>,
-    /// Who forwards.
+    /// The DF and backup of each VID, by segment.
     pub segments: Segments,
-    /// Without arbiters, who forwards follows from the site in the end. These hosts had no part when the
-    /// arbiters went: of what others carry, too, they forward nothing before there are arbiters again.
+    /// Hosts that were not participating when the arbiters were removed. Without arbiters the DFs are elected from the
+    /// site; until there are arbiters again, these hosts forward no VID that another host also carries.
     pub passed_over: BTreeSet<Name>,
-    /// The timers that its leases and fences go by.
+    /// The timers for leases and fencing in this generation.
     pub failover: Failover,
 }
 
 impl Assignment {
-    /// Whether leases are needed: without arbiters, who forwards follows from the site.
+    /// Whether leases are needed. Without arbiters, the DFs are elected from the site.
     pub fn has_arbiters(&self) -> bool {
         self.arbiters.iter().next().is_some()
     }
@@ -218,26 +215,26 @@ impl Assignment {
     pub fn has_backups(&self) -> bool {
         self.segments
             .values()
-            .flat_map(Table::lines)
-            .any(|line| line.backup.is_some() && !line.is_alone())
+            .flat_map(DfTable::pairs)
+            .any(|pair| pair.backup.is_some() && !pair.is_alone())
     }
 
-    /// Whether any VID is a member's to forward, before anybody fails.
+    /// Whether `member` is the DF of any VID, ignoring fail-overs.
     pub fn designates(&self, member: NodeId) -> bool {
-        self.segments.values().flat_map(Table::lines).any(|line| line.designated == member)
+        self.segments.values().flat_map(DfTable::pairs).any(|pair| pair.designated == member)
     }
 
-    /// Whether this run of a member may act in this generation.
+    /// Whether this incarnation of `member` may act in this generation.
     pub fn admits(&self, member: NodeId, incarnation: Incarnation) -> bool {
         self.members.get(&member) == Some(&incarnation)
     }
 }
 
-/// The number of a gate in [`Assignments::gates`].
+/// The index of a VLAN group in [`Assignments::vlan_groups`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct GateId(pub u16);
+pub struct VlanGroupId(pub u16);
 
-impl GateId {
+impl VlanGroupId {
     /// The value as a table index.
     #[inline]
     pub const fn index(self) -> usize {
@@ -245,99 +242,109 @@ impl GateId {
     }
 }
 
-/// VIDs of one segment that share their fate: the same line in this generation and in the one before. One
-/// instant says for all of them until when this host may transmit.
+/// The VIDs of one segment that have the same DF pair in this generation and the same in the previous one. They share
+/// one forwarding deadline on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Gate {
-    /// The place of the segment among [`Assignment::segments`].
+pub struct VlanGroup {
+    /// The index of the segment in [`Assignment::segments`].
     pub segment: u16,
-    /// The line before, if there was one.
-    pub was: Option<Line>,
-    /// The line now.
-    pub line: Line,
+    /// The DF pair in the previous generation, if any.
+    pub previous: Option<DfPair>,
+    /// The DF pair in the current generation.
+    pub pair: DfPair,
 }
 
-/// What the cluster committed last, and what it replaces.
+/// The latest committed assignment and its predecessor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignments {
     current: Assignment,
     previous: Option<Assignment>,
-    gates: Vec<Gate>,
-    /// Those of each gate. A takeover works on these sets, and so takes as long for every VID as for one.
+    vlan_groups: Vec<VlanGroup>,
+    /// The VIDs of each VLAN group. A takeover works on whole sets, so its duration does not depend on the number of
+    /// VIDs.
     vids: Vec<VlanSet>,
 }
 
 impl Assignments {
-    /// Of an assignment and the one before it, whose number has to be one less.
+    /// Groups the VIDs of `assignment`. `previous` is ignored unless it is the directly preceding generation.
     pub fn new(assignment: Assignment, previous: Option<Assignment>) -> Self {
         let previous =
             previous.filter(|previous| previous.generation.next() == assignment.generation);
-        let mut gates: BTreeMap<Gate, VlanSet> = BTreeMap::new();
+        let mut vlan_groups: BTreeMap<VlanGroup, VlanSet> = BTreeMap::new();
         for (segment, (name, table)) in (0..).zip(&assignment.segments) {
             let before = previous.as_ref().and_then(|assignment| assignment.segments.get(name));
-            for (vid, line) in table.iter() {
-                let was = before.and_then(|table| table.line(vid));
-                gates.entry(Gate { segment, was, line }).or_default().insert(vid);
+            for (vid, pair) in table.iter() {
+                let previous_pair = before.and_then(|table| table.pair(vid));
+                vlan_groups
+                    .entry(VlanGroup { segment, previous: previous_pair, pair })
+                    .or_default()
+                    .insert(vid);
             }
         }
-        let (gates, vids) = gates.into_iter().unzip();
-        Self { current: assignment, previous, gates, vids }
+        let (vlan_groups, vids) = vlan_groups.into_iter().unzip();
+        Self { current: assignment, previous, vlan_groups, vids }
     }
 
-    /// What holds now.
+    /// The assignment in force.
     pub const fn current(&self) -> &Assignment {
         &self.current
     }
 
-    /// What held before.
+    /// The preceding assignment, if known.
     pub const fn previous(&self) -> Option<&Assignment> {
         self.previous.as_ref()
     }
 
-    /// The number of the generation.
     pub const fn generation(&self) -> Generation {
         self.current.generation
     }
 
-    /// Whether the VIDs of a line stop when too few arbiters answer. Not those that no other host has a trunk for, and not
-    /// in the first assignment with arbiters, which has no backups: who forwarded before goes on until it has had a lease.
-    pub fn needs_lease(&self, line: Line) -> bool {
+    /// Whether the VIDs of a DF pair stop when too few arbiters answer. False if no other host has a trunk for them.
+    /// Also false in the first assignment with arbiters, which has no backups: the previous forwarder continues until
+    /// it has had a lease.
+    pub fn needs_lease(&self, pair: DfPair) -> bool {
         let is_first =
-            line.backup.is_none() && !self.previous().is_some_and(Assignment::has_arbiters);
-        self.current.has_arbiters() && !line.is_alone() && !is_first
+            pair.backup.is_none() && !self.previous().is_some_and(Assignment::has_arbiters);
+        self.current.has_arbiters() && !pair.is_alone() && !is_first
     }
 
-    /// The lines of all segments of which that is true.
-    pub fn leased(&self) -> impl Iterator<Item = Line> + '_ {
-        self.gates.iter().map(|gate| gate.line).filter(|line| self.needs_lease(*line))
+    /// The DF pairs, of all segments, that need a lease.
+    pub fn leased_pairs(&self) -> impl Iterator<Item = DfPair> + '_ {
+        self.vlan_groups.iter().map(|group| group.pair).filter(|pair| self.needs_lease(*pair))
     }
 
-    /// The gates, in the order of their numbers.
-    pub fn gates(&self) -> &[Gate] {
-        &self.gates
+    /// The VLAN groups, in ID order.
+    pub fn vlan_groups(&self) -> &[VlanGroup] {
+        &self.vlan_groups
     }
 
-    /// The gate of a VID of a segment; `None`: nobody may forward it.
-    pub fn gate(&self, segment: &Name, vid: VlanId) -> Option<GateId> {
-        self.gates_of(segment).find_map(|(id, _, vids)| vids.contains(vid).then_some(id))
+    /// The VLAN group of a VID on a segment, or `None` if no host may forward it.
+    pub fn vlan_group(&self, segment: &Name, vid: VlanId) -> Option<VlanGroupId> {
+        self.vlan_groups_of(segment).find_map(|(id, _, vids)| vids.contains(vid).then_some(id))
     }
 
-    /// The gates of a segment, each with its number and its VIDs.
-    pub fn gates_of(&self, segment: &Name) -> impl Iterator<Item = (GateId, &Gate, &VlanSet)> {
-        let place = self.current.segments.keys().position(|name| name == segment);
-        self.gates_at(place.unwrap_or(usize::MAX))
+    /// The VLAN groups of a segment, each with its ID and VIDs.
+    pub fn vlan_groups_of(
+        &self,
+        segment: &Name,
+    ) -> impl Iterator<Item = (VlanGroupId, &VlanGroup, &VlanSet)> {
+        let index = self.current.segments.keys().position(|name| name == segment);
+        self.vlan_groups_at(index.unwrap_or(usize::MAX))
     }
 
-    /// The same, by the segment's place in the assignment.
-    pub fn gates_at(&self, place: usize) -> impl Iterator<Item = (GateId, &Gate, &VlanSet)> {
-        let first = self.gates.partition_point(|gate| usize::from(gate.segment) < place);
-        let ids = (u16::try_from(first).unwrap_or(u16::MAX)..=u16::MAX).map(GateId);
-        let all = ids.zip(&self.gates[first..]).zip(&self.vids[first..]);
-        let all = all.map(|((id, gate), vids)| (id, gate, vids));
-        all.take_while(move |(_, gate, _)| usize::from(gate.segment) == place)
+    /// Like [`Self::vlan_groups_of`], but takes the segment's index in the assignment.
+    pub fn vlan_groups_at(
+        &self,
+        index: usize,
+    ) -> impl Iterator<Item = (VlanGroupId, &VlanGroup, &VlanSet)> {
+        let first = self.vlan_groups.partition_point(|group| usize::from(group.segment) < index);
+        let ids = (u16::try_from(first).unwrap_or(u16::MAX)..=u16::MAX).map(VlanGroupId);
+        let all = ids.zip(&self.vlan_groups[first..]).zip(&self.vids[first..]);
+        let all = all.map(|((id, group), vids)| (id, group, vids));
+        all.take_while(move |(_, group, _)| usize::from(group.segment) == index)
     }
 
-    /// The assignment of this number, of the two that are known.
+    /// Returns the current or previous assignment, if it has this generation.
     pub fn of_generation(&self, generation: Generation) -> Option<&Assignment> {
         [Some(&self.current), self.previous()]
             .into_iter()

@@ -1,13 +1,12 @@
-//! Which trunk forwards a VLAN in mode `lease`, and which host forwards in mode `stp-transparent`: pure
-//! functions of the candidates.
+//! Stateless elections: of the trunk that forwards a VLAN in mode `lease`, and of the forwarding host in mode
+//! `stp-transparent`.
 
 use std::cmp::Reverse;
 
 use crate::types::{Name, VlanId};
 
-/// The candidate with the highest weight for `vid` (rendezvous hashing): when a candidate goes, only
-/// the VLANs that it forwarded move. Ties, which a hash of 64 bits makes a curiosity, go to the
-/// lesser name.
+/// Returns the candidate with the highest weight for `vid` (rendezvous hashing), so removing a candidate moves only its
+/// own VLANs. Ties, which are rare with a 64-bit hash, go to the smaller name.
 pub fn forwarder<'a>(
     vid: VlanId,
     candidates: impl IntoIterator<Item = &'a Name>,
@@ -16,10 +15,10 @@ pub fn forwarder<'a>(
     candidates.into_iter().max_by_key(|name| (weight(key, name), Reverse(*name)))
 }
 
-/// Of hosts with trunks of one gateway bridge, each with how many VLANs its trunks carry, the one
-/// that forwards for a spanning tree: that with the most VLANs, so that few are left out, of equals
-/// that with the highest weight for the gateway bridge.
-pub fn host_of_tree<'a>(
+/// Elects the forwarding host of a gateway bridge in mode `stp-transparent`, from (host, number of VLANs carried)
+/// pairs. The host with the most VLANs wins, so that few go unforwarded. Ties go to the highest weight for the gateway
+/// bridge.
+pub fn stp_forwarder<'a>(
     gateway_bridge: &Name,
     candidates: impl IntoIterator<Item = (&'a Name, usize)>,
 ) -> Option<&'a Name> {
@@ -31,9 +30,9 @@ pub fn host_of_tree<'a>(
 
 /// FNV-1a over key and name, finished by the mixer of `SplitMix64` so that neighbouring VIDs spread.
 pub fn weight(key: impl IntoIterator<Item = u8>, name: &Name) -> u64 {
-    let octets = key.into_iter().chain(name.as_str().bytes());
-    let hash = octets.fold(0xcbf2_9ce4_8422_2325, |hash: u64, octet| {
-        (hash ^ u64::from(octet)).wrapping_mul(0x0100_0000_01b3)
+    let bytes = key.into_iter().chain(name.as_str().bytes());
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -45,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_candidate_that_leaves_moves_only_its_own_vlans_and_each_has_a_fair_share() {
+    fn election_is_balanced_and_removal_moves_only_own_vlans() {
         let names = ["t0", "t1", "t2", "t3"].map(|name| name.parse::<Name>().unwrap());
         let mut counts = [0; 4];
         for vid in VlanId::all() {
@@ -59,18 +58,18 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_elected_among_nobody() {
+    fn election_without_candidates_returns_none() {
         assert_eq!(forwarder(VlanId::MIN, []), None);
-        assert_eq!(host_of_tree(&"gw".parse().unwrap(), []), None);
+        assert_eq!(stp_forwarder(&"gw".parse().unwrap(), []), None);
     }
 
     #[test]
-    fn the_host_with_most_vlans_has_the_tree_and_gateway_bridges_spread_over_equals() {
+    fn stp_election_prefers_most_vlans_and_spreads_ties() {
         let hosts = ["a", "b", "c"].map(|name| name.parse::<Name>().unwrap());
         let mut counts = [0; 3];
         for index in 0..300 {
             let gateway: Name = format!("gw{index}").parse().unwrap();
-            let elect = |vlans: [usize; 3]| host_of_tree(&gateway, hosts.iter().zip(vlans));
+            let elect = |vlans: [usize; 3]| stp_forwarder(&gateway, hosts.iter().zip(vlans));
             assert_eq!(elect([1, 2, 1]), Some(&hosts[1]));
             assert_eq!(elect([9, 2, 1]), Some(&hosts[0]));
             let chosen = elect([5, 5, 5]).unwrap();

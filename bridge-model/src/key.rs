@@ -8,16 +8,16 @@ use sha2::Sha256;
 /// Bytes of an authentication tag.
 pub const TAG_LEN: usize = 16;
 
-/// Each kind of message begins with other bytes, so none can be taken for another.
+/// An HMAC key shared by all message kinds. Each kind has a distinct prefix, so none can be mistaken for another.
 #[derive(Clone)]
 pub struct ClusterKey {
     signing: Hmac<Sha256>,
-    /// While the cluster changes its key: the other one.
+    /// The second accepted key during a key rotation.
     accepted: Option<Box<Hmac<Sha256>>>,
 }
 
 impl ClusterKey {
-    /// Of 32 octets that nobody outside the cluster knows.
+    /// Creates a key from a 32-byte cluster secret.
     pub fn new(secret: [u8; 32]) -> Self {
         // A key shorter than a block is filled up with zeros (RFC 2104 section 2).
         let mut block = [0; 64];
@@ -31,14 +31,14 @@ impl ClusterKey {
         Self { accepted: Some(Box::new(other.signing)), ..self }
     }
 
-    /// The seal of `bytes`.
+    /// Computes the authentication tag of `bytes`.
     pub fn tag(&self, bytes: &[u8]) -> [u8; TAG_LEN] {
         let full: [u8; 32] =
             self.signing.clone().chain_update(bytes).finalize().into_bytes().into();
         full.first_chunk().copied().unwrap_or_default()
     }
 
-    /// Whether `tag` is the seal of `bytes`.
+    /// Whether `tag` is a valid authentication tag for `bytes`.
     pub fn verifies(&self, bytes: &[u8], tag: &[u8]) -> bool {
         let mut keys = [&self.signing].into_iter().chain(self.accepted.as_deref());
         keys.any(|key| key.clone().chain_update(bytes).verify_truncated_left(tag).is_ok())

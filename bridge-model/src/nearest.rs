@@ -1,12 +1,12 @@
-//! The word that somebody probably meant: for keys, fields, names and commands alike.
+//! Suggests corrections for mistyped keys, fields, names and commands.
 
 /// Words that differ in more than a third of their letters are not alike.
 const LIKENESS_DIVISOR: usize = 3;
-/// Longer input is nobody's typing error.
+/// Longer input is not treated as a typo.
 const LETTERS_MAX: usize = 64;
 
-/// The candidate with the fewest edits to `word`, if it is near at all. Case does not count, and a swap of
-/// two neighbours is one edit.
+/// The candidate with the fewest edits to `word`, if it is close enough. Case is ignored, and swapping adjacent letters
+/// is one edit.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if word.chars().count() > LETTERS_MAX {
         return None;
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typing_error_finds_its_word_and_nonsense_finds_none() {
+    fn nearest_matches_typos_but_not_unrelated_words() {
         let words = ["vlan_unknown", "vlan_reserved", "hairpin"];
         assert_eq!(nearest("vlan_unkown", words), Some("vlan_unknown"));
         assert_eq!(nearest("VLAN_UNKNOWN", words), Some("vlan_unknown"));

@@ -1,16 +1,16 @@
-//! What the workers and the protocol thread agree on for ARP and ND suppression.
+//! Types shared by the workers and the protocol thread for ARP and ND suppression.
 
-/// An asker that was answered for an address is not answered for it again within so many seconds
-/// (rule S4). Linux takes up to 53 s to give up a wrong MAC and ask again.
+/// A requester that got an answer for an address gets no second one within this many seconds (rule S4). Linux takes up
+/// to 53 s to give up a wrong MAC and ask again.
 pub const REPEAT_SECONDS: u64 = 60;
 
-/// What a worker did with an ARP or ND frame.
+/// The way a worker handled an ARP or ND frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handling {
-    /// It was bridged like any other frame.
+    /// The frame was bridged like any other.
     Bridged,
-    /// It was a question, and was answered for the owner of the address.
+    /// The request was answered on behalf of the address's owner.
     Answered,
-    /// It was a question that had been answered before, and was flooded this time.
+    /// The request repeated one that was already answered, so it was flooded.
     Repeated,
 }

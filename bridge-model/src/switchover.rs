@@ -1,44 +1,44 @@
-//! What workers tell the crate `failover` about frames during a switchover or fail-over.
+//! Reports from workers to the `failover` crate about frames during a switchover or fail-over.
 
 use crate::types::{Epoch, InterfaceId};
 
-/// What a worker tells of a frame of a VLAN in switchover.
+/// A worker's report on one frame of a VLAN in switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sight {
-    /// What became of it here.
-    pub seen: Seen,
-    /// The number of the image that the worker ran then.
+pub struct FrameReport {
+    /// The frame's outcome on this host.
+    pub outcome: FrameOutcome,
+    /// The epoch of the image that the worker was running.
     pub image: Epoch,
-    /// Other copies before it were lost.
+    /// Whether earlier reports were lost.
     pub missed: bool,
 }
 
-/// What became of a frame of a VLAN in switchover.
+/// The outcome of a frame of a VLAN in switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Seen {
-    /// It came by this trunk, which stands by, and was dropped.
+pub enum FrameOutcome {
+    /// The frame arrived on this standby trunk and was dropped.
     Standby(InterfaceId),
-    /// It is for a station that is known to be in a segment of another host, and came by a tunnel, so it was
-    /// dropped. The place is the segment's.
-    Distant(Copies),
-    /// It was to be flooded, whether anybody was there or not; the place is that which it came from.
+    /// The frame came from a tunnel for a MAC known to be in another host's segment, and was dropped. The reported
+    /// bridge port is the segment's.
+    RemoteSegment(Copies),
+    /// The frame was to be flooded, even if the flood list was empty. The reported bridge port is its ingress.
     Flooded(Copies),
 }
 
-/// Whether other hosts have got a frame, too.
+/// Whether other hosts also received a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copies {
-    /// Its sender took its destination to be behind this host.
-    HereAlone,
-    /// They have, or may have.
+    /// Only this host did, because the sender believed the destination to be behind it.
+    OnlyHere,
+    /// Other hosts received it, or may have.
     Elsewhere,
 }
 
-/// From where a frame has come to a gateway.
+/// The side from which a frame reached a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// From the bridge, and not from the VLAN's own segment.
+    /// From the bridge, other than from the VLAN's own segment.
     Bridge = 0,
-    /// By the trunk.
+    /// From the trunk.
     Fabric = 1,
 }

@@ -1,4 +1,4 @@
-//! Text that users wrote: all of [`user_text`], and lists of VLANs.
+//! Parsing of user-written text: re-exports [`user_text`], and adds VLAN lists.
 
 mod vlan_list;
 

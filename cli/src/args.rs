@@ -1,4 +1,4 @@
-//! The command line.
+//! Definition and parsing of the command line.
 
 mod bundle;
 mod capture;
@@ -70,10 +70,8 @@ use crate::output::Format;
     max_term_width = 100
 )]
 pub(crate) struct Arguments {
-    /// Options of every command.
     #[command(flatten)]
     pub(crate) global: Global,
-    /// What to do.
     #[command(subcommand)]
     pub(crate) command: Command,
 }
@@ -84,7 +82,6 @@ pub(crate) struct Global {
     /// Format of the result on stdout
     #[arg(short, long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) output: Format,
-    /// How to reach the daemon.
     #[command(flatten)]
     pub(crate) access: Access,
     /// How long to wait for an answer, for example 500ms, 10s or 2m
@@ -95,7 +92,7 @@ pub(crate) struct Global {
     pub(crate) color: clap::ColorChoice,
 }
 
-/// How to reach the daemon, and how to prove who asks.
+/// Daemon endpoints and client credentials.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Access {
     /// Where the daemon listens: unix:PATH or https://HOST:PORT; of several, the first that answers is used
@@ -121,7 +118,7 @@ pub(crate) struct Access {
     pub(crate) token_file: Option<PathBuf>,
 }
 
-/// What to do.
+/// Subcommands of `sluice`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show the health of the gateway, worst condition first; exit code 12 if something is wrong
@@ -220,17 +217,19 @@ pub(crate) enum Command {
     },
 }
 
-/// Parses the command line; clap names the mistake and suggests what comes close.
+/// Parses the command line. On error, clap suggests similar names.
 pub(crate) fn parse(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<Arguments, clap::Error> {
     let mut command = ignoring_case(Arguments::command());
-    let matches =
-        command.try_get_matches_from_mut(arguments).map_err(with_synonym).map_err(shortened)?;
+    let matches = command
+        .try_get_matches_from_mut(arguments)
+        .map_err(with_synonym)
+        .map_err(truncate_input)?;
     Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 
-/// Lets every argument that is one of several keywords take them in any letter case.
+/// Makes keyword arguments case-insensitive, in all subcommands.
 fn ignoring_case(command: clap::Command) -> clap::Command {
     let command = command.mut_args(|argument| {
         let takes_value = argument.get_action().takes_values();
@@ -239,26 +238,26 @@ fn ignoring_case(command: clap::Command) -> clap::Command {
     command.mut_subcommands(ignoring_case)
 }
 
-/// Suggests a command that is called otherwise elsewhere, which no likeness of letters would find.
+/// Suggests `rollback` for `undo` and `revert`, which clap's similarity search would not find.
 fn with_synonym(mut error: clap::Error) -> clap::Error {
-    let meant = match error.get(ContextKind::InvalidSubcommand) {
+    let synonym = match error.get(ContextKind::InvalidSubcommand) {
         Some(ContextValue::String(given)) if given == "undo" || given == "revert" => "rollback",
         _ => return error,
     };
-    let suggested = ContextValue::Strings(vec![meant.to_owned()]);
+    let suggested = ContextValue::Strings(vec![synonym.to_owned()]);
     error.insert(ContextKind::SuggestedSubcommand, suggested);
     error
 }
 
-/// Cuts and escapes the input that an error repeats.
-fn shortened(mut error: clap::Error) -> clap::Error {
+/// Truncates and escapes the user input that an error message quotes.
+fn truncate_input(mut error: clap::Error) -> clap::Error {
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand]
     {
         let Some(ContextValue::String(given)) = error.get(kind) else { continue };
         let shown = Shortened(given).to_string();
         if shown != *given {
             error.insert(kind, ContextValue::String(shown));
-            // A tip may repeat it as well.
+            // Clap's suggestion may quote the long input too.
             error.remove(ContextKind::Suggested);
         }
     }
@@ -286,16 +285,16 @@ fn vid(text: &str) -> Result<VlanId, String> {
     VlanId::new(raw).map_err(|error| error.to_string())
 }
 
-/// The longest `--timeout`: a day. Longer ones are typing errors.
+/// Maximum `--timeout`: one day. A longer value is taken to be a typo.
 const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
 fn timeout(text: &str) -> Result<Duration, String> {
-    time_up_to(text, TIMEOUT_MAX)
+    parse_duration_up_to(text, TIMEOUT_MAX)
         .ok_or_else(|| "expected a time such as 500ms, 10s or 2m, at most 24h".to_owned())
 }
 
-/// A time above zero; a number alone is seconds.
-fn time_up_to(text: &str, max: Duration) -> Option<Duration> {
+/// Parses a nonzero duration of at most `max`. A bare number means seconds.
+fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
     parse_duration(text, BareNumber::Seconds).ok().filter(|time| !time.is_zero() && *time <= max)
 }
 

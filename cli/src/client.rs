@@ -39,16 +39,16 @@ use crate::args::Access;
 use crate::failure::Failure;
 use crate::output::Progress;
 
-/// Where the daemon of this host listens.
+/// Socket of the local daemon.
 pub(crate) const DEFAULT_ENDPOINT: &str = "unix:/run/sluice/sluiced.sock";
 
-/// The largest answer that is accepted: the longest that a daemon sends.
-const MESSAGE_OCTETS_MAX: usize = 64 << 20;
+/// Maximum gRPC message size, equal to the largest response that a daemon sends.
+const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// How TLS begins to say that it does not believe the other side's certificate.
-const DISTRUST: &str = "invalid peer certificate";
+/// Start of the TLS error message for an untrusted peer certificate.
+const UNTRUSTED_PEER: &str = "invalid peer certificate";
 
-/// Sends with every request the token, and the member that is to answer, if there are any.
+/// Interceptor that adds the bearer token and the target member, if set, to every request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Credentials {
     bearer: Option<MetadataValue<Ascii>>,
@@ -67,19 +67,19 @@ impl Interceptor for Credentials {
     }
 }
 
-/// A connection that shows who asks.
+/// A gRPC channel that sends the credentials with each request.
 pub(crate) type Connection = InterceptedService<Channel, Credentials>;
 
-/// A daemon to talk to.
+/// API client for one daemon.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     channel: Connection,
-    /// What `channel` is made of.
+    /// The underlying channel, without the interceptor.
     transport: Channel,
     credentials: Credentials,
-    /// Where it listens, as given.
+    /// The endpoint as the user gave it.
     pub(crate) endpoint: String,
-    limit: Duration,
+    timeout: Duration,
 }
 
 impl Client {
@@ -88,7 +88,7 @@ impl Client {
         let endpoints = access.endpoints.as_str();
         let tls = Tls::read(access)?;
         let mut tried = Vec::new();
-        let mut late = None;
+        let mut timed_out = None;
         let given = endpoints.split(',').map(str::trim).filter(|text| !text.is_empty());
         for endpoint in given.map(with_scheme) {
             let endpoint = endpoint.as_ref();
@@ -96,7 +96,7 @@ impl Client {
             let error = match attempt {
                 Err(_) => {
                     let (task, endpoint) = ("connect".to_owned(), endpoint.to_owned());
-                    late = Some(Failure::Timeout { task, endpoint, limit });
+                    timed_out = Some(Failure::Timeout { task, endpoint, limit });
                     continue;
                 }
                 Ok(Err(failure)) => return Err(failure),
@@ -113,14 +113,14 @@ impl Client {
                 return Err(Failure::SocketDenied { endpoint, path });
             }
             let reason = reason(&error);
-            if let (Some(ca), true) = (&access.ca, reason.contains(DISTRUST)) {
+            if let (Some(ca), true) = (&access.ca, reason.contains(UNTRUSTED_PEER)) {
                 let (endpoint, ca) = (endpoint.to_owned(), ca.clone());
                 return Err(Failure::Untrusted { endpoint, reason, ca });
             }
             tried.push((endpoint.to_owned(), reason));
         }
-        if let Some(late) = late {
-            return Err(late);
+        if let Some(timed_out) = timed_out {
+            return Err(timed_out);
         }
         if tried.is_empty() {
             let reason = "it is empty".to_owned();
@@ -129,23 +129,28 @@ impl Client {
         Err(Failure::NoDaemon { tried })
     }
 
-    fn new(transport: Channel, credentials: Credentials, endpoint: &str, limit: Duration) -> Self {
+    fn new(
+        transport: Channel,
+        credentials: Credentials,
+        endpoint: &str,
+        timeout: Duration,
+    ) -> Self {
         let channel = InterceptedService::new(transport.clone(), credentials.clone());
-        Self { channel, transport, credentials, endpoint: endpoint.to_owned(), limit }
+        Self { channel, transport, credentials, endpoint: endpoint.to_owned(), timeout }
     }
 
-    /// A client on the same connection, whose calls the member `host` answers. Only methods that read
-    /// the state of a host can be called with it.
-    pub(crate) fn on(&self, host: &str) -> Result<Self, Failure> {
+    /// Returns a client on the same connection whose calls are forwarded to the member `host`. Only methods that read a
+    /// host's state can be called with it.
+    pub(crate) fn for_host(&self, host: &str) -> Result<Self, Failure> {
         let named = host
             .parse()
             .map_err(|_| Failure::Usage(format!("{} is no host name", Quoted(host))))?;
         let credentials = Credentials { host: Some(named), ..self.credentials.clone() };
         let endpoint = format!("{host} through {}", self.endpoint);
-        Ok(Self::new(self.transport.clone(), credentials, &endpoint, self.limit))
+        Ok(Self::new(self.transport.clone(), credentials, &endpoint, self.timeout))
     }
 
-    /// The members that forward, in the order of their names.
+    /// Returns the names of the members that forward, sorted.
     pub(crate) async fn hosts(&self) -> Result<Vec<String>, Failure> {
         let mut service = self.cluster();
         let cluster =
@@ -163,93 +168,89 @@ impl Client {
         Ok(hosts)
     }
 
-    /// The configuration part of the API.
     pub(crate) fn config(&self) -> GatewayConfigClient<Connection> {
         GatewayConfigClient::new(self.channel.clone())
-            .max_decoding_message_size(MESSAGE_OCTETS_MAX)
-            .max_encoding_message_size(MESSAGE_OCTETS_MAX)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// The state part of the API.
     pub(crate) fn state(&self) -> GatewayStateClient<Connection> {
-        GatewayStateClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_OCTETS_MAX)
+        GatewayStateClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// The part of the API for events and the history of MACs.
+    /// Client of the service for events and MAC history.
     pub(crate) fn events(&self) -> GatewayEventsClient<Connection> {
         GatewayEventsClient::new(self.channel.clone())
     }
 
-    /// The part of the API that captures frames.
+    /// Client of the frame capture service.
     pub(crate) fn capture(&self) -> GatewayCaptureClient<Connection> {
         GatewayCaptureClient::new(self.channel.clone())
     }
 
-    /// The cluster part of the API.
     pub(crate) fn cluster(&self) -> GatewayClusterClient<Connection> {
-        GatewayClusterClient::new(self.channel.clone())
-            .max_decoding_message_size(MESSAGE_OCTETS_MAX)
+        GatewayClusterClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// The part of the API for certificates and CAs.
+    /// Client of the service for certificates and CAs.
     pub(crate) fn credentials(&self) -> GatewayCredentialsClient<Connection> {
         GatewayCredentialsClient::new(self.channel.clone())
     }
 
-    /// The part of the API that adds and removes interfaces.
+    /// Client of the service that adds and removes interfaces.
     pub(crate) fn interfaces(&self) -> GatewayInterfacesClient<Connection> {
         GatewayInterfacesClient::new(self.channel.clone())
     }
 
-    /// The part of the API that clears counters.
+    /// Client of the service that clears counters.
     pub(crate) fn counters(&self) -> GatewayCountersClient<Connection> {
         GatewayCountersClient::new(self.channel.clone())
     }
 
-    /// The service for recovery by hand.
+    /// Client of the manual recovery service.
     pub(crate) fn recovery(&self) -> GatewayRecoveryClient<Connection> {
         GatewayRecoveryClient::new(self.channel.clone())
     }
 
-    /// The part of the API that shows LAGs.
     pub(crate) fn lags(&self) -> GatewayLagsClient<Connection> {
         GatewayLagsClient::new(self.channel.clone())
     }
 
-    /// The service of the zone's control plane.
     pub(crate) fn fabric(&self) -> GatewayFabricClient<Connection> {
         GatewayFabricClient::new(self.channel.clone())
     }
 
-    /// The part of the API for ARP and ND suppression.
+    /// Client of the ARP and ND suppression service.
     pub(crate) fn suppression(&self) -> GatewaySuppressionClient<Connection> {
         GatewaySuppressionClient::new(self.channel.clone())
     }
 
-    /// The part of the API that traces frames.
     pub(crate) fn trace(&self) -> GatewayTraceClient<Connection> {
-        GatewayTraceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_OCTETS_MAX)
+        GatewayTraceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Waits for an answer, no longer than `--timeout`. `task` says what is tried: in the error, and beside
-    /// a spinner if the answer is slow.
+    /// Awaits a response for at most `--timeout`. `task` describes the call in the error message and beside the
+    /// progress spinner.
     pub(crate) async fn call<T>(
         &self,
         task: &str,
         answer: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
         let _progress = Progress::start(task);
-        let answer = tokio::time::timeout(self.limit, answer).await.map_err(|_| self.late(task))?;
+        let answer = tokio::time::timeout(self.timeout, answer)
+            .await
+            .map_err(|_| self.timeout_failure(task))?;
         let status = match answer {
-            Ok(response) if self.is_of_host(response.metadata()) => {
+            Ok(response) if self.is_from_requested_host(response.metadata()) => {
                 return Ok(response.into_inner());
             }
             Err(status)
-                if status.code() != Code::NotFound || self.is_of_host(status.metadata()) =>
+                if status.code() != Code::NotFound
+                    || self.is_from_requested_host(status.metadata()) =>
             {
                 status
             }
-            // Release 0.1.0 has answered for itself.
+            // Release 0.1.0 ignores the host header and answers with its own state.
             Ok(_) | Err(_) => {
                 let message = "the daemon at this endpoint runs release 0.1.0, which cannot ask \
                                other hosts: upgrade it, or connect to the host itself";
@@ -259,27 +260,27 @@ impl Client {
         Err(Failure::Api { task: task.to_owned(), status: status.into() })
     }
 
-    /// Whether an answer is from the host that was asked.
-    fn is_of_host(&self, answer: &MetadataMap) -> bool {
+    /// Whether a response comes from the requested host.
+    fn is_from_requested_host(&self, answer: &MetadataMap) -> bool {
         self.credentials.host.as_ref().is_none_or(|host| answer.get(HOST_HEADER) == Some(host))
     }
 
-    /// `--timeout`.
-    pub(crate) const fn limit(&self) -> Duration {
-        self.limit
+    /// Returns the value of `--timeout`.
+    pub(crate) const fn timeout(&self) -> Duration {
+        self.timeout
     }
 
-    /// `task` took longer than `--timeout`.
-    pub(crate) fn late(&self, task: &str) -> Failure {
+    /// Returns the error for a `task` that exceeded `--timeout`.
+    pub(crate) fn timeout_failure(&self, task: &str) -> Failure {
         let endpoint = self.endpoint.clone();
-        Failure::Timeout { task: task.to_owned(), endpoint, limit: self.limit }
+        Failure::Timeout { task: task.to_owned(), endpoint, limit: self.timeout }
     }
 }
 
-/// Refuses a certificate that has expired. The daemon would do so, too, but after the handshake, when its word
-/// may be lost with the connection.
+/// Rejects an expired client certificate. The daemon rejects it too, but only after the handshake, when its error may
+/// be lost as the connection closes.
 fn check_expiry(path: &Path, pem: &[u8]) -> Result<(), Failure> {
-    // What is no certificate TLS itself complains of.
+    // Leave an unparsable certificate for the TLS library to report.
     let Ok((_, pem)) = parse_x509_pem(pem) else { return Ok(()) };
     let Ok(certificate) = pem.parse_x509() else { return Ok(()) };
     let end = certificate.validity().not_after.to_datetime();
@@ -288,7 +289,7 @@ fn check_expiry(path: &Path, pem: &[u8]) -> Result<(), Failure> {
     if now <= end { Ok(()) } else { Err(Failure::Expired { path: path.to_owned(), end }) }
 }
 
-/// What the options say about TLS, read from their files.
+/// TLS configuration and token, loaded from the files that the options name.
 struct Tls {
     config: Option<ClientTlsConfig>,
     bearer: Option<MetadataValue<Ascii>>,
@@ -331,14 +332,16 @@ impl Tls {
         Ok(Self { config, bearer })
     }
 
-    /// A token is for a daemon whose certificate was checked, and for no one else.
+    /// Returns the credentials for `endpoint`. The token is sent only over https, where the daemon's certificate is
+    /// verified.
     fn credentials(&self, endpoint: &str) -> Credentials {
         let is_secret = endpoint.starts_with("https:");
         Credentials { bearer: self.bearer.clone().filter(|_| is_secret), host: None }
     }
 }
 
-/// `HOST:PORT` is what the node file calls the API's address, and there is TLS only.
+/// Prefixes a bare `HOST:PORT`, the node file's form of the API address, with `https://`: the API has no plaintext TCP
+/// listener.
 fn with_scheme(endpoint: &str) -> Cow<'_, str> {
     let is_whole = ["unix:", "/"].iter().any(|start| endpoint.starts_with(start));
     if is_whole || endpoint.contains("://") {
@@ -348,7 +351,7 @@ fn with_scheme(endpoint: &str) -> Cow<'_, str> {
     }
 }
 
-/// Opens one endpoint; the outer error is a mistake in its text.
+/// Connects to one endpoint. The outer error means that the endpoint is malformed.
 async fn open(endpoint: &str, tls: &Tls) -> Result<Result<Channel, TransportError>, Failure> {
     let refuse = |reason: String| Failure::Endpoint { endpoint: endpoint.to_owned(), reason };
     if let Some(path) = endpoint.strip_prefix("unix:") {
@@ -361,7 +364,7 @@ async fn open(endpoint: &str, tls: &Tls) -> Result<Result<Channel, TransportErro
             let path = path.clone();
             async move { UnixStream::connect(path).await.map(TokioIo::new) }
         });
-        // The authority is not looked up: the connector above ignores it.
+        // The URI's host is never resolved: the connector above ignores it.
         let target = Endpoint::from_static("http://localhost");
         return Ok(target.connect_with_connector(connector).await);
     }

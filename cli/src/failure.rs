@@ -1,4 +1,4 @@
-//! What can go wrong, in words that say what to do, and the exit code that goes with it.
+//! The CLI's error type, with its messages, remedies and exit codes.
 
 use std::fmt::Write as _;
 use std::io;
@@ -13,53 +13,50 @@ use tonic::{Code, Status};
 
 use crate::exit::Exit;
 
-/// Why a command did not do what it was asked to.
+/// The error of a failed command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The result cannot be written.
+    /// Writing the result to stdout failed.
     #[error("cannot write the result to stdout: {0}")]
     Output(#[source] io::Error),
-    /// The result has no such form.
+    /// The result cannot be encoded in the requested format.
     #[error("cannot write the result as {format}: {reason}")]
     Encode {
-        /// Which form.
         format: &'static str,
-        /// What the encoder said.
+        /// The encoder's error message.
         reason: String,
     },
-    /// The command line asks for something that makes no sense.
+    /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
-    /// An endpoint is written in a way that is not understood.
+    /// An endpoint is malformed.
     #[error(
         "the endpoint {endpoint:?} is invalid: {reason}\n  \
          expected unix:/run/sluice/sluiced.sock or https://HOST:PORT, several separated by commas"
     )]
     Endpoint {
-        /// As given.
         endpoint: String,
-        /// What is wrong with it.
+        /// The parse error.
         reason: String,
     },
-    /// Nobody listens at any endpoint.
+    /// No endpoint accepted a connection.
     #[error("{}", no_daemon(.tried))]
     NoDaemon {
-        /// Each endpoint and what happened there.
+        /// Each endpoint with its connection error.
         tried: Vec<(String, String)>,
     },
-    /// The socket exists, and may not be opened.
+    /// The user lacks permission to open the control socket.
     #[error(
         "this user may not open the control socket {endpoint}\n  \
          run the command as root, or as a member of the group that owns the socket (ls -l {path}); \
          `control.group` in the node file sets that group"
     )]
     SocketDenied {
-        /// As given.
         endpoint: String,
-        /// The path in it.
+        /// The socket path within the endpoint.
         path: String,
     },
-    /// The daemon does not prove that it belongs to the cluster of `--ca`.
+    /// The daemon's certificate is not signed by the CA given with `--ca`.
     #[error(
         "the certificate of {endpoint} is not signed by the CA in {}: {reason}\n  \
          pass the ca.crt of that cluster with --ca; `sluice cluster certificate` on a member \
@@ -67,40 +64,36 @@ pub(crate) enum Failure {
         .ca.display()
     )]
     Untrusted {
-        /// As given.
         endpoint: String,
-        /// What TLS says.
+        /// The TLS error message.
         reason: String,
-        /// `--ca`.
+        /// The file given with `--ca`.
         ca: PathBuf,
     },
-    /// The certificate that the command line names is of no use any more.
+    /// The client certificate has expired.
     #[error(
         "the certificate {} expired on {end}\n  \
          ask an administrator for a new one: sluice cluster certificate NAME --role ROLE",
         .path.display()
     )]
     Expired {
-        /// Its file.
         path: PathBuf,
-        /// When it did.
+        /// The expiry time.
         end: OffsetDateTime,
     },
-    /// No answer in time.
+    /// A request timed out.
     #[error(
         "{task}: no answer from {endpoint} within {}\n  \
          see `sluice status`, or allow more time with --timeout",
         crate::output::duration(*.limit)
     )]
     Timeout {
-        /// What was being done.
         task: String,
-        /// Where.
         endpoint: String,
-        /// `--timeout`.
+        /// The value of `--timeout`.
         limit: Duration,
     },
-    /// The daemon answers, but what was waited for has not happened in time.
+    /// The daemon responds, but the awaited condition was not reached in time.
     #[error(
         "{task}: timed out after {}{}\n  \
          see `sluice cluster status`, or allow more time with --timeout",
@@ -108,113 +101,84 @@ pub(crate) enum Failure {
         .reasons.iter().fold(String::new(), |text, reason| text + "\n  " + reason)
     )]
     NotReached {
-        /// What was being done.
         task: String,
-        /// `--timeout`.
+        /// The value of `--timeout`.
         limit: Duration,
-        /// Which hosts are behind, and why.
+        /// One line for each host that is behind, with the reason.
         reasons: Vec<String>,
     },
-    /// Nobody knows whether a change was made.
+    /// The outcome of a change is unknown: it may or may not have been applied.
     #[error(
         "{cause}\n  \
          to be sure, repeat the command here or on another member with --request-id {request_id}: \
          the change is then made only once"
     )]
-    Unsure {
-        /// Why not.
+    OutcomeUnknown {
         cause: Box<Failure>,
-        /// What the request was sent with.
+        /// The id with which the request can be repeated safely.
         request_id: String,
     },
-    /// Another failure, with what the command knows about it.
+    /// Another failure, with a line of advice added by the command.
     #[error("{cause}\n  {advice}")]
-    Advised {
-        /// What went wrong.
-        cause: Box<Failure>,
-        /// What to do.
-        advice: String,
-    },
-    /// The user's editor cannot be run, or says that the edit is to be given up.
+    Advised { cause: Box<Failure>, advice: String },
+    /// The editor could not be run, or exited with an error.
     #[error(
         "the editor `{editor}` failed ({reason}), so nothing was changed\n  $EDITOR names the editor"
     )]
     Editor {
-        /// The command.
+        /// The editor command.
         editor: String,
-        /// How it ended.
+        /// The editor's exit status, or the error in starting it.
         reason: String,
     },
-    /// The daemon refused or failed.
+    /// The daemon returned an error status.
     #[error("{}", refused(.task, .status))]
-    Api {
-        /// What was being done.
-        task: String,
-        /// What it said.
-        status: Box<Status>,
-    },
-    /// The result lacks some hosts.
+    Api { task: String, status: Box<Status> },
+    /// Some hosts of `--all-hosts` did not respond.
     #[error("no answer from {} of {asked} hosts\n  {}", .reasons.len(), .reasons.join("\n  "))]
     Unanswered {
-        /// A line for each of them.
+        /// One error line per failed host.
         reasons: Vec<String>,
-        /// How many were asked.
+        /// Number of hosts queried.
         asked: usize,
-        /// The exit code of the first one's failure.
+        /// Exit code of the first failure.
         exit: Exit,
     },
     /// A file cannot be read.
     #[error("cannot read {}: {source}{}", .path.display(), read_remedy(.source))]
-    Read {
-        /// Which file.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// A file cannot be written.
     #[error("cannot write {}: {source}\n  choose a directory that you may write to", .path.display())]
-    Write {
-        /// Which file.
-        path: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// A file would be lost.
+    Write { path: PathBuf, source: io::Error },
+    /// A key or certificate file already exists and would be overwritten.
     #[error(
         "{} exists and was not replaced\n  choose another --directory, or add --replace",
         .path.display()
     )]
-    Exists {
-        /// Which file.
-        path: PathBuf,
-    },
-    /// The name for a new file is in use.
+    Exists { path: PathBuf },
+    /// The path for a new file already exists.
     #[error("{} exists and was not replaced\n  choose another name, or remove it", .path.display())]
-    NameTaken {
-        /// Which file.
-        path: PathBuf,
-    },
-    /// A file is no text.
+    NameTaken { path: PathBuf },
+    /// A file is not valid text.
     #[error("{}: {why}", .path.display())]
     NotText {
-        /// Which file.
         path: PathBuf,
-        /// Where it stops being text.
+        /// The decoding error and its position.
         why: NotText,
     },
-    /// The site document has mistakes; the text shows each with its place.
+    /// The site document is invalid; the text lists each error with its location.
     #[error("{0}")]
     Site(String),
-    /// A capture file does not give the frame that was asked for.
+    /// The requested frame cannot be read from a capture file.
     #[error("{0}")]
     CaptureFile(String),
     /// Something named on the command line does not exist.
     #[error("{message}")]
     NotFound {
-        /// What, and what comes close.
+        /// The message, possibly with a suggestion.
         message: String,
     },
-    /// The change is made, and not in use by every worker.
+    /// The change is committed, but not every worker runs it yet.
     #[error(
         "revision {revision} is saved, but not every worker runs it yet\n  \
          `sluice status` shows which do not; wait with `sluice wait --for=programmed`"
@@ -223,21 +187,16 @@ pub(crate) enum Failure {
         /// The revision after the change.
         revision: u64,
     },
-    /// The flush is ordered, and not seen by every worker.
+    /// The flush was issued, but not every worker has performed it yet.
     #[error(
         "not every worker has flushed the entries yet\n  \
          `sluice status` shows which have not; it is safe to repeat the flush"
     )]
     NotFlushed,
-    /// The host check could not be run, or said something that is not understood.
+    /// The host check could not be run, or its output could not be parsed.
     #[error("cannot check this host: {reason}\n  {remedy}")]
-    HostCheck {
-        /// What happened.
-        reason: String,
-        /// What to do.
-        remedy: &'static str,
-    },
-    /// The daemon's own check ended without a result; it has said why.
+    HostCheck { reason: String, remedy: &'static str },
+    /// `sluiced` exited without a result, and printed the reason itself.
     #[error(
         "{} gave no result and exited {}\n  its own message is above",
         .daemon.display(),
@@ -246,22 +205,22 @@ pub(crate) enum Failure {
     DaemonRefused {
         /// The program that was run.
         daemon: PathBuf,
-        /// Its exit code; none if a signal ended it.
+        /// The exit code; `None` if killed by a signal.
         code: Option<i32>,
     },
-    /// The daemon did not apply the whole plan of the host setup; it has said why.
+    /// `sluiced` did not apply the whole host setup plan, and printed the reason itself.
     #[error(
         "the plan was not carried out to its end; the reason is above\n  \
          repeat the command to go on, or take the setup back with `sluice host setup --undo`"
     )]
     HostSetup {
-        /// The daemon's exit code; none if a signal ended it.
+        /// The daemon's exit code; `None` if killed by a signal.
         code: Option<i32>,
     },
-    /// The daemon stopped in the middle of an answer.
+    /// The connection closed in the middle of a response.
     #[error("{what} is incomplete: the connection closed early\n  try again")]
     Incomplete {
-        /// What was to come.
+        /// Description of the incomplete response, such as "the snapshot".
         what: &'static str,
     },
     /// The runtime could not start.
@@ -270,15 +229,15 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// The message, with any overlong input that it repeats cut short.
+    /// Returns the message, with overlong quoted input truncated.
     pub(crate) fn shown(&self) -> String {
         cut_long_words(&self.to_string())
     }
 
-    /// The same failure of a change with this request id (none: it was a plan): if the change may have been made, it says how to
-    /// find out.
+    /// Attaches the request id if the change may have been applied, so that the message explains how to retry safely.
+    /// The id is empty for a dry run.
     pub(crate) fn with_request(self, request_id: String) -> Self {
-        let is_open = match &self {
+        let is_uncertain = match &self {
             Self::Timeout { .. } => true,
             Self::Api { status, .. } => match self.reason() {
                 Some(reason) => reason == ErrorReason::OutcomeUnknown,
@@ -287,19 +246,19 @@ impl Failure {
             },
             _ => false,
         };
-        if is_open && !request_id.is_empty() {
-            Self::Unsure { cause: Box::new(self), request_id }
+        if is_uncertain && !request_id.is_empty() {
+            Self::OutcomeUnknown { cause: Box::new(self), request_id }
         } else {
             self
         }
     }
 
-    /// The same failure with one more line.
+    /// Appends a line of advice to the failure.
     pub(crate) fn advise(self, advice: &str) -> Self {
         Self::Advised { cause: Box::new(self), advice: advice.to_owned() }
     }
 
-    /// The code that the program ends with.
+    /// Returns the exit code for this failure.
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Output(_)
@@ -320,8 +279,8 @@ impl Failure {
             | Self::NotFlushed => Exit::Timeout,
             Self::Exists { .. } | Self::NameTaken { .. } => Exit::Conflict,
             Self::Advised { cause, .. } => cause.exit(),
-            Self::Unsure { cause, .. } => match cause.exit() {
-                // Where the connection broke, nobody answers.
+            Self::OutcomeUnknown { cause, .. } => match cause.exit() {
+                // A broken connection means that the daemon is unavailable.
                 Exit::Error => Exit::Unavailable,
                 exit => exit,
             },
@@ -334,7 +293,7 @@ impl Failure {
             },
             Self::NotText { .. } | Self::CaptureFile(_) | Self::Site(_) => Exit::Invalid,
             Self::NotFound { .. } => Exit::NotFound,
-            // The daemon ends with the codes of the same list.
+            // `sluiced` uses the same exit codes as the CLI.
             Self::DaemonRefused { code, .. } | Self::HostSetup { code } => Exit::ALL
                 .iter()
                 .copied()
@@ -343,7 +302,7 @@ impl Failure {
         }
     }
 
-    /// What happened, in one line and without advice.
+    /// Returns the first line of the message, without advice.
     pub(crate) fn brief(&self) -> String {
         let text = match self {
             Self::Api { status, .. } if self.reason().is_some() => status.message().to_owned(),
@@ -361,7 +320,7 @@ impl Failure {
     }
 }
 
-/// The exit code for an answer of the API: by its reason where the reason says more than the code.
+/// Maps an API status to an exit code, using the error reason where it is more specific than the gRPC code.
 pub(crate) fn of_status(status: &Status) -> Exit {
     match ApiFailure::from_status(status).map(|failure| failure.reason) {
         Some(ErrorReason::NotInThisRelease) => Exit::Invalid,
@@ -415,7 +374,7 @@ fn refused(task: &str, status: &Status) -> String {
             "" => status.code().description(),
             message => message,
         };
-        // What the transport met, such as an alert of TLS, stands at the bottom.
+        // The transport error, such as a TLS alert, is the innermost source.
         let mut cause = std::error::Error::source(status);
         while let Some(deeper) = cause.and_then(std::error::Error::source) {
             cause = Some(deeper);
@@ -448,7 +407,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_overlong_word_of_a_message_is_cut() {
+    fn message_truncates_only_overlong_words() {
         let shown =
             |length| Failure::Usage(format!("read {}: no\n  hint", "x".repeat(length))).shown();
         assert_eq!(shown(3), "read xxx: no\n  hint");
@@ -456,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_of_the_api_has_its_documented_exit_code() {
+    fn grpc_codes_map_to_documented_exit_codes() {
         let expected = [
             (Code::Ok, 0),
             (Code::Cancelled, 7),
@@ -482,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_of_the_api_says_more_than_its_code() {
+    fn error_reason_takes_precedence_over_grpc_code() {
         let expected = [
             (ErrorReason::SiteInvalid, 5),
             (ErrorReason::FieldInvalid, 5),

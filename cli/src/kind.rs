@@ -1,10 +1,10 @@
-//! The kinds of objects, as they are typed and as the API numbers them.
+//! Parses object kinds from the command line, and maps them to the API.
 
 use bridge_model::nearest::nearest;
 pub(crate) use bridge_model::topology::Kind;
 use proto::v1::ResourceKind;
 
-/// A short form for the hurried.
+/// Returns the abbreviation of a kind.
 const fn short(kind: Kind) -> &'static str {
     match kind {
         Kind::Host => "ho",
@@ -21,7 +21,7 @@ const fn short(kind: Kind) -> &'static str {
     }
 }
 
-/// The kind in the API.
+/// Converts a kind to the API's enum.
 pub(crate) const fn resource_kind(kind: Kind) -> ResourceKind {
     match kind {
         Kind::Host => ResourceKind::Host,
@@ -73,7 +73,7 @@ pub(crate) fn parse(text: &str) -> Result<Kind, String> {
     found.ok_or_else(|| format!("no such kind of object; {}", hint(text)))
 }
 
-/// What somebody may have meant who typed `text` for a kind.
+/// Returns a suggestion for `text`, which is not a valid kind.
 fn hint(text: &str) -> String {
     let example = "name an object with its kind, as in accessPorts/p1 or trunks/p1";
     let names = || Kind::ALL.iter().map(|kind| kind.collection());
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kind_is_understood_in_every_usual_spelling() {
+    fn kind_parses_singular_plural_and_short_forms() {
         for text in ["vlanLinks", "vlanlink", "vlan-links", "VLAN_LINK", "vl"] {
             assert_eq!(parse(text), Ok(Kind::VlanLink), "{text}");
         }
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_kind_is_answered_with_the_nearest() {
+    fn unknown_kind_suggests_closest_kind() {
         let error = parse("birdges").unwrap_err();
         assert!(error.contains("did you mean `bridges`?"), "{error}");
 
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_that_is_no_kind_is_answered_with_what_to_type() {
+    fn non_kind_word_suggests_the_right_command() {
         for (text, words) in [
             ("ports", "`sluice ports`"),
             ("MACs", "`sluice fdb show`"),

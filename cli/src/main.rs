@@ -1,10 +1,10 @@
-//! `sluice`, the operator's command line: a client of `sluice.v1` and of nothing else.
+//! `sluice`, the operator's CLI. It talks to the daemon only through the `sluice.v1` API.
 //!
 //! Results go to stdout, everything else to stderr, and the exit code says what happened
 //! (`docs/ops/exit-codes.md`).
 //!
-//! **Architecture invariant:** no knowledge of the gateway's inside. What it prints comes from the API,
-//! from the lists in `bridge-model`, or from a file that it was given.
+//! **Architecture invariant:** the CLI knows nothing of the gateway's internals. Its output comes from the API, from
+//! the catalogues in `bridge-model`, or from a file that it was given.
 #![forbid(unsafe_code)]
 
 mod args;
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     let arguments = match args::parse(std::env::args_os()) {
         Ok(arguments) => arguments,
         Err(error) => {
-            // Help and version are results; a reader that has left does not matter.
+            // Clap also returns help and version as errors. A failure to print them, such as a closed pipe, is ignored.
             _ = error.print();
             let exit = if error.use_stderr() { Exit::Usage } else { Exit::Ok };
             return exit.code().into();
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     match run(arguments) {
         Ok(exit) => exit.code().into(),
         Err(failure) => {
-            complain(choice, &failure);
+            print_error(choice, &failure);
             failure.exit().code().into()
         }
     }
@@ -53,16 +53,16 @@ fn run(arguments: Arguments) -> Result<Exit, Failure> {
     commands::run(arguments, output)
 }
 
-/// `NO_COLOR` counts when it is set to anything but nothing (no-color.org).
+/// Decides on colour. `NO_COLOR` applies when it is set and not empty (no-color.org).
 fn colour(choice: ColorChoice, is_terminal: bool) -> Colour {
     let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     Colour::choose(choice, no_color, is_terminal)
 }
 
-fn complain(choice: ColorChoice, failure: &Failure) {
+fn print_error(choice: ColorChoice, failure: &Failure) {
     let stderr = io::stderr();
     let label = colour(choice, stderr.is_terminal()).paint(Tone::Bad, "error:");
     let failure = output::escaped_lines(&failure.shown(), Colour::Off);
-    // Nobody is left to tell if stderr is closed.
+    // A closed stderr cannot be reported anywhere.
     _ = writeln!(stderr.lock(), "{label} {failure}");
 }

@@ -13,26 +13,28 @@ const COMPLETION: &str = "completion";
 /// The manual's section for daemons.
 const SECTION: &str = "8";
 
-/// The arguments of this process. If they ask for a description, prints it and breaks with the exit code.
+/// Parses the arguments of this process. For `--man` or `--completion`, prints the output and breaks with the exit
+/// code.
 ///
 /// As with [`Parser::parse`], a usage error, `--help` and `--version` end the process.
 pub fn parse<A: Parser>() -> ControlFlow<ExitCode, A> {
     let matches = command::<A>().get_matches();
-    let Some(description) = Description::asked_for(&matches) else {
+    let Some(description) = Description::from_matches(&matches) else {
         let arguments = A::from_arg_matches(&matches);
         return ControlFlow::Continue(arguments.unwrap_or_else(|error| error.exit()));
     };
     match description.write(command::<A>(), &mut io::stdout()) {
         Ok(()) => ControlFlow::Break(ExitCode::SUCCESS),
         Err(error) => {
-            // If this fails too, the exit code still says it.
+            // If writing to stderr fails too, the exit code still reports the failure.
             let _ = writeln!(io::stderr(), "cannot write to standard output: {error}");
             ControlFlow::Break(ExitCode::FAILURE)
         }
     }
 }
 
-/// The options are not fields of `A`, which cannot be made without its required arguments.
+/// Adds `--man` and `--completion` to the command of `A`. They cannot be fields of `A`, which cannot be built without
+/// its required arguments.
 fn command<A: Parser>() -> Command {
     let man = Arg::new(MAN).long(MAN).action(ArgAction::SetTrue).help("Print the manual page");
     let completion = Arg::new(COMPLETION)
@@ -50,7 +52,7 @@ enum Description {
 }
 
 impl Description {
-    fn asked_for(matches: &ArgMatches) -> Option<Self> {
+    fn from_matches(matches: &ArgMatches) -> Option<Self> {
         let completion = matches.get_one(COMPLETION).copied().map(Self::Completion);
         completion.or(matches.get_flag(MAN).then_some(Self::Man))
     }
@@ -74,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// Serves.
+    /// A test program.
     #[derive(Debug, Parser)]
     #[command(name = "served")]
     struct Served {
@@ -86,7 +88,7 @@ mod tests {
     fn described(words: &[&str]) -> Result<Option<String>, ErrorKind> {
         let matches = command::<Served>().no_binary_name(true).try_get_matches_from(words);
         let matches = matches.map_err(|error| error.kind())?;
-        Ok(Description::asked_for(&matches).map(|description| {
+        Ok(Description::from_matches(&matches).map(|description| {
             let mut text = Vec::new();
             description.write(command::<Served>(), &mut text).unwrap();
             String::from_utf8(text).unwrap()
@@ -94,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_needs_no_required_option_and_names_each() {
+    fn man_and_completion_work_without_required_options_and_list_them() {
         let page = described(&["--man"]).unwrap().unwrap();
         assert!(page.contains(".TH served 8") && page.contains("Where to listen"), "{page}");
 
@@ -103,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_options_of_the_program_keep_their_rules() {
+    fn required_options_are_still_enforced_and_conflict_with_man() {
         assert_eq!(described(&["--listen", "here"]), Ok(None));
         assert_eq!(described(&[]), Err(ErrorKind::MissingRequiredArgument));
         assert_eq!(described(&["--man", "--listen", "here"]), Err(ErrorKind::ArgumentConflict));

@@ -1,11 +1,11 @@
-//! Orders for a thread that must not be held up.
+//! A command queue for a thread that must never block.
 
 use parking_lot::Mutex;
 
-/// A queue whose reader never waits for a writer: what is just being written is read at the next look.
+/// A queue whose reader never waits for a writer. An item that is being written is picked up by the next poll.
 ///
-/// A channel lets its reader spin until the writer is done. A reader of a real-time priority on the writer's only CPU
-/// does so until the kernel takes that away from it: for up to a second.
+/// A channel would make its reader spin until the writer is done. A real-time reader on the writer's only CPU would
+/// spin until the kernel throttles it, which can take up to a second.
 #[derive(Debug)]
 pub struct Inbox<T>(Mutex<Vec<T>>);
 
@@ -16,12 +16,12 @@ impl<T> Default for Inbox<T> {
 }
 
 impl<T> Inbox<T> {
-    /// Puts something in.
+    /// Appends an item.
     pub fn put(&self, item: T) {
         self.0.lock().push(item);
     }
 
-    /// Puts something in, or drops it if `limit` items are waiting.
+    /// Appends an item, or drops it if `limit` items are waiting.
     pub fn offer(&self, item: T, limit: usize) {
         let mut items = self.0.lock();
         if items.len() < limit {
@@ -29,7 +29,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Takes out what is there, oldest first.
+    /// Takes all items, oldest first. Returns none while a writer holds the lock.
     pub fn take(&self) -> Vec<T> {
         self.0.try_lock().map_or_else(Vec::new, |mut items| std::mem::take(&mut *items))
     }
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_gets_everything_in_order_and_does_not_wait_for_a_writer() {
+    fn inbox_keeps_order_and_never_blocks_the_reader() {
         let inbox = Inbox::default();
         inbox.put(1);
         inbox.put(2);

@@ -1,4 +1,4 @@
-//! A host's part in a cluster, and the API: what `sluiced` and `sluice-witness` have in common.
+//! Cluster membership and the API, shared by `sluiced` and `sluice-witness`.
 //!
 //! ```text
 //!   api ---> host ---> cluster-raft: the replicated log
@@ -8,10 +8,10 @@
 //!   metrics ---> host
 //! ```
 //!
-//! One host alone is a cluster of one and needs nothing else.
+//! A standalone host is a cluster of one, and needs nothing else.
 //!
-//! **Architecture invariant:** it knows no frames, no workers and no DPDK, and nothing in it can block
-//! a worker: what it tells its host goes through channels and snapshots.
+//! **Architecture invariant:** this crate does not depend on frames, workers or DPDK, and cannot block a worker. It
+//! notifies its host only through channels and snapshots.
 #![forbid(unsafe_code)]
 
 pub mod api;
@@ -24,7 +24,7 @@ pub mod metrics;
 mod transport;
 pub mod witness;
 
-// The daemon reaches these through this crate alone.
+// Re-exported so that the daemon depends only on this crate.
 pub use cluster_mac_sync as macs;
 pub use cluster_raft::node;
 pub use cluster_security as security;

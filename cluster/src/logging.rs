@@ -1,4 +1,4 @@
-//! The log on standard error. No thread waits for it, and text from users and from the network stays text.
+//! Logging to standard error. Logging never blocks a thread, and text from users and the network is escaped.
 
 mod queue;
 
@@ -14,11 +14,11 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
 use self::queue::Queue;
 
-/// What is logged unless `RUST_LOG` says otherwise: consensus tells of every heartbeat and of every
-/// message that a dead member did not take; what matters of it is a condition.
+/// The filter used unless `RUST_LOG` is set. Quietens openraft, which logs every heartbeat and every message to a dead
+/// member; the relevant cases are reported as conditions.
 const DEFAULT: &str = "info,openraft=error,openraft::replication=off";
 
-/// Waits briefly for the queued lines when it is dropped.
+/// A guard that waits briefly for queued log lines when it is dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Log(Arc<Queue>);
@@ -29,7 +29,7 @@ impl Drop for Log {
     }
 }
 
-/// Starts logging. Under systemd the journal adds the time, so a line has none of its own.
+/// Starts logging. Under systemd, lines have no timestamp, because the journal adds one.
 pub fn start() -> Log {
     let queue = Queue::start(io::stderr());
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(DEFAULT));
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_cannot_break_the_line_or_reach_the_terminal() {
+    fn logged_values_cannot_inject_newlines_or_terminal_escapes() {
         let mut file = tempfile::tempfile().unwrap();
         let log = tracing_subscriber::fmt().with_writer(file.try_clone().unwrap());
         let log = log.with_ansi(false).without_time().with_target(false).fmt_fields(EscapedFields);

@@ -1,7 +1,8 @@
-//! sluice-witness: votes, and forwards nothing. For the third machine that lets two gateways lose one.
+//! `sluice-witness`: a cluster member that votes but does not forward. As the third voter, it lets a two-gateway
+//! cluster survive the loss of one.
 //!
-//! It is a member of the cluster with the API on a local socket, and nothing else: no DPDK, no site
-//! file, no workers. `sluice --endpoints unix:PATH cluster join TOKEN` brings it into a cluster.
+//! The witness runs only the cluster member and the API on a local socket: no DPDK, site file or workers.
+//! `sluice --endpoints unix:PATH cluster join TOKEN` adds it to a cluster.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -31,7 +32,7 @@ use crate::metrics::{self, MemberMetrics, Scrape};
 /// How long requests may take to end.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Who may use the socket: its owner and group.
+/// Only the socket's owner and group may use it.
 const SOCKET_MODE: u32 = 0o660;
 
 /// A member of a Sluice cluster that votes and forwards nothing.
@@ -67,7 +68,7 @@ pub fn main() -> ExitCode {
     match run(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            // Nobody reads it any more: the exit code still says it.
+            // If stderr is closed, the exit code still reports the failure.
             let _ = writeln!(io::stderr(), "sluice-witness: {why}");
             ExitCode::FAILURE
         }
@@ -150,7 +151,7 @@ async fn serve(arguments: Arguments) -> Result<(), String> {
     if let Some(audit) = audit {
         audit.flush(GRACE);
     }
-    // It may be gone; and the next start removes it.
+    // Ignore errors: the socket may already be gone, and the next start removes a stale one.
     let _ = std::fs::remove_file(&socket);
     Ok(())
 }
@@ -166,7 +167,7 @@ fn stop_signals() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// The socket at `path`. One that nobody answers at is left from a crash.
+/// Binds the socket at `path`, replacing a stale one that a crash left behind.
 fn local_socket(path: &Path) -> io::Result<UnixListener> {
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         std::fs::create_dir_all(parent)?;
@@ -189,7 +190,7 @@ fn wall() -> WallTime {
     WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// A witness has only the metrics of every member.
+/// The metrics of a witness, which are only those common to all members.
 struct WitnessMetrics(MemberMetrics);
 
 impl metrics::Source for WitnessMetrics {
@@ -204,7 +205,7 @@ impl metrics::Source for WitnessMetrics {
     }
 }
 
-/// A host without workers: it runs any site, because it does nothing with it.
+/// A host without workers. Accepts any site, because it forwards nothing.
 #[derive(Debug)]
 struct Witness {
     cluster: Cluster,

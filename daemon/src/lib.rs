@@ -1,4 +1,4 @@
-//! `sluiced`: the composition root. Node file and site file in, forwarded frames and an API out.
+//! The gateway daemon `sluiced`: reads the node file and site file, forwards frames and serves the API.
 //!
 //! A folder imports only from the folders below it in this table; `cargo run -p xtask -- tidy` checks that.
 //!
@@ -11,8 +11,8 @@
 //! | [`status`] | derives conditions from the state |
 //! | [`state`] | what the threads share |
 //!
-//! **Architecture invariant:** no thread of this crate waits for a worker, and no worker for one of
-//! them; every change of what workers run goes through the control thread.
+//! **Architecture invariant:** no thread of this crate waits for a worker, and no worker waits for one of them. Every
+//! change to the workers' tables goes through the control thread.
 #![forbid(unsafe_code)]
 
 pub mod api;

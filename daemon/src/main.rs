@@ -11,8 +11,8 @@ use daemon::startup::args::Args;
 use daemon::startup::exit::Exit;
 use daemon::startup::{host_setup, lifecycle, node_file};
 
-/// A change of a large site makes and drops some hundred thousand small objects: with the allocator of the C
-/// library that takes half as long again.
+/// A change to a large site allocates and frees some hundred thousand small objects, which takes 50% longer with the C
+/// library's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -28,7 +28,7 @@ fn main() -> ExitCode {
     }
     let result = if args.check_host {
         node_file::check_host(&args.config, args.output).map(|(text, exit)| {
-            // Nobody reads it any more: the exit code still says it.
+            // If stdout is closed, the exit code still reports the result.
             let _ = writeln!(std::io::stdout(), "{text}");
             exit
         })
@@ -40,9 +40,9 @@ fn main() -> ExitCode {
     };
     match result {
         Ok(exit) => exit.into(),
-        Err(ending) => {
-            let _ = writeln!(std::io::stderr(), "sluiced: {}", cut_long_words(&ending.to_string()));
-            ending.exit.into()
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "sluiced: {}", cut_long_words(&error.to_string()));
+            error.exit.into()
         }
     }
 }

@@ -5,10 +5,10 @@ use std::ops::RangeBounds;
 
 #[derive(Debug)]
 pub(crate) struct Facts<K, V, const LIMIT: usize> {
-    /// Each value, with the round in which it was last told.
+    /// Each value, with the resync round in which it was last set.
     entries: BTreeMap<K, (V, u32)>,
     round: u32,
-    /// Something found no room in this round.
+    /// Whether an insert was refused in this round because the map was full.
     pub(crate) has_overflowed: bool,
 }
 
@@ -38,7 +38,7 @@ impl<K: Ord + Clone, V: PartialEq, const LIMIT: usize> Facts<K, V, LIMIT> {
         self.has_overflowed = false;
     }
 
-    /// Removes what was not told in this round, and returns its keys.
+    /// Removes the entries that were not set in this round, and returns their keys.
     pub(crate) fn sweep(&mut self) -> Vec<K> {
         let stale = self.entries.extract_if(.., |_, (_, round)| *round != self.round);
         stale.map(|(key, _)| key).collect()

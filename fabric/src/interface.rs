@@ -1,4 +1,4 @@
-//! What a controller and a host tell each other.
+//! The messages exchanged between a controller and a host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -7,81 +7,79 @@ use bridge_model::compile::NextHop;
 use bridge_model::types::{IndividualMac, Name, VlanId, Vni};
 use ipnet::IpNet;
 
-/// From a controller. Each update sets or removes one fact, so repeating it does no harm and the order is free.
+/// A message from a controller. Each sets or removes one fact, so updates are idempotent and may come in any order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
-    /// The controller begins to tell everything again. What it has told stays in force until [`Self::Synced`].
-    /// A new session begins in this state.
+    /// Starts a full resync. Earlier state stays in force until [`Self::Synced`]. A new session begins in this state.
     Resync,
-    /// The controller has told everything. What it has not repeated since [`Self::Resync`] is removed.
+    /// Ends a resync. State that was not repeated since [`Self::Resync`] is removed.
     Synced,
-    /// The VNI of a bridge that has none in the site.
+    /// Sets the VNI of a bridge that has none in the site.
     Vni {
-        /// The bridge.
         bridge: Name,
-        /// `None` takes it back.
+        /// The VNI, or `None` to remove it.
         vni: Option<Vni>,
     },
-    /// A VTEP takes part in a VNI. The addresses of Sluice's own hosts are ignored.
+    /// Adds a VTEP to a VNI. The addresses of Sluice's own hosts are ignored.
     Peer(Vni, IpAddr),
-    /// It no longer does. MACs behind it are out of use until it is back.
+    /// Removes a VTEP from a VNI. MACs behind it are not used until it returns.
     PeerGone(Vni, IpAddr),
-    /// A MAC is behind peers of a VNI.
+    /// Sets the location of a remote MAC in a VNI.
     Mac(Vni, IndividualMac, RemoteMac),
-    /// It no longer is.
+    /// Removes a remote MAC.
     MacGone(Vni, IndividualMac),
-    /// The next hops of an underlay route; none removes it.
+    /// Sets the next hops of an underlay route. An empty list removes the route.
     Route(IpNet, Vec<NextHop>),
-    /// Whether the fabric can reach this host. A gateway that it cannot reach leaves its VLANs to one that it can.
+    /// Reports whether the fabric can reach this host. An unreachable gateway yields its VLANs to a reachable one.
     Health(Health),
-    /// Something that the operator has to put right.
+    /// Reports or clears a problem that the operator must fix.
     Problem {
-        /// What it is about. A later problem with the same subject replaces it.
+        /// The problem's key. A later problem with the same subject replaces it.
         subject: String,
-        /// The fault and its remedy; `None` when it is over.
+        /// The fault and its remedy, or `None` to clear it.
         message: Option<String>,
     },
 }
 
-/// Where a remote MAC is.
+/// The location and IP addresses of a remote MAC.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoteMac {
     /// One VTEP, or all those of a multihomed segment. A hash of the MAC picks among those that are peers.
     pub vteps: Vec<IpAddr>,
-    /// Its addresses, for ARP and ND suppression.
+    /// The MAC's IP addresses, for ARP and ND suppression.
     pub ips: Vec<IpAddr>,
 }
 
-/// The state of a controller. The text says what is wrong.
+/// The health of a controller. The text describes the fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It works.
+    /// The controller is working.
     Up,
-    /// No news arrives, but the fabric still sends to this host, as when a database is gone.
+    /// No updates arrive, but the fabric still sends to this host, as when a database is down.
     Stale(String),
-    /// The fabric has forgotten this host, as when all BGP sessions are down.
+    /// The fabric no longer sends to this host, as when all BGP sessions are down.
     Down(String),
 }
 
-/// To a controller.
+/// A message to a controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The first event of a session, and again whenever it changes.
+    /// This host's part of the site. Sent first in a session, and whenever it changes.
     Site(Site),
-    /// A MAC is behind a port of this host. It is told again if it returns after a controller had placed it elsewhere.
+    /// A MAC is behind a port of this host. Sent again if the MAC returns after a controller placed it elsewhere.
     Mac(Vni, IndividualMac),
-    /// It no longer is.
+    /// A MAC is no longer behind a port of this host.
     MacGone(Vni, IndividualMac),
-    /// The session has been told all local MACs. It comes once.
+    /// All local MACs have been sent. Sent once per session.
     Synced,
 }
 
 /// This host's part in the tunnel zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Site {
-    /// This host.
+    /// This host's name.
     pub host: Name,
-    /// The tunnel zone.
+    /// The tunnel zone's name.
     pub zone: Name,
     /// The address that external VTEPs send to: the host's `anycastVtep`, or else its own.
     pub vtep: IpAddr,
@@ -102,17 +100,17 @@ pub struct Site {
 /// An underlay link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Its interface, and behind a colon its VLAN.
+    /// The interface name, followed by `:VLAN` if the link is tagged.
     pub label: String,
     /// The kernel's name of the link's `kernel` tap.
     pub tap: Option<String>,
 }
 
-/// A bridge.
+/// A bridge, as a controller sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bridge {
     /// The VNI in force: the site's, or else the controller's.
     pub vni: Option<Vni>,
-    /// The VLANs that lead into it on this host, each with its gateway bridge.
+    /// The VLANs linked to the bridge on this host, each with its gateway bridge.
     pub vlans: Vec<(Name, VlanId)>,
 }

@@ -1,11 +1,11 @@
-//! What a host knows of an overlay that somebody else runs: peers, MACs and routes in, local MACs out.
+//! A host's state for an externally controlled overlay: it imports peers, MACs and routes, and exports local MACs.
 //!
 //! ```text
 //!   adapter or API client <-- Session --> Fabric --- Learned ---> the compiler
 //!                                           ^------- MacTable --> the MAC table
 //! ```
 //!
-//! [`Fabric`] decides, and has no I/O or clock. Adapters see only a [`Session`].
+//! [`Fabric`] holds the logic, and has no I/O or clock. Adapters see only a [`Session`].
 #![forbid(unsafe_code)]
 
 mod facts;
@@ -24,7 +24,7 @@ mod zone;
 pub use bridge_model::compile::NextHop;
 pub use interface::{Bridge, Event, Health, Link, RemoteMac, Site, Update};
 pub use ipnet::IpNet;
-pub use macs::{Bindings, MacKey, MacTable, Whereabouts};
+pub use macs::{Bindings, MacKey, MacLocation, MacTable};
 pub use session::{Hub, Session};
 pub use state::{Counts, Fabric};
 pub use zone::Zone;

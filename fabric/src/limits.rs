@@ -1,20 +1,20 @@
-//! How much a host takes from its controller.
+//! Limits on the state that a host accepts from its controller.
 
-/// External VTEPs. Each takes one of the host's 4,095 sets of counters.
+/// Maximum number of external VTEPs. Each takes one of the host's 4,095 counter slots.
 pub const VTEPS: usize = 2048;
-/// Pairs of VNI and VTEP.
+/// Maximum number of pairs of VNI and VTEP.
 pub const PEERS: usize = 262_144;
-/// Remote MACs.
+/// Maximum number of remote MACs.
 pub const MACS: usize = 1_000_000;
-/// VTEPs of one MAC, and next hops of one route.
+/// Maximum number of VTEPs per MAC, and of next hops per route.
 pub const PATHS: usize = 8;
-/// IP addresses of one MAC.
+/// Maximum number of IP addresses per MAC.
 pub const ADDRESSES: usize = 16;
-/// Routes.
+/// Maximum number of routes.
 pub const ROUTES: usize = 65_536;
-/// VNIs that the controller chooses.
+/// Maximum number of VNIs assigned by the controller.
 pub const VNIS: usize = 65_536;
-/// Problems that the controller reports.
+/// Maximum number of problems reported by the controller.
 pub const PROBLEMS: usize = 64;
-/// Characters that are kept of a controller's text.
+/// Maximum length of a controller's text, in characters.
 pub const TEXT: usize = 500;

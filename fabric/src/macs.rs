@@ -1,6 +1,7 @@
 //! Keeps the MAC table and the controller in agreement, one MAC at a time.
 //!
-//! The newer word wins: news from the controller moves a MAC, and so does a frame. Old news never takes a MAC back.
+//! The most recent information wins: a new update from the controller moves a MAC, and so does a frame. A repeated
+//! update never moves it back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -16,51 +17,51 @@ use crate::{Fabric, Health, RemoteMac, limits};
 /// A MAC in a VNI.
 pub type MacKey = (Vni, MacAddr);
 
-/// Which MAC has which IP address, in one VNI.
+/// The IP-to-MAC bindings of one VNI.
 pub type Bindings = BTreeMap<IpAddr, MacAddr>;
 
-/// Where the MAC table has a MAC.
+/// The location of a MAC in the MAC table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whereabouts {
-    /// It has no entry.
+pub enum MacLocation {
+    /// The table has no entry for the MAC.
     Unknown,
-    /// External VTEPs should send to this host for it.
+    /// External VTEPs should send the MAC's frames to this host.
     Local,
-    /// They should send to another host.
+    /// External VTEPs should send the MAC's frames to another Sluice host.
     OtherHost,
-    /// It is behind one of them.
+    /// The MAC is behind an external VTEP.
     External,
 }
 
 /// The host's MAC table.
 pub trait MacTable {
-    /// Where a MAC is.
-    fn locate(&self, key: MacKey) -> Whereabouts;
+    /// Returns the location of a MAC.
+    fn locate(&self, key: MacKey) -> MacLocation;
     /// Whether frames of a VNI can be sent to a VTEP.
     fn reaches(&self, vni: Vni, vtep: IpAddr) -> bool;
-    /// Puts a MAC behind a VTEP, where it does not age. False if the table refuses.
+    /// Installs a non-ageing entry for a MAC behind a VTEP. Returns false if the table refuses it.
     fn place(&mut self, key: MacKey, vtep: IpAddr) -> bool;
-    /// Undoes that, unless the MAC has moved.
+    /// Removes an entry installed by `place`, unless the MAC has since moved.
     fn withdraw(&mut self, key: MacKey);
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Macs {
     pub(crate) remote: Facts<MacKey, RemoteMac, { limits::MACS }>,
-    /// The VTEP that each was last placed behind.
+    /// The VTEP behind which each remote MAC was last installed.
     pub(crate) active: BTreeMap<MacKey, IpAddr>,
     pub(crate) local: BTreeSet<MacKey>,
-    /// `local` has been compared with the whole table.
+    /// Whether `local` has been compared with the whole table.
     pub(crate) is_complete: bool,
     is_scanned: bool,
-    /// To be looked at; true if it is to be placed again.
+    /// MACs to reconcile. The value is true if the MAC must be reinstalled.
     due: BTreeMap<MacKey, bool>,
-    /// Moved by the controller, and not yet placed.
-    news: BTreeSet<MacKey>,
+    /// MACs that the controller has moved and that are not installed yet.
+    moved: BTreeSet<MacKey>,
     pub(crate) refused: BTreeSet<MacKey>,
-    /// Since when each has been both local and remote.
+    /// MACs that are both local and remote, with the time since when.
     pub(crate) contested: BTreeMap<MacKey, Duration>,
-    /// VNIs whose MACs have changed since that was last asked.
+    /// VNIs whose MACs have changed since the last `take_changed`.
     changed: BTreeSet<Vni>,
 }
 
@@ -80,7 +81,7 @@ impl Macs {
         if self.remote.set(key, remote) {
             self.changed.insert(key.0);
             if is_move {
-                self.news.insert(key);
+                self.moved.insert(key);
                 self.due.insert(key, true);
             }
         }
@@ -99,18 +100,18 @@ impl Macs {
         self.refused.remove(&key);
         let Some(vtep) = usable.max_by_key(|vtep| weight(key.1, *vtep)) else {
             if vteps.is_empty() {
-                self.news.remove(&key);
+                self.moved.remove(&key);
             }
             if self.active.remove(&key).is_some() {
                 table.withdraw(key);
             }
             return;
         };
-        let is_due = self.news.remove(&key)
+        let is_due = self.moved.remove(&key)
             || match table.locate(key) {
-                Whereabouts::Unknown => true,
-                Whereabouts::External => is_again || self.active.get(&key) != Some(&vtep),
-                Whereabouts::Local | Whereabouts::OtherHost => false,
+                MacLocation::Unknown => true,
+                MacLocation::External => is_again || self.active.get(&key) != Some(&vtep),
+                MacLocation::Local | MacLocation::OtherHost => false,
             };
         if is_due && table.place(key, vtep) {
             self.active.insert(key, vtep);
@@ -122,12 +123,12 @@ impl Macs {
 }
 
 impl Fabric {
-    /// The table's entry of a MAC may have changed.
+    /// Queues a MAC for reconciliation, because its table entry may have changed.
     pub fn touch(&mut self, key: MacKey) {
         self.macs.due.entry(key).or_insert(false);
     }
 
-    /// The bridge ports of a VNI have changed, so all its known MACs are looked at again.
+    /// Queues all known MACs of a VNI, because its bridge ports have changed.
     pub fn touch_vni(&mut self, vni: Vni) {
         let Macs { remote, local, due, changed, .. } = &mut self.macs;
         let keys = remote.range(all_of(vni)).map(|(key, _)| key).chain(local.range(all_of(vni)));
@@ -135,30 +136,30 @@ impl Fabric {
         changed.insert(vni);
     }
 
-    /// Every local MAC of the table has been [touched](Self::touch).
-    pub fn note_scanned(&mut self) {
+    /// Records that every local MAC of the table has been [touched](Self::touch).
+    pub fn mark_scanned(&mut self) {
         self.macs.is_scanned = true;
     }
 
-    /// Tries again what the table has refused.
+    /// Queues the MACs that the table refused for another attempt.
     pub fn retry(&mut self) {
         self.macs.due.extend(self.macs.refused.iter().map(|key| (*key, true)));
     }
 
-    /// Looks at up to `most` MACs. True if more are waiting.
-    pub fn reconcile(&mut self, now: Duration, table: &mut impl MacTable, most: usize) -> bool {
+    /// Reconciles up to `limit` queued MACs. Returns true if more may be queued.
+    pub fn reconcile(&mut self, now: Duration, table: &mut impl MacTable, limit: usize) -> bool {
         let macs = &mut self.macs;
-        for _ in 0..most {
+        for _ in 0..limit {
             let Some((key, is_again)) = macs.due.pop_first() else {
                 macs.is_complete = macs.is_scanned;
                 return false;
             };
             macs.place(key, is_again, table);
-            let is_local = table.locate(key) == Whereabouts::Local;
+            let is_local = table.locate(key) == MacLocation::Local;
             let has_changed =
                 if is_local { macs.local.insert(key) } else { macs.local.remove(&key) };
             if let Some(outbox) = self.outbox.as_mut().filter(|_| has_changed) {
-                outbox.note(key, is_local);
+                outbox.record(key, is_local);
             }
             if is_local && macs.remote.get(&key).is_some() {
                 macs.contested.entry(key).or_insert(now);
@@ -169,13 +170,14 @@ impl Fabric {
         true
     }
 
-    /// The VNIs whose [bindings](Self::bindings) or [multihomed VTEPs](Self::multihomed) may have changed since the last
-    /// call, a change of health aside.
+    /// Takes the VNIs whose [bindings](Self::bindings) or [multihomed VTEPs](Self::multihomed) may have changed since
+    /// the last call. Changes of health are not included.
     pub fn take_changed(&mut self) -> BTreeSet<Vni> {
         std::mem::take(&mut self.macs.changed)
     }
 
-    /// The addresses that are certain enough to answer for: each has one MAC, by the word of a controller that is up.
+    /// Returns the bindings that are safe for ARP and ND suppression: addresses with exactly one MAC, and only while
+    /// the controller is up.
     pub fn bindings(&self, vni: Vni) -> Bindings {
         if self.health() != Health::Up || !self.derived.bridges.contains_key(&vni) {
             return Bindings::new();
@@ -195,7 +197,7 @@ impl Fabric {
         groups.filter(|vteps| vteps.len() > 1).flatten().copied().collect()
     }
 
-    /// The controller's MACs, ascending, each with the VTEP that was picked.
+    /// Iterates over the controller's MACs in ascending order, each with the VTEP in use.
     pub fn remote_macs(
         &self,
         range: impl RangeBounds<MacKey>,
@@ -206,7 +208,7 @@ impl Fabric {
             .map(|(key, remote)| (*key, remote, self.macs.active.get(key).copied()))
     }
 
-    /// The MACs that the controller is told, ascending.
+    /// Iterates over the local MACs that are advertised to the controller, in ascending order.
     pub fn local_macs(&self, range: impl RangeBounds<MacKey>) -> impl Iterator<Item = MacKey> {
         self.macs.local.range(range).copied()
     }

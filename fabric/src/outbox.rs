@@ -1,4 +1,4 @@
-//! What a controller has yet to hear. It holds one state for each MAC, so a slow reader cannot make it grow.
+//! Events queued for a controller. There is at most one per MAC, so a slow reader cannot make the queue grow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,40 +6,40 @@ use bridge_model::types::IndividualMac;
 
 use crate::{Event, MacKey, Site};
 
-/// The most MACs in one batch of events.
+/// Maximum number of MACs in one batch of events.
 const BATCH: usize = 4000;
 
 #[derive(Debug)]
 pub(crate) struct Outbox {
     pub(crate) is_site_due: bool,
     is_synced_due: bool,
-    macs: BTreeMap<MacKey, News>,
+    macs: BTreeMap<MacKey, MacChange>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum News {
-    Came,
-    Went,
-    Returned,
+enum MacChange {
+    Added,
+    Removed,
+    Readded,
 }
 
 impl Outbox {
     pub(crate) fn new(local: &BTreeSet<MacKey>) -> Self {
-        let macs = local.iter().map(|key| (*key, News::Came)).collect();
+        let macs = local.iter().map(|key| (*key, MacChange::Added)).collect();
         Self { is_site_due: true, is_synced_due: true, macs }
     }
 
-    /// A MAC has become local, or has ceased to be.
-    pub(crate) fn note(&mut self, key: MacKey, is_local: bool) {
+    /// Records that a MAC has become local, or is no longer local.
+    pub(crate) fn record(&mut self, key: MacKey, is_local: bool) {
         match (self.macs.get(&key), is_local) {
-            (None, true) => self.macs.insert(key, News::Came),
-            (Some(_), true) => self.macs.insert(key, News::Returned),
-            (Some(News::Came), false) => self.macs.remove(&key),
-            (_, false) => self.macs.insert(key, News::Went),
+            (None, true) => self.macs.insert(key, MacChange::Added),
+            (Some(_), true) => self.macs.insert(key, MacChange::Readded),
+            (Some(MacChange::Added), false) => self.macs.remove(&key),
+            (_, false) => self.macs.insert(key, MacChange::Removed),
         };
     }
 
-    /// `is_complete`: all local MACs are known.
+    /// Whether any event is pending. `is_complete` says whether all local MACs are known.
     pub(crate) fn has_events(&self, is_complete: bool) -> bool {
         self.is_site_due || !self.macs.is_empty() || self.is_synced_due && is_complete
     }
@@ -49,8 +49,8 @@ impl Outbox {
         if std::mem::take(&mut self.is_site_due) {
             events.push(Event::Site(site.clone()));
         }
-        for ((vni, mac), news) in std::iter::from_fn(|| self.macs.pop_first()).take(BATCH) {
-            let event = if news == News::Went { Event::MacGone } else { Event::Mac };
+        for ((vni, mac), change) in std::iter::from_fn(|| self.macs.pop_first()).take(BATCH) {
+            let event = if change == MacChange::Removed { Event::MacGone } else { Event::Mac };
             events.extend(IndividualMac::try_from(mac).map(|mac| event(vni, mac)));
         }
         if is_complete && self.macs.is_empty() && std::mem::take(&mut self.is_synced_due) {

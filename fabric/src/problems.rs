@@ -10,19 +10,19 @@ use bridge_model::types::{MacAddr, Vni};
 
 use crate::{Fabric, Health, limits};
 
-/// A move takes a controller less time than this.
+/// A MAC that is both local and remote for this long is a duplicate. A controller completes a move sooner.
 const DUPLICATE_AFTER: Duration = Duration::from_secs(10);
-/// How many cases one condition names.
-const NAMED: usize = 5;
+/// Maximum number of cases listed in one condition.
+const MAX_LISTED: usize = 5;
 
 fn summary(mut cases: impl Iterator<Item = String>, separator: &str) -> Option<String> {
-    let named: Vec<String> = cases.by_ref().take(NAMED).collect();
+    let named: Vec<String> = cases.by_ref().take(MAX_LISTED).collect();
     let more = if cases.next().is_some() { " (and more)" } else { "" };
     (!named.is_empty()).then(|| named.join(separator) + more)
 }
 
 impl Fabric {
-    /// What is wrong: at most one message for each reason.
+    /// Returns the current conditions, with at most one message per reason.
     pub fn conditions(&self, now: Duration) -> Vec<(Reason, String)> {
         let source = self.zone.source.name();
         let health = match self.health() {
@@ -76,7 +76,8 @@ impl Fabric {
             .filter(move |vni| !known.contains(vni))
     }
 
-    /// FRR hands over only the VNIs that the host has, so with EVPN this is the only sign of a wrong one.
+    /// Lists the bridges whose VNI has no EVPN peer. FRR reports only the VNIs that the host has, so this is the only
+    /// sign of a wrong VNI.
     fn without_peers(&self) -> impl Iterator<Item = String> {
         let applies = self.zone.source == ControlPlane::Evpn && matches!(self.health(), Health::Up);
         applies.then_some(&self.site.bridges).into_iter().flatten().filter_map(|(name, bridge)| {

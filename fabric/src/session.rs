@@ -8,22 +8,22 @@ use tokio::sync::Notify;
 
 use crate::{Event, Fabric, Update, Zone};
 
-/// The host's side.
+/// The host's handle to the shared fabric state.
 #[derive(Debug, Default)]
 pub struct Hub {
     inner: Mutex<Inner>,
-    news: Notify,
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     fabric: Option<Fabric>,
-    /// The number of the only session that counts.
+    /// The number of the current session. Older sessions are ignored.
     session: u64,
 }
 
 impl Hub {
-    /// Follows the site. True if the zone or its control plane is another one, so that all is forgotten.
+    /// Applies the site's zone. Returns true if the zone or its control plane changed, which discards all state.
     pub fn configure(&self, zone: Option<Zone>) -> bool {
         let mut inner = self.inner.lock();
         match (&mut inner.fabric, zone) {
@@ -36,35 +36,35 @@ impl Hub {
             }
             (_, zone) => {
                 *inner = Inner { fabric: zone.map(Fabric::new), session: inner.session + 1 };
-                self.news.notify_waiters();
+                self.changed.notify_waiters();
                 true
             }
         }
     }
 
-    /// Works on the state; `None` if the host has no control plane.
+    /// Runs `work` on the fabric state. Returns `None` if the host has no control plane.
     pub fn with<T>(&self, work: impl FnOnce(&mut Fabric) -> T) -> Option<T> {
         let mut inner = self.inner.lock();
         let fabric = inner.fabric.as_mut()?;
         let result = work(fabric);
         if fabric.has_events() {
-            self.news.notify_waiters();
+            self.changed.notify_waiters();
         }
         MutexGuard::unlock_fair(inner);
         Some(result)
     }
 
-    /// Begins a session and ends the one before it; `None` unless the host has this control plane.
+    /// Starts a session and ends the previous one. Returns `None` unless the host has this control plane.
     pub fn attach(self: &Arc<Self>, source: ControlPlane) -> Option<Session> {
         let mut inner = self.inner.lock();
         inner.fabric.as_mut().filter(|fabric| fabric.zone.source == source)?.begin_session();
         inner.session += 1;
-        self.news.notify_waiters();
+        self.changed.notify_waiters();
         Some(Session { hub: Arc::clone(self), number: inner.session })
     }
 }
 
-/// A controller's side. When it is dropped, the host goes on with what it was told.
+/// A controller's handle to the fabric state. When it is dropped, the host keeps the state that it received.
 #[derive(Debug)]
 pub struct Session {
     hub: Arc<Hub>,
@@ -77,12 +77,12 @@ impl Session {
         fabric.as_mut().filter(|_| *session == self.number).map(work)
     }
 
-    /// Tells the host, which sees all of `updates` or none. A session that is over is ignored.
+    /// Applies `updates` atomically. Does nothing if the session has ended.
     pub fn send(&self, updates: impl IntoIterator<Item = Update>) {
         self.with(|fabric| updates.into_iter().for_each(|update| fabric.update(update)));
     }
 
-    /// Waits for events. Cancelling it loses none.
+    /// Waits for events. Cancel-safe.
     pub async fn events(&self) -> Vec<Event> {
         self.until(|| self.with(Fabric::events).filter(|events| !events.is_empty())).await
     }
@@ -92,18 +92,18 @@ impl Session {
         self.with(|_| ()).is_none()
     }
 
-    /// Waits until it [is over](Self::is_over).
+    /// Waits until the session [is over](Self::is_over).
     pub async fn over(&self) {
         self.until(|| self.is_over().then_some(())).await;
     }
 
-    async fn until<T>(&self, look: impl Fn() -> Option<T>) -> T {
+    async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
         loop {
-            let news = self.hub.news.notified();
-            if let Some(found) = look() {
+            let changed = self.hub.changed.notified();
+            if let Some(found) = check() {
                 return found;
             }
-            news.await;
+            changed.await;
         }
     }
 }

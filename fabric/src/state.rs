@@ -1,4 +1,4 @@
-//! All that one controller has told a host.
+//! The state that a host has received from its controller.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use crate::{Event, Health, NextHop, RemoteMac, Site, Update, Zone, limits};
 #[derive(Debug)]
 pub struct Fabric {
     pub(crate) zone: Zone,
-    /// What the controller is told.
+    /// This host's part of the site, as sent to the controller.
     pub(crate) site: Site,
     pub(crate) vnis: Facts<Name, Vni, { limits::VNIS }>,
     pub(crate) peers: Facts<(Vni, IpAddr), (), { limits::PEERS }>,
@@ -27,13 +27,13 @@ pub struct Fabric {
     pub(crate) reported: Facts<String, String, { limits::PROBLEMS }>,
     pub(crate) macs: Macs,
     pub(crate) derived: Derived,
-    /// `derived` has to be made again.
+    /// Whether `derived` must be recomputed.
     pub(crate) is_outdated: bool,
-    /// `None` without a session.
+    /// Events queued for the controller; `None` without a session.
     pub(crate) outbox: Option<Outbox>,
     progress: Progress,
     health: Health,
-    /// `health` is that of an earlier session.
+    /// Whether `health` was set by an earlier session.
     is_health_inherited: bool,
 }
 
@@ -44,23 +44,23 @@ enum Progress {
     Resyncing,
 }
 
-/// How much a host knows.
+/// Sizes of the fabric state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counts {
-    /// External VTEPs.
+    /// Number of external VTEPs.
     pub vteps: usize,
-    /// MACs from the controller.
+    /// Number of MACs received from the controller.
     pub remote_macs: usize,
-    /// Those of them that were placed behind a peer.
+    /// Number of remote MACs installed behind a peer.
     pub active_macs: usize,
-    /// MACs for the controller.
+    /// Number of MACs advertised to the controller.
     pub local_macs: usize,
-    /// Routes.
+    /// Number of routes.
     pub routes: usize,
 }
 
-/// A controller's text, fit for a log line.
-fn tame(text: &str) -> String {
+/// Truncates and escapes a controller's text for use in a log line.
+fn sanitize(text: &str) -> String {
     Escaped(&text.chars().take(limits::TEXT).collect::<String>()).to_string()
 }
 
@@ -89,11 +89,11 @@ impl Fabric {
         self.update(Update::Resync);
     }
 
-    /// The controller is gone, for this reason. What it has told stays in force.
+    /// Ends the session for the reason `why`. The controller's state stays in force.
     pub fn end_session(&mut self, why: &str) {
         self.outbox = None;
         if !matches!(self.health, Health::Down(_)) {
-            self.health = Health::Stale(tame(why));
+            self.health = Health::Stale(sanitize(why));
         }
     }
 
@@ -115,17 +115,17 @@ impl Fabric {
                 self.is_health_inherited = false;
                 self.health = match health {
                     Health::Up => Health::Up,
-                    Health::Stale(why) => Health::Stale(tame(&why)),
-                    Health::Down(why) => Health::Down(tame(&why)),
+                    Health::Stale(why) => Health::Stale(sanitize(&why)),
+                    Health::Down(why) => Health::Down(sanitize(&why)),
                 };
             }
             Update::Problem { subject, message } => {
-                self.reported.set(tame(&subject), message.as_deref().map(tame));
+                self.reported.set(sanitize(&subject), message.as_deref().map(sanitize));
             }
         }
     }
 
-    /// Hosts tell each other of their own MACs, so the controller's word on those does not count.
+    /// Normalises a remote MAC. VTEPs of Sluice hosts are dropped, because hosts exchange their own MACs by MAC sync.
     fn external(&self, RemoteMac { mut vteps, mut ips }: RemoteMac) -> Option<RemoteMac> {
         vteps.retain(|vtep| !self.zone.site.host_vteps.contains(vtep));
         ips.retain(|ip| {
@@ -160,17 +160,17 @@ impl Fabric {
         self.macs.sweep();
     }
 
-    pub(crate) fn tell_site(&mut self) {
+    pub(crate) fn queue_site_event(&mut self) {
         if let Some(outbox) = &mut self.outbox {
             outbox.is_site_due = true;
         }
     }
 
-    /// Says whether the host could deliver or hand on what is sent to its anycast address.
+    /// Sets whether the host can deliver or forward traffic sent to its anycast address.
     pub fn set_ready(&mut self, is_ready: bool) {
         let attracts = is_ready && self.site.vtep != self.site.own_vtep && !self.is_down();
         if std::mem::replace(&mut self.site.attracts, attracts) != attracts {
-            self.tell_site();
+            self.queue_site_event();
         }
     }
 
@@ -183,17 +183,16 @@ impl Fabric {
         outbox.map(|outbox| outbox.take(&self.site, self.macs.is_complete)).unwrap_or_default()
     }
 
-    /// The zone.
     pub const fn zone(&self) -> &Zone {
         &self.zone
     }
 
-    /// What the controller is told of this host.
+    /// Returns this host's part of the site, as sent to the controller.
     pub const fn site(&self) -> &Site {
         &self.site
     }
 
-    /// Whether the controller has told everything.
+    /// Whether the controller has completed its sync.
     pub fn is_synced(&self) -> bool {
         self.progress == Progress::Synced
     }
@@ -203,7 +202,7 @@ impl Fabric {
         self.progress == Progress::Starting || matches!(self.health, Health::Down(_))
     }
 
-    /// The controller's own word, except that a host is down until it has been told everything once.
+    /// Returns the health that the controller reported, except that it is down until the first sync completes.
     pub fn health(&self) -> Health {
         match (self.progress, self.health.clone()) {
             (Progress::Starting, Health::Up) => {
@@ -214,7 +213,7 @@ impl Fabric {
         }
     }
 
-    /// How much is known.
+    /// Returns the sizes of the state.
     pub fn counts(&self) -> Counts {
         Counts {
             vteps: self.derived.learned.tunnels.len(),
@@ -225,7 +224,7 @@ impl Fabric {
         }
     }
 
-    /// Peers, ascending.
+    /// Iterates over the peers in `range`, in ascending order.
     pub fn peers(
         &self,
         range: impl RangeBounds<(Vni, IpAddr)>,
@@ -233,7 +232,7 @@ impl Fabric {
         self.peers.range(range).map(|(key, ())| *key)
     }
 
-    /// Routes, ascending.
+    /// Iterates over the routes in `range`, in ascending order.
     pub fn routes(
         &self,
         range: impl RangeBounds<IpNet>,
@@ -242,7 +241,7 @@ impl Fabric {
     }
 }
 
-/// The lowest distinct values, so that their order makes no difference.
+/// Keeps the `limit` lowest distinct values, so that the result is independent of input order.
 fn at_most<T: Ord>(values: Vec<T>, limit: usize) -> Vec<T> {
     let mut lowest: Vec<T> = BTreeSet::from_iter(values).into_iter().take(limit).collect();
     lowest.shrink_to_fit();

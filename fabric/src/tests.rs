@@ -47,17 +47,17 @@ fn behind(number: u32, vteps: &[u32]) -> Update {
 #[derive(Default)]
 struct Table {
     learned: Arc<Learned>,
-    /// `None` is a local port.
+    /// The VTEP of each MAC, or `None` for a local port.
     entries: BTreeMap<MacKey, Option<IpAddr>>,
     writes: usize,
 }
 
 impl MacTable for Table {
-    fn locate(&self, key: MacKey) -> Whereabouts {
+    fn locate(&self, key: MacKey) -> MacLocation {
         match self.entries.get(&key) {
-            None => Whereabouts::Unknown,
-            Some(None) => Whereabouts::Local,
-            Some(Some(_)) => Whereabouts::External,
+            None => MacLocation::Unknown,
+            Some(None) => MacLocation::Local,
+            Some(Some(_)) => MacLocation::External,
         }
     }
 
@@ -73,7 +73,7 @@ impl MacTable for Table {
 
     fn withdraw(&mut self, key: MacKey) {
         self.writes += 1;
-        if self.locate(key) == Whereabouts::External {
+        if self.locate(key) == MacLocation::External {
             self.entries.remove(&key);
         }
     }
@@ -93,15 +93,15 @@ impl Host {
         let site = Arc::new(site::parse("site.yaml", site).unwrap());
         let mut fabric = Fabric::new(Zone::of(&site, &"a".parse().unwrap(), |_| None).unwrap());
         fabric.begin_session();
-        fabric.note_scanned();
+        fabric.mark_scanned();
         assert!(fabric.is_down());
         let mut host = Self { fabric, table: Table::default() };
-        host.tell(updates.into_iter().chain([Update::Synced]));
+        host.apply(updates.into_iter().chain([Update::Synced]));
         assert!(matches!(host.fabric.events()[..], [Event::Site(_), Event::Synced]));
         host
     }
 
-    fn tell(&mut self, updates: impl IntoIterator<Item = Update>) {
+    fn apply(&mut self, updates: impl IntoIterator<Item = Update>) {
         updates.into_iter().for_each(|update| self.fabric.update(update));
         let learned = self.fabric.learned();
         if !Arc::ptr_eq(&learned, &self.table.learned) {
@@ -111,12 +111,12 @@ impl Host {
         while self.fabric.reconcile(Duration::ZERO, &mut self.table, 7) {}
     }
 
-    /// A MAC is learned on a local port, or its entry is lost.
+    /// Learns a MAC on a local port, or removes its entry.
     fn set_local(&mut self, number: u32, is_local: bool) {
         self.table.entries.remove(&key(number));
         self.table.entries.extend(is_local.then_some((key(number), None)));
         self.fabric.touch(key(number));
-        self.tell([]);
+        self.apply([]);
     }
 
     fn reasons(&self, seconds: u64) -> Vec<Reason> {
@@ -129,25 +129,25 @@ impl Host {
 }
 
 #[test]
-fn a_restart_of_the_controller_touches_only_what_has_gone_meanwhile() {
+fn controller_restart_rewrites_only_the_removed_macs() {
     let all = |count| (0..count).map(|number| behind(number, &[9])).chain([peer(9)]);
     let mut host = Host::new(all(1000));
     host.fabric.end_session("gone");
     host.fabric.begin_session();
-    host.tell(all(999));
+    host.apply(all(999));
     assert_eq!((host.table.writes, host.reasons(0)), (1000, vec![Reason::ControllerStale]));
-    host.tell([Update::Synced]);
+    host.apply([Update::Synced]);
     assert_eq!((host.table.writes, host.table.entries.len(), host.reasons(0)), (1001, 999, vec![]));
 }
 
 #[test]
-fn news_takes_a_local_mac_and_old_news_is_a_duplicate() {
+fn new_update_moves_a_local_mac_but_a_repeated_one_is_a_duplicate() {
     let mut host = Host::new([peer(8), behind(1, &[8])]);
     host.set_local(1, true);
-    host.tell([peer(9), behind(1, &[8])]);
+    host.apply([peer(9), behind(1, &[8])]);
     assert_eq!(host.fabric.events(), [Event::Mac(vni(1), mac(1))]);
     assert_eq!((host.reasons(9), host.reasons(10)), (vec![], vec![Reason::FabricMacDuplicate]));
-    host.tell([behind(1, &[9])]);
+    host.apply([behind(1, &[9])]);
     assert_eq!(host.fabric.events(), [Event::MacGone(vni(1), mac(1))]);
     assert_eq!((host.table.entries[&key(1)], host.reasons(10)), (Some(ip(9)), vec![]));
 }
@@ -160,12 +160,12 @@ fn multihomed_macs_are_spread_and_leave_a_lost_vtep() {
         |host: &Host| host.table.entries.values().flatten().copied().collect::<BTreeSet<_>>();
     assert_eq!(used(&host), [ip(8), ip(9)].into());
     assert_eq!(used(&host), host.fabric.multihomed(vni(1)));
-    host.tell([Update::PeerGone(vni(1), ip(8))]);
+    host.apply([Update::PeerGone(vni(1), ip(8))]);
     assert_eq!((used(&host), host.table.entries.len()), ([ip(9)].into(), 64));
 }
 
 #[test]
-fn only_certain_addresses_are_answered_for() {
+fn bindings_exclude_ambiguous_addresses_and_need_a_live_controller() {
     let mut host = Host::new([1, 2, 102].map(|number| behind(number, &[9])));
     assert_eq!(host.fabric.bindings(vni(1)), [(ip(1001), mac(1).get())].into());
     host.fabric.end_session("gone");
@@ -173,38 +173,38 @@ fn only_certain_addresses_are_answered_for() {
 }
 
 #[test]
-fn a_vni_is_used_once_a_bridge_has_it_and_not_while_it_is_disputed() {
+fn vni_peers_are_used_only_if_exactly_one_bridge_has_the_vni() {
     let choose = |raw| [Update::Vni { bridge: "db".parse().unwrap(), vni: Some(vni(raw)) }];
     let state = |host: &Host| (host.table.learned.tunnels.len(), host.reasons(0));
     let mut host = Host::new([peer(2), peer(8), Update::Peer(vni(2), ip(9))]);
     assert_eq!(state(&host), (1, vec![Reason::FabricVniUnknown]));
-    host.tell(choose(2));
+    host.apply(choose(2));
     assert_eq!(state(&host), (2, vec![]));
     assert!(
         matches!(&host.fabric.events()[..], [Event::Site(site)] if site.bridges["db"].vni == Some(vni(2)))
     );
-    host.tell(choose(1));
+    host.apply(choose(1));
     assert_eq!(state(&host), (0, vec![Reason::ControllerProblem, Reason::FabricVniUnknown]));
 }
 
 #[test]
-fn a_renumbered_bridge_loses_its_peers_before_the_controller_hears_of_it() {
+fn changing_a_bridges_vni_drops_its_peers_immediately() {
     let learned = Host::new([peer(8)]).fabric.learned();
     let bridges_with_peers = |text: &str| {
         let site = site::parse("site.yaml", text).unwrap();
-        learned.over(&site).tunnels.values().map(|tunnel| tunnel.bridges.len()).sum::<usize>()
+        learned.merge_into(&site).tunnels.values().map(|tunnel| tunnel.bridges.len()).sum::<usize>()
     };
     assert_eq!(bridges_with_peers(SITE), 1);
     assert_eq!(bridges_with_peers(&SITE.replace("vni: 1", "vni: 2")), 0);
 }
 
 #[test]
-fn an_evpn_bridge_that_only_sluice_hosts_have_is_reported_while_bgp_is_up() {
+fn evpn_bridge_without_external_peers_is_reported_while_bgp_is_up() {
     let alone = || Host::of(&SITE.replace("api", "evpn"), [peer(2)]);
     let mut host = alone();
     let message = "no external VTEP has VNI 1 of bridges/web".to_owned();
     assert_eq!(host.fabric.conditions(Duration::ZERO), [(Reason::FabricNoPeers, message)]);
-    host.tell([peer(9)]);
+    host.apply([peer(9)]);
     assert_eq!(host.reasons(0), []);
 
     let mut host = alone();
@@ -213,7 +213,7 @@ fn an_evpn_bridge_that_only_sluice_hosts_have_is_reported_while_bgp_is_up() {
 }
 
 #[test]
-fn past_a_limit_what_is_in_use_stays() {
+fn exceeding_a_limit_keeps_existing_peers_and_routes() {
     let route = |number| {
         Update::Route(ip(number).into(), vec![NextHop { link: "up".to_owned(), address: ip(3) }])
     };
@@ -221,7 +221,7 @@ fn past_a_limit_what_is_in_use_stays() {
         let mut host = Host::new((10..).take(limit).map(update));
         let before = (host.fabric.learned(), host.fabric.counts());
         assert_eq!(host.reasons(0), []);
-        host.tell([update(9)]);
+        host.apply([update(9)]);
         assert_eq!(host.reasons(0), [Reason::FabricLimit]);
         assert!((host.fabric.learned(), host.fabric.counts()) == before);
     }
@@ -231,30 +231,30 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn table_and_controller_agree_after_any_history(steps in prop::collection::vec((0..9, 0..3_u32, 8..10_u32), 0..80)) {
-        let (mut host, mut heard) = (Host::new([]), BTreeSet::new());
+    fn mac_table_and_controller_agree_after_any_update_sequence(steps in prop::collection::vec((0..9, 0..3_u32, 8..10_u32), 0..80)) {
+        let (mut host, mut advertised) = (Host::new([]), BTreeSet::new());
         for (kind, number, vtep) in steps.into_iter().chain([(8, 0, 0)]) {
             match kind {
-                0 => host.tell([peer(vtep)]),
-                1 => host.tell([Update::PeerGone(vni(1), ip(vtep))]),
-                2 => host.tell([behind(number, &[vtep])]),
-                3 => host.tell([Update::MacGone(vni(1), mac(number))]),
-                4 => host.tell([Update::Resync]),
-                5 => host.tell([Update::Synced]),
+                0 => host.apply([peer(vtep)]),
+                1 => host.apply([Update::PeerGone(vni(1), ip(vtep))]),
+                2 => host.apply([behind(number, &[vtep])]),
+                3 => host.apply([Update::MacGone(vni(1), mac(number))]),
+                4 => host.apply([Update::Resync]),
+                5 => host.apply([Update::Synced]),
                 6 | 7 => host.set_local(number, kind == 6),
                 _ => for event in host.fabric.events() {
                     match event {
-                        Event::Mac(vni, mac) => drop(heard.insert((vni, mac.get()))),
-                        Event::MacGone(vni, mac) => prop_assert!(heard.remove(&(vni, mac.get()))),
+                        Event::Mac(vni, mac) => drop(advertised.insert((vni, mac.get()))),
+                        Event::MacGone(vni, mac) => prop_assert!(advertised.remove(&(vni, mac.get()))),
                         Event::Site(_) | Event::Synced => {}
                     }
                 },
             }
         }
-        let told = host.fabric.remote_macs(..).map(|(key, remote, _)| (key, remote.vteps[0]));
-        let usable = told.filter(|(_, vtep)| host.table.reaches(vni(1), *vtep));
+        let received = host.fabric.remote_macs(..).map(|(key, remote, _)| (key, remote.vteps[0]));
+        let usable = received.filter(|(_, vtep)| host.table.reaches(vni(1), *vtep));
         let mut expected: BTreeMap<_, _> = usable.map(|(key, vtep)| (key, Some(vtep))).collect();
-        expected.extend(heard.into_iter().map(|key| (key, None)));
+        expected.extend(advertised.into_iter().map(|key| (key, None)));
         prop_assert_eq!(&host.table.entries, &expected);
     }
 }

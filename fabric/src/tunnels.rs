@@ -1,4 +1,4 @@
-//! From a controller's peers, VNIs and routes to what the compiler adds to the site.
+//! Derives, from a controller's peers, VNIs and routes, the objects that the compiler adds to the site.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,13 +16,13 @@ pub(crate) struct Derived {
     pub(crate) learned: Arc<Learned>,
     /// The VNIs whose peers are used, with their bridges.
     pub(crate) bridges: BTreeMap<Vni, Name>,
-    /// What was left out, and why.
+    /// Messages about updates that are not used, with the reason.
     pub(crate) problems: Vec<String>,
     pub(crate) has_too_many_vteps: bool,
 }
 
 impl Fabric {
-    /// What the compiler adds to the site. It is the same `Arc` for as long as nothing in it changes.
+    /// Returns the objects that the compiler adds to the site. The `Arc` stays the same while they are unchanged.
     pub fn learned(&mut self) -> Arc<Learned> {
         if std::mem::take(&mut self.is_outdated) {
             let (mut learned, mut derived) = (Learned::default(), Derived::default());
@@ -35,7 +35,7 @@ impl Fabric {
             self.derived = derived;
             if self.site != site {
                 self.site = site;
-                self.tell_site();
+                self.queue_site_event();
             }
         }
         Arc::clone(&self.derived.learned)
@@ -46,7 +46,7 @@ impl Fabric {
         let all = self.zone.topology.bridges.values();
         let mut owners: BTreeMap<Vni, &Name> =
             all.filter_map(|bridge| Some((bridge.vni?, &bridge.name))).collect();
-        // Where the controller and the site disagree on a VNI, its peers may be those of another network.
+        // If the controller and the site disagree on a VNI, its peers may belong to another network.
         let mut disputed = BTreeSet::new();
         for (name, &vni) in self.vnis.range(..) {
             let why = match (site.bridges.get_mut(name), owners.get(&vni)) {
@@ -133,7 +133,7 @@ impl Fabric {
         }
     }
 
-    /// Only routes that cover a peer, so that the others come and go without a compile.
+    /// Adds only the routes that cover a peer, so that changes to other routes cause no compile.
     fn add_routes(&self, learned: &mut Learned, derived: &mut Derived) {
         let site = &self.zone.site;
         let all: BTreeMap<_, _> = self.routes(..).map(|(to, via)| (*to, via)).collect();

@@ -11,17 +11,17 @@ use crate::{Bridge, Link, Site};
 /// A host's tunnel zone with a control plane.
 #[derive(Clone, Debug)]
 pub struct Zone {
-    /// Its control plane.
+    /// The zone's control plane.
     pub source: ControlPlane,
-    /// The host's part in it, without the controller's VNIs.
+    /// The host's part of the zone, without the controller's VNIs.
     pub site: Site,
     pub(crate) topology: Arc<Topology>,
-    /// What is wrong with the site.
+    /// Configuration problems found in the site.
     pub(crate) problems: Vec<String>,
 }
 
 impl Zone {
-    /// That of `host`, if it has one. `tap` gives the kernel's name of an interface.
+    /// Returns the controlled zone of `host`, if it has one. `tap` maps an interface to its kernel name.
     pub fn of(
         topology: &Arc<Topology>,
         host: &Name,
@@ -85,7 +85,7 @@ fn bridges(topology: &Topology, host: &Name) -> BTreeMap<Name, Bridge> {
     described.collect()
 }
 
-/// A bridge whose frames a sibling could not hand on.
+/// Describes a bridge of this host that a sibling lacks, and whose frames the sibling would drop.
 fn unshared(topology: &Topology, host: &Host, site: &Site) -> Option<String> {
     let address = host.anycast_vtep?;
     let is_sibling = |other: &&Host| other.anycast_vtep == Some(address) && other.name != host.name;

@@ -6,7 +6,8 @@ use crate::Outcome;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Filters frames. It only turns punctuation into `-`, and where the reads end makes no difference.
+/// Fuzzes the filter with HTTP/2 frames. It may only replace punctuation with `-`, and its output must not depend on
+/// read boundaries.
 pub fn authority(frames: &[u8]) -> Outcome {
     let sent = [PREFACE, frames].concat();
     let in_pieces_of = |len: usize| {

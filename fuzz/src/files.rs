@@ -1,4 +1,4 @@
-//! The files that people write: site file, node file, and the load generator's profile.
+//! Fuzzes the parsers of the site file, the node file and the load generator's profile.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -8,18 +8,18 @@ use bridge_model::site;
 use bridge_model::text::{self, needs_escape};
 use bridge_model::topology::{Filter, Kind, Selector, Topology};
 use loadgen::profile::Profile;
-use pmd_config::amount::Octets;
+use pmd_config::amount::ByteSize;
 use pmd_config::cpu_set::CpuSet;
+use pmd_config::interface_list::{Existing, InterfaceList};
 use pmd_config::node::{Definition, Mac, NodeText, PciAddress};
-use pmd_config::roster::{Existing, Roster};
 
 use crate::Outcome;
 
-/// Twenty errors, each with two windows of its line in which every character is an escape.
+/// Upper bound on error output: twenty errors, each quoting two excerpts of its line with every character escaped.
 const ERRORS_BYTES_MAX: usize = 256 << 10;
 
-/// A site file is refused with bounded, harmless errors, or read; what was read is written and read again
-/// to the same. Each line is also tried as a label selector and as a filter.
+/// Fuzzes the site file parser. Errors must be bounded and free of control characters, and a parsed site must
+/// round-trip. Each line is also parsed as a label selector and as a filter.
 pub fn site(input: &[u8]) -> Outcome {
     let Ok(text) = text::decode(input) else { return Outcome::Refused };
     for line in text.lines() {
@@ -50,8 +50,8 @@ pub fn site(input: &[u8]) -> Outcome {
     }
 }
 
-/// A node file is refused with bounded, harmless errors, or read. Each line is also tried as a single value,
-/// which reads back from how it is printed, and the whole as a profile.
+/// Fuzzes the node file parser. Errors must be bounded and free of control characters. Each line is also parsed as a
+/// single value, which must round-trip, and the whole input as a generator profile.
 pub fn node(input: &[u8]) -> Outcome {
     let Ok(text) = text::decode(input) else { return Outcome::Refused };
     text.lines().for_each(values);
@@ -64,12 +64,12 @@ pub fn node(input: &[u8]) -> Outcome {
     Outcome::from(node.is_ok() || is_profile)
 }
 
-/// Interfaces that can be added read back from what is stored.
+/// Asserts that interfaces that can be added round-trip through their stored form.
 fn assert_storable(wanted: &[Definition]) {
-    let Ok(roster) = Roster::default().add(wanted, Existing::Keep) else { return };
-    let text = roster.stored_text();
-    let stored = Roster::default().with_stored("stored.toml", &text);
-    assert_eq!(stored.map(|stored| stored.interfaces()), Ok(roster.interfaces()), "{text}");
+    let Ok(list) = InterfaceList::default().add(wanted, Existing::Keep) else { return };
+    let text = list.stored_text();
+    let stored = InterfaceList::default().with_stored("stored.toml", &text);
+    assert_eq!(stored.map(|stored| stored.interfaces()), Ok(list.interfaces()), "{text}");
 }
 
 fn values(text: &str) {
@@ -86,15 +86,15 @@ fn values(text: &str) {
     if let Ok(address) = text.parse::<PciAddress>() {
         assert_eq!(address.to_string().parse(), Ok(address));
     }
-    // An amount is printed rounded up, which the very largest do not survive.
-    if let Ok(amount) = text.parse::<Octets>()
-        && let Ok(printed) = amount.to_string().parse::<Octets>()
+    // An amount is rounded up when printed, so the very largest overflow when parsed again.
+    if let Ok(amount) = text.parse::<ByteSize>()
+        && let Ok(printed) = amount.to_string().parse::<ByteSize>()
     {
-        assert!(printed >= amount && printed.0 - amount.0 < Octets::mib(1).0, "{text}");
+        assert!(printed >= amount && printed.0 - amount.0 < ByteSize::mib(1).0, "{text}");
     }
 }
 
-/// A valid site reads back from its export.
+/// Asserts that a valid site round-trips through its export.
 pub(crate) fn assert_exportable(topology: &Topology) {
     let written = site::to_yaml(topology);
     assert_eq!(site::parse("written.yaml", &written).as_ref(), Ok(topology), "{written}");

@@ -1,5 +1,5 @@
-//! What is tried with octets that nobody vouches for. Each function is a fuzz target: it takes any
-//! input, and panics where something that always has to hold does not.
+//! Fuzz targets for the parsers of untrusted input. Each function accepts any bytes, and panics if an invariant is
+//! violated.
 //!
 //! `./scripts/fuzz` runs them under libFuzzer, beginning with the inputs in `corpus/`; the tests
 //! of this crate run every one of those inputs once.
@@ -13,6 +13,7 @@
 mod authority;
 mod evpn;
 mod files;
+mod fixture;
 mod members;
 mod memif;
 mod offload;
@@ -20,7 +21,6 @@ mod ovsdb;
 mod pipeline;
 mod protocols;
 mod rest;
-mod scene;
 mod sealed;
 mod stored;
 mod wire;
@@ -39,12 +39,12 @@ pub use sealed::sealed;
 pub use stored::stored;
 pub use wire::wire;
 
-/// Whether an input got through its parser. Tests use it to see that the seeds still do.
+/// Whether an input passed its parser. Tests use this to check that the seeds are still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was read, and its properties were checked.
+    /// The input was parsed, and its invariants were checked.
     Read,
-    /// It was refused.
+    /// The parser rejected the input.
     Refused,
 }
 
@@ -54,8 +54,7 @@ impl From<bool> for Outcome {
     }
 }
 
-/// Cuts an input into records: a first octet, then a length of two octets and as many octets of
-/// content, or as many as are left.
+/// Splits an input into records: a tag byte, a two-byte length, and that many bytes of content or all that remain.
 fn records(mut input: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let [first, high, low, rest @ ..] = input else { return None };

@@ -1,4 +1,5 @@
-//! What members store and send each other: log entries, snapshots, Raft messages, reports, MAC sync.
+//! Fuzzes the data that cluster members store and exchange: log entries, snapshots, Raft messages, reports and MAC
+//! sync.
 
 use std::time::Duration;
 
@@ -18,9 +19,8 @@ const PEER: NodeId = NodeId(2);
 const TERM: u64 = 3;
 const PEER_MACS_MAX: u64 = 16;
 
-/// Records of (kind, message) that one member takes in: 0 a log entry, 1 a snapshot, 2 a request, 3 a
-/// response. What is decoded is encoded and decoded to the same, commands are applied, and the state that
-/// results reads back from its snapshot.
+/// Feeds one member with (kind, message) records: 0 is a log entry, 1 a snapshot, 2 a request, 3 a response. Decoded
+/// messages must round-trip, commands are applied, and the resulting state must round-trip through its snapshot.
 pub fn members(input: &[u8]) -> Outcome {
     let mut member = Member::new();
     let mut is_all_read = !input.is_empty();
@@ -47,7 +47,7 @@ struct Member {
 
 impl Member {
     fn new() -> Self {
-        // Small, so that an input of a few kilobytes reaches them.
+        // Use small limits, so that an input of a few kilobytes can reach them.
         let limits =
             Limits { macs_per_peer: PEER_MACS_MAX, names_per_peer: 4, ..Limits::default() };
         let mut macs = Registry::new(ME, limits);

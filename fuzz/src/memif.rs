@@ -1,10 +1,10 @@
-//! What a memif peer sends over the socket.
+//! Fuzzes the parser of memif control messages.
 
 use rte_rs::memif::Message;
 
 use crate::Outcome;
 
-/// A message that is accepted reads the same after it was written again, and its text is fit for a log.
+/// Checks that an accepted message round-trips, and that its text has no control characters.
 pub fn memif(input: &[u8]) -> Outcome {
     let Some(message) = Message::parse(input) else { return Outcome::Refused };
     if let Message::Disconnect(reason) = &message {

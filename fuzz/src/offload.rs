@@ -1,10 +1,10 @@
-//! What a container hands to a packet socket: a virtio header, and a frame.
+//! Fuzzes segmentation offload on packet sockets, whose input is a virtio header and a frame from a container.
 
 use rte_rs::offload::{Segments, VIRTIO_HEADER_LEN};
 
 use crate::Outcome;
 
-/// The segments of a frame that is accepted carry its payload once, in order and unchanged.
+/// Checks that the segments of an accepted frame carry its payload once, in order and unchanged.
 pub fn offload(input: &[u8]) -> Outcome {
     let Some((header, frame)) = input.split_first_chunk::<VIRTIO_HEADER_LEN>() else {
         return Outcome::Refused;

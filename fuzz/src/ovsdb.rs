@@ -1,4 +1,4 @@
-//! What an OVSDB server sends.
+//! Fuzzes the OVSDB client with a server's byte stream.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,17 +9,17 @@ use fabric_ovsdb::Client;
 
 use crate::Outcome;
 
-/// The stream of one connection. How it is split makes no difference, and no peer or MAC is told for a VNI that is not
-/// the bridge's. It counts as read if it yields a MAC.
+/// Feeds the client one connection's stream. The updates must not depend on how it is split, and must name only the
+/// bridge's VNI. The input counts as read if it yields a MAC.
 pub fn ovsdb(input: &[u8]) -> Outcome {
-    let told = updates(std::iter::once(input));
-    assert_eq!(told, updates(input.chunks(7)));
-    for update in &told {
+    let reported = updates(std::iter::once(input));
+    assert_eq!(reported, updates(input.chunks(7)));
+    for update in &reported {
         if let Update::Peer(vni, _) | Update::Mac(vni, ..) = update {
             assert_eq!(vni.get(), 1);
         }
     }
-    told.iter().any(|update| matches!(update, Update::Mac(..))).into()
+    reported.iter().any(|update| matches!(update, Update::Mac(..))).into()
 }
 
 fn updates<'a>(mut chunks: impl Iterator<Item = &'a [u8]>) -> Vec<Update> {

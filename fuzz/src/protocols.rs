@@ -1,25 +1,25 @@
-//! The protocol machines of the underlay and the learner of neighbours.
+//! Fuzzes the underlay's protocol state machines and neighbour learning.
 
 use std::time::Duration;
 
 use bridge_model::types::UnderlayId;
 use protocols::underlay::{Action, Machine};
 
-use crate::{records, scene};
+use crate::{fixture, records};
 
-/// Actions for one event at most: more would be a storm that one frame starts.
-const MOST_ACTIONS: usize = 64;
+/// Maximum number of actions per event. More would mean that one frame can start a storm.
+const ACTIONS_MAX: usize = 64;
 
-/// Records of (link and time, frame): no frame panics or makes the machine send without end, and time
-/// always moves on.
+/// Feeds (link and time, frame) records. No frame may cause a panic or unbounded sending, and every tick must clear the
+/// timers that were due.
 pub fn protocols(input: &[u8]) {
-    let table = &scene::compiled().tables.underlay;
+    let table = &fixture::compiled().tables.underlay;
     let mut now = Duration::ZERO;
     let mut machine = Machine::new(1);
     machine.configure(now, table, &vec![true; table.links.len()]);
     drain(&mut machine, table);
     for (first, frame) in records(input) {
-        // Three bits choose how much time passes: nothing to 32 s.
+        // The top three bits select the elapsed time, from zero to about 32 s.
         now += Duration::from_millis(u64::from(first >> 5).pow(5) * 2);
         if machine.due().is_some_and(|due| due <= now) {
             machine.tick(now);
@@ -36,7 +36,7 @@ fn drain(machine: &mut Machine, table: &bridge_model::compile::UnderlayTable) {
     let mut actions = 0;
     while let Some(action) = machine.poll() {
         actions += 1;
-        assert!(actions <= MOST_ACTIONS, "an avalanche: {action:?}");
+        assert!(actions <= ACTIONS_MAX, "an avalanche: {action:?}");
         if let Action::Send { link, frame } = action {
             let link = table.links.get(link.index());
             assert!(link.is_some_and(|link| frame.len() <= usize::from(link.mtu) + 14));

@@ -1,6 +1,6 @@
-//! REST: methods, paths, queries and bodies, sent to the real server of a real one-member cluster.
+//! Fuzzes the REST API: methods, paths, queries and bodies are sent to the real server of a one-member cluster.
 //!
-//! Its host refuses every change after the cluster has drafted it, so each input meets the same site.
+//! The host rejects every change after the cluster has drafted it, so each input sees the same site.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -28,7 +28,7 @@ use crate::files::assert_exportable;
 
 const METHODS: [&str; 5] = ["GET", "POST", "PATCH", "DELETE", "PUT"];
 const REFUSAL: &str = "the fuzz target changes nothing";
-/// The most bytes of an error, which has to fit the headers of gRPC as well.
+/// Maximum size of an error body, which must also fit into gRPC headers.
 const ERROR_BYTES_MAX: usize = 32 << 10;
 
 /// A server on a socket in a temporary folder.
@@ -76,8 +76,8 @@ impl Rest {
         Ok(Self { socket, cluster, _server: server, runtime, _folder: folder })
     }
 
-    /// Sends `METHOD target`, an optional header and a body, each after a line feed. There is an answer, it
-    /// is no internal error, and an error is bounded JSON.
+    /// Sends an input of three lines: `METHOD target`, an optional header, and the body. The server must respond, not
+    /// with status 500, and an error must be bounded JSON.
     pub fn request(&self, input: &[u8]) -> Outcome {
         let Some(request) = http(input) else { return Outcome::Refused };
         let (status, body) =
@@ -89,7 +89,8 @@ impl Rest {
         Outcome::from(status < 400 || body.contains(REFUSAL))
     }
 
-    /// The status, and the body of an error. That of a success is not awaited: a watch has no end.
+    /// Sends a request, and returns the status and, for an error, the body. A successful body is not read, because a
+    /// watch never ends.
     fn exchange(&self, request: &[u8]) -> io::Result<(u16, String)> {
         let mut stream = UnixStream::connect(&self.socket)?;
         stream.write_all(request)?;
@@ -100,7 +101,7 @@ impl Rest {
         let status = status.ok_or_else(|| io::Error::other(format!("status line {line:?}")))?;
         let mut rest = String::new();
         if status >= 400 {
-            // A server that closes with a body unread resets the connection after its answer.
+            // A server that closes without reading the request body resets the connection after its response.
             _ = answer.read_to_string(&mut rest);
         }
         Ok((status, rest.split_once("\r\n\r\n").unwrap_or_default().1.to_owned()))
@@ -113,7 +114,7 @@ impl Drop for Rest {
     }
 }
 
-/// The input as a well-formed request, so that the fuzzer's time goes into our code and not the library's.
+/// Builds a well-formed HTTP request from the input, so that the fuzzer exercises Sluice rather than the HTTP library.
 fn http(input: &[u8]) -> Option<Vec<u8>> {
     let mut lines = input.splitn(3, |byte| *byte == b'\n');
     let first = lines.next()?;
@@ -148,7 +149,7 @@ struct RefusingHost;
 
 #[tonic::async_trait]
 impl LocalHost for RefusingHost {
-    /// Whatever site a request makes must survive as a site file.
+    /// Asserts that any valid site that a request produces round-trips as a site file, then rejects the change.
     async fn check(&self, site: Arc<Topology>, _: bool) -> Result<Vec<String>, Failure> {
         if site.check().is_ok() {
             assert_exportable(&site);

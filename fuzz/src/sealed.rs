@@ -1,6 +1,7 @@
-//! What is signed or has a checksum: heartbeats, claims, loop and trunk probes, switchover messages, tokens, certificates.
+//! Fuzzes signed and checksummed messages: heartbeats, claims, loop and trunk probes, switchover messages, tokens and
+//! certificates.
 //!
-//! A fuzzer cannot guess a MAC, so the input is sealed here with the right key, as a member would.
+//! A fuzzer cannot guess an HMAC, so the input is sealed here with the correct key, as a member would do.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -26,7 +27,7 @@ const TAG_BYTES: usize = 16;
 const TOKEN_CHECKSUM_BYTES: usize = 4;
 const SOURCE: MacAddr = MacAddr::new([2, 0, 0, 0, 0, 1]);
 
-/// Every reader gets the input; what one reads is written and read again to the same.
+/// Passes the input to every parser. Any message that parses must round-trip.
 pub fn sealed(input: &[u8]) -> Outcome {
     let key = ClusterKey::new(SECRET);
     let sealed = seal(input);
@@ -65,7 +66,7 @@ fn heartbeat(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     Some(())
 }
 
-/// A claim is read whatever its seal, so an end host reaches all of the parser.
+/// A claim is parsed even without a valid seal, so an end host can reach the whole parser.
 fn claim(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     let claim = Claim::open(sealed, Some(key))?.claim;
     assert_eq!(Claim::open(&claim.seal(None), None).map(|again| again.claim), Some(claim));
@@ -118,7 +119,7 @@ fn api_token(text: &str) -> Option<()> {
     Some(())
 }
 
-/// An identity has one spelling only.
+/// Checks that an identity URI has only one spelling.
 fn identity_uri(uri: &str) -> Option<()> {
     let member = MemberIdentity::from_uri(uri).map(|member| member.to_string());
     let written =
@@ -127,7 +128,7 @@ fn identity_uri(uri: &str) -> Option<()> {
     Some(())
 }
 
-/// No certificate is both a member's and a client's.
+/// Checks that no certificate identifies both a member and a client.
 fn certificate(der: &[u8]) -> Option<()> {
     let is_member = MemberIdentity::from_certificate(der).is_ok();
     let is_client = ClientIdentity::from_certificate(der).is_ok();

@@ -1,4 +1,4 @@
-//! What a host finds on its disk: the audit log and the cluster's store.
+//! Fuzzes the files that a host reads from disk: the audit log and the cluster's store.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::{Outcome, records};
 
 const IDENTITY: Identity = Identity { cluster: ClusterId([7; 16]), node: NodeId(3) };
 
-/// The file of a store that knows its identity.
+/// The file contents of a valid store with its identity set.
 static STORE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let folder = scratch();
     let path = folder.path().join("store");
@@ -22,14 +22,14 @@ static STORE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     fs::read(&path).unwrap_or_else(|error| panic!("{error}"))
 });
 
-/// An input that begins with a brace is an audit log; any other says how a store is damaged.
+/// Treats an input that begins with `{` as an audit log, and any other as corruption to apply to a store.
 pub fn stored(input: &[u8]) -> Outcome {
     let folder = scratch();
     let path = folder.path().join("file");
     if input.starts_with(b"{") { audit_log(&path, input) } else { store(&path, input) }
 }
 
-/// A log that verifies still does after the daemon has opened it.
+/// Checks that an audit log that verifies still does after the daemon has opened it.
 fn audit_log(path: &Path, text: &[u8]) -> Outcome {
     write(path, text);
     let before = audit::verify(path).ok();
@@ -40,8 +40,8 @@ fn audit_log(path: &Path, text: &[u8]) -> Outcome {
     Outcome::Read
 }
 
-/// Each record names a page, and holds an offset in it and a mask for the bytes there. A damaged store is
-/// refused, or says what was written.
+/// Corrupts a store. Each record holds a page number, an offset and an XOR mask. The store must either fail to open or
+/// return the identity that was written.
 fn store(path: &Path, damage: &[u8]) -> Outcome {
     const PAGE: usize = 4096;
     let mut file = STORE.clone();
@@ -57,7 +57,7 @@ fn store(path: &Path, damage: &[u8]) -> Outcome {
     Outcome::Read
 }
 
-/// In memory where possible: both files are synced.
+/// Creates a temporary directory, in memory where possible, because both files are fsynced.
 fn scratch() -> TempDir {
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     folder.unwrap_or_else(|error| panic!("{error}"))

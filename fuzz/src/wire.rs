@@ -1,4 +1,4 @@
-//! Every parser of wire formats.
+//! Fuzzes all parsers of wire formats.
 
 use std::net::IpAddr;
 
@@ -6,7 +6,7 @@ use bridge_model::key::ClusterKey;
 use protocols::loop_detect::Probe;
 use wire::ethernet::Header;
 use wire::filter::{Filter, Instruction, Tags};
-use wire::fragment::{self, Fragment, Whole};
+use wire::fragment::{self, Fragment, Reassembled};
 use wire::inner::{self, InnerIp};
 use wire::ip::{self, Datagram, Packet};
 use wire::lacpdu::SlowPdu;
@@ -14,7 +14,7 @@ use wire::membership::Query;
 use wire::neighbor::{Arp, Discovery, ETHER_TYPE_ARP, advertising_router, icmpv6_checksum};
 use wire::{bfd, bpdu, checksum, icmp, lacpdu, lldp, reserved, text, tunnel};
 
-/// No parser panics on any frame, and what a builder makes of what a parser read is read as the same.
+/// Checks that no parser panics on any frame, and that parsed messages round-trip through their builders.
 pub fn wire(frame: &[u8]) {
     let _ = text::describe(frame);
     let _ = inner::flow_hash(frame);
@@ -48,7 +48,7 @@ pub fn wire(frame: &[u8]) {
     control(payload);
 }
 
-/// Any program ends on any frame. The input serves as both.
+/// Checks that any filter program terminates on any frame. The input serves as both program and frame.
 fn filter(input: &[u8]) {
     let instruction = |&[code, if_true, if_false, a, b, c, d]: &[u8; 7]| Instruction {
         code: code.into(),
@@ -62,7 +62,8 @@ fn filter(input: &[u8]) {
     }
 }
 
-/// A fragment's payload, taken for a whole packet, is read as that; cut again, it is read as its parts.
+/// Checks that a fragment's payload parses as a whole packet under a reassembled header, and as the expected fragments
+/// when split again.
 fn fragments(ether_type: u16, bytes: &[u8]) {
     let Some(Fragment { packet, identification, .. }) = Fragment::parse(ether_type, bytes) else {
         return;
@@ -70,7 +71,7 @@ fn fragments(ether_type: u16, bytes: &[u8]) {
     let (header_len, cut_len) = if packet.source.is_ipv4() { (20, 20) } else { (40, 48) };
     let mut header = bytes[..header_len].to_vec();
     let len = packet.payload.len();
-    Whole { protocol: packet.protocol, ecn: packet.ecn, len }.write_header(&mut header);
+    Reassembled { protocol: packet.protocol, ecn: packet.ecn, len }.write_header(&mut header);
     let whole = [&header, packet.payload].concat();
     assert_eq!(Packet::parse(ether_type, &whole), Some(Ok(packet)));
     header.resize(cut_len, 0);
@@ -102,14 +103,14 @@ fn segment_size(frame: &[u8], found: &InnerIp) {
     }
 }
 
-/// The answer to a frame that is too big is a valid packet to its sender, and never begets another.
+/// Checks that the ICMP "too big" reply is a valid packet to the sender, and never triggers another.
 fn too_big(frame: &[u8]) {
     let Some(answer) = icmp::too_big(frame, 1450) else { return };
-    let (asked, told) = (Header::parse(frame), Header::parse(&answer));
-    let (Ok(asked), Ok(told)) = (asked, told) else { panic!("an answer without a header") };
-    assert_eq!(told.destination, asked.source);
-    let packet = answer.get(told.payload_offset()..).unwrap_or_default();
-    let packet = match Packet::parse(told.type_or_length, packet) {
+    let (original, reply) = (Header::parse(frame), Header::parse(&answer));
+    let (Ok(original), Ok(reply)) = (original, reply) else { panic!("an answer without a header") };
+    assert_eq!(reply.destination, original.source);
+    let packet = answer.get(reply.payload_offset()..).unwrap_or_default();
+    let packet = match Packet::parse(reply.type_or_length, packet) {
         Some(Ok(packet)) => packet,
         other => panic!("an answer that is no packet: {other:?}"),
     };
@@ -143,7 +144,8 @@ fn datagrams(packet: &Packet<'_>) {
     control(datagram.payload);
 }
 
-/// A checksum would keep the fuzzer out of the parser, so it is also tried with a right one.
+/// Fuzzes IGMP and MLD queries. Each is also tried with a corrected checksum, which would otherwise keep the fuzzer out
+/// of the parser.
 fn queries(packet: &Packet<'_>) {
     let mut payload = packet.payload.to_vec();
     let options = payload.get(1).map_or(0, |len| (usize::from(*len) + 1) * 8);

@@ -1,4 +1,4 @@
-//! See [`fuzz::authority`].
+//! Fuzz target for the HTTP/2 `:authority` filter; see [`fuzz::authority`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

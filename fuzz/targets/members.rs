@@ -1,4 +1,4 @@
-//! See [`fuzz::members`].
+//! Fuzz target for messages between cluster members; see [`fuzz::members`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

@@ -1,4 +1,4 @@
-//! See [`fuzz::node`].
+//! Fuzz target for the node file parser; see [`fuzz::node`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

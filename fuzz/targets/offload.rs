@@ -1,4 +1,4 @@
-//! See [`fuzz::offload`].
+//! Fuzz target for segmentation offload; see [`fuzz::offload`].
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

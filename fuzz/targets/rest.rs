@@ -1,4 +1,4 @@
-//! See [`fuzz::Rest`].
+//! Fuzz target for the REST API; see [`fuzz::Rest`].
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,4 +1,4 @@
-//! Every input of the corpora, once.
+//! Replays every corpus input once through its fuzz target.
 
 #![expect(clippy::panic, clippy::print_stderr, reason = "a test")]
 
@@ -14,7 +14,7 @@ fn for_each_input(name: &str, mut target: impl FnMut(&str, &[u8])) {
         .unwrap_or_default();
     assert!(!inputs.is_empty(), "{} is empty", corpus.display());
     for path in inputs {
-        // Shown if the target panics.
+        // Print the path, so that a panic can be traced to its input.
         eprintln!("{}", path.display());
         let input = std::fs::read(&path).unwrap_or_else(|error| panic!("{error}"));
         target(&path.file_name().unwrap_or_default().to_string_lossy(), &input);
@@ -25,7 +25,8 @@ fn replay(target: fn(&[u8]), name: &str) {
     for_each_input(name, |_, input| target(input));
 }
 
-/// Seeds named `valid-*` must be read. Otherwise a change of format would leave the fuzzer outside the parser.
+/// Replays a corpus, and asserts that seeds named `valid-*` parse. Otherwise a format change could leave the fuzzer
+/// without valid seeds.
 fn replay_seeded(target: impl Fn(&[u8]) -> Outcome, name: &str) {
     let mut valid = 0;
     for_each_input(name, |file, input| {
@@ -39,72 +40,72 @@ fn replay_seeded(target: impl Fn(&[u8]) -> Outcome, name: &str) {
 }
 
 #[test]
-fn wire_formats_hold_on_every_input_of_the_corpus() {
+fn wire_fuzz_corpus_passes() {
     replay(fuzz::wire, "wire");
 }
 
 #[test]
-fn protocols_hold_on_every_input_of_the_corpus() {
+fn protocols_fuzz_corpus_passes() {
     replay(fuzz::protocols, "protocols");
 }
 
 #[test]
-fn the_pipeline_holds_on_every_input_of_the_corpus() {
+fn pipeline_fuzz_corpus_passes() {
     replay(fuzz::pipeline, "pipeline");
 }
 
 #[test]
-fn offloads_hold_on_every_input_of_the_corpus() {
+fn offload_fuzz_corpus_passes() {
     replay_seeded(fuzz::offload, "offload");
 }
 
 #[test]
-fn memif_messages_hold_on_every_input_of_the_corpus() {
+fn memif_fuzz_corpus_passes() {
     replay_seeded(fuzz::memif, "memif");
 }
 
 #[test]
-fn the_ovsdb_client_holds_on_every_input_of_the_corpus() {
+fn ovsdb_fuzz_corpus_passes() {
     replay_seeded(fuzz::ovsdb, "ovsdb");
 }
 
 #[test]
-fn site_files_hold_on_every_input_of_the_corpus() {
+fn site_file_fuzz_corpus_passes() {
     replay_seeded(fuzz::site, "site");
 }
 
 #[test]
-fn node_files_hold_on_every_input_of_the_corpus() {
+fn node_file_fuzz_corpus_passes() {
     replay_seeded(fuzz::node, "node");
 }
 
 #[test]
-fn the_evpn_parsers_hold_on_every_input_of_the_corpus() {
+fn evpn_fuzz_corpus_passes() {
     replay_seeded(fuzz::evpn, "evpn");
 }
 
 #[test]
-fn sealed_messages_hold_on_every_input_of_the_corpus() {
+fn signed_message_fuzz_corpus_passes() {
     replay_seeded(fuzz::sealed, "sealed");
 }
 
 #[test]
-fn messages_of_members_hold_on_every_input_of_the_corpus() {
+fn cluster_message_fuzz_corpus_passes() {
     replay_seeded(fuzz::members, "members");
 }
 
 #[test]
-fn the_authority_filter_holds_on_every_input_of_the_corpus() {
+fn http2_authority_fuzz_corpus_passes() {
     replay_seeded(fuzz::authority, "authority");
 }
 
 #[test]
-fn rest_holds_on_every_input_of_the_corpus() {
+fn rest_api_fuzz_corpus_passes() {
     let server = fuzz::Rest::start();
     replay_seeded(|input| server.request(input), "rest");
 }
 
 #[test]
-fn stored_files_hold_on_every_input_of_the_corpus() {
+fn stored_file_fuzz_corpus_passes() {
     replay_seeded(fuzz::stored, "stored");
 }

@@ -1,105 +1,98 @@
-//! What workers tell the control side, each through a ring of its own.
+//! Messages from workers to the control plane. Each kind has its own ring.
 
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::suppression::Handling;
-pub use bridge_model::switchover::{Copies, Seen, Sight};
-use bridge_model::types::{Fid, InterfaceId, MemberId, UnderlayId};
+pub use bridge_model::switchover::{Copies, FrameOutcome, FrameReport};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId, UnderlayId};
 use wire::tunnel::Mark;
 
 use crate::counters::PortSlot;
 
-/// Octets of a dropped frame that a sample keeps.
-pub const SAMPLE_OCTETS: usize = 128;
+/// Bytes of a dropped frame that a sample keeps.
+pub const SAMPLE_LEN: usize = 128;
 
-/// Octets of a control frame that the control plane gets. LLDP, LACP and BPDUs fit a standard frame;
-/// of a longer one the rest is cut off ([`PuntFrame::octets`] tells).
-pub const PUNT_OCTETS: usize = 1600;
+/// Maximum bytes of a control frame that reach the control plane. LLDP, LACP and BPDUs fit a standard frame. Longer
+/// frames are truncated; [`PuntFrame::len`] has the full length.
+pub const PUNT_LEN: usize = 1600;
 
-/// The first octets of a dropped frame, to explain the drop by example.
+/// A sample of a dropped frame, for diagnostics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DropSample {
-    /// Why it was dropped.
     pub reason: DropReason,
-    /// The port that it is counted for.
+    /// The port that the drop is counted for.
     pub port: PortSlot,
-    /// Where it came in (for drops at the transmit stage: where it should have left).
+    /// The ingress interface, or the egress interface for drops at the transmit stage.
     pub interface: InterfaceId,
-    /// The frame's length in octets.
-    pub octets: u32,
+    /// The frame's length in bytes.
+    pub len: u32,
     /// The worker's time stamp, in ticks.
     pub ticks: u64,
-    /// How the frame begins.
-    pub head: ArrayVec<u8, SAMPLE_OCTETS>,
+    /// The first bytes of the frame.
+    pub head: ArrayVec<u8, SAMPLE_LEN>,
 }
 
-/// A control frame for the control plane.
+/// A control frame punted to the control plane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PuntFrame {
-    /// Which protocol.
     pub reason: PuntReason,
-    /// The port that it came in by.
+    /// The ingress port.
     pub port: PortSlot,
-    /// Where it came in.
+    /// The ingress interface.
     pub interface: InterfaceId,
-    /// It was also passed on to other trunks: this is a copy to read.
+    /// The frame was also relayed to other trunks, and this is a snooped copy.
     pub relayed: bool,
-    /// The frame's length in octets.
-    pub octets: u32,
+    /// The frame's length in bytes.
+    pub len: u32,
     /// The worker's time stamp, in ticks.
     pub ticks: u64,
-    /// The frame, or its first [`PUNT_OCTETS`].
-    pub bytes: ArrayVec<u8, PUNT_OCTETS>,
+    /// The frame, or its first [`PUNT_LEN`].
+    pub bytes: ArrayVec<u8, PUNT_LEN>,
 }
 
-/// Octets of a frame that the protocol thread gets: all of it, so that a ping of jumbo size is
-/// answered and its checksum can be verified.
-pub const PROTOCOL_OCTETS: usize = 9728;
+/// Maximum bytes of a frame that reach the protocol thread. Fits a whole jumbo frame, so that a jumbo ping can be
+/// verified and answered.
+pub const PROTOCOL_LEN: usize = 9728;
 
-/// Why the protocol thread gets a frame.
+/// The reason for sending a frame to the protocol thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProtocolEvent {
-    /// It ended with us: a packet of an underlay protocol.
+    /// A packet of an underlay protocol, consumed by this host.
     Consumed(PuntReason),
-    /// The same, of a link whose addresses belong to the kernel: the frame itself went there.
+    /// A copy of an underlay protocol packet on a link whose addresses belong to the kernel. The original went to the
+    /// kernel.
     Copied(PuntReason),
-    /// It was dropped as `mtu_exceeded` because a tunnel, or the port behind one, takes layer 3
-    /// packets of at most `mtu` octets: its sender may be told. `bytes` is the frame as its bridge
-    /// sees it, without the tags that its class is keyed by.
+    /// The frame was dropped as `mtu_exceeded` because a tunnel, or the port behind one, takes layer 3 packets of at
+    /// most `mtu` bytes. Its sender may be notified. `bytes` is the frame without the tags that selected its class.
     TooBig {
-        /// The largest layer 3 packet, in octets.
+        /// The largest layer 3 packet, in bytes.
         mtu: u16,
     },
-    /// It ended with us: a slow protocol's, from a member of an aggregation. `bytes` is all of it.
-    Lacp {
-        /// The member.
-        interface: InterfaceId,
-    },
-    /// A copy of a frame of a VLAN that passes from one host to another.
-    Passing(Sight),
-    /// A copy of an ARP or ND frame in a bridge with `neighborSuppression`, what became of it, and
-    /// the mark of the segment that it came from. `bytes` as for [`Self::TooBig`].
+    /// A slow protocol frame consumed from a LAG member. `bytes` is the whole frame.
+    Lacp { interface: InterfaceId },
+    /// A copy of a frame from a VLAN that is in switchover.
+    Switchover(FrameReport),
+    /// A copy of an ARP or ND frame in a bridge with `neighborSuppression`, with its handling and the mark of its
+    /// source segment. `bytes` is as for [`Self::TooBig`].
     Neighbor(Handling, Mark),
 }
 
 /// A frame for the protocol thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProtocolFrame {
-    /// Why.
     pub event: ProtocolEvent,
-    /// The underlay link that it came by, of a frame that was consumed.
+    /// The ingress underlay link, for consumed frames.
     pub link: UnderlayId,
-    /// The learning domain and the member that it came by, of others: where an answer goes, see
+    /// The ingress learning domain and bridge port, for other frames. A reply goes there: see
     /// [`crate::Worker::inject`].
-    pub place: (Fid, MemberId),
-    /// The frame's length in octets.
-    pub octets: u32,
-    /// The frame from the destination address on, or its first [`PROTOCOL_OCTETS`]; of a consumed one
-    /// without the tag that selected the link.
-    pub bytes: ArrayVec<u8, PROTOCOL_OCTETS>,
+    pub bridge_port: (Fid, BridgePortId),
+    /// The frame's length in bytes.
+    pub len: u32,
+    /// The frame, truncated to [`PROTOCOL_LEN`]. A consumed frame lacks the tag that selected the link.
+    pub bytes: ArrayVec<u8, PROTOCOL_LEN>,
 }
 
-/// The first octets of `bytes`, as many as fit.
+/// Copies at most the first `N` bytes.
 #[inline(never)]
 pub(crate) fn head<const N: usize>(bytes: &[u8]) -> ArrayVec<u8, N> {
     bytes.iter().copied().take(N).collect()

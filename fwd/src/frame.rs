@@ -1,4 +1,4 @@
-//! What the pipeline needs from a frame buffer and from the devices.
+//! The frame buffer and device traits that the pipeline runs on.
 //!
 //! Both are traits so that the pipeline runs on DPDK mbufs in the worker and on ordinary memory in
 //! tests, benches and the trace tool. They are generic parameters, never `dyn`: the packet path has
@@ -7,9 +7,9 @@
 use arrayvec::ArrayVec;
 use bridge_model::types::InterfaceId;
 
-use crate::counters::Note;
+use crate::counters::TxMeta;
 
-/// Frames that are received, processed and sent at a time.
+/// Maximum number of frames received, processed and sent at a time.
 pub const BURST: usize = 64;
 
 /// Up to [`BURST`] frames.
@@ -21,123 +21,123 @@ pub trait Frame: Sized {
     /// false, only its first part.
     fn bytes(&self) -> &[u8];
 
-    /// The same, writable.
+    /// Like [`bytes`](Self::bytes), but writable.
     fn bytes_mut(&mut self) -> &mut [u8];
 
-    /// Length of the frame in octets.
+    /// Length of the frame in bytes.
     #[inline]
-    fn octets(&self) -> usize {
+    fn pkt_len(&self) -> usize {
         self.bytes().len()
     }
 
-    /// The frame lies in one piece of memory. Buffers are sized so that it always does; a driver
-    /// that chains buffers all the same gets its frames dropped and counted.
+    /// Whether the frame is in a single segment. Buffers are sized so that it always is; chained frames are dropped and
+    /// counted.
     fn is_contiguous(&self) -> bool;
 
-    /// The frame is longer than one buffer, and so than any MTU. Asked only of one that is not
-    /// contiguous.
+    /// Whether the frame is longer than one buffer, and so than any MTU. Called only for chained frames.
     fn exceeds_buffer(&self) -> bool {
         false
     }
 
-    /// The device has found the checksum of the outermost UDP or TCP header to be right.
+    /// Whether the device has verified the checksum of the outermost UDP or TCP header.
     #[inline]
     fn is_checksum_verified(&self) -> bool {
         false
     }
 
-    /// Leaves the UDP checksum behind an Ethernet and an IP header of these lengths to a device that
-    /// [computes it](Io::computes_checksums). Its field holds the sum of the pseudo header.
+    /// Requests UDP checksum offload from a device that [supports it](Io::has_checksum_offload), given the Ethernet and
+    /// IP header lengths. The checksum field must hold the pseudo header sum.
     #[inline]
-    fn leave_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
+    fn offload_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
         let _ = (ethernet_len, ip_len);
     }
 
-    /// Makes room for `octets` (at most 96) in front; their content is unspecified. False, and nothing
-    /// changed, if there is no headroom.
-    fn prepend(&mut self, octets: usize) -> bool;
+    /// Prepends `len` bytes (at most 96) of unspecified content. Returns false and changes nothing if there is no
+    /// headroom.
+    fn prepend(&mut self, len: usize) -> bool;
 
-    /// Removes the first `octets` (never more than the frame has).
-    fn trim_front(&mut self, octets: usize);
+    /// Removes the first `len` bytes, at most the whole frame.
+    fn trim_front(&mut self, len: usize);
 
-    /// Cuts off what is behind the first `octets` (never more than the frame has).
-    fn truncate(&mut self, octets: usize);
+    /// Shortens the frame to at most `len` bytes.
+    fn truncate(&mut self, len: usize);
 
-    /// Appends zeros until the frame has `octets`. False, and nothing changed, if there is no room.
-    fn pad_to(&mut self, octets: usize) -> bool;
+    /// Appends zeros until the frame has `len` bytes. Returns false and changes nothing if there is no tailroom.
+    fn pad_to(&mut self, len: usize) -> bool;
 }
 
-/// What the time of a frame is spent on, in the order of its way.
+/// The pipeline stages that benchmarks time, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Its headers are read and checked, those of a tunnel taken off; it is counted as received.
+    /// Parse and check headers, decapsulate, and count the frame as received.
     Classify,
-    /// Both keys are made, and the first buckets asked for.
+    /// Hash both MAC keys and prefetch the first buckets.
     Hash,
     /// Source and destination are looked up.
     Lookup,
-    /// Tags change or a tunnel's headers go on, copies are made; it is put into a transmit bin.
+    /// Rewrite tags or encapsulate, make copies, and queue in a TX buffer.
     Rewrite,
-    /// The device gets it; it is counted as sent.
+    /// Transmit, and count the frame as sent.
     Send,
 }
 
 /// The devices of one worker, and the buffers behind them.
 pub trait Io {
-    /// The buffers.
+    /// The frame buffer type.
     type Frame: Frame;
 
-    /// How many frames ahead of the lookup buckets of the MAC table are asked for; 0 is not at all. Only
-    /// `./scripts/bench ablation` has other values, to show what this one is worth.
+    /// Prefetch distance for MAC table buckets, in frames; 0 disables prefetching. Only `./scripts/bench ablation` uses
+    /// other values, to measure the gain.
     const PREFETCH_AHEAD: usize = 12;
 
-    /// A burst has passed a stage: where a benchmark reads its clock.
+    /// Called when a burst finishes a stage, so that a benchmark can read its clock.
     #[inline]
-    fn passed(&mut self, _: Stage) {}
+    fn stage_done(&mut self, _: Stage) {}
 
-    /// The time in ticks, which was `before` when the worker was last told. Asked before each transmission that needs
-    /// a lease: the device before may have taken long, and the system stops a process where it calls a driver.
+    /// Returns the current time in ticks; `before` is the time last passed to the worker. Called before each
+    /// transmission that needs a lease, because the previous device may have been slow, and a process can be
+    /// descheduled in a driver call.
     fn now(&self, before: u64) -> u64;
 
     /// A deep copy with headroom of its own; `None` if there is no free buffer.
     fn copy(&mut self, frame: &Self::Frame) -> Option<Self::Frame>;
 
-    /// Sends from the front of `frames` by `interface` and leaves what did not fit. The interface
-    /// is one that the image names; if it has vanished, nothing is sent.
+    /// Sends frames from the front of `frames` on `interface`, and leaves those that did not fit. Sends nothing if the
+    /// interface has been detached.
     fn transmit(&mut self, interface: InterfaceId, frames: &mut FrameBurst<Self::Frame>);
 
-    /// As [`transmit`](Self::transmit), for frames that go ahead of data: by a queue that data
-    /// does not fill, where the device has one.
+    /// Like [`transmit`](Self::transmit), for control frames. Uses a separate TX queue if the device has one, so that
+    /// data cannot block them.
     #[inline]
-    fn transmit_ahead(&mut self, interface: InterfaceId, frames: &mut FrameBurst<Self::Frame>) {
+    fn transmit_priority(&mut self, interface: InterfaceId, frames: &mut FrameBurst<Self::Frame>) {
         self.transmit(interface, frames);
     }
 
-    /// Where another worker sends by `interface`: gives it frames from the front of `frames`, each
-    /// with its note, leaves what did not fit, and says how many went. That worker counts their end.
-    /// Nothing where this worker sends itself.
+    /// If another worker owns the TX queue of `interface`, hands it frames from the front of `frames` with their
+    /// metadata, and returns how many fitted. That worker counts them as sent or dropped. Returns 0 if this worker owns
+    /// the queue.
     #[inline]
     fn hand_over(
         &mut self,
         interface: InterfaceId,
         frames: &mut FrameBurst<Self::Frame>,
-        notes: &[Note],
+        tx_metas: &[TxMeta],
     ) -> usize {
-        let _ = (interface, frames, notes);
+        let _ = (interface, frames, tx_metas);
         0
     }
 
-    /// Whether [`transmit`](Self::transmit) finishes a checksum that is [left](Frame::leave_checksum) to
-    /// `interface`. The answer must not change while frames wait in transmit bins.
+    /// Whether [`transmit`](Self::transmit) completes [offloaded](Frame::offload_checksum) checksums on `interface`.
+    /// The result must not change while frames wait in TX buffers.
     #[inline]
-    fn computes_checksums(&self, interface: InterfaceId) -> bool {
+    fn has_checksum_offload(&self, interface: InterfaceId) -> bool {
         let _ = interface;
         false
     }
 
-    /// The interface can send. Asked only for frames that [`transmit`](Self::transmit) left.
+    /// Whether the link is up. Called only for frames that [`transmit`](Self::transmit) did not send.
     fn link_up(&self, interface: InterfaceId) -> bool;
 
-    /// Gives the buffers of dropped and consumed frames back; `frames` is empty afterwards.
+    /// Frees the buffers of dropped and consumed frames, leaving `frames` empty.
     fn release(&mut self, frames: &mut FrameBurst<Self::Frame>);
 }

@@ -8,10 +8,10 @@ use bridge_model::types::InterfaceId;
 
 use crate::frame::{Frame, FrameBurst, Io};
 
-/// Room in front of a frame, in octets, as drivers leave it.
+/// Headroom in bytes, as a driver leaves it.
 pub const HEADROOM: usize = 128;
 const TAILROOM: usize = 64;
-/// What a chained frame takes its buffers to hold.
+/// The buffer size that a chained frame pretends to have.
 const DATA_ROOM: usize = 2048;
 
 /// A frame on the heap with head and tail room.
@@ -21,8 +21,8 @@ pub struct HeapFrame {
     start: u32,
     end: u32,
     contiguous: bool,
-    /// Where the UDP header begins whose checksum is left to the device.
-    left_checksum: Option<u32>,
+    /// Offset of the UDP header whose checksum is offloaded.
+    offload_start: Option<u32>,
 }
 
 impl HeapFrame {
@@ -36,7 +36,7 @@ impl HeapFrame {
             start: narrow(HEADROOM),
             end: narrow(end),
             contiguous: true,
-            left_checksum: None,
+            offload_start: None,
         }
     }
 
@@ -45,8 +45,7 @@ impl HeapFrame {
         Self { contiguous: false, ..Self::new(content) }
     }
 
-    /// Makes the frame what it was before it was sent: `content` at the same place in the same
-    /// buffer. The buffer must have been made for at least this length.
+    /// Resets the frame to `content`, at the original offset in the same buffer. The buffer must be large enough.
     #[inline]
     pub fn refill(&mut self, content: &[u8]) {
         self.start = narrow(HEADROOM);
@@ -56,17 +55,16 @@ impl HeapFrame {
         }
     }
 
-    /// Marks where the frame begins and ends without touching its octets, as a driver does that
-    /// received into this buffer.
+    /// Sets the frame's bounds without touching its bytes, as a driver does after receiving into the buffer.
     #[inline]
-    pub fn reset(&mut self, octets: usize) {
+    pub fn reset(&mut self, len: usize) {
         self.start = narrow(HEADROOM);
-        self.end = narrow((HEADROOM + octets).min(self.buffer.len()));
+        self.end = narrow((HEADROOM + len).min(self.buffer.len()));
     }
 
-    /// Computes the checksum as a NIC does, if one was left.
+    /// Computes an offloaded checksum, as a NIC does.
     fn finish_checksum(&mut self) -> Option<()> {
-        let start = self.left_checksum.take()? as usize;
+        let start = self.offload_start.take()? as usize;
         let datagram = self.bytes_mut().get_mut(start..)?;
         let checksum = match wire::checksum::internet(datagram) {
             0 => 0xffff,
@@ -78,8 +76,8 @@ impl HeapFrame {
 }
 
 #[inline]
-fn narrow(octets: usize) -> u32 {
-    u32::try_from(octets).unwrap_or(u32::MAX)
+fn narrow(len: usize) -> u32 {
+    u32::try_from(len).unwrap_or(u32::MAX)
 }
 
 impl Frame for HeapFrame {
@@ -94,7 +92,7 @@ impl Frame for HeapFrame {
     }
 
     #[inline]
-    fn octets(&self) -> usize {
+    fn pkt_len(&self) -> usize {
         (self.end - self.start) as usize
     }
 
@@ -104,16 +102,16 @@ impl Frame for HeapFrame {
     }
 
     fn exceeds_buffer(&self) -> bool {
-        self.octets() > DATA_ROOM
+        self.pkt_len() > DATA_ROOM
     }
 
-    fn leave_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
-        self.left_checksum = Some(narrow(ethernet_len + ip_len));
+    fn offload_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
+        self.offload_start = Some(narrow(ethernet_len + ip_len));
     }
 
     #[inline]
-    fn prepend(&mut self, octets: usize) -> bool {
-        match self.start.checked_sub(narrow(octets)) {
+    fn prepend(&mut self, len: usize) -> bool {
+        match self.start.checked_sub(narrow(len)) {
             Some(start) => {
                 self.start = start;
                 true
@@ -123,17 +121,17 @@ impl Frame for HeapFrame {
     }
 
     #[inline]
-    fn trim_front(&mut self, octets: usize) {
-        self.start = self.end.min(self.start + narrow(octets));
+    fn trim_front(&mut self, len: usize) {
+        self.start = self.end.min(self.start + narrow(len));
     }
 
     #[inline]
-    fn truncate(&mut self, octets: usize) {
-        self.end = self.end.min(self.start + narrow(octets));
+    fn truncate(&mut self, len: usize) {
+        self.end = self.end.min(self.start + narrow(len));
     }
 
-    fn pad_to(&mut self, octets: usize) -> bool {
-        let end = self.start as usize + octets;
+    fn pad_to(&mut self, len: usize) -> bool {
+        let end = self.start as usize + len;
         if end > self.buffer.len() {
             // A driver's buffer has room for a reassembled packet.
             let mut buffer = std::mem::take(&mut self.buffer).into_vec();
@@ -146,7 +144,7 @@ impl Frame for HeapFrame {
                 self.end = narrow(end);
                 true
             }
-            None => self.octets() >= octets,
+            None => self.pkt_len() >= len,
         }
     }
 }
@@ -154,32 +152,32 @@ impl Frame for HeapFrame {
 /// A device set that keeps every frame it sends.
 #[derive(Debug, Default)]
 pub struct HeapIo {
-    /// What was sent, in order, by interface.
+    /// Sent frames by interface, in order.
     pub sent: BTreeMap<InterfaceId, Vec<Vec<u8>>>,
-    /// How many more frames each interface takes before its ring is full; absent is no bound.
-    pub room: BTreeMap<InterfaceId, usize>,
+    /// Free TX ring slots by interface. An absent interface is unlimited.
+    pub tx_room: BTreeMap<InterfaceId, usize>,
     /// Interfaces with a second ring for control frames, which is never full.
-    pub express: Vec<InterfaceId>,
-    /// Interfaces that compute the UDP checksums that are left to them.
+    pub priority_queues: Vec<InterfaceId>,
+    /// Interfaces with UDP checksum offload.
     pub offloading: Vec<InterfaceId>,
-    /// Checksums that they have computed.
+    /// Number of offloaded checksums computed.
     pub offloaded: usize,
     /// Interfaces without carrier: they send nothing.
     pub down: Vec<InterfaceId>,
-    /// How many more copies can be made; `None` is no bound.
+    /// Number of copies that can still be made; `None` is unlimited.
     pub copies_left: Option<usize>,
-    /// How many copies can exist at once, each frame that is sent giving a buffer back; `None` is no bound.
+    /// Maximum number of copies in use, where each sent frame frees a buffer; `None` is unlimited.
     pub pool: Option<u64>,
-    /// Buffers that came back.
+    /// Number of buffers freed.
     pub released: u64,
-    /// Copies that were made.
+    /// Number of copies made.
     pub copied: u64,
-    /// Ticks that each frame in [`sent`](Self::sent) has taken to send.
+    /// Simulated transmit time per frame in [`sent`](Self::sent), in ticks.
     pub ticks_per_frame: u64,
 }
 
 impl HeapIo {
-    /// What was sent since the last call, by interface and in order.
+    /// Returns the frames sent since the last call, by interface and in order.
     pub fn take(&mut self) -> Vec<(InterfaceId, Vec<u8>)> {
         let sent = std::mem::take(&mut self.sent);
         sent.into_iter()
@@ -187,7 +185,7 @@ impl HeapIo {
             .collect()
     }
 
-    /// How many frames lie in [`sent`](Self::sent).
+    /// Returns the number of frames in [`sent`](Self::sent).
     pub fn sent_frames(&self) -> u64 {
         self.sent.values().map(|frames| frames.len() as u64).sum()
     }
@@ -215,7 +213,7 @@ impl Io for HeapIo {
         if self.down.contains(&interface) {
             return;
         }
-        let fits = match self.room.get_mut(&interface) {
+        let fits = match self.tx_room.get_mut(&interface) {
             Some(room) => {
                 let fits = frames.len().min(*room);
                 *room -= fits;
@@ -223,22 +221,22 @@ impl Io for HeapIo {
             }
             None => frames.len(),
         };
-        if self.computes_checksums(interface) {
+        if self.has_checksum_offload(interface) {
             self.offloaded += frames.iter_mut().filter_map(HeapFrame::finish_checksum).count();
         }
         let list = self.sent.entry(interface).or_default();
         list.extend(frames.drain(..fits).map(|frame| frame.bytes().to_vec()));
     }
 
-    fn transmit_ahead(&mut self, interface: InterfaceId, frames: &mut FrameBurst<HeapFrame>) {
-        if !self.express.contains(&interface) {
+    fn transmit_priority(&mut self, interface: InterfaceId, frames: &mut FrameBurst<HeapFrame>) {
+        if !self.priority_queues.contains(&interface) {
             return self.transmit(interface, frames);
         }
         let list = self.sent.entry(interface).or_default();
         list.extend(frames.drain(..).map(|frame| frame.bytes().to_vec()));
     }
 
-    fn computes_checksums(&self, interface: InterfaceId) -> bool {
+    fn has_checksum_offload(&self, interface: InterfaceId) -> bool {
         self.offloading.contains(&interface)
     }
 
@@ -252,7 +250,7 @@ impl Io for HeapIo {
     }
 }
 
-/// Frames of these contents as one burst; at most [`BURST`](crate::frame::BURST) are taken.
+/// Builds a burst from at most [`BURST`](crate::frame::BURST) frame contents.
 pub fn burst<'a>(contents: impl IntoIterator<Item = &'a [u8]>) -> FrameBurst<HeapFrame> {
     contents.into_iter().take(crate::frame::BURST).map(HeapFrame::new).collect::<ArrayVec<_, _>>()
 }

@@ -1,5 +1,4 @@
-//! The one instruction beside the table's that has no safe form. (Whole bursts per instruction set are
-//! [`crate::mac::Isa::run`].)
+//! Reads the time stamp counter. For per-instruction-set burst code, see [`crate::mac::Isa::run`].
 #![allow(unsafe_code, reason = "the time stamp counter has no safe form")]
 
 /// The processor's time stamp counter, read after everything before it has finished. For

@@ -1,8 +1,8 @@
 //! The data plane: pipeline, MAC table, counters.
 //!
-//! **Architecture invariant:** on the packet path no allocation, lock, system call, log line, panic
-//! or `dyn`; nothing of DPDK or of an async runtime anywhere, so that the crate runs under Miri,
-//! loom, fuzzers and benches. Time is an argument.
+//! **Architecture invariant:** the packet path has no allocation, lock, system call, logging, panic or `dyn`. The crate
+//! depends on neither DPDK nor an async runtime, so it runs under Miri, loom, fuzzers and benches. Time is passed in as
+//! an argument.
 //!
 //! ```text
 //!  control side                                        a worker
@@ -12,42 +12,42 @@
 //!     +------------------> MacTable <-------------------+
 //! ```
 
-mod aftermath;
-pub mod aggregation;
 pub mod capture;
 pub mod counters;
 mod events;
 pub mod frame;
 pub mod heap;
-mod holds;
 mod image;
 mod isa;
+pub mod lag;
 mod learner;
 mod live;
 pub mod mac;
 pub mod neighbors;
 mod pause;
+mod pins;
 mod pipeline;
 mod publication;
 mod storm;
 mod sync;
+mod takeover_monitor;
 pub mod trace;
 pub mod underlay;
 
-pub use aftermath::Aftermath;
 pub use events::{
-    Copies, DropSample, PROTOCOL_OCTETS, PUNT_OCTETS, ProtocolEvent, ProtocolFrame, PuntFrame,
-    SAMPLE_OCTETS, Seen, Sight,
+    Copies, DropSample, FrameOutcome, FrameReport, PROTOCOL_LEN, PUNT_LEN, ProtocolEvent,
+    ProtocolFrame, PuntFrame, SAMPLE_LEN,
 };
 pub use frame::{BURST, Frame, FrameBurst, Io};
 pub use image::{Image, ImageError, ImageParts};
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub use isa::time_stamp;
 pub use learner::{
-    Backlog, Change, Changes, Evidence, FlushedPlace, Held, History, LEARN_RING, Learner,
-    LearnerOptions, MAX_MOVES, QUIET, Record, Released, Shared, Step, Turn,
+    AnnounceResult, Backlog, Change, Changes, FlushedBridgePort, History, LEARN_RING, LearnCause,
+    Learner, LearnerOptions, MAX_MOVES, PinnedMac, PollOutcome, QUIET, Record, Released, Step,
 };
-pub use live::Live;
+pub use live::LiveState;
 pub use pause::Pause;
 pub use pipeline::{Worker, WorkerParts};
 pub use publication::{ImageReceiver, Publisher, publication};
+pub use takeover_monitor::TakeoverMonitor;

@@ -1,135 +1,133 @@
-//! The little that changes between two images and that workers read: limits that were reached, and until
-//! when this host may forward.
+//! Mutable state that workers read between images: reached MAC limits and forwarding deadlines.
 //!
-//! An image is immutable. What the learner decides many times per second lies here instead, one
-//! octet for each learning domain and each port, written by the learner alone. (Age clocks are in
-//! [`crate::mac::AgeTable`].) A worker looks here only when it meets a station that is new or has
-//! moved. The ends of leases are written by whoever hears from the guards, and read once for each burst
-//! and for each device that is sent to.
+//! An image is immutable, so the learner's frequent decisions are kept here: one byte per learning domain and per port,
+//! written only by the learner. (Age clocks are in [`crate::mac::AgeTable`].) A worker reads them only for a new or
+//! moved MAC. Lease deadlines are written by the thread that hears from the arbiters, and are read once per burst and
+//! per egress device.
 
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use bridge_model::types::{Fid, InterfaceId};
 
-use crate::aftermath::Aftermath;
-use crate::aggregation::LagCells;
 use crate::counters::{CounterLayout, PortSlot};
-use crate::holds::Holds;
-use crate::image::MemberImage;
+use crate::image::BridgePortImage;
+use crate::lag::LagRegistry;
 use crate::neighbors::NeighborTable;
-use crate::underlay::UnderlayCells;
+use crate::pins::PinTable;
+use crate::takeover_monitor::TakeoverMonitor;
+use crate::underlay::UnderlayRegistry;
 
 const FULL: u8 = 1;
-const UNFAIR: u8 = 2;
-/// The end of a lease that nobody needs.
+const PAUSED: u8 = 2;
+/// The deadline used where no lease is required.
 pub(crate) const NO_LEASE: u64 = u64::MAX;
 
 /// Whether this host may forward now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lease {
-    /// It may, or nobody asks for a lease.
+    /// The lease is valid, or none is required.
     Valid,
-    /// Another host may.
-    Over,
+    /// The lease has expired, so another host may be forwarding.
+    Expired,
 }
 
-/// A station as one word.
-pub(crate) fn station(fid: Fid, mac: u64) -> u64 {
+/// Packs a fid and a MAC into one word.
+pub(crate) fn mac_key(fid: Fid, mac: u64) -> u64 {
     u64::from(fid.0) << 48 | mac
 }
 
-/// 16 bits that depend on all of a word.
-pub(crate) const fn spread(word: u64) -> usize {
+/// Hashes a word to 16 bits.
+pub(crate) const fn hash16(word: u64) -> usize {
     (word.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48) as usize
 }
 
 /// Shared by the learner and all workers for the life of the process.
 #[derive(Debug)]
-pub struct Live {
+pub struct LiveState {
     /// By fid: the domain has reached its MAC limit.
     fids: Box<[AtomicU8]>,
-    /// By port slot.
+    /// By port slot: the `FULL` and `PAUSED` flags.
     ports: Box<[AtomicU8]>,
     /// By interface: the end of the lease.
     leases: Box<[AtomicU64]>,
-    /// The first end of any lease, those of aggregations included; 0 as long as nobody says.
-    first_end: AtomicU64,
-    /// MACs that flap, and that workers do not move.
-    pub(crate) holds: Holds,
-    /// The learner's turns so far.
-    turn: AtomicU32,
+    /// The earliest deadline of any lease, including those of LAGs; 0 until it is set.
+    earliest_deadline: AtomicU64,
+    /// Flapping MACs, which workers do not move.
+    pub(crate) pins: PinTable,
+    /// Number of learner iterations so far.
+    iteration: AtomicU32,
     /// Next hops and peers.
-    pub(crate) underlay: UnderlayCells,
-    /// Stations by IP address.
+    pub(crate) underlay: UnderlayRegistry,
+    /// The ARP/ND suppression table.
     pub(crate) neighbors: NeighborTable,
-    /// Aggregations and their members.
-    pub(crate) lags: LagCells,
-    /// What workers notice after a takeover.
-    pub(crate) aftermath: Aftermath,
+    /// The state of LAGs and their members.
+    pub(crate) lags: LagRegistry,
+    pub(crate) takeover_monitor: TakeoverMonitor,
 }
 
-impl Live {
-    /// For workers with counters of this layout. About 3 MiB.
+impl LiveState {
+    /// Allocates the state for workers with this counter layout, about 3 MiB.
     pub fn new(layout: CounterLayout) -> Self {
         Self {
             fids: (0..=u16::MAX).map(|_| AtomicU8::new(0)).collect(),
             ports: (0..layout.ports.max(1)).map(|_| AtomicU8::new(0)).collect(),
-            leases: (0..MemberImage::MAX_INTERFACES).map(|_| AtomicU64::new(NO_LEASE)).collect(),
-            first_end: AtomicU64::new(0),
-            holds: Holds::default(),
-            turn: AtomicU32::new(0),
-            underlay: UnderlayCells::default(),
+            leases: (0..BridgePortImage::MAX_INTERFACES)
+                .map(|_| AtomicU64::new(NO_LEASE))
+                .collect(),
+            earliest_deadline: AtomicU64::new(0),
+            pins: PinTable::default(),
+            iteration: AtomicU32::new(0),
+            underlay: UnderlayRegistry::default(),
             neighbors: NeighborTable::new(),
-            lags: LagCells::default(),
-            aftermath: Aftermath::default(),
+            lags: LagRegistry::default(),
+            takeover_monitor: TakeoverMonitor::default(),
         }
     }
 
-    /// The cells of next hops and peers.
-    pub fn underlay(&self) -> &UnderlayCells {
+    /// Returns the state of next hops and peers.
+    pub fn underlay(&self) -> &UnderlayRegistry {
         &self.underlay
     }
 
-    /// Stations by IP address, of bridges with `neighborSuppression`.
+    /// Returns the IP-to-MAC table of bridges with `neighborSuppression`.
     pub fn neighbors(&self) -> &NeighborTable {
         &self.neighbors
     }
 
-    /// Data may pass between bridges and the trunk on `interface` before `until`, in ticks of the clock that workers are
-    /// [told](crate::Worker::burst), and not from then on; at first, and with `u64::MAX`, for ever. An end
-    /// that is earlier than the one before counts for every worker that begins a turn after this.
+    /// Allows data between the bridges and the trunk on `interface` until `until`, in ticks of the clock [passed to
+    /// workers](crate::Worker::burst). The initial value, `u64::MAX`, never expires. A shortened deadline applies to
+    /// every iteration that a worker begins after this call.
     pub fn set_lease(&self, interface: InterfaceId, until: u64) {
         if let Some(lease) = self.leases.get(interface.index()) {
             lease.store(until, Ordering::Relaxed);
         }
     }
 
-    /// Every lease that the images in use go by lasts until then at least. A worker that was held up within a turn does
-    /// not remember which of them it relied on, and asks this.
-    pub fn set_first_end(&self, until: u64) {
-        self.first_end.store(until, Ordering::Relaxed);
+    /// Sets a lower bound on all lease deadlines of the images in use. A worker that stalled within an iteration checks
+    /// this bound, because it does not record which leases it relied on.
+    pub fn set_earliest_deadline(&self, until: u64) {
+        self.earliest_deadline.store(until, Ordering::Relaxed);
     }
 
-    /// See [`set_first_end`](Self::set_first_end).
-    pub fn first_end(&self) -> u64 {
-        self.first_end.load(Ordering::Relaxed)
+    /// See [`set_earliest_deadline`](Self::set_first_end).
+    pub fn earliest_deadline(&self) -> u64 {
+        self.earliest_deadline.load(Ordering::Relaxed)
     }
 
-    /// The instant from which data may not pass between bridges and the trunk on `interface`.
+    /// Returns the forwarding deadline of the trunk on `interface`, in ticks.
     #[inline]
     pub fn lease(&self, interface: InterfaceId) -> u64 {
         let lease = self.leases.get(interface.index());
         lease.map_or(NO_LEASE, |lease| lease.load(Ordering::Relaxed))
     }
 
-    /// The cells of aggregations.
-    pub fn lags(&self) -> &LagCells {
+    /// Returns the state of LAGs.
+    pub fn lags(&self) -> &LagRegistry {
         &self.lags
     }
 
-    /// What workers notice after a takeover.
-    pub fn aftermath(&self) -> &Aftermath {
-        &self.aftermath
+    pub fn takeover_monitor(&self) -> &TakeoverMonitor {
+        &self.takeover_monitor
     }
 
     /// The learning domain has reached its MAC limit.
@@ -144,10 +142,10 @@ impl Live {
         self.port(slot) & FULL != 0
     }
 
-    /// Learning stopped here because the table is nearly full and this port has the most entries.
+    /// Whether learning is paused on this port because the table is nearly full and the port has the most entries.
     #[inline]
-    pub fn port_is_unfair(&self, slot: PortSlot) -> bool {
-        self.port(slot) & UNFAIR != 0
+    pub fn port_is_paused(&self, slot: PortSlot) -> bool {
+        self.port(slot) & PAUSED != 0
     }
 
     #[inline]
@@ -155,14 +153,14 @@ impl Live {
         self.ports.get(slot.index()).map_or(0, |flags| flags.load(Ordering::Relaxed))
     }
 
-    /// The learner's turns so far, wrapping.
+    /// Returns the number of learner iterations so far, wrapping.
     #[inline]
-    pub(crate) fn turn(&self) -> u32 {
-        self.turn.load(Ordering::Relaxed)
+    pub(crate) fn iteration(&self) -> u32 {
+        self.iteration.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn end_turn(&self) {
-        self.turn.fetch_add(1, Ordering::Release);
+    pub(crate) fn end_iteration(&self) {
+        self.iteration.fetch_add(1, Ordering::Release);
     }
 
     pub(crate) fn set_fid(&self, fid: Fid, full: bool) {
@@ -171,11 +169,11 @@ impl Live {
         }
     }
 
-    pub(crate) fn set_port(&self, slot: PortSlot, full: bool, unfair: bool) {
+    pub(crate) fn set_port(&self, slot: PortSlot, full: bool, paused: bool) {
         if let Some(flags) = self.ports.get(slot.index()) {
             let full = if full { FULL } else { 0 };
-            let unfair = if unfair { UNFAIR } else { 0 };
-            flags.store(full | unfair, Ordering::Relaxed);
+            let paused = if paused { PAUSED } else { 0 };
+            flags.store(full | paused, Ordering::Relaxed);
         }
     }
 }

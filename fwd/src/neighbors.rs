@@ -1,14 +1,12 @@
-//! Which station of a learning domain has which IP address: what bridges with `neighborSuppression`
-//! answer from.
+//! The IP-to-MAC table from which bridges with `neighborSuppression` answer ARP and ND requests.
 //!
-//! One writer, the protocol thread; workers read without a lock. An entry of 32 octets begins with a
-//! word that counts its changes and that the writer changes before and after everything else: a worker
-//! that read the same word before and after has read one entry, not parts of two. What it could not
-//! read so is as good as not there, and the question is flooded: no worker ever waits.
+//! The protocol thread is the only writer, and workers read without a lock. Each 32-byte entry is a sequence lock: a
+//! worker that reads the same meta word before and after has a consistent entry. An inconsistent read counts as a miss
+//! and the request is flooded, so no worker ever waits.
 //!
-//! The size is fixed. An address lives in one of two buckets of eight entries, chosen by a hash with a
-//! secret, so that nothing ever moves; when both are full it is not taken in. That begins at
-//! three quarters of the entries, and again costs no more than a flooded question.
+//! The size is fixed. An address is stored in one of two buckets of eight entries, chosen by a keyed hash, and never
+//! moves. If both buckets are full, the insert is refused. Refusals begin at three quarters load, and cost only a
+//! flooded request.
 
 mod answered;
 
@@ -27,23 +25,23 @@ use crate::sync::{AtomicU64, Ordering, fence};
 /// Entries of one bucket: four cache lines.
 const WIDTH: usize = 8;
 
-/// Meta word: the entry holds something.
+/// Meta word: the entry is in use.
 const USED: u64 = 1;
 /// Meta word: the neighbour is a router.
 const ROUTER: u64 = 2;
 /// Meta word: the entry is being changed.
 const BUSY: u64 = 4;
-/// Meta word: one change.
+/// Meta word: one increment of the sequence number.
 const CHANGE: u64 = 8;
 
 const MAC: u64 = (1 << 48) - 1;
 
-/// What is known of an address.
+/// The binding of an IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Neighbor {
-    /// The station that has it.
+    /// The MAC that owns the address.
     pub mac: MacAddr,
-    /// The station said that it is a router (flag R of an IPv6 advertisement).
+    /// The neighbour is a router (flag R of an IPv6 advertisement).
     pub is_router: bool,
 }
 
@@ -58,7 +56,7 @@ struct Key {
 impl Key {
     fn new(fid: Fid, address: IpAddr) -> Self {
         match address {
-            // The upper half of a multicast address, which no station has.
+            // Use the upper half of an IPv6 multicast address, which no neighbour has.
             IpAddr::V4(v4) => Self { high: u64::MAX, low: u64::from(v4.to_bits()), fid },
             IpAddr::V6(v6) => {
                 let bits = v6.to_bits();
@@ -82,11 +80,11 @@ fn mix(hash: u64, word: u64) -> u64 {
     }
 }
 
-/// What the table has for one asker of an address.
+/// The result of a lookup for one requester.
 #[derive(Debug)]
-pub(crate) struct Found<'t> {
+pub(crate) struct NeighborMatch<'t> {
     pub(crate) neighbor: Neighbor,
-    /// `None` if the question is a repeated one.
+    /// `None` if the request is a repeat.
     pub(crate) ticket: Option<Ticket<'t>>,
 }
 
@@ -98,34 +96,34 @@ struct Entry {
     high: AtomicU64,
     low: AtomicU64,
     /// `fid:16 | MAC:48`.
-    station: AtomicU64,
+    fid_mac: AtomicU64,
 }
 
 impl Entry {
-    /// What the entry knows of `key`; `None` also if it changes just now.
+    /// Returns the binding if the entry holds `key`; `None` also during a concurrent write.
     fn get(&self, key: Key) -> Option<Neighbor> {
         let meta = self.meta.load(Ordering::Acquire);
         if meta & (USED | BUSY) != USED || self.low.load(Ordering::Relaxed) != key.low {
             return None;
         }
         let high = self.high.load(Ordering::Relaxed);
-        let station = self.station.load(Ordering::Relaxed);
+        let fid_mac = self.fid_mac.load(Ordering::Relaxed);
         fence(Ordering::Acquire);
-        let is_whole = self.meta.load(Ordering::Relaxed) == meta;
-        let is_it = high == key.high && station >> 48 == u64::from(key.fid.0);
-        (is_whole && is_it).then(|| Neighbor {
-            mac: MacAddr::from_u64(station & MAC),
+        let is_consistent = self.meta.load(Ordering::Relaxed) == meta;
+        let is_match = high == key.high && fid_mac >> 48 == u64::from(key.fid.0);
+        (is_consistent && is_match).then(|| Neighbor {
+            mac: MacAddr::from_u64(fid_mac & MAC),
             is_router: meta & ROUTER != 0,
         })
     }
 
-    /// Replaces all of it. For the only writer.
+    /// Overwrites the entry. Only the writer may call this.
     fn set(&self, key: Key, neighbor: Neighbor) {
         let changes = self.begin();
         self.high.store(key.high, Ordering::Relaxed);
         self.low.store(key.low, Ordering::Relaxed);
-        let station = u64::from(key.fid.0) << 48 | neighbor.mac.to_u64();
-        self.station.store(station, Ordering::Relaxed);
+        let fid_mac = u64::from(key.fid.0) << 48 | neighbor.mac.to_u64();
+        self.fid_mac.store(fid_mac, Ordering::Relaxed);
         let flags = USED | if neighbor.is_router { ROUTER } else { 0 };
         self.meta.store(changes.wrapping_add(CHANGE) | flags, Ordering::Release);
     }
@@ -135,7 +133,7 @@ impl Entry {
         self.meta.store(changes.wrapping_add(CHANGE), Ordering::Release);
     }
 
-    /// From here on no reader takes what it reads.
+    /// Marks the entry as busy, so that readers discard what they read. Returns the sequence number.
     fn begin(&self) -> u64 {
         let changes = self.meta.load(Ordering::Relaxed) & !(CHANGE - 1);
         self.meta.store(changes | BUSY, Ordering::Relaxed);
@@ -148,21 +146,21 @@ impl Entry {
     }
 }
 
-/// The table, in [`Live`](crate::Live).
+/// The ARP/ND suppression table, part of [`Live`](crate::Live).
 #[derive(Debug)]
 pub struct NeighborTable {
     entries: Box<[Entry]>,
     answered: Answered,
     seed: u64,
-    /// Holds the number of entries in use. Only the control side takes it.
+    /// The writer's lock, which guards the number of entries in use. Only the control plane takes it.
     writer: Mutex<usize>,
 }
 
 impl NeighborTable {
-    /// Entries.
+    /// Number of entries.
     pub const SIZE: usize = 65_536;
 
-    /// An empty table of [`SIZE`](Self::SIZE) entries, which remembers as many questions: 2.5 MiB.
+    /// Returns an empty table of [`SIZE`](Self::SIZE) entries that remembers as many requests: 2.5 MiB.
     pub(crate) fn new() -> Self {
         Self::with_buckets(Self::SIZE / WIDTH, RandomState::new().build_hasher().finish())
     }
@@ -177,54 +175,58 @@ impl NeighborTable {
     fn buckets(&self, key: Key) -> [&[Entry]; 2] {
         let hash = key.hash(self.seed);
         let buckets = (self.entries.len() / WIDTH) as u64;
-        // 32 bits each: there are never so many buckets.
+        // Each bucket number takes 32 bits of the hash, more than any table needs.
         [hash >> 32, hash & 0xffff_ffff].map(|hash| {
             let first = usize::try_from(hash & (buckets - 1)).unwrap_or(0) * WIDTH;
             self.entries.get(first..first + WIDTH).unwrap_or_default()
         })
     }
 
-    fn places(&self, key: Key) -> impl Iterator<Item = &Entry> {
+    fn candidates(&self, key: Key) -> impl Iterator<Item = &Entry> {
         self.buckets(key).into_iter().flatten()
     }
 
-    /// What is known of an address in a learning domain.
+    /// Looks up an address in a learning domain.
     pub fn lookup(&self, fid: Fid, address: IpAddr) -> Option<Neighbor> {
         let key = Key::new(fid, address);
-        self.places(key).find_map(|entry| entry.get(key))
+        self.candidates(key).find_map(|entry| entry.get(key))
     }
 
-    /// The same for a question from the MAC `asker`.
-    pub(crate) fn ask(&self, fid: Fid, address: IpAddr, asker: u64) -> Option<Found<'_>> {
+    /// Looks up an address for a request from the MAC `requester`.
+    pub(crate) fn lookup_for_request(
+        &self,
+        fid: Fid,
+        address: IpAddr,
+        requester: u64,
+    ) -> Option<NeighborMatch<'_>> {
         let key = Key::new(fid, address);
         let (entry, neighbor) =
-            self.places(key).find_map(|entry| Some((entry, entry.get(key)?)))?;
-        // The entry's place and its count of changes name this very answer: a new entry is news to
-        // every asker.
+            self.candidates(key).find_map(|entry| Some((entry, entry.get(key)?)))?;
+        // The entry's address and sequence number identify this reply, so after a change no request counts as a repeat.
         let answer = [std::ptr::from_ref(entry).addr() as u64, entry.meta.load(Ordering::Relaxed)];
-        let question = answer.into_iter().chain([asker]).fold(self.seed, mix);
-        Some(Found { neighbor, ticket: self.answered.ticket(question) })
+        let request = answer.into_iter().chain([requester]).fold(self.seed, mix);
+        Some(NeighborMatch { neighbor, ticket: self.answered.ticket(request) })
     }
 
-    /// Sets the clock by which answered questions are forgotten. It counts whole seconds.
+    /// Sets the clock that expires answered requests, with a resolution of one second.
     pub fn set_time(&self, now: Duration) {
         self.answered.set_second(now.as_secs());
     }
 
-    /// A station has an address; what was known of the address before is replaced. False, and nothing
-    /// changed, if there is no place for it. Takes effect with the next frame.
+    /// Binds an address to a MAC, replacing any previous binding. Returns false and changes nothing if there is no free
+    /// slot. Takes effect with the next frame.
     pub fn insert(&self, fid: Fid, address: IpAddr, mac: MacAddr, is_router: bool) -> bool {
         let (key, neighbor) = (Key::new(fid, address), Neighbor { mac, is_router });
         let mut count = self.writer.lock();
         if let Some((entry, known)) =
-            self.places(key).find_map(|entry| entry.get(key).map(|known| (entry, known)))
+            self.candidates(key).find_map(|entry| entry.get(key).map(|known| (entry, known)))
         {
             if known != neighbor {
                 entry.set(key, neighbor);
             }
             return true;
         }
-        // Into the emptier one, so that buckets fill evenly.
+        // Use the emptier bucket, so that buckets fill evenly.
         let used = |bucket: &[Entry]| bucket.iter().filter(|entry| entry.is_used()).count();
         let [one, other] = self.buckets(key);
         let bucket = if used(one) <= used(other) { one } else { other };
@@ -234,11 +236,11 @@ impl NeighborTable {
         true
     }
 
-    /// Forgets an address. False if nothing was known of it.
+    /// Removes an address. Returns false if it was unknown.
     pub fn remove(&self, fid: Fid, address: IpAddr) -> bool {
         let key = Key::new(fid, address);
         let mut count = self.writer.lock();
-        let Some(entry) = self.places(key).find(|entry| entry.get(key).is_some()) else {
+        let Some(entry) = self.candidates(key).find(|entry| entry.get(key).is_some()) else {
             return false;
         };
         entry.clear();
@@ -246,12 +248,11 @@ impl NeighborTable {
         true
     }
 
-    /// How many addresses are known.
+    /// Returns the number of known addresses.
     pub fn len(&self) -> usize {
         *self.writer.lock()
     }
 
-    /// Whether none is known.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -1,25 +1,25 @@
 //! Back-pressure on an access port that sends nothing but a storm.
 //!
-//! Only a lookup shows that a frame is unknown unicast, so a frame that storm control refuses has cost two cache misses
-//! by then. A busy worker therefore takes fewer of them, and the rest stay with their sender or its device. A worker
-//! with nothing else to do is back within a few empty turns.
+//! Only a lookup shows that a frame is unknown unicast, so a frame that storm control drops has already cost two cache
+//! misses. A busy worker therefore polls such a port less often, and the excess stays with the sender or its device. An
+//! otherwise idle worker polls again after a few empty iterations.
 
 use crate::frame::BURST;
 use crate::image::{InterfaceImage, NO_TPID};
 
-/// For how many turns a receive queue should not be polled.
+/// The number of iterations for which an RX queue is not polled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pause(u8);
 
 impl Pause {
-    /// The next turn polls it.
+    /// Poll the queue in the next iteration.
     pub const NONE: Self = Self(0);
     const STORM: Self = Self(3);
-    /// A burst of so many frames shows that more are waiting. Some drivers give no more at once.
+    /// A burst of this size indicates a backlog. Some drivers return no more per call.
     const LONG_BURST: usize = BURST / 2;
 
-    /// After a burst of so many frames, all of which storm control has refused. Trunks and underlay links never pause:
-    /// their queues also hold the frames of others, and LACP and BFD.
+    /// Returns the pause after storm control dropped a whole burst of `frames`. Trunks and underlay links never pause:
+    /// their queues also hold other senders' frames, LACP and BFD.
     #[inline]
     pub(crate) const fn after_storm(interface: &InterfaceImage, frames: usize) -> Self {
         let is_shared =
@@ -27,9 +27,9 @@ impl Pause {
         if is_shared || frames < Self::LONG_BURST { Self::NONE } else { Self::STORM }
     }
 
-    /// Lets a turn pass. True if that turn leaves the queue out.
+    /// Counts down one iteration. Returns true if the queue is skipped in it.
     #[inline]
-    pub const fn skips_turn(&mut self) -> bool {
+    pub const fn skip_poll(&mut self) -> bool {
         let skips = self.0 > 0;
         self.0 = self.0.saturating_sub(1);
         skips

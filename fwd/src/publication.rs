@@ -1,9 +1,8 @@
-//! Handing a new image to the workers while they run, and getting the old one back.
+//! Publishes new images to running workers, and reclaims the old ones.
 //!
-//! One single-producer, single-consumer mailbox each way for each worker. A worker looks into its
-//! mailbox between two bursts, so an image never changes under a frame; the image it stops using
-//! comes back, which is the proof that this worker has quiesced. Nothing is freed on a worker, no
-//! worker waits, and there is no barrier.
+//! Each worker has one single-producer, single-consumer mailbox in each direction. A worker checks its mailbox between
+//! bursts, so an image never changes under a frame. It returns the image that it stops using, which proves that it has
+//! quiesced. Nothing is freed on a worker, no worker waits, and there is no barrier.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,12 +13,12 @@ use rtrb::{Consumer, Producer, RingBuffer};
 use crate::image::Image;
 use crate::storm::StormBuckets;
 
-/// Images on their way to a worker.
+/// Capacity of the ring to a worker.
 const INBOX: usize = 2;
-/// Images on their way back: as many as can be out at all, so that a worker can always return one.
+/// Capacity of the return ring. It holds all outstanding images, so a worker can always return one.
 const OUTBOX: usize = INBOX + 2;
 
-/// An image together with what one worker needs to run it.
+/// An image together with one worker's mutable state for it.
 #[derive(Debug)]
 pub(crate) struct Installed {
     pub(crate) image: Arc<Image>,
@@ -37,20 +36,20 @@ struct Mailbox {
     outgoing: Producer<Box<Installed>>,
     returned: Consumer<Box<Installed>>,
     applied: Arc<AtomicU64>,
-    /// Images that the worker has or will get.
-    out: usize,
+    /// Number of images that the worker holds or has in its inbox.
+    outstanding: usize,
     /// The newest image, if the inbox was full when it was published.
     waiting: Option<Arc<Image>>,
 }
 
-/// The control side's end of all mailboxes.
+/// The control plane's end of all mailboxes.
 #[derive(Debug)]
 pub struct Publisher {
     mailboxes: Vec<Mailbox>,
     published: Epoch,
 }
 
-/// One worker's end.
+/// One worker's end of its mailbox.
 #[derive(Debug)]
 pub struct ImageReceiver {
     incoming: Consumer<Box<Installed>>,
@@ -66,8 +65,13 @@ pub fn publication(workers: usize, first: &Arc<Image>) -> (Publisher, Vec<ImageR
         let (returning, returned) = RingBuffer::new(OUTBOX);
         let applied = Arc::new(AtomicU64::new(first.epoch().0));
         let current = Installed::boxed(first);
-        let mailbox =
-            Mailbox { outgoing, returned, applied: Arc::clone(&applied), out: 1, waiting: None };
+        let mailbox = Mailbox {
+            outgoing,
+            returned,
+            applied: Arc::clone(&applied),
+            outstanding: 1,
+            waiting: None,
+        };
         (mailbox, ImageReceiver { incoming, returning, applied, current })
     });
     let (mailboxes, receivers) = ends.unzip();
@@ -81,14 +85,14 @@ impl Publisher {
         self.published = image.epoch();
         for mailbox in &mut self.mailboxes {
             mailbox.waiting = Some(Arc::clone(image));
-            mailbox.turn();
+            mailbox.exchange();
         }
     }
 
-    /// Frees what workers have returned and sends what waited. Call it now and then; until it is
-    /// called again, old images stay allocated.
+    /// Frees returned images and sends any that waited for room. Call it periodically: old images stay allocated until
+    /// then.
     pub fn poll(&mut self) {
-        self.mailboxes.iter_mut().for_each(Mailbox::turn);
+        self.mailboxes.iter_mut().for_each(Mailbox::exchange);
     }
 
     /// The epoch of the last image published.
@@ -101,30 +105,30 @@ impl Publisher {
         self.mailboxes.iter().map(|mailbox| Epoch(mailbox.applied.load(Ordering::Acquire)))
     }
 
-    /// As of the last [`poll`](Self::poll), every worker has returned all images but the last one published. This tells
-    /// images of one epoch apart.
+    /// Whether, as of the last [`poll`](Self::poll), every worker has returned all images but the latest. Unlike the
+    /// epoch, this distinguishes images of one epoch.
     pub fn is_current(&self) -> bool {
-        self.mailboxes.iter().all(|mailbox| mailbox.out == 1 && mailbox.waiting.is_none())
+        self.mailboxes.iter().all(|mailbox| mailbox.outstanding == 1 && mailbox.waiting.is_none())
     }
 
-    /// Every worker runs the last published epoch, and no worker will touch an older one again.
+    /// Whether every worker runs the last published epoch, and so will never touch an older one.
     pub fn is_quiescent(&self) -> bool {
         self.applied().all(|epoch| epoch >= self.published)
     }
 }
 
 impl Mailbox {
-    fn turn(&mut self) {
+    fn exchange(&mut self) {
         while self.returned.pop().is_ok() {
-            self.out = self.out.saturating_sub(1);
+            self.outstanding = self.outstanding.saturating_sub(1);
         }
-        // All but one of the images that are out can come back at once.
-        if self.out > OUTBOX || self.outgoing.is_full() {
+        // The return ring must have room for all outstanding images but one.
+        if self.outstanding > OUTBOX || self.outgoing.is_full() {
             return;
         }
         if let Some(image) = self.waiting.take() {
             match self.outgoing.push(Installed::boxed(&image)) {
-                Ok(()) => self.out += 1,
+                Ok(()) => self.outstanding += 1,
                 Err(_) => self.waiting = Some(image),
             }
         }
@@ -132,9 +136,8 @@ impl Mailbox {
 }
 
 impl ImageReceiver {
-    /// An image has arrived.
     #[inline]
-    pub(crate) fn has_news(&self) -> bool {
+    pub(crate) fn has_new_image(&self) -> bool {
         !self.incoming.is_empty()
     }
 

@@ -12,7 +12,7 @@ use bridge_model::compile::{StormLimits, StormRate};
 use crate::counters::PortSlot;
 use crate::pipeline::Parsed;
 
-/// What kind of flooded traffic a bucket limits.
+/// The kind of flooded traffic that a bucket limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum StormKind {
@@ -22,7 +22,7 @@ pub(crate) enum StormKind {
 }
 
 impl StormKind {
-    /// That of a frame which is flooded.
+    /// Returns the kind of a flooded frame.
     #[inline]
     pub(crate) const fn of(parsed: &Parsed) -> Self {
         if parsed.is_broadcast() {
@@ -37,10 +37,10 @@ impl StormKind {
 
 const KINDS: usize = 3;
 
-/// Which way a frame crosses the port: the limits are the same, the buckets are not.
+/// Ingress or egress. Both directions have the same limits but separate buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum StormWay {
+pub(crate) enum StormDirection {
     In = 0,
     Out = 1,
 }
@@ -74,14 +74,14 @@ impl Rate {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StormImage {
     port: PortSlot,
-    whole: [Rate; KINDS],
+    per_port: [Rate; KINDS],
     per_vid: [Rate; KINDS],
 }
 
 impl StormImage {
     pub(crate) fn new(
         port: PortSlot,
-        whole: &StormLimits,
+        per_port: &StormLimits,
         per_vid: &StormLimits,
         ticks_per_second: u64,
     ) -> Self {
@@ -89,11 +89,11 @@ impl StormImage {
             [limits.broadcast, limits.multicast, limits.unknown_unicast]
                 .map(|rate| Rate::new(rate, ticks_per_second))
         };
-        Self { port, whole: rates(whole), per_vid: rates(per_vid) }
+        Self { port, per_port: rates(per_port), per_vid: rates(per_vid) }
     }
 
     pub(crate) fn is_unlimited(&self) -> bool {
-        !self.whole.iter().chain(&self.per_vid).any(|rate| rate.is_limit())
+        !self.per_port.iter().chain(&self.per_vid).any(|rate| rate.is_limit())
     }
 
     fn has_per_vid(&self) -> bool {
@@ -101,7 +101,7 @@ impl StormImage {
     }
 }
 
-/// Credits and when they were last topped up.
+/// A token bucket: its credits and the time of its last refill.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket {
     credits: u64,
@@ -111,7 +111,7 @@ struct Bucket {
 }
 
 impl Bucket {
-    fn top_up(&mut self, rate: Rate, now: u64) {
+    fn refill(&mut self, rate: Rate, now: u64) {
         if self.used {
             let gained = now.saturating_sub(self.since).saturating_mul(rate.gain);
             self.credits = self.credits.saturating_add(gained).min(rate.depth);
@@ -123,11 +123,11 @@ impl Bucket {
     }
 }
 
-/// The buckets of one port for one way.
+/// The buckets of one port in one direction.
 #[derive(Debug, Default)]
-struct WayBuckets {
-    whole: [Bucket; KINDS],
-    /// 4096, or none if the port has no limit per VID.
+struct DirectionBuckets {
+    per_port: [Bucket; KINDS],
+    /// One set for each of the 4096 VIDs, or empty if the port has no per-VID limit.
     per_vid: Box<[[Bucket; KINDS]]>,
 }
 
@@ -135,20 +135,20 @@ struct WayBuckets {
 #[derive(Debug, Default)]
 struct PortBuckets {
     rates: [[Rate; KINDS]; 2],
-    /// By [`StormWay`].
-    ways: [WayBuckets; 2],
+    /// By [`StormDirection`].
+    directions: [DirectionBuckets; 2],
 }
 
 impl PortBuckets {
     fn adopt(&mut self, old: &mut Self) {
-        let [whole, per_vid] = [0, 1].map(|scope: usize| {
+        let [per_port, per_vid] = [0, 1].map(|scope: usize| {
             std::array::from_fn::<_, KINDS, _>(|kind| {
                 self.rates[scope][kind] == old.rates[scope][kind]
             })
         });
-        for (new, old) in self.ways.iter_mut().zip(&mut old.ways) {
-            for (kind, _) in whole.iter().enumerate().filter(|(_, same)| **same) {
-                new.whole[kind] = old.whole[kind];
+        for (new, old) in self.directions.iter_mut().zip(&mut old.directions) {
+            for (kind, _) in per_port.iter().enumerate().filter(|(_, same)| **same) {
+                new.per_port[kind] = old.per_port[kind];
             }
             if new.per_vid.is_empty() || old.per_vid.is_empty() {
                 continue;
@@ -161,7 +161,7 @@ impl PortBuckets {
     }
 }
 
-/// The buckets of all ports of an image that have limits; index as in the image's storms.
+/// The buckets of all ports with storm limits, indexed like the image's `storms`.
 #[derive(Debug, Default)]
 pub(crate) struct StormBuckets {
     ports: Box<[PortBuckets]>,
@@ -170,25 +170,25 @@ pub(crate) struct StormBuckets {
 }
 
 impl StormBuckets {
-    /// Full buckets for these limits. Allocates: for the control side.
+    /// Creates full buckets for these limits. Allocates, so call it on the control plane.
     pub(crate) fn new(storms: &[StormImage]) -> Self {
-        let way = |storm: &StormImage| WayBuckets {
-            whole: Default::default(),
+        let direction = |storm: &StormImage| DirectionBuckets {
+            per_port: Default::default(),
             per_vid: if storm.has_per_vid() { vec![Default::default(); 4096] } else { Vec::new() }
                 .into(),
         };
         let port = |storm: &StormImage| PortBuckets {
-            rates: [storm.whole, storm.per_vid],
-            ways: [way(storm), way(storm)],
+            rates: [storm.per_port, storm.per_vid],
+            directions: [direction(storm), direction(storm)],
         };
         let mut order: Vec<_> = storms.iter().map(|storm| storm.port).zip(0..).collect();
         order.sort_unstable();
         Self { ports: storms.iter().map(port).collect(), order: order.into() }
     }
 
-    /// Continues with the buckets of `old` for every port and rate that both have, so that a change
-    /// of something else does not fill them; a bucket whose rate changed starts full. No allocation;
-    /// one pass over the ports, and over the VIDs of a port whose rate per VID changed.
+    /// Takes over the buckets of `old` for every unchanged port and rate, so that an unrelated change does not refill
+    /// them. A bucket whose rate changed starts full. Does not allocate; makes one pass over the ports, and over the
+    /// VIDs of a port whose per-VID rate changed.
     pub(crate) fn adopt(&mut self, old: &mut Self) {
         let mut before = old.order.iter().peekable();
         for (port, index) in &self.order {
@@ -202,12 +202,12 @@ impl StormBuckets {
         }
     }
 
-    /// Spends a token of the port and one of the VID, if both have one; else none.
+    /// Takes one token from the port and one from the VID. If either has none, takes neither and returns false.
     pub(crate) fn admit(
         &mut self,
         storms: &[StormImage],
         index: u16,
-        (way, kind): (StormWay, StormKind),
+        (direction, kind): (StormDirection, StormKind),
         vid: u16,
         now: u64,
     ) -> bool {
@@ -215,13 +215,13 @@ impl StormBuckets {
         let (Some(storm), Some(buckets)) = (storms.get(index), self.ports.get_mut(index)) else {
             return true;
         };
-        let buckets = &mut buckets.ways[way as usize];
+        let buckets = &mut buckets.directions[direction as usize];
         let kind = kind as usize;
-        let (whole, per_vid) = (storm.whole[kind], storm.per_vid[kind]);
-        let port = &mut buckets.whole[kind];
-        if whole.is_limit() {
-            port.top_up(whole, now);
-            if port.credits < whole.cost {
+        let (per_port, per_vid) = (storm.per_port[kind], storm.per_vid[kind]);
+        let port = &mut buckets.per_port[kind];
+        if per_port.is_limit() {
+            port.refill(per_port, now);
+            if port.credits < per_port.cost {
                 return false;
             }
         }
@@ -230,14 +230,14 @@ impl StormBuckets {
             && vid != 0
         {
             let bucket = &mut buckets[kind];
-            bucket.top_up(per_vid, now);
+            bucket.refill(per_vid, now);
             if bucket.credits < per_vid.cost {
                 return false;
             }
             bucket.credits -= per_vid.cost;
         }
-        if whole.is_limit() {
-            port.credits -= whole.cost;
+        if per_port.is_limit() {
+            port.credits -= per_port.cost;
         }
         true
     }
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     const HZ: u64 = 1_000;
-    const IN: (StormWay, StormKind) = (StormWay::In, StormKind::Broadcast);
+    const IN: (StormDirection, StormKind) = (StormDirection::In, StormKind::Broadcast);
 
     fn limit(frames_per_second: u32, burst: u32) -> StormLimits {
         let broadcast = Some(StormRate { frames_per_second, burst });
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_passes_then_the_rate_and_a_pause_refills_no_more_than_the_burst() {
+    fn bucket_allows_a_burst_then_the_rate_and_caps_its_refill() {
         let image = [StormImage::new(PortSlot(1), &limit(10, 5), &StormLimits::default(), HZ)];
         let mut state = StormBuckets::new(&image);
         assert_eq!(admitted(&image, &mut state, 0, 0), 5);
@@ -271,37 +271,37 @@ mod tests {
     }
 
     #[test]
-    fn other_kinds_are_not_limited() {
+    fn broadcast_limit_does_not_affect_multicast_or_unknown_unicast() {
         let image = [StormImage::new(PortSlot(1), &limit(1, 1), &StormLimits::default(), HZ)];
         let mut state = StormBuckets::new(&image);
         assert!((0..50).all(|_| state.admit(
             &image,
             0,
-            (StormWay::In, StormKind::Multicast),
+            (StormDirection::In, StormKind::Multicast),
             0,
             0
         )));
         assert!((0..50).all(|_| state.admit(
             &image,
             0,
-            (StormWay::In, StormKind::UnknownUnicast),
+            (StormDirection::In, StormKind::UnknownUnicast),
             0,
             0
         )));
     }
 
     #[test]
-    fn what_comes_in_takes_nothing_from_what_may_go_out() {
+    fn ingress_and_egress_have_separate_buckets() {
         let image = [StormImage::new(PortSlot(1), &limit(1, 3), &limit(1, 2), HZ)];
         let mut state = StormBuckets::new(&image);
         assert_eq!(admitted(&image, &mut state, 7, 0), 2);
-        let out = (StormWay::Out, StormKind::Broadcast);
+        let out = (StormDirection::Out, StormKind::Broadcast);
         assert_eq!((0..9).filter(|_| state.admit(&image, 0, out, 7, 0)).count(), 2);
         assert_eq!((0..9).filter(|_| state.admit(&image, 0, out, 8, 0)).count(), 1);
     }
 
     #[test]
-    fn a_refused_frame_spends_neither_the_ports_token_nor_the_vids() {
+    fn refused_frame_spends_no_port_or_vid_token() {
         let image = [StormImage::new(PortSlot(1), &limit(1, 10), &limit(1, 3), HZ)];
         let mut state = StormBuckets::new(&image);
         assert_eq!(admitted(&image, &mut state, 7, 0), 3);
@@ -309,13 +309,13 @@ mod tests {
         assert_eq!(admitted(&image, &mut state, 9, 0), 3);
         // One port token is left: the refusals above took none.
         assert_eq!(admitted(&image, &mut state, 10, 0), 1);
-        // VID 11 has not paid for what the port refused.
+        // VID 11 spent no tokens on the frames that the port refused.
         assert_eq!(admitted(&image, &mut state, 11, 0), 0);
         assert_eq!(admitted(&image, &mut state, 11, 10_000), 3);
     }
 
     #[test]
-    fn a_new_image_continues_with_the_old_buckets_of_the_same_port() {
+    fn new_image_keeps_the_storm_buckets_of_each_port() {
         let none = StormLimits::default();
         let port = |slot, burst| StormImage::new(PortSlot(slot), &limit(1, burst), &none, HZ);
         let before = [port(9, 5), port(2, 5)];
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_whose_rate_changed_starts_full_and_the_others_go_on() {
+    fn rate_change_refills_only_the_affected_bucket() {
         let port = |per_vid| [StormImage::new(PortSlot(1), &limit(1, 20), &per_vid, HZ)];
         let before = port(limit(1, 3));
         let mut old = StormBuckets::new(&before);

@@ -1,10 +1,10 @@
-//! What the pipeline would do with a frame, step by step, without doing it.
+//! Traces a frame through the pipeline, step by step, without side effects.
 //!
 //! The steps are taken by the pipeline's own code (admission, reassembly, lookup, rewrite or encapsulation), and
 //! property tests compare each trace with what a worker then does. Nothing is learned, counted or sent. Token buckets
 //! belong to the workers and are not asked: storm control, and the rate limits of control frames and fragments.
 
-mod exit;
+mod egress;
 mod outcome;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
@@ -15,79 +15,90 @@ use wire::tunnel::Mark;
 use crate::counters::PortSlot;
 use crate::frame::Frame as _;
 use crate::heap::HeapFrame;
-use crate::image::{Image, InterfaceImage, LinkImage, MemberImage, RelayImage};
+use crate::image::{BridgePortImage, Image, InterfaceImage, LinkImage, RelayImage};
 use crate::live::Lease;
 use crate::mac::Scalar;
 use crate::pipeline::{
-    Admission, Control, Destination, Parsed, Received, Shape, Source, Tunnelled, admit,
-    admit_inner, answerable, begins_packet, destination, judge, open, reassembled, receive,
-    redirected, siblings, tunnel_fragment,
+    Admission, Control, Destination, Parsed, Received, RxMeta, Source, Tunnelled, admit,
+    admit_inner, begins_packet, check_source, destination, lookup_request, reassembled, receive,
+    redirect_target, siblings, strip_outer_headers, tunnel_fragment,
 };
 
-use exit::Exit;
-pub use outcome::{Copy, Entry, Learning, Step, Trace, Verdict, Way};
+use egress::EgressTrace;
+pub use outcome::{Copy, Entry, Learning, Route, Step, Trace, Verdict};
 
-/// What would become of a frame that arrived on `interface` at `now`, in ticks of the workers' clock. `frames` is that
-/// frame, or the fragments of one tunnel packet.
-pub fn what_if(image: &Image, interface: InterfaceId, frames: &[&[u8]], now: u64) -> Trace {
-    let lease = if now < image.live.lease(interface) { Lease::Valid } else { Lease::Over };
-    let here = image.ingress(interface, lease);
+/// Traces a frame that arrives on `interface` at `now`, in ticks of the workers' clock. `frames` is that frame, or the
+/// fragments of one tunnel packet.
+pub fn trace_frame(image: &Image, interface: InterfaceId, frames: &[&[u8]], now: u64) -> Trace {
+    let lease = if now < image.live.lease(interface) { Lease::Valid } else { Lease::Expired };
+    let ingress = image.ingress(interface, lease);
     let frame = frames.first().copied().unwrap_or_default();
-    let admission = admit(image, here, frame, true);
+    let admission = admit(image, ingress, frame, true);
     let tagged = match admission {
-        Admission::Forward(parsed) => parsed.shape.tagged(),
+        Admission::Forward(parsed) => parsed.rx_meta.tagged(),
         Admission::Control(Control { tagged, .. }) | Admission::Drop { tagged, .. } => tagged,
-        Admission::Underlay { shape, .. } | Admission::FromKernel { shape, .. } => shape.tagged(),
+        Admission::Underlay { rx_meta, .. } | Admission::FromKernel { rx_meta, .. } => {
+            rx_meta.tagged()
+        }
     };
-    let port = here.port(tagged).0;
-    let mut tracer = Tracer { image, here, lease, now, port, steps: Vec::new() };
+    let port = ingress.port(tagged).0;
+    let mut tracer = Tracer { image, interface: ingress, lease, now, port, steps: Vec::new() };
     let verdict = match admission {
         Admission::Drop { reason, .. } => Err(reason),
         Admission::Control(control) => tracer.reserved(control, frame),
         Admission::Forward(parsed) => tracer.forward(&parsed, frame),
-        Admission::Underlay { link, shape } => {
+        Admission::Underlay { link, rx_meta } => {
             let link = image.underlay.link(link).ok_or(DropReason::VlanUnknown);
-            link.and_then(|link| tracer.underlay(link, frames, shape))
+            link.and_then(|link| tracer.underlay(link, frames, rx_meta))
         }
-        Admission::FromKernel { link, shape } => {
+        Admission::FromKernel { link, rx_meta } => {
             tracer.steps.push(Step::FromKernel { link });
-            let way_out = image.underlay.link(link).ok_or(DropReason::VlanUnknown);
-            way_out.map(|link| tracer.pass(link.way_out, frame, shape.without_priority()))
+            let egress = image.underlay.link(link).ok_or(DropReason::VlanUnknown);
+            egress.map(|link| tracer.bypass(link.egress, frame, rx_meta.without_priority()))
         }
     };
     Trace { steps: tracer.steps, port: tracer.port, verdict: verdict.unwrap_or_else(Verdict::Drop) }
 }
 
-/// Whether data is taken from `interface`. That of a LAG member is taken only while LACP says so.
-pub fn collects(image: &Image, interface: InterfaceId) -> bool {
-    let member = usize::from(image.interface(interface).lag_member).checked_sub(1);
-    member.and_then(|at| image.lag_members.get(at)).is_none_or(|member| member.cell.collects())
+/// Whether data is accepted from `interface`. A LAG member accepts data only while LACP has it collecting.
+pub fn is_collecting(image: &Image, interface: InterfaceId) -> bool {
+    let lag_member = usize::from(image.interface(interface).lag_member).checked_sub(1);
+    lag_member
+        .and_then(|at| image.lag_members.get(at))
+        .is_none_or(|lag_member| lag_member.state.is_collecting())
 }
 
 /// One trace in progress.
 struct Tracer<'i> {
     image: &'i Image,
-    here: &'i InterfaceImage,
+    interface: &'i InterfaceImage,
     lease: Lease,
     now: u64,
-    /// What the frame counts for so far.
+    /// The port that the frame is currently counted for.
     port: PortSlot,
     steps: Vec<Step>,
 }
 
 impl<'i> Tracer<'i> {
-    /// The way out of a frame that belongs to no learning domain.
-    const fn exit<'f>(&self, frame: &'f [u8], shape: Shape) -> Exit<'i, 'f> {
-        Exit { image: self.image, now: self.now, frame, shape, fid: Fid(0), mark: Mark::NONE }
+    /// Returns the egress context for a frame without a learning domain.
+    const fn exit<'f>(&self, frame: &'f [u8], rx_meta: RxMeta) -> EgressTrace<'i, 'f> {
+        EgressTrace {
+            image: self.image,
+            now: self.now,
+            frame,
+            rx_meta,
+            fid: Fid(0),
+            mark: Mark::NONE,
+        }
     }
 
-    fn member(&self, index: usize) -> &'i MemberImage {
-        self.image.members.get(index).unwrap_or(&MemberImage::UNUSED)
+    fn bridge_port(&self, index: usize) -> &'i BridgePortImage {
+        self.image.bridge_ports.get(index).unwrap_or(&BridgePortImage::UNUSED)
     }
 
-    /// Between an underlay link and its kernel interface.
-    fn pass(&self, member: usize, frame: &[u8], shape: Shape) -> Verdict {
-        Verdict::Send(vec![self.exit(frame, shape).copy(self.member(member))])
+    /// Passes a frame between an underlay link and its kernel interface.
+    fn bypass(&self, bridge_port: usize, frame: &[u8], rx_meta: RxMeta) -> Verdict {
+        Verdict::Send(vec![self.exit(frame, rx_meta).copy(self.bridge_port(bridge_port))])
     }
 
     fn reserved(&mut self, control: Control, frame: &[u8]) -> Result<Verdict, DropReason> {
@@ -96,8 +107,9 @@ impl<'i> Tracer<'i> {
             ReservedAction::Drop(reason) => Err(reason),
             ReservedAction::Consume(reason) => Ok(Verdict::Punt(reason)),
             ReservedAction::Relay(_) => {
-                let exit = self.exit(frame, Shape::default());
-                let targets = self.here.reserved.relay.iter().filter(|to| to.carries(control.vid));
+                let exit = self.exit(frame, RxMeta::default());
+                let targets =
+                    self.interface.reserved.relay.iter().filter(|to| to.carries(control.vid));
                 let copies: Vec<Copy> =
                     targets.filter_map(RelayImage::to).map(|to| exit.copy(&to)).collect();
                 if copies.is_empty() {
@@ -112,16 +124,16 @@ impl<'i> Tracer<'i> {
         &mut self,
         link: &LinkImage,
         frames: &[&[u8]],
-        shape: Shape,
+        rx_meta: RxMeta,
     ) -> Result<Verdict, DropReason> {
         self.steps.push(Step::Underlay { link: link.id });
         self.port = link.slot;
-        let (frame, pop) = (frames.first().copied().unwrap_or_default(), shape.pop());
+        let (frame, pop) = (frames.first().copied().unwrap_or_default(), rx_meta.pop());
         let received = receive(self.image, link, frame, pop);
         let is_kept = received == Received::Fragment
             && tunnel_fragment(self.image, frame, pop).is_some_and(|it| begins_packet(link, &it));
         if !is_kept {
-            return self.received(link, received, frame, shape);
+            return self.received(link, received, frame, rx_meta);
         }
         let Some(packet) = reassembled(self.image, frames, pop)? else {
             self.steps.push(Step::Fragment);
@@ -129,7 +141,7 @@ impl<'i> Tracer<'i> {
         };
         self.steps.push(Step::Reassembled { fragments: frames.len() });
         let packet = packet.bytes();
-        self.received(link, receive(self.image, link, packet, pop), packet, shape)
+        self.received(link, receive(self.image, link, packet, pop), packet, rx_meta)
     }
 
     fn received(
@@ -137,12 +149,12 @@ impl<'i> Tracer<'i> {
         link: &LinkImage,
         received: Received,
         frame: &[u8],
-        shape: Shape,
+        rx_meta: RxMeta,
     ) -> Result<Verdict, DropReason> {
         let (kernel, copied) = match received {
             Received::Dropped(reason) => return Err(reason),
             Received::Consumed(reason) => return Ok(Verdict::Punt(reason)),
-            Received::Tunnelled(tunnelled) => return self.inside(&tunnelled, frame),
+            Received::Tunnelled(tunnelled) => return self.decapsulate(&tunnelled, frame),
             Received::Fragment => {
                 self.steps.push(Step::Fragment);
                 (link.kernel.ok_or(DropReason::TunnelFragment)?, None)
@@ -150,51 +162,55 @@ impl<'i> Tracer<'i> {
             Received::Kernel(kernel, copied) => (kernel, copied),
         };
         self.steps.push(Step::ToKernel { copied });
-        Ok(self.pass(kernel, frame, shape))
+        Ok(self.bypass(kernel, frame, rx_meta))
     }
 
-    /// The frame in a tunnel.
-    fn inside(&mut self, tunnelled: &Tunnelled, frame: &[u8]) -> Result<Verdict, DropReason> {
+    /// Traces the inner frame of a tunnel packet.
+    fn decapsulate(&mut self, tunnelled: &Tunnelled, frame: &[u8]) -> Result<Verdict, DropReason> {
         let inner = frame.get(tunnelled.start..tunnelled.end).unwrap_or_default();
         let source = self.image.underlay.sources.get(usize::from(tunnelled.peer));
         self.port = source.map_or(PortSlot::UNATTRIBUTED, |source| source.slot);
         self.steps.push(Step::Tunnelled { peer: PeerId(tunnelled.peer), inner: inner.to_vec() });
         let mut parsed = admit_inner(self.image, tunnelled, inner, frame.len())?;
         let mut opened = HeapFrame::new(frame);
-        open(&mut opened, tunnelled, parsed.shape.pop());
-        parsed.shape = parsed.shape.popped();
+        strip_outer_headers(&mut opened, tunnelled, parsed.rx_meta.pop());
+        parsed.rx_meta = parsed.rx_meta.popped();
         self.forward(&parsed, opened.bytes())
     }
 
     fn forward(&mut self, parsed: &Parsed, frame: &[u8]) -> Result<Verdict, DropReason> {
         let (image, class) = (self.image, parsed.class);
-        let (fid, member) = (class.word.fid(), class.word.member());
-        self.steps.push(Step::Classified { fid, member, popped: parsed.shape.pop() / 4 });
-        if self.lease == Lease::Over && !self.here.is_in_transit && class.vid() != 0 {
-            self.steps.push(Step::LeaseOver);
+        let (fid, bridge_port) = (class.word.fid(), class.word.bridge_port());
+        self.steps.push(Step::Classified { fid, bridge_port, popped: parsed.rx_meta.pop() / 4 });
+        if self.lease == Lease::Expired && !self.interface.is_in_transit && class.vid() != 0 {
+            self.steps.push(Step::LeaseExpired);
             return Err(DropReason::TrunkStandby);
         }
         self.source(parsed)?;
-        let exit = Exit { fid, mark: class.mark, ..self.exit(frame, parsed.shape) };
+        let exit = EgressTrace { fid, mark: class.mark, ..self.exit(frame, parsed.rx_meta) };
         match self.destination(parsed) {
-            Destination::Member(index) => Ok(Verdict::Send(vec![exit.copy(self.member(index))])),
+            Destination::BridgePort(index) => {
+                Ok(Verdict::Send(vec![exit.copy(self.bridge_port(index))]))
+            }
             Destination::Drop(reason) => {
-                let to = redirected(image, reason, parsed).ok_or(reason)?;
+                let to = redirect_target(image, reason, parsed).ok_or(reason)?;
                 self.steps.push(Step::Redirected);
-                Ok(Verdict::Send(vec![Exit { mark: Mark::REDIRECTED, ..exit }.copy(to)]))
+                Ok(Verdict::Send(vec![EgressTrace { mark: Mark::REDIRECTED, ..exit }.copy(to)]))
             }
             Destination::Unknown => {
                 if let Some(answer) = self.answer(parsed, frame) {
                     return Ok(Verdict::Answered(answer));
                 }
                 self.steps.push(Step::Floods { destination: MacAddr::from_u64(parsed.dst) });
-                let exit = Exit { mark: class.mark.flooded(), ..exit };
-                let onward = Exit { mark: Mark::REDIRECTED.flooded(), ..exit };
+                let exit = EgressTrace { mark: class.mark.flooded(), ..exit };
+                let onward = EgressTrace { mark: Mark::REDIRECTED.flooded(), ..exit };
                 let mut copies: Vec<Copy> =
                     siblings(image, parsed).map(|to| onward.copy(to)).collect();
-                copies.extend(image.flood(class, parsed.flood()).map(|to| exit.copy(to)));
+                copies.extend(
+                    image.flood_targets(class, parsed.flood_list()).map(|to| exit.copy(to)),
+                );
                 if copies.is_empty() {
-                    return Err(image.why_no_flood(class));
+                    return Err(image.no_flood_reason(class));
                 }
                 Ok(Verdict::Send(copies))
             }
@@ -204,13 +220,13 @@ impl<'i> Tracer<'i> {
     fn source(&mut self, parsed: &Parsed) -> Result<(), DropReason> {
         let mac = &self.image.mac;
         let hit = mac.find(Scalar, mac.hash(parsed.class.word.fid(), parsed.src));
-        let learning = match judge(self.image, self.here, parsed, hit.as_ref()) {
+        let learning = match check_source(self.image, self.interface, parsed, hit.as_ref()) {
             _ if parsed.is_redirected() => Learning::Redirected,
             Source::Same => Learning::Known,
             Source::New | Source::Moved { .. } => Learning::Learned,
             Source::Limited => Learning::Limited,
-            Source::Unlearned => Learning::Off,
-            Source::Held => Learning::Held,
+            Source::LearningOff => Learning::Off,
+            Source::Pinned => Learning::Pinned,
             Source::Drop(reason) => Learning::Refused(reason),
         };
         let (mac, entry) = (MacAddr::from_u64(parsed.src), self.entry(parsed, parsed.src));
@@ -232,34 +248,34 @@ impl<'i> Tracer<'i> {
         found
     }
 
-    /// The entry of `mac` in the frame's learning domain, unless it is void.
+    /// Returns the entry of `mac` in the frame's learning domain, unless it is stale.
     fn entry(&self, parsed: &Parsed, mac: u64) -> Option<Entry> {
         let image = self.image;
         let hit = image.mac.find(Scalar, image.mac.hash(parsed.class.word.fid(), mac))?;
-        let place = image.member(parsed.class.members, hit.member())?;
-        let entry = Entry { member: hit.member(), is_static: hit.is_static() };
-        image.member_is_usable(place).then_some(entry)
+        let port = image.bridge_port(parsed.class.bridge_ports, hit.bridge_port())?;
+        let entry = Entry { bridge_port: hit.bridge_port(), is_static: hit.is_static() };
+        image.is_usable(port).then_some(entry)
     }
 
-    /// The answer to a question for a known address, which is sent back.
+    /// Returns the reply to an ARP/ND request for a known address.
     fn answer(&mut self, parsed: &Parsed, frame: &[u8]) -> Option<Copy> {
         let (image, class) = (self.image, parsed.class);
-        // What came in a tunnel has been through this on its host.
-        let asks_here = parsed.is_group() && !parsed.shape.has_own_port();
-        if !asks_here || !image.fid(class.word.fid()).suppresses {
+        // A decapsulated request has already passed suppression on its ingress host.
+        let is_local_request = parsed.is_group() && !parsed.rx_meta.has_own_port();
+        if !is_local_request || !image.fid(class.word.fid()).suppresses {
             return None;
         }
-        let (question, found) = answerable(Scalar, image, parsed, frame)?;
+        let (request, found) = lookup_request(Scalar, image, parsed, frame)?;
         if found.ticket.is_none() {
-            self.steps.push(Step::AskedAgain);
+            self.steps.push(Step::RepeatedRequest);
             return None;
         }
         let mut answer = HeapFrame::new(frame);
-        if !question.answer(&mut answer, parsed.shape.pop(), parsed.src, found.neighbor) {
+        if !request.write_reply(&mut answer, parsed.rx_meta.pop(), parsed.src, found.neighbor) {
             return None;
         }
-        let back = image.member(class.members, class.word.member())?;
+        let back = image.bridge_port(class.bridge_ports, class.word.bridge_port())?;
         self.steps.push(Step::Answered { owner: found.neighbor.mac });
-        Some(self.exit(answer.bytes(), parsed.shape).copy(back))
+        Some(self.exit(answer.bytes(), parsed.rx_meta).copy(back))
     }
 }

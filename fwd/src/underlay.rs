@@ -1,10 +1,8 @@
-//! What changes about the underlay between two images, and that workers read: which next hop has
-//! which address, and which peer is alive.
+//! Underlay state that workers read and that changes between images: next hop MACs and peer liveness.
 //!
-//! An image holds a pointer to the cell of each next hop and of each peer that it uses. So a neighbour
-//! that is resolved, or a peer that goes down, is one store for all workers and all images at once,
-//! whatever is being compiled meanwhile. Cells are made by the control side, which keeps them by what
-//! they stand for, and outlive every image.
+//! An image points to the atomic state of each next hop and peer that it uses. Resolving a neighbour or taking a peer
+//! down is therefore one store, for all workers and images at once, even during a compile. The control plane creates
+//! this state and keeps it by key, and it outlives every image.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,31 +20,32 @@ const RESOLVED: u64 = 1 << 63;
 pub struct NextHop(AtomicU64);
 
 impl NextHop {
-    /// Its address in the low 48 bits, if it is known.
+    /// Returns the MAC in the low 48 bits, if it is resolved.
     #[inline]
     pub(crate) fn address(&self) -> Option<u64> {
         let word = self.0.load(Ordering::Relaxed);
         (word & RESOLVED != 0).then_some(word & !RESOLVED)
     }
 
-    /// Its address is known now, or has become unknown. Takes effect with the next frame.
+    /// Sets or clears the resolved MAC. Takes effect with the next frame.
     pub fn set(&self, address: Option<MacAddr>) {
         let word = address.map_or(0, |address| address.to_u64() | RESOLVED);
         self.0.store(word, Ordering::Relaxed);
     }
 }
 
-/// One peer: whether frames are sent to it.
+/// The mutable state of one peer.
 #[derive(Debug)]
-pub struct PeerCell {
+pub struct AtomicPeer {
     is_up: AtomicBool,
     is_multihomed: AtomicBool,
-    /// Of the next packet that is sent in fragments. All workers share it, so that no two use the same.
+    /// The IP identification of the next fragmented packet. All workers share it, so that no two use the same value.
     identification: AtomicU32,
 }
 
-impl PeerCell {
-    /// A controller has MACs behind this peer and others at once. Frames move no MAC between two such peers.
+impl AtomicPeer {
+    /// Marks the peer as sharing multihomed MACs with other peers, as reported by a controller. Frames do not move a
+    /// MAC between two such peers.
     pub fn set_multihomed(&self, is_multihomed: bool) {
         self.is_multihomed.store(is_multihomed, Ordering::Relaxed);
     }
@@ -60,45 +59,44 @@ impl PeerCell {
         self.identification.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// What [`take_identification`](Self::take_identification) would give.
+    /// Returns the next value of [`take_identification`](Self::take_identification) without consuming it.
     pub(crate) fn next_identification(&self) -> u32 {
         self.identification.load(Ordering::Relaxed)
     }
 
-    /// Frames are sent to it.
     #[inline]
     pub fn is_up(&self) -> bool {
         self.is_up.load(Ordering::Relaxed)
     }
 
-    /// Takes it out of all flood lists and makes everything that was learned behind it unknown, or
-    /// ends that. Takes effect with the next frame; the image without the peer, which makes it last,
-    /// may follow later.
+    /// Marks the peer up or down. A down peer is skipped in flood lists, and its MACs count as unknown. Takes effect
+    /// with the next frame; an image without the peer may follow later.
     pub fn set_up(&self, up: bool) {
         self.is_up.store(up, Ordering::Relaxed);
     }
 }
 
-/// A neighbour by what it is: interface, VLAN on it, address.
+/// Identifies a next hop by interface, VLAN and IP address.
 pub type NextHopKey = (InterfaceId, Option<VlanId>, IpAddr);
 
-/// The cells that images point to, for the life of the process. Only the control side takes its locks.
+/// Owns the next hop and peer state that images point to, for the life of the process. Only the control plane takes its
+/// locks.
 #[derive(Debug, Default)]
-pub struct UnderlayCells {
+pub struct UnderlayRegistry {
     next_hops: Mutex<BTreeMap<NextHopKey, Arc<NextHop>>>,
-    peers: Mutex<BTreeMap<Name, Arc<PeerCell>>>,
+    peers: Mutex<BTreeMap<Name, Arc<AtomicPeer>>>,
 }
 
-impl UnderlayCells {
-    /// The cell of a neighbour; unresolved when it is new.
+impl UnderlayRegistry {
+    /// Returns the state of a next hop. A new one is unresolved.
     pub fn next_hop(&self, key: NextHopKey) -> Arc<NextHop> {
         Arc::clone(self.next_hops.lock().entry(key).or_default())
     }
 
-    /// The cell of a peer (a host or a tunnel, by its name); up when it is new.
-    pub fn peer(&self, name: &Name) -> Arc<PeerCell> {
+    /// Returns the state of a peer, by the name of its host or tunnel. A new peer is up.
+    pub fn peer(&self, name: &Name) -> Arc<AtomicPeer> {
         let new = || {
-            Arc::new(PeerCell {
+            Arc::new(AtomicPeer {
                 is_up: true.into(),
                 is_multihomed: false.into(),
                 identification: 0.into(),
@@ -107,9 +105,9 @@ impl UnderlayCells {
         Arc::clone(self.peers.lock().entry(name.clone()).or_insert_with(new))
     }
 
-    /// Forgets what no image and no protocol uses any more.
+    /// Drops the state that no image or protocol references.
     pub fn prune(&self) {
-        self.next_hops.lock().retain(|_, cell| Arc::strong_count(cell) > 1);
-        self.peers.lock().retain(|_, cell| Arc::strong_count(cell) > 1);
+        self.next_hops.lock().retain(|_, state| Arc::strong_count(state) > 1);
+        self.peers.lock().retain(|_, state| Arc::strong_count(state) > 1);
     }
 }

@@ -1,16 +1,16 @@
-//! The rate of the time stamp counter, without DPDK.
+//! Measures the frequency of the time stamp counter (TSC) without DPDK.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rte_rs::ticks;
 
-/// Enough for a few parts in a million.
+/// Length of the measurement, enough for an error of a few parts per million.
 const SPAN: Duration = Duration::from_millis(20);
-/// What the result is rounded to.
+/// The result is rounded to a multiple of this many ticks per second.
 const STEP: u128 = 100_000;
 
-/// How many ticks make a second.
+/// Measures the TSC frequency in Hz.
 pub fn ticks_per_second() -> u64 {
     let (begin, first) = both_clocks();
     thread::sleep(SPAN);
@@ -19,7 +19,7 @@ pub fn ticks_per_second() -> u64 {
     u64::try_from((rate + STEP / 2) / STEP * STEP).unwrap_or(u64::MAX)
 }
 
-/// The quickest of some readings, which nothing has interrupted.
+/// Reads the system clock and the TSC together. Takes the fastest of several readings, to exclude interrupted ones.
 #[expect(clippy::disallowed_methods, reason = "one clock is measured by the other")]
 fn both_clocks() -> (Instant, u64) {
     let read = || {

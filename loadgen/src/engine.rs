@@ -1,4 +1,4 @@
-//! The packet loop: one core sends, receives and judges.
+//! The packet loop: one core sends, receives and verifies.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,118 +18,119 @@ use crate::steady::Steady;
 use crate::tally::Tally;
 use crate::tunnel::{ArpFrame, Tunnel};
 
-/// The devices and what is needed to use them.
+/// The packet loop and its ports.
 #[derive(Debug)]
 pub struct Engine {
     ports: Vec<Box<dyn Port>>,
-    /// By port.
-    owed: Vec<Owed>,
+    /// Unsent ARP and LACP replies, by port.
+    pending: Vec<PendingReplies>,
     answers_lacp: bool,
     ticks_per_second: u64,
-    /// Runs so far: frames of an earlier one are told apart.
+    /// Number of runs so far, used to recognize frames of an earlier run.
     runs: u16,
 }
 
-/// Answers that have found no room yet. Streams wait for them.
+/// Replies that a port had no room for yet. Streams on the port wait until they are sent.
 #[derive(Clone, Debug, Default)]
-struct Owed {
+struct PendingReplies {
     arp: Option<ArpFrame>,
     lacp: Option<LacpFrame>,
 }
 
-/// How long a run sends.
+/// The duration of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Length {
-    /// For so long.
+    /// Send for this long, then wait for outstanding frames.
     For(Duration),
-    /// The same, and nobody asks what was lost.
+    /// Send for this long, without waiting long for outstanding frames, because loss is not evaluated.
     Roughly(Duration),
-    /// Until every flow has had one frame, but no longer than this.
+    /// Send one frame per flow, but for no longer than this.
     Once(Duration),
 }
 
-/// What a run has come to so far.
+/// The counts of a run so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Progress {
-    /// Since its start.
+    /// Time since the start of the run.
     pub seconds: f64,
     /// All streams together.
     #[serde(flatten)]
     pub total: Tally,
-    /// Frames that were changed on the way.
+    /// Frames that were corrupted in transit.
     pub corrupt: u64,
 }
 
-/// How the thread that watches a run and the run itself speak to each other.
+/// The channels between a run and the thread that monitors it.
 #[derive(Debug)]
 pub struct Watch<'a> {
     /// Set to end the run early.
     pub stop: &'a AtomicBool,
-    /// Where the run says once a second how far it is; what does not fit is left out.
+    /// Receives the run's progress once a second; updates are dropped when it is full.
     pub progress: rtrb::Producer<Progress>,
 }
 
-/// What became of a run.
+/// The results of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// How long it sent.
+    /// The time spent sending.
     pub sent_for: Duration,
-    /// Frames received as they should be while it sent.
+    /// Frames received correctly during the sending time.
     pub received_meanwhile: u64,
     /// Frames per second while neither side was interrupted.
     pub steady_rate: f64,
     /// Frames per second in the median interval; `None` if the run was shorter than one.
     pub median_rate: Option<f64>,
-    /// The share of the time in which a device had more frames than it could take.
+    /// The fraction of the time in which a device refused frames.
     pub backlog: f64,
-    /// The share of bursts that a device took only in part: it, and not the generator, was slow.
+    /// The fraction of bursts that a device accepted only in part, which shows that the device was the bottleneck.
     pub device_full: f64,
-    /// One for each stream.
+    /// Counts and latency quantiles of each stream.
     pub streams: Vec<(Tally, Option<Quantiles>)>,
     /// Latencies of all streams with a rate together.
     pub latency: Option<Curve>,
-    /// Frames that were changed on the way.
+    /// Frames that were corrupted in transit.
     pub corrupt: u64,
-    /// Frames of others.
+    /// Frames that the generator did not send.
     pub foreign: u64,
 }
 
 impl Outcome {
-    /// The rate at which frames arrived as they should while the run sent.
+    /// The rate at which frames were received correctly during the sending time.
     #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
     pub fn received_per_second(&self) -> f64 {
         self.received_meanwhile as f64 / self.sent_for.as_secs_f64().max(f64::MIN_POSITIVE)
     }
 }
 
-/// Bursts offered to devices, and those of which something was left.
+/// Counts the bursts offered to devices, and those that were not accepted completely.
 #[derive(Clone, Copy, Debug, Default)]
 struct Offers {
     all: u64,
     full: u64,
-    /// The source that goes first. They take turns, or one would get all the room of a shared port.
+    /// The source that sends first. It rotates, or one source would take all the room of a shared port.
     first: usize,
 }
 
-/// How long the loop goes on after the last frame that arrived: longer than any queue holds one.
+/// How long to keep receiving after the last frame arrived: longer than any queue holds a frame.
 const SILENCE: Duration = Duration::from_millis(200);
-/// The same if no frame is missing, or none is missed.
+/// The shorter wait that applies if no frame is missing, or loss is not evaluated.
 const SHORT_SILENCE: Duration = Duration::from_millis(20);
-/// Batches received from a port before the next is sent. A device drops what finds the way back full.
+/// Maximum number of batches received from a port between two sends. A device drops frames when its return path is
+/// full.
 const RECEIVE_BATCHES: usize = 4;
-/// The shortest turn of the loop while the device is full and no latency is measured. Each look at a ring
-/// takes a cache line from the device, and slows it.
-const TURN: Duration = Duration::from_micros(2);
-/// Between two questions for the MAC of a tunnel's other end.
-const ASK_AGAIN: Duration = Duration::from_millis(10);
-/// How long it goes on at most: in a loop of the network frames never end.
+/// Minimum duration of a loop iteration while the device is full and latency is not measured. Each poll of a ring takes
+/// a cache line from the device, and slows it.
+const MIN_ITERATION: Duration = Duration::from_micros(2);
+/// Interval between ARP requests for a tunnel's remote end.
+const ARP_INTERVAL: Duration = Duration::from_millis(10);
+/// Maximum time to keep receiving after a run: with a network loop, frames never stop.
 const SETTLE_MAX: Duration = Duration::from_secs(5);
 
 impl Engine {
-    /// For these ports, in the order of their interfaces.
+    /// Creates an engine for `ports`, which are in the order of their interfaces.
     pub fn new(ports: Vec<Box<dyn Port>>, ticks_per_second: u64) -> Self {
         Self {
-            owed: vec![Owed::default(); ports.len()],
+            pending: vec![PendingReplies::default(); ports.len()],
             answers_lacp: false,
             ports,
             ticks_per_second,
@@ -142,8 +143,7 @@ impl Engine {
         self.answers_lacp = true;
     }
 
-    /// Sends these streams, then waits for what is still under way. For a thread with a core of its
-    /// own.
+    /// Sends `streams`, then waits for frames in flight. Busy-polls, so the thread needs its own core.
     pub fn run(
         &mut self,
         streams: &[Stream],
@@ -169,7 +169,7 @@ impl Engine {
         let mut offers = Offers::default();
         let mut next_report = self.ticks_per_second;
         let is_paced = streams.iter().any(|stream| stream.rate.is_some());
-        let turn = if is_paced { 0 } else { self.to_ticks(TURN) };
+        let min_iteration = if is_paced { 0 } else { self.to_ticks(MIN_ITERATION) };
 
         let start = ticks();
         let sent_for = loop {
@@ -179,14 +179,14 @@ impl Engine {
                 break now;
             }
             if !self.send(&mut sources, now, &mut offers) {
-                backlog.note(now);
-                while ticks() - start < now + turn {
+                backlog.record(now);
+                while ticks() - start < now + min_iteration {
                     std::hint::spin_loop();
                 }
             }
             self.receive(&mut sink, start);
-            steady.look(now, || sink.received());
-            intervals.look(now, || sink.received());
+            steady.sample(now, || sink.received());
+            intervals.sample(now, || sink.received());
             if now >= next_report {
                 next_report += self.ticks_per_second;
                 self.report(&mut watch, &sink, &sources, now);
@@ -196,7 +196,7 @@ impl Engine {
         let sent = sources.iter().map(|(_, source)| source.tally(end).sent).sum();
         self.settle(&mut sink, start, if matches!(length, Length::For(_)) { sent } else { 0 });
         let quantiles = sink.latencies().map(Latency::quantiles);
-        // After a pause, paced streams catch up: those milliseconds are the best, and say nothing.
+        // Cap the steady rate at the offered rate: paced streams exceed it briefly when catching up after a pause.
         let offered: f64 = streams.iter().map(|stream| stream.rate.unwrap_or(f64::INFINITY)).sum();
         Ok(Outcome {
             sent_for: self.to_duration(sent_for),
@@ -212,15 +212,16 @@ impl Engine {
         })
     }
 
-    /// A batch of each source; whether the devices took all that was due.
+    /// Sends one batch from each source. Returns whether the devices accepted all due frames.
     #[inline]
     fn send(&mut self, sources: &mut [(usize, Source)], now: u64, offers: &mut Offers) -> bool {
         let full = offers.full;
         offers.first = if offers.first + 1 < sources.len() { offers.first + 1 } else { 0 };
         let (later, sooner) = sources.split_at_mut(offers.first);
         for (from, source) in sooner.iter_mut().chain(later) {
-            let owes = self.owed.get(*from).is_some_and(|to| to.arp.is_some() || to.lacp.is_some());
-            let due = if owes { 0 } else { source.due(now) };
+            let has_pending =
+                self.pending.get(*from).is_some_and(|to| to.arp.is_some() || to.lacp.is_some());
+            let due = if has_pending { 0 } else { source.due(now) };
             let Some(port) = self.ports.get_mut(*from).filter(|_| due > 0) else { continue };
             let sent = port.send(due, source.room(), &mut |buffers| source.fill(buffers, now));
             offers.all += 1;
@@ -229,15 +230,15 @@ impl Engine {
         offers.full == full
     }
 
-    /// What has come; whether there was any frame of ours.
+    /// Receives from all ports and sends pending replies. Returns whether any of our frames arrived.
     #[inline]
     fn receive(&mut self, sink: &mut Sink, start: u64) -> bool {
         let (mut total, foreign) = (0, sink.foreign);
-        for (index, (port, owed)) in self.ports.iter_mut().zip(&mut self.owed).enumerate() {
+        for (index, (port, pending)) in self.ports.iter_mut().zip(&mut self.pending).enumerate() {
             for _ in 0..RECEIVE_BATCHES {
                 let count = port.receive(&mut |frames| {
-                    if let Some(answer) = sink.judge(index, frames, ticks() - start) {
-                        owed.arp = Some(answer);
+                    if let Some(answer) = sink.verify(index, frames, ticks() - start) {
+                        pending.arp = Some(answer);
                     }
                 });
                 total += count as u64;
@@ -246,50 +247,51 @@ impl Engine {
                 }
             }
             if let Some(answer) = sink.lacp_answer.take_if(|_| self.answers_lacp) {
-                owed.lacp = Some(answer);
+                pending.lacp = Some(answer);
             }
-            owed.arp.take_if(|answer| speak(port.as_mut(), answer));
-            owed.lacp.take_if(|answer| speak(port.as_mut(), answer));
+            pending.arp.take_if(|answer| send_control(port.as_mut(), answer));
+            pending.lacp.take_if(|answer| send_control(port.as_mut(), answer));
         }
         total > sink.foreign - foreign
     }
 
-    /// Asks for the MACs of the other ends of tunnels, each at its interface, and answers their questions
-    /// meanwhile.
+    /// Resolves the MAC of each tunnel's remote end by ARP on its interface, and answers ARP requests meanwhile.
     pub fn resolve(
         &mut self,
         tunnels: &[(usize, Tunnel)],
         within: Duration,
     ) -> Vec<Option<MacAddr>> {
-        let (interval, most) = (self.to_ticks(ASK_AGAIN), self.to_ticks(within));
-        let mut heard = vec![None; tunnels.len()];
+        let (interval, most) = (self.to_ticks(ARP_INTERVAL), self.to_ticks(within));
+        let mut macs = vec![None; tunnels.len()];
         let begin = ticks();
         let mut ask_at = begin;
-        while heard.iter().any(Option::is_none) && ticks() - begin < most {
+        while macs.iter().any(Option::is_none) && ticks() - begin < most {
             let ask = ticks() >= ask_at;
             if ask {
                 ask_at = ticks() + interval;
             }
-            for ((index, tunnel), mac) in tunnels.iter().zip(&mut heard) {
+            for ((index, tunnel), mac) in tunnels.iter().zip(&mut macs) {
                 let Some(port) = self.ports.get_mut(*index) else { continue };
                 if ask {
-                    speak(port.as_mut(), &tunnel.question());
+                    send_control(port.as_mut(), &tunnel.arp_request());
                 }
                 let mut answer = None;
                 port.receive(&mut |frames| {
-                    for (sender, asked) in frames.iter().filter_map(|frame| tunnel.hear(frame)) {
+                    for (sender, asked) in
+                        frames.iter().filter_map(|frame| tunnel.handle_arp(frame))
+                    {
                         (*mac, answer) = (Some(sender), asked.or(answer));
                     }
                 });
                 if let Some(answer) = answer {
-                    speak(port.as_mut(), &answer);
+                    send_control(port.as_mut(), &answer);
                 }
             }
         }
-        heard
+        macs
     }
 
-    /// Receives until nothing has come for a while; for longer while fewer than `awaited` frames have.
+    /// Receives until no frame has arrived for a while. Waits longer while fewer than `awaited` frames have arrived.
     fn settle(&mut self, sink: &mut Sink, start: u64, awaited: u64) {
         let [short, long, most] = [SHORT_SILENCE, SILENCE, SETTLE_MAX].map(|at| self.to_ticks(at));
         let begin = ticks();
@@ -311,7 +313,7 @@ impl Engine {
             total += tally;
         }
         let seconds = self.to_duration(now).as_secs_f64();
-        // A watcher that does not look misses some.
+        // Drop the update if the monitoring thread is behind.
         let _ = watch.progress.push(Progress { seconds, total, corrupt: sink.corrupt });
     }
 
@@ -327,10 +329,10 @@ impl Engine {
     }
 }
 
-/// Sends a frame that belongs to no stream; false if there is no room.
+/// Sends a frame that belongs to no stream. Returns `false` if there is no room.
 #[cold]
 #[expect(clippy::cast_possible_truncation, reason = "a short frame")]
-fn speak(port: &mut dyn Port, frame: &[u8]) -> bool {
+fn send_control(port: &mut dyn Port, frame: &[u8]) -> bool {
     let mut write = |buffers: &mut [&mut [u8]]| {
         for buffer in buffers {
             buffer.copy_from_slice(frame);
@@ -339,7 +341,7 @@ fn speak(port: &mut dyn Port, frame: &[u8]) -> bool {
     port.send(1, frame.len() as u16, &mut write) == 1
 }
 
-/// What the sources made of the frames that were due before `end`, and what the sink counted of them.
+/// Combines, per stream, the source's counts for frames due before `end` with the sink's counts.
 fn tallies(sink: &Sink, sources: &[(usize, Source)], end: u64) -> impl Iterator<Item = Tally> {
     sink.tallies.iter().zip(sources).map(move |(judged, (_, source))| {
         let mut tally = source.tally(end);

@@ -1,43 +1,42 @@
-//! Who talks to whom: the stations and VLANs of a stream, and the order in which they take turns.
+//! The flows of a stream: its MACs and VLANs, and the order in which they are used.
 
 use bridge_model::types::{MacAddr, VlanId, Vni};
 
 use crate::tunnel::Tunnel;
 
-/// Stations with consecutive addresses.
+/// A range of consecutive MAC addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stations {
+pub struct MacRange {
     /// The first address.
     pub first: MacAddr,
-    /// How many; at least one.
+    /// Number of addresses; at least one.
     pub count: u32,
 }
 
-/// How frames of a stream are tagged, on their way out or when they arrive.
+/// The tagging of a stream's frames, when sent or when received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tagging {
     /// Without a tag.
     Untagged,
-    /// With the VIDs of a range, from the first one on.
+    /// Tagged with a range of VIDs.
     Tagged {
         /// The first VID.
         first: VlanId,
-        /// How many; at least one.
+        /// Number of VIDs; at least one.
         count: u16,
     },
-    /// Without a tag, in a tunnel with the VNIs of a range, from the first one on.
+    /// Untagged, in a tunnel with a range of VNIs.
     Tunnelled {
-        /// The tunnel.
         by: Tunnel,
         /// The first VNI.
         first: Vni,
-        /// How many; at least one.
+        /// Number of VNIs; at least one.
         count: u16,
     },
 }
 
 impl Tagging {
-    /// How many VLANs there are: frames without a tag are in one.
+    /// The number of VLANs. Untagged frames count as one.
     pub const fn count(self) -> u16 {
         match self {
             Self::Untagged => 1,
@@ -45,7 +44,7 @@ impl Tagging {
         }
     }
 
-    /// The VID or VNI of VLAN number `lane`, from 0.
+    /// The VID or VNI of the stream's VLAN with the 0-based index `lane`.
     #[inline]
     pub const fn number(self, lane: u16) -> Option<u32> {
         match self {
@@ -63,7 +62,7 @@ impl Tagging {
         }
     }
 
-    /// As the other end of a tunnel sees it.
+    /// The same tagging as seen from the other end of the tunnel.
     #[must_use]
     pub const fn reversed(self) -> Self {
         match self {
@@ -74,7 +73,7 @@ impl Tagging {
         }
     }
 
-    /// With the other end's MAC, if this is its tunnel.
+    /// Returns the tagging with the remote MAC set to `peer`, if its tunnel leads to `theirs`.
     #[must_use]
     pub fn resolved(self, theirs: std::net::Ipv4Addr, peer: MacAddr) -> Self {
         match self {
@@ -86,19 +85,18 @@ impl Tagging {
     }
 }
 
-/// In which order the flows of a stream take turns.
+/// The order in which the flows of a stream are used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Order {
-    /// One after another.
+    /// Round robin.
     #[default]
     Incremental,
-    /// At random, but the same in every run.
+    /// Pseudo-random, and the same in every run.
     Random,
 }
 
-/// The flows of a stream: `count` combinations of source, destination and VLAN. The n-th station of
-/// one side talks to the n-th of the other, in one VLAN: what a MAC table or a flow cache meets
-/// grows with the number of stations, not with its square.
+/// The flows of a stream: `count` combinations of source, destination and VLAN. The n-th source sends to the n-th
+/// destination in one VLAN, so the load on a MAC table or flow cache grows linearly with the number of MACs.
 #[derive(Clone, Debug)]
 pub struct Flows {
     order: Order,
@@ -116,7 +114,7 @@ pub struct Flow {
     pub source: u64,
     /// The destination address in the low 48 bits.
     pub destination: u64,
-    /// Which VLAN of the stream, from 0.
+    /// The 0-based index of the flow's VLAN within the stream.
     pub lane: u16,
 }
 
@@ -126,8 +124,7 @@ struct Side {
     index: Ratio,
 }
 
-/// Spreads `count` things over the flows without a division: the thing of a flow is the product's
-/// upper half.
+/// Maps a flow index to one of `count` items without a division: the item is the upper half of a fixed-point product.
 #[derive(Clone, Copy, Debug)]
 struct Ratio(u64);
 
@@ -143,30 +140,30 @@ impl Ratio {
 }
 
 impl Flows {
-    /// All flows between these stations.
-    pub fn new(source: Stations, destination: Stations, vlans: u16, order: Order) -> Self {
+    /// Creates the flows between two MAC ranges over `vlans` VLANs.
+    pub fn new(source: MacRange, destination: MacRange, vlans: u16, order: Order) -> Self {
         let count = source.count.max(destination.count).max(u32::from(vlans));
-        let side = |stations: Stations| Side {
-            first: stations.first.to_u64(),
-            index: Ratio::new(stations.count, count),
+        let side = |macs: MacRange| Side {
+            first: macs.first.to_u64(),
+            index: Ratio::new(macs.count, count),
         };
         let lane = Ratio::new(u32::from(vlans), count);
         Self { order, count, next: 0, source: side(source), destination: side(destination), lane }
     }
 
-    /// How many there are.
+    /// The number of flows.
     pub const fn count(&self) -> u32 {
         self.count
     }
 
-    /// The flow of the frame with this number.
+    /// Returns the flow of the frame with this sequence number, and advances.
     #[inline]
     pub const fn take(&mut self, sequence: u64) -> Flow {
         let index = self.next_index(sequence);
         self.get(index)
     }
 
-    /// The index of that flow.
+    /// Returns the flow index of the frame with this sequence number, and advances.
     #[inline]
     pub const fn next_index(&mut self, sequence: u64) -> u32 {
         match self.order {
@@ -179,7 +176,7 @@ impl Flows {
         }
     }
 
-    /// The flow with an index below their count.
+    /// Returns the flow with index `flow`, which must be below the count.
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "a lane is below the number of VLANs")]
     pub const fn get(&self, flow: u32) -> Flow {
@@ -191,7 +188,7 @@ impl Flows {
     }
 }
 
-/// A number below `count` that looks random (the finaliser of `SplitMix64`).
+/// Maps `sequence` to a pseudo-random number below `count` (the finaliser of `SplitMix64`).
 #[inline]
 const fn scatter(sequence: u64, count: u32) -> u32 {
     let word = sequence.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -206,14 +203,14 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::{BTreeMap, BTreeSet};
 
-    fn stations(first: u64, count: u32) -> Stations {
-        Stations { first: MacAddr::from_u64(first), count }
+    fn macs(first: u64, count: u32) -> MacRange {
+        MacRange { first: MacAddr::from_u64(first), count }
     }
 
     #[test]
-    fn a_station_talks_to_one_other_in_one_vlan() {
+    fn each_source_mac_has_one_destination_and_one_vlan() {
         for order in [Order::Incremental, Order::Random] {
-            let mut flows = Flows::new(stations(1000, 100), stations(9000, 100), 10, order);
+            let mut flows = Flows::new(macs(1000, 100), macs(9000, 100), 10, order);
             let mut lanes = BTreeMap::new();
             for sequence in 0..1000 {
                 let flow = flows.take(sequence);
@@ -225,10 +222,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_round_meets_every_station_and_vlan_and_no_other(
+        fn one_round_covers_exactly_the_configured_macs_and_vlans(
             sources in 1_u32..3000, destinations in 1_u32..3000, vlans in 1_u16..4094
         ) {
-            let (from, to) = (stations(0, sources), stations(0, destinations));
+            let (from, to) = (macs(0, sources), macs(0, destinations));
             let mut flows = Flows::new(from, to, vlans, Order::Incremental);
             let all: Vec<Flow> = (0..u64::from(flows.count())).map(|n| flows.take(n)).collect();
             let met = |of: fn(&Flow) -> u64| all.iter().map(of).collect::<BTreeSet<u64>>();
@@ -238,7 +235,7 @@ mod tests {
         }
 
         #[test]
-        fn a_random_order_stays_within_ten_million(sequence: u64, count in 1_u32..10_000_000) {
+        fn random_flow_index_is_below_flow_count(sequence: u64, count in 1_u32..10_000_000) {
             prop_assert!(scatter(sequence, count) < count);
         }
     }

@@ -1,14 +1,16 @@
-//! A run by whole intervals, interruptions included: its median rate, and who set the pace.
+//! Statistics over whole intervals, including interruptions: a run's median rate, and the time in which the device was
+//! the bottleneck.
 
 use hdrhistogram::{CreationError, Histogram};
 
 const INTERVALS_PER_SECOND: u64 = 10;
-/// More than any core moves.
+/// Upper bound of the histogram: more frames per second than any core handles.
 const RATE_MAX: u64 = 1 << 30;
-/// A slice is longer than a device takes for a burst, and shorter than the time between interrupts.
+/// Resolution of the backlog. A slice is longer than a device takes for a burst, and shorter than the time between
+/// interrupts.
 const SLICES_PER_SECOND: u64 = 10_000;
 
-/// The rates of intervals of 100 ms.
+/// A histogram of the frame rates of 100 ms intervals.
 #[derive(Clone, Debug)]
 pub struct Intervals {
     ticks_per_second: u64,
@@ -18,28 +20,28 @@ pub struct Intervals {
 }
 
 impl Intervals {
-    /// Nothing counted yet. All memory is allocated here.
+    /// Creates an empty histogram. All memory is allocated here.
     pub fn new(ticks_per_second: u64) -> Result<Self, CreationError> {
         let rates = Histogram::new_with_bounds(1, RATE_MAX, 3)?;
         Ok(Self { ticks_per_second, start: 0, received: 0, rates })
     }
 
-    /// Looks at the clock: `received` frames had come until `now`, in ticks since the start.
+    /// Records the interval if it has ended. `received` gives the total frames at `now`, in ticks since the start.
     #[inline]
-    pub fn look(&mut self, now: u64, received: impl FnOnce() -> u64) {
+    pub fn sample(&mut self, now: u64, received: impl FnOnce() -> u64) {
         let length = now - self.start;
         if length * INTERVALS_PER_SECOND < self.ticks_per_second {
             return;
         }
         let received = received();
         let rate = ((received - self.received) * self.ticks_per_second + length / 2) / length;
-        // A long interruption counts as the intervals that it took.
+        // A long interruption counts as all the intervals that it spans.
         let count = length * INTERVALS_PER_SECOND / self.ticks_per_second;
         self.rates.saturating_record_n(rate, count.try_into().unwrap_or(u32::MAX));
         (self.start, self.received) = (now, received);
     }
 
-    /// Frames per second; `None` if no interval has ended.
+    /// The median rate in frames per second; `None` if no interval has ended.
     #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
     pub fn median(&self) -> Option<f64> {
         let median = self.rates.median_equivalent(self.rates.value_at_quantile(0.5));
@@ -47,9 +49,9 @@ impl Intervals {
     }
 }
 
-/// The time during which the device had more frames than it could take, in slices of 100 µs.
+/// The time during which the device refused frames, in slices of 100 µs.
 ///
-/// Counting refusals would not do: a generator that waits asks far more often than one that works.
+/// Counting refusals would be biased: a waiting generator polls far more often than a busy one.
 #[derive(Clone, Copy, Debug)]
 pub struct Backlog {
     slice: u64,
@@ -59,14 +61,14 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// None so far.
+    /// Creates an empty backlog.
     pub const fn new(ticks_per_second: u64) -> Self {
         Self { slice: ticks_per_second / SLICES_PER_SECOND, until: 0, total: 0 }
     }
 
-    /// The device has refused frames at `now`.
+    /// Records that the device refused frames at `now`.
     #[inline]
-    pub fn note(&mut self, now: u64) {
+    pub fn record(&mut self, now: u64) {
         self.total += now + self.slice - self.until.max(now);
         self.until = now + self.slice;
     }
@@ -81,27 +83,27 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    /// Of intervals with so many milliseconds and frames.
+    /// Returns the median rate of intervals given as milliseconds and frames.
     fn median(intervals: &[(u64, u64)]) -> Option<f64> {
         let (mut all, mut now, mut received) = (Intervals::new(1000).unwrap(), 0, 0);
         for (length, frames) in intervals {
             (now, received) = (now + length, received + frames);
-            all.look(now, || received);
+            all.sample(now, || received);
         }
         all.median()
     }
 
     #[test]
-    fn the_median_is_of_whole_intervals_and_an_interruption_counts_by_its_length() {
+    fn median_uses_whole_intervals_weighted_by_length() {
         assert_eq!(median(&[(99, 50)]), None);
         assert_eq!(median(&[(100, 10), (100, 90), (100, 20)]), Some(200.0));
         assert_eq!(median(&[(100, 90), (100, 90), (300, 3)]), Some(10.0));
     }
 
     #[test]
-    fn a_backlog_is_measured_in_time_however_often_the_device_is_asked() {
+    fn backlog_time_is_independent_of_poll_frequency() {
         let mut backlog = Backlog::new(1_000_000);
-        (0..=200).chain([500, 990]).for_each(|now| backlog.note(now));
+        (0..=200).chain([500, 990]).for_each(|now| backlog.record(now));
         assert_eq!(backlog.ticks(1000), 300 + 100 + 10);
     }
 }

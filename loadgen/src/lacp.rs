@@ -1,5 +1,5 @@
-//! The generator as the switch at the other end of a LAG: a passive LACP partner that agrees to
-//! everything (IEEE 802.1AX, 6.4.2). It asks for the fast rate, so answering keeps the link up.
+//! A passive LACP partner that accepts every actor (IEEE 802.1AX, 6.4.2), so that the generator can stand in for the
+//! switch of a LAG. It requests the fast rate, so replying alone keeps the link up.
 
 use wire::ethernet::HEADER_LEN;
 use wire::lacpdu::{ETHER_TYPE, PAYLOAD_LEN, State};
@@ -8,12 +8,12 @@ use wire::lacpdu::{ETHER_TYPE, PAYLOAD_LEN, State};
 pub type LacpFrame = [u8; HEADER_LEN + PAYLOAD_LEN];
 
 const SUBTYPE: u8 = 1;
-/// Where the values of the two participants are, and their length up to the state.
+/// Offsets of the actor and partner information, and its length through the state byte.
 const ACTOR: usize = HEADER_LEN + 4;
 const PARTNER: usize = HEADER_LEN + 24;
 const PARTICIPANT_LEN: usize = 15;
 
-/// A MAC that no stream or tunnel has by default.
+/// The partner's system ID: a MAC that no stream or tunnel uses by default.
 const SYSTEM: [u8; 6] = [0x02, 0xfe, 0, 0, 0, 1];
 const STATE: State = State::TIMEOUT
     .with(State::AGGREGATION)
@@ -21,7 +21,7 @@ const STATE: State = State::TIMEOUT
     .with(State::COLLECTING)
     .with(State::DISTRIBUTING);
 
-/// The answer of interface number `port`, if the frame is an LACPDU.
+/// Builds the reply from interface number `port`, if `frame` is an LACPDU.
 pub fn answer(frame: &[u8], port: usize) -> Option<LacpFrame> {
     let mut answer: LacpFrame = *frame.first_chunk()?;
     if answer[12..HEADER_LEN] != ETHER_TYPE.to_be_bytes() || answer[HEADER_LEN] != SUBTYPE {
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_repeats_who_asked_and_is_ready_to_forward() {
+    fn lacp_reply_echoes_actor_and_is_collecting_and_distributing() {
         let participant = |mac, key, number, state| Participant {
             system: System { priority: 0x8000, mac },
             key,
@@ -53,9 +53,9 @@ mod tests {
         };
         let theirs = participant(MacAddr::from_u64(6), 7, 8, State::ACTIVITY);
         let ours = participant(MacAddr::new(SYSTEM), 1, 3, STATE);
-        let question = Lacpdu::new(theirs, Participant::default()).frame(theirs.system.mac);
+        let request = Lacpdu::new(theirs, Participant::default()).frame(theirs.system.mac);
         let expected = Lacpdu::new(ours, theirs).frame(ours.system.mac);
-        assert_eq!(answer(&question, 2).unwrap()[..], expected);
-        assert_eq!((answer(&question[..123], 2), answer(&[0; 124], 2)), (None, None));
+        assert_eq!(answer(&request, 2).unwrap()[..], expected);
+        assert_eq!((answer(&request[..123], 2), answer(&[0; 124], 2)), (None, None));
     }
 }

@@ -1,11 +1,11 @@
-//! How long frames took, counted from the time at which they were due.
+//! Frame latencies, measured from the time at which each frame was due.
 
 use hdrhistogram::{CreationError, Histogram};
 use serde::Serialize;
 
-/// Three digits: one per mille of the value.
+/// Significant digits of the histogram: a resolution of 0.1 %.
 const DIGITS: u8 = 3;
-/// Longer than any frame is waited for, in seconds. What takes longer counts as this.
+/// Upper bound of the histogram in seconds, longer than any wait for a frame. Larger values are clamped.
 const SECONDS_MAX: u64 = 60;
 
 /// The latencies of a run in ticks.
@@ -18,31 +18,31 @@ pub struct Latency {
 /// Quantiles in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Quantiles {
-    /// The least.
+    /// The minimum.
     pub min: f64,
     /// The median.
     pub p50: f64,
-    /// 90 % took no longer.
+    /// The 90th percentile.
     pub p90: f64,
-    /// 99 % took no longer.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 99.9 % took no longer.
+    /// The 99.9th percentile.
     #[serde(rename = "p99.9")]
     pub p999: f64,
-    /// The greatest.
+    /// The maximum.
     pub max: f64,
 }
 
-/// Microseconds at each of [`Curve::PERCENTILES`], and the greatest at 100.
+/// Latency in microseconds at each of [`Curve::PERCENTILES`], and the maximum at 100.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Curve(pub Vec<(f64, f64)>);
 
 impl Curve {
-    /// Closer and closer to the worst.
+    /// The reported percentiles, which get denser towards the tail.
     pub const PERCENTILES: [f64; 10] =
         [0.0, 25.0, 50.0, 75.0, 90.0, 95.0, 99.0, 99.9, 99.99, 99.999];
 
-    /// Of all these latencies together; `None` if nothing arrived.
+    /// Builds the curve of all `latencies` combined; `None` if nothing arrived.
     pub fn of<'l>(latencies: impl Iterator<Item = &'l Latency>) -> Option<Self> {
         let all = latencies.cloned().reduce(|mut sum, other| {
             // All histograms have the same bounds.
@@ -69,7 +69,7 @@ impl Latency {
         Ok(Self { histogram, ticks_per_second })
     }
 
-    /// A frame that was due at `due` arrived at `now`.
+    /// Records a frame that was due at `due` and arrived at `now`.
     #[inline]
     pub fn record(&mut self, due: u64, now: u64) {
         self.histogram.saturating_record(now.saturating_sub(due).max(1));
@@ -106,7 +106,7 @@ mod tests {
     const TICKS: u64 = 1_000_000;
 
     #[test]
-    fn a_frame_takes_as_long_as_it_took() {
+    fn single_frame_latency_is_recorded_exactly() {
         let mut latency = Latency::new(TICKS).unwrap();
         assert_eq!(latency.quantiles(), None);
         latency.record(100, 150);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_curve_is_of_all_streams_together_and_never_falls() {
+    fn curve_combines_all_streams_and_is_monotonic() {
         let mut latencies = [Latency::new(TICKS).unwrap(), Latency::new(TICKS).unwrap()];
         assert_eq!(Curve::of(latencies.iter()), None);
         for took in 0..100 {
@@ -129,10 +129,10 @@ mod tests {
         assert!(points[1].1 < 100.0, "{points:?}");
     }
 
-    /// A device that takes 10 us and stands still for half of a second: frames that were due
-    /// meanwhile could not be sent, and waited all the same.
+    /// Models a device with 10 us latency that stalls for half a second. Frames that were due during the stall are sent
+    /// late, and their wait counts as latency.
     #[test]
-    fn a_stall_shows_in_all_frames_that_were_due_meanwhile() {
+    fn stall_adds_latency_to_all_frames_due_during_it() {
         let mut latency = Latency::new(TICKS).unwrap();
         let mut pacer = Pacer::new(Some(1000.0), TICKS);
         for frame in 0..1000_u64 {

@@ -1,5 +1,5 @@
-//! A packet generator with a verifying sink: what measures a gateway, or anything else that moves
-//! frames between interfaces.
+//! A packet generator with a verifying sink, for measuring a gateway or any other device that forwards frames between
+//! interfaces.
 //!
 //! ```text
 //!   profile, flags --> Profile --> Session (links) ----> Engine, one core:
@@ -8,13 +8,13 @@
 //!   control thread: one line a second, result.json  <---- snapshots ----'
 //! ```
 //!
-//! Each frame says which one it is and when it was due. So the sink knows what got lost, came twice,
-//! came late or elsewhere, and latency counts from the time at which a frame should have left: a
-//! generator that is held up does not hide the wait (no coordinated omission).
+//! Each frame carries its sequence number and the time at which it was due. So the sink detects lost, duplicated, late
+//! and misdirected frames, and latency counts from the scheduled send time: a delayed generator does not hide the wait
+//! (no coordinated omission).
 //!
-//! **Architecture invariant:** knows nothing of what it measures: no bridge, no forwarder, no site
-//! file. In the packet loop no allocation, lock, system call or log line, except to wake a peer that
-//! does not poll and to unmap one that has gone.
+//! **Architecture invariant:** the generator is independent of the device under test: no bridge, no forwarder, no site
+//! file. The packet loop has no allocation, lock, system call or log line, except to wake a peer that does not poll and
+//! to unmap one that has disconnected.
 #![expect(clippy::inline_always, reason = "the loops over frames are compiled for each shape")]
 
 pub mod clock;

@@ -1,4 +1,4 @@
-//! `sluice-loadgen`: sends, receives, verifies, reports.
+//! The `sluice-loadgen` program: parses the command line, runs the measurement and writes the result.
 
 use std::fmt;
 use std::fs;
@@ -93,7 +93,7 @@ enum Failure {
 fn main() -> ExitCode {
     let cli = Cli::parse();
     let mut report = Report { version: env!("CARGO_PKG_VERSION"), ..Report::default() };
-    // Written first, so that a path that cannot be is known before anything is measured.
+    // Write the result file first, so that an unwritable path fails before the measurement.
     let result = report.write(&cli.result).map_err(Failure::from);
     let result = result.and_then(|()| run(&cli, &mut report));
     if let Err(failure) = &result {
@@ -110,7 +110,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Names the profile's file, if there is one. Flags add sections to it, so the mistake may be theirs.
+/// Adds the profile's path to an error, if there is one. Flags add sections to the profile, so they may be the cause
+/// too.
 fn with_file(cli: &Cli, error: ProfileError) -> Failure {
     let Some(path) = &cli.profile else { return error.into() };
     let is_alone = cli.interface.is_empty() && cli.tunnel.is_empty() && cli.stream.is_empty();
@@ -168,11 +169,11 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
 }
 
 fn print(text: &impl fmt::Display) {
-    // Nobody reads it any more: the result file still has everything.
+    // Ignore a closed stdout: the result file still has everything.
     let _ = writeln!(io::stdout(), "{text}");
 }
 
-/// The profile with what the flags add to it.
+/// Returns the profile's text with the sections that the flags add.
 fn text(cli: &Cli) -> Result<String, Failure> {
     let mut text = match &cli.profile {
         None => String::new(),

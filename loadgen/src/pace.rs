@@ -1,24 +1,23 @@
-//! When frames are due.
+//! Schedules the frames of a stream at a fixed rate.
 //!
-//! Times are ticks of the time stamp counter since the start of a run. A frame is due at its own
-//! time and not when a timer fires: what is late is sent at once and keeps the time at which it was
-//! due, so that nothing of a delay gets lost.
+//! Times are TSC ticks since the start of a run. Each frame has its own due time, independent of any timer. A late
+//! frame is sent at once and keeps its due time, so that the delay is measured.
 
-/// Bits behind the point of a time: at ten million frames a second and one tick per nanosecond the
-/// rate is exact to one in six million.
+/// Number of fractional bits of a time. At ten million frames a second and one tick per nanosecond, the rate is exact
+/// to one part in six million.
 const FRACTION: u32 = 16;
 
 /// The times at which the frames of a stream are due.
 #[derive(Clone, Debug)]
 pub struct Pacer {
-    /// Ticks between two frames, with a fraction; 0: as fast as possible.
+    /// Ticks between two frames, in fixed point; 0 means as fast as possible.
     interval: u64,
-    /// When the next frame is due, with a fraction.
+    /// Due time of the next frame, in fixed point.
     next: u64,
 }
 
 impl Pacer {
-    /// Frames per second, evenly spaced; `None`: as fast as possible.
+    /// Creates a pacer for `rate` evenly spaced frames per second; `None` means as fast as possible.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_precision_loss,
@@ -31,7 +30,7 @@ impl Pacer {
         Self { interval, next: 0 }
     }
 
-    /// How many frames are due at `now`, at most `most`.
+    /// Returns the number of frames that are due at `now`, up to `most`.
     #[inline]
     pub const fn due(&self, now: u64, most: usize) -> usize {
         if self.interval == 0 {
@@ -45,7 +44,7 @@ impl Pacer {
         count
     }
 
-    /// Takes the next frame and says when it was due.
+    /// Consumes the next frame and returns its due time.
     #[inline]
     pub const fn take(&mut self, now: u64) -> u64 {
         if self.interval == 0 {
@@ -56,7 +55,7 @@ impl Pacer {
         due
     }
 
-    /// How many frames were due before `end` and have not been taken. None without a rate.
+    /// Number of frames that were due before `end` and have not been taken; 0 without a rate.
     pub const fn behind(&self, end: u64) -> u64 {
         if self.interval == 0 {
             return 0;
@@ -71,7 +70,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_frame_is_due_at_its_tick_and_not_one_before() {
+    fn frame_becomes_due_exactly_at_its_tick() {
         let mut pacer = Pacer::new(Some(1000.0), 1_000_000);
         assert_eq!(pacer.due(0, 32), 1);
         assert_eq!(pacer.take(0), 0);
@@ -80,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_were_held_up_keep_the_time_at_which_they_were_due() {
+    fn delayed_frames_keep_their_due_time() {
         let mut pacer = Pacer::new(Some(1000.0), 1_000_000);
         let late = 50_000;
         assert_eq!(pacer.due(late, 32), 32);
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_were_never_taken_are_known_at_the_end() {
+    fn behind_counts_due_frames_not_taken() {
         let mut pacer = Pacer::new(Some(1000.0), 1_000_000);
         assert_eq!((pacer.behind(0), pacer.behind(1), pacer.behind(5000)), (0, 1, 5));
         pacer.take(0);
@@ -105,13 +104,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_second_holds_as_many_frames_as_the_rate_says(rate in 1_u32..20_000_000) {
+        fn paced_rate_is_accurate_over_one_second(rate in 1_u32..20_000_000) {
             let ticks_per_second = 2_600_000_000;
             let mut pacer = Pacer::new(Some(f64::from(rate)), ticks_per_second);
             pacer.next += pacer.interval * u64::from(rate);
             let end = pacer.take(0);
             let error = end.abs_diff(ticks_per_second);
-            // One part in a hundred thousand.
+            // Allow an error of one part in a hundred thousand.
             prop_assert!(error <= ticks_per_second / 100_000, "{} ticks", error);
         }
     }

@@ -1,4 +1,4 @@
-//! A finished frame for each flow: sending one is a copy, a number and a check.
+//! Prebuilt frames, one per flow: sending one only copies it and writes a sequence number and a check value.
 
 use std::mem;
 
@@ -8,22 +8,23 @@ use crate::flow::Flows;
 use crate::probe::{Probe, Unnumbered};
 use crate::template::BLOCK;
 
-/// With more, the frames would come from beyond the second cache, and making them anew is faster.
+/// Maximum number of prebuilt frames. More would exceed the L2 cache, and building each frame is then faster.
 pub const FLOWS_MAX: u32 = 2048;
 
-/// Frames of one length, of at most two blocks.
+/// Prebuilt frames of one length, at most two blocks each.
 #[derive(Clone, Debug)]
 pub struct Prepared {
-    /// By flow, each in whole blocks.
+    /// The frames in flow order, each padded to whole blocks.
     frames: Vec<u8>,
     probes: Vec<Unnumbered>,
     len: usize,
-    /// Where the probe starts.
+    /// Offset of the probe in each frame.
     probe: usize,
 }
 
 impl Prepared {
-    /// For frames with their addresses at `start` and their probe at `probe`. `None` if they are too long.
+    /// Stores `frames`, whose MACs are at offset `start` and whose probe is at `probe`. Returns `None` if they are too
+    /// long.
     pub fn new(frames: impl Iterator<Item = Vec<u8>>, start: usize, probe: usize) -> Option<Self> {
         let mut all = Self { frames: Vec::new(), probes: Vec::new(), len: 0, probe };
         for mut frame in frames {
@@ -37,7 +38,7 @@ impl Prepared {
         Some(all)
     }
 
-    /// Writes the frames from number `first` on, and shortens each buffer to its frame.
+    /// Writes frames with sequence numbers from `first` on, and shortens each buffer to its frame.
     pub fn fill(&self, buffers: &mut [&mut [u8]], flows: &mut Flows, first: u64) {
         if self.len <= BLOCK {
             self.copy::<BLOCK>(buffers, flows, first);
@@ -49,7 +50,7 @@ impl Prepared {
     #[inline(never)]
     fn copy<const LEN: usize>(&self, buffers: &mut [&mut [u8]], flows: &mut Flows, first: u64) {
         let (frames, _) = self.frames.as_chunks::<LEN>();
-        // These hold anyway, and saying so takes the checks out of the loop.
+        // These bounds always hold; stating them lets the compiler remove the checks from the loop.
         let (len, at) = (self.len.min(LEN), self.probe.min(LEN - Probe::LEN));
         let Some(probes) = self.probes.get(..frames.len()) else { return };
         let mut sequence = first;
@@ -57,14 +58,14 @@ impl Prepared {
             Access::Write.look_ahead(buffers, index);
             let buffer = &mut buffers[index];
             let flow = flows.next_index(sequence) as usize;
-            if let Some(place) = mem::take(buffer).first_chunk_mut::<LEN>()
+            if let Some(slot) = mem::take(buffer).first_chunk_mut::<LEN>()
                 && let Some(frame) = frames.get(flow)
             {
-                *place = *frame;
-                if let Some(wire) = place[at..].first_chunk_mut() {
+                *slot = *frame;
+                if let Some(wire) = slot[at..].first_chunk_mut() {
                     probes[flow].number(wire, sequence);
                 }
-                *buffer = &mut place[..len];
+                *buffer = &mut slot[..len];
             }
             sequence = sequence.wrapping_add(1);
         }

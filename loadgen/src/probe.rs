@@ -1,35 +1,34 @@
-//! What a frame says about itself: behind its `EtherType`, for the sink to check.
+//! The test header (probe) that follows a frame's `EtherType`, which the sink verifies.
 
-/// Local experimental `EtherType` (IEEE 802, clause 9.2.3): nobody else's frames have it.
+/// Local experimental `EtherType` (IEEE 802, clause 9.2.3), which ordinary traffic does not use.
 pub const ETHER_TYPE: u16 = 0x88b5;
 
-/// The number and time stamp of a frame. On the wire in the processor's order: both ends are one
-/// process.
+/// The identity and time stamp of a frame. Encoded in little-endian order, because sender and receiver are one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// Which run it belongs to: what an earlier one left in a queue is not counted.
+    /// The run number, so that frames left in a queue by an earlier run are not counted.
     pub run: u16,
-    /// Which stream.
+    /// The index of the stream.
     pub stream: u16,
-    /// Which VLAN of the stream, or [`Probe::MALFORMED`].
+    /// The index of the VLAN within the stream, or [`Probe::MALFORMED`].
     pub lane: u16,
-    /// Octets from the start of the probe to the end of the payload, with [`Probe::HOLLOW`].
-    pub octets: u16,
-    /// Its number in the stream, from 0, without a gap.
+    /// Bytes from the start of the probe to the end of the payload, possibly with the flag [`Probe::HOLLOW`].
+    pub data_len: u16,
+    /// The frame's sequence number in the stream: consecutive, from 0.
     pub sequence: u64,
-    /// When it was due, in ticks since the start of the run.
+    /// The frame's due time, in ticks since the start of the run.
     pub stamp: u64,
 }
 
 impl Probe {
-    /// Octets on the wire.
+    /// Encoded length in bytes.
     pub const LEN: usize = 28;
-    /// The lane of a frame that nobody may forward.
+    /// The `lane` of a malformed frame, which no bridge may forward.
     pub const MALFORMED: u16 = u16::MAX;
-    /// In `octets`: the payload is whatever the buffer held, and only its length is verified.
+    /// Flag in `data_len`: the payload was not written, and only its length is verified.
     pub const HOLLOW: u16 = 1 << 15;
 
-    /// The octets of the probe, with a check over them and the frame's two addresses.
+    /// Encodes the probe, with a check value over it and the frame's two MACs.
     #[inline]
     pub fn encode(&self, addresses: &[u8; 12]) -> [u8; Self::LEN] {
         let mut wire = [0; Self::LEN];
@@ -39,7 +38,7 @@ impl Probe {
         wire
     }
 
-    /// What it takes to give the encoded probe another number.
+    /// Precomputes the check value without the sequence number, for renumbering an encoded probe.
     #[inline]
     pub fn unnumbered(&self, addresses: &[u8; 12]) -> Unnumbered {
         Unnumbered::new(addresses, self.head(), self.stamp)
@@ -47,11 +46,11 @@ impl Probe {
 
     #[inline]
     fn head(&self) -> u64 {
-        let Self { run, stream, lane, octets, .. } = *self;
-        u64::from(run) | u64::from(stream) << 16 | u64::from(lane) << 32 | u64::from(octets) << 48
+        let Self { run, stream, lane, data_len, .. } = *self;
+        u64::from(run) | u64::from(stream) << 16 | u64::from(lane) << 32 | u64::from(data_len) << 48
     }
 
-    /// The probe, unless it or the addresses were changed on the way.
+    /// Decodes a probe. Returns `None` if it or the MACs were corrupted.
     #[inline]
     pub fn decode(addresses: &[u8; 12], wire: &[u8; Self::LEN]) -> Option<Self> {
         let (words, found) = wire.split_first_chunk::<24>()?;
@@ -60,8 +59,8 @@ impl Probe {
         if found != Unnumbered::new(addresses, head, stamp).check(sequence).to_le_bytes() {
             return None;
         }
-        let [run, stream, lane, octets] = [0, 16, 32, 48].map(|shift| part(head, shift));
-        Some(Self { run, stream, lane, octets, sequence, stamp })
+        let [run, stream, lane, data_len] = [0, 16, 32, 48].map(|shift| part(head, shift));
+        Some(Self { run, stream, lane, data_len, sequence, stamp })
     }
 }
 
@@ -71,10 +70,10 @@ const fn part(word: u64, shift: u32) -> u16 {
     (word >> shift) as u16
 }
 
-/// A probe's check, but for its number.
+/// A probe's partial check value, without the sequence number.
 ///
-/// The check is the upper half of a sum of products with odd factors. They do not depend on each other, so the
-/// processor computes them side by side; a change of one word always changes the sum.
+/// The check value is the upper half of a sum of products with odd factors. The products are independent, so the
+/// processor computes them in parallel; changing one word always changes the sum.
 #[derive(Clone, Copy, Debug)]
 pub struct Unnumbered(u64);
 
@@ -96,7 +95,7 @@ impl Unnumbered {
         (self.0.wrapping_add(sequence.wrapping_mul(0xff51_afd7_ed55_8ccd)) >> 32) as u32
     }
 
-    /// Writes the number and the check into the probe's octets.
+    /// Writes the sequence number and the check value into an encoded probe.
     #[inline]
     pub fn number(self, wire: &mut [u8; Probe::LEN], sequence: u64) {
         wire[8..16].copy_from_slice(&sequence.to_le_bytes());
@@ -111,21 +110,21 @@ mod tests {
 
     prop_compose! {
         fn probes()(
-            run: u16, stream: u16, lane: u16, octets: u16, sequence: u64, stamp: u64
+            run: u16, stream: u16, lane: u16, data_len: u16, sequence: u64, stamp: u64
         ) -> Probe {
-            Probe { run, stream, lane, octets, sequence, stamp }
+            Probe { run, stream, lane, data_len, sequence, stamp }
         }
     }
 
     proptest! {
         #[test]
-        fn a_probe_is_read_as_it_was_written(probe in probes(), addresses: [u8; 12]) {
+        fn probe_round_trips(probe in probes(), addresses: [u8; 12]) {
             let wire = probe.encode(&addresses);
             prop_assert_eq!(Probe::decode(&addresses, &wire), Some(probe));
         }
 
         #[test]
-        fn one_changed_bit_is_found(probe in probes(), addresses: [u8; 12], bit in 0_usize..320) {
+        fn any_bit_flip_in_macs_or_probe_is_detected(probe in probes(), addresses: [u8; 12], bit in 0_usize..320) {
             let mut frame = [0; 12 + Probe::LEN];
             frame[..12].copy_from_slice(&addresses);
             frame[12..].copy_from_slice(&probe.encode(&addresses));

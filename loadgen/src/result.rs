@@ -1,4 +1,4 @@
-//! The result as a file: valid at any time, whatever ended the program.
+//! The result file, which is valid at all times, however the program ends.
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -10,95 +10,94 @@ use tempfile::NamedTempFile;
 use crate::engine::Outcome;
 use crate::latency::Quantiles;
 use crate::profile::Stream;
-use crate::search::Found;
+use crate::search::SearchResult;
 use crate::tally::Tally;
 
-/// How the program ended.
+/// The program's completion status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Ending {
-    /// Not yet, or it was killed.
+    /// The program is still running, or was killed.
     #[default]
     Unfinished,
     /// Everything was measured.
     Complete,
-    /// A signal cut it short; what was measured until then is here.
+    /// A signal ended the run early; the results cover the time until then.
     Interrupted,
-    /// An error.
+    /// The program failed with an error.
     Failed,
 }
 
-/// A result within this part of the ceiling says more about the generator than about the device.
+/// A result above this fraction of the ceiling is limited by the generator rather than the device.
 const NEAR: f64 = 0.9;
 
 /// The result file.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
-    /// How the program ended.
+    /// The program's completion status.
     pub ending: Ending,
-    /// What went wrong.
+    /// The error message, if the program failed.
     pub error: Option<String>,
     /// The generator's version.
     pub version: &'static str,
-    /// The CPU that it polled on.
+    /// The CPU that the generator polled on.
     pub cpu: Option<u16>,
-    /// Frames per second that the generator manages when they come straight back.
+    /// The generator's own maximum rate in frames per second, measured on a loopback.
     pub ceiling: f64,
-    /// What was measured.
+    /// The results of the measurement.
     #[serde(flatten)]
     pub figures: Option<Figures>,
-    /// What a search found, if there was one.
+    /// The results of a rate search, if there was one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub search: Option<Found>,
+    pub search: Option<SearchResult>,
 }
 
-/// What was measured.
+/// The results of a measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct Figures {
-    /// How long frames were sent.
+    /// The sending time.
     pub seconds: f64,
-    /// Frames per second that arrived as they should meanwhile.
+    /// Frames per second received correctly during the sending time.
     pub rate: f64,
-    /// The median of that rate over whole intervals of 100 ms.
+    /// The median receive rate over whole intervals of 100 ms.
     pub median_rate: f64,
-    /// The same while neither side had to wait for its core: what the device does on a machine of its
-    /// own.
+    /// The receive rate while neither side was preempted: the device's rate on a dedicated machine.
     pub steady_rate: f64,
-    /// The steady rate is within 10 % of the ceiling, or the device has kept up with all that could be made: it may be faster.
+    /// Whether the device may be faster than measured: the steady rate is within 10 % of the ceiling, or the device
+    /// kept up with everything that the generator sent.
     pub generator_limited: bool,
-    /// The share of bursts that the device took only in part. Near 0 without a set rate, the device
-    /// waited for the generator.
+    /// The fraction of bursts that the device accepted only in part. Without a set rate, a value near 0 means that the
+    /// device waited for the generator.
     pub device_full: f64,
-    /// The share of the time in which the device had more frames than it could take.
+    /// The fraction of the time in which the device refused frames.
     pub backlog: f64,
-    /// Frames that never arrived as they should.
+    /// Frames that were never received correctly.
     pub lost: u64,
-    /// Frames that were changed on the way; they count as lost too.
+    /// Frames that were corrupted in transit; they also count as lost.
     pub corrupt: u64,
     /// Frames that the generator did not send.
     pub foreign: u64,
     /// All streams together.
     pub total: Tally,
-    /// Each stream.
+    /// The results of each stream.
     pub streams: Vec<StreamFigures>,
 }
 
-/// What became of a stream.
+/// The results of one stream.
 #[derive(Clone, Debug, Serialize)]
 pub struct StreamFigures {
-    /// Its name in the profile.
+    /// The stream's name in the profile.
     pub name: String,
-    /// Frames that never arrived as they should.
+    /// Frames that were never received correctly.
     pub lost: u64,
-    /// The counts.
     #[serde(flatten)]
     pub tally: Tally,
-    /// Microseconds from when a frame was due until it arrived; of streams with a rate.
+    /// Microseconds from a frame's due time to its arrival; only for streams with a rate.
     pub latency_us: Option<Quantiles>,
 }
 
 impl Figures {
-    /// The figures of a run; `ceiling` is what the generator manages alone.
+    /// Summarizes a run; `ceiling` is the generator's own maximum rate.
     pub fn new(streams: &[Stream], outcome: &Outcome, ceiling: f64) -> Self {
         let mut total = Tally::default();
         for (tally, _) in &outcome.streams {
@@ -109,7 +108,8 @@ impl Figures {
             let name = stream.name.clone();
             StreamFigures { name, lost: tally.lost(), tally: *tally, latency_us: *latency_us }
         });
-        // The ceiling is that of one core's caches: frames that come from another core cost the generator more.
+        // The ceiling alone is not enough: it is measured within one core's caches, and frames from another core cost
+        // the generator more.
         let has_kept_up = streams.iter().any(|stream| stream.rate.is_none())
             && outcome.backlog < 0.5
             && total.lost() < total.sent / 10;
@@ -131,7 +131,7 @@ impl Figures {
 }
 
 impl fmt::Display for Figures {
-    /// One line for people.
+    /// Formats a one-line summary.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tally { sent, received, duplicates, reordered, wrong_vlan, wrong_port, .. } =
             self.total;
@@ -157,7 +157,7 @@ impl fmt::Display for Figures {
     }
 }
 
-/// The file cannot be written.
+/// The result file cannot be written.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot write the result to {}: {source}; make its folder writable, or choose another file with \
@@ -170,7 +170,7 @@ pub struct WriteError {
 }
 
 impl Report {
-    /// Replaces the file as a whole: a reader finds the old text or the new one.
+    /// Replaces the file atomically: a reader sees the old text or the new one.
     pub fn write(&self, path: &Path) -> Result<(), WriteError> {
         self.replace(path).map_err(|source| WriteError { path: path.to_owned(), source })
     }
@@ -181,7 +181,7 @@ impl Report {
         serde_json::to_writer_pretty(&mut file, self)?;
         file.write_all(b"\n")?;
         let file = file.persist(path)?;
-        // Temporary files are for their owner only; a result is for everybody.
+        // A temporary file is private to its owner, so make the result world-readable.
         file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
         drop(file);
         Ok(())

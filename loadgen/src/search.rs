@@ -1,9 +1,9 @@
-//! The highest rate that a device carries, and how long frames take at a part of it.
+//! Searches for the highest rate that a device sustains, and measures latency at fractions of it.
 //!
-//! The search halves the range between a rate that holds and one that does not, as RFC 2544, 26.1 allows, until it is
-//! a hundredth of the upper end. A rate holds if one of three trials of it holds: another program on the cores
-//! can only add loss. After a trial in which a tenth is missing there is no other. *Zero-loss rate* (NDR) means that no frame is lost, *partial-loss rate* (PDR) that
-//! at most one in 200 is.
+//! The search bisects between a passing and a failing rate, as RFC 2544, 26.1 allows, until the range is 1 % of its
+//! upper end. A rate passes if one of three trials passes, because other programs on the cores can only add loss. A
+//! trial that misses a tenth of its frames is not repeated. *Zero-loss rate* (NDR) means that no frame is lost,
+//! *partial-loss rate* (PDR) that at most one in 200 is.
 
 use std::fmt;
 
@@ -11,42 +11,42 @@ use serde::Serialize;
 
 use crate::latency::Curve;
 
-/// Trials of a rate before it is given up.
+/// Maximum number of trials per rate.
 const TRIALS: usize = 3;
-/// The search ends when the range is this part of its upper end.
+/// The search ends when the range is this fraction of its upper end.
 const WIDTH: f64 = 0.01;
-/// Below this part of the first rate that was tried, a device counts as carrying nothing.
+/// The search gives up below this fraction of the first rate tried.
 const LEAST: f64 = 0.001;
-/// The share of frames that may be lost at the partial-loss rate.
+/// The fraction of frames that may be lost at the partial-loss rate.
 pub const PARTIAL: f64 = 0.005;
-/// Latencies are taken at these parts of the zero-loss rate.
+/// Latency is measured at these fractions of the zero-loss rate.
 pub const LOADS: [f64; 4] = [0.1, 0.5, 0.9, 1.0];
 
-/// What a trial of a rate came to.
+/// The result of one trial at a fixed rate.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Trial {
-    /// Frames per second that were due, of all streams together.
+    /// The target rate in frames per second, over all streams.
     pub rate: f64,
     /// Frames that were sent.
     pub sent: u64,
-    /// Frames that did not arrive as they should.
+    /// Frames that were not received correctly.
     pub lost: u64,
-    /// Frames that were due and that the device or the generator was too slow for.
+    /// Frames that were due but not sent, because the device or the generator was too slow.
     pub unsent: u64,
 }
 
 impl Trial {
-    /// Frames of this part of a second may still be unsent in the end.
+    /// Tolerance for unsent frames at the end of a trial, in seconds of traffic.
     const SLACK: f64 = 0.001;
 
-    /// So much is missing that no other program can be the cause.
+    /// Whether so many frames are missing that interference from other programs cannot be the cause.
     const fn is_hopeless(&self) -> bool {
         (self.lost + self.unsent) * 10 > self.sent + self.unsent
     }
 
-    /// Whether at most this share was lost, of frames that really were sent at this rate.
+    /// Whether the rate was actually sent, and at most the fraction `share` was lost.
     #[expect(clippy::cast_precision_loss, reason = "a share")]
-    pub fn holds(&self, share: f64) -> bool {
+    pub fn passes(&self, share: f64) -> bool {
         let kept_up = self.unsent as f64 <= (self.rate * Self::SLACK).max(1.0);
         kept_up && self.sent > 0 && self.lost as f64 <= self.sent as f64 * share
     }
@@ -63,43 +63,43 @@ impl fmt::Display for Trial {
     }
 }
 
-/// What a search found.
+/// The results of a rate search.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Found {
+pub struct SearchResult {
     /// The highest rate at which nothing was lost, in frames per second; 0 if there was none.
     pub zero_loss: f64,
     /// The highest rate at which at most [`PARTIAL`] was lost.
     pub partial_loss: f64,
     /// Every trial, in order.
     pub trials: Vec<Trial>,
-    /// Latencies at parts of the zero-loss rate.
+    /// Latencies at fractions of the zero-loss rate.
     pub loads: Vec<Load>,
 }
 
 /// Latencies at a load.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Load {
-    /// The part of the zero-loss rate.
+    /// The load as a fraction of the zero-loss rate.
     pub of_zero_loss: f64,
-    /// What the trial came to.
+    /// The counts of the trial.
     #[serde(flatten)]
     pub trial: Trial,
-    /// Microseconds from when a frame was due until it arrived.
+    /// Microseconds from a frame's due time to its arrival.
     pub latency_us: Option<Curve>,
 }
 
-impl Found {
-    /// Searches both rates below `most`, by trials at the rates that are asked for.
+impl SearchResult {
+    /// Searches for both rates up to `most`, calling `trial` for each rate to test.
     ///
     /// # Errors
-    /// Those of a trial.
+    /// Returns the first error of `trial`.
     pub fn search<E>(most: f64, mut trial: impl FnMut(f64) -> Result<Trial, E>) -> Result<Self, E> {
         let mut found = Self::default();
-        let mut holds = |rate: f64, share: f64| -> Result<bool, E> {
+        let mut passes = |rate: f64, share: f64| -> Result<bool, E> {
             for _ in 0..TRIALS {
                 let trial = trial(rate)?;
                 found.trials.push(trial);
-                if trial.holds(share) {
+                if trial.passes(share) {
                     return Ok(true);
                 }
                 if trial.is_hopeless() {
@@ -108,14 +108,14 @@ impl Found {
             }
             Ok(false)
         };
-        let zero_loss = highest((0.0, most), |rate| holds(rate, 0.0))?;
-        let partial_loss = highest((zero_loss, most), |rate| holds(rate, PARTIAL))?;
+        let zero_loss = highest((0.0, most), |rate| passes(rate, 0.0))?;
+        let partial_loss = highest((zero_loss, most), |rate| passes(rate, PARTIAL))?;
         (found.zero_loss, found.partial_loss) = (zero_loss, partial_loss);
         Ok(found)
     }
 }
 
-impl fmt::Display for Found {
+impl fmt::Display for SearchResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (zero, partial) = (self.zero_loss / 1e6, self.partial_loss / 1e6);
         write!(
@@ -134,18 +134,18 @@ impl fmt::Display for Found {
     }
 }
 
-/// The highest rate of a range that holds; its lower end if no other does.
+/// Bisects for the highest passing rate in a range; returns the lower end if no other passes.
 fn highest<E>(
     (mut good, most): (f64, f64),
-    mut holds: impl FnMut(f64) -> Result<bool, E>,
+    mut passes: impl FnMut(f64) -> Result<bool, E>,
 ) -> Result<f64, E> {
-    if good >= most || holds(most)? {
+    if good >= most || passes(most)? {
         return Ok(most);
     }
     let mut bad = most;
     while bad - good > bad * WIDTH && bad > most * LEAST {
         let middle = f64::midpoint(good, bad);
-        if holds(middle)? {
+        if passes(middle)? {
             good = middle;
         } else {
             bad = middle;
@@ -159,8 +159,8 @@ mod tests {
     use super::*;
     use std::convert::Infallible;
 
-    /// A device that carries so many frames a second and drops the rest. Every third trial something else has
-    /// its core for a moment.
+    /// Models a device that forwards `capacity` frames a second and drops the rest. In every third trial it is briefly
+    /// preempted.
     fn device(capacity: f64) -> impl FnMut(f64) -> Result<Trial, Infallible> {
         let mut trials = 0;
         move |rate| {
@@ -175,31 +175,31 @@ mod tests {
     }
 
     #[test]
-    fn the_rates_are_found_to_a_hundredth_though_single_trials_fail() {
-        let Ok(found) = Found::search(10e6, device(4e6));
+    fn search_is_accurate_to_one_percent_despite_flaky_trials() {
+        let Ok(found) = SearchResult::search(10e6, device(4e6));
         assert!((3.9e6..=4e6).contains(&found.zero_loss), "{found:?}");
-        // One in 200 more.
+        // The partial-loss rate may be 0.5 % higher.
         assert!((3.92e6..=4.03e6).contains(&found.partial_loss), "{found:?}");
         assert!(found.partial_loss >= found.zero_loss);
     }
 
     #[test]
-    fn a_rate_far_below_the_first_trial_is_found_as_exactly() {
-        let Ok(found) = Found::search(10e6, device(1e5));
+    fn search_is_accurate_far_below_initial_rate() {
+        let Ok(found) = SearchResult::search(10e6, device(1e5));
         assert!((0.99e5..=1e5).contains(&found.zero_loss), "{found:?}");
     }
 
     #[test]
-    fn a_device_that_is_faster_than_asked_has_the_highest_rate_that_was_tried() {
-        let Ok(found) = Found::search(10e6, device(20e6));
+    fn search_returns_upper_bound_for_faster_device() {
+        let Ok(found) = SearchResult::search(10e6, device(20e6));
         assert_eq!((found.zero_loss, found.partial_loss), (10e6, 10e6));
     }
 
     #[test]
-    fn a_rate_that_was_not_sent_does_not_hold() {
+    fn trial_with_too_many_unsent_frames_fails() {
         let trial = Trial { rate: 1e6, sent: 900_000, lost: 0, unsent: 1000 };
-        assert!(trial.holds(0.0));
-        assert!(!Trial { unsent: 1001, ..trial }.holds(0.0));
-        assert!(!Trial { sent: 0, ..trial }.holds(0.0));
+        assert!(trial.passes(0.0));
+        assert!(!Trial { unsent: 1001, ..trial }.passes(0.0));
+        assert!(!Trial { sent: 0, ..trial }.passes(0.0));
     }
 }

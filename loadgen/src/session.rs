@@ -1,5 +1,5 @@
-//! A generator from its devices to its report: opens them, finds out how fast it is itself, lets
-//! every station be heard, and measures.
+//! A generator session: opens the devices, calibrates the generator, lets the device under test learn all MACs, and
+//! measures.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,80 +16,79 @@ use crate::clock::ticks_per_second;
 use crate::engine::{Engine, Length, Outcome, Progress, Watch};
 use crate::link::{LinkError, Links, LoopBack};
 use crate::profile::{Profile, Stream};
-use crate::search::{Found, LOADS, Load, Trial};
+use crate::search::{LOADS, Load, SearchResult, Trial};
 use crate::tally::Tally;
 
-/// How often progress is passed on. Seldom: the thread that does it may be on the core of what is measured.
-const WATCH: Duration = Duration::from_millis(500);
-/// How often a link is looked at.
-const LOOK: Duration = Duration::from_millis(10);
-/// Stations introduced per second: each may cost the device under test a slow path.
-const INTRODUCTIONS: f64 = 500_000.0;
-/// A device that learns slowly has to learn the rest while it is measured.
-const INTRODUCTIONS_MAX: Duration = Duration::from_secs(5);
-/// Long enough to be exact, short enough not to be noticed.
+/// Interval for forwarding progress updates. It is long, because this thread may share a core with the device under
+/// test.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval for polling a link's state.
+const LINK_POLL: Duration = Duration::from_millis(10);
+/// New MACs per second in the learning phase. Each may take a slow path in the device under test.
+const LEARNING_RATE: f64 = 500_000.0;
+/// Maximum duration of the learning phase. A slow device learns the rest during the measurement.
+const LEARNING_MAX: Duration = Duration::from_secs(5);
+/// Duration of the generator's self-calibration: long enough to be accurate, short enough to go unnoticed.
 const CALIBRATION: Duration = Duration::from_millis(100);
 
-/// Shorter trials say nothing: a turn of the scheduler is as long.
+/// Minimum duration of a trial. A shorter one is meaningless, because it is comparable to a scheduler time slice.
 const TRIAL_MIN: Duration = Duration::from_millis(100);
 
-/// Frames per second that try whether the device forwards yet, and for how long each time.
-const KNOCKS: (f64, Duration) = (1000.0, Duration::from_millis(20));
+/// Rate in frames per second, and duration, of each test of whether the device forwards yet.
+const FORWARDING_TEST: (f64, Duration) = (1000.0, Duration::from_millis(20));
 
-/// Why a generator does not run.
+/// Errors that keep the generator from running.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
-    /// Another generator has the same files.
+    /// Another generator holds the lock files.
     #[error(transparent)]
     Lock(#[from] InstanceError),
-    /// The host does not fit.
+    /// The host does not fit the profile.
     #[error(transparent)]
     NotReady(#[from] NotReady),
-    /// The devices do not run.
+    /// The devices cannot be opened.
     #[error(transparent)]
     Open(#[from] LinkError),
-    /// The polling thread cannot run where it should.
+    /// The polling thread cannot be pinned or registered.
     #[error(transparent)]
     Core(#[from] LcoreError),
     /// There is no CPU to poll on.
     #[error("no CPU is left to poll on: name one with --cpu")]
     NoCpu,
-    /// A peer that never came.
+    /// A link did not come up in time.
     #[error(
         "interface {interface} has no link after {} s: start the device under test, or allow more \
          time with --wait",
         waited.as_secs()
     )]
     Link {
-        /// The interface.
         interface: String,
-        /// How long.
+        /// The time waited.
         waited: Duration,
     },
-    /// A device that forwards nothing.
+    /// The device does not forward a stream.
     #[error(
         "stream {0}: no frame arrives as it should, there or back: compare the stream with the \
          device's configuration, or allow more time with --wait"
     )]
     NotForwarding(String),
-    /// A peer that went.
+    /// A link went down during the measurement.
     #[error(
         "interface {0} has lost its link, so the figures are not valid: check that the device \
          under test is still running"
     )]
     LinkLost(String),
-    /// The other end of a tunnel does not answer.
+    /// The remote end of a tunnel does not answer ARP.
     #[error(
         "nothing on interface {interface} answers for {address}: compare \
          tunnels.{interface}.remote with the address of the device under test"
     )]
     Neighbor {
-        /// The interface.
         interface: String,
-        /// The other end.
+        /// The remote end's address.
         address: Ipv4Addr,
     },
-    /// A histogram that cannot be.
+    /// The latency histogram cannot be created.
     #[error("the processor's clock cannot be used for latencies: {0}")]
     Clock(#[from] hdrhistogram::CreationError),
     /// The polling thread ended early.
@@ -97,20 +96,20 @@ pub enum SessionError {
     Ended,
 }
 
-/// How long each part of a measurement takes.
+/// The durations of the phases of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
-    /// The most that a link may take to come up.
+    /// Maximum time to wait for the links to come up.
     pub wait: Duration,
-    /// The most that the device may take after that to forward; `None`: it is not waited for.
+    /// Maximum time to wait after that for the device to forward; `None` skips this wait.
     pub forwarding: Option<Duration>,
-    /// Sending that is not measured, after every station was heard.
+    /// Duration of unmeasured sending after the learning phase.
     pub warm_up: Duration,
-    /// Sending that is measured.
+    /// Duration of the measurement.
     pub measure: Duration,
 }
 
-/// Open devices.
+/// A generator with its open devices.
 #[derive(Debug)]
 pub struct Session {
     links: Links,
@@ -122,7 +121,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Opens the interfaces of a profile. DPDK starts once per process, so this works once.
+    /// Opens the interfaces of a profile. Works only once per process, because DPDK starts only once.
     pub fn open(profile: Profile) -> Result<Self, SessionError> {
         let lock = InstanceLock::take(&profile.node)?;
         let host = Host::probe(&Root::default(), &Environment::default());
@@ -145,7 +144,7 @@ impl Session {
         self.cpu
     }
 
-    /// Frames per second that the generator makes and judges when they come straight back.
+    /// Measures the generator's own maximum rate in frames per second, on a loopback.
     pub fn ceiling(&mut self, stop: &AtomicBool) -> Result<f64, SessionError> {
         let back = |(port, stream): (usize, &Stream)| Stream {
             from: port,
@@ -162,8 +161,8 @@ impl Session {
         outcome.map(|outcome| outcome.steady_rate.max(outcome.received_per_second()))
     }
 
-    /// Waits for the links, lets every station be heard, warms up and measures. `watch` is told once
-    /// a second how far the measurement is.
+    /// Waits for the links, lets the device learn all MACs, warms up and measures. Calls `watch` with the progress once
+    /// a second.
     pub fn measure(
         &mut self,
         times: Times,
@@ -175,7 +174,7 @@ impl Session {
         self.run(&streams, Length::For(times.measure), stop, watch)
     }
 
-    /// Whether the links of all streams are still there.
+    /// Checks that the links of all streams are still up.
     pub fn check_links(&self) -> Result<(), SessionError> {
         let down = self.ends().find(|end| !self.links.is_up(*end));
         down.map_or(Ok(()), |end| Err(SessionError::LinkLost(self.links.name(end))))
@@ -185,20 +184,20 @@ impl Session {
         self.streams.iter().flat_map(|stream| [stream.from, stream.to])
     }
 
-    /// Waits for the links, lets every station be heard and warms up.
+    /// Waits for the links, lets the device learn all MACs, and warms up.
     fn prepare(&mut self, times: Times, stop: &AtomicBool) -> Result<(), SessionError> {
         self.wait_for_links(times.wait, stop)?;
         self.resolve(times.wait)?;
-        // Both ends speak, or what a stream sends would be for strangers.
-        let heard = self.streams.iter().flat_map(|stream| {
-            let introduction = stream.introduction(INTRODUCTIONS);
-            [introduction.reversed(), introduction]
+        // Send in both directions, or the destination MACs would stay unknown to the device.
+        let learning = self.streams.iter().flat_map(|stream| {
+            let forward = stream.for_learning(LEARNING_RATE);
+            [forward.reversed(), forward]
         });
-        let heard: Vec<Stream> = heard.collect();
+        let learning: Vec<Stream> = learning.collect();
         if let Some(wait) = times.forwarding {
-            self.wait_for_forwarding(&heard, wait, stop)?;
+            self.wait_for_forwarding(&learning, wait, stop)?;
         }
-        self.run(&heard, Length::Once(INTRODUCTIONS_MAX), stop, |_| ())?;
+        self.run(&learning, Length::Once(LEARNING_MAX), stop, |_| ())?;
         let streams = self.streams.clone();
         if !times.warm_up.is_zero() {
             self.run(&streams, Length::Roughly(times.warm_up), stop, |_| ())?;
@@ -206,25 +205,25 @@ impl Session {
         Ok(())
     }
 
-    /// Searches the rates that the device carries, up to the ceiling of the generator, by trials of a tenth of
-    /// `times.measure`, and measures latencies at parts of the zero-loss rate. Streams with a rate keep
-    /// their shares of the whole.
+    /// Searches for the rates that the device sustains, up to the generator's ceiling, with trials of a tenth of
+    /// `times.measure`. Then measures latency at fractions of the zero-loss rate. Streams with a rate keep their
+    /// proportions.
     pub fn search(
         &mut self,
         times: Times,
         ceiling: f64,
         stop: &AtomicBool,
         mut watch: impl FnMut(&Trial),
-    ) -> Result<Found, SessionError> {
+    ) -> Result<SearchResult, SessionError> {
         self.prepare(times, stop)?;
-        // What the device carries when it is offered too much is near the answer, and never below it.
+        // The throughput under overload is close to the result and never below it, so it bounds the search.
         let streams: Vec<Stream> =
             self.streams.iter().map(|stream| Stream { rate: None, ..stream.clone() }).collect();
         let length = (times.measure / 10).max(TRIAL_MIN);
         let flood = self.run(&streams, Length::For(length), stop, |_| ())?;
         let carried = flood.steady_rate.max(flood.received_per_second());
         let most = (carried * 1.1).clamp(1.0, ceiling.max(1.0));
-        let mut found = Found::search(most, |rate| {
+        let mut found = SearchResult::search(most, |rate| {
             let (trial, _) = self.trial(rate, length, stop)?;
             watch(&trial);
             Ok::<_, SessionError>(trial)
@@ -237,7 +236,7 @@ impl Session {
         Ok(found)
     }
 
-    /// Sends all streams, together at this rate. A trial that is stopped holds nothing.
+    /// Sends all streams at the combined `rate`. A trial that is stopped early does not pass.
     fn trial(
         &mut self,
         rate: f64,
@@ -259,7 +258,7 @@ impl Session {
         Ok((Trial { rate, sent, lost: total.lost(), unsent }, outcome))
     }
 
-    /// Learns the MACs of the other ends of all tunnels.
+    /// Resolves the MACs of the remote ends of all tunnels.
     fn resolve(&mut self, within: Duration) -> Result<(), SessionError> {
         let ends = self.streams.iter().flat_map(|stream| {
             [(stream.from, stream.sends.tunnel()), (stream.to, stream.arrives.tunnel())]
@@ -271,14 +270,14 @@ impl Session {
             return Ok(());
         }
         let (eal, cpu, engine) = (self.links.eal(), self.cpu, &mut self.engine);
-        let heard = thread::scope(|scope| {
+        let macs = thread::scope(|scope| {
             let ask = scope.spawn(|| -> Result<_, SessionError> {
                 let _lcore = on_core(eal, cpu)?;
                 Ok(engine.resolve(&tunnels, within))
             });
             ask.join().unwrap_or(Err(SessionError::Ended))
         });
-        for ((port, tunnel), peer) in tunnels.iter().zip(heard?) {
+        for ((port, tunnel), peer) in tunnels.iter().zip(macs?) {
             let peer = peer.ok_or_else(|| SessionError::Neighbor {
                 interface: self.links.name(*port),
                 address: tunnel.theirs,
@@ -292,14 +291,14 @@ impl Session {
     }
 
     fn wait_for_links(&self, wait: Duration, stop: &AtomicBool) -> Result<(), SessionError> {
-        let mut looks = wait.as_millis() / LOOK.as_millis();
+        let mut polls = wait.as_millis() / LINK_POLL.as_millis();
         for end in self.ends() {
             while !self.links.is_up(end) && !stop.load(Ordering::Relaxed) {
-                looks = looks.checked_sub(1).ok_or_else(|| SessionError::Link {
+                polls = polls.checked_sub(1).ok_or_else(|| SessionError::Link {
                     interface: self.links.name(end),
                     waited: wait,
                 })?;
-                thread::sleep(LOOK);
+                thread::sleep(LINK_POLL);
             }
         }
         Ok(())
@@ -312,12 +311,12 @@ impl Session {
         wait: Duration,
         stop: &AtomicBool,
     ) -> Result<(), SessionError> {
-        let (rate, length) = KNOCKS;
-        let knocks: Vec<Stream> = streams.iter().map(|stream| stream.introduction(rate)).collect();
+        let (rate, length) = FORWARDING_TEST;
+        let tests: Vec<Stream> = streams.iter().map(|stream| stream.for_learning(rate)).collect();
         let begin = ticks();
         while !stop.load(Ordering::Relaxed) {
-            let outcome = self.run(&knocks, Length::Roughly(length), stop, |_| ())?;
-            let mut all = knocks.iter().zip(outcome.streams);
+            let outcome = self.run(&tests, Length::Roughly(length), stop, |_| ())?;
+            let mut all = tests.iter().zip(outcome.streams);
             let Some((silent, _)) = all.find(|(_, (tally, _))| tally.received == 0) else { break };
             if Duration::from_millis((ticks() - begin) / (self.ticks_per_second / 1000)) >= wait {
                 return Err(SessionError::NotForwarding(silent.name.clone()));
@@ -326,7 +325,7 @@ impl Session {
         Ok(())
     }
 
-    /// One run on the generator's core, watched from here.
+    /// Executes one run on the generator's core, while this thread forwards its progress.
     fn run(
         &mut self,
         streams: &[Stream],
@@ -344,7 +343,8 @@ impl Session {
             });
             let mut is_running = true;
             while is_running {
-                is_running = ended.recv_timeout(WATCH) == Err(RecvTimeoutError::Timeout);
+                is_running =
+                    ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout);
                 while let Ok(progress) = seen.pop() {
                     watch(&progress);
                 }
@@ -354,7 +354,7 @@ impl Session {
     }
 }
 
-/// Moves the calling thread to its core, with a cache in the buffer pool if there is one.
+/// Pins the calling thread to `cpu` and, if DPDK runs, registers it as an lcore for a mempool cache.
 fn on_core(eal: Option<&Eal>, cpu: u16) -> Result<Option<LcoreThread>, LcoreError> {
     pin_to_cpu(cpu)?;
     eal.map(LcoreThread::register).transpose()

@@ -1,4 +1,4 @@
-//! Judges every frame that arrives.
+//! Verifies and counts every received frame.
 
 use bridge_model::types::Tpid;
 use rte_rs::direct::Access;
@@ -14,13 +14,13 @@ use crate::template::{Shape, Template, payload};
 use crate::tunnel::{ArpFrame, Tunnel};
 use crate::window::{Arrival, Window};
 
-/// What the sink expects of a stream, and what came of it.
+/// The sink's expectations and receive state for one stream.
 #[derive(Debug)]
 struct Expected {
     to: usize,
     arrives: Tagging,
     window: Window,
-    /// Without a rate, a latency would tell how long the queues are.
+    /// Whether latency is recorded. Without a rate it would only reflect queue lengths.
     is_paced: bool,
     latency: Latency,
 }
@@ -30,31 +30,31 @@ struct Expected {
 pub struct Sink {
     run: u16,
     expected: Vec<Expected>,
-    /// By interface: frames there come in tunnels.
+    /// The tunnel in which frames arrive, by interface.
     tunnels: Vec<Option<Tunnel>>,
     /// The stream of the frame just received, unless it has a rate.
     last_received: Option<u16>,
-    /// One for each stream.
+    /// The counts of each stream.
     pub tallies: Vec<Tally>,
-    /// Frames of ours that were changed on the way: whose they were cannot be trusted.
+    /// Our frames that were corrupted in transit, and so cannot be attributed to a stream.
     pub corrupt: u64,
-    /// Frames that nobody here sent.
+    /// Frames that the generator did not send.
     pub foreign: u64,
-    /// What a LAG partner would answer to the last LACPDU among those.
+    /// The reply to the last LACPDU received.
     pub lacp_answer: Option<LacpFrame>,
 }
 
-/// Why a frame is not counted for a stream.
+/// The reason why a frame is not counted for a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Odd {
+enum Rejection {
     Foreign,
     Corrupt,
-    /// Of an earlier run.
+    /// The frame belongs to an earlier run.
     Stale,
 }
 
-/// What a frame says, once it is known to be intact.
-struct Seen {
+/// The contents of a verified frame.
+struct Verified {
     probe: Probe,
     /// The VID or VNI.
     number: Option<u32>,
@@ -62,7 +62,7 @@ struct Seen {
 }
 
 impl Sink {
-    /// For the frames of run number `run`. All its memory is allocated here.
+    /// Creates the sink for run number `run`. All memory is allocated here.
     pub fn new(
         streams: &[Stream],
         run: u16,
@@ -77,8 +77,8 @@ impl Sink {
         let ports = streams.iter().map(|stream| stream.to + 1).max().unwrap_or_default();
         let mut tunnels = vec![None; ports];
         for stream in streams {
-            if let Some(place) = tunnels.get_mut(stream.to) {
-                *place = stream.arrives.tunnel();
+            if let Some(slot) = tunnels.get_mut(stream.to) {
+                *slot = stream.arrives.tunnel();
             }
         }
         Ok(Self {
@@ -93,26 +93,27 @@ impl Sink {
         })
     }
 
-    /// Counts frames that interface number `port` received at `now`. A question for the MAC of a
-    /// tunnel's end is not counted, and the answer comes back.
+    /// Verifies and counts the frames that interface `port` received at `now`. An ARP request for a tunnel endpoint is
+    /// not counted; its reply is returned.
     #[inline(never)]
-    pub fn judge(&mut self, port: usize, mut frames: &[&[u8]], now: u64) -> Option<ArpFrame> {
+    pub fn verify(&mut self, port: usize, mut frames: &[&[u8]], now: u64) -> Option<ArpFrame> {
         let mut answer = None;
         while let [frame, rest @ ..] = frames {
             Access::Read.look_ahead(frames, 0);
             frames = rest;
-            answer = self.judge_one(port, frame, now).or(answer);
+            answer = self.verify_one(port, frame, now).or(answer);
             if let Some(stream) = self.last_received.take() {
-                frames = &frames[self.follow(stream, frames)..];
+                frames = &frames[self.count_in_order(stream, frames)..];
             }
         }
         answer
     }
 
-    /// Counts as many frames as are intact and the very next of a stream, which is the usual case.
-    fn follow(&mut self, stream: u16, frames: &[&[u8]]) -> usize {
+    /// Fast path: counts the leading frames that are intact and next in sequence for `stream`, and returns their
+    /// number.
+    fn count_in_order(&mut self, stream: u16, frames: &[&[u8]]) -> usize {
         let expected = &mut self.expected[usize::from(stream)];
-        let row = Row {
+        let row = InOrderRun {
             run: self.run,
             stream,
             sequence: expected.window.next(),
@@ -122,7 +123,7 @@ impl Sink {
             (Shape::Untagged, _) => row.count(frames, |frame| untagged(frame, None)),
             (Shape::Tagged, _) => row.count(frames, tagged),
             (Shape::Vxlan, Some(tunnel)) => row.count(frames, |frame| {
-                let (vni, inner) = tunnel.open_plain_vxlan(frame)?;
+                let (vni, inner) = tunnel.decapsulate_fast(frame)?;
                 untagged(inner, Some(vni))
             }),
             _ => 0,
@@ -133,31 +134,31 @@ impl Sink {
     }
 
     #[inline]
-    fn judge_one(&mut self, port: usize, frame: &[u8], now: u64) -> Option<ArpFrame> {
+    fn verify_one(&mut self, port: usize, frame: &[u8], now: u64) -> Option<ArpFrame> {
         let seen = match self.tunnels.get(port) {
-            Some(Some(tunnel)) => unwrap(tunnel, frame, self.run),
+            Some(Some(tunnel)) => decapsulate(tunnel, frame, self.run),
             _ => read(frame, self.run),
         };
         match seen {
             Ok(seen) => self.count(port, &seen, now),
-            // A gateway's legacy probes for loops have the same EtherType.
-            Err(Odd::Corrupt) if frame.starts_with(&PROBE.octets()) => self.foreign += 1,
-            Err(Odd::Corrupt) => self.corrupt += 1,
-            Err(Odd::Foreign) => {
+            // A gateway's legacy loop probes have the same EtherType.
+            Err(Rejection::Corrupt) if frame.starts_with(&PROBE.octets()) => self.foreign += 1,
+            Err(Rejection::Corrupt) => self.corrupt += 1,
+            Err(Rejection::Foreign) => {
                 let tunnel = self.tunnels.get(port).copied().flatten();
-                if let Some((_, answer)) = tunnel.and_then(|tunnel| tunnel.hear(frame)) {
+                if let Some((_, answer)) = tunnel.and_then(|tunnel| tunnel.handle_arp(frame)) {
                     return answer;
                 }
                 self.lacp_answer = lacp::answer(frame, port).or(self.lacp_answer);
                 self.foreign += 1;
             }
-            Err(Odd::Stale) => {}
+            Err(Rejection::Stale) => {}
         }
         None
     }
 
     #[inline]
-    fn count(&mut self, port: usize, seen: &Seen, now: u64) {
+    fn count(&mut self, port: usize, seen: &Verified, now: u64) {
         let Probe { stream, lane, sequence, stamp, .. } = seen.probe;
         let index = usize::from(stream);
         let (Some(expected), Some(tally)) =
@@ -174,7 +175,7 @@ impl Sink {
         } else if seen.number != expected.arrives.number(lane) {
             tally.wrong_vlan += 1;
         } else {
-            match expected.window.note(sequence) {
+            match expected.window.record(sequence) {
                 Arrival::InOrder => tally.received += 1,
                 Arrival::Reordered => {
                     tally.received += 1;
@@ -197,7 +198,7 @@ impl Sink {
         }
     }
 
-    /// Frames received as they should be, of all streams.
+    /// Total number of correctly received frames, over all streams.
     pub fn received(&self) -> u64 {
         self.tallies.iter().map(|tally| tally.received).sum()
     }
@@ -208,22 +209,22 @@ impl Sink {
     }
 }
 
-/// Frames that follow each other in a stream.
+/// The expected header values of consecutive frames of one stream.
 #[derive(Clone, Copy)]
-struct Row {
+struct InOrderRun {
     run: u16,
     stream: u16,
-    /// That of the first frame.
+    /// Sequence number of the first frame.
     sequence: u64,
     /// The VID or VNI of lane 0.
     first: u32,
 }
 
-/// A frame's addresses, its VID or VNI, and all from the probe on.
+/// A frame's MACs, its VID or VNI, and its bytes from the probe on.
 type Parts<'f> = (&'f [u8; 12], Option<u32>, &'f [u8]);
 
-impl Row {
-    /// How many of the frames, from the first on, belong to it.
+impl InOrderRun {
+    /// Returns the number of leading `frames` that continue the sequence.
     #[inline(never)]
     fn count(self, frames: &[&[u8]], split: impl Fn(&[u8]) -> Option<Parts<'_>>) -> usize {
         let belongs = |frame, sequence| {
@@ -234,7 +235,7 @@ impl Row {
                 && probe.sequence == sequence
                 && probe.lane != Probe::MALFORMED
                 && number.is_none_or(|number| number == self.first + u32::from(probe.lane));
-            (is_next && is_payload(rest, probe.octets)).then_some(())
+            (is_next && is_payload(rest, probe.data_len)).then_some(())
         };
         for (index, frame) in frames.iter().enumerate() {
             Access::Read.look_ahead(frames, index);
@@ -249,29 +250,29 @@ impl Row {
 #[inline(always)]
 fn untagged(frame: &[u8], vni: Option<u32>) -> Option<Parts<'_>> {
     let (addresses, rest) = frame.split_first_chunk()?;
-    Some((addresses, vni, behind(ETHER_TYPE, rest)?))
+    Some((addresses, vni, strip_type(ETHER_TYPE, rest)?))
 }
 
 #[inline(always)]
 fn tagged(frame: &[u8]) -> Option<Parts<'_>> {
     let (addresses, rest) = frame.split_first_chunk()?;
-    let (tci, rest) = ether_type(behind(Tpid::CTag.ether_type(), rest)?).ok()?;
-    Some((addresses, Some(u32::from(tci & 0x0fff)), behind(ETHER_TYPE, rest)?))
+    let (tci, rest) = ether_type(strip_type(Tpid::CTag.ether_type(), rest)?).ok()?;
+    Some((addresses, Some(u32::from(tci & 0x0fff)), strip_type(ETHER_TYPE, rest)?))
 }
 
 #[inline(always)]
-fn behind(expected: u16, octets: &[u8]) -> Option<&[u8]> {
-    let (found, rest) = ether_type(octets).ok()?;
+fn strip_type(expected: u16, bytes: &[u8]) -> Option<&[u8]> {
+    let (found, rest) = ether_type(bytes).ok()?;
     (found == expected).then_some(rest)
 }
 
-/// Whether this is what follows a probe with these `octets`.
+/// Whether `found` is the expected payload after a probe with this `data_len`.
 #[inline(always)]
-fn is_payload(found: &[u8], octets: u16) -> bool {
-    /// That of the shortest frame, which is compared without a call.
-    const SHORTEST: usize = Template::OCTETS_MIN - wire::ethernet::HEADER_LEN - Probe::LEN;
+fn is_payload(found: &[u8], data_len: u16) -> bool {
+    /// Payload length of the shortest frame, which is compared without calling `memcmp`.
+    const SHORTEST: usize = Template::MIN_LEN - wire::ethernet::HEADER_LEN - Probe::LEN;
     const { assert!(SHORTEST == size_of::<u128>() + size_of::<u16>()) };
-    if usize::from(octets) == Probe::LEN + SHORTEST {
+    if usize::from(data_len) == Probe::LEN + SHORTEST {
         let ends = |bytes: &[u8]| {
             Some((
                 u128::from_ne_bytes(*bytes.first_chunk()?),
@@ -280,22 +281,22 @@ fn is_payload(found: &[u8], octets: u16) -> bool {
         };
         return found.len() == SHORTEST && ends(found) == payload(SHORTEST).and_then(ends);
     }
-    usize::from(octets & !Probe::HOLLOW) == Probe::LEN + found.len()
-        && (octets & Probe::HOLLOW != 0 || Some(found) == payload(found.len()))
+    usize::from(data_len & !Probe::HOLLOW) == Probe::LEN + found.len()
+        && (data_len & Probe::HOLLOW != 0 || Some(found) == payload(found.len()))
 }
 
-/// Takes a frame out of its tunnel and reads it. One that has a tag in there is in no VLAN that it should be in.
+/// Decapsulates and verifies a frame. An inner frame with a tag gets no VNI, and so counts as being in a wrong VLAN.
 #[inline]
-fn unwrap(tunnel: &Tunnel, frame: &[u8], run: u16) -> Result<Seen, Odd> {
-    let (vni, inner) = tunnel.open(frame).ok_or(Odd::Foreign)?;
+fn decapsulate(tunnel: &Tunnel, frame: &[u8], run: u16) -> Result<Verified, Rejection> {
+    let (vni, inner) = tunnel.decapsulate(frame).ok_or(Rejection::Foreign)?;
     let seen = read(inner, run)?;
-    Ok(Seen { number: seen.number.is_none().then_some(vni), ..seen })
+    Ok(Verified { number: seen.number.is_none().then_some(vni), ..seen })
 }
 
-/// Reads a frame and checks every octet of it.
+/// Parses a frame and verifies every byte of it.
 #[inline]
-fn read(frame: &[u8], run: u16) -> Result<Seen, Odd> {
-    let (addresses, rest) = frame.split_first_chunk::<12>().ok_or(Odd::Foreign)?;
+fn read(frame: &[u8], run: u16) -> Result<Verified, Rejection> {
+    let (addresses, rest) = frame.split_first_chunk::<12>().ok_or(Rejection::Foreign)?;
     let (ether_type, rest) = ether_type(rest)?;
     let (number, ether_type, rest) = if Tpid::from_ether_type(ether_type).is_some() {
         let (tci, rest) = self::ether_type(rest)?;
@@ -305,26 +306,26 @@ fn read(frame: &[u8], run: u16) -> Result<Seen, Odd> {
         (None, ether_type, rest)
     };
     if ether_type != ETHER_TYPE {
-        return Err(Odd::Foreign);
+        return Err(Rejection::Foreign);
     }
-    let (wire, rest) = rest.split_first_chunk().ok_or(Odd::Corrupt)?;
-    let probe = Probe::decode(addresses, wire).ok_or(Odd::Corrupt)?;
+    let (wire, rest) = rest.split_first_chunk().ok_or(Rejection::Corrupt)?;
+    let probe = Probe::decode(addresses, wire).ok_or(Rejection::Corrupt)?;
     if probe.run != run {
-        return Err(Odd::Stale);
+        return Err(Rejection::Stale);
     }
-    // Behind the payload there can be padding, and only in the shortest of frames.
-    let len = usize::from(probe.octets).wrapping_sub(Probe::LEN);
-    let unpadded = rest.get(..len).filter(|_| frame.len() <= Template::OCTETS_MIN);
-    if !is_payload(unpadded.unwrap_or(rest), probe.octets) {
-        return Err(Odd::Corrupt);
+    // Only a minimum-length frame may have padding after the payload.
+    let len = usize::from(probe.data_len).wrapping_sub(Probe::LEN);
+    let unpadded = rest.get(..len).filter(|_| frame.len() <= Template::MIN_LEN);
+    if !is_payload(unpadded.unwrap_or(rest), probe.data_len) {
+        return Err(Rejection::Corrupt);
     }
-    Ok(Seen { probe, number, is_group: addresses[0] & 1 != 0 })
+    Ok(Verified { probe, number, is_group: addresses[0] & 1 != 0 })
 }
 
-/// The next 16 bits.
+/// Splits off a big-endian 16-bit field.
 #[inline]
-fn ether_type(octets: &[u8]) -> Result<(u16, &[u8]), Odd> {
-    let (word, rest) = octets.split_first_chunk().ok_or(Odd::Foreign)?;
+fn ether_type(bytes: &[u8]) -> Result<(u16, &[u8]), Rejection> {
+    let (word, rest) = bytes.split_first_chunk().ok_or(Rejection::Foreign)?;
     Ok((u16::from_be_bytes(*word), rest))
 }
 

@@ -1,4 +1,4 @@
-//! Makes the frames of one stream.
+//! Generates the frames of one stream.
 
 use std::mem;
 
@@ -12,13 +12,13 @@ use crate::profile::Stream;
 use crate::tally::Tally;
 use crate::template::{Patch, Shape, Template};
 
-/// The I/G bit of the first octet: a group address, which no frame may come from.
+/// The I/G bit of a MAC's first byte: a group address, which is invalid as a source.
 const GROUP: u64 = 1 << 40;
 const BROADCAST: u64 = 0xffff_ffff_ffff;
-/// Reserved by IEEE 802.1Q: no frame may bear it.
+/// The VID that IEEE 802.1Q reserves, which no frame may carry.
 const RESERVED_VID: u32 = 4095;
 
-/// Picks a share of the frames, evenly spread.
+/// Selects a fraction of the frames, evenly spaced.
 #[derive(Clone, Copy, Debug)]
 struct Share {
     step: u64,
@@ -59,23 +59,23 @@ pub struct Source {
     broadcast: Share,
     malformed: Share,
     payloads: Share,
-    /// No rate, broadcasts or malformed frames.
+    /// Whether the stream has no rate, no broadcasts and no malformed frames.
     is_plain: bool,
-    /// Of a plain stream with few flows and one short length.
+    /// Prebuilt frames, for a plain stream with few flows and one short length.
     prepared: Option<Prepared>,
     room: u16,
     pacer: Pacer,
-    /// Frames still to be made.
+    /// Number of frames still to generate.
     left: u64,
     sequence: u64,
     malformed_made: u64,
 }
 
 impl Source {
-    /// The source of stream number `index`; it makes at most `frames`.
+    /// Creates the source of stream number `index`, which generates at most `frames`.
     pub fn new(stream: &Stream, index: u16, run: u16, frames: u64, ticks_per_second: u64) -> Self {
-        let template = |octets: &u16| Template::new(usize::from(*octets), stream.sends);
-        let templates: Vec<Template> = stream.octets.iter().map(template).collect();
+        let template = |len: &u16| Template::new(usize::from(*len), stream.sends);
+        let templates: Vec<Template> = stream.frame_lens.iter().map(template).collect();
         let source = Self {
             prepared: None,
             stream: index,
@@ -102,11 +102,11 @@ impl Source {
         if !self.is_plain || self.flows.count() > FLOWS_MAX {
             return None;
         }
-        let frame = |flow| template.octets_of(&self.patch(self.flows.get(flow), 0));
+        let frame = |flow| template.to_frame(&self.patch(self.flows.get(flow), 0));
         Prepared::new((0..self.flows.count()).map(frame), shape.start(), shape.probe())
     }
 
-    /// What was made of the frames that were due before `end`.
+    /// The send counts, with the frames that were due before `end` and not sent.
     pub fn tally(&self, end: u64) -> Tally {
         Tally {
             sent: self.sequence,
@@ -116,18 +116,18 @@ impl Source {
         }
     }
 
-    /// Whether it has made all its frames.
+    /// Whether all frames have been generated.
     pub const fn is_done(&self) -> bool {
         self.left == 0
     }
 
-    /// How many frames are due at `now`, up to a batch.
+    /// Returns the number of frames that are due at `now`, up to a batch.
     #[inline]
     pub fn due(&self, now: u64) -> usize {
         self.pacer.due(now, usize::try_from(self.left).map_or(BATCH, |left| left.min(BATCH)))
     }
 
-    /// How long its buffers have to be.
+    /// The required buffer length in bytes.
     pub const fn room(&self) -> u16 {
         self.room
     }
@@ -182,7 +182,7 @@ impl Source {
     #[inline(always)]
     const fn patch(&self, Flow { source, destination, lane }: Flow, stamp: u64) -> Patch {
         let Self { run, stream, sequence, .. } = *self;
-        let probe = Probe { run, stream, lane, octets: 0, sequence, stamp };
+        let probe = Probe { run, stream, lane, data_len: 0, sequence, stamp };
         Patch { destination, source, number: self.sends.number(lane), probe }
     }
 
@@ -191,19 +191,19 @@ impl Source {
         let stamp = self.pacer.take(now);
         let patch = self.plain(stamp);
         if self.malformed.hit() {
-            // It takes no number.
+            // A malformed frame does not consume a sequence number.
             self.sequence -= 1;
             self.malformed_made += 1;
             let is_tagged = matches!(self.sends, Tagging::Tagged { .. });
-            return spoil(patch, is_tagged && self.malformed_made.is_multiple_of(2));
+            return make_malformed(patch, is_tagged && self.malformed_made.is_multiple_of(2));
         }
         let destination = if self.broadcast.hit() { BROADCAST } else { patch.destination };
         Patch { destination, ..patch }
     }
 }
 
-/// Makes a frame that nobody may forward: with the reserved VID, or from a group address.
-fn spoil(patch: Patch, by_vid: bool) -> Patch {
+/// Makes a frame malformed, with the reserved VID or a group source address, so that no bridge may forward it.
+fn make_malformed(patch: Patch, by_vid: bool) -> Patch {
     let probe = Probe { lane: Probe::MALFORMED, ..patch.probe };
     if by_vid {
         Patch { number: Some(RESERVED_VID), probe, ..patch }
@@ -220,7 +220,7 @@ mod tests {
     use crate::profile::Profile;
 
     #[test]
-    fn prepared_frames_are_those_that_would_be_made_one_by_one() {
+    fn prebuilt_frames_equal_individually_built_ones() {
         let tunnel =
             "vlan = '5-9'\n[tunnels.a]\nkind = 'vxlan'\nlocal = '192.0.2.1'\nremote = '192.0.2.2'";
         for keys in ["octets = 60", "vlan = '5-9'\norder = 'random'", "octets = 128", tunnel] {

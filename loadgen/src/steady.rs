@@ -1,30 +1,29 @@
-//! The rate while nothing else disturbs.
+//! Estimates the frame rate without interference from other processes.
 //!
-//! Two programs that poll want a core each. On a machine with other work one of them often waits for
-//! its core, and the mean rate tells how often. So received frames are also counted by the
-//! millisecond: one in which the generator was interrupted is left out, and of the rest the best
-//! hundredth shows what the device does while it has its core.
+//! Two polling programs need a core each. On a busy machine one of them is often preempted, which lowers the mean rate.
+//! So received frames are also counted per millisecond: windows in which the generator was interrupted are excluded,
+//! and the 99th percentile of the rest is the device's rate while it has its core.
 
 use hdrhistogram::{CreationError, Histogram};
 
-/// Frames of one window that are told apart: more than any core moves in a millisecond.
+/// Upper bound of the histogram: more frames than any core handles in a millisecond.
 const FRAMES_MAX: u64 = 1 << 20;
 const WINDOWS_PER_SECOND: u64 = 1000;
 const QUANTILE: f64 = 0.99;
 
-/// Counts of frames by the millisecond.
+/// A histogram of received frames per millisecond.
 #[derive(Clone, Debug)]
 pub struct Steady {
     window: u64,
     start: u64,
     received: u64,
-    /// The last window was interrupted: this one has its left-overs.
+    /// Whether the previous window was interrupted, so that this one includes its backlog.
     is_disturbed: bool,
     counts: Histogram<u64>,
 }
 
 impl Steady {
-    /// Nothing counted yet. All memory is allocated here.
+    /// Creates an empty histogram. All memory is allocated here.
     pub fn new(ticks_per_second: u64) -> Result<Self, CreationError> {
         Ok(Self {
             window: ticks_per_second / WINDOWS_PER_SECOND,
@@ -35,9 +34,9 @@ impl Steady {
         })
     }
 
-    /// Looks at the clock: `received` frames had come until `now`, in ticks since the start.
+    /// Records the window if it has ended. `received` gives the total frames at `now`, in ticks since the start.
     #[inline]
-    pub fn look(&mut self, now: u64, received: impl FnOnce() -> u64) {
+    pub fn sample(&mut self, now: u64, received: impl FnOnce() -> u64) {
         let length = now - self.start;
         if length < self.window {
             return;
@@ -45,7 +44,7 @@ impl Steady {
         let received = received();
         let is_whole = length <= self.window + self.window / 8;
         if is_whole && !self.is_disturbed {
-            // Loops end a little after the window does.
+            // Scale to the window length, because a loop iteration ends slightly after the window.
             let frames = (received - self.received) * self.window / length;
             self.counts.saturating_record(frames);
         }
@@ -53,7 +52,7 @@ impl Steady {
         (self.start, self.received) = (now, received);
     }
 
-    /// Frames per second that one in a hundred milliseconds reached.
+    /// The 99th percentile of the per-millisecond rates, in frames per second.
     #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
     pub fn per_second(&self) -> f64 {
         (self.counts.value_at_quantile(QUANTILE) * WINDOWS_PER_SECOND) as f64
@@ -64,8 +63,8 @@ impl Steady {
 mod tests {
     use super::*;
 
-    /// A device of ten million frames a second that has its core half of the time, and a generator
-    /// that is interrupted now and then and finds a full ring afterwards.
+    /// Models a device of ten million frames a second that has its core half of the time, and a generator that is
+    /// occasionally interrupted and then finds a full ring.
     #[test]
     fn interruptions_of_either_side_do_not_lower_or_raise_the_rate() {
         let mut steady = Steady::new(1_000_000).unwrap();
@@ -78,7 +77,7 @@ mod tests {
                 3 | 5..=9 => 0,
                 _ => 10_010,
             };
-            steady.look(now, || received);
+            steady.sample(now, || received);
         }
         assert!((steady.per_second() - 1e7).abs() < 1e5, "{}", steady.per_second());
     }

@@ -1,39 +1,38 @@
-//! What became of the frames of a stream.
+//! Per-stream frame counters.
 
 use std::ops::AddAssign;
 
 use serde::Serialize;
 
-/// Counts of frames. Every frame that a stream sent and that was not malformed is either `received`
-/// or lost.
+/// Frame counts of a stream. Every well-formed frame that was sent is either `received` or lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Tally {
-    /// Handed to the device and taken.
+    /// Frames that the device accepted.
     pub sent: u64,
-    /// Due and not sent in time, because the device or the generator was too slow.
+    /// Frames that were due but not sent in time, because the device or the generator was too slow.
     pub unsent: u64,
-    /// Arrived where it should, tagged as it should be, intact, for the first time.
+    /// Frames that arrived intact, on the right interface, with the right tag, and for the first time.
     pub received: u64,
-    /// Arrived once more.
+    /// Frames that arrived again.
     pub duplicates: u64,
-    /// Of those received: overtaken by a later one.
+    /// Received frames that were overtaken by a later one.
     pub reordered: u64,
-    /// So far behind that it can have been here before; counts as lost.
+    /// Frames too far behind to be distinguished from duplicates; they count as lost.
     pub late: u64,
-    /// Arrived with another VLAN tag than it should, or with one too many or few; counts as lost.
+    /// Frames that arrived with a wrong, missing or extra VLAN tag; they count as lost.
     pub wrong_vlan: u64,
-    /// Arrived at another interface; counts as lost unless it also arrived where it should.
+    /// Frames that arrived at another interface; they count as lost unless they also arrived at the right one.
     pub wrong_port: u64,
-    /// Copies of broadcasts that arrived at other interfaces, as they may.
+    /// Copies of broadcasts that arrived at other interfaces, which is allowed.
     pub copies: u64,
-    /// Frames sent that nobody may forward.
+    /// Malformed frames sent, which no bridge may forward.
     pub malformed_sent: u64,
-    /// Such frames that arrived all the same.
+    /// Malformed frames that arrived anyway.
     pub malformed_received: u64,
 }
 
 impl Tally {
-    /// Frames that never arrived as they should.
+    /// Number of frames that were never received correctly.
     pub const fn lost(&self) -> u64 {
         self.sent.saturating_sub(self.received)
     }

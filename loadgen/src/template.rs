@@ -1,4 +1,4 @@
-//! Frames made in advance: a copy, and the few octets that change are written over it.
+//! Frame templates: each frame is a copy of one, with a few fields overwritten.
 
 use bridge_model::types::{MacAddr, Tpid, VlanTag};
 use wire::ethernet;
@@ -7,7 +7,7 @@ use crate::flow::Tagging;
 use crate::probe::{ETHER_TYPE, Probe};
 use crate::tunnel::Kind;
 
-/// What payloads are cut from. No two shifts of it look alike within a frame.
+/// The pseudo-random payload pattern. It does not repeat within a frame, so shifted data is detected.
 static PATTERN: [u8; PATTERN_LEN] = {
     let mut pattern = [0; PATTERN_LEN];
     let (mut at, mut word) = (0, 1_u32);
@@ -18,19 +18,19 @@ static PATTERN: [u8; PATTERN_LEN] = {
     }
     pattern
 };
-/// The longest MTU of a node file, tags beside it.
+/// Length of the pattern: the largest MTU of a node file, plus room for tags.
 const PATTERN_LEN: usize = 9700;
 
-/// What the payload of every frame is, as far as it goes.
+/// Returns the expected payload of `len` bytes: a prefix of the pattern.
 #[inline]
-pub fn payload(octets: usize) -> Option<&'static [u8]> {
-    PATTERN.get(..octets)
+pub fn payload(len: usize) -> Option<&'static [u8]> {
+    PATTERN.get(..len)
 }
 
-/// Frames up to this length are written as one block of it: a cache line.
+/// Unit of copying, one cache line. A frame up to this length is written as a single block.
 pub const BLOCK: usize = 64;
 
-/// A frame of one length.
+/// A template for frames of one length.
 #[derive(Clone, Debug)]
 pub struct Template {
     /// The first two blocks, which hold all headers and the probe.
@@ -40,12 +40,12 @@ pub struct Template {
     shape: Shape,
 }
 
-/// What is in front of the probe. Loops are compiled for each, so that all places are constants.
+/// The headers before the probe. Loops are specialized for each shape, so that all offsets are constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// Two addresses and a type.
+    /// An untagged Ethernet header.
     Untagged,
-    /// And a tag.
+    /// An Ethernet header with one VLAN tag.
     Tagged,
     /// An untagged frame in VXLAN.
     Vxlan,
@@ -54,7 +54,7 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// That of frames with this tagging.
+    /// The shape of frames with this tagging.
     pub const fn of(tagging: Tagging) -> Self {
         match tagging {
             Tagging::Untagged => Self::Untagged,
@@ -66,7 +66,7 @@ impl Shape {
         }
     }
 
-    /// Where the frame itself starts.
+    /// Offset of the inner frame, after any tunnel headers.
     #[inline]
     pub const fn start(self) -> usize {
         match self {
@@ -76,7 +76,7 @@ impl Shape {
         }
     }
 
-    /// Where the probe starts.
+    /// Offset of the probe.
     #[inline]
     pub const fn probe(self) -> usize {
         self.start()
@@ -85,7 +85,7 @@ impl Shape {
     }
 }
 
-/// What changes from frame to frame.
+/// The fields that change from frame to frame.
 #[derive(Clone, Copy, Debug)]
 pub struct Patch {
     /// The destination address in the low 48 bits.
@@ -94,27 +94,27 @@ pub struct Patch {
     pub source: u64,
     /// The VID or VNI, if there is one.
     pub number: Option<u32>,
-    /// What the frame says about itself; its length is the template's.
+    /// The frame's probe. Its length field is taken from the template.
     pub probe: Probe,
 }
 
 impl Template {
-    /// The shortest frame, without frame check sequence, that Ethernet carries.
-    pub const OCTETS_MIN: usize = ethernet::MIN_FRAME_LEN;
-    /// No template needs a longer buffer.
+    /// Ethernet's minimum frame length, without FCS.
+    pub const MIN_LEN: usize = ethernet::MIN_FRAME_LEN;
+    /// Upper bound of any template's buffer length.
     pub const ROOM_MAX: usize = 2 * BLOCK + PATTERN_LEN;
 
-    /// A frame of so many octets, tag included, without frame check sequence and tunnel headers.
-    pub fn new(octets: usize, tagging: Tagging) -> Self {
+    /// Creates a template for frames of `frame_len` bytes, including the tag, excluding FCS and tunnel headers.
+    pub fn new(frame_len: usize, tagging: Tagging) -> Self {
         let tags = match tagging {
             Tagging::Untagged | Tagging::Tunnelled { .. } => &[][..],
             Tagging::Tagged { .. } => &[VlanTag { tpid: Tpid::CTag, tci: 0 }],
         };
         let probe = ethernet::HEADER_LEN + tags.len() * ethernet::TAG_LEN;
         let mut rest = vec![0; Probe::LEN];
-        rest.extend(payload(octets.saturating_sub(probe + Probe::LEN)).unwrap_or(&PATTERN));
+        rest.extend(payload(frame_len.saturating_sub(probe + Probe::LEN)).unwrap_or(&PATTERN));
         let mut frame = ethernet::build(MacAddr::ZERO, MacAddr::ZERO, tags, ETHER_TYPE, &rest);
-        // A frame is never too long for a tunnel: both have the same limit.
+        // `headers` cannot fail, because profiles limit frames to lengths that fit into a tunnel.
         if let Some(headers) = tagging.tunnel().and_then(|tunnel| tunnel.headers(frame.len())) {
             frame.splice(..0, headers);
         }
@@ -124,14 +124,15 @@ impl Template {
         Self { head, rest: bytes.collect(), len, shape: Shape::of(tagging) }
     }
 
-    /// How long a buffer has to be.
+    /// The required buffer length in bytes.
     #[expect(clippy::cast_possible_truncation, reason = "a small constant")]
     pub const fn room(&self) -> u16 {
         if self.rest.is_empty() { self.len.next_multiple_of(BLOCK as u16) } else { self.len }
     }
 
-    /// Writes the frame into a buffer, and returns that part of it; `None` without [`Self::room`].
-    /// `shape` is the template's own. A frame of more than two blocks asks `has_payload`.
+    /// Writes the frame into a buffer and returns the written part; `None` if the buffer is shorter than
+    /// [`Self::room`]. `shape` must be the template's own. For a frame of more than two blocks, `has_payload` decides
+    /// whether the payload is written.
     #[inline(always)]
     #[expect(
         clippy::cast_possible_truncation,
@@ -145,7 +146,7 @@ impl Template {
         has_payload: impl FnOnce() -> bool,
     ) -> Option<&'b mut [u8]> {
         let (start, len) = (shape.start(), usize::from(self.len));
-        let mut octets = self.len - shape.probe() as u16;
+        let mut data_len = self.len - shape.probe() as u16;
         put(buffer, 0, &self.head[..BLOCK])?;
         if start > 0 || len > BLOCK {
             put(buffer, BLOCK, &self.head[BLOCK..])?;
@@ -153,7 +154,7 @@ impl Template {
                 if has_payload() {
                     put(buffer, 2 * BLOCK, &self.rest)?;
                 } else {
-                    octets |= Probe::HOLLOW;
+                    data_len |= Probe::HOLLOW;
                 }
             }
         }
@@ -162,7 +163,7 @@ impl Template {
             Shape::Untagged => {}
             Shape::Tagged => put(buffer, ethernet::HEADER_LEN, &(number as u16).to_be_bytes())?,
             Shape::Vxlan => {
-                // RFC 7348, section 5: the source port is from 49152 on, by the inner flow.
+                // RFC 7348, section 5: the source port is 49152 or higher, and depends on the inner flow.
                 let flow = 0xc000 | (patch.source ^ patch.destination) as u16;
                 put(buffer, start - 16, &flow.to_be_bytes())?;
                 put(buffer, start - 4, &(number << 8).to_be_bytes())?;
@@ -173,12 +174,12 @@ impl Template {
         put(&mut addresses, 0, &(patch.destination << 16 | patch.source >> 32).to_be_bytes())?;
         put(&mut addresses, 8, &(patch.source as u32).to_be_bytes())?;
         put(buffer, start, &addresses)?;
-        put(buffer, shape.probe(), &Probe { octets, ..patch.probe }.encode(&addresses))?;
+        put(buffer, shape.probe(), &Probe { data_len, ..patch.probe }.encode(&addresses))?;
         buffer.get_mut(..len)
     }
 
-    /// The frame as octets.
-    pub(crate) fn octets_of(&self, patch: &Patch) -> Vec<u8> {
+    /// Builds the frame in a new vector.
+    pub(crate) fn to_frame(&self, patch: &Patch) -> Vec<u8> {
         let mut buffer = vec![0; self.room().into()];
         self.write(self.shape, &mut buffer, patch, || true).unwrap_or_default().to_vec()
     }
@@ -186,7 +187,7 @@ impl Template {
 
 #[inline(always)]
 fn put(buffer: &mut [u8], at: usize, bytes: &[u8]) -> Option<()> {
-    buffer.get_mut(at..at + bytes.len()).map(|place| place.copy_from_slice(bytes))
+    buffer.get_mut(at..at + bytes.len()).map(|target| target.copy_from_slice(bytes))
 }
 
 #[cfg(test)]
@@ -196,12 +197,12 @@ mod tests {
     use proptest::prelude::*;
     use wire::ethernet::Header;
 
-    const PROBE: Probe = Probe { run: 1, stream: 2, lane: 3, octets: 0, sequence: 4, stamp: 5 };
+    const PROBE: Probe = Probe { run: 1, stream: 2, lane: 3, data_len: 0, sequence: 4, stamp: 5 };
 
     proptest! {
         #[test]
-        fn a_frame_parses_to_what_was_patched_in(
-            octets in Template::OCTETS_MIN..9700,
+        fn written_frame_parses_to_patched_values(
+            frame_len in Template::MIN_LEN..9700,
             destination in 0_u64..1 << 48,
             source in 0_u64..1 << 48,
             vid in proptest::option::of(1_u16..4095),
@@ -210,19 +211,19 @@ mod tests {
                 first: VlanId::new(vid).unwrap(),
                 count: 1,
             });
-            let template = Template::new(octets, tagging);
-            let frame = template.octets_of(&Patch { destination, source, number: vid.map(u32::from), probe: PROBE });
+            let template = Template::new(frame_len, tagging);
+            let frame = template.to_frame(&Patch { destination, source, number: vid.map(u32::from), probe: PROBE });
 
             let header = Header::parse(&frame).unwrap();
-            prop_assert_eq!(frame.len(), octets);
+            prop_assert_eq!(frame.len(), frame_len);
             prop_assert_eq!(header.destination.to_u64(), destination);
             prop_assert_eq!(header.source.to_u64(), source);
             prop_assert_eq!(header.outer_vid_raw(), vid);
             prop_assert_eq!(header.type_or_length, ETHER_TYPE);
             let (addresses, _) = frame.split_first_chunk::<12>().unwrap();
             let (wire, rest) = frame[header.payload_offset()..].split_first_chunk().unwrap();
-            let length = u16::try_from(octets - header.payload_offset()).unwrap();
-            prop_assert_eq!(Probe::decode(addresses, wire), Some(Probe { octets: length, ..PROBE }));
+            let length = u16::try_from(frame_len - header.payload_offset()).unwrap();
+            prop_assert_eq!(Probe::decode(addresses, wire), Some(Probe { data_len: length, ..PROBE }));
             prop_assert_eq!(Some(rest), payload(rest.len()));
         }
     }

@@ -1,7 +1,7 @@
-//! The generator as the far end of tunnels: VXLAN (RFC 7348) or GRE with a key (RFC 2890), over IPv4.
+//! The generator as a tunnel endpoint: VXLAN (RFC 7348) or GRE with a key (RFC 2890), over IPv4.
 //!
-//! It speaks ARP as a host on the link does. Outer headers are decoded here or by etherparse, so a fault in
-//! the gateway's own parsers cannot hide on both sides. [`wire::tunnel`] reads GRE, and unusual VXLAN.
+//! The endpoint handles ARP like a host on the link. Outer headers are decoded here or by etherparse, so that a bug in
+//! the gateway's own parsers cannot cancel out on both sides. [`wire::tunnel`] parses GRE and unusual VXLAN.
 
 use std::net::Ipv4Addr;
 
@@ -14,21 +14,21 @@ use etherparse::{
 use wire::ip::{self, Datagram, HOP_LIMIT, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::{ethernet, tunnel};
 
-/// The port of VXLAN.
+/// The UDP port of VXLAN.
 const VXLAN_PORT: u16 = 4789;
 const DONT_FRAGMENT: u16 = 0x4000;
 
-/// How frames are wrapped.
+/// The tunnel's encapsulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// In UDP, without checksum.
+    /// VXLAN, without UDP checksum.
     Vxlan,
-    /// With the VNI as key.
+    /// GRE, with the VNI as key.
     Gre,
 }
 
 impl Kind {
-    /// Octets in front of the frame. The last four hold the VNI.
+    /// Length in bytes of the headers before the inner frame. The last four hold the VNI.
     pub const fn headers_len(self) -> usize {
         match self {
             Self::Vxlan => 50,
@@ -37,25 +37,25 @@ impl Kind {
     }
 }
 
-/// A tunnel between this generator and what it measures.
+/// A tunnel between the generator and the device under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tunnel {
-    /// How frames are wrapped.
+    /// The tunnel's encapsulation.
     pub kind: Kind,
-    /// Our address.
+    /// The local IP address.
     pub ours: Ipv4Addr,
-    /// The other end's, on the same link.
+    /// The remote IP address, on the same link.
     pub theirs: Ipv4Addr,
-    /// Our MAC.
+    /// The local MAC.
     pub mac: MacAddr,
-    /// The other end's MAC; zero until it is known.
+    /// The remote MAC; zero until it is resolved.
     pub peer: MacAddr,
 }
 
 impl Tunnel {
-    /// The headers of a frame of so many octets. `None` if it is too long for IP.
-    pub fn headers(&self, octets: usize) -> Option<Vec<u8>> {
-        let none = vec![0; octets];
+    /// Builds the tunnel headers for an inner frame of `len` bytes. Returns `None` if it is too long for IP.
+    pub fn headers(&self, len: usize) -> Option<Vec<u8>> {
+        let none = vec![0; len];
         let ends = (self.ours.into(), self.theirs.into());
         let vni = Vni::new(1).ok()?;
         let (protocol, payload) = match self.kind {
@@ -71,14 +71,14 @@ impl Tunnel {
         let header = ip::Header::new(ends.0, ends.1, protocol, HOP_LIMIT);
         let packet = header.packet(&payload)?;
         let mut frame = ethernet::build(self.peer, self.mac, &[], header.ether_type(), &packet);
-        frame.truncate(frame.len() - octets);
+        frame.truncate(frame.len() - len);
         Some(frame)
     }
 
-    /// [`Self::open`] for the usual VXLAN packet, in a few instructions: no IP options, no UDP
-    /// checksum, no padding, no reserved bits. `None` says nothing about other packets.
+    /// Fast path of [`Self::decapsulate`] for the usual VXLAN packet: no IP options, UDP checksum, padding or reserved
+    /// bits. After `None`, the packet may still be valid.
     #[inline(always)]
-    pub fn open_plain_vxlan<'f>(&self, frame: &'f [u8]) -> Option<(u32, &'f [u8])> {
+    pub fn decapsulate_fast<'f>(&self, frame: &'f [u8]) -> Option<(u32, &'f [u8])> {
         let (outer, inner) = frame.split_first_chunk::<{ Kind::Vxlan.headers_len() }>()?;
         let half = |at: usize| u16::from_be_bytes([outer[at], outer[at + 1]]);
         let word = |at: usize| [outer[at], outer[at + 1], outer[at + 2], outer[at + 3]];
@@ -98,9 +98,9 @@ impl Tunnel {
         (is_ours && is_ip && is_udp && is_vxlan).then(|| (u32::from_be_bytes(word(46)) >> 8, inner))
     }
 
-    /// The VNI and the inner frame of what arrived for us; `None` if it is no packet of this tunnel.
+    /// Returns the VNI and the inner frame; `None` if `frame` is not a packet of this tunnel.
     #[inline]
-    pub fn open<'f>(&self, frame: &'f [u8]) -> Option<(u32, &'f [u8])> {
+    pub fn decapsulate<'f>(&self, frame: &'f [u8]) -> Option<(u32, &'f [u8])> {
         let outer = Ethernet2Slice::from_slice_without_fcs(frame).ok()?;
         let packet = Ipv4Slice::from_slice(outer.payload_slice()).ok()?;
         let (header, payload) = (packet.header(), packet.payload().payload);
@@ -136,14 +136,14 @@ impl Tunnel {
         Self { kind, ours: theirs, theirs: ours, mac: peer, peer: mac }
     }
 
-    /// Who has the other end's address?
-    pub fn question(&self) -> ArpFrame {
+    /// Builds an ARP request for the remote address.
+    pub fn arp_request(&self) -> ArpFrame {
         self.arp(ArpOperation::REQUEST, MacAddr::BROADCAST, MacAddr::ZERO)
     }
 
-    /// What ARP says to us: the other end's MAC, and what to answer, if it asked.
+    /// Parses an ARP message from the remote end. Returns its MAC, and a reply if it was a request.
     #[inline]
-    pub fn hear(&self, frame: &[u8]) -> Option<(MacAddr, Option<ArpFrame>)> {
+    pub fn handle_arp(&self, frame: &[u8]) -> Option<(MacAddr, Option<ArpFrame>)> {
         let (header, rest) = Ethernet2Header::from_slice(frame).ok()?;
         let arp = ArpPacketSlice::from_slice(rest).ok();
         let arp = arp.filter(|_| header.ether_type == EtherType::ARP)?;
@@ -151,12 +151,12 @@ impl Tunnel {
         let is_ours = arp.target_ipv4_addr() == self.ours && arp.sender_ipv4_addr() == self.theirs;
         is_ours.then(|| {
             let asker = MacAddr::new(arp.sender_mac);
-            let is_question = arp.operation == ArpOperation::REQUEST;
-            (asker, is_question.then(|| self.arp(ArpOperation::REPLY, asker, asker)))
+            let is_request = arp.operation == ArpOperation::REQUEST;
+            (asker, is_request.then(|| self.arp(ArpOperation::REPLY, asker, asker)))
         })
     }
 
-    /// An ARP frame to the other end, without an allocation: it may be needed while frames are sent.
+    /// Builds an ARP frame to the remote end without allocating, because the packet loop may need it.
     fn arp(&self, operation: ArpOperation, destination: MacAddr, target: MacAddr) -> ArpFrame {
         let (source, destination) = (self.mac.octets(), destination.octets());
         let header = Ethernet2Header { source, destination, ether_type: EtherType::ARP };
@@ -172,7 +172,7 @@ impl Tunnel {
     }
 }
 
-/// An ARP message in the shortest of frames.
+/// An ARP message in a minimum-length frame.
 pub type ArpFrame = [u8; ethernet::MIN_FRAME_LEN];
 
 #[cfg(test)]
@@ -190,46 +190,46 @@ mod tests {
     }
 
     #[test]
-    fn the_other_end_opens_what_was_wrapped_and_nobody_else() {
+    fn only_remote_end_decapsulates_intact_packet() {
         for kind in [Kind::Vxlan, Kind::Gre] {
             let tunnel = tunnel(kind);
             let inner: Vec<u8> = (0..60).collect();
-            let mut octets = tunnel.headers(inner.len()).unwrap();
-            assert_eq!(octets.len(), kind.headers_len());
-            octets.extend(&inner);
-            let opened = tunnel.reversed().open(&octets);
+            let mut packet = tunnel.headers(inner.len()).unwrap();
+            assert_eq!(packet.len(), kind.headers_len());
+            packet.extend(&inner);
+            let opened = tunnel.reversed().decapsulate(&packet);
             assert_eq!(opened, Some((1, &inner[..])), "{kind:?}");
-            assert_eq!(tunnel.open(&octets), None, "{kind:?}");
-            // Any octet of the IP header is covered by its checksum.
-            octets[20] ^= 1;
-            assert_eq!(tunnel.reversed().open(&octets), None, "{kind:?}");
+            assert_eq!(tunnel.decapsulate(&packet), None, "{kind:?}");
+            // Corrupting the IP header invalidates its checksum.
+            packet[20] ^= 1;
+            assert_eq!(tunnel.reversed().decapsulate(&packet), None, "{kind:?}");
         }
     }
 
     #[test]
-    fn the_short_way_accepts_nothing_that_the_long_way_refuses() {
+    fn fast_decapsulation_accepts_only_what_slow_path_accepts() {
         let (ours, theirs) = (tunnel(Kind::Vxlan), tunnel(Kind::Vxlan).reversed());
         let packet = [theirs.headers(60).unwrap(), vec![7; 60]].concat();
-        assert_eq!(ours.open_plain_vxlan(&packet), Some((1, &[7; 60][..])));
-        // Two bits, because one can make up for another in the checksum.
+        assert_eq!(ours.decapsulate_fast(&packet), Some((1, &[7; 60][..])));
+        // Flip two bits, because one can compensate for another in the checksum.
         for bits in (0..400).flat_map(|one| (one..=400).map(move |other| [one, other])) {
             let mut packet = packet.clone();
             for bit in bits {
                 packet[bit / 8] ^= 1 << (bit % 8);
             }
-            let short = ours.open_plain_vxlan(&packet);
-            assert!(short.is_none() || short == ours.open(&packet), "{bits:?}");
+            let short = ours.decapsulate_fast(&packet);
+            assert!(short.is_none() || short == ours.decapsulate(&packet), "{bits:?}");
         }
     }
 
     #[test]
-    fn a_question_for_us_is_answered_and_tells_who_asked() {
+    fn arp_request_is_answered_and_yields_sender_mac() {
         let (ours, theirs) = (tunnel(Kind::Gre), tunnel(Kind::Gre).reversed());
-        let (mac, answer) = ours.hear(&theirs.question()).unwrap();
+        let (mac, answer) = ours.handle_arp(&theirs.arp_request()).unwrap();
         assert_eq!(mac, theirs.mac);
-        let (mac, nothing) = theirs.hear(&answer.unwrap()).unwrap();
+        let (mac, nothing) = theirs.handle_arp(&answer.unwrap()).unwrap();
         assert_eq!((mac, nothing), (ours.mac, None));
-        // Somebody else is asked.
-        assert_eq!(theirs.hear(&theirs.question()), None);
+        // A request for another address is ignored.
+        assert_eq!(theirs.handle_arp(&theirs.arp_request()), None);
     }
 }

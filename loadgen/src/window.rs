@@ -1,23 +1,23 @@
-//! Which sequence numbers of a stream have arrived.
+//! A sliding window of the sequence numbers that have arrived on a stream.
 
-/// Words of the window. 64 Ki frames are more than all rings and buffers on a path hold.
+/// Size of the window in 64-bit words. 64 Ki frames are more than all rings and buffers on a path hold.
 const WORDS: usize = 1024;
 const SPAN: u64 = 64 * WORDS as u64;
 
-/// How a frame came, compared with those before it.
+/// A frame's order relative to earlier frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// Its number is higher than all before.
+    /// The sequence number is higher than all earlier ones.
     InOrder,
-    /// One with a higher number overtook it.
+    /// A frame with a higher sequence number arrived first.
     Reordered,
-    /// It was here before.
+    /// The sequence number has arrived before.
     Duplicate,
-    /// So far behind that nobody remembers whether it was here.
+    /// The sequence number is older than the window, so it may or may not be a duplicate.
     Late,
 }
 
-/// The last numbers that arrived, a bit each.
+/// A bitmap of the most recent sequence numbers.
 #[derive(Clone, Debug)]
 pub struct Window {
     bits: Box<[u64; WORDS]>,
@@ -32,15 +32,15 @@ impl Default for Window {
 }
 
 impl Window {
-    /// How far behind the highest number a frame can be and still be told from a duplicate: a word
-    /// is cleared as a whole when its first number comes up.
+    /// Maximum distance behind the highest number at which duplicates are still detected. It is one word less than the
+    /// window, because a word is cleared when its first number is reached.
     pub const REACH: u64 = SPAN - 64;
 
-    /// Notes a frame.
+    /// Records a frame's sequence number and classifies its arrival.
     #[inline]
-    pub fn note(&mut self, sequence: u64) -> Arrival {
+    pub fn record(&mut self, sequence: u64) -> Arrival {
         if sequence != self.next {
-            return self.note_unexpected(sequence);
+            return self.record_unexpected(sequence);
         }
         self.extend(1);
         Arrival::InOrder
@@ -52,7 +52,7 @@ impl Window {
         self.next
     }
 
-    /// Notes so many frames from that number on.
+    /// Records `count` consecutive frames, starting at the next expected number.
     #[inline]
     pub fn extend(&mut self, mut count: u64) {
         while count > 0 {
@@ -65,7 +65,7 @@ impl Window {
         }
     }
 
-    fn note_unexpected(&mut self, sequence: u64) -> Arrival {
+    fn record_unexpected(&mut self, sequence: u64) -> Arrival {
         if sequence > self.next {
             self.advance(sequence);
             *self.word(sequence) |= bit(sequence);
@@ -110,41 +110,41 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn numbers_that_rise_are_in_order_whatever_is_missing() {
+    fn increasing_numbers_are_in_order_despite_gaps() {
         let mut window = Window::default();
         for sequence in [0, 1, 5, 64, 1000, 200_000, 200_001] {
-            assert_eq!(window.note(sequence), Arrival::InOrder, "{sequence}");
+            assert_eq!(window.record(sequence), Arrival::InOrder, "{sequence}");
         }
-        assert_eq!(window.note(200_000), Arrival::Duplicate);
-        assert_eq!(window.note(199_999), Arrival::Reordered);
-        assert_eq!(window.note(199_999), Arrival::Duplicate);
+        assert_eq!(window.record(200_000), Arrival::Duplicate);
+        assert_eq!(window.record(199_999), Arrival::Reordered);
+        assert_eq!(window.record(199_999), Arrival::Duplicate);
     }
 
     #[test]
-    fn a_frame_is_late_one_step_beyond_the_reach_and_not_before() {
+    fn frame_is_late_only_beyond_window_reach() {
         let mut window = Window::default();
-        window.note(1_000_000);
+        window.record(1_000_000);
         let next = 1_000_001;
-        assert_eq!(window.note(next - Window::REACH), Arrival::Reordered);
-        assert_eq!(window.note(next - Window::REACH - 1), Arrival::Late);
+        assert_eq!(window.record(next - Window::REACH), Arrival::Reordered);
+        assert_eq!(window.record(next - Window::REACH - 1), Arrival::Late);
     }
 
     proptest! {
         #[test]
-        fn a_row_of_numbers_leaves_no_more_and_no_less(first in 1_u64..200, count in 0_u64..200) {
+        fn extend_marks_exactly_the_given_range(first in 1_u64..200, count in 0_u64..200) {
             let mut window = Window::default();
             window.extend(SPAN);
-            window.note(SPAN + first);
+            window.record(SPAN + first);
             window.extend(count);
-            window.note(SPAN + 500);
+            window.record(SPAN + 500);
             for number in 0..500 {
-                let was_here = window.note(SPAN + number) == Arrival::Duplicate;
+                let was_here = window.record(SPAN + number) == Arrival::Duplicate;
                 prop_assert_eq!(was_here, (first..=first + count).contains(&number));
             }
         }
 
         #[test]
-        fn a_window_agrees_with_a_set_of_all_numbers(
+        fn window_matches_reference_set(
             steps in proptest::collection::vec((0_u64..3000, any::<bool>()), 1..600)
         ) {
             let (mut window, mut seen, mut next) = (Window::default(), BTreeSet::new(), 0_u64);
@@ -159,7 +159,7 @@ mod tests {
                 } else {
                     Arrival::Reordered
                 };
-                prop_assert_eq!(window.note(sequence), expected);
+                prop_assert_eq!(window.record(sequence), expected);
                 seen.insert(sequence);
                 next = next.max(sequence + 1);
             }

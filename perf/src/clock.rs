@@ -1,11 +1,11 @@
-//! How fast the time stamp counter runs: it turns cycles into times and rates.
+//! Calibrates the time stamp counter (TSC), to convert cycles into times and rates.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use crate::stats::as_float;
 
-/// Ticks per second of the time stamp counter, measured once over a twentieth of a second.
+/// Returns the TSC frequency in ticks per second, measured once over 50 ms.
 #[expect(clippy::disallowed_methods, reason = "this is a clock for a clock")]
 pub fn ticks_per_second() -> f64 {
     static RATE: OnceLock<f64> = OnceLock::new();
@@ -19,7 +19,7 @@ pub fn ticks_per_second() -> f64 {
     })
 }
 
-/// Time since a beginning, by the time stamp counter: the same on all cores.
+/// A stopwatch based on the TSC, which is consistent across cores.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     begin: u64,
@@ -27,25 +27,25 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Starts now.
+    /// Starts the stopwatch.
     #[expect(clippy::new_without_default, reason = "a beginning is no default")]
     pub fn new() -> Self {
         let ticks_per_second = ticks_per_second();
         Self { begin: fwd::time_stamp(), ticks_per_second }
     }
 
-    /// Ticks since the beginning.
+    /// Returns the TSC ticks since the start.
     #[inline]
     pub fn ticks(&self) -> u64 {
         fwd::time_stamp().saturating_sub(self.begin)
     }
 
-    /// Time since the beginning.
+    /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
         Duration::from_secs_f64(self.seconds(self.ticks()))
     }
 
-    /// So many ticks in seconds.
+    /// Converts TSC ticks to seconds.
     #[inline]
     pub fn seconds(&self, ticks: u64) -> f64 {
         as_float(ticks) / self.ticks_per_second
@@ -55,7 +55,7 @@ impl Clock {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_counter_runs_at_a_rate_that_a_processor_can_have() {
+    fn tsc_frequency_is_plausible() {
         let rate = super::ticks_per_second();
         assert!((1e7..2e10).contains(&rate), "{rate}");
     }

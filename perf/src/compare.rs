@@ -1,10 +1,10 @@
-//! Whether one run is slower than another, or only looks so.
+//! Statistical comparison of two benchmark runs.
 //!
-//! Each figure has samples in both runs. The interval is that of the ratio of the two medians, as Mann and
-//! Whitney's test gives it together with Hodges and Lehmann's estimate: all ratios of a new sample to an old
-//! one are put in order, and as many are cut off at both ends as the test allows. It was chosen over a bootstrap
-//! since it assumes nothing about the shape of the samples, a few outliers of a busy machine do not move it, and it is
-//! exact for few samples, where a bootstrap is too sure of itself.
+//! Each figure has samples in both runs. The confidence interval for the ratio of the medians comes from the
+//! Mann-Whitney test with the Hodges-Lehmann estimator: all ratios of a new sample to an old one are sorted, and the
+//! critical number is trimmed from both ends. Unlike a bootstrap, which is overconfident with few samples, this is
+//! exact for small samples. It also assumes no particular distribution, and is robust to the outliers of a busy
+//! machine.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,19 +12,19 @@ use std::fmt::Write as _;
 use crate::stats::as_float;
 use crate::suite::figure::{Figure, RunResult, Status, Unit};
 
-/// How often the interval may miss the truth, both sides together.
-const CHANCE: f64 = 0.01;
+/// Two-sided significance level of the confidence interval.
+const SIGNIFICANCE: f64 = 0.01;
 
-/// What became of a figure.
+/// Result of comparing one figure between two runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// Worse by more than the tolerance, and more than chance.
+    /// Significantly worse, by more than the tolerance.
     Worse,
-    /// Better by more than the tolerance, and more than chance.
+    /// Significantly better, by more than the tolerance.
     Better,
-    /// No difference that can be told from chance, or one within the tolerance.
+    /// No significant difference, or one within the tolerance.
     Same,
-    /// Too few samples for any difference to be more than chance.
+    /// Too few samples for any difference to be significant.
     TooFew,
 }
 
@@ -39,32 +39,30 @@ impl Verdict {
     }
 }
 
-/// A figure that is in both runs.
+/// The comparison of one figure that both runs contain.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
-    /// Its row, its series and its conditions.
+    /// The figure's row, series and conditions.
     pub what: String,
-    /// What it counts.
     pub unit: Unit,
     /// The medians of the old run and of the new one.
     pub medians: (f64, f64),
-    /// New to old: the estimate, and between which the truth is 99 times in 100.
+    /// The estimated ratio of new to old, and its 99 % confidence interval.
     pub ratio: (f64, Option<(f64, f64)>),
-    /// What to make of it.
     pub verdict: Verdict,
 }
 
 /// A comparison of two runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Comparison {
-    /// Every figure that both have, the worst first.
+    /// The figures present in both runs, worst first.
     pub differences: Vec<Difference>,
-    /// Figures that only one of them has.
+    /// Number of figures present in only one run.
     pub unmatched: usize,
     /// Rows that the old run measured, and that failed in the new one.
     pub broken: Vec<String>,
-    /// Why the comparison may say nothing.
-    pub doubts: Vec<String>,
+    /// Warnings that the runs may not be comparable.
+    pub warnings: Vec<String>,
 }
 
 type Key<'r> = (&'r str, &'r str, &'r str, Unit);
@@ -78,7 +76,7 @@ fn by_key(run: &RunResult) -> BTreeMap<Key<'_>, &Figure> {
 }
 
 impl Comparison {
-    /// Of two runs. A difference counts from `tolerance` on, a part of the old figure.
+    /// Compares two runs. `tolerance` is the largest ignored difference, as a fraction of the old value.
     pub fn new(old: &RunResult, new: &RunResult, tolerance: f64) -> Self {
         let (before, after) = (by_key(old), by_key(new));
         let mut cuts = BTreeMap::new();
@@ -99,7 +97,7 @@ impl Comparison {
         }
         differences.sort_by(|a, b| (a.verdict, &a.what).cmp(&(b.verdict, &b.what)));
         let unmatched = before.len() + after.len() - 2 * differences.len();
-        Self { differences, unmatched, broken: broken(old, new), doubts: doubts(old, new) }
+        Self { differences, unmatched, broken: broken(old, new), warnings: warnings(old, new) }
     }
 
     /// Whether anything became worse.
@@ -108,16 +106,16 @@ impl Comparison {
             || self.differences.iter().any(|difference| difference.verdict == Verdict::Worse)
     }
 
-    /// Whether any figure could have been found worse.
+    /// Whether at least one figure has enough samples to detect a regression.
     pub fn is_conclusive(&self) -> bool {
         self.differences.iter().any(|difference| difference.verdict != Verdict::TooFew)
     }
 
-    /// A table for people.
+    /// Formats the comparison as a Markdown table.
     pub fn markdown(&self) -> String {
         let mut text = String::new();
-        for doubt in &self.doubts {
-            let _ = writeln!(text, "Take care: {doubt}.");
+        for warning in &self.warnings {
+            let _ = writeln!(text, "Take care: {warning}.");
         }
         text.push_str("| | what | old | new | new to old (99 % sure between) | unit |\n|---|---|---:|---:|---:|---|\n");
         for difference in &self.differences {
@@ -161,25 +159,25 @@ fn broken(old: &RunResult, new: &RunResult) -> Vec<String> {
     failed.map(|row| row.id.clone()).filter(worked).collect()
 }
 
-fn doubts(old: &RunResult, new: &RunResult) -> Vec<String> {
+fn warnings(old: &RunResult, new: &RunResult) -> Vec<String> {
     let (before, after) = (&old.manifest, &new.manifest);
-    let mut doubts = Vec::new();
+    let mut warnings = Vec::new();
     if (&before.cpu_model, before.cpus) != (&after.cpu_model, after.cpus) {
-        doubts.push(format!(
+        warnings.push(format!(
             "the machines differ ({}, {} CPUs; {}, {} CPUs)",
             before.cpu_model, before.cpus, after.cpu_model, after.cpus
         ));
     }
     if before.profile != after.profile {
-        doubts.push(format!("a {} build and a {} build", before.profile, after.profile));
+        warnings.push(format!("a {} build and a {} build", before.profile, after.profile));
     }
     if old.size != new.size {
-        doubts.push("the runs are of different sizes".to_owned());
+        warnings.push("the runs are of different sizes".to_owned());
     }
-    doubts
+    warnings
 }
 
-/// The whole interval has to be on one side of the tolerance.
+/// Classifies a confidence interval. A change counts only if the whole interval lies outside the tolerance.
 fn judge(interval: Option<(f64, f64)>, unit: Unit, tolerance: f64) -> Verdict {
     let Some((low, high)) = interval else { return Verdict::TooFew };
     let (less, more) = (high < 1.0 - tolerance, low > 1.0 + tolerance);
@@ -190,11 +188,10 @@ fn judge(interval: Option<(f64, f64)>, unit: Unit, tolerance: f64) -> Verdict {
     }
 }
 
-/// The middle one of all ratios of a new sample to an old one, and the outermost ones that are left when `cut`
-/// are taken from either end.
+/// Returns the median of all ratios of a new sample to an old one, and their range after trimming `cut` from each end.
 fn ratio(old: &[f64], new: &[f64], cut: Option<usize>) -> (f64, Option<(f64, f64)>) {
     let mut ratios: Vec<f64> =
-        new.iter().flat_map(|new| old.iter().map(|old| part(*new, *old))).collect();
+        new.iter().flat_map(|new| old.iter().map(|old| sample_ratio(*new, *old))).collect();
     ratios.sort_by(f64::total_cmp);
     let at = |index: usize| ratios.get(index).copied().unwrap_or(1.0);
     let last = ratios.len().saturating_sub(1);
@@ -202,22 +199,21 @@ fn ratio(old: &[f64], new: &[f64], cut: Option<usize>) -> (f64, Option<(f64, f64
     (middle, cut.map(|cut| (at(cut), at(last.saturating_sub(cut)))))
 }
 
-/// Nothing is as much as nothing: frames that are lost in neither run.
-fn part(new: f64, old: f64) -> f64 {
+/// Returns `new / old`, with 0/0 taken as 1, as when neither run loses frames.
+fn sample_ratio(new: f64, old: f64) -> f64 {
     if new == 0.0 && old == 0.0 { 1.0 } else { new / old }
 }
 
-/// How many ratios can be cut off at either end; `None` if the test can tell nothing with so few samples.
+/// Returns the number of ratios to trim from each end; `None` if there are too few samples for the test.
 ///
-/// Under the hypothesis that both runs are alike, the number of pairs with the greater sample in the new run is
-/// distributed as Mann and Whitney's U. So many are cut off that U is no greater than their number less one with a
-/// probability of at most half of [`CHANCE`].
+/// Under the null hypothesis, the number of pairs in which the new sample is greater follows the Mann-Whitney U
+/// distribution. The result is the largest value whose cumulative probability is at most half of [`SIGNIFICANCE`].
 fn cut(old: usize, new: usize) -> Option<usize> {
     let mut sum = 0.0;
     let probabilities = distribution(old, new);
     let allowed = probabilities.iter().take_while(|probability| {
         sum += **probability;
-        sum <= CHANCE / 2.0
+        sum <= SIGNIFICANCE / 2.0
     });
     allowed.count().checked_sub(1)
 }

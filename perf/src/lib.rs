@@ -1,5 +1,5 @@
-//! Benchmarks of the data plane, each with what is needed to judge the figure: the machine, the
-//! revision, the raw samples and the cost of the empty loop in the same run.
+//! Benchmarks of the data plane. Each result includes the machine, the revision, the raw samples, and the cost of the
+//! empty loop in the same run.
 
 pub mod clock;
 pub mod compare;

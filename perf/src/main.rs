@@ -15,7 +15,7 @@ use command::compare::{self, Compare};
 use command::instructions::{self, Counted, Instructions};
 use perf::clock;
 use perf::fwd::flood::{self, Target};
-use perf::fwd::tunnel::{self, Wrapping};
+use perf::fwd::tunnel::{self, Encap};
 use perf::fwd::{self, Effort, Order};
 use perf::manifest::Manifest;
 use perf::peers::{self, Case, Device, Frames, Trial, Work};
@@ -144,7 +144,7 @@ impl Common {
         Effort { runs: self.runs.max(1), bursts: self.bursts.max(1) }
     }
 
-    /// The instruction set asked for, or the best.
+    /// Returns the instruction set given with `--kernel`, or the best available one.
     fn isa(&self) -> Result<Isa, Failure> {
         let Some(name) = &self.kernel else { return Ok(Isa::detect()) };
         let found = Isa::available().find(|isa| isa.name() == name);
@@ -188,12 +188,14 @@ fn run(bench: &Bench) -> Result<ExitCode, Failure> {
     let (points, json) = match bench {
         Bench::Fwd { macs, common } => (forwarding(macs, common)?, &common.json),
         Bench::Tunnel { vlans, macs, common } => (tunnels(vlans, *macs, common)?, &common.json),
-        Bench::Flood { copies, octets, common } => (floods(copies, octets, common)?, &common.json),
-        Bench::Peers(asked) => (beside_peers(asked)?, &asked.json),
-        Bench::All(asked) => return asked.run(),
-        Bench::Compare(asked) => return Ok(asked.run()?),
-        Bench::Instructions(asked) => return Ok(asked.run()?),
-        Bench::Count(asked) => return Ok(asked.run()?),
+        Bench::Flood { copies, octets: sizes, common } => {
+            (floods(copies, sizes, common)?, &common.json)
+        }
+        Bench::Peers(given) => (beside_peers(given)?, &given.json),
+        Bench::All(given) => return given.run(),
+        Bench::Compare(given) => return Ok(given.run()?),
+        Bench::Instructions(given) => return Ok(given.run()?),
+        Bench::Count(given) => return Ok(given.run()?),
     };
     let ticks_per_second = clock::ticks_per_second();
     let report = Report { manifest, set_up: points.set_up(), ticks_per_second, points };
@@ -204,7 +206,7 @@ fn run(bench: &Bench) -> Result<ExitCode, Failure> {
         fs::write(file, text + "\n").map_err(failed)?;
     }
     if let Points::Peers(points) = &report.points {
-        peers::judge(points)?;
+        peers::check_gateway(points)?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -226,22 +228,22 @@ fn forwarding(macs: &[usize], common: &Common) -> Result<Points, Failure> {
 fn tunnels(vlans: &[u16], macs: usize, common: &Common) -> Result<Points, Failure> {
     let vlans = if common.smoke { &[1, 100] } else { vlans };
     let mut points = Vec::new();
-    for wrapping in Wrapping::ALL {
+    for encap in Encap::ALL {
         for vlans in vlans {
             let scene = (*vlans, macs);
-            points.extend(tunnel::measure(wrapping, scene, common.isa()?, common.effort())?);
+            points.extend(tunnel::measure(encap, scene, common.isa()?, common.effort())?);
         }
     }
     Ok(Points::Tunnel(points))
 }
 
-fn floods(copies: &[u16], octets: &[usize], common: &Common) -> Result<Points, Failure> {
+fn floods(copies: &[u16], sizes: &[usize], common: &Common) -> Result<Points, Failure> {
     let copies = if common.smoke { &[2, 8] } else { copies };
     let mut points = Vec::new();
     for target in Target::ALL {
-        for octets in octets {
+        for sizes in sizes {
             for copies in copies {
-                let scene = ((*copies).clamp(1, 200), (*octets).clamp(60, 1500));
+                let scene = ((*copies).clamp(1, 200), (*sizes).clamp(60, 1500));
                 points.push(flood::measure(target, scene, common.isa()?, common.effort())?);
             }
         }
@@ -249,19 +251,19 @@ fn floods(copies: &[u16], octets: &[usize], common: &Common) -> Result<Points, F
     Ok(Points::Flood(points))
 }
 
-fn beside_peers(asked: &Peers) -> Result<Points, Failure> {
+fn beside_peers(given: &Peers) -> Result<Points, Failure> {
     let trial = Trial {
-        generator: asked.generator.clone(),
-        sluiced: asked.sluiced.clone(),
-        generator_cpu: asked.generator_cpu,
-        device_cpu: asked.device_cpu,
-        seconds: asked.seconds,
-        passes: asked.passes,
+        generator: given.generator.clone(),
+        sluiced: given.sluiced.clone(),
+        generator_cpu: given.generator_cpu,
+        device_cpu: given.device_cpu,
+        seconds: given.seconds,
+        passes: given.passes,
     };
-    let devices = Device::all(&asked.devices, &asked.peer)?;
-    let cases = Case::all(&asked.works, &asked.macs, &asked.frames);
+    let devices = Device::all(&given.devices, &given.peer)?;
+    let cases = Case::all(&given.works, &given.macs, &given.frames);
     let progress = |line: &str| {
         let _ = writeln!(io::stderr(), "{line}");
     };
-    Ok(Points::Peers(peers::measure(&trial, &devices, &cases, asked.rounds.get(), progress)?))
+    Ok(Points::Peers(peers::measure(&trial, &devices, &cases, given.rounds.get(), progress)?))
 }

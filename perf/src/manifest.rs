@@ -1,32 +1,32 @@
-//! What was measured on what.
+//! Describes the machine and build on which a benchmark ran.
 
 use std::fs;
 use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
-/// The machine and the program.
+/// The machine and build of a benchmark run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// As the processor calls itself.
+    /// The model name from `/proc/cpuinfo`.
     pub cpu_model: String,
     /// Processors online.
     pub cpus: usize,
-    /// Instruction sets that matter here, as the kernel lists them.
+    /// The CPU flags that affect the benchmarks, as the kernel lists them.
     pub cpu_flags: Vec<String>,
-    /// Whether a hypervisor lies below.
+    /// Whether the machine runs under a hypervisor.
     pub virtual_machine: bool,
-    /// Page of ordinary memory, in octets; 0 if unknown.
+    /// Base page size in bytes; 0 if unknown.
     pub page_octets: u64,
     /// Transparent huge pages: the kernel's setting for ordinary memory.
     pub transparent_hugepages: String,
-    /// Hugepages for devices under test; with none they have ordinary pages.
+    /// Free hugepages. Without any, the devices under test use ordinary pages.
     pub free_hugepages: u64,
     /// The source revision, with `-dirty` if the tree had changes; empty if unknown.
     pub revision: String,
-    /// The compiler's profile.
+    /// The build profile: `debug` or `release`.
     pub profile: String,
-    /// Load average over one minute when the run began: other work on this machine disturbs.
+    /// One-minute load average at the start of the run, since other work distorts the results.
     pub load: String,
 }
 
@@ -34,7 +34,7 @@ const FLAGS: [&str; 8] =
     ["avx2", "bmi2", "avx512f", "avx512bw", "avx512dq", "avx512vl", "avx512_vbmi2", "constant_tsc"];
 
 impl Manifest {
-    /// Of this machine, now. What cannot be read stays empty.
+    /// Describes this machine. Fields that cannot be read stay empty.
     pub fn collect() -> Self {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let field = |name: &str| {
@@ -54,7 +54,7 @@ impl Manifest {
                 .map(ToString::to_string)
                 .collect(),
             virtual_machine: flags.contains(&"hypervisor"),
-            page_octets: page_octets(&fs::read_to_string("/proc/self/smaps").unwrap_or_default()),
+            page_octets: page_bytes(&fs::read_to_string("/proc/self/smaps").unwrap_or_default()),
             transparent_hugepages: hugepages.map(|text| chosen(&text)).unwrap_or_default(),
             free_hugepages: free_hugepages().unwrap_or_default(),
             revision: revision().unwrap_or_default(),
@@ -63,7 +63,7 @@ impl Manifest {
         }
     }
 
-    /// In one line, with the rate of the time stamp counter.
+    /// Formats the manifest and the TSC frequency as one line.
     pub fn line(&self, ticks_per_second: f64) -> String {
         let Self {
             cpu_model,
@@ -89,13 +89,13 @@ fn free_hugepages() -> Option<u64> {
 }
 
 /// The page size of the first mapping in the text of `/proc/self/smaps`, which is in KiB.
-fn page_octets(smaps: &str) -> u64 {
+fn page_bytes(smaps: &str) -> u64 {
     let line = smaps.lines().find_map(|line| line.strip_prefix("KernelPageSize:"));
     let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
     kib.unwrap_or(0) * 1024
 }
 
-/// The word in brackets of `always [madvise] never`.
+/// Returns the bracketed choice in a setting such as `always [madvise] never`.
 fn chosen(text: &str) -> String {
     let inside = text.split_once('[').and_then(|(_, rest)| rest.split_once(']'));
     inside.map_or_else(String::new, |(word, _)| word.to_owned())
@@ -114,13 +114,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_size_is_read_in_kib() {
-        assert_eq!(page_octets("Size: 4 kB\nKernelPageSize:       16 kB\n"), 16_384);
-        assert_eq!(page_octets(""), 0);
+    fn page_size_is_parsed_from_kib() {
+        assert_eq!(page_bytes("Size: 4 kB\nKernelPageSize:       16 kB\n"), 16_384);
+        assert_eq!(page_bytes(""), 0);
     }
 
     #[test]
-    fn the_chosen_hugepage_setting_is_the_one_in_brackets() {
+    fn thp_setting_is_parsed_from_brackets() {
         assert_eq!(chosen("always [madvise] never\n"), "madvise");
         assert_eq!(chosen(""), "");
     }

@@ -14,32 +14,31 @@ use crate::stats::Summary;
 /// One result file.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// The machine and the program.
+    /// The machine and build.
     pub manifest: Manifest,
-    /// What the numbers are.
+    /// Description of the measurement set-up.
     pub set_up: &'static str,
     /// Ticks per second of the time stamp counter.
     pub ticks_per_second: f64,
-    /// The points.
     pub points: Points,
 }
 
-/// What was measured.
+/// The results of one benchmark, by kind.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Points {
-    /// Trunk and access port.
+    /// Forwarding between a trunk and an access port.
     Fwd(Vec<Point>),
-    /// VLANs and tunnels.
+    /// Encapsulation and decapsulation.
     Tunnel(Vec<TunnelPoint>),
-    /// Copies of flooded frames.
+    /// Flooding.
     Flood(Vec<FloodPoint>),
-    /// The gateway and its peers.
+    /// Comparison of the gateway with its peers.
     Peers(Vec<PeerPoint>),
 }
 
 impl Points {
-    /// How these figures are taken.
+    /// Describes how these results are measured.
     pub const fn set_up(&self) -> &'static str {
         match self {
             Self::Fwd(_) => {
@@ -64,7 +63,7 @@ impl Points {
 }
 
 impl Report {
-    /// A table for people.
+    /// Formats the report as a Markdown table.
     pub fn markdown(&self) -> String {
         let mut text =
             format!("{}\n{}\n\n", self.manifest.line(self.ticks_per_second), self.set_up);
@@ -77,7 +76,7 @@ impl Report {
         text
     }
 
-    /// Millions per second on one core at so many cycles each.
+    /// Converts cycles per packet into millions of packets per second on one core.
     fn millions(&self, cycles: &Summary) -> f64 {
         self.ticks_per_second / cycles.median.max(1.0) / 1e6
     }
@@ -182,8 +181,8 @@ fn peers(text: &mut String, points: &[PeerPoint]) {
     }
 }
 
-/// So many stations, in words.
-pub fn stations(macs: usize) -> String {
+/// Formats a number of MACs as a report label.
+pub fn macs_label(macs: usize) -> String {
     if macs == 1 { "1 station".to_owned() } else { format!("{} stations", grouped(macs)) }
 }
 
@@ -200,7 +199,7 @@ pub fn grouped(number: usize) -> String {
     text
 }
 
-/// Least and most.
+/// Formats the minimum and maximum.
 fn spread(summary: &Summary) -> String {
     format!(" ({:.1}, {:.1})", summary.min, summary.max)
 }

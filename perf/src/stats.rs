@@ -1,23 +1,19 @@
-//! Median, least and most of a set of samples. On a shared machine the least and the median say
-//! something; the mean does not.
+//! Minimum, median and maximum of a set of samples. On a shared machine, outliers make the mean meaningless.
 
 use serde::{Deserialize, Serialize};
 
-/// What a set of samples comes down to.
+/// Summary statistics of a set of samples.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Summary {
-    /// The least sample.
     pub min: f64,
-    /// The middle sample.
     pub median: f64,
-    /// The greatest sample.
     pub max: f64,
     /// All samples in the order in which they were taken.
     pub samples: Vec<f64>,
 }
 
 impl Summary {
-    /// Of these samples; zeros if there are none.
+    /// Summarises `samples`; all zeros if there are none.
     pub fn of(samples: Vec<f64>) -> Self {
         let mut sorted = samples.clone();
         sorted.sort_by(f64::total_cmp);
@@ -31,20 +27,21 @@ impl Summary {
     }
 }
 
-/// A count, to compute with.
+/// Converts a count to `f64`, accepting the loss of precision.
 #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
 pub const fn as_float(count: u64) -> f64 {
     count as f64
 }
 
-/// How much longer than the middle one a piece of work can take before it is clear that it did not have the core all
-/// the time: a time slice is hundreds of times as long.
-const INTERRUPTED: u64 = 4;
+/// Multiple of the median duration above which a sample counts as preempted. A scheduler time slice is hundreds of
+/// times longer than a sample.
+const PREEMPTED_FACTOR: u64 = 4;
 
-/// The mean of equal pieces of work, without those in which the core was taken away.
+/// Returns the mean duration of equal pieces of work, excluding those that were preempted.
 pub fn undisturbed(mut pieces: Vec<u64>) -> f64 {
     pieces.sort_unstable();
-    let most = pieces.get(pieces.len() / 2).map_or(0, |middle| middle.saturating_mul(INTERRUPTED));
+    let most =
+        pieces.get(pieces.len() / 2).map_or(0, |middle| middle.saturating_mul(PREEMPTED_FACTOR));
     let whole = pieces.partition_point(|piece| *piece <= most);
     let sum: u64 = pieces.iter().take(whole).sum();
     as_float(sum) / as_float(whole.max(1) as u64)
@@ -55,14 +52,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_piece_of_work_that_was_interrupted_does_not_count_and_a_slow_one_does() {
+    fn mean_excludes_preempted_samples_but_keeps_slow_ones() {
         let pieces = vec![10, 40, 10, 41, 10, 9000, 10];
         assert!((undisturbed(pieces) - 16.0).abs() < f64::EPSILON);
         assert!(undisturbed(Vec::new()).abs() < f64::EPSILON);
     }
 
     #[test]
-    fn the_median_is_the_middle_whatever_the_order() {
+    fn summary_does_not_depend_on_sample_order() {
         let summary = Summary::of(vec![9.0, 1.0, 5.0]);
         assert!((summary.min - 1.0).abs() < f64::EPSILON);
         assert!((summary.median - 5.0).abs() < f64::EPSILON);

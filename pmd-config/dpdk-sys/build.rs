@@ -8,7 +8,7 @@
 
 use std::{env, path::PathBuf};
 
-/// The functions that `rte-rs` calls. Whatever is not named here does not exist for Rust.
+/// Allow-list of the functions that `rte-rs` calls. No other function gets a binding.
 const FUNCTIONS: &[&str] = &[
     "fopencookie",
     "rte_dev_event_callback_register",
@@ -70,11 +70,11 @@ const VARIABLES: &[&str] = &[
     "SLUICE_.*",
 ];
 
-/// The libraries those functions live in. Drivers are loaded by the EAL from its own folder.
+/// The libraries that define those functions. The EAL loads drivers from its own directory.
 const LIBRARIES: &[&str] =
     &["rte_eal", "rte_ethdev", "rte_mempool", "rte_mbuf", "rte_net", "rte_vhost"];
 
-/// The releases whose drivers were read for `rte-rs`: those with long-term support.
+/// Supported DPDK releases: the LTS releases whose drivers `rte-rs` was checked against.
 const RELEASES: &[&str] = &["22.11", "23.11", "24.11", "25.11"];
 
 /// Finds libdpdk, and refuses a release that is not one of [`RELEASES`].
@@ -89,7 +89,7 @@ fn find_dpdk() -> pkg_config::Library {
         dpdk.version,
         RELEASES.join(", ")
     );
-    // An upgrade of the distribution changes the release under an old build.
+    // Rebuild when a distribution upgrade replaces the installed DPDK release.
     for path in &dpdk.include_paths {
         let configuration = path.join("rte_build_config.h");
         if configuration.exists() {
@@ -107,7 +107,7 @@ fn main() {
         println!("cargo::rerun-if-changed={input}");
     }
     let dpdk = find_dpdk();
-    // pkg-config's parsed form has no place for these, and DPDK's headers need them.
+    // DPDK's headers need these compiler flags, which the `pkg_config` crate does not report.
     let machine = ["-include", "rte_config.h", "-march=corei7", "-mrtm"];
 
     let mut shim = cc::Build::new();
@@ -126,7 +126,7 @@ fn main() {
     for library in LIBRARIES {
         println!("cargo::rustc-link-lib=dylib={library}");
     }
-    // Part of the EAL before 23.11.
+    // `librte_log` is a separate library since DPDK 23.11; before, it is part of the EAL.
     if dpdk.libs.iter().any(|library| library == "rte_log") {
         println!("cargo::rustc-link-lib=dylib=rte_log");
     }

@@ -1,8 +1,8 @@
-//! From plan to running devices.
+//! Starts DPDK and the devices of a plan.
 //!
-//! The only part of this crate that knows DPDK. Devices are opened one by one, so that the error of
-//! each names its interface; when one fails, those before it are closed again. DPDK itself cannot be
-//! started twice in a process, so after a failure the process has to end.
+//! The only part of this crate that uses DPDK. Devices are opened one by one, so that each error names its interface;
+//! if one fails, the earlier ones are closed again. DPDK cannot be started twice in a process, so after a failure the
+//! process has to exit.
 
 use std::collections::BTreeMap;
 use std::mem::ManuallyDrop;
@@ -14,7 +14,6 @@ use rte_rs::{
     MacSource, Mempool, Pci, PoolError, PoolOptions, Queues, RxQueue, TransmitFree, TxQueue,
 };
 
-use crate::borrowed::{Borrowed, Use};
 use crate::check::{NotReady, check};
 use crate::claim::{Claim, ClaimError};
 use crate::instance::{
@@ -23,88 +22,73 @@ use crate::instance::{
 use crate::node::{NodeFile, ObjectName, Role};
 use crate::plan::{Pages, Plan, PlannedDevice, PlannedInterface, PlannedPool, PlannedWorker};
 use crate::probe::{Environment, Host, Root};
+use crate::saved_interface::{SavedInterface, Use};
 
-/// Why the devices do not run.
+/// Errors from starting DPDK and the devices.
 #[derive(Debug, thiserror::Error)]
 pub enum BringUpError {
     /// DPDK did not start.
     #[error(transparent)]
     Eal(#[from] EalError),
-    /// No memory for packet buffers.
+    /// Creating a pool of packet buffers failed.
     #[error("packet buffers on NUMA {numa}: {source}")]
     Pool {
-        /// The node.
+        /// The NUMA node.
         numa: u32,
-        /// Why.
         source: PoolError,
     },
-    /// A value of the node file that DPDK cannot be told.
+    /// A value of the node file is not a valid DPDK device argument.
     #[error("interface {interface}: {source}")]
-    Spec {
-        /// The interface.
-        interface: ObjectName,
-        /// Why.
-        source: InvalidSpec,
-    },
+    Spec { interface: ObjectName, source: InvalidSpec },
     /// A device could not be opened or started.
     #[error("interface {interface}: {source}")]
-    Device {
-        /// The interface.
-        interface: ObjectName,
-        /// Why.
-        source: DeviceError,
-    },
-    /// Another gateway has the kernel interface.
+    Device { interface: ObjectName, source: DeviceError },
+    /// Another gateway has claimed the kernel interface.
     #[error("interface {interface}: {source}")]
-    Claim {
-        /// The interface.
-        interface: ObjectName,
-        /// Why.
-        source: ClaimError,
-    },
-    /// A plan without a pool.
+    Claim { interface: ObjectName, source: ClaimError },
+    /// The plan has no pool.
     #[error("the plan has no packet buffers; make a new plan")]
     NoPool,
 }
 
-/// Why the daemon cannot start on this host.
+/// Errors that keep the daemon from starting on this host.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Another daemon is alive, or the lock cannot be taken.
     #[error(transparent)]
     Instance(#[from] InstanceError),
-    /// Something of a dead predecessor is in the way.
+    /// Files left by a dead daemon could not be removed.
     #[error(transparent)]
     CleanUp(#[from] CleanUpError),
-    /// The host does not fit.
+    /// The host does not fit the node file.
     #[error(transparent)]
     NotReady(#[from] NotReady),
-    /// The devices do not run.
+    /// DPDK or a device failed to start.
     #[error(transparent)]
     BringUp(#[from] BringUpError),
 }
 
-/// A gateway's devices, started, and the queues that its workers poll.
+/// A gateway's started devices, and the queues that its workers poll.
 #[derive(Debug)]
 pub struct Running {
-    /// The proof that DPDK runs.
+    /// Token of the running EAL.
     pub eal: Eal,
-    /// The plan that was carried out.
+    /// The plan that the devices were started from.
     pub plan: Plan,
     /// The interfaces in the order of the node file; the position is the `InterfaceId`.
     pub interfaces: Vec<RunningInterface>,
-    /// What each worker needs; taken by whoever starts the workers.
+    /// Each worker's queues and pool, to be taken by the code that starts the workers.
     pub workers: Vec<WorkerParts>,
     /// Buffers for frames that control threads send.
     pub pool: Mempool,
 }
 
-/// A started interface: for control threads.
+/// The control threads' handle to a started interface.
 #[derive(Debug)]
 pub struct RunningInterface {
-    /// What the site file calls it.
+    /// The interface's name in the site file.
     pub name: ObjectName,
-    /// The largest layer-3 packet, in octets.
+    /// The largest layer-3 packet, in bytes.
     pub mtu: u16,
     /// The device: link state, counters, MAC. Dropping it does not stop it while a queue exists.
     pub device: RunningDevice,
@@ -116,29 +100,29 @@ pub struct RunningDevice {
     handle: Handle,
     socket: Option<PathBuf>,
     /// Restores the kernel interface once the device is closed.
-    _borrowed: Option<Borrowed>,
+    _saved_settings: Option<SavedInterface>,
     /// Keeps other gateways off the kernel interface until the device is closed.
     _claim: Option<Claim>,
 }
 
 #[derive(Debug)]
 enum Handle {
-    /// Closed when dropped.
-    Closing(Device),
-    /// Closed by [`RunningDevice::close`] only. When it is dropped, the end of the process closes it.
-    /// That spares a stopping process the wait for DPDK's interrupt thread, on which virtio-user is closed.
-    Leaving(ManuallyDrop<Device>),
+    /// A device that is closed when dropped.
+    CloseOnDrop(Device),
+    /// A device that only [`RunningDevice::close`] or process exit closes. This spares an exiting process the wait for
+    /// DPDK's interrupt thread, on which virtio-user is closed.
+    LeakOnDrop(ManuallyDrop<Device>),
 }
 
 impl RunningDevice {
     fn new(
         device: Device,
         planned: &PlannedDevice,
-        borrowed: Option<Borrowed>,
+        saved_settings: Option<SavedInterface>,
         claim: Option<Claim>,
     ) -> Self {
         let handle = match planned {
-            PlannedDevice::VirtioUser { .. } => Handle::Leaving(ManuallyDrop::new(device)),
+            PlannedDevice::VirtioUser { .. } => Handle::LeakOnDrop(ManuallyDrop::new(device)),
             PlannedDevice::Memif { .. }
             | PlannedDevice::Pci { .. }
             | PlannedDevice::AfPacket { .. }
@@ -147,7 +131,7 @@ impl RunningDevice {
             | PlannedDevice::VhostUser { .. }
             | PlannedDevice::Ring
             | PlannedDevice::Pcap { .. }
-            | PlannedDevice::Null => Handle::Closing(device),
+            | PlannedDevice::Null => Handle::CloseOnDrop(device),
         };
         let socket = match planned {
             PlannedDevice::Memif { socket, .. }
@@ -161,19 +145,19 @@ impl RunningDevice {
             | PlannedDevice::Pcap { .. }
             | PlannedDevice::Null => None,
         };
-        Self { handle, socket, _borrowed: borrowed, _claim: claim }
+        Self { handle, socket, _saved_settings: saved_settings, _claim: claim }
     }
 
-    /// Where a device in shared memory and its peer connect.
+    /// The socket path of a shared-memory device.
     pub fn socket(&self) -> Option<&Path> {
         self.socket.as_deref()
     }
 
-    /// Closes the device in a process that goes on. Its queues must have been dropped.
+    /// Closes the device while the process keeps running. Its queues must have been dropped.
     pub fn close(self) {
         match self.handle {
-            Handle::Closing(device) => drop(device),
-            Handle::Leaving(device) => drop(ManuallyDrop::into_inner(device)),
+            Handle::CloseOnDrop(device) => drop(device),
+            Handle::LeakOnDrop(device) => drop(ManuallyDrop::into_inner(device)),
         }
     }
 }
@@ -183,41 +167,40 @@ impl Deref for RunningDevice {
 
     fn deref(&self) -> &Device {
         match &self.handle {
-            Handle::Closing(device) => device,
-            Handle::Leaving(device) => device,
+            Handle::CloseOnDrop(device) => device,
+            Handle::LeakOnDrop(device) => device,
         }
     }
 }
 
-/// What one worker polls, and where it runs.
+/// The queues, pool and placement of one worker.
 #[derive(Debug)]
 pub struct WorkerParts {
-    /// Where it runs.
+    /// The worker's CPU and NUMA node.
     pub worker: PlannedWorker,
-    /// Its queue pair of each interface, in the order of the node file.
+    /// The worker's queue pair for each interface, in the order of the node file.
     pub queues: Vec<(RxQueue, TxQueue)>,
-    /// Buffers for the copies it makes, on its NUMA node where there are some.
+    /// Pool for the worker's frame copies, on its NUMA node if that has a pool.
     pub pool: Mempool,
 }
 
-/// A running gateway host: the devices, and the lock that keeps others off them.
+/// A running gateway host: the devices, and the instance lock that protects them.
 #[derive(Debug)]
 pub struct Started {
-    /// The devices.
     pub running: Running,
-    /// Keep it as long as the devices run.
+    /// Must be held as long as the devices run.
     pub lock: InstanceLock,
-    /// What a predecessor that was killed had left, and was removed.
+    /// The files left by a killed daemon, which were removed.
     pub removed: Vec<PathBuf>,
 }
 
-/// The whole start: lock, clean up, look at the host, check, bring up.
+/// Runs the whole start-up: lock, clean up, probe the host, check, bring up.
 ///
 /// The calling thread becomes DPDK's main thread and is moved to the control CPUs; threads it starts
 /// afterwards inherit that.
 ///
 /// # Errors
-/// The first step that failed.
+/// Returns the error of the first step that failed.
 pub fn start(node: &NodeFile, environment: &Environment) -> Result<Started, StartError> {
     let lock = InstanceLock::take(node)?;
     let host = Host::probe(&Root::default(), environment);
@@ -228,20 +211,20 @@ pub fn start(node: &NodeFile, environment: &Environment) -> Result<Started, Star
     Ok(Started { running, lock, removed })
 }
 
-/// DPDK and the pools of a plan: what it takes to open devices, at the start and later, on any thread.
+/// DPDK and the pools of a plan: everything needed to open devices, at start-up or later, on any thread.
 #[derive(Debug)]
 pub struct Runtime {
-    /// The proof that DPDK runs.
+    /// Token of the running EAL.
     pub eal: Eal,
-    /// The plan that it was started by.
+    /// The plan that the runtime was started from.
     pub plan: Plan,
-    /// In the order of the plan.
+    /// The pools, in the order of the plan.
     pools: Vec<Mempool>,
     first_pool: Mempool,
 }
 
 impl Runtime {
-    /// Starts DPDK and makes the pools. The lock proves that nobody else uses the devices.
+    /// Starts DPDK and creates the pools. The lock proves that no other daemon uses the devices.
     ///
     /// # Errors
     /// DPDK does not start, or has no memory for a pool.
@@ -254,7 +237,7 @@ impl Runtime {
         Ok(Self { eal, plan, pools, first_pool })
     }
 
-    /// The buffers on a NUMA node, or others if it has none.
+    /// Returns the pool on a NUMA node, or the first pool if that node has none.
     pub fn pool_on(&self, numa: u32) -> &Mempool {
         let at = self.plan.pools.iter().position(|pool| pool.numa == numa);
         at.and_then(|at| self.pools.get(at)).unwrap_or(&self.first_pool)
@@ -263,7 +246,7 @@ impl Runtime {
     /// Opens and starts a device, which may take seconds. No other open device may have the same `number`.
     ///
     /// # Errors
-    /// What failed, with the name of the interface.
+    /// Returns the failure with the name of the interface.
     pub fn open(
         &self,
         number: usize,
@@ -272,22 +255,22 @@ impl Runtime {
         if let PlannedDevice::Memif { role: Role::Server, socket, .. } = &interface.device
             && socket_state(socket) == SocketState::Stale
         {
-            // If it stays, the driver says that it is in the way.
+            // If the removal fails, the driver reports that the path is in use.
             let _ = std::fs::remove_file(socket);
         }
         start_device(&self.eal, &self.plan, number, interface, self.pool_on(interface.numa))
     }
 }
 
-/// Starts DPDK and every device of the plan. The lock proves that nobody else uses them.
+/// Starts DPDK and every device of the plan. The lock proves that no other daemon uses them.
 ///
 /// # Errors
-/// The first thing that failed, with the interface it belongs to.
+/// Returns the first failure, with the name of its interface.
 pub fn bring_up(plan: &Plan, lock: &InstanceLock) -> Result<Running, BringUpError> {
     let runtime = Runtime::start(plan.clone(), lock)?;
     let mut started = BTreeMap::new();
     for (number, interface) in plan.opening_order() {
-        // Workers get queues in pairs here.
+        // No control queues: this function hands out queues only in pairs.
         let mut interface = interface.clone();
         interface.nic.control_queue = false;
         started.insert(number, runtime.open(number, &interface)?);
@@ -324,7 +307,7 @@ fn eal_options(plan: &Plan) -> EalOptions {
             Pages::Ordinary => rte_rs::Memory::Ordinary { mebibytes },
         },
         control_cpus: plan.control.iter().filter_map(|cpu| u16::try_from(cpu).ok()).collect(),
-        // With hugepages the first NIC may come later; without, none can run.
+        // With hugepages a NIC may be added later; without them no NIC can run.
         pci: if plan.memory.pages == Pages::Hugepages { Pci::OnDemand } else { Pci::Ignore },
         file_prefix: Some(plan.file_prefix.clone()),
     }
@@ -333,7 +316,7 @@ fn eal_options(plan: &Plan) -> EalOptions {
 fn make_pool(eal: &Eal, plan: &Plan, pool: &PlannedPool) -> Result<Mempool, BringUpError> {
     let numa_node = match plan.memory.pages {
         Pages::Hugepages => u16::try_from(pool.numa).ok(),
-        // Ordinary memory has no place that DPDK knows of.
+        // DPDK does not know the NUMA node of ordinary memory.
         Pages::Ordinary => None,
     };
     let options = PoolOptions {
@@ -364,7 +347,7 @@ fn start_device(
         }
         _ => None,
     };
-    let borrowed = borrow(interface, &plan.kernel_records);
+    let saved_settings = save_settings(interface, &plan.kernel_records);
     let spec = device_spec(interface, index)
         .map_err(|source| BringUpError::Spec { interface: interface.name.clone(), source })?;
     let mut device = Device::plug(eal, &spec).map_err(named)?;
@@ -380,26 +363,28 @@ fn start_device(
         },
     };
     let queues = device.start(&config, pool).map_err(named)?;
-    Ok((RunningDevice::new(device, &interface.device, borrowed, claim), queues))
+    Ok((RunningDevice::new(device, &interface.device, saved_settings, claim), queues))
 }
 
-/// Notes how the kernel interface that the device will use is set, if it exists.
-fn borrow(interface: &PlannedInterface, records: &Path) -> Option<Borrowed> {
+/// Saves the settings of the kernel interface that the device will use, if it exists.
+fn save_settings(interface: &PlannedInterface, records: &Path) -> Option<SavedInterface> {
     let mtu = interface.mtu;
     match &interface.device {
         PlannedDevice::AfPacket { interface } => {
-            Borrowed::note(interface, Use::AfPacket { mtu }, records)
+            SavedInterface::save(interface, Use::AfPacket { mtu }, records)
         }
         PlannedDevice::AfXdp { interface } => {
-            Borrowed::note(interface, Use::AfXdp { mtu }, records)
+            SavedInterface::save(interface, Use::AfXdp { mtu }, records)
         }
-        PlannedDevice::Tap { interface } => Borrowed::note(interface, Use::Tap { mtu }, records),
+        PlannedDevice::Tap { interface } => {
+            SavedInterface::save(interface, Use::Tap { mtu }, records)
+        }
         _ => None,
     }
 }
 
-/// The driver and its arguments. Devices are numbered rather than named after their interfaces,
-/// whose names may be longer than DPDK allows.
+/// Builds the DPDK device specification. Devices are numbered rather than named after their interfaces, whose names may
+/// be longer than DPDK allows.
 fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec, InvalidSpec> {
     let name = index.to_string();
     let PlannedInterface { mtu, queues, .. } = *interface;

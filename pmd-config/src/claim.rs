@@ -1,9 +1,8 @@
-//! Keeps two gateways off one kernel interface.
+//! Prevents two gateways from using the same kernel interface.
 //!
-//! A kernel interface takes any number of packet sockets, so a second gateway on it would forward
-//! every frame once more. The claim is an abstract Unix socket that bears the interface's name: like
-//! the interface it is unique in its network namespace, and it vanishes with the process, however
-//! that ends.
+//! A kernel interface accepts any number of packet sockets, so a second gateway on it would duplicate every frame. The
+//! claim is an abstract Unix socket named after the interface: like the interface, it is unique in its network
+//! namespace, and it disappears with the process, however that exits.
 
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind};
@@ -12,41 +11,33 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 
 use crate::probe::Root;
 
-/// The name of a claim's socket, up to that of the interface.
+/// Prefix of a claim's socket name, followed by the interface name.
 const PREFIX: &str = "sluice/interface/";
 
-/// The interface is this process's until the claim is dropped.
+/// This process's exclusive claim on a kernel interface, released on drop.
 #[derive(Debug)]
 pub struct Claim(#[expect(dead_code, reason = "held for its lifetime")] UnixListener);
 
-/// Why an interface cannot be claimed.
+/// Errors from claiming an interface.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// Another process has it.
+    /// Another process has claimed the interface.
     #[error(
         "kernel interface {interface} is in use by another sluiced: two gateways on one interface \
          would forward every frame twice; stop the other one, or remove the interface from one \
          of them"
     )]
-    Taken {
-        /// The kernel interface.
-        interface: String,
-    },
-    /// The system refuses.
+    Taken { interface: String },
+    /// Creating the claim's socket failed.
     #[error("cannot claim kernel interface {interface}: {source}")]
-    System {
-        /// The kernel interface.
-        interface: String,
-        /// What the system said.
-        source: Error,
-    },
+    System { interface: String, source: Error },
 }
 
 impl Claim {
     /// Claims the kernel interface in the calling thread's network namespace.
     ///
     /// # Errors
-    /// Another process has it, or the system has no socket to give.
+    /// Fails if another process has claimed the interface, or the socket cannot be created.
     pub fn take(interface: &str) -> Result<Self, ClaimError> {
         let name = format!("{PREFIX}{interface}");
         let listener = SocketAddr::from_abstract_name(name)
@@ -61,7 +52,8 @@ impl Claim {
     }
 }
 
-/// The kernel interfaces that some gateway forwards on. Trying to claim them could disturb one that starts.
+/// Lists the kernel interfaces that any gateway has claimed. Reads `/proc`, because test claims could disturb a gateway
+/// that is starting.
 pub(crate) fn claimed(root: &Root) -> BTreeSet<String> {
     // Other programs' sockets may have names that are not UTF-8.
     let sockets = std::fs::read(root.path("/proc/thread-self/net/unix")).unwrap_or_default();
@@ -74,8 +66,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interface_has_one_holder_at_a_time() {
-        // No interface of this name need exist; the process id keeps parallel tests apart.
+    fn interface_can_be_claimed_only_once_at_a_time() {
+        // The interface need not exist; the process ID keeps parallel tests apart.
         let name = format!("t{}", std::process::id());
         let first = Claim::take(&name).unwrap();
         assert!(

@@ -6,10 +6,9 @@ use std::str::FromStr;
 
 use bridge_model::text::Quoted;
 
-/// A set of CPU numbers as the kernel counts them.
+/// A set of kernel CPU numbers.
 ///
-/// Text form: `2,4-7`, which is also what sysfs prints. Masks are not accepted: nobody reads them
-/// without an error.
+/// Text form: `2,4-7`, as in sysfs. Masks are not accepted, because they are easy to misread.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(into = "String")]
 pub struct CpuSet(BTreeSet<u32>);
@@ -17,39 +16,27 @@ pub struct CpuSet(BTreeSet<u32>);
 /// The text is not a list of CPUs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseCpuSetError {
-    /// A hexadecimal mask.
+    /// The text is a hexadecimal mask.
     #[error("{} is a mask: expected a list of CPU numbers such as \"2,4-7\"", Quoted(.text))]
-    Mask {
-        /// What was read.
-        text: String,
-    },
+    Mask { text: String },
     /// One element is neither a number nor a range.
     #[error("{} is not a CPU number or a range: expected a list such as \"2,4-7\"", Quoted(.part))]
-    Part {
-        /// The element.
-        part: String,
-    },
+    Part { part: String },
     /// A range runs downwards.
     #[error("{first}-{last} is an empty range: write the smaller number first")]
     Reversed {
-        /// Left of the dash.
+        /// The start of the range.
         first: u32,
-        /// Right of the dash.
+        /// The end of the range.
         last: u32,
     },
-    /// A number above [`CpuSet::MAX`].
+    /// A number exceeds [`CpuSet::MAX`].
     #[error("{number} is not a CPU number: the largest one that can be named is {max}", max = CpuSet::MAX)]
-    TooLarge {
-        /// The number.
-        number: u32,
-    },
+    TooLarge { number: u32 },
     /// A CPU is named twice.
     #[error("CPU {cpu} is named twice")]
-    Twice {
-        /// The CPU.
-        cpu: u32,
-    },
-    /// Nothing between the quotes.
+    Twice { cpu: u32 },
+    /// The list is empty.
     #[error("the list is empty: expected CPU numbers such as \"2,4-7\"")]
     Empty,
 }
@@ -58,55 +45,55 @@ impl CpuSet {
     /// The largest CPU number: Linux supports 8192 CPUs (`NR_CPUS`) in its largest configuration.
     pub const MAX: u32 = 8191;
 
-    /// The set without members.
+    /// The empty set.
     pub const fn empty() -> Self {
         Self(BTreeSet::new())
     }
 
-    /// The members in ascending order.
+    /// Iterates over the CPUs in ascending order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = u32> + '_ {
         self.0.iter().copied()
     }
 
-    /// Whether `cpu` is a member.
+    /// Whether the set contains `cpu`.
     pub fn contains(&self, cpu: u32) -> bool {
         self.0.contains(&cpu)
     }
 
-    /// The number of members.
+    /// The number of CPUs.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are no members.
+    /// Whether the set has no CPUs.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The smallest member.
+    /// The lowest CPU number.
     pub fn first(&self) -> Option<u32> {
         self.0.first().copied()
     }
 
-    /// The members of either set.
+    /// The CPUs that are in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         Self(self.0.union(&other.0).copied().collect())
     }
 
-    /// The members of both sets.
+    /// The CPUs that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         Self(self.0.intersection(&other.0).copied().collect())
     }
 
-    /// The members of this set that `other` lacks.
+    /// The CPUs that are in this set but not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         Self(self.0.difference(&other.0).copied().collect())
     }
 
-    /// What sysfs says: as [`FromStr`], but an empty line is the empty set and overlaps are no error.
+    /// Parses a sysfs CPU list. Like [`FromStr`], but accepts an empty line and overlapping ranges.
     pub(crate) fn from_kernel(text: &str) -> Option<Self> {
         let mut set = BTreeSet::new();
         for part in text.trim().split(',').filter(|part| !part.is_empty()) {
@@ -134,7 +121,7 @@ fn range(part: &str) -> Result<(u32, u32), ParseCpuSetError> {
     }
 }
 
-/// What stands between two commas: one range, or several between spaces as systemd writes them.
+/// Parses one comma-separated element: a range, or several ranges separated by spaces, as systemd writes them.
 fn ranges(part: &str) -> Result<Vec<(u32, u32)>, ParseCpuSetError> {
     range(part).map(|range| vec![range]).or_else(|error| {
         let spaced: Option<Vec<_>> = part.split_whitespace().map(|word| range(word).ok()).collect();
@@ -209,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_names_cpus_and_ranges() {
+    fn cpu_list_parses_numbers_and_ranges() {
         let set: CpuSet = "2, 4-7".parse().unwrap();
         assert_eq!(set.iter().collect::<Vec<_>>(), [2, 4, 5, 6, 7]);
         assert_eq!(set.to_string(), "2,4-7");
@@ -217,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_is_refused_with_the_reason() {
+    fn invalid_cpu_list_is_rejected_with_reason() {
         refused("0xff", "\"0xff\" is a mask: expected a list of CPU numbers such as \"2,4-7\"");
         refused("", "the list is empty: expected CPU numbers such as \"2,4-7\"");
         refused("2,,3", "\"\" is not a CPU number or a range: expected a list such as \"2,4-7\"");
@@ -229,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_may_say_none() {
+    fn empty_sysfs_cpu_list_is_empty_set() {
         assert_eq!(CpuSet::from_kernel("\n"), Some(CpuSet::empty()));
         assert_eq!(CpuSet::from_kernel("(null)"), None);
     }

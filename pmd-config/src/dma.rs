@@ -1,6 +1,6 @@
-//! By which addresses NICs reach packet buffers.
+//! Chooses between physical and virtual DMA addresses (the IOVA mode).
 //!
-//! DPDK has to be told: it chooses when it starts, and is shown the NICs only afterwards.
+//! DPDK cannot choose by itself: it decides at start, before any NIC is plugged.
 
 use rte_rs::DmaAddresses;
 
@@ -9,12 +9,12 @@ use crate::probe::Root;
 
 const NO_IOMMU_MODE: &str = "/sys/module/vfio/parameters/enable_unsafe_noiommu_mode";
 
-/// Physical addresses if one of `nics` needs them. The others can use those, too.
+/// Selects physical addresses if any of `nics` needs them. Other NICs can use them too.
 pub(crate) fn addresses(root: &Root, mut nics: impl Iterator<Item = PciAddress>) -> DmaAddresses {
     let needs_physical = |nic: PciAddress| {
         match root.link_name(format!("/sys/bus/pci/devices/{nic}/driver")).as_deref() {
             Some("uio_pci_generic" | "igb_uio") => true,
-            // DPDK goes by this switch, whether or not an IOMMU translates for the NIC.
+            // DPDK follows this module parameter, whether or not the NIC is behind an IOMMU.
             Some("vfio-pci") => root.text(NO_IOMMU_MODE).as_deref() == Some("Y"),
             _ => false,
         }

@@ -1,7 +1,7 @@
-//! One daemon per node file: the lock that says who is alive, and what a dead predecessor left.
+//! Ensures one daemon per node file with a lock, and cleans up after a dead daemon.
 //!
-//! The kernel drops the lock when its holder ends, however it ends. So whoever gets the lock may
-//! remove everything that bears this instance's name, and whoever does not get it touches nothing.
+//! The kernel releases the lock when its holder exits, however it exits. So the process that gets the lock may remove
+//! all of this instance's files, and a process that does not get it touches nothing.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -12,18 +12,17 @@ use std::path::{Path, PathBuf};
 use crate::node::{Kind, NodeFile, Role};
 use crate::probe::Environment;
 
-/// The proof that no other daemon uses the same control socket or state folder. Dropping it lets
-/// the next one start.
+/// Proof that no other daemon uses the same control socket or state directory. Dropping it lets the next daemon start.
 #[derive(Debug)]
 pub struct InstanceLock {
-    /// Held open: the locks are on them.
+    /// The locked files, kept open to hold the locks.
     _files: Vec<File>,
 }
 
-/// Why this daemon may not run.
+/// Errors from taking the instance lock.
 #[derive(Debug, thiserror::Error)]
 pub enum InstanceError {
-    /// Another one is alive.
+    /// Another daemon holds the lock.
     #[error(
         "{} is held by a running daemon ({holder}): stop that one, or give this one its own \
          `state` and `control.socket`",
@@ -32,10 +31,10 @@ pub enum InstanceError {
     Running {
         /// The lock file.
         path: PathBuf,
-        /// Who holds it.
+        /// The process that holds the lock.
         holder: Holder,
     },
-    /// The lock file cannot be made.
+    /// The lock file cannot be created or opened.
     #[error(
         "cannot open the lock file {}: {source}; make its folder writable for this user, or choose \
          another one in the node file",
@@ -44,15 +43,14 @@ pub enum InstanceError {
     Open {
         /// The lock file.
         path: PathBuf,
-        /// The kernel's answer.
         source: io::Error,
     },
 }
 
-/// Who holds the lock, as far as the lock file says.
+/// The holder of the lock, according to the lock file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// The process id, which a full or read-only disk can have kept from being written.
+    /// The process ID; `None` if a full or read-only disk prevented writing it.
     pub pid: Option<u32>,
 }
 
@@ -65,7 +63,7 @@ impl std::fmt::Display for Holder {
     }
 }
 
-/// The lock files of a node: one beside the control socket, one in the state folder.
+/// The lock files of a node: one next to the control socket, one in the state directory.
 fn lock_files(node: &NodeFile) -> [PathBuf; 2] {
     let mut beside = node.control_socket.clone().into_os_string();
     beside.push(".pid");
@@ -73,10 +71,10 @@ fn lock_files(node: &NodeFile) -> [PathBuf; 2] {
 }
 
 impl InstanceLock {
-    /// Takes the lock, making the run and state folders if they are missing.
+    /// Takes the lock, creating the run and state directories if they are missing.
     ///
     /// # Errors
-    /// Who holds it, or why the lock file cannot be made.
+    /// Fails if another daemon holds the lock, or a lock file cannot be created.
     pub fn take(node: &NodeFile) -> Result<Self, InstanceError> {
         let lock = |path: PathBuf| {
             let failed = |source| InstanceError::Open { path: path.clone(), source };
@@ -86,7 +84,7 @@ impl InstanceLock {
             let mut file = open(&path).map_err(failed)?;
             match file.try_lock() {
                 Ok(()) => {
-                    note_pid(&mut file);
+                    write_pid(&mut file);
                     Ok(file)
                 }
                 Err(TryLockError::WouldBlock) => Err(InstanceError::Running {
@@ -101,19 +99,18 @@ impl InstanceLock {
         Ok(Self { _files: files? })
     }
 
-    /// Removes what a predecessor that was killed left behind: sockets that nobody listens on, and
-    /// DPDK's files under `prefix`. Restores the kernel interfaces that are no longer needed. Returns
-    /// what was removed.
+    /// Removes what a killed daemon left behind: stale sockets, and DPDK's files under `prefix`. Restores the kernel
+    /// interfaces that are no longer needed. Returns the removed paths.
     ///
     /// # Errors
-    /// The first thing that could not be removed.
+    /// Returns the first path that could not be removed.
     pub fn clean_up(
         &self,
         node: &NodeFile,
         prefix: &str,
         environment: &Environment,
     ) -> Result<Vec<PathBuf>, CleanUpError> {
-        let mut removed = crate::borrowed::restore_left(node);
+        let mut removed = crate::saved_interface::restore_after_crash(node);
         for socket in own_sockets(node) {
             if socket_state(&socket) == SocketState::Stale {
                 remove(&socket, fs::remove_file(&socket), &mut removed)?;
@@ -131,17 +128,16 @@ impl InstanceLock {
     }
 }
 
-/// Something of a dead predecessor cannot be removed.
+/// A file left by a dead daemon cannot be removed.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot remove {}, which an earlier run left: {source}; remove it by hand", path.display())]
 pub struct CleanUpError {
-    /// What is in the way.
+    /// The path that could not be removed.
     pub path: PathBuf,
-    /// The kernel's answer.
     pub source: io::Error,
 }
 
-/// Notes what was removed; that somebody else was faster is no error.
+/// Records the outcome of a removal. A path that is already gone is not an error.
 fn remove(
     path: &Path,
     outcome: io::Result<()>,
@@ -155,8 +151,8 @@ fn remove(
     Ok(())
 }
 
-/// Who runs with the control socket or the state folder of this node file now, whatever file it was
-/// started with; this process not counted.
+/// Returns the other process, if any, that holds this node file's control socket or state directory, whichever node
+/// file it was started with.
 pub(crate) fn other_holder(node: &NodeFile) -> Option<Holder> {
     lock_files(node).iter().find_map(|path| {
         let mut file = File::open(path).ok()?;
@@ -171,10 +167,10 @@ pub(crate) fn other_holder(node: &NodeFile) -> Option<Holder> {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    // Not truncated: until the lock is ours, the text is the holder's.
+    // Do not truncate: until we hold the lock, the content belongs to the current holder.
     let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
     match opened {
-        // A disk that has become read-only is no reason not to forward: the lock holds all the same.
+        // A read-only disk must not prevent forwarding; the lock also works on a read-only file.
         Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => File::open(path),
         opened => opened,
     }
@@ -182,7 +178,7 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Writes the process id. A full or read-only disk must not keep a gateway from starting, and the lock holds
 /// without it.
-fn note_pid(file: &mut File) {
+fn write_pid(file: &mut File) {
     let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
 }
 
@@ -192,34 +188,34 @@ fn read_holder(file: &mut File) -> Holder {
     Holder { pid: read.ok().and_then(|_| text.trim().parse().ok()) }
 }
 
-/// What is at the path of a socket.
+/// The state of a socket path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SocketState {
-    /// Nothing.
+    /// Nothing exists at the path.
     Absent,
-    /// A socket that nobody listens on.
+    /// A socket without a listener.
     Stale,
-    /// A socket that somebody listens on.
+    /// A socket with a listener.
     Live,
-    /// Something else.
+    /// A file that is not a socket.
     NotASocket,
 }
 
-/// Looks at a socket's path without disturbing whoever listens.
+/// Probes a socket path without disturbing its listener.
 pub fn socket_state(path: &Path) -> SocketState {
     let Ok(metadata) = fs::symlink_metadata(path) else { return SocketState::Absent };
     if !metadata.file_type().is_socket() {
         return SocketState::NotASocket;
     }
-    // A datagram socket cannot connect to a listener of another type, so the listener never hears
-    // of it; but the kernel's answer differs from the one for a dead socket.
+    // A datagram socket cannot connect to a listener of another type, so the listener never sees the probe, but the
+    // error differs from that of a stale socket.
     match UnixDatagram::unbound().and_then(|socket| socket.connect(path)) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => SocketState::Stale,
         Ok(()) | Err(_) => SocketState::Live,
     }
 }
 
-/// The sockets that this node's daemon makes.
+/// The sockets that this node's daemon creates.
 fn own_sockets(node: &NodeFile) -> Vec<PathBuf> {
     let mut sockets = vec![node.control_socket.clone()];
     for interface in &node.interfaces {
@@ -245,18 +241,18 @@ fn own_sockets(node: &NodeFile) -> Vec<PathBuf> {
     sockets
 }
 
-/// What keeps this instance's DPDK files apart from everybody else's: the node's name, and a number
-/// made from the control socket, since two daemons of one name may run with different sockets.
+/// Returns the prefix of this instance's DPDK files: the node's name and a hash of the control socket path, because two
+/// daemons with the same name may use different sockets.
 pub fn file_prefix(node: &NodeFile, name: &str) -> String {
-    // FNV-1a, 32 bits: any fixed function does, and the standard one may change between releases.
-    let octets = node.control_socket.as_os_str().as_encoded_bytes();
-    let hash = octets
+    // 32-bit FNV-1a: any stable hash works, but the standard library's may change between releases.
+    let bytes = node.control_socket.as_os_str().as_encoded_bytes();
+    let hash = bytes
         .iter()
-        .fold(0x811c_9dc5_u32, |hash, octet| (hash ^ u32::from(*octet)).wrapping_mul(0x0100_0193));
+        .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
     format!("sluice-{name}-{hash:08x}")
 }
 
-/// Where DPDK makes its folder: which of them depends on the environment and the user.
+/// The candidates for DPDK's runtime directory, which depends on the environment and the user.
 fn runtime_folders(prefix: &str, environment: &Environment) -> Vec<PathBuf> {
     let named = [&environment.runtime_directory, &environment.xdg_runtime_dir];
     named
@@ -268,8 +264,8 @@ fn runtime_folders(prefix: &str, environment: &Environment) -> Vec<PathBuf> {
         .collect()
 }
 
-/// DPDK's files of this prefix in every hugetlbfs. None are made nowadays; an older version or a
-/// debugging session may have left some.
+/// Finds DPDK's files with this prefix in every hugetlbfs. The daemon creates none, but an older version or a debugging
+/// session may have left some.
 fn hugepage_files(prefix: &str) -> Vec<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let folders = mounts.lines().filter_map(|line| {

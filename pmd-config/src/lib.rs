@@ -1,5 +1,4 @@
-//! The machine Sluice runs on: what the node file asks for, what the host has, whether the two fit,
-//! and bringing it up.
+//! Host configuration: parses the node file, probes the host, checks that the two fit, and brings up the devices.
 //!
 //! ```text
 //!   sluice.toml --parse--> NodeFile --+
@@ -7,13 +6,11 @@
 //!   /sys, /proc --probe--> Host ------+
 //! ```
 //!
-//! **Architecture invariant:** a plan is data and is validated before any device is touched; no
-//! frame is ever seen here. Everything up to the plan reads below a root folder that the caller
-//! names, so that a test can hand it a made-up host; only [`bring_up`] knows DPDK, and only
-//! [`setup`] changes the host.
+//! **Architecture invariant:** a plan is data and is validated before any device is touched; this crate never handles
+//! frames. Everything up to the plan reads below a caller-supplied root directory, so that tests can use a fake host;
+//! only [`bring_up`] uses DPDK, and only [`setup`] changes the host.
 
 pub mod amount;
-mod borrowed;
 pub mod bring_up;
 pub mod check;
 pub mod claim;
@@ -21,9 +18,10 @@ pub mod cpu_set;
 mod dma;
 pub mod hotplug;
 pub mod instance;
+pub mod interface_list;
 pub mod nic;
 pub mod node;
 pub mod plan;
 pub mod probe;
-pub mod roster;
+mod saved_interface;
 pub mod setup;

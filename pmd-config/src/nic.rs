@@ -1,18 +1,18 @@
-//! Whether DPDK can have a NIC, and through which kernel driver. The host check and the host setup
-//! both ask here, so the one never advises what the other refuses.
+//! Decides whether DPDK can use a NIC, and through which kernel driver. The host check and the host setup share this
+//! logic, so the check never advises what the setup refuses.
 
 use serde::{Deserialize, Serialize};
 
 use crate::probe::{Capability, Host, PciDevice};
 
-/// Kernel drivers that DPDK works together with, and the modules that it needs beside them.
+/// Bifurcated kernel drivers, which DPDK works alongside, and the extra modules that each needs.
 const BIFURCATED: [(&str, [&str; 2]); 3] = [
     ("mana", ["ib_uverbs", "mana_ib"]),
     ("mlx4_core", ["ib_uverbs", "mlx4_ib"]),
     ("mlx5_core", ["ib_uverbs", "mlx5_ib"]),
 ];
 
-/// Kernel drivers whose NICs DPDK has a driver of its own for.
+/// Kernel drivers of NICs for which DPDK has its own driver.
 const REPLACEABLE: [&str; 30] = [
     "amd-xgbe",
     "atlantic",
@@ -46,7 +46,7 @@ const REPLACEABLE: [&str; 30] = [
     "vmxnet3",
 ];
 
-/// Drivers that make no DMA of their own, so vfio accepts them in an IOMMU group.
+/// Drivers that do no DMA themselves, so vfio accepts them in an IOMMU group.
 const HARMLESS_IN_GROUP: [&str; 2] = ["vfio-pci", "pci-stub"];
 
 const MELLANOX: u16 = 0x15b3;
@@ -68,7 +68,7 @@ pub enum Binding {
 }
 
 impl Binding {
-    /// How `device` is bound now, if DPDK can open it.
+    /// The current binding of `device`, if DPDK can open it.
     pub fn of(device: &PciDevice) -> Option<Self> {
         match device.driver.as_deref()? {
             "vfio-pci" if device.has_iommu => Some(Self::Vfio),
@@ -93,8 +93,8 @@ impl Binding {
         }
     }
 
-    /// What the daemon needs beyond the capabilities of its unit. Without an IOMMU, DPDK reads
-    /// physical addresses, and the kernel guards a no-IOMMU group like raw I/O.
+    /// The capabilities that the daemon needs beyond those of its unit. Without an IOMMU, DPDK reads physical
+    /// addresses, and the kernel treats a no-IOMMU group like raw I/O.
     pub const fn capabilities(self) -> &'static [Capability] {
         match self {
             Self::Vfio => &[],
@@ -118,16 +118,16 @@ impl Binding {
     }
 }
 
-/// How DPDK gets at a NIC.
+/// How DPDK accesses a NIC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// The NIC stays on its kernel driver, with these modules beside it.
+    /// The NIC stays on its kernel driver and needs these extra modules.
     Bifurcated([&'static str; 2]),
-    /// The NIC leaves its kernel driver.
+    /// The NIC is rebound from its kernel driver.
     Bound(Binding),
 }
 
-/// Why DPDK cannot have a NIC, whatever it is bound to.
+/// The reason why DPDK cannot use a NIC with any binding, and a fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Obstacle {
     pub(crate) text: String,
@@ -138,13 +138,13 @@ fn obstacle<T>(text: String, fix: impl Into<String>) -> Result<T, Obstacle> {
     Err(Obstacle { text, fix: fix.into() })
 }
 
-/// The best access that this host allows, which need not be the present one.
+/// Returns the best access method that this host allows, which may differ from the current one.
 pub(crate) fn access(host: &Host, device: &PciDevice) -> Result<Access, Obstacle> {
     let address = device.address;
     if !device.is_network {
         return obstacle(format!("{address} ({}) is not a NIC", device.id), "use another NIC");
     }
-    // Before anything about drivers: a fix that costs the session is no fix.
+    // Check this before the drivers, so that no suggested fix cuts off the management session.
     if let Some((name, reason)) = management(host, device) {
         let text = format!("{address} is {name}, which carries {reason}: refusing to take it");
         return obstacle(text, "use another NIC");
@@ -163,12 +163,12 @@ pub(crate) fn access(host: &Host, device: &PciDevice) -> Result<Access, Obstacle
     }
     let binding = match present {
         Some(present) if !device.has_iommu => present,
-        // uio is the only way to use a NIC whose group the kernel needs.
+        // uio is the only option for a NIC whose IOMMU group the kernel still needs.
         Some(present) if group_mates(host, device).any(|mate| Binding::of(mate).is_none()) => {
             present
         }
         _ if device.has_iommu => Binding::Vfio,
-        // A virtual function has no legacy interrupt, which uio_pci_generic is built on.
+        // A virtual function has no legacy interrupt, which `uio_pci_generic` requires.
         _ if device.virtual_function.is_some() && !host.allows_no_iommu => {
             let text = format!("{device} is a virtual function, which needs an IOMMU");
             return obstacle(text, ENABLE_IOMMU);
@@ -176,7 +176,7 @@ pub(crate) fn access(host: &Host, device: &PciDevice) -> Result<Access, Obstacle
         _ => Binding::without_iommu(host),
     };
     if binding == Binding::Vfio {
-        group_can_follow(host, device)?;
+        check_iommu_group(host, device)?;
     }
     Ok(Access::Bound(binding))
 }
@@ -196,8 +196,8 @@ fn replaceable(device: &PciDevice, driver: &str) -> Result<(), Obstacle> {
     Ok(())
 }
 
-/// vfio takes an IOMMU group as a whole, so the host must be able to do without the rest of it.
-fn group_can_follow(host: &Host, device: &PciDevice) -> Result<(), Obstacle> {
+/// Checks that the host can spare the rest of the IOMMU group, which vfio takes as a whole.
+fn check_iommu_group(host: &Host, device: &PciDevice) -> Result<(), Obstacle> {
     for mate in group_mates(host, device) {
         let what = match management(host, mate) {
             Some((name, reason)) => format!("{name}: {reason}"),
@@ -225,17 +225,17 @@ pub(crate) fn group_mates<'h>(
     })
 }
 
-/// The interface of `device` that the administrator depends on, and why.
+/// The management interface of `device`, if any, and what it carries.
 fn management<'d>(host: &Host, device: &'d PciDevice) -> Option<(&'d str, &'static str)> {
     device.kernel_names.iter().find_map(|name| Some((name.as_str(), host.management.reason(name)?)))
 }
 
-/// What the kernel uses the NIC for, as the end of a sentence about the NIC.
+/// Describes the kernel's use of the NIC, as a phrase that follows the NIC's name.
 pub(crate) fn kernel_use(host: &Host, device: &PciDevice) -> Option<String> {
     if device.driver.is_none() || Binding::of(device).is_some() {
         return None;
     }
-    // An interface that cannot be seen may be what connects this machine.
+    // An interface in another namespace may be this machine's uplink.
     let elsewhere = || Some("belongs to another network namespace".to_owned());
     if device.kernel_names.is_empty() {
         return elsewhere();

@@ -1,13 +1,13 @@
-//! Claims about the contract itself: that it is documented, in style, and never broken.
+//! Tests of the protobuf contract: it is documented, follows the naming style, and stays backward compatible.
 //!
-//! `contract.txt` lists everything that old clients and old logs rely on. What is in it must stay.
-//! After adding to the contract, add to the list:
+//! `contract.txt` lists everything that old clients and old logs rely on, and none of it may be removed. After
+//! extending the contract, update the list:
 //!
 //! ```sh
 //! SLUICE_CONTRACT=add cargo test -p proto contract
 //! ```
 //!
-//! Something that was in no release may still change: `SLUICE_CONTRACT=replace` writes the list anew.
+//! Anything that has not been released may still change: `SLUICE_CONTRACT=replace` rewrites the list.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -20,10 +20,10 @@ use prost_types::{
     FileDescriptorSet,
 };
 
-/// One line for everything that must stay: kind, full name, number, type.
+/// One line per element that must stay compatible: kind, full name, number and type.
 const GOLDEN: &str = include_str!("contract.txt");
 
-/// Our own files of the set.
+/// Returns Sluice's own files in the descriptor set.
 fn files() -> Vec<FileDescriptorProto> {
     let set = FileDescriptorSet::decode(crate::DESCRIPTORS).unwrap();
     let ours = |file: &FileDescriptorProto| file.package().starts_with("sluice.");
@@ -32,7 +32,7 @@ fn files() -> Vec<FileDescriptorProto> {
     files
 }
 
-/// The type of a field as the contract writes it.
+/// Formats a field's type as in a `.proto` file.
 fn field_type(field: &FieldDescriptorProto) -> String {
     let rule = match field.label() {
         Label::Repeated => "repeated ",
@@ -73,7 +73,7 @@ fn list_enum(lines: &mut BTreeSet<String>, scope: &str, list: &EnumDescriptorPro
     }
 }
 
-/// Everything that the contract promises.
+/// Lists every element of the current contract, in the format of `contract.txt`.
 fn promises() -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     for file in files() {
@@ -98,13 +98,13 @@ fn promises() -> BTreeSet<String> {
     lines
 }
 
-/// What of `promised` is no longer among `kept`.
+/// Returns the lines of `promised` that are missing from `kept`.
 fn broken<'p>(promised: &'p str, kept: &BTreeSet<String>) -> Vec<&'p str> {
     promised.lines().filter(|line| !kept.contains(*line)).collect()
 }
 
 #[test]
-fn what_was_promised_is_kept() {
+fn contract_keeps_every_element_of_the_golden_list() {
     let now = promises();
     let wish = std::env::var("SLUICE_CONTRACT").unwrap_or_default();
     let is_broken = broken(GOLDEN, &now);
@@ -126,7 +126,7 @@ fn what_was_promised_is_kept() {
 }
 
 #[test]
-fn a_promise_is_broken_by_removing_or_changing_and_not_by_adding() {
+fn compatibility_check_flags_removed_or_changed_but_not_added_fields() {
     let field = |number: i32, kind: Type| FieldDescriptorProto {
         name: Some("vid".into()),
         number: Some(number),
@@ -151,15 +151,20 @@ fn a_promise_is_broken_by_removing_or_changing_and_not_by_adding() {
     assert_eq!(broken(promised, &listed(Vec::new())), lost);
 }
 
-/// A place in a file, as the source information has it, and its name for people.
-struct Spot {
+/// A declaration's source location path and its readable name.
+struct Declaration {
     path: Vec<i32>,
     name: String,
 }
 
-fn spots_of_message(spots: &mut Vec<Spot>, at: Vec<i32>, scope: &str, message: &DescriptorProto) {
+fn collect_message(
+    declarations: &mut Vec<Declaration>,
+    at: Vec<i32>,
+    scope: &str,
+    message: &DescriptorProto,
+) {
     let name = format!("{scope}.{}", message.name());
-    // What the compiler makes of `map<>` stands nowhere.
+    // The entry message that the compiler generates for `map<>` has no source location.
     if message.options.as_ref().is_some_and(prost_types::MessageOptions::map_entry) {
         return;
     }
@@ -169,54 +174,63 @@ fn spots_of_message(spots: &mut Vec<Spot>, at: Vec<i32>, scope: &str, message: &
         path
     };
     for (index, field) in message.field.iter().enumerate() {
-        spots.push(Spot { path: inner(2, index), name: format!("{name}.{}", field.name()) });
+        declarations
+            .push(Declaration { path: inner(2, index), name: format!("{name}.{}", field.name()) });
     }
     for (index, nested) in message.nested_type.iter().enumerate() {
-        spots_of_message(spots, inner(3, index), &name, nested);
+        collect_message(declarations, inner(3, index), &name, nested);
     }
     for (index, list) in message.enum_type.iter().enumerate() {
-        spots_of_enum(spots, &inner(4, index), &name, list);
+        collect_enum(declarations, &inner(4, index), &name, list);
     }
     for (index, oneof) in message.oneof_decl.iter().enumerate() {
         let is_written = message.field.iter().any(|field| {
             field.oneof_index == i32::try_from(index).ok() && !field.proto3_optional()
         });
         if is_written {
-            spots.push(Spot { path: inner(8, index), name: format!("{name}.{}", oneof.name()) });
+            declarations.push(Declaration {
+                path: inner(8, index),
+                name: format!("{name}.{}", oneof.name()),
+            });
         }
     }
-    spots.push(Spot { path: at, name });
+    declarations.push(Declaration { path: at, name });
 }
 
-fn spots_of_enum(spots: &mut Vec<Spot>, at: &[i32], scope: &str, list: &EnumDescriptorProto) {
+fn collect_enum(
+    declarations: &mut Vec<Declaration>,
+    at: &[i32],
+    scope: &str,
+    list: &EnumDescriptorProto,
+) {
     let name = format!("{scope}.{}", list.name());
     for (index, value) in list.value.iter().enumerate() {
         let mut path = at.to_vec();
         path.extend([2, i32::try_from(index).unwrap()]);
-        spots.push(Spot { path, name: format!("{name}.{}", value.name()) });
+        declarations.push(Declaration { path, name: format!("{name}.{}", value.name()) });
     }
-    spots.push(Spot { path: at.to_vec(), name });
+    declarations.push(Declaration { path: at.to_vec(), name });
 }
 
 /// Every message, field, enum, value, service and method of a file.
-fn spots(file: &FileDescriptorProto) -> Vec<Spot> {
-    let mut spots = Vec::new();
+fn declarations(file: &FileDescriptorProto) -> Vec<Declaration> {
+    let mut declarations = Vec::new();
     let index = |index: usize| i32::try_from(index).unwrap();
     for (at, message) in file.message_type.iter().enumerate() {
-        spots_of_message(&mut spots, vec![4, index(at)], file.package(), message);
+        collect_message(&mut declarations, vec![4, index(at)], file.package(), message);
     }
     for (at, list) in file.enum_type.iter().enumerate() {
-        spots_of_enum(&mut spots, &[5, index(at)], file.package(), list);
+        collect_enum(&mut declarations, &[5, index(at)], file.package(), list);
     }
     for (at, service) in file.service.iter().enumerate() {
         let name = service.name().to_owned();
         for (method_at, method) in service.method.iter().enumerate() {
             let path = vec![6, index(at), 2, index(method_at)];
-            spots.push(Spot { path, name: format!("{name}.{}", method.name()) });
+            declarations.push(Declaration { path, name: format!("{name}.{}", method.name()) });
         }
-        spots.push(Spot { path: vec![6, index(at)], name });
+        declarations.push(Declaration { path: vec![6, index(at)], name });
     }
-    spots
+    declarations
 }
 
 #[test]
@@ -227,12 +241,14 @@ fn everything_in_the_contract_has_a_comment() {
         let commented: BTreeSet<Vec<i32>> = source
             .location
             .iter()
-            .filter(|place| !place.leading_comments().trim().is_empty())
-            .map(|place| place.path.clone())
+            .filter(|location| !location.leading_comments().trim().is_empty())
+            .map(|location| location.path.clone())
             .collect();
         assert!(!commented.is_empty(), "{}: the comments are not in the set", file.name());
-        let found = spots(&file).into_iter().filter(|spot| !commented.contains(&spot.path));
-        bare.extend(found.map(|spot| spot.name));
+        let found = declarations(&file)
+            .into_iter()
+            .filter(|declaration| !commented.contains(&declaration.path));
+        bare.extend(found.map(|declaration| declaration.name));
     }
     assert!(bare.is_empty(), "without a comment: {bare:#?}");
 }
@@ -248,25 +264,25 @@ fn is_camel(name: &str) -> bool {
         && !name.chars().all(|c| c.is_ascii_uppercase())
 }
 
-/// `IpVersion` as the prefix of its values: `IP_VERSION`.
-fn shouted(name: &str) -> String {
-    let mut shouted = String::new();
+/// Converts an enum's name to the prefix of its values: `IpVersion` to `IP_VERSION`.
+fn upper_snake(name: &str) -> String {
+    let mut upper_snake = String::new();
     for (index, letter) in name.chars().enumerate() {
         if index > 0 && letter.is_ascii_uppercase() {
-            shouted.push('_');
+            upper_snake.push('_');
         }
-        shouted.push(letter.to_ascii_uppercase());
+        upper_snake.push(letter.to_ascii_uppercase());
     }
-    shouted
+    upper_snake
 }
 
 fn style_of_enum(wrong: &mut Vec<String>, package: &str, list: &EnumDescriptorProto) {
     let name = list.name();
-    let prefix = shouted(name);
+    let prefix = upper_snake(name);
     for value in &list.value {
-        let is_shouted =
+        let is_upper_snake =
             value.name().chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
-        if !is_shouted || !value.name().starts_with(&format!("{prefix}_")) {
+        if !is_upper_snake || !value.name().starts_with(&format!("{prefix}_")) {
             wrong.push(format!("{name}.{}: expected {prefix}_…", value.name()));
         }
     }
@@ -288,7 +304,7 @@ fn style_of_message(wrong: &mut Vec<String>, package: &str, message: &Descriptor
 }
 
 #[test]
-fn names_in_the_contract_are_in_style() {
+fn contract_names_follow_the_protobuf_style() {
     let mut wrong = Vec::new();
     for file in files() {
         let package = file.package();

@@ -1,8 +1,7 @@
-//! Errors as they travel: `google.rpc.Status` with an `ErrorInfo`, field violations, and when to try
-//! again.
+//! API errors on the wire: a `google.rpc.Status` with an `ErrorInfo`, field violations, and a retry delay.
 //!
-//! They travel in HTTP/2 headers, which a client refuses beyond 16 KiB, so the parts are bounded
-//! here: a site document with a thousand mistakes still arrives as an error that can be read.
+//! Errors are sent in HTTP/2 headers, which clients refuse beyond 16 KiB. Each part is therefore bounded, so that a
+//! site document with a thousand mistakes still yields a readable error.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
@@ -16,50 +15,50 @@ use crate::v1::ErrorReason;
 /// The domain of every `ErrorInfo` of this package.
 pub const DOMAIN: &str = "sluice";
 
-/// The longest message that is sent, in octets: headers escape up to three octets for one.
+/// Maximum length of the message, in bytes. Header escaping can triple it.
 pub const MESSAGE_LIMIT: usize = 2048;
 
-/// How many field violations are sent.
+/// Maximum number of field violations that are sent.
 pub const VIOLATION_LIMIT: usize = 12;
 
-/// The longest description of a field violation, in octets.
+/// Maximum length of a field violation's description, in bytes.
 pub const DESCRIPTION_LIMIT: usize = 200;
 
-/// The longest field path or metadata value, in octets.
+/// Maximum length of a field path or metadata value, in bytes.
 const WORD_LIMIT: usize = 64;
 
-/// A field of a request that has no acceptable value.
+/// A request field with an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadField {
-    /// Its path in the request, for example `mac.vid`; `line:column` within a site document.
+    /// The field's path in the request, for example `mac.vid`, or `line:column` within a site document.
     pub field: String,
-    /// What is wrong with it and what was expected.
+    /// The problem with the value, and the expected value.
     pub description: String,
 }
 
-/// An error of the API, before it becomes a [`Status`] and after it was one.
+/// An API error, convertible to and from a [`Status`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    /// The canonical code of the reason.
+    /// The canonical gRPC code of the reason.
     pub code: Code,
-    /// Which case of the closed list.
+    /// The machine-readable reason.
     pub reason: ErrorReason,
-    /// What happened and what to do, for people.
+    /// A human-readable description of the error and its remedy.
     pub message: String,
-    /// The fields concerned.
+    /// The invalid fields, if any.
     pub fields: Vec<BadField>,
-    /// Facts for programs.
+    /// Machine-readable details.
     pub metadata: BTreeMap<String, String>,
 }
 
 impl ErrorReason {
-    /// All of them. Their numbers have gaps.
+    /// Returns all reasons. Their numbers are not contiguous.
     pub fn all() -> impl Iterator<Item = Self> {
         (1..100).filter_map(|raw| Self::try_from(raw).ok())
     }
 
-    /// The canonical code that goes with the reason.
+    /// The canonical gRPC code for this reason.
     pub const fn code(self) -> Code {
         match self {
             Self::FieldInvalid
@@ -99,32 +98,32 @@ impl ErrorReason {
         }
     }
 
-    /// How long to wait before the same request is worth another attempt; `None`: repeating it changes
-    /// nothing, or its outcome is to be looked at first.
+    /// How long to wait before retrying the request. `None` if a retry cannot help, or if the outcome must be checked
+    /// first.
     pub const fn retry_delay(self) -> Option<Duration> {
         match self {
             // An election takes about this long.
             Self::NoLeader | Self::Overloaded | Self::Stopping => Some(Duration::from_secs(1)),
-            // A store is opened again, and another member tried again, in steps of seconds.
+            // Reopening a store and reconnecting to a member are retried at intervals of seconds.
             Self::StoreUnavailable | Self::MemberUnreachable => Some(Duration::from_secs(3)),
             _ => None,
         }
     }
 
-    /// The word in `ErrorInfo.reason`, for example `SITE_INVALID`.
+    /// The string in `ErrorInfo.reason`, for example `SITE_INVALID`.
     pub fn word(self) -> &'static str {
         let name = self.as_str_name();
         name.strip_prefix("ERROR_REASON_").unwrap_or(name)
     }
 
-    /// The reason that `word` names.
+    /// Parses the string in `ErrorInfo.reason`.
     pub fn from_word(word: &str) -> Option<Self> {
         Self::from_str_name(&format!("ERROR_REASON_{word}"))
     }
 }
 
 impl Failure {
-    /// A failure for `reason` that says `message`.
+    /// Creates a failure with this reason and message.
     pub fn new(reason: ErrorReason, message: impl Into<String>) -> Self {
         Self {
             code: reason.code(),
@@ -135,21 +134,21 @@ impl Failure {
         }
     }
 
-    /// The same with a fact for programs.
+    /// Adds a metadata entry.
     #[must_use]
     pub fn with(mut self, key: &str, value: &impl ToString) -> Self {
         self.metadata.insert(key.to_owned(), value.to_string());
         self
     }
 
-    /// The same with the fields concerned.
+    /// Adds field violations.
     #[must_use]
     pub fn with_fields(mut self, fields: impl IntoIterator<Item = BadField>) -> Self {
         self.fields.extend(fields);
         self
     }
 
-    /// The failure that `status` carries, if this package made it.
+    /// Extracts the failure from `status`. Returns `None` if the status did not come from Sluice.
     pub fn from_status(status: &Status) -> Option<Self> {
         let details = status.get_error_details();
         let info = details.error_info().filter(|info| info.domain == DOMAIN)?;
@@ -208,7 +207,7 @@ impl From<BadField> for Status {
     }
 }
 
-/// `text`, cut at a character boundary so that it has at most `limit` octets.
+/// Truncates `text` at a character boundary to at most `limit` bytes.
 fn shortened(text: &str, limit: usize) -> String {
     if text.len() <= limit {
         return text.to_owned();
@@ -226,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_survives_the_journey_as_a_status() {
+    fn failure_round_trips_through_a_grpc_status() {
         let failure = Failure::new(ErrorReason::RevisionMismatch, "the site is at revision 7")
             .with("revision", &7)
             .with_fields([BadField { field: "expected_revision".into(), description: "6".into() }]);
@@ -238,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_may_try_again_is_told_when() {
+    fn only_retryable_failures_carry_a_retry_delay() {
         let reasons = ErrorReason::all();
         let (again, never): (Vec<_>, Vec<_>) =
             reasons.partition(|reason| reason.retry_delay().is_some());
@@ -257,12 +256,12 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_somebody_else_is_no_failure_of_ours() {
+    fn status_without_sluice_error_info_is_not_a_failure() {
         assert_eq!(Failure::from_status(&Status::unavailable("no connection")), None);
     }
 
     #[test]
-    fn every_reason_has_a_word_and_a_code_and_is_found_again() {
+    fn every_error_reason_round_trips_by_name_and_has_an_error_code() {
         let reasons: Vec<_> = ErrorReason::all().collect();
 
         assert!(reasons.len() >= 14);

@@ -1,4 +1,4 @@
-//! Fields of requests as values of the model: a value, or the path of the field that has none.
+//! Converts request fields to model values. An error names the path of the invalid field.
 
 use std::net::IpAddr;
 
@@ -8,32 +8,32 @@ use bridge_model::types::{IndividualMac, MacAddr, Name, VlanId};
 
 use crate::failure::BadField;
 
-/// The most entries on one page of a listing.
+/// Maximum number of entries on one page of a listing.
 pub const PAGE_LIMIT: usize = 10_000;
 
-/// The entries on one page if the request does not say.
+/// Default number of entries on one page.
 pub const PAGE_DEFAULT: usize = 1000;
 
-/// The longest request id, in characters.
+/// Maximum length of a request ID, in characters.
 pub const REQUEST_ID_LIMIT: usize = 64;
 
-/// `path` has no acceptable value, because of `why`.
+/// Returns the error for an invalid value at `path`, with the reason `why`.
 pub fn bad(path: &str, why: &impl ToString) -> BadField {
     BadField { field: path.to_owned(), description: why.to_string() }
 }
 
-/// The name in `text`.
+/// Parses a name.
 pub fn name(path: &str, text: &str) -> Result<Name, BadField> {
     text.parse().map_err(|why| bad(path, &why))
 }
 
-/// The name in `text`, or `None` if it is empty.
+/// Parses a name, or returns `None` if `text` is empty.
 pub fn optional_name(path: &str, text: &str) -> Result<Option<Name>, BadField> {
     if text.is_empty() { Ok(None) } else { name(path, text).map(Some) }
 }
 
-/// The name of a port, also when it is given as a resource name such as `trunks/t0`. `@gw-b` is the
-/// port of the host or tunnel of that name.
+/// Parses a port name, also in the form of a resource name such as `trunks/t0`. `@gw-b` is the port of the host or
+/// tunnel of that name.
 pub fn port_name(path: &str, text: &str) -> Result<Name, BadField> {
     if let Some(peer) = text.strip_prefix('@') {
         return name(path, peer).map(|peer| Name::of_peer(&peer));
@@ -42,15 +42,15 @@ pub fn port_name(path: &str, text: &str) -> Result<Name, BadField> {
     name(path, last.unwrap_or(text))
 }
 
-/// The name of the far end of a tunnel: a host's or a tunnel's, as such, as a resource name such as
-/// `hosts/gw-b`, or as the name of its port.
+/// Parses the name of a tunnel peer: a host or tunnel name, a resource name such as `hosts/gw-b`, or a port name such
+/// as `@gw-b`.
 pub fn peer_name(path: &str, text: &str) -> Result<Name, BadField> {
     let prefixes = ["@", "hosts/", "tunnels/"];
     let last = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix));
     name(path, last.unwrap_or(text))
 }
 
-/// The station address in `text`.
+/// Parses a unicast MAC address.
 pub fn mac(path: &str, text: &str) -> Result<IndividualMac, BadField> {
     let mac: MacAddr = text.parse().map_err(|why| bad(path, &why))?;
     if mac.is_group() {
@@ -60,24 +60,24 @@ pub fn mac(path: &str, text: &str) -> Result<IndividualMac, BadField> {
     mac.try_into().map_err(|why| bad(path, &why))
 }
 
-/// The IP address in `text`.
+/// Parses an IP address.
 pub fn ip(path: &str, text: &str) -> Result<IpAddr, BadField> {
     let expected = "expected an address such as 192.0.2.1 or 2001:db8::1";
     let why = |_| bad(path, &format!("{} is not an IP address: {expected}", Quoted(text)));
     text.trim().parse().map_err(why)
 }
 
-/// The VID `raw`.
+/// Validates a VID.
 pub fn vid(path: &str, raw: u32) -> Result<VlanId, BadField> {
     raw.try_into().map_err(|why| bad(path, &why))
 }
 
-/// The VID `raw`, if there is one.
+/// Validates an optional VID.
 pub fn optional_vid(path: &str, raw: Option<u32>) -> Result<Option<VlanId>, BadField> {
     raw.map(|raw| vid(path, raw)).transpose()
 }
 
-/// A label selector; an empty one matches every object.
+/// Parses a label selector. An empty one matches every object.
 pub fn selector(path: &str, text: &str) -> Result<Selector, BadField> {
     if text.is_empty() {
         return Ok(Selector::default());
@@ -85,7 +85,7 @@ pub fn selector(path: &str, text: &str) -> Result<Selector, BadField> {
     text.parse().map_err(|why| bad(path, &why))
 }
 
-/// The number of entries on a page; more than [`PAGE_LIMIT`] is cut to it.
+/// Validates a page size. 0 means the default, and larger values are capped at [`PAGE_LIMIT`].
 pub fn page_len(path: &str, raw: i32) -> Result<usize, BadField> {
     match usize::try_from(raw) {
         Ok(0) => Ok(PAGE_DEFAULT),
@@ -94,7 +94,7 @@ pub fn page_len(path: &str, raw: i32) -> Result<usize, BadField> {
     }
 }
 
-/// The request id in `text`, or `None` if it is empty.
+/// Validates a request ID, or returns `None` if it is empty.
 pub fn request_id<'a>(path: &str, text: &'a str) -> Result<Option<&'a str>, BadField> {
     if text.chars().count() > REQUEST_ID_LIMIT {
         return Err(bad(path, &format!("longer than {REQUEST_ID_LIMIT} characters")));
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_outside_the_model_names_its_field_and_what_was_expected() {
+    fn invalid_value_error_names_the_field_and_the_expectation() {
         check(name("mac.bridge", "a b"), "mac.bridge", "is not a name");
         check(name("mac.bridge", ""), "mac.bridge", "is not a name");
         check(port_name("port", "bridges/a"), "port", "is not a name");

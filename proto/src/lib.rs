@@ -3,8 +3,7 @@
 //! [`v1`] holds the generated messages, clients and servers; their JSON form is proto3 JSON (64-bit
 //! numbers are strings). [`DESCRIPTORS`] is the encoded descriptor set that reflection serves.
 //!
-//! **Architecture invariant:** no logic. A conversion either yields a value of the model or names the
-//! field that has none.
+//! **Architecture invariant:** no logic. A conversion either yields a model value or names the invalid field.
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -15,7 +14,7 @@ pub mod messages;
 pub mod replicated;
 pub mod resource;
 
-/// The generated code, nested as the packages are.
+/// The generated code, nested like the protobuf packages.
 #[allow(
     missing_docs,
     unreachable_pub,
@@ -38,9 +37,9 @@ mod sluice {
     }
 }
 
-/// What members of a cluster say to each other, and what their log holds.
+/// The member-to-member protocol and the format of the Raft log.
 pub use sluice::cluster::v1 as cluster;
-/// What clients say to a gateway.
+/// The public API between clients and a gateway.
 pub use sluice::v1;
 
 /// The encoded `google.protobuf.FileDescriptorSet` of the package.

@@ -1,5 +1,4 @@
-//! What the messages of the contract are made of. It comes from their descriptors, so that no list of
-//! fields has to be kept beside them.
+//! The fields of each protobuf message, read from the descriptors so that no separate list has to be maintained.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,34 +12,34 @@ use prost_types::{
 /// One field of a message.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// As the contract has it: `native_vid`.
+    /// The protobuf name, such as `native_vid`.
     pub name: String,
-    /// As JSON has it: `nativeVid`.
+    /// The JSON name, such as `nativeVid`.
     pub json: String,
-    /// Its number on the wire.
+    /// The field number.
     pub number: u32,
-    /// The message of the contract that it holds, by full name; `None` for everything else.
+    /// The full name of the field's message type if that is one of Sluice's, and `None` otherwise.
     pub message: Option<String>,
-    /// It holds any number of them.
+    /// Whether the field is repeated.
     pub is_list: bool,
-    /// What each of its values is.
+    /// The type of the field's values.
     pub field_type: FieldType,
 }
 
-/// The type of a field, as far as its spelling in JSON depends on it.
+/// The type of a field, as far as it affects the JSON representation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FieldType {
-    /// `bool`
+    /// A `bool`.
     Bool,
     /// An integer of any width.
     Integer,
-    /// `string`
+    /// A `string`.
     Text,
-    /// `google.protobuf.Duration`
+    /// A `google.protobuf.Duration`.
     Duration,
     /// An enum, with the names of its values in the order of the contract.
     Enum(Vec<String>),
-    /// `map<K, V>`
+    /// A `map<K, V>`.
     Map,
     /// A message, bytes or a float.
     Other,
@@ -102,7 +101,7 @@ impl<'a> Declared<'a> {
 
 /// The fields of each message, by full name.
 static MESSAGES: LazyLock<BTreeMap<String, Vec<Field>>> = LazyLock::new(|| {
-    // The constant is what the compiler of the contract wrote.
+    // Decoding cannot fail: the protobuf compiler generated the constant.
     let set = FileDescriptorSet::decode(crate::DESCRIPTORS).unwrap_or_default();
     let mut declared = Declared::default();
     for file in &set.file {
@@ -114,8 +113,7 @@ static MESSAGES: LazyLock<BTreeMap<String, Vec<Field>>> = LazyLock::new(|| {
     declared.messages.iter().map(|(name, message)| (name.clone(), fields(message))).collect()
 });
 
-/// The fields of the message with this full name, such as `sluice.v1.Trunk`; none if there is no such
-/// message.
+/// Returns the fields of the message with this full name, such as `sluice.v1.Trunk`. Empty if there is no such message.
 pub fn fields(message: &str) -> &'static [Field] {
     MESSAGES.get(message).map_or(&[], Vec::as_slice)
 }

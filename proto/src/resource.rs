@@ -1,8 +1,8 @@
-//! Objects of a site, from the model to the wire and back.
+//! Converts the objects of a site between the model and protobuf.
 //!
-//! What the wire leaves out is at the default of the site file, so that a request can be short; what
-//! we send is said in full. The conversions name every field, without `..`, so that a new key does not
-//! compile until both directions have it.
+//! A field that a message omits takes the site file's default, so requests can be short. Responses state their values
+//! in full. The conversions name every field, without `..`, so that a new key does not compile until both directions
+//! handle it.
 
 use bridge_model::replicated::{Etag, Object};
 use bridge_model::text::Quoted;
@@ -32,7 +32,7 @@ pub use mirror::direction;
 pub use overlay::{bridge, host, tunnel, tunnel_zone};
 pub use ports::{access_port, gateway_bridge, lag, trunk, vids};
 
-/// The kind that a request names by number.
+/// Decodes an object kind from its protobuf enum number.
 pub fn kind(path: &str, raw: i32) -> Result<Kind, BadField> {
     use v1::ResourceKind as R;
     match R::try_from(raw) {
@@ -51,8 +51,8 @@ pub fn kind(path: &str, raw: i32) -> Result<Kind, BadField> {
     }
 }
 
-/// The object that a resource name such as `vlanLinks/gw/10` means, whether it exists or not. The MAC in the
-/// name of a static entry may have any spelling.
+/// Parses a resource name such as `vlanLinks/gw/10`, without checking that the object exists. The MAC in the name of a
+/// static entry may use any notation.
 pub fn object(path: &str, text: &str) -> Result<ObjectRef, BadField> {
     let mut object = stored_object(path, text)?;
     if object.kind == Kind::StaticMac
@@ -66,8 +66,7 @@ pub fn object(path: &str, text: &str) -> Result<ObjectRef, BadField> {
     Ok(object)
 }
 
-/// The object that a name in the log means. It is taken letter for letter, so that an entry replays as it
-/// was first applied.
+/// Parses a resource name from the log. It is not normalised, so that an entry replays as it was first applied.
 pub(crate) fn stored_object(path: &str, text: &str) -> Result<ObjectRef, BadField> {
     let known = text
         .split_once('/')
@@ -84,7 +83,7 @@ pub(crate) fn stored_object(path: &str, text: &str) -> Result<ObjectRef, BadFiel
     })
 }
 
-/// Every object of `kind`, in order, as a resource without status.
+/// Returns every object of `kind`, in order, as a resource without status.
 pub fn resources(topology: &Topology, kind: Kind) -> Vec<v1::Resource> {
     fn all<K: Ord, T: Clone>(objects: &SharedMap<K, T>, wrap: fn(T) -> Object) -> Vec<Object> {
         objects.values().cloned().map(wrap).collect()
@@ -130,8 +129,8 @@ impl From<&Object> for v1::Resource {
     }
 }
 
-/// The object that a request describes. Its name and its spec must agree; a name that the spec
-/// contains may be left out.
+/// Converts a resource to a model object. Its name and spec must agree, and the name may be omitted if the spec
+/// contains it.
 pub fn read(path: &str, resource: &v1::Resource) -> Result<Object, BadField> {
     let Some(spec) = &resource.spec else {
         return Err(bad(
@@ -180,7 +179,7 @@ pub fn kind_of(spec: &Spec) -> (Kind, &'static str) {
     }
 }
 
-/// The name in a resource name such as `bridges/web`, of an object of this kind.
+/// Extracts the object's name from a resource name such as `bridges/web`, which must be of the `expected` kind.
 fn named(path: &str, text: &str, expected: Kind) -> Result<Name, BadField> {
     let found = object(path, text)?;
     if found.kind != expected {
@@ -195,7 +194,7 @@ fn named(path: &str, text: &str, expected: Kind) -> Result<Name, BadField> {
     name(path, &found.id)
 }
 
-/// Whether a resource name means `own`. The address of a station may be written in any form.
+/// Whether a resource name refers to `own`. A MAC address in it may use any notation.
 fn is_name_of(text: &str, own: &ObjectRef) -> bool {
     let same_part = |(given, own): (&str, &str)| {
         given == own
@@ -206,12 +205,12 @@ fn is_name_of(text: &str, own: &ObjectRef) -> bool {
         && text.split('/').zip(own.split('/')).all(same_part)
 }
 
-/// The etag of an object, as text.
+/// Formats an etag as text.
 pub fn etag_text(etag: Etag) -> String {
     etag.0.to_string()
 }
 
-/// The etag in `text`, or `None` if it is empty.
+/// Parses an etag, or returns `None` if `text` is empty.
 pub fn etag(path: &str, text: &str) -> Result<Option<Etag>, BadField> {
     if text.is_empty() {
         return Ok(None);
@@ -230,7 +229,7 @@ fn text(value: Option<&impl ToString>) -> String {
     value.map(ToString::to_string).unwrap_or_default()
 }
 
-/// The administrative state that a request names by number; up if it does not say.
+/// Decodes an administrative state from its protobuf enum number. Unspecified means up.
 pub fn admin_state(path: &str, raw: i32) -> Result<AdminState, BadField> {
     match v1::AdminState::try_from(raw) {
         Ok(v1::AdminState::Up | v1::AdminState::Unspecified) => Ok(AdminState::Up),
@@ -239,7 +238,7 @@ pub fn admin_state(path: &str, raw: i32) -> Result<AdminState, BadField> {
     }
 }
 
-/// The administrative state, as the number in a message.
+/// Returns the protobuf enum number of an administrative state.
 pub fn admin(state: AdminState) -> i32 {
     match state {
         AdminState::Up => v1::AdminState::Up.into(),
@@ -247,7 +246,7 @@ pub fn admin(state: AdminState) -> i32 {
     }
 }
 
-/// VIDs as ranges.
+/// Converts a set of VIDs to ranges.
 pub fn ranges(set: &VlanSet) -> Vec<v1::VidRange> {
     let range = |(first, last)| v1::VidRange { first: raw(first), last: raw(last) };
     set.ranges().into_iter().map(range).collect()
@@ -301,7 +300,7 @@ impl From<&Difference> for v1::Difference {
     }
 }
 
-/// The VLAN link that a request describes.
+/// Converts a VLAN link message to the model.
 pub fn vlan_link(path: &str, link: &v1::VlanLink) -> Result<VlanLink, BadField> {
     let at = |field: &str| format!("{path}.{field}");
     Ok(VlanLink {
@@ -315,7 +314,7 @@ pub fn vlan_link(path: &str, link: &v1::VlanLink) -> Result<VlanLink, BadField> 
     })
 }
 
-/// The static entry that a request describes.
+/// Converts a static MAC message to the model.
 pub fn static_mac(path: &str, entry: &v1::StaticMac) -> Result<StaticMac, BadField> {
     let at = |field: &str| format!("{path}.{field}");
     let outer = optional_vid(&at("vid"), entry.vid)?;

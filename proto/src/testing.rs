@@ -1,4 +1,4 @@
-//! Generated objects, commands and states, for tests: every field at every kind of value.
+//! Proptest strategies for objects, commands and states, which cover every kind of value of every field.
 
 mod replicated;
 
@@ -24,7 +24,7 @@ use proptest::sample::select;
 
 pub(crate) use replicated::{answer, command, state};
 
-/// Names, few enough to meet again.
+/// Generates names from a small set, so that they collide.
 pub(crate) fn name() -> impl Strategy<Value = Name> {
     select(&["a", "gw-a", "web_1", "0.x"][..]).prop_map(|text| text.parse().unwrap())
 }
@@ -70,7 +70,7 @@ fn vlan_set() -> impl Strategy<Value = VlanSet> {
     prop_oneof![few, range]
 }
 
-fn station() -> impl Strategy<Value = IndividualMac> {
+fn unicast_mac() -> impl Strategy<Value = IndividualMac> {
     any::<[u8; 5]>().prop_map(|[a, b, c, d, e]| {
         IndividualMac::try_from(MacAddr::new([0x52, a, b, c, d, e])).unwrap()
     })
@@ -112,7 +112,7 @@ fn host() -> impl Strategy<Value = Host> {
     )
 }
 
-/// Half of them are the default, which log version 1 can hold.
+/// Generates MAC policies. Half are the default, which log version 1 can hold.
 fn mac_policy() -> impl Strategy<Value = MacPolicy> {
     let policy =
         any::<[bool; 3]>().prop_map(|[learning, flood_unknown_unicast, static_macs_only]| {
@@ -260,7 +260,7 @@ fn static_mac() -> impl Strategy<Value = StaticMac> {
     let addresses = ["10.0.0.1", "2001:db8::1", "fe80::1"].map(|text| text.parse().unwrap());
     let seed = (btree_set(select(addresses.to_vec()), 0..3), any::<Option<bool>>())
         .prop_map(|(addresses, router)| Seed { addresses, router });
-    (name(), station(), option::of(vid()), name(), vids, option::of(seed)).prop_map(
+    (name(), unicast_mac(), option::of(vid()), name(), vids, option::of(seed)).prop_map(
         |(bridge, mac, payload_vid, port, vid, seed)| StaticMac {
             key: StaticKey { bridge, mac, payload_vid },
             port,
@@ -324,7 +324,7 @@ fn tunnel() -> impl Strategy<Value = Tunnel> {
         })
 }
 
-/// Timers other than the defaults.
+/// Generates fail-over timers other than the defaults.
 pub(crate) fn failover() -> impl Strategy<Value = Failover> {
     (6..=1000_u64, 3..=30_u64).prop_map(|(millis, multiplier)| {
         Failover::new(Duration::from_millis(millis), multiplier).unwrap()
@@ -340,14 +340,14 @@ fn lacp() -> impl Strategy<Value = LacpOptions> {
         any::<NonZeroU16>(),
         any::<Option<NonZeroU16>>(),
         any::<u16>(),
-        option::of(station()),
+        option::of(unicast_mac()),
     )
         .prop_map(|((mode, fallback), rate, min_links, key, system_priority, system)| {
             LacpOptions { mode, fallback, rate, min_links, key, system_priority, system }
         })
 }
 
-/// Any object that the model can hold and a site file could say.
+/// Generates any object that the model can hold and a site file can express.
 pub(crate) fn object() -> BoxedStrategy<Object> {
     prop_oneof![
         host().prop_map(Object::Host).boxed(),
@@ -364,11 +364,11 @@ pub(crate) fn object() -> BoxedStrategy<Object> {
         tunnel().prop_map(Object::Tunnel).boxed(),
         failover().prop_map(Object::Failover).boxed(),
     ]
-    // Small, so that what is made of many of them fits on the stack of a test.
+    // Box the strategy, so that composites of many objects fit on a test's stack.
     .boxed()
 }
 
-/// Any set of objects; most break limits.
+/// Generates arbitrary sets of objects, most of which are not valid sites.
 pub(crate) fn topology() -> BoxedStrategy<Topology> {
     vec(object(), 0..6)
         .prop_map(|objects| {
@@ -381,12 +381,12 @@ pub(crate) fn topology() -> BoxedStrategy<Topology> {
         .boxed()
 }
 
-/// Text that a user may choose.
+/// Generates text that a user might enter.
 pub(crate) fn text() -> impl Strategy<Value = String> {
     select(&["", "x", "local:root", "ä/ö \"ü\""][..]).prop_map(str::to_owned)
 }
 
-/// Facts for programs.
+/// Generates the metadata of a failure.
 pub(crate) fn facts() -> impl Strategy<Value = BTreeMap<String, String>> {
     btree_map(text(), text(), 0..3)
 }

@@ -1,4 +1,4 @@
-//! Claims about the generated code that clients rely on.
+//! Tests of the properties of the generated code that clients rely on.
 
 use prost::Message as _;
 
@@ -18,7 +18,7 @@ fn in_json_64_bit_numbers_are_strings_and_names_are_camel_case() {
 }
 
 #[test]
-fn in_json_zero_and_false_are_said_and_absence_is_not() {
+fn json_emits_zero_and_false_but_omits_unset_optional_fields() {
     let json = serde_json::to_value(v1::AccountingLine::default()).unwrap();
     assert_eq!(json["difference"], "0");
 
@@ -30,7 +30,7 @@ fn in_json_zero_and_false_are_said_and_absence_is_not() {
 }
 
 #[test]
-fn times_and_durations_are_text_in_json_and_come_back() {
+fn timestamps_and_durations_round_trip_as_json_strings() {
     let status = v1::Status {
         start_time: Some(pbjson_types::Timestamp { seconds: 0, nanos: 0 }),
         uptime: Some(pbjson_types::Duration { seconds: 3, nanos: 500_000_000 }),
@@ -44,13 +44,13 @@ fn times_and_durations_are_text_in_json_and_come_back() {
 }
 
 #[test]
-fn an_older_client_reads_what_a_newer_daemon_says() {
+fn json_with_unknown_fields_from_a_newer_daemon_is_accepted() {
     let json = r#"{"revision": "7", "aFieldOfTomorrow": {"x": 1}}"#;
 
     assert_eq!(serde_json::from_str::<v1::Status>(json).unwrap().revision, 7);
 }
 
-/// Only the names are read; field numbers from `descriptor.proto`.
+/// A minimal `FileDescriptorSet` with only the names. Field numbers are from `descriptor.proto`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct FileSet {
     #[prost(message, repeated, tag = "1")]

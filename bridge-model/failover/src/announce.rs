@@ -1,34 +1,37 @@
-//! Which MACs are announced to whom (redundancy rule 6).
+//! Selects the MACs to announce after a takeover, and the bridge ports to announce them on (redundancy rule 6).
 //!
-//! A new forwarder announces the overlay's MACs to the fabric, and the fabric's MACs to external VTEPs. A host that was
-//! fenced or cut off announces its own VMs through the other gateways, which have forgotten them.
+//! A new forwarder announces the overlay's MACs to the physical network, and the physical network's MACs to external
+//! VTEPs. A host that was fenced or cut off announces its own VMs through the other gateways, which have flushed those
+//! MACs.
 
 mod recent;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bridge_model::compile::{Domain, Member, MemberRoute, Numbering, Place, Tables};
+use bridge_model::compile::{
+    BridgePort, BridgePortKey, BridgePortRoute, Domain, Numbering, Tables,
+};
 use bridge_model::topology::{LinkKey, Topology, VlanLink, VlanSet};
-use bridge_model::types::{Fid, MemberId, Name};
+use bridge_model::types::{BridgePortId, Fid, Name};
 
-pub use self::recent::{RecentMac, RecentMacs, Whereabouts};
+pub use self::recent::{MacSide, RecentMac, RecentMacs};
 use crate::Vids;
 use crate::gateway::{Host, Round};
 
-/// A compiled site.
+/// A site together with the tables compiled from it.
 #[derive(Clone, Copy, Debug)]
 pub struct Site<'a> {
-    /// The site.
+    /// The site configuration.
     pub topology: &'a Topology,
-    /// The numbers in its tables.
+    /// Maps names to the IDs used in the tables.
     pub numbering: &'a Numbering,
     /// The tables that workers run.
     pub tables: &'a Tables,
 }
 
 impl<'a> Site<'a> {
-    /// The links of some VIDs of a gateway bridge, each with its learning domain.
+    /// Returns the VLAN links of `vids` on a gateway bridge, each with its learning domain.
     pub fn links(
         self,
         gateway: &'a Name,
@@ -40,23 +43,24 @@ impl<'a> Site<'a> {
         })
     }
 
-    fn member(self, link: &VlanLink, place: &Place) -> Option<MemberId> {
-        self.numbering.member_of(&Domain::Bridge(link.bridge.clone()), place)
+    fn bridge_port(self, link: &VlanLink, port_key: &BridgePortKey) -> Option<BridgePortId> {
+        self.numbering.bridge_port_id(&Domain::Bridge(link.bridge.clone()), port_key)
     }
 }
 
-/// Where a MAC is announced.
+/// The bridge ports on which a MAC is announced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience<'a> {
-    /// On these trunks, until a frame for the MAC has come by them.
-    Fabric(&'a [MemberId]),
-    /// Through these tunnels, in every round: no frame would prove that each of them has heard.
-    Tunnels(&'a [MemberId]),
+    /// Trunks, used until a frame for the MAC has arrived on one of them.
+    Fabric(&'a [BridgePortId]),
+    /// Tunnels, used in every round because no received frame proves that every VTEP has learned the MAC.
+    Tunnels(&'a [BridgePortId]),
 }
 
 impl<'a> Audience<'a> {
-    /// The bridge ports to send to in this round. `is_reached` says whether a frame for the MAC has come by a trunk.
-    pub fn in_round(self, round: &Round, is_reached: bool) -> Option<&'a [MemberId]> {
+    /// Returns the bridge ports to send to in this round. `is_reached` says whether a frame for the MAC has arrived on
+    /// a trunk.
+    pub fn in_round(self, round: &Round, is_reached: bool) -> Option<&'a [BridgePortId]> {
         match self {
             Self::Fabric(_) if round.skips_reached && is_reached => None,
             Self::Fabric(ports) | Self::Tunnels(ports) => Some(ports),
@@ -66,35 +70,35 @@ impl<'a> Audience<'a> {
 
 #[derive(Debug)]
 struct Listeners {
-    trunks: Vec<MemberId>,
-    /// Other hosts know from the cluster who forwards. External VTEPs learn it from frames alone.
-    vteps: Vec<MemberId>,
+    trunks: Vec<BridgePortId>,
+    /// Tunnels to external VTEPs, which learn the DF only from frames. Sluice hosts learn it from the cluster.
+    vteps: Vec<BridgePortId>,
 }
 
-/// The audiences of one round.
+/// The announcement targets of one round.
 #[derive(Debug)]
 pub struct Plan<'a> {
     site: Site<'a>,
     gained: Vids,
-    /// By fid. They are found when a MAC asks for them, so that VLANs without MACs do not delay the first round.
+    /// Indexed by fid. Computed on first use, so that VLANs without MACs do not delay the first round.
     listeners: Vec<OnceCell<Option<Listeners>>>,
-    /// The other gateways, by learning domain.
-    lost: BTreeMap<Fid, Vec<MemberId>>,
+    /// Tunnels to the other gateways, by learning domain.
+    lost: BTreeMap<Fid, Vec<BridgePortId>>,
 }
 
 impl<'a> Plan<'a> {
-    /// For a round on a site.
+    /// Creates the plan for one announcement round.
     pub fn new(site: Site<'a>, round: &Round) -> Self {
         let listeners = (0..site.tables.fids.len()).map(|_| OnceCell::new()).collect();
         let mut plan =
             Self { site, gained: round.gained.clone(), listeners, lost: BTreeMap::new() };
         for (gateway, vids) in &round.lost {
             let hosts: BTreeSet<&Name> = hosts(site.topology, gateway).collect();
-            let hosts: Vec<Place> =
-                hosts.into_iter().map(|host| Place::Peer(Name::of_peer(host))).collect();
+            let hosts: Vec<BridgePortKey> =
+                hosts.into_iter().map(|host| BridgePortKey::Peer(Name::of_peer(host))).collect();
             for (link, fid) in site.links(gateway, vids) {
                 let others = plan.lost.entry(fid).or_default();
-                others.extend(hosts.iter().filter_map(|host| site.member(link, host)));
+                others.extend(hosts.iter().filter_map(|host| site.bridge_port(link, host)));
                 others.sort_unstable();
                 others.dedup();
             }
@@ -110,62 +114,68 @@ impl<'a> Plan<'a> {
         self.listeners.get(fid.index())?.get_or_init(|| self.listeners_of(fid)).as_ref()
     }
 
-    /// `None` if no VLAN of this domain was gained.
+    /// Computes the announcement targets of a learning domain; `None` if none of its VLANs was gained.
     fn listeners_of(&self, fid: Fid) -> Option<Listeners> {
         let Site { topology, numbering, tables } = self.site;
         let (domain @ Domain::Bridge(bridge), _) = numbering.domain_of(fid)? else { return None };
         let (table, index) = (tables.fids.get(fid.index())?, topology.index());
         let mut links = index.links_of_bridge(bridge).filter(|key| self.is_gained(key)).peekable();
         links.peek()?;
-        let number = |place| numbering.member_of(domain, &place);
-        // While its trunk is down, a segment is behind another host, which would take the MACs for VMs of this one.
-        let is_here = |member: &Member| matches!(member.route, MemberRoute::Port { .. });
+        let number = |port_key| numbering.bridge_port_id(domain, &port_key);
+        // While the local trunk is down, the segment is reached through another host, which would mistake the announced
+        // MACs for VMs of this host.
+        let is_here =
+            |bridge_port: &BridgePort| matches!(bridge_port.route, BridgePortRoute::Port { .. });
         let mut trunks = BTreeSet::new();
         for key in links {
-            let compiled =
-                Place::trunks_of(topology, key).chain([Place::segment(key)]).filter_map(number);
-            trunks
-                .extend(compiled.filter(|one| table.members.get(one.index()).is_some_and(is_here)));
-            // A VLAN that was gained and still has standby entries was gained by them.
+            let compiled = BridgePortKey::trunks_of(topology, key)
+                .chain([BridgePortKey::segment(key)])
+                .filter_map(number);
+            trunks.extend(
+                compiled.filter(|one| table.bridge_ports.get(one.index()).is_some_and(is_here)),
+            );
+            // A gained VLAN that still has standby entries forwards through those entries.
             let standby =
-                table.standby.iter().filter(|one| one.link == *key && is_here(&one.becomes));
-            trunks.extend(standby.map(|one| one.number));
+                table.standby.iter().filter(|one| one.link == *key && is_here(&one.replacement));
+            trunks.extend(standby.map(|one| one.id));
         }
-        let vteps = index.tunnels_of_bridge(bridge).map(|name| Place::Peer(Name::of_peer(name)));
+        let vteps =
+            index.tunnels_of_bridge(bridge).map(|name| BridgePortKey::Peer(Name::of_peer(name)));
         Some(Listeners {
             trunks: trunks.into_iter().collect(),
             vteps: vteps.filter_map(number).collect(),
         })
     }
 
-    /// Whether [`for_gained`](Self::for_gained) can name anybody.
+    /// Whether VIDs were gained, so that [`for_gained`](Self::for_gained) can return targets.
     pub fn has_gained(&self) -> bool {
         !self.gained.is_empty()
     }
 
-    /// Whether [`for_lost`](Self::for_lost) can name anybody.
+    /// Whether VIDs were lost, so that [`for_lost`](Self::for_lost) can return targets.
     pub fn has_lost(&self) -> bool {
         !self.lost.is_empty()
     }
 
-    /// Who hears of a MAC behind this bridge port because VIDs were gained.
-    pub fn for_gained(&self, fid: Fid, member: MemberId) -> Option<Audience<'_>> {
+    /// Returns where to announce a MAC learned on this bridge port after VIDs were gained.
+    pub fn for_gained(&self, fid: Fid, bridge_port: BridgePortId) -> Option<Audience<'_>> {
         let Listeners { trunks, vteps } = self.listeners(fid)?;
-        if trunks.contains(&member) {
+        if trunks.contains(&bridge_port) {
             return (!vteps.is_empty()).then_some(Audience::Tunnels(vteps));
         }
         // The MACs of other segments are left to their own forwarders.
-        let is_in_overlay = self.site.numbering.locate(fid, member)?.vid.is_none();
+        let is_in_overlay = self.site.numbering.locate(fid, bridge_port)?.vid.is_none();
         is_in_overlay.then_some(Audience::Fabric(trunks))
     }
 
-    /// The learning domain of a MAC that is not in the MAC table, and who hears of it because VIDs were gained.
+    /// Returns the learning domain and the announcement targets, after VIDs were gained, of a recent MAC that is not in
+    /// the MAC table.
     pub fn for_recent(&self, mac: &RecentMac) -> Option<(Fid, Audience<'_>)> {
         let fid = self.site.numbering.fid_of(&Domain::Bridge(mac.bridge.clone()))?;
         let Listeners { trunks, vteps } = self.listeners(fid)?;
-        match mac.whereabouts {
-            Whereabouts::Overlay => Some((fid, Audience::Fabric(trunks))),
-            Whereabouts::Vlan(vid) => {
+        match mac.side {
+            MacSide::Overlay => Some((fid, Audience::Fabric(trunks))),
+            MacSide::Vlan(vid) => {
                 let index = self.site.topology.index();
                 let mut links =
                     index.links_of_bridge(&mac.bridge).filter(|key| key.vid == vid).peekable();
@@ -174,19 +184,19 @@ impl<'a> Plan<'a> {
                     && !trunks.is_empty();
                 is_here.then_some((fid, Audience::Tunnels(vteps)))
             }
-            Whereabouts::Uncertain => None,
+            MacSide::Uncertain => None,
         }
     }
 
-    /// Who hears of a MAC behind this bridge port because VIDs were lost.
-    pub fn for_lost(&self, fid: Fid, member: MemberId) -> Option<Audience<'_>> {
+    /// Returns where to announce a MAC learned on this bridge port after VIDs were lost.
+    pub fn for_lost(&self, fid: Fid, bridge_port: BridgePortId) -> Option<Audience<'_>> {
         let others = self.lost.get(&fid)?;
-        let port = self.site.numbering.locate(fid, member)?.port;
+        let port = self.site.numbering.locate(fid, bridge_port)?.port;
         self.site.topology.access_ports.contains_key(&port).then_some(Audience::Tunnels(others))
     }
 }
 
-/// The VIDs that `peer` may have taken over while its tunnel was down. This host may not know whether it has.
+/// Returns the VIDs that `peer` may have taken over while its tunnel was down. This host may not know whether it did.
 pub fn vids_of_peer(Host { topology, view }: Host<'_>, peer: &Name) -> Vids {
     let may_forward = |gateway: &&Name| {
         let may_move = view.leases.is_some() || hosts(topology, gateway).any(|one| one != peer);
@@ -212,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_announced_to_a_segment_that_is_behind_another_host() {
+    fn segment_reached_through_another_host_gets_no_announcements() {
         let trunks = |host: &str| {
             let text = format!(
                 "hosts:
@@ -244,8 +254,8 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
     }
 
     #[test]
-    fn a_mac_that_has_received_a_frame_is_left_out_of_later_rounds_to_the_fabric_only() {
-        let ports = [MemberId(1)];
+    fn reached_mac_is_reannounced_on_tunnels_but_not_on_trunks() {
+        let ports = [BridgePortId(1)];
         let rounds = |audience: Audience<'_>, is_reached: bool| {
             let round = |number| Round { number, skips_reached: number > 0, ..Round::default() };
             [0, 1, 2].map(|number| audience.in_round(&round(number), is_reached).is_some())

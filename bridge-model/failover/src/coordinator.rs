@@ -1,10 +1,11 @@
-//! Between the log and the heartbeat thread: passes on what was committed, and decides when this member proposes.
+//! Connects the Raft log to the heartbeat thread: forwards committed assignments, and decides when this member proposes
+//! the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignment, Assignments, Generation, Incarnation, TooManyLines};
+use bridge_model::assignment::{Assignment, Assignments, Generation, Incarnation, TooManyPairs};
 use bridge_model::replicated::{Drain, Members, NodeId, Replicated};
 use bridge_model::topology::{Failover, Topology};
 
@@ -13,59 +14,58 @@ use crate::assignment::next_assignment;
 use crate::lease::PeerView;
 use crate::member::{Order, Overview};
 
-/// What happens to a coordinator.
+/// An input to the [`Coordinator`].
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
-    /// The replicated state, once it names this run of the member. Earlier states are history that a restart replays.
+    /// The replicated state, once it names this incarnation of the member. Earlier states are only replayed history.
     State(&'a Replicated, Incarnation),
-    /// The heartbeat thread has begun, and it is time to review the assignment.
+    /// The assignment is due for review. Sent only once the heartbeat thread runs.
     Review {
-        /// The replicated state.
         state: &'a Replicated,
-        /// How the members look.
+        /// The members' state as seen by the heartbeat thread.
         overview: &'a Overview,
         /// The Raft leader, if one is known.
         leader: Option<NodeId>,
     },
-    /// This member follows the log without its store, and so without knowing a leader.
+    /// This member follows the log without its store, so it does not know the leader.
     Fetching,
     /// The last proposal was committed or refused.
     Answered,
 }
 
-/// What the driver must do.
+/// An action that the caller must perform.
 #[derive(Debug)]
 pub enum Action {
-    /// Give the heartbeat thread an order.
-    Tell(Order),
+    /// Send an order to the heartbeat thread.
+    SendOrder(Order),
     /// Propose an assignment, and stop waiting for the answer to any earlier one.
     Propose(Box<Assignment>),
     /// Log that no assignment fits the site.
-    Impossible(TooManyLines),
+    Impossible(TooManyPairs),
 }
 
-/// See the module.
+/// State machine that forwards committed assignments to the heartbeat thread and proposes new ones.
 #[derive(Debug)]
 pub struct Coordinator {
     me: NodeId,
-    is_told: bool,
+    has_sent_assignments: bool,
     generation: Option<Generation>,
     timers: Failover,
     /// The log index of the newest drill.
     drill: u64,
-    /// What the last review saw, and what came of it.
+    /// The inputs and the result of the last review.
     reviewed: Option<(Inputs, Option<Assignment>)>,
     wanted_since: Option<Duration>,
-    /// The leader and the generation of the proposal that waits for an answer.
-    asked: Option<(NodeId, Generation)>,
+    /// The leader and the generation of the pending proposal.
+    pending: Option<(NodeId, Generation)>,
     leaderless_since: Option<Duration>,
-    /// What the heartbeat thread was told.
+    /// The last value sent in `Order::Leaderless`.
     is_leaderless: Option<bool>,
-    /// After a time without a leader, detached members have until then to find the new one.
+    /// After a leaderless period, the deadline for detached members to find the new leader.
     regrouped: Duration,
 }
 
-/// What the next assignment depends on.
+/// The inputs from which the next assignment is computed.
 #[derive(Debug, PartialEq)]
 struct Inputs {
     trunks: Trunks,
@@ -77,7 +77,7 @@ struct Inputs {
     doubted: BTreeSet<NodeId>,
 }
 
-/// A site, as far as it says who could forward and by which timers. VLAN links do not count.
+/// A site, compared only by its trunks, LAGs, gateway bridges and timers. VLAN links are ignored.
 #[derive(Debug)]
 struct Trunks(Arc<Topology>);
 
@@ -93,36 +93,36 @@ impl PartialEq for Trunks {
 }
 
 impl Coordinator {
-    /// For a member that has just started.
+    /// Creates the coordinator of a member that has just started.
     pub const fn new(me: NodeId) -> Self {
         Self {
             me,
-            is_told: false,
+            has_sent_assignments: false,
             generation: None,
             timers: Failover::DEFAULT,
             drill: 0,
             reviewed: None,
             wanted_since: None,
-            asked: None,
+            pending: None,
             leaderless_since: None,
             is_leaderless: None,
             regrouped: Duration::ZERO,
         }
     }
 
-    /// The newest generation that the heartbeat thread was told of.
+    /// The newest generation sent to the heartbeat thread.
     pub const fn generation(&self) -> Option<Generation> {
         self.generation
     }
 
-    /// Takes an event in.
+    /// Handles an event and returns the actions to perform.
     pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
         match event {
             Event::State(state, incarnation) => {
-                self.follow(state, incarnation).into_iter().map(Action::Tell).collect()
+                self.follow(state, incarnation).into_iter().map(Action::SendOrder).collect()
             }
             Event::Review { state, overview, leader } => {
-                let order = self.follow_leader(now, leader).map(Action::Tell);
+                let order = self.follow_leader(now, leader).map(Action::SendOrder);
                 order.into_iter().chain(self.review(now, state, overview, leader)).collect()
             }
             Event::Fetching => {
@@ -130,7 +130,7 @@ impl Coordinator {
                 Vec::new()
             }
             Event::Answered => {
-                self.asked = None;
+                self.pending = None;
                 Vec::new()
             }
         }
@@ -142,8 +142,8 @@ impl Coordinator {
         if is_leaderless {
             self.regrouped = now + Timing::of(self.timers).grace;
         }
-        let is_news = self.is_leaderless.replace(is_leaderless) != Some(is_leaderless);
-        is_news.then_some(Order::Leaderless(is_leaderless))
+        let has_changed = self.is_leaderless.replace(is_leaderless) != Some(is_leaderless);
+        has_changed.then_some(Order::Leaderless(is_leaderless))
     }
 
     fn review(
@@ -155,7 +155,7 @@ impl Coordinator {
     ) -> Option<Action> {
         let is_regrouping =
             now < self.regrouped && overview.view.values().any(PeerView::is_detached);
-        match self.wanted(state, overview) {
+        match self.next_proposal(state, overview) {
             Ok(Some(next)) => {
                 let is_due =
                     self.is_due(now, overview, leader.filter(|_| !is_regrouping), next.generation);
@@ -175,8 +175,8 @@ impl Coordinator {
             orders.push(Order::Configured(timers));
         }
         let generation = state.assignments.as_deref().map(Assignments::generation);
-        if generation > self.generation || !self.is_told {
-            (self.generation, self.is_told) = (generation, true);
+        if generation > self.generation || !self.has_sent_assignments {
+            (self.generation, self.has_sent_assignments) = (generation, true);
             orders.push(Order::Committed(state.assignments.clone()));
         }
         // An incarnation is a log index, so a drill before it was meant for an earlier run.
@@ -189,12 +189,12 @@ impl Coordinator {
         orders
     }
 
-    /// The assignment that should come next. It is computed anew only when its inputs change.
-    fn wanted(
+    /// Returns the next assignment, if one is needed. The result is cached until its inputs change.
+    fn next_proposal(
         &mut self,
         state: &Replicated,
         overview: &Overview,
-    ) -> Result<Option<Assignment>, TooManyLines> {
+    ) -> Result<Option<Assignment>, TooManyPairs> {
         let generation = generation(state);
         let is_too_early = generation != Generation(0) && !overview.may_propose;
         if generation != overview.committed || is_too_early {
@@ -215,7 +215,7 @@ impl Coordinator {
         if let Some((before, next)) = &mut self.reviewed
             && *before == inputs
         {
-            // This frees an old site, and makes the next comparison one of pointers.
+            // Replacing the site frees the old one, and lets the next comparison succeed by pointer equality.
             before.trunks = inputs.trunks;
             return Ok(next.clone());
         }
@@ -224,7 +224,7 @@ impl Coordinator {
         next
     }
 
-    /// Whether to propose `generation` now. Members with lower numbers go first.
+    /// Whether to propose `generation` now. Members with lower IDs propose first.
     fn is_due(
         &mut self,
         now: Duration,
@@ -235,11 +235,12 @@ impl Coordinator {
         let before = overview.view.iter().filter(|(id, view)| **id < self.me && view.is_alive);
         let wait = Timing::PRECEDENCE * u32::try_from(before.count()).unwrap_or(u32::MAX);
         let has_waited = now >= *self.wanted_since.get_or_insert(now) + wait;
-        // A dead leader may not answer for seconds. Asking the next one is safe: the log takes each generation once.
-        let question = leader.map(|leader| (leader, generation));
-        let is_due = has_waited && question.is_some() && question != self.asked;
+        // A dead leader may not answer for seconds. Retrying with the next leader is safe, because the log accepts each
+        // generation once.
+        let request = leader.map(|leader| (leader, generation));
+        let is_due = has_waited && request.is_some() && request != self.pending;
         if is_due {
-            (self.wanted_since, self.asked) = (None, question);
+            (self.wanted_since, self.pending) = (None, request);
         }
         is_due
     }
@@ -249,7 +250,7 @@ fn generation(state: &Replicated) -> Generation {
     state.assignments.as_deref().map_or(Generation(0), Assignments::generation)
 }
 
-/// Whether everybody who may forward runs the current assignment, as far as this member can see.
+/// Whether every possible forwarder runs the current assignment, as far as this member can see.
 pub fn is_in_effect(state: &Replicated, overview: &Overview) -> bool {
     let generation = generation(state);
     generation == Generation(0) || overview.committed == generation && overview.is_settled

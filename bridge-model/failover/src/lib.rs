@@ -1,7 +1,7 @@
 //! All fail-over policy, as state machines. The design is in `docs/design/failover.md`.
 //!
-//! Each machine has one entry, `handle(now, event) -> actions`. There are three because their threads must not wait
-//! for each other:
+//! Each machine has one entry point, `handle(now, event) -> actions`. There are three machines because their threads
+//! must not wait for each other:
 //!
 //! ```text
 //!                 orders               reports

@@ -1,10 +1,11 @@
-//! A cluster member on its heartbeat thread: leases, drills, and what others need to know of them.
+//! The state machine of the heartbeat thread: runs leases and drills, and reports their state to the gateway and the
+//! coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, GateId, Generation, Incarnation, Line};
+use bridge_model::assignment::{Assignments, DfPair, Generation, Incarnation, VlanGroupId};
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Failover;
@@ -16,33 +17,33 @@ use crate::lease::{self, LeaseMachine, PeerView, Readiness, Succession};
 use crate::paths::{Path, PathView, Paths};
 use crate::switchover::digest::FrameDigest;
 
-/// What happens on the heartbeat thread.
+/// An input to the [`Member`], on the heartbeat thread.
 #[derive(Debug)]
 pub enum Event {
-    /// A turn of the thread begins, with all authentic heartbeats that waited.
-    Turn(Vec<Heartbeat>),
-    /// The turn ends.
-    TurnEnded,
-    /// A switchover message has come.
+    /// An iteration of the thread begins, with all queued authentic heartbeats.
+    BeginIteration(Vec<Heartbeat>),
+    /// The iteration ends.
+    EndIteration,
+    /// A switchover message has arrived.
     Digests(Vec<FrameDigest>),
-    /// A [`Gateway`](crate::gateway::Gateway) takes reports from now on.
+    /// A [`Gateway`](crate::gateway::Gateway) accepts reports from now on.
     Attached,
     /// The process has the cluster's key, and takes part as this member.
     Begin(NodeId, Incarnation),
     /// The members to exchange heartbeats with.
     Contacts(BTreeSet<NodeId>),
-    /// The paths on which their heartbeats are expected.
+    /// The paths on which the contacts' heartbeats are expected.
     Paths(BTreeSet<(NodeId, Path)>),
-    /// An authentic heartbeat of this member has come by this path.
+    /// An authentic heartbeat of this member has arrived on this path.
     Heard(NodeId, Path),
-    /// Another machine gives an order.
+    /// An order from the coordinator or the gateway.
     Order(Order),
 }
 
-/// What the coordinator and the gateway tell a member.
+/// A command that the coordinator or the gateway sends to the heartbeat thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// The timers that the site asks for.
+    /// The timers configured in the site.
     Configured(Failover),
     /// The assignments in the log.
     Committed(Option<Arc<Assignments>>),
@@ -50,23 +51,23 @@ pub enum Order {
     Applied(Generation),
     /// The segments that this host cannot use.
     Unusable(BTreeSet<Name>),
-    /// This host's part of the LAGs that it shares.
+    /// The state of this host's links in shared LAGs.
     Lags(Vec<SharedLag>),
-    /// What this host is ready for.
+    /// This host's readiness to forward.
     Readiness(Readiness),
     /// Whether this member has been without a Raft leader for longer than an election.
     Leaderless(bool),
-    /// Name these frames to these new forwarders.
+    /// Send these frame digests to these new forwarders.
     SendDigests(BTreeSet<NodeId>, Vec<FrameDigest>),
-    /// Fail on purpose for a while: on one segment, or as a whole.
+    /// Simulate a temporary failure of one segment or, with `None`, of the whole host.
     Drill(Option<Name>),
-    /// Whether to neither send nor take heartbeats, because this member's generations are not the cluster's.
+    /// Whether to stop sending and accepting heartbeats, because this member's generations differ from the cluster's.
     Diverged(bool),
-    /// What others say has failed, for a host that hears no heartbeats.
+    /// The failures that other members report, for a host that receives no heartbeats.
     Failed(Failed),
 }
 
-/// What the driver must do, in this order.
+/// An action that the caller must perform. Actions are performed in the order returned.
 #[derive(Debug)]
 pub enum Action {
     /// Page, seal and send a heartbeat.
@@ -81,59 +82,61 @@ pub enum Action {
     Show(Arc<Overview>),
 }
 
-/// What a member tells its gateway.
+/// A report from the heartbeat thread to the gateway.
 #[derive(Clone, Debug)]
 pub enum Report {
     /// The assignments in the log; `None`: there have never been arbiters.
     Committed(Option<Arc<Assignments>>),
-    /// Who had gates that are yet to open. If they open only in the next generation, its assignment no longer tells.
-    Inherited(Generation, Vec<(GateId, Succession)>),
+    /// The previous forwarders of VLAN groups that this host is about to forward. They are reported early, because the
+    /// next generation's assignment would no longer name them.
+    Inherited(Generation, Vec<(VlanGroupId, Succession)>),
     /// The end of a lease has changed.
-    Gate {
-        /// The generation that numbers the gate.
+    Deadline {
+        /// The generation that the group ID belongs to.
         generation: Generation,
-        /// Which gate.
-        gate: GateId,
-        /// How long it is open from now; zero: closed.
+        /// The VLAN group.
+        group: VlanGroupId,
+        /// The time left until the forwarding deadline; zero if forwarding must stop.
         left: Duration,
-        /// If it has just opened: who forwarded before.
+        /// The previous forwarder, if the lease has just begun.
         succession: Option<Succession>,
     },
-    /// Something has failed, or works again.
+    /// The set of failed members and trunks has changed.
     Failed(Failed),
-    /// How the members look.
+    /// The observed state of the cluster.
     Overview(Arc<Overview>),
 }
 
-/// What has failed in the current generation.
+/// The members and trunks that have failed in the current generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failed {
     /// Members that a majority has fenced, or that released their lease.
     pub members: BTreeSet<NodeId>,
-    /// Members that cannot use a segment, by its place in the assignment.
+    /// Members that cannot use a segment, with the segment's index in the assignment.
     pub trunks: BTreeSet<(NodeId, u16)>,
 }
 
 impl Failed {
-    /// Whether nobody would take over a line of the segment at `place` from `member`. The assignment alone does not say:
-    /// after a takeover it names the failed host as designated until the next generation.
-    pub fn leaves_unbacked(&self, member: NodeId, place: u16, line: Line) -> bool {
-        let works = |host| !self.members.contains(&host) && !self.trunks.contains(&(host, place));
+    /// Whether no host would take over from `member` the VIDs of `line` on the segment at `index`. The assignment alone
+    /// cannot answer this: after a takeover it names the failed host as DF until the next generation.
+    pub fn leaves_unbacked(&self, member: NodeId, index: u16, line: DfPair) -> bool {
+        let works = |host| !self.members.contains(&host) && !self.trunks.contains(&(host, index));
         let is_last = line.holders().filter(|host| works(*host)).eq([member]);
         is_last || line.designated == member && line.backup.is_none()
     }
 
-    /// What has failed in `generation` by the `reports` of others. A member in a later generation says nothing of this
-    /// one, so what was known stays. Otherwise frames would go to the failed host again until the log catches up.
+    /// Returns the failures in `generation` according to the `reports` of other members. A report from a later
+    /// generation keeps the known failures; otherwise frames would go to the failed host again until the log catches
+    /// up.
     #[must_use]
-    pub fn as_told<'a>(
+    pub fn merge_reports<'a>(
         &self,
         generation: Generation,
         reports: impl Iterator<Item = &'a (Generation, Self)>,
     ) -> Self {
         let mut all = Self::default();
-        for (of, told) in reports.filter(|(of, _)| *of >= generation) {
-            let failed = if *of == generation { told } else { self };
+        for (of, reported) in reports.filter(|(of, _)| *of >= generation) {
+            let failed = if *of == generation { reported } else { self };
             all.members.extend(&failed.members);
             all.trunks.extend(&failed.trunks);
         }
@@ -141,37 +144,38 @@ impl Failed {
     }
 }
 
-/// How the cluster looked from here a few milliseconds ago.
+/// A snapshot of the cluster as seen from this member, at most a few milliseconds old.
 #[derive(Clone, Debug, Default)]
 pub struct Overview {
     /// The members, this one included.
     pub view: BTreeMap<NodeId, PeerView>,
-    /// The heartbeat paths to those that are heard.
+    /// The heartbeat paths to the members that are heard.
     pub paths: PathView,
-    /// What has failed.
+    /// The failed members and trunks.
     pub failed: Failed,
     /// Members that an arbiter has fenced and hears again.
     pub doubted: BTreeSet<NodeId>,
-    /// Nobody forwards under an older generation any more.
+    /// No host forwards under an older generation any more.
     pub is_settled: bool,
     /// The next generation may be proposed.
     pub may_propose: bool,
     /// The newest generation that is known here.
     pub committed: Generation,
-    /// What is left of this host's lease; `None`: it has none.
+    /// The time left of this host's lease; `None` without a lease.
     pub lease: Option<Duration>,
-    /// The longest recent time between two turns. A host that is too busy loses leases that way.
+    /// The longest recent gap between two iterations of the heartbeat thread. An overloaded host loses leases through
+    /// such gaps.
     pub held_up: Duration,
-    /// The longest since the first heartbeat.
+    /// The longest gap between two iterations since the first heartbeat.
     pub held_up_max: Duration,
 }
 
-/// The newest order of each kind, for a lease machine that begins later.
+/// The newest order of each kind, kept for a lease machine that starts later.
 #[derive(Debug, Default)]
 struct Known {
     contacts: BTreeSet<NodeId>,
-    /// The log has said whether there are assignments.
-    is_told: bool,
+    /// The Raft log has reported whether there are assignments.
+    knows_assignments: bool,
     configured: Failover,
     assignments: Option<Arc<Assignments>>,
     applied: Generation,
@@ -187,17 +191,17 @@ struct Drill {
     end: Duration,
 }
 
-/// The times between the turns of the thread.
+/// The gaps between iterations of the heartbeat thread.
 #[derive(Debug, Default)]
 struct Stalls {
-    last_turn: Duration,
+    last_iteration: Duration,
     recent: Duration,
     recent_at: Duration,
-    /// `None` before the first turn with a lease machine.
+    /// The longest gap so far; `None` before the first iteration with a lease machine.
     longest: Option<Duration>,
 }
 
-/// The machine of the heartbeat thread. Its time is the member's monotonic clock.
+/// The state machine of the heartbeat thread. Times are on the member's monotonic clock.
 #[derive(Debug, Default)]
 pub struct Member {
     is_witness: bool,
@@ -205,8 +209,8 @@ pub struct Member {
     leases: Option<LeaseMachine>,
     known: Known,
     paths: Paths,
-    /// The gates that were last reported as open.
-    open: BTreeSet<(Generation, GateId)>,
+    /// The VLAN groups that were last reported with a running deadline.
+    open: BTreeSet<(Generation, VlanGroupId)>,
     failed: Failed,
     next_overview: Duration,
     drill: Option<Drill>,
@@ -216,104 +220,108 @@ pub struct Member {
 }
 
 impl Member {
-    /// A member without workers, which is ready for every generation at once.
+    /// Creates a witness: a member without workers, which applies every generation at once.
     pub fn witness() -> Self {
         let known = Known { readiness: Readiness::Ready, ..Known::default() };
         Self { is_witness: true, known, ..Self::default() }
     }
 
-    /// When the next turn is due.
+    /// Returns when the next iteration is due.
     pub fn deadline(&self) -> Option<Duration> {
         self.leases.as_ref().map(LeaseMachine::deadline)
     }
 
-    /// Takes an event in.
+    /// Handles an event and returns the actions to perform.
     pub fn handle(&mut self, now: Duration, event: Event) -> Vec<Action> {
         match event {
-            Event::Turn(heartbeats) if heartbeats.is_empty() || self.is_muted() => {
-                self.tell(now, lease::Event::Tick);
+            Event::BeginIteration(heartbeats) if heartbeats.is_empty() || self.is_muted() => {
+                self.drive_leases(now, lease::Event::Tick);
             }
-            Event::Turn(heartbeats) => self.tell(now, lease::Event::Received(heartbeats)),
-            Event::TurnEnded => self.end_turn(now),
+            Event::BeginIteration(heartbeats) => {
+                self.drive_leases(now, lease::Event::Received(heartbeats))
+            }
+            Event::EndIteration => self.end_iteration(now),
             Event::Digests(_) if self.is_muted() => {}
             Event::Digests(frames) => self.actions.push(Action::Deliver(frames)),
             Event::Attached => {
                 self.is_attached = true;
-                if self.known.is_told {
+                if self.known.knows_assignments {
                     self.report(Report::Committed(self.known.assignments.clone()));
                 }
             }
             Event::Begin(me, incarnation) => self.begin(now, me, incarnation),
             Event::Contacts(contacts) => {
                 self.known.contacts.clone_from(&contacts);
-                self.tell(now, lease::Event::Contacts(contacts));
+                self.drive_leases(now, lease::Event::Contacts(contacts));
             }
             Event::Paths(paths) => self.paths.configure(now, paths),
-            Event::Heard(member, path) => self.paths.hear(now, member, path, &self.timing()),
-            Event::Order(order) => self.follow(now, order),
+            Event::Heard(member, path) => {
+                self.paths.record_heartbeat(now, member, path, &self.timing())
+            }
+            Event::Order(order) => self.handle_order(now, order),
         }
         std::mem::take(&mut self.actions)
     }
 
-    /// Whatever this process was before, it is another member now, with nothing open.
+    /// Starts a new lease machine as member `me`, discarding any earlier identity and leases.
     fn begin(&mut self, now: Duration, me: NodeId, incarnation: Incarnation) {
         self.leases = Some(LeaseMachine::new(now, me, incarnation, Timing::of));
         self.failed = Failed::default();
-        self.tell(now, lease::Event::Configured(self.known.configured));
-        self.tell(now, lease::Event::Contacts(self.known.contacts.clone()));
-        if self.known.is_told {
-            self.follow(now, Order::Committed(self.known.assignments.clone()));
+        self.drive_leases(now, lease::Event::Configured(self.known.configured));
+        self.drive_leases(now, lease::Event::Contacts(self.known.contacts.clone()));
+        if self.known.knows_assignments {
+            self.handle_order(now, Order::Committed(self.known.assignments.clone()));
         }
-        self.tell(now, lease::Event::Applied(self.known.applied));
-        self.tell_unusable(now);
-        self.tell(now, lease::Event::Lags(self.known.lags.clone()));
-        self.tell(now, lease::Event::Readiness(self.known.readiness));
+        self.drive_leases(now, lease::Event::Applied(self.known.applied));
+        self.update_unusable(now);
+        self.drive_leases(now, lease::Event::Lags(self.known.lags.clone()));
+        self.drive_leases(now, lease::Event::Readiness(self.known.readiness));
     }
 
-    fn follow(&mut self, now: Duration, order: Order) {
+    fn handle_order(&mut self, now: Duration, order: Order) {
         match order {
             Order::Configured(timers) => {
                 self.known.configured = timers;
-                self.tell(now, lease::Event::Configured(timers));
+                self.drive_leases(now, lease::Event::Configured(timers));
             }
             Order::Committed(assignments) => {
                 self.report(Report::Committed(assignments.clone()));
-                // A fence belongs to one generation, so the same fence in the next is news again.
+                // A fence belongs to one generation, so the same fence in the next one must be reported again.
                 self.note_failed(now, Failed { members: BTreeSet::new(), ..self.failed.clone() });
                 if let Some(assignments) = &assignments {
-                    self.tell(now, lease::Event::Committed(Arc::clone(assignments)));
-                    let gates =
+                    self.drive_leases(now, lease::Event::Committed(Arc::clone(assignments)));
+                    let groups =
                         self.leases.as_ref().map(|leases| leases.inheritance(now, assignments));
-                    if let Some(gates) = gates.filter(|gates| !gates.is_empty()) {
-                        self.report(Report::Inherited(assignments.generation(), gates));
+                    if let Some(groups) = groups.filter(|groups| !groups.is_empty()) {
+                        self.report(Report::Inherited(assignments.generation(), groups));
                     }
                     if self.is_witness {
-                        self.tell(now, lease::Event::Applied(assignments.generation()));
+                        self.drive_leases(now, lease::Event::Applied(assignments.generation()));
                     }
                 }
-                self.known.is_told = true;
+                self.known.knows_assignments = true;
                 self.known.assignments = assignments;
             }
             Order::Applied(generation) => {
                 self.known.applied = generation;
-                self.tell(now, lease::Event::Applied(generation));
+                self.drive_leases(now, lease::Event::Applied(generation));
             }
             Order::Unusable(segments) => {
                 self.known.unusable = segments;
-                self.tell_unusable(now);
+                self.update_unusable(now);
             }
             Order::Lags(lags) => {
                 self.known.lags.clone_from(&lags);
-                self.tell(now, lease::Event::Lags(lags));
+                self.drive_leases(now, lease::Event::Lags(lags));
             }
             Order::Readiness(readiness) => {
                 self.known.readiness = readiness;
-                self.tell(now, lease::Event::Readiness(readiness));
+                self.drive_leases(now, lease::Event::Readiness(readiness));
             }
             Order::Leaderless(is_leaderless) => self.known.is_leaderless = is_leaderless,
             Order::Drill(segment) => {
                 self.drill = Some(Drill { segment, end: now + self.timing().drill() });
-                self.tell_unusable(now);
+                self.update_unusable(now);
             }
             Order::Diverged(is_diverged) => self.is_diverged = is_diverged,
             Order::SendDigests(to, frames) if !self.is_muted() => {
@@ -333,10 +341,10 @@ impl Member {
         self.is_diverged || matches!(self.drill, Some(Drill { segment: None, .. }))
     }
 
-    fn tell_unusable(&mut self, now: Duration) {
+    fn update_unusable(&mut self, now: Duration) {
         let drilled = self.drill.iter().filter_map(|drill| drill.segment.clone());
         let segments = self.known.unusable.iter().cloned().chain(drilled).collect();
-        self.tell(now, lease::Event::Unusable(segments));
+        self.drive_leases(now, lease::Event::Unusable(segments));
     }
 
     fn report(&mut self, report: Report) {
@@ -352,50 +360,50 @@ impl Member {
         }
     }
 
-    fn tell(&mut self, now: Duration, event: lease::Event) {
+    fn drive_leases(&mut self, now: Duration, event: lease::Event) {
         let is_muted = self.is_muted();
         let Some(leases) = &mut self.leases else { return };
         for action in leases.handle(now, event) {
             match action {
-                lease::Action::Gate { generation, gate, open_until } if self.is_attached => {
+                lease::Action::Deadline { generation, group, open_until } if self.is_attached => {
                     let left = open_until.saturating_sub(now);
-                    // A gate that only lapsed for a moment is not closed here: it was nobody else's.
+                    // A lease that only lapsed briefly stays in `open`, because no other host took the group over.
                     let opens = if left.is_zero() {
-                        self.open.remove(&(generation, gate));
+                        self.open.remove(&(generation, group));
                         false
                     } else {
-                        self.open.insert((generation, gate))
+                        self.open.insert((generation, group))
                     };
                     let is_takeover = opens && generation == leases.claimed();
-                    let succession = is_takeover.then(|| leases.succession(now, gate)).flatten();
-                    let report = Report::Gate { generation, gate, left, succession };
+                    let succession = is_takeover.then(|| leases.succession(now, group)).flatten();
+                    let report = Report::Deadline { generation, group, left, succession };
                     self.actions.push(Action::Report(report));
                 }
                 lease::Action::Send(heartbeat) if !is_muted => {
                     self.actions.push(Action::Send(heartbeat));
                 }
-                lease::Action::Gate { .. } | lease::Action::Send(_) => {}
+                lease::Action::Deadline { .. } | lease::Action::Send(_) => {}
             }
         }
     }
 
-    fn end_turn(&mut self, now: Duration) {
+    fn end_iteration(&mut self, now: Duration) {
         if self.drill.take_if(|drill| now >= drill.end).is_some() {
-            self.tell_unusable(now);
+            self.update_unusable(now);
         }
         let is_detached =
             self.known.is_leaderless || self.paths.has_just_lost_cluster(now, &self.timing());
         if self.leases.as_ref().is_some_and(|leases| leases.is_detached() != is_detached) {
-            self.tell(now, lease::Event::Detached(is_detached));
+            self.drive_leases(now, lease::Event::Detached(is_detached));
         }
         let stalls = &mut self.stalls;
-        let pause = now.saturating_sub(std::mem::replace(&mut stalls.last_turn, now));
+        let pause = now.saturating_sub(std::mem::replace(&mut stalls.last_iteration, now));
         if pause >= stalls.recent || now >= stalls.recent_at + Timing::STALL_MEMORY {
             (stalls.recent, stalls.recent_at) = (pause, now);
         }
         let Some(leases) = &self.leases else { return };
         stalls.longest = Some(stalls.longest.map_or(Duration::ZERO, |longest| longest.max(pause)));
-        self.note_failed(now, Failed { members: leases.fenced(), trunks: leases.stranded() });
+        self.note_failed(now, Failed { members: leases.fenced(), trunks: leases.trunks_down() });
         let Some(leases) = self.leases.as_ref().filter(|_| now >= self.next_overview) else {
             return;
         };
@@ -407,7 +415,7 @@ impl Member {
             failed: self.failed.clone(),
             doubted: leases.doubted(now),
             is_settled: leases.is_settled(),
-            // A drill stands for a dead host, which would propose nothing.
+            // A drill simulates a dead host, which would propose nothing.
             may_propose: leases.may_propose(now)
                 && !self.is_muted()
                 && !is_detached
@@ -427,13 +435,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_is_not_over_because_others_are_a_generation_ahead() {
+    fn report_from_a_later_generation_does_not_clear_a_failure() {
         let known = Failed { trunks: [(NodeId(2), 0)].into(), ..Failed::default() };
         let none = Failed::default();
         let (seven, eight) = (Generation(7), Generation(8));
-        assert_eq!(none.as_told(seven, [(seven, known.clone())].iter()), known);
-        assert_eq!(known.as_told(seven, [(eight, none.clone())].iter()), known);
-        assert_eq!(known.as_told(seven, [(seven, none.clone())].iter()), none);
-        assert_eq!(known.as_told(eight, [(seven, known.clone())].iter()), none);
+        assert_eq!(none.merge_reports(seven, [(seven, known.clone())].iter()), known);
+        assert_eq!(known.merge_reports(seven, [(eight, none.clone())].iter()), known);
+        assert_eq!(known.merge_reports(seven, [(seven, none.clone())].iter()), none);
+        assert_eq!(known.merge_reports(eight, [(seven, known.clone())].iter()), none);
     }
 }

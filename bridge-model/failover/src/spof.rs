@@ -1,11 +1,14 @@
-//! Single points of failure: VLANs that one host, trunk, arbiter or network would stop. And the VLANs that have stopped.
+//! Finds single points of failure: VLANs that the loss of one host, trunk, arbiter or network would stop. Also finds
+//! VLANs that have already stopped.
 
 mod networks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::assignment::{Assignments, Generation, Incarnation};
-use bridge_model::replicated::{ClusterId, MemberRole, Members, NodeId, Replicated, Waiting, Way};
+use bridge_model::replicated::{
+    ClusterId, MemberRole, Members, NodeId, Replicated, VlanPath, Waiting,
+};
 use bridge_model::topology::{GatewayBridge, VlanSet};
 use bridge_model::types::{Name, Revision, VlanId};
 
@@ -13,22 +16,22 @@ use crate::Vids;
 use crate::lease::PeerView;
 use crate::paths::PathView;
 
-/// How the members look from here.
+/// The observed state of each member.
 pub type View = BTreeMap<NodeId, PeerView>;
 
-/// Looks for it again only when something has changed that it depends on: of a large site that takes a while.
+/// Caches the analysis until its inputs change, because it is slow on a large site.
 #[derive(Debug, Default)]
 pub struct Finder {
     seen: Option<Seen>,
     found: Found,
 }
 
-/// What there is to tell.
+/// The result of the analysis.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// By gateway bridge, what would stop with what, in words.
+    /// By gateway bridge, a message that says which failure would stop which VLANs.
     pub weak: Vec<(Name, String)>,
-    /// What has stopped.
+    /// The VLANs that have stopped.
     pub waiting: Vec<Waiting>,
     /// The arbiters that are gone, if no majority is left and some VLAN needs a lease.
     pub lost_arbiters: Vec<Name>,
@@ -40,31 +43,32 @@ struct Seen {
     members: Members,
     drained: Vec<NodeId>,
     generation: Option<Generation>,
-    /// Who is there in which run, and the segments that they have no trunk for.
+    /// For each member, its incarnation if it is alive, and the segments on which it has no working trunk.
     view: Vec<(NodeId, Option<Incarnation>, BTreeSet<u16>)>,
     missing: Missing,
 }
 
-/// Members that are not there.
+/// The members, trunks and paths that are unavailable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
-    /// They are not heard.
+    /// Members that are not heard.
     pub silent: Vec<Name>,
-    /// Those among them that no tunnel reaches, either: the others run, and only cannot reach the cluster.
+    /// The silent members that no tunnel reaches either. The other silent members are running, but cannot reach the
+    /// cluster.
     pub gone: Vec<Name>,
-    /// They have no working trunk of a segment, by its place in the assignment.
-    pub stranded: BTreeSet<(NodeId, u16)>,
-    /// The heartbeat paths to the members that are there.
+    /// Members without a working trunk on a segment, with the segment's index in the assignment.
+    pub trunks_down: BTreeSet<(NodeId, u16)>,
+    /// The heartbeat paths to the members that are heard.
     pub paths: PathView,
     /// By host, the gateway bridges on which it would take no VLAN over.
     pub resigned: BTreeMap<Name, BTreeSet<Name>>,
-    /// The VLANs that each host is known to forward, whoever is entitled to them.
+    /// The VLANs that each host is known to forward, regardless of entitlement.
     pub forwarding: BTreeMap<Name, Vids>,
 }
 
 impl Finder {
-    /// As [`of`].
-    pub fn look(&mut self, state: &Replicated, view: &View, missing: &Missing) -> Found {
+    /// Returns the result of [`of`], cached while its inputs are unchanged.
+    pub fn analyze(&mut self, state: &Replicated, view: &View, missing: &Missing) -> Found {
         let of_member = |(id, seen): (&NodeId, &PeerView)| {
             (*id, seen.is_alive.then_some(seen.incarnation), seen.unusable.clone())
         };
@@ -84,9 +88,10 @@ impl Finder {
     }
 }
 
-/// What has stopped, and what would. Nothing would of a host that is alone: it has no other to fail over to.
+/// Finds the VLANs that have stopped and the single points of failure. A lone gateway reports no such points, because
+/// it has no other to fail over to.
 pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
-    let mut waiting = state.waiting(|host| !missing.gone.contains(host), &missing.stranded);
+    let mut waiting = state.waiting(|host| !missing.gone.contains(host), &missing.trunks_down);
     waiting.extend(state.waiting_after_restore());
     let lost_arbiters = lost_arbiters(state, &missing.gone);
     let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
@@ -99,16 +104,18 @@ pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
         let forwarded = missing.forwarding.values().filter_map(|vids| vids.get(&gateway.name));
         let stopped = forwarded.fold(stopped, |rest, vids| rest.difference(vids));
         let points = points((state, view), gateway, missing, &stopped);
-        let words: Vec<String> = points.iter().map(in_words).collect();
-        (!words.is_empty()).then(|| (gateway.name.clone(), words.join("; ")))
+        let messages: Vec<String> = points.iter().map(format_point).collect();
+        (!messages.is_empty()).then(|| (gateway.name.clone(), messages.join("; ")))
     });
     Found { weak: weak.collect(), waiting, lost_arbiters }
 }
 
-/// See [`Found::lost_arbiters`]. A host that has no part in leases hears no arbiter, and can tell only this way.
+/// Computes [`Found::lost_arbiters`]. A host that takes no part in leases hears no arbiter, so this is its only source.
 fn lost_arbiters(state: &Replicated, gone: &[Name]) -> Vec<Name> {
-    let assignments =
-        state.assignments.as_deref().filter(|assignments| assignments.leased().next().is_some());
+    let assignments = state
+        .assignments
+        .as_deref()
+        .filter(|assignments| assignments.leased_pairs().next().is_some());
     let Some(arbiters) = assignments.map(|assignments| &assignments.current().arbiters) else {
         return Vec::new();
     };
@@ -122,10 +129,10 @@ fn lost_arbiters(state: &Replicated, gone: &[Name]) -> Vec<Name> {
     arbiters.iter().filter_map(lost).collect()
 }
 
-/// What stops when one of these fails.
+/// The VLANs that would stop, by description of the failure.
 type Points = BTreeMap<String, VlanSet>;
 
-fn in_words((what, vids): (&String, &VlanSet)) -> String {
+fn format_point((what, vids): (&String, &VlanSet)) -> String {
     let (noun, verb) = if vids.len() == 1 { ("VLAN", "stops") } else { ("VLANs", "stop") };
     format!("{noun} {vids} {verb} if {what}")
 }
@@ -136,16 +143,16 @@ fn points(
     missing: &Missing,
     stopped: &VlanSet,
 ) -> Points {
-    let place = |assignments: &Assignments| {
-        let place = assignments.current().segments.keys().position(|name| *name == gateway.name)?;
-        u16::try_from(place).ok()
+    let index = |assignments: &Assignments| {
+        let index = assignments.current().segments.keys().position(|name| *name == gateway.name)?;
+        u16::try_from(index).ok()
     };
-    let place = state.assignments.as_deref().and_then(place);
+    let index = state.assignments.as_deref().and_then(index);
     let has_arbiters = state.assignments.as_deref().is_some_and(|all| all.current().has_arbiters());
     let is_there = |host: &Name| {
         let seen = state.members.by_name(host).and_then(|member| view.get(&member.id));
-        let lost = seen.zip(place).is_some_and(|(seen, place)| seen.unusable.contains(&place));
-        // With arbiters, heartbeats tell the same sooner.
+        let lost = seen.zip(index).is_some_and(|(seen, index)| seen.unusable.contains(&index));
+        // With arbiters, heartbeats report the same sooner.
         let has_resigned = !has_arbiters
             && missing.resigned.get(host).is_some_and(|all| all.contains(&gateway.name));
         !missing.silent.contains(host) && !lost && !has_resigned
@@ -154,15 +161,15 @@ fn points(
     let few = too_few_arbiters(state, view).into_iter().chain(network);
     let few = few.reduce(|arbiters, network| format!("{arbiters}, or if {network}"));
     let mut points: BTreeMap<String, BTreeSet<_>> = BTreeMap::new();
-    for (vid, ways) in state.ways(gateway, is_there) {
-        let hosts: BTreeSet<&Name> = ways.iter().map(|way| &way.host).collect();
-        let needed = state.indispensable(&ways);
+    for (vid, paths) in state.vlan_paths(gateway, is_there) {
+        let hosts: BTreeSet<&Name> = paths.iter().map(|path| &path.host).collect();
+        let needed = state.essential_hosts(&paths);
         let what = match (hosts.len(), &few) {
             _ if stopped.contains(vid) || hosts.is_empty() => continue,
             (1, Some(few)) if is_leased(state, gateway, vid) => {
-                format!("{}, or if {few}", only(&ways))
+                format!("{}, or if {few}", describe_single_host(&paths))
             }
-            (1, _) => only(&ways),
+            (1, _) => describe_single_host(&paths),
             _ if !needed.is_empty() => {
                 let names: Vec<&str> = needed.into_iter().map(Name::as_str).collect();
                 format!("host {} fails: the LAG needs its links", names.join(" or "))
@@ -175,37 +182,37 @@ fn points(
     points.into_iter().map(|(what, vids)| (what, vids.into_iter().collect())).collect()
 }
 
-/// Whether a VLAN stops when too few arbiters answer: it does on the last of several hosts, too.
+/// Whether a VLAN stops when too few arbiters answer. This includes a VLAN on the last of several hosts.
 fn is_leased(state: &Replicated, gateway: &GatewayBridge, vid: VlanId) -> bool {
     state.assignments.as_deref().is_some_and(|assignments| {
         let line =
-            assignments.current().segments.get(&gateway.name).and_then(|table| table.line(vid));
+            assignments.current().segments.get(&gateway.name).and_then(|table| table.pair(vid));
         line.is_some_and(|line| assignments.needs_lease(line))
     })
 }
 
-/// The failures that cut VLANs of one host.
-fn only(ways: &BTreeSet<Way>) -> String {
-    let mut ways = ways.iter();
-    match (ways.next(), ways.next()) {
-        (Some(Way { host, trunk }), None) => format!("host {host} or its trunk {trunk} fails"),
-        (Some(Way { host, .. }), Some(_)) => format!("host {host} fails"),
+/// Describes the failures that would stop the VLANs that only one host carries.
+fn describe_single_host(paths: &BTreeSet<VlanPath>) -> String {
+    let mut paths = paths.iter();
+    match (paths.next(), paths.next()) {
+        (Some(VlanPath { host, trunk }), None) => format!("host {host} or its trunk {trunk} fails"),
+        (Some(VlanPath { host, .. }), Some(_)) => format!("host {host} fails"),
         (None, _) => String::new(),
     }
 }
 
-/// So few arbiters answer that nobody could take over if one more failed.
+/// Describes the risk if so few arbiters answer that one more failure would prevent any takeover.
 fn too_few_arbiters(state: &Replicated, view: &View) -> Option<String> {
     let assignment = state.assignments.as_deref()?.current();
     let arbiters = &assignment.arbiters;
-    // One that has restarted is heard, and is no arbiter before an assignment names its run.
+    // A restarted arbiter is heard, but does not count until an assignment names its incarnation.
     let is_alive = |arbiter: &NodeId| {
         view.get(arbiter)
             .is_some_and(|seen| seen.is_alive && assignment.admits(*arbiter, seen.incarnation))
     };
     let alive: Vec<NodeId> = arbiters.iter().filter(is_alive).collect();
     let count = arbiters.iter().count();
-    // From a member that sees nobody, such as a host without the key of the heartbeats, nothing follows.
+    // A member that hears no arbiter, such as a host without the heartbeat key, can conclude nothing.
     if alive.is_empty() || alive.len() > count / 2 + 1 {
         return None;
     }
@@ -220,7 +227,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::heartbeat::Flags;
-    use bridge_model::assignment::{Arbiters, Assignment, Line, Table};
+    use bridge_model::assignment::{Arbiters, Assignment, DfPair, DfTable};
     use bridge_model::replicated::{Drain, Member, WallTime};
     use bridge_model::site;
 
@@ -277,7 +284,7 @@ vlanLinks:
     }
 
     #[test]
-    fn without_arbiters_the_adopter_of_a_resigned_or_dead_gateway_is_named_for_all_vlans() {
+    fn without_arbiters_the_adopting_gateway_is_a_single_point_of_failure() {
         let state = Replicated { assignments: None, ..state() };
         let [gateway, first, second] =
             ["gw", "gw-1", "gw-2"].map(|name| name.parse::<Name>().unwrap());
@@ -294,11 +301,11 @@ vlanLinks:
 
     fn words(state: &Replicated, alive: &[u64]) -> String {
         let found = of(state, &view(alive), &Missing::default());
-        found.weak.into_iter().map(|(_, words)| words).collect::<Vec<_>>().join("|")
+        found.weak.into_iter().map(|(_, messages)| messages).collect::<Vec<_>>().join("|")
     }
 
     #[test]
-    fn the_failure_that_would_cut_a_vlan_is_named() {
+    fn report_names_the_failure_that_would_stop_a_vlan() {
         let mut state = state();
         assert_eq!(words(&state, &[1, 2, 3]), "VLAN 20 stops if host gw-1 or its trunk t1 fails");
         assert_eq!(
@@ -317,7 +324,7 @@ vlanLinks:
     }
 
     #[test]
-    fn a_network_that_all_heartbeats_share_is_named() {
+    fn network_shared_by_all_heartbeats_is_a_single_point_of_failure() {
         use crate::paths::Health::{Lost, Up};
         use crate::paths::Path::{Cluster, Underlay};
 
@@ -338,9 +345,9 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
             let both = |&(path, health)| [2, 3].map(|id| ((NodeId(id), path), health));
             let missing =
                 Missing { paths: paths.iter().flat_map(both).collect(), ..Missing::default() };
-            let (_, words) = of(state, &view(&[1, 2, 3]), &missing).weak.remove(0);
-            let named = words.split_once("VLAN 10 stops if the ");
-            assert_eq!(named.and_then(|(_, rest)| rest.split(' ').next()), network, "{words}");
+            let (_, messages) = of(state, &view(&[1, 2, 3]), &missing).weak.remove(0);
+            let named = messages.split_once("VLAN 10 stops if the ");
+            assert_eq!(named.and_then(|(_, rest)| rest.split(' ').next()), network, "{messages}");
         }
     }
 
@@ -349,8 +356,9 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
         let mut state = state();
         let before = state.assignments.as_deref().unwrap().current().clone();
         let lines =
-            [(10, Line { designated: NodeId(1), backup: None }), (20, Line::alone(NodeId(1)))];
-        let table = Table::new(lines.map(|(vid, line)| (VlanId::new(vid).unwrap(), line))).unwrap();
+            [(10, DfPair { designated: NodeId(1), backup: None }), (20, DfPair::alone(NodeId(1)))];
+        let table =
+            DfTable::new(lines.map(|(vid, line)| (VlanId::new(vid).unwrap(), line))).unwrap();
         let segments = [("gw".parse().unwrap(), table)].into();
         let assignment = Assignment { generation: Generation(2), segments, ..before.clone() };
         state.assignments = Some(Arc::new(Assignments::new(assignment, Some(before))));
@@ -364,47 +372,49 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
     }
 
     #[test]
-    fn an_arbiter_that_has_restarted_counts_from_the_assignment_that_names_its_run() {
+    fn restarted_arbiter_does_not_count_until_an_assignment_names_it() {
         let mut restarted = view(&[1, 2, 3]);
         restarted.get_mut(&NodeId(3)).unwrap().incarnation = Incarnation(2);
         let mut finder = Finder::default();
         let mut warns = |view: &View| {
-            finder.look(&state(), view, &Missing::default()).weak[0].1.contains("2 of 3 arbiters")
+            finder.analyze(&state(), view, &Missing::default()).weak[0]
+                .1
+                .contains("2 of 3 arbiters")
         };
         assert!(!warns(&view(&[1, 2, 3])));
         assert!(warns(&restarted));
     }
 
     #[test]
-    fn vlans_that_wait_for_a_host_are_named_and_no_further_failure_can_stop_them() {
-        let told = |state: &Replicated, silent: &[&str]| {
+    fn stopped_vlans_are_reported_as_waiting_and_not_as_at_risk() {
+        let describe = |state: &Replicated, silent: &[&str]| {
             let silent: Vec<Name> = silent.iter().map(|name| name.parse().unwrap()).collect();
             let missing = Missing { gone: silent.clone(), silent, ..Missing::default() };
             let found = of(state, &view(&[1, 2, 3]), &missing);
-            let weak = found.weak.iter().map(|(_, words)| words.clone());
+            let weak = found.weak.iter().map(|(_, messages)| messages.clone());
             found.waiting.iter().map(ToString::to_string).chain(weak).collect::<Vec<_>>().join("|")
         };
         let mut state = state();
         let both = "VLAN 20 waits for host gw-1|VLAN 10 waits for host gw-1 or gw-2";
-        assert_eq!(told(&state, &["gw-1", "gw-2"]), both);
+        assert_eq!(describe(&state, &["gw-1", "gw-2"]), both);
         assert_eq!(
-            told(&state, &["gw-1"]),
+            describe(&state, &["gw-1"]),
             "VLAN 20 waits for host gw-1|VLAN 10 stops if host gw-2 or its trunk t2 fails"
         );
 
-        // Who is drained and has nothing is there, and does not forward.
+        // A drained host is running, but forwards nothing.
         let drain = Drain { since: WallTime(1), by: "x".to_owned(), forced: false };
         state.drained.insert(NodeId(2), drain.clone());
         let one = "VLAN 20 waits for host gw-1|VLAN 10 waits for host gw-1, or for `sluice undrain` of gw-2";
-        assert_eq!(told(&state, &["gw-1"]), one);
+        assert_eq!(describe(&state, &["gw-1"]), one);
         let away = "VLAN 10 waits for host gw-1, or for a start and `sluice undrain` of gw-2";
-        assert!(told(&state, &["gw-1", "gw-2"]).ends_with(away));
+        assert!(describe(&state, &["gw-1", "gw-2"]).ends_with(away));
         state.drained.insert(NodeId(1), drain);
         let both = "VLAN 20 waits for `sluice undrain` of gw-1|VLAN 10 waits for `sluice undrain` of gw-1 or gw-2";
-        assert_eq!(told(&state, &[]), both);
+        assert_eq!(describe(&state, &[]), both);
         state.drained.clear();
 
-        // Without arbiters nobody takes over.
+        // Without arbiters no host takes over.
         state.assignments = None;
         let none = BTreeSet::new();
         let elected = state.waiting(|_| false, &none);
@@ -414,10 +424,10 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
         };
         assert_eq!(host(20).as_str(), "gw-1");
         let winner = host(10);
-        let told = told(&state, &[winner.as_str()]);
-        assert!(told.contains(&format!("for host {winner}")), "{told}");
+        let describe = describe(&state, &[winner.as_str()]);
+        assert!(describe.contains(&format!("for host {winner}")), "{describe}");
 
-        // A host that nobody can join knows nothing of others.
+        // A host that no member can join has no knowledge of other hosts.
         let mut alone = state.members.iter().find(|member| member.name != winner).cloned().unwrap();
         state.members = Members::new([alone.clone()], []);
         assert!(!state.waiting(|_| true, &none).is_empty(), "{winner} is no member");
@@ -427,9 +437,9 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
     }
 
     #[test]
-    fn a_drained_host_without_a_working_trunk_is_to_be_called_back_first() {
+    fn undrain_is_suggested_first_even_if_the_drained_host_has_no_working_trunk() {
         let mut state = state();
-        let table = Table::new([(VlanId::new(10).unwrap(), Line::alone(NodeId(1)))]).unwrap();
+        let table = DfTable::new([(VlanId::new(10).unwrap(), DfPair::alone(NodeId(1)))]).unwrap();
         let segments = [("gw".parse().unwrap(), table)].into();
         let assignment =
             Assignment { segments, ..state.assignments.as_deref().unwrap().current().clone() };
@@ -439,31 +449,31 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
 
         let waiting = state.waiting(|_| true, &[(NodeId(1), 0), (NodeId(2), 0)].into());
 
-        let words = "VLAN 10 waits for `sluice undrain` of gw-2, or for a working trunk on gw-1";
-        assert!(waiting.iter().any(|one| one.to_string() == words), "{waiting:?}");
+        let messages = "VLAN 10 waits for `sluice undrain` of gw-2, or for a working trunk on gw-1";
+        assert!(waiting.iter().any(|one| one.to_string() == messages), "{waiting:?}");
     }
 
     #[test]
-    fn arbiters_are_missed_when_no_majority_is_left_and_a_vlan_needs_a_lease() {
-        let lost = |line: Line, gone: &[&str]| {
+    fn lost_arbiters_are_reported_if_no_majority_is_left_and_a_vlan_needs_a_lease() {
+        let lost = |line: DfPair, gone: &[&str]| {
             let mut state = state();
             let before = state.assignments.as_deref().unwrap().current().clone();
-            let table = Table::new([(VlanId::new(10).unwrap(), line)]).unwrap();
+            let table = DfTable::new([(VlanId::new(10).unwrap(), line)]).unwrap();
             let segments = [("gw".parse().unwrap(), table)].into();
             let assignment = Assignment { generation: Generation(2), segments, ..before.clone() };
             state.assignments = Some(Arc::new(Assignments::new(assignment, Some(before))));
             let gone: Vec<Name> = gone.iter().map(|name| name.parse().unwrap()).collect();
             lost_arbiters(&state, &gone).iter().map(Name::as_str).collect::<Vec<_>>().join(" ")
         };
-        // What is left when the other gateway has died.
-        let last = Line { designated: NodeId(1), backup: None };
+        // The assignment after the other gateway has died.
+        let last = DfPair { designated: NodeId(1), backup: None };
         assert_eq!(lost(last, &["gw-2"]), "");
         assert_eq!(lost(last, &["gw-2", "gw-3"]), "gw-2 gw-3");
-        assert_eq!(lost(Line::alone(NodeId(1)), &["gw-2", "gw-3"]), "");
+        assert_eq!(lost(DfPair::alone(NodeId(1)), &["gw-2", "gw-3"]), "");
     }
 
     #[test]
-    fn a_lag_that_needs_the_links_of_all_its_hosts_can_lose_none() {
+    fn min_links_needing_all_hosts_makes_each_a_single_point_of_failure() {
         let shared = |links: u16| {
             let site = format!(
                 "{{hosts: [{{name: gw-1}}, {{name: gw-2}}], bridges: [{{name: a}}], gatewayBridges: [{{name: gw, mode: \
@@ -476,16 +486,19 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
         };
         let gone: Name = "gw-1".parse().unwrap();
         assert_eq!(words(&shared(1), &[1, 2, 3]), "");
-        assert!(shared(1).dark_without(&gone, |_| true).is_empty());
+        assert!(shared(1).unreachable_without(&gone, |_| true).is_empty());
         assert_eq!(
             words(&shared(2), &[1, 2, 3]),
             "VLAN 10 stops if host gw-1 or gw-2 fails: the LAG needs its links"
         );
-        assert!(!shared(2).dark_without(&gone, |_| true).is_empty(), "it must not be drained");
+        assert!(
+            !shared(2).unreachable_without(&gone, |_| true).is_empty(),
+            "it must not be drained"
+        );
     }
 
     #[test]
-    fn a_gateway_without_another_one_has_nothing_to_fail_over_to() {
+    fn lone_gateway_reports_no_single_point_of_failure() {
         let mut state = state();
         let first = state.members.get(NodeId(1)).cloned();
         state.members = Members::new(first, []);

@@ -4,50 +4,52 @@ use std::time::Duration;
 
 use bridge_model::topology::Failover;
 
-/// Clock rates of two members differ from true time by at most this, in millionths. Crystals keep
-/// within 100; a clock that is being slewed by 500 on top still fits.
+/// Maximum error of a member's clock rate, in parts per million. Crystals stay within 100 ppm, which leaves room for
+/// 500 ppm of slewing.
 const DRIFT_PPM: u32 = 1000;
-/// From the test of a burst against its gate until the last frame has left the NIC.
+/// Maximum time from a burst's deadline check until its last frame has left the NIC.
 const TRANSMIT: Duration = Duration::from_millis(1);
-/// The least margin between a lease and the dead interval, and the least skew.
+/// Minimum margin between a lease and the dead interval; also the minimum skew.
 const MIN_MARGIN: Duration = Duration::from_millis(2);
 
-/// Intervals of the machines. The figures are those of the default timers, 5 ms x 4.
+/// The timers of the fail-over state machines. The figures given are for the default setting, 5 ms x 4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats to one member: 5 ms, so that a lease outlives two lost ones.
+    /// The time between two heartbeats to one member: 5 ms, so that a lease survives two lost ones.
     pub interval: Duration,
-    /// How long after its own stamp a lease ends (rule L1): 20 ms.
+    /// The duration of a lease, from the holder's own time stamp (rule L1): 20 ms.
     pub lease: Duration,
-    /// The dead interval, after which an arbiter fences (rule G): more than a lease by the drift of two clocks
-    /// and a transmission, 22 ms.
+    /// The silence after which an arbiter fences a host (rule G): 22 ms. It exceeds a lease by the drift of two clocks
+    /// plus one transmission.
     pub dead_interval: Duration,
-    /// From the proof that another host stopped until the gate opens: a copy of a frame that the other
-    /// host forwarded last may still be under way to this one, 2 ms.
+    /// The wait between the proof that the old forwarder has stopped and the start of forwarding: 2 ms. A copy of its
+    /// last frame may still be in flight to this host.
     pub skew: Duration,
-    /// A member that did not run for longer than this was stalled, and blames nobody for the silence: 10 ms.
+    /// A member that did not run for longer than this has stalled, and does not count the silence against others: 10
+    /// ms.
     pub stall: Duration,
-    /// How long arbiters acknowledge hosts that have not applied a new generation: time to compile it, 2 s.
+    /// How long arbiters still acknowledge hosts that have not applied a new generation, so that they can compile it: 2
+    /// s.
     pub grace: Duration,
-    /// Between two repeats of a new fence to a member that has not acknowledged it: 1 ms.
+    /// The interval between retransmissions of a new fence to a member that has not acknowledged it: 1 ms.
     pub repeat_fence: Duration,
-    /// For how long it is repeated so often; after that each heartbeat carries it all the same: 50 ms.
+    /// How long the fast retransmissions of a fence last: 50 ms. Regular heartbeats carry the fence afterwards.
     pub repeat_fence_for: Duration,
-    /// After which silence a member counts as gone, for proposals only: 50 ms.
+    /// The silence after which a member counts as gone, for proposals only: 50 ms.
     pub gone: Duration,
-    /// How long a member has to be heard without a break before it is given a part: 1 s. Longer than
-    /// `gone`, or a single heartbeat would do.
+    /// How long a member must be heard without a break before it can become DF or backup: 1 s. It exceeds `gone`;
+    /// otherwise a single heartbeat would be enough.
     pub steady: Duration,
-    /// How long a holder waits for its first lease of a generation before it gives up its part, and for another one
-    /// where no backup could take over: 200 ms.
-    pub patience: Duration,
-    /// How much longer the lease is than the default one: zero. A site with such timers expects threads to be
-    /// late by this much, so every time-out that waits for another thread or host adds a multiple of it.
+    /// How long a holder waits for its first lease of a generation, or for a renewal if no backup could take over,
+    /// before it releases its VIDs: 200 ms.
+    pub lease_timeout: Duration,
+    /// How much longer the lease is than the default lease: zero. A site with slower timers expects threads to be late
+    /// by this much, so every time-out that waits for another thread or host adds a multiple of it.
     pub slack: Duration,
 }
 
 impl Timing {
-    /// The intervals that follow from a site's setting.
+    /// Derives the timers from a site's setting.
     pub fn of(timers: Failover) -> Self {
         let (interval, lease) = (timers.heartbeat_interval(), timers.lease());
         let margin = (lease / 10).max(MIN_MARGIN);
@@ -63,13 +65,13 @@ impl Timing {
             repeat_fence_for: interval * 10,
             gone: lease * 5 / 2,
             steady: Duration::from_secs(1).max(lease * 3),
-            patience: Duration::from_millis(200) + slack * 3,
+            lease_timeout: Duration::from_millis(200) + slack * 3,
             slack,
         }
     }
 
-    /// What suits members on either side of a change of the timers: speak as often as the faster ones expect,
-    /// and wait as long as the slower ones need. Leases and fences go by their own assignment instead.
+    /// Combines the timers before and after a change: sends as often as the faster setting expects, and waits as long
+    /// as the slower one needs. Leases and fences use the timers of their own assignment instead.
     #[must_use]
     pub fn blended(self, other: Self) -> Self {
         Self {
@@ -83,12 +85,12 @@ impl Timing {
             repeat_fence_for: self.repeat_fence_for.max(other.repeat_fence_for),
             gone: self.gone.max(other.gone),
             steady: self.steady.max(other.steady),
-            patience: self.patience.max(other.patience),
+            lease_timeout: self.lease_timeout.max(other.lease_timeout),
             slack: self.slack.max(other.slack),
         }
     }
 
-    /// The shortest dead interval with which two hosts never forward at one instant.
+    /// Returns the shortest dead interval that guarantees that two hosts never forward at once.
     pub const fn least_dead_interval(lease: Duration) -> Duration {
         let micros = lease.as_micros() * (1_000_000 + DRIFT_PPM as u128);
         let drifted = micros.div_ceil(1_000_000 - DRIFT_PPM as u128);
@@ -97,26 +99,27 @@ impl Timing {
     }
 }
 
-/// The timers beyond the leases. Each gives its default; most grow with the [slack](Timing::slack), so that a thread
-/// which is late by what the site tolerates costs no frame.
+/// Timers other than those of the leases. Most grow with the [slack](Timing::slack), so that a thread delay which the
+/// site tolerates loses no frame.
 impl Timing {
-    /// The heartbeat thread renews its overview, and the assignment is reviewed, this often.
+    /// The interval at which the heartbeat thread renews its overview and the assignment is reviewed.
     pub const REVIEW: Duration = ms(10);
-    /// A member leaves proposing this long to each live member with a lower number.
+    /// How long a member delays its proposal for each live member with a lower ID.
     pub const PRECEDENCE: Duration = ms(100);
     /// The longest recent stall of the heartbeat thread is remembered this long.
     pub const STALL_MEMORY: Duration = ms(1000);
-    /// A starting host waits this long for a peer before it joins shared LAGs all the same.
+    /// How long a starting host waits for a peer before it joins shared LAGs anyway.
     pub const FIRST_PEER: Duration = ms(10_000);
     /// The time that the protocol thread takes for one announcement.
     pub const ANNOUNCEMENT_PACE: Duration = Duration::from_micros(100);
-    /// Equal frames this close together are duplicates: a busy host is late by less, and end hosts repeat later.
+    /// Equal frames within this window count as duplicates. A busy host delays a frame by less, and end hosts
+    /// retransmit later.
     pub const DUPLICATE_WINDOW: Duration = ms(200);
-    /// Switchover: kept frames are compared with the digests this often.
+    /// Switchover: the interval at which queued frames are compared with the digests.
     pub const REPLAY_INTERVAL: Duration = ms(10);
-    /// A stopping host stays this long after it has ceased to forward.
+    /// How long a stopping host keeps running after it has stopped forwarding.
     pub const STOP_LINGER: Duration = ms(200);
-    /// The answer to a drain or a drill waits at most this long, because clients give up after 10 s.
+    /// Maximum delay of the reply to a drain or a drill, because clients time out after 10 s.
     pub const DRAIN_ANSWER: Duration = ms(8000);
     /// A drain or a drill waits this long for a backup, beyond the time that the backup needs to be steady.
     pub const BACKUP_READY: Duration = ms(2000);
@@ -128,16 +131,16 @@ impl Timing {
     pub const TRANSIT_START: Duration = ms(300);
     /// Link watchdog: the silence, beyond the slack, of a stopped process or of a worker that has a core of its own.
     pub const WATCHDOG_STOPPED: Duration = ms(15);
-    /// The same for a process that nobody stopped: it may only lack CPU time.
+    /// Link watchdog: the silence allowed to a process that was not stopped and may only lack CPU time.
     pub const WATCHDOG_SILENT: Duration = ms(500);
-    /// The same for a worker that shares its core.
+    /// Link watchdog: the silence allowed to a worker that shares its core.
     pub const WATCHDOG_SHARED_CORE: Duration = ms(1000);
-    /// The same for transit trunks: one STP hello. The tree itself notices after three, and rebuilding it costs more
-    /// than a short wait.
+    /// Link watchdog: the silence after which transit trunks go down, one STP hello time. The tree itself notices after
+    /// three, and rebuilding it costs more than a short wait.
     pub const WATCHDOG_TRANSIT: Duration = ms(2000);
-    /// Trunk probes: a trunk that has dropped frames for lack of room misses no probe for this long.
+    /// Trunk probes: how long after a receive overrun missing probes are not counted.
     pub const PROBE_OVERRUN: Duration = ms(1000);
-    /// Trunk probes: a withdrawal doubles the hold-down of the next one for this long.
+    /// Trunk probes: a second withdrawal within this time doubles the hold-down.
     pub const PROBE_RECORD: Duration = ms(600_000);
     /// A member without a Raft leader for this long is detached. An election takes less.
     pub const LEADERLESS: Duration = ms(1000);
@@ -174,7 +177,7 @@ impl Timing {
         ms(10_000) + self.slack * 8
     }
 
-    /// Trunk probes: how long probes must pass before a withdrawn trunk is used again, the first time.
+    /// Trunk probes: how long probes must pass before a trunk is used again after its first withdrawal.
     pub fn probe_hold_down(&self) -> Duration {
         ms(2000) + self.slack
     }
@@ -195,7 +198,7 @@ impl Timing {
         self.grace + self.lease + self.gone
     }
 
-    /// How long a host that knows of a failure delays its compile at most, so that the takeover has the CPU first.
+    /// Maximum delay of the compile after a failure, so that the takeover gets the CPU first.
     pub fn takeover_compile(&self) -> Duration {
         self.skew + ms(8)
     }
@@ -205,33 +208,36 @@ impl Timing {
         ms(1000) + self.slack
     }
 
-    /// After this long without a peer on the underlay, heartbeats have shown whether the other gateways live.
+    /// How long a host must be without underlay peers before heartbeats have shown whether the other gateways are
+    /// alive.
     pub fn underlay_lost(&self) -> Duration {
         self.gone + ms(50)
     }
 
-    /// How long a drill lasts: all arbiters have fenced the host by then, and its backups forward.
+    /// The duration of a drill, long enough for all arbiters to fence the host and for its backups to forward.
     pub fn drill(&self) -> Duration {
         ms(200) + self.slack * 2
     }
 
-    /// How long traffic is awaited after each round of announcements. Any round may be lost.
+    /// How long to wait for traffic after each round of announcements. There are several rounds because any may be
+    /// lost.
     pub fn announcement_waits(&self) -> [Duration; 3] {
         [200, 600, 400].map(|wait| ms(wait) + self.slack / 2)
     }
 
-    /// How long workers watch for a takeover after news of a change. They keep the old forwarder's MACs meanwhile.
+    /// How long workers watch for a takeover after a change is reported. They keep the old forwarder's MACs meanwhile.
     pub fn takeover_watch(&self) -> Duration {
         ms(1000) + self.slack * 4
     }
 
-    /// Switchover: how long the new forwarder keeps copies before the old one stops. No frame is in flight so long.
+    /// Switchover: how long the new forwarder keeps copies before the old one stops. This exceeds the time that any
+    /// frame is in flight.
     pub fn switchover_overlap(&self) -> Duration {
         ms(40) + self.slack / 2
     }
 
     /// Switchover: how long the old forwarder waits for the new one to begin keeping copies.
-    pub fn switchover_patience(&self) -> Duration {
+    pub fn switchover_timeout(&self) -> Duration {
         ms(300) + self.slack * 2
     }
 
@@ -261,7 +267,8 @@ impl Timing {
         ms(500) + self.slack
     }
 
-    /// Switchover: how long a digest waits before it counts. It may name a frame that this host is about to forward.
+    /// Switchover: how long a digest waits before it counts, because it may refer to a frame that this host is about to
+    /// forward.
     pub fn digest_delay(&self) -> Duration {
         Self::REPLAY_INTERVAL + self.slack / 4
     }
@@ -272,12 +279,12 @@ impl Timing {
     }
 
     /// How long SIGTERM waits for the switchover.
-    pub fn stop_patience(&self) -> Duration {
+    pub fn stop_timeout(&self) -> Duration {
         ms(2000) + self.slack * 4
     }
 
-    /// How long a drained Raft leader waits for others to take over before it passes the leadership on.
-    pub fn leader_patience(&self) -> Duration {
+    /// How long a drained Raft leader waits for others to take over before it transfers the leadership.
+    pub fn leader_transfer_timeout(&self) -> Duration {
         ms(2000) + self.slack * 3
     }
 }
@@ -292,7 +299,7 @@ impl Default for Timing {
     }
 }
 
-/// How a member gets from a setting to its intervals: [`Timing::of`], except in simulations.
+/// The function that derives a member's timers from the site's setting: [`Timing::of`], except in simulations.
 pub type DeriveTiming = fn(Failover) -> Timing;
 
 #[cfg(test)]
@@ -313,14 +320,14 @@ mod tests {
             repeat_fence_for: ms(50),
             gone: ms(50),
             steady: ms(1000),
-            patience: ms(200),
+            lease_timeout: ms(200),
             slack: ms(0),
         };
         assert_eq!(Timing::default(), expected);
     }
 
     #[test]
-    fn every_accepted_setting_keeps_the_safety_inequality() {
+    fn dead_interval_safely_exceeds_the_lease_for_every_valid_setting() {
         let mut accepted = 0;
         for interval in (0..=10_001).map(Duration::from_millis) {
             let settings = (0..=256).filter_map(|count| Failover::new(interval, count).ok());

@@ -2,21 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use bridge_model::assignment::{Assignments, Gate, GateId};
+use bridge_model::assignment::{Assignments, VlanGroup, VlanGroupId};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 /// VIDs by gateway bridge.
 pub type Vids = BTreeMap<Name, VlanSet>;
 
-/// The VIDs of the gates that satisfy `test`.
-pub(crate) fn of_gates(
+/// Returns the VIDs of the VLAN groups that satisfy `test`.
+pub(crate) fn of_groups(
     assignments: &Assignments,
-    mut test: impl FnMut(GateId, &Gate) -> bool,
+    mut test: impl FnMut(VlanGroupId, &VlanGroup) -> bool,
 ) -> Vids {
     let mut found = Vids::new();
-    for (place, segment) in assignments.current().segments.keys().enumerate() {
-        for (_, _, vids) in assignments.gates_at(place).filter(|(id, gate, _)| test(*id, gate)) {
+    for (index, segment) in assignments.current().segments.keys().enumerate() {
+        for (_, _, vids) in
+            assignments.vlan_groups_at(index).filter(|(id, group, _)| test(*id, group))
+        {
             found.entry(segment.clone()).or_default().add(vids);
         }
     }
@@ -29,18 +31,18 @@ pub(crate) fn add(vids: &mut Vids, more: &Vids) {
     }
 }
 
-/// Keeps the VIDs that are among `those`.
-pub(crate) fn keep(vids: &mut Vids, those: &Vids) {
+/// Keeps only the VIDs that are also in `other`.
+pub(crate) fn keep(vids: &mut Vids, other: &Vids) {
     vids.retain(|gateway, vids| {
-        *vids = those.get(gateway).map(|those| those.intersection(vids)).unwrap_or_default();
+        *vids = other.get(gateway).map(|other| other.intersection(vids)).unwrap_or_default();
         !vids.is_empty()
     });
 }
 
-/// The VIDs that are not among `those`.
-pub(crate) fn without(vids: &Vids, those: &Vids) -> Vids {
+/// Returns the VIDs that are not in `other`.
+pub(crate) fn without(vids: &Vids, other: &Vids) -> Vids {
     let rest = |(gateway, vids): (&Name, &VlanSet)| {
-        let vids = those.get(gateway).map_or_else(|| vids.clone(), |those| vids.difference(those));
+        let vids = other.get(gateway).map_or_else(|| vids.clone(), |other| vids.difference(other));
         (!vids.is_empty()).then(|| (gateway.clone(), vids))
     };
     vids.iter().filter_map(rest).collect()

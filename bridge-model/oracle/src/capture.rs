@@ -1,4 +1,4 @@
-//! Frames from capture files, as input for the oracle and for what it judges.
+//! Reads frames from capture files, as input for the oracle and the pipeline.
 
 use pcap_file::DataLink;
 use pcap_file::pcap::PcapParser;

@@ -1,7 +1,7 @@
-//! Sections 2.3, 2.5 and 3: which bridge, which tag.
+//! Sections 2.3, 2.5 and 3: classifies a frame to its bridge, and decides which tags are popped.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Domain, Place, StormLimits};
+use bridge_model::compile::{BridgePortKey, Domain, StormLimits};
 use bridge_model::topology::{AccessPort, LinkKey, StormControl, TrunkPort};
 use bridge_model::types::{Name, Tpid, VlanId, VlanTag};
 use wire::ethernet::Header;
@@ -9,59 +9,59 @@ use wire::tunnel::Mark;
 
 use super::site::{Ports, Site};
 
-/// A frame that belongs somewhere.
+/// A classified frame.
 #[derive(Clone, Debug)]
 pub(super) struct Arrival {
-    /// Where it is learned and forwarded.
+    /// The domain in which the frame is learned and forwarded.
     pub(super) domain: Domain,
-    /// Of a transparent bridge: the VID of the payload's outer tag.
+    /// For a transparent bridge, the VID of the payload's outer tag.
     pub(super) payload_vid: Option<VlanId>,
-    /// Where its sender is.
-    pub(super) place: Place,
-    /// How it got here from there.
-    pub(super) entrance: Entrance,
-    /// How many tags are taken off.
+    /// The bridge port that the sender is behind.
+    pub(super) bridge_port: BridgePortKey,
+    /// The port or tunnel that the frame arrived on.
+    pub(super) ingress: Ingress,
+    /// The number of tags popped.
     pub(super) popped: usize,
-    /// The limits on flooded traffic of the port it came in by.
+    /// The storm limits of the ingress port.
     pub(super) storm: StormControl,
 }
 
-/// How a frame got to this host.
+/// The port or tunnel by which a frame reached this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Entrance {
-    /// By a port of this host, on a trunk with a VID.
+pub(super) enum Ingress {
+    /// A local port, with the VID if it is a trunk.
     Port(Name, Option<VlanId>),
-    /// By a tunnel from the peer with this port, which says this of it.
+    /// A tunnel, with the peer's port name and the mark that it sent.
     Tunnel(Name, Mark),
 }
 
 impl Arrival {
-    /// The port it came in by, and the VID it had there.
+    /// Returns the ingress port and VID.
     pub(super) fn port_and_vid(&self) -> (&Name, Option<VlanId>) {
-        match &self.entrance {
-            Entrance::Port(port, vid) => (port, *vid),
-            Entrance::Tunnel(port, _) => (port, None),
+        match &self.ingress {
+            Ingress::Port(port, vid) => (port, *vid),
+            Ingress::Tunnel(port, _) => (port, None),
         }
     }
 
-    /// What the host that it came from says of it.
+    /// Returns the mark set by the sending host.
     pub(super) fn mark(&self) -> Mark {
-        match self.entrance {
-            Entrance::Port(..) => Mark::NONE,
-            Entrance::Tunnel(_, mark) => mark,
+        match self.ingress {
+            Ingress::Port(..) => Mark::NONE,
+            Ingress::Tunnel(_, mark) => mark,
         }
     }
 
-    /// Whether it came by a tunnel.
+    /// Whether the frame arrived in a tunnel.
     pub(super) fn is_tunnelled(&self) -> bool {
-        matches!(self.entrance, Entrance::Tunnel(..))
+        matches!(self.ingress, Ingress::Tunnel(..))
     }
 }
 
 impl Site {
-    /// Rule 2.3. A tagged frame is for the trunk if there is one, and an untagged frame for the trunk
-    /// if it has a native VLAN; the rest is for the access port. Control frames are for the trunk.
-    /// Beside an underlay link, where tags are read first, a priority tag is none.
+    /// Rule 2.3: checks the admin state of the frame's port. The trunk, if any, gets control frames, tagged frames and,
+    /// with a native VLAN, untagged frames. The access port gets the rest. On an interface with an underlay link, a
+    /// priority tag counts as untagged.
     pub(super) fn check_admin(
         &self,
         ports: Ports<'_>,
@@ -111,14 +111,14 @@ impl Site {
         }
     }
 
-    /// A frame without tag, or with a priority tag that is taken off.
+    /// Classifies an untagged frame, or one whose priority tag is popped.
     fn untagged(&self, ports: Ports<'_>, popped: usize) -> Result<Arrival, DropReason> {
         match ports {
             Ports { trunk: Some(trunk), .. } if let Some(vid) = trunk.native => {
                 self.on_trunk(trunk, vid, None, popped)
             }
             Ports { access: Some(access), .. } => {
-                // The port's own state; the trunk's was looked at for a priority-tagged frame.
+                // Check the access port too: for a priority-tagged frame, only the trunk's state was checked.
                 if !self.access_is_up(access) {
                     return Err(DropReason::AdminDown);
                 }
@@ -146,8 +146,8 @@ impl Site {
         Arrival {
             domain: self.domain_of(&access.bridge),
             payload_vid,
-            place: Place::Access(access.name.clone()),
-            entrance: Entrance::Port(access.name.clone(), None),
+            bridge_port: BridgePortKey::Access(access.name.clone()),
+            ingress: Ingress::Port(access.name.clone(), None),
             popped,
             storm: StormControl { per_vlan: StormLimits::default(), ..access.storm_control },
         }
@@ -164,14 +164,14 @@ impl Site {
             return Err(DropReason::VlanUnknown);
         }
         let (link, popped) = match self.link(trunk, vid, inner, popped) {
-            // All of the VID passes, whatever is inside.
+            // The whole VID is in transit, whatever the inner tag is.
             (Some(link), _) if !self.is_attached(&link.key) => (None, popped),
             found => found,
         };
         let inner_vid = link.and_then(|link| link.key.inner_vid);
         let gateway_bridge = trunk.gateway_bridge.clone();
         let key = LinkKey { gateway_bridge, vid, inner_vid };
-        let place = self.trunk_place(trunk, &key);
+        let bridge_port = self.trunk_bridge_port(trunk, &key);
         let domain = match link.filter(|link| self.is_attached(&link.key)) {
             Some(link) => {
                 let bridge = self.bridge(&link.bridge).ok_or(DropReason::VlanUnknown)?;
@@ -189,20 +189,20 @@ impl Site {
                 .gateway_of(trunk)
                 .is_some_and(|gateway| self.forwarders(gateway, &key).contains(&trunk)),
         };
-        if !passes || !self.places(&domain).contains(&place) {
+        if !passes || !self.bridge_ports(&domain).contains(&bridge_port) {
             return Err(if link.is_some() || transits {
                 DropReason::TrunkStandby
             } else {
                 DropReason::VlanUnknown
             });
         }
-        let entrance = Entrance::Port(trunk.name.clone(), Some(vid));
+        let ingress = Ingress::Port(trunk.name.clone(), Some(vid));
         let storm = trunk.storm_control;
-        Ok(Arrival { domain, payload_vid: None, place, entrance, popped, storm })
+        Ok(Arrival { domain, payload_vid: None, bridge_port, ingress, popped, storm })
     }
 
-    /// The link of `vid`, by itself or as a pair with the customer tag inside, and how many tags are
-    /// taken off for it. A pair needs both tags: an untagged frame in the native VLAN is none.
+    /// Returns the VLAN link for `vid`, alone or paired with the inner customer tag, and the number of tags popped. A
+    /// pair needs both tags, so an untagged frame in the native VLAN never matches one.
     fn link(
         &self,
         trunk: &TrunkPort,
@@ -220,7 +220,7 @@ impl Site {
         let customer = inner
             .filter(|tag| tag.tpid == Tpid::CTag)
             .and_then(|tag| VlanId::new(tag.vid_raw()).ok());
-        // A customer tag that no pair names is payload.
+        // A customer tag that matches no pair is payload.
         match customer.and_then(|_| find(customer)) {
             Some(link) => (Some(link), popped + 1),
             None => (None, popped),

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::compile::Place;
+use bridge_model::compile::BridgePortKey;
 use bridge_model::types::IndividualMac;
 
-/// Where a MAC was seen last, and when.
+/// The bridge port and time at which a MAC was last seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    pub(super) place: Place,
+    pub(super) bridge_port: BridgePortKey,
     pub(super) seen: Duration,
 }
 
@@ -18,12 +18,12 @@ pub(super) struct Entry {
 pub(super) struct Fdb(BTreeMap<IndividualMac, Entry>);
 
 impl Fdb {
-    pub(super) fn get(&self, mac: IndividualMac) -> Option<&Place> {
-        self.0.get(&mac).map(|entry| &entry.place)
+    pub(super) fn get(&self, mac: IndividualMac) -> Option<&BridgePortKey> {
+        self.0.get(&mac).map(|entry| &entry.bridge_port)
     }
 
-    pub(super) fn learn(&mut self, now: Duration, mac: IndividualMac, place: &Place) {
-        self.0.insert(mac, Entry { place: place.clone(), seen: now });
+    pub(super) fn learn(&mut self, now: Duration, mac: IndividualMac, bridge_port: &BridgePortKey) {
+        self.0.insert(mac, Entry { bridge_port: bridge_port.clone(), seen: now });
     }
 
     pub(super) fn forget(&mut self, mac: IndividualMac) {
@@ -38,16 +38,16 @@ impl Fdb {
         self.0.len()
     }
 
-    /// An entry goes when it was idle for longer than `ageing`.
+    /// Removes the entries that were idle for longer than `ageing`.
     pub(super) fn expire(&mut self, now: Duration, ageing: Duration) {
         self.0.retain(|_, entry| now.saturating_sub(entry.seen) <= ageing);
     }
 
-    pub(super) fn retain(&mut self, mut keeps: impl FnMut(&Place) -> bool) {
-        self.0.retain(|_, entry| keeps(&entry.place));
+    pub(super) fn retain(&mut self, mut keeps: impl FnMut(&BridgePortKey) -> bool) {
+        self.0.retain(|_, entry| keeps(&entry.bridge_port));
     }
 
-    pub(super) fn count(&self, is_meant: impl Fn(&Place) -> bool) -> usize {
-        self.0.values().filter(|entry| is_meant(&entry.place)).count()
+    pub(super) fn count(&self, is_selected: impl Fn(&BridgePortKey) -> bool) -> usize {
+        self.0.values().filter(|entry| is_selected(&entry.bridge_port)).count()
     }
 }

@@ -1,4 +1,4 @@
-//! Rules F10 and U14: tunnel packets in fragments, out and in. Their rate limits are not modelled.
+//! Rules F10 and U14: fragmentation and reassembly of tunnel packets. Their rate limits are not modelled.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,17 +17,17 @@ use super::outcome::{Copy, Outcome};
 use super::overlay::Peer;
 use super::site::Site;
 
-/// How long a packet waits for its fragments.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// A packet is given up when so many others have begun after it.
-const PLACES: u64 = 64;
+/// The reassembly timeout.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// An incomplete packet is dropped after this many newer ones have begun.
+const SLOTS: u64 = 64;
 
-/// What a host remembers of fragments.
+/// A host's fragmentation and reassembly state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fragments {
-    /// How many packets each peer was sent in fragments: the next identification.
+    /// The number of fragmented packets sent to each peer, which is also the next identification.
     sent: BTreeMap<Name, u32>,
-    /// By source, destination and identification.
+    /// Incomplete packets by source, destination and identification.
     waiting: BTreeMap<(IpAddr, IpAddr, u32), Waiting>,
     begun: u64,
     pub(super) given_up: usize,
@@ -47,14 +47,14 @@ struct Piece {
     bytes: Vec<u8>,
 }
 
-/// What a fragment leads to.
+/// The result of receiving a fragment.
 #[derive(Debug)]
 pub(super) enum Reassembled {
-    /// It is not a tunnel's: rule U6.
+    /// The fragment is not part of a tunnel packet: rule U6.
     NotOurs,
-    /// It ends here.
+    /// The fragment is consumed or dropped.
     Done(Outcome),
-    /// It completes this frame.
+    /// The fragment completes this frame.
     Frame(Vec<u8>),
 }
 
@@ -73,7 +73,7 @@ impl Site {
         is_allowed && payload <= MAX_PAYLOAD_LEN.min(MAX_FRAGMENTS * self.fragment_room(peer))
     }
 
-    /// The payload of every fragment to a peer but the last.
+    /// Returns the payload length of each fragment to a peer, except the last.
     fn fragment_room(&self, peer: &Peer<'_>) -> usize {
         let headers = if peer.remote.is_ipv4() { 20 } else { 48 };
         self.path_mtu(peer).unwrap_or(0).saturating_sub(headers) / 8 * 8
@@ -96,8 +96,8 @@ impl Site {
 }
 
 impl Fragments {
-    /// F10: a copy for a peer as it is if it fits, or else its fragments.
-    pub(super) fn cut(&mut self, site: &Site, peer: &Peer<'_>, whole: Copy) -> Vec<Copy> {
+    /// F10: returns the packet for a peer unchanged if it fits, or else its fragments.
+    pub(super) fn fragment(&mut self, site: &Site, peer: &Peer<'_>, whole: Copy) -> Vec<Copy> {
         let ip_at = Header::parse(&whole.bytes).map_or(0, |header| header.payload_offset());
         let (link, packet) = whole.bytes.split_at(ip_at);
         if site.path_mtu(peer).is_none_or(|mtu| packet.len() <= mtu) {
@@ -120,9 +120,9 @@ impl Fragments {
         payload.chunks(room).zip((0..).step_by(room)).map(fragment).collect()
     }
 
-    /// Gives up the packets that have waited for too long.
+    /// Drops the incomplete packets that have timed out.
     pub(super) fn expire(&mut self, now: Duration) {
-        self.keep(|waiting| now < waiting.since + PATIENCE);
+        self.keep(|waiting| now < waiting.since + TIMEOUT);
     }
 
     fn keep(&mut self, keeps: impl Fn(&Waiting) -> bool) {
@@ -155,7 +155,7 @@ impl Fragments {
             None => {
                 self.begun += 1;
                 let number = self.begun;
-                self.keep(|older| older.number + PLACES > number);
+                self.keep(|older| older.number + SLOTS > number);
                 Waiting { number, since: now, pieces: Vec::new() }
             }
         };
@@ -176,7 +176,7 @@ impl Fragments {
             self.waiting.insert(key, waiting);
             return Reassembled::Done(Outcome::Consumed(PuntReason::Fragment));
         }
-        // CE, then ECT(1), then ECT(0).
+        // ECN precedence: CE, then ECT(1), then ECT(0).
         let has = |ecn: &u8| waiting.pieces.iter().any(|piece| piece.ecn == *ecn);
         let ecn = [3, 1, 2].into_iter().find(has).unwrap_or(0);
         let ip = ip::Header::new(key.0, key.1, packet.protocol, packet.hop_limit);
@@ -185,7 +185,7 @@ impl Fragments {
     }
 }
 
-/// Whether pieces, in order, can be of one packet.
+/// Whether the sorted pieces can belong to one packet.
 fn are_consistent(pieces: &[Piece]) -> bool {
     let agree = |pair: &[Piece]| {
         let (one, next) = (&pair[0], &pair[1]);

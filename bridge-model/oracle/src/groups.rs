@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Domain, Place};
+use bridge_model::compile::{BridgePortKey, Domain};
 use bridge_model::topology::{Bridge, TunnelKind};
 use wire::ip::{Datagram, PROTOCOL_UDP, Packet};
 use wire::tunnel::{self, Mark};
@@ -20,10 +20,10 @@ use super::tunnel::Outer;
 #[derive(Clone, Debug)]
 pub(super) struct Group<'a> {
     bridge: &'a Bridge,
-    /// One of its VTEPs with the group's address in place of its own.
+    /// One of the group's VTEPs, with its address replaced by the group's.
     pub(super) peer: Peer<'a>,
-    /// The VTEPs that listen to it.
-    pub(super) listeners: Vec<Place>,
+    /// The VTEPs that listen to the group.
+    pub(super) listeners: Vec<BridgePortKey>,
     link: Underlay<'a>,
 }
 
@@ -34,7 +34,7 @@ impl Underlay<'_> {
 }
 
 impl Site {
-    /// G1 and G2.
+    /// G1 and G2: returns the flood group of a bridge, if this host uses it.
     fn group<'a>(&'a self, bridge: &'a Bridge) -> Option<Group<'a>> {
         let address = bridge.flood_group?;
         if !bridge.admin.is_up() || !self.is_here(&bridge.name) {
@@ -52,7 +52,7 @@ impl Site {
         let link = links.find(|link| paths.iter().any(|path| path.link.is(link)))?;
         let mut peer = *peers.first()?;
         (peer.remote, peer.group_link) = (address, Some(link));
-        Some(Group { bridge, peer, listeners: peers.iter().map(Peer::place).collect(), link })
+        Some(Group { bridge, peer, listeners: peers.iter().map(Peer::bridge_port).collect(), link })
     }
 
     /// The group that the floods of a learning domain go to.
@@ -61,7 +61,7 @@ impl Site {
         self.group(self.bridge(name)?)
     }
 
-    /// The same if this flooded frame goes there: F6 and M3 hold for a group as for its VTEPs.
+    /// Returns the group that this flooded frame goes to. F6 and M3 apply to a group as to its VTEPs.
     pub(super) fn group_for(&self, arrival: &Arrival, kind: Kind) -> Option<Group<'_>> {
         let group = self.group_of(&arrival.domain).filter(|_| !arrival.is_tunnelled())?;
         let is_refused =
@@ -69,7 +69,7 @@ impl Site {
         (!is_refused).then_some(group)
     }
 
-    /// G3: the one copy for all VTEPs that listen. It counts for the link.
+    /// G3: builds the single copy for all listening VTEPs. It is counted for the link.
     pub(super) fn to_group(
         &self,
         group: &Group<'_>,
@@ -79,14 +79,14 @@ impl Site {
         copy.map_err(|refused| Refused { exit: Exit::Interface(group.link.interface), ..refused })
     }
 
-    /// G4 for a fragment, which does not show its VNI.
+    /// G4 for a fragment, whose VNI is not visible: whether an external VTEP sent it to a joined group.
     pub(super) fn is_vtep_to_group(&self, link: &Underlay<'_>, from: IpAddr, to: IpAddr) -> bool {
         let mut groups = self.topology.bridges.values().filter_map(|bridge| self.group(bridge));
         groups.any(|group| group.peer.remote == to && group.link.is(link))
             && self.peers().iter().any(|peer| peer.remote == from && !peer.is_host())
     }
 
-    /// G4 and G5: the tunnel packet that a packet to a group MAC is, or why it is not ours.
+    /// G4 and G5: parses a packet to a group MAC as a tunnel packet, or returns why it is not for this host.
     pub(super) fn sent_to_group<'f>(
         &self,
         link: &Underlay<'_>,

@@ -1,7 +1,7 @@
-//! Section 4, learning: both tables of the walk take down where a MAC is.
+//! Section 4: MAC learning, in both the bridge's and the gateway bridge's table.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Domain, MacLimit, OverLimit, Place};
+use bridge_model::compile::{BridgePortKey, Domain, MacLimit, OverLimit};
 use bridge_model::topology::{LinkKey, StaticKey};
 use bridge_model::types::{IndividualMac, Name, VlanId};
 
@@ -9,81 +9,81 @@ use super::Oracle;
 use super::classify::Arrival;
 
 impl Oracle {
-    /// Learns the source of a frame, or says why the frame must not go on.
+    /// Learns the source of a frame, or returns the reason to drop it.
     pub(super) fn learn(
         &mut self,
         arrival: &Arrival,
         source: IndividualMac,
     ) -> Result<(), DropReason> {
         if let Domain::Bridge(bridge) | Domain::Transparent(bridge) = &arrival.domain
-            && let Some(place) = self.static_place(bridge, arrival.payload_vid, source)
+            && let Some(bridge_port) = self.static_port(bridge, arrival.payload_vid, source)
         {
-            let at_home = place == arrival.place;
+            let at_home = bridge_port == arrival.bridge_port;
             return if at_home { Ok(()) } else { Err(DropReason::StaticMacViolation) };
         }
-        if self.site.takes_only_static_macs(&arrival.domain, &arrival.place) {
+        if self.site.takes_only_static_macs(&arrival.domain, &arrival.bridge_port) {
             return Err(DropReason::SourceNotStatic);
         }
-        if !self.site.learns(&arrival.domain, &arrival.place) {
+        if !self.site.learns(&arrival.domain, &arrival.bridge_port) {
             return Ok(());
         }
-        let known = self.known_place(arrival, source);
-        if known.as_ref() != Some(&arrival.place)
+        let known = self.learned_port(arrival, source);
+        if known.as_ref() != Some(&arrival.bridge_port)
             && let Some(policy) = self.over_limit(arrival, known.is_none())
         {
-            // Forwarded or dropped by policy, but never learned: an old entry stays what it is.
+            // The policy decides whether to forward. The MAC is never learned, and an existing entry is unchanged.
             return match policy {
                 OverLimit::Forward => Ok(()),
                 OverLimit::Drop => Err(DropReason::MacLimit),
             };
         }
-        self.note(arrival, source);
+        self.record(arrival, source);
         Ok(())
     }
 
-    /// Where the tables of the arrival's domain believe a MAC to be.
-    fn known_place(&self, arrival: &Arrival, mac: IndividualMac) -> Option<Place> {
+    /// Returns the bridge port on which a MAC is learned in the arrival's domain.
+    fn learned_port(&self, arrival: &Arrival, mac: IndividualMac) -> Option<BridgePortKey> {
         let table = match &arrival.domain {
             Domain::Bridge(bridge) | Domain::Transparent(bridge) => {
                 self.bridges.get(&(bridge.clone(), arrival.payload_vid))
             }
-            Domain::Transit(..) => self.gateways.get(&self.site.link_key(&arrival.place)?),
+            Domain::Transit(..) => self.gateways.get(&self.site.link_key(&arrival.bridge_port)?),
         };
         table?.get(mac).cloned()
     }
 
     /// Writes a MAC into the bridge's table and into the table of every VLAN that is linked to
     /// the bridge, as the flood of its frame would.
-    fn note(&mut self, arrival: &Arrival, mac: IndividualMac) {
-        let (now, place) = (self.now, &arrival.place);
+    fn record(&mut self, arrival: &Arrival, mac: IndividualMac) {
+        let (now, bridge_port) = (self.now, &arrival.bridge_port);
         match &arrival.domain {
             Domain::Bridge(bridge) | Domain::Transparent(bridge) => {
                 let table = self.bridges.entry((bridge.clone(), arrival.payload_vid)).or_default();
-                table.learn(now, mac, place);
+                table.learn(now, mac, bridge_port);
                 let links = self.site.links_to(bridge).map(|link| link.key.clone());
                 let links: Vec<LinkKey> = links.filter(|key| self.site.is_attached(key)).collect();
                 for key in links {
-                    self.gateways.entry(key).or_default().learn(now, mac, place);
+                    self.gateways.entry(key).or_default().learn(now, mac, bridge_port);
                 }
             }
             Domain::Transit(..) => {
-                if let Some(key) = self.site.link_key(place) {
-                    self.gateways.entry(key).or_default().learn(now, mac, place);
+                if let Some(key) = self.site.link_key(bridge_port) {
+                    self.gateways.entry(key).or_default().learn(now, mac, bridge_port);
                 }
             }
         }
     }
 
-    /// The policy of a MAC limit that a further entry would break: of the port, and for a MAC that
-    /// the bridge does not know yet, of the bridge. Of two, the stricter.
+    /// Returns the policy of a MAC limit that one more entry would exceed: the port's or, for a MAC new to the bridge,
+    /// the bridge's. If both apply, the stricter one wins.
     fn over_limit(&self, arrival: &Arrival, is_new: bool) -> Option<OverLimit> {
         let topology = &self.site.topology;
-        let port = self.site.port_of(&arrival.place);
+        let port = self.site.port_of(&arrival.bridge_port);
         let port_limit = port.as_ref().and_then(|port| {
             let access = topology.access_ports.get(port).and_then(|port| port.mac_limit);
             access.or_else(|| topology.trunks.get(port)?.mac_limit)
         });
-        // That of a port is for what comes in by it.
+        // A port's drop policy applies only to frames received on that port.
         let port_limit = port_limit.map(|limit| {
             let over = if arrival.is_tunnelled() { OverLimit::Forward } else { limit.over };
             MacLimit { over, ..limit }
@@ -112,22 +112,26 @@ impl Oracle {
             .max_by_key(|over| *over == OverLimit::Drop)
     }
 
-    /// How many MACs were learned behind a port.
+    /// Returns the number of MACs learned on a port.
     fn learned_on(&self, port: &Name) -> usize {
-        let is_there = |place: &Place| self.site.port_of(place).as_ref() == Some(port);
+        let is_there =
+            |bridge_port: &BridgePortKey| self.site.port_of(bridge_port).as_ref() == Some(port);
         self.domain_tables().map(|(_, table)| table.count(is_there)).sum()
     }
 
-    /// Where a static entry that is in force places a MAC.
-    pub(super) fn static_place(
+    /// Returns the bridge port of a MAC's static entry, if that entry is in effect.
+    pub(super) fn static_port(
         &self,
         bridge: &Name,
         payload_vid: Option<VlanId>,
         mac: IndividualMac,
-    ) -> Option<Place> {
+    ) -> Option<BridgePortKey> {
         let key = StaticKey { bridge: bridge.clone(), mac, payload_vid };
         let entry = self.site.topology.static_macs.get(&key)?;
-        let place = self.site.static_place(entry)?;
-        self.site.places(&self.site.domain_of(bridge)).contains(&place).then_some(place)
+        let bridge_port = self.site.static_port(entry)?;
+        self.site
+            .bridge_ports(&self.site.domain_of(bridge))
+            .contains(&bridge_port)
+            .then_some(bridge_port)
     }
 }

@@ -1,13 +1,12 @@
-//! The forwarding rules as a program to be read: slow, plain, and the judge of the data plane.
+//! A slow, readable reference implementation of the forwarding rules, against which the data plane is tested.
 //!
-//! It walks a frame through the objects of the topology as the rules tell it, with one MAC table per
-//! bridge and one per gateway bridge and VID. It shares vocabulary with the compiled tables and no
-//! code: where the two disagree, one of them has a fault.
+//! The oracle walks a frame through the topology's objects as the rules describe, with one MAC table per bridge and one
+//! per gateway bridge and VID. It shares types but no logic with the compiled tables, so any disagreement shows a bug
+//! in one of them.
 //!
-//! It covers one host. Protocols are not run here: a spanning tree frame is consumed or relayed, and
-//! what it asks to be forgotten is up to the caller of [`Oracle::flush`]; which
-//! neighbours of the underlay are resolved, which peers are down, and which MACs have which
-//! address, the caller says.
+//! The oracle covers one host and runs no protocols. A spanning tree frame is consumed or relayed, and any resulting
+//! flush is up to the caller of [`Oracle::flush`]. The caller also supplies the resolved next hops, the peers that are
+//! down, and the IP-to-MAC bindings.
 //!
 //! ```text
 //! frame -- mod: sections 2 to 5 in order
@@ -16,14 +15,15 @@
 //!   |     `-- tunnel: out of a tunnel (U10, U11), and into one (F3)
 //!   |-- reserved: addressed to a bridge (section 5)
 //!   `-- classify, learn, walk: which bridge, who sent it, where to (sections 3 and 4)
-//!         `-- suppress: a question that is answered here
-//! site, overlay: who is where, on this host and on others
+//!         `-- suppress: an ARP/ND request that is answered here
+//! site, overlay: topology queries, for this host and for its peers
 //! ```
 #![forbid(unsafe_code)]
 
 mod capture;
 mod classify;
 mod fdb;
+mod forward;
 mod fragment;
 mod groups;
 mod learn;
@@ -38,7 +38,6 @@ mod storm;
 mod suppress;
 mod tunnel;
 mod underlay;
-mod walk;
 
 pub use capture::captured_frames;
 pub use outcome::{Copy, Exit, Learned, Notice, Outcome};
@@ -48,19 +47,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Domain, HostView, Place, Scope};
+use bridge_model::compile::{BridgePortKey, Domain, HostView, Scope};
 use bridge_model::topology::{Ageing, LinkKey, StormControl, Topology};
 use bridge_model::types::{IndividualMac, InterfaceId, MacAddr, Name, VlanId};
 use wire::ethernet::Header;
 use wire::reserved as reserved_addresses;
 
-use classify::{Arrival, Entrance};
+use classify::{Arrival, Ingress};
 use fdb::Fdb;
 use fragment::{Fragments, Reassembled};
 use rewrite::Transit;
 use site::Site;
 use storm::{Direction, Kind, Storms};
-use suppress::Known;
+use suppress::KnownNeighbor;
 use tunnel::Decapsulated;
 use underlay::{Received, Side};
 
@@ -69,15 +68,15 @@ use underlay::{Received, Side};
 pub struct Oracle {
     site: Site,
     now: Duration,
-    /// By bridge and, if it is transparent, outer VID of the payload.
+    /// MAC tables by bridge and, for a transparent bridge, the payload's outer VID.
     bridges: BTreeMap<(Name, Option<VlanId>), Fdb>,
-    /// By gateway bridge and VID (or pair), with or without a link.
+    /// MAC tables by gateway bridge and VID (or QinQ pair), linked or not.
     gateways: BTreeMap<LinkKey, Fdb>,
     storms: Storms,
     fragments: Fragments,
-    /// MACs of bridges by address, for bridges that answer for them.
-    known: BTreeMap<(Name, IpAddr), Known>,
-    /// Of the last frame.
+    /// IP-to-MAC bindings of the bridges with ARP/ND suppression.
+    known: BTreeMap<(Name, IpAddr), KnownNeighbor>,
+    /// The notices caused by the last frame.
     notices: Vec<Notice>,
 }
 
@@ -96,8 +95,7 @@ impl Oracle {
         }
     }
 
-    /// A next hop on the underlay is resolved now, or is not any more. (Its address is unique in the
-    /// site, so it says by which link.)
+    /// Sets or clears the MAC of an underlay next hop. Its address is unique in the site, so it implies the link.
     pub fn set_neighbor(&mut self, next_hop: IpAddr, mac: Option<MacAddr>) {
         match mac {
             Some(mac) => self.site.neighbors.insert(next_hop, mac),
@@ -105,8 +103,8 @@ impl Oracle {
         };
     }
 
-    /// A MAC of a bridge with `neighborSuppression` has an address for sure (rules S5 to S8); as a
-    /// router or not, of IPv6. Every asker may be answered anew.
+    /// Binds an address to a MAC in a bridge with `neighborSuppression` (rules S5 to S8). `is_router` applies to IPv6.
+    /// Every requester may be answered again.
     pub fn set_known_neighbor(
         &mut self,
         bridge: &Name,
@@ -114,34 +112,34 @@ impl Oracle {
         mac: MacAddr,
         is_router: bool,
     ) {
-        let known = Known { mac, is_router, answered: BTreeMap::new() };
+        let known = KnownNeighbor { mac, is_router, answered: BTreeMap::new() };
         self.known.insert((bridge.clone(), address), known);
     }
 
-    /// The opposite of [`Self::set_known_neighbor`].
+    /// Removes a binding set by [`Self::set_known_neighbor`].
     pub fn forget_neighbor(&mut self, bridge: &Name, address: IpAddr) {
         self.known.remove(&(bridge.clone(), address));
     }
 
-    /// What happens to `frame`, which arrives on `interface` at `now`. Time never goes backwards.
+    /// Processes `frame`, received on `interface` at `now`, and returns its outcome. Time never goes backwards.
     pub fn frame(&mut self, now: Duration, interface: InterfaceId, frame: &[u8]) -> Outcome {
         self.tick(now);
         self.notices.clear();
         self.decide(interface, frame).unwrap_or_else(Outcome::Dropped)
     }
 
-    /// What the protocols are told of the last frame, ascending.
+    /// Returns the protocol notices caused by the last frame, sorted.
     pub fn notices(&self) -> &[Notice] {
         &self.notices
     }
 
     /// Sections 2 to 5, in order.
     fn decide(&mut self, interface: InterfaceId, frame: &[u8]) -> Result<Outcome, DropReason> {
-        // 2.1
+        // 2.1: the header must be complete.
         let header = Header::parse(frame).map_err(|_| DropReason::Malformed)?;
-        // 2.2
+        // 2.2: the source must be a unicast MAC.
         let source = IndividualMac::try_from(header.source).map_err(|_| DropReason::BadSource)?;
-        // 2.3
+        // 2.3: the port must exist and be up.
         let control = reserved_addresses::classify(frame, &header);
         let ports = self.site.ports(interface)?;
         if control.is_none()
@@ -150,10 +148,10 @@ impl Oracle {
             let transit = Transit::new(frame, header, popped);
             let received = match side {
                 Side::Wire(link) => self.site.receive(&link, &transit, popped)?,
-                Side::Kernel(link) => return Ok(self.site.leave_kernel(&link, &transit)),
+                Side::Kernel(link) => return Ok(self.site.send_from_kernel(&link, &transit)),
             };
             return match received {
-                Received::Inside(inner) => self.inside(*inner),
+                Received::Decapsulated(inner) => self.forward_inner(*inner),
                 Received::Fragment(to_kernel) => self.fragment(interface, frame, to_kernel),
                 Received::Done(outcome, notices) => {
                     self.notices = notices;
@@ -162,24 +160,24 @@ impl Oracle {
             };
         }
         self.site.check_admin(ports, &header, control.is_some())?;
-        // 2.4
+        // 2.4: reserved destinations.
         if let Some(class) = control {
             return Ok(self.site.reserved(ports, class, header, frame));
         }
-        // 2.5 and 3
+        // 2.5 and 3: classification.
         let arrival = self.site.classify(ports, &header)?;
-        // 2.6: only of a frame that belongs somewhere, so that one that goes nowhere spends nothing.
+        // 2.6: storm control runs after classification, so that an unclassified frame spends no token.
         if let Some(kind) = Kind::of_group(header.destination) {
             let at = arrival.port_and_vid();
             self.storms.admit(self.now, at, &arrival.storm, (Direction::In, kind))?;
         }
-        // 4
+        // 4: learning and forwarding.
         self.learn(&arrival, source)?;
         let transit = Transit::new(frame, header, arrival.popped);
         self.forward(&arrival, &transit)
     }
 
-    /// U6 and U14. A packet that is whole again arrives as if it had never been cut.
+    /// U6 and U14: handles a fragment. A reassembled packet is processed as if it had arrived whole.
     fn fragment(
         &mut self,
         interface: InterfaceId,
@@ -193,18 +191,18 @@ impl Oracle {
         }
     }
 
-    /// How many incomplete packets were given up since the last call (rule U14).
+    /// Returns the number of incomplete packets dropped since the last call (rule U14).
     pub fn take_given_up(&mut self) -> usize {
         std::mem::take(&mut self.fragments.given_up)
     }
 
     /// U12: section 4 for a frame that came out of a tunnel.
-    fn inside(&mut self, inner: Decapsulated) -> Result<Outcome, DropReason> {
+    fn forward_inner(&mut self, inner: Decapsulated) -> Result<Outcome, DropReason> {
         let arrival = Arrival {
             domain: self.site.domain_of(&inner.bridge),
             payload_vid: inner.payload_vid,
-            place: inner.place,
-            entrance: Entrance::Tunnel(inner.port, inner.mark),
+            bridge_port: inner.bridge_port,
+            ingress: Ingress::Tunnel(inner.port, inner.mark),
             popped: 0,
             storm: StormControl::OFF,
         };
@@ -220,8 +218,8 @@ impl Oracle {
         let mut learned = Vec::new();
         for ((owner, domain_vid), table) in self.domain_tables() {
             for (mac, entry) in table.iter() {
-                let Some(port) = self.site.port_of(&entry.place) else { continue };
-                let key = self.site.link_key(&entry.place);
+                let Some(port) = self.site.port_of(&entry.bridge_port) else { continue };
+                let key = self.site.link_key(&entry.bridge_port);
                 let key = key.filter(|_| self.site.topology.trunks.contains_key(&port));
                 let vid = key.map(|key| (key.vid, key.inner_vid));
                 learned.push(Learned { owner: owner.clone(), domain_vid, mac, port, vid });
@@ -231,8 +229,8 @@ impl Oracle {
         learned
     }
 
-    /// The table of each learning domain, once: a bridge's own, and a gateway bridge's for VIDs
-    /// without a link. The tables for linked VIDs repeat what the bridge knows.
+    /// Returns each learning domain's table once: those of bridges, and those of gateway bridges for unlinked VIDs. The
+    /// tables of linked VIDs duplicate their bridge's.
     fn domain_tables(&self) -> impl Iterator<Item = ((&Name, Option<VlanId>), &Fdb)> {
         let bridges = self.bridges.iter().map(|((bridge, vid), table)| ((bridge, *vid), table));
         let transit = self
@@ -243,7 +241,7 @@ impl Oracle {
         bridges.chain(transit)
     }
 
-    /// Lets time pass until `now`, and forgets what has become too old.
+    /// Advances the time to `now`, and expires old entries and fragments.
     pub fn tick(&mut self, now: Duration) {
         self.now = self.now.max(now);
         let now = self.now;
@@ -262,10 +260,10 @@ impl Oracle {
         }
     }
 
-    /// Forgets what was learned in `scope`.
+    /// Removes the learned entries in `scope`.
     pub fn flush(&mut self, scope: &Scope) {
         let topology = self.site.topology.clone();
-        self.retain(|domain, place| !scope.covers(&topology, domain, place));
+        self.retain(|domain, bridge_port| !scope.covers(&topology, domain, bridge_port));
     }
 
     /// Forgets one learned MAC of a bridge.
@@ -281,26 +279,26 @@ impl Oracle {
         }
     }
 
-    /// Continues with another topology or other links. What was learned stays where its bridge port is as
-    /// before: usable, in the same domain, bound to the same interface, and learning.
+    /// Applies a new topology or link state. A learned entry stays if its bridge port is unchanged: usable, in the same
+    /// domain, bound to the same interface, and learning.
     pub fn reconfigure(&mut self, topology: Topology, view: HostView) {
         let neighbors = self.site.neighbors.clone();
         let old = std::mem::replace(&mut self.site, Site { topology, view, neighbors });
         let site = self.site.clone();
         self.bridges.retain(|(name, _), _| site.domain_of(name) == old.domain_of(name));
         self.gateways.retain(|key, _| site.domain_behind(key) == old.domain_behind(key));
-        self.retain(|domain, place| {
-            site.places(domain).contains(place)
-                && site.binding(place) == old.binding(place)
-                && site.learns(domain, place)
+        self.retain(|domain, bridge_port| {
+            site.bridge_ports(domain).contains(bridge_port)
+                && site.binding(bridge_port) == old.binding(bridge_port)
+                && site.learns(domain, bridge_port)
         });
-        // Static entries win over what was learned before them.
+        // Static entries replace learned ones.
         for key in site.topology.static_macs.keys() {
-            if self.static_place(&key.bridge, key.payload_vid, key.mac).is_some() {
+            if self.static_port(&key.bridge, key.payload_vid, key.mac).is_some() {
                 self.forget(&key.bridge, key.payload_vid, key.mac);
             }
         }
-        // A new link opens a table that knows what its bridge knows.
+        // The table of a new VLAN link starts as a copy of its bridge's.
         let links = site.topology.vlan_links.values();
         for link in links.filter(|link| site.is_attached(&link.key)) {
             let known = self.bridges.get(&(link.bridge.clone(), None)).cloned().unwrap_or_default();
@@ -309,15 +307,15 @@ impl Oracle {
         self.storms.retain(|port| site.storm_control(port));
     }
 
-    /// Keeps the learned entries that `keeps` says, in all tables.
-    fn retain(&mut self, keeps: impl Fn(&Domain, &Place) -> bool) {
+    /// Keeps only the learned entries for which `keeps` is true, in all tables.
+    fn retain(&mut self, keeps: impl Fn(&Domain, &BridgePortKey) -> bool) {
         for ((bridge, _), table) in &mut self.bridges {
             let domain = self.site.domain_of(bridge);
-            table.retain(|place| keeps(&domain, place));
+            table.retain(|bridge_port| keeps(&domain, bridge_port));
         }
         for (key, table) in &mut self.gateways {
             let domain = self.site.domain_behind(key);
-            table.retain(|place| keeps(&domain, place));
+            table.retain(|bridge_port| keeps(&domain, bridge_port));
         }
     }
 }

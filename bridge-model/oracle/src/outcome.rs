@@ -1,85 +1,83 @@
-//! What becomes of a frame.
+//! The outcomes that the oracle predicts for a frame.
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::types::{IndividualMac, InterfaceId, Name, VlanId};
 
-/// One copy that leaves.
+/// One transmitted copy of a frame.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Copy {
-    /// The device that sends it.
+    /// The egress interface.
     pub interface: InterfaceId,
-    /// The frame as it stands on the wire, without frame check sequence.
+    /// The frame as on the wire, without the FCS.
     pub bytes: Vec<u8>,
 }
 
-/// Where a copy should have left.
+/// The intended egress of a dropped copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exit {
-    /// By a device.
+    /// A local interface.
     Interface(InterfaceId),
-    /// In a tunnel: the host or the tunnel object at its other end.
+    /// A tunnel, named by the remote host or tunnel object.
     Peer(Name),
 }
 
-/// What becomes of a frame. A frame that floods may in part be sent and in part be refused.
+/// The outcome of a frame. Some copies of a flooded frame may be sent and others dropped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is forwarded, flooded or relayed: at least two copies were tried, or one that was sent.
+    /// The frame is forwarded, flooded or relayed: one copy was sent, or at least two were attempted.
     Sent {
-        /// The copies that leave, ascending.
+        /// The sent copies, sorted.
         copies: Vec<Copy>,
-        /// The copies that were tried and dropped on the way out, ascending.
+        /// The copies dropped on egress, sorted.
         refused: Vec<(Exit, DropReason)>,
     },
-    /// It asked for an address that is known. It is consumed
-    /// ([`PuntReason::NeighborSuppressed`]), and this answer, a frame of our own, leaves by the bridge port
-    /// that the question came in by, or is refused there.
+    /// The frame is an ARP/ND request for a known address. It is consumed ([`PuntReason::NeighborSuppressed`]), and
+    /// this reply is sent on its ingress bridge port, or dropped there.
     Answered(Result<Copy, DropReason>),
-    /// The control plane takes it.
+    /// The frame is punted to the control plane.
     Consumed(PuntReason),
-    /// It goes nowhere.
     Dropped(DropReason),
 }
 
-/// What the protocols of this host are told of a frame beside what becomes of it.
+/// A notification to this host's protocols, in addition to a frame's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Notice {
-    /// A copy of a frame to one MAC was refused as `mtu_exceeded`: the sender may be told that
-    /// layer 3 packets of this many bytes pass. One for each such copy.
+    /// A unicast copy was dropped as `mtu_exceeded`, and its sender may be notified of the layer 3 MTU. There is one
+    /// notice per such copy.
     TooBig {
-        /// In bytes.
+        /// The layer 3 MTU in bytes.
         mtu: u16,
     },
-    /// The frame went to the kernel, and a copy of it is for our own protocol.
+    /// The frame went to the kernel, and this protocol gets a copy.
     Copied(PuntReason),
 }
 
-/// The copies of one frame, while they are tried.
+/// Collects the sent and dropped copies of one frame.
 #[derive(Debug, Default)]
-pub(super) struct Leaving {
+pub(super) struct EgressCopies {
     copies: Vec<Copy>,
     refused: Vec<(Exit, DropReason)>,
     notices: Vec<Notice>,
 }
 
-impl Leaving {
-    /// One copy was tried.
+impl EgressCopies {
+    /// Records the result of one attempted copy.
     pub(super) fn push(&mut self, tried: Result<Copy, Refused>) {
         match tried {
             Ok(copy) => self.copies.push(copy),
-            Err(Refused { exit, reason, told }) => {
+            Err(Refused { exit, reason, reported_mtu }) => {
                 self.refused.push((exit, reason));
-                self.notices.extend(told.map(|mtu| Notice::TooBig { mtu }));
+                self.notices.extend(reported_mtu.map(|mtu| Notice::TooBig { mtu }));
             }
         }
     }
 
-    /// Nothing was tried.
+    /// Whether no copy was attempted.
     pub(super) fn is_empty(&self) -> bool {
         self.copies.is_empty() && self.refused.is_empty()
     }
 
-    /// What became of the frame, and what the protocols are told.
+    /// Returns the frame's outcome and its protocol notices.
     pub(super) fn finish(mut self) -> (Outcome, Vec<Notice>) {
         self.copies.sort();
         self.refused.sort();
@@ -92,17 +90,17 @@ impl Leaving {
     }
 }
 
-/// A copy that does not leave.
+/// A copy dropped on egress.
 #[derive(Debug)]
 pub(super) struct Refused {
     pub(super) exit: Exit,
     pub(super) reason: DropReason,
-    /// The sender may be told that packets of this many bytes pass.
-    pub(super) told: Option<u16>,
+    /// The layer 3 MTU that may be reported to the sender, in bytes.
+    pub(super) reported_mtu: Option<u16>,
 }
 
 impl Outcome {
-    /// The copies that leave.
+    /// Returns the sent copies.
     pub fn copies(&self) -> &[Copy] {
         match self {
             Self::Sent { copies, .. } => copies,
@@ -111,7 +109,7 @@ impl Outcome {
         }
     }
 
-    /// The reasons of every dropped buffer, one each: what drop counters count.
+    /// Returns one drop reason per dropped buffer, as the drop counters count them.
     pub fn drops(&self) -> Vec<DropReason> {
         match self {
             Self::Sent { refused, .. } => refused.iter().map(|(_, reason)| *reason).collect(),
@@ -120,7 +118,7 @@ impl Outcome {
         }
     }
 
-    /// The protocol that the frame ended with.
+    /// Returns the punt reason, if the frame was consumed.
     pub fn consumed(&self) -> Option<PuntReason> {
         match self {
             Self::Consumed(reason) => Some(*reason),
@@ -135,11 +133,10 @@ impl Outcome {
 pub struct Learned {
     /// The bridge; the gateway bridge, for a VID that passes from trunk to trunk without a link.
     pub owner: Name,
-    /// Of a transparent bridge, the outer VID of the payload; of a transit VID, the VID.
+    /// The payload's outer VID for a transparent bridge, or the VID of a transit domain.
     pub domain_vid: Option<VlanId>,
-    /// The MAC.
     pub mac: IndividualMac,
-    /// The bridge port it is behind; [`Name::of_peer`] of a host or tunnel.
+    /// The port that the MAC is learned on; [`Name::of_peer`] for a host or tunnel.
     pub port: Name,
     /// The VID and inner VID on a trunk.
     pub vid: Option<(VlanId, Option<VlanId>)>,

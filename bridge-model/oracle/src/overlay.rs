@@ -1,10 +1,9 @@
-//! Who is at the other end of tunnels, by which paths, and what they have to do with a bridge:
-//! questions to the topology, answered by looking.
+//! Topology queries about tunnels: the peers, the paths to them, and their bridges. Nothing is precomputed.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
 
-use bridge_model::compile::{InterfaceView, Link, Place};
+use bridge_model::compile::{BridgePortKey, InterfaceView, Link};
 use bridge_model::topology::{
     Bridge, Host, IpFamily, LinkKey, Route, Tunnel, TunnelKind, TunnelZone, UdpChecksum,
     UnderlayLink,
@@ -19,32 +18,32 @@ use super::site::Site;
 /// The far end of a tunnel: another host of a zone, or an external VTEP.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Peer<'a> {
-    /// The host or the tunnel.
+    /// The name of the host or tunnel.
     pub(super) name: &'a Name,
-    /// How frames are wrapped.
+    /// The zone, which defines the encapsulation.
     pub(super) zone: &'a TunnelZone,
-    /// Our address.
+    /// The local tunnel address.
     pub(super) local: IpAddr,
-    /// Its address.
+    /// The remote tunnel address.
     pub(super) remote: IpAddr,
-    /// The object of an external VTEP.
+    /// The tunnel object, for an external VTEP.
     tunnel: Option<&'a Tunnel>,
-    /// Its one link, if it stands for a flood group.
+    /// The link of a flood group, if this peer represents one.
     pub(super) group_link: Option<Underlay<'a>>,
 }
 
 impl Peer<'_> {
-    /// The port by which it is reached.
-    pub(super) fn place(&self) -> Place {
-        Place::Peer(Name::of_peer(self.name))
+    /// Returns the peer's bridge port.
+    pub(super) fn bridge_port(&self) -> BridgePortKey {
+        BridgePortKey::Peer(Name::of_peer(self.name))
     }
 
-    /// Whether it is a host of this site.
+    /// Whether the peer is a host of this site.
     pub(super) fn is_host(&self) -> bool {
         self.tunnel.is_none()
     }
 
-    /// Whether it is watched.
+    /// Whether the peer has a BFD session.
     pub(super) fn has_bfd(&self) -> bool {
         self.tunnel.map_or(self.zone.bfd, |tunnel| tunnel.bfd).is_some()
     }
@@ -68,13 +67,13 @@ impl Peer<'_> {
     }
 }
 
-/// An underlay link whose interface is there.
+/// An underlay link whose interface exists.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Underlay<'a> {
     pub(super) link: &'a UnderlayLink,
     pub(super) interface: InterfaceId,
     pub(super) view: &'a InterfaceView,
-    /// Where everything goes that is not ours, if that interface is there.
+    /// The kernel interface that gets all other traffic, if it exists.
     pub(super) kernel: Option<InterfaceId>,
 }
 
@@ -124,25 +123,29 @@ impl Site {
         peers
     }
 
-    /// The peer by which a bridge port is reached: that it stands for, or a host that forwards a segment.
-    pub(super) fn peer_at(&self, place: &Place) -> Option<Peer<'_>> {
-        match place {
-            Place::Peer(_) => self.peers().into_iter().find(|peer| peer.place() == *place),
-            Place::Segment { gateway_bridge, vid, inner_vid } => {
+    /// Returns the peer through which a bridge port is reached: the peer itself, or a host that forwards the segment.
+    pub(super) fn peer_at(&self, bridge_port: &BridgePortKey) -> Option<Peer<'_>> {
+        match bridge_port {
+            BridgePortKey::Peer(_) => {
+                self.peers().into_iter().find(|peer| peer.bridge_port() == *bridge_port)
+            }
+            BridgePortKey::Segment { gateway_bridge, vid, inner_vid } => {
                 let (gateway_bridge, vid, inner_vid) = (gateway_bridge.clone(), *vid, *inner_vid);
                 let key = LinkKey { gateway_bridge, vid, inner_vid };
-                if !self.trunk_places(&key).is_empty() {
+                if !self.trunk_bridge_ports(&key).is_empty() {
                     return None;
                 }
                 let sharing = self.topology.hosts.keys().filter(|host| self.shares(host, &key));
                 let mut hosts = self.receivers(&key).into_iter().chain(sharing);
                 let peers = self.peers();
-                let is_it = |peer: &&Peer<'_>, host| peer.is_host() && peer.name == host;
+                let is_match = |peer: &&Peer<'_>, host| peer.is_host() && peer.name == host;
                 let find =
-                    |host| peers.iter().find(|peer| is_it(peer, host) && !self.is_down(peer));
+                    |host| peers.iter().find(|peer| is_match(peer, host) && !self.is_down(peer));
                 hosts.find_map(find).copied()
             }
-            Place::Access(_) | Place::Trunk { .. } | Place::Standby(..) => None,
+            BridgePortKey::Access(_) | BridgePortKey::Trunk { .. } | BridgePortKey::Standby(..) => {
+                None
+            }
         }
     }
 
@@ -166,13 +169,13 @@ impl Site {
     }
 
     /// Whether an address on the underlay is one of this host: of a link, or a tunnel endpoint's.
-    pub(super) fn is_ours(&self, address: IpAddr) -> bool {
+    pub(super) fn is_local_address(&self, address: IpAddr) -> bool {
         let is_vtep = self.host().is_some_and(|host| host.vtep.addresses().any(|a| a == address));
         is_vtep
             || self.underlay().iter().any(|u| u.link.addresses.iter().any(|a| a.addr() == address))
     }
 
-    /// The UDP ports at which VXLAN is expected.
+    /// Whether VXLAN is expected on this UDP port.
     pub(super) fn expects_vxlan(&self, port: u16) -> bool {
         self.topology.tunnel_zones.values().any(|zone| {
             zone.kind == TunnelKind::Vxlan
@@ -181,9 +184,8 @@ impl Site {
         })
     }
 
-    /// The paths to an address, among which flows are spread. What is on a link needs no router;
-    /// otherwise the most specific route decides that has a next hop on a link. A link without
-    /// carrier is none.
+    /// Returns the ECMP paths to an address. An on-link address needs no router; otherwise the most specific route with
+    /// an on-link next hop wins. Links without carrier are ignored.
     pub(super) fn paths(&self, to: IpAddr) -> Vec<Path<'_>> {
         if let Some(link) = self.link_towards(to) {
             return vec![Path { link, next_hop: to }];
@@ -204,8 +206,7 @@ impl Site {
         Vec::new()
     }
 
-    /// The link with carrier that an address is on: of several that with the longest prefix, of these
-    /// the first.
+    /// Returns the link with carrier that an address is on: the one with the longest prefix, and the first on a tie.
     fn link_towards(&self, address: IpAddr) -> Option<Underlay<'_>> {
         let mut best: Option<(u8, Underlay<'_>)> = None;
         for link in self.underlay().into_iter().filter(|link| link.view.link == Link::Up) {
@@ -223,7 +224,7 @@ impl Site {
         Some(self.path_mtu(peer)?.saturating_sub(peer.overhead()))
     }
 
-    /// The same of outer IP packets.
+    /// Returns the path MTU to a peer for outer IP packets, in bytes; `None` without a path.
     pub(super) fn path_mtu(&self, peer: &Peer<'_>) -> Option<usize> {
         if let Some(link) = peer.group_link {
             return Some(link.view.mtu.into());
@@ -234,8 +235,8 @@ impl Site {
         Some(usize::from(mtu.min(probed)))
     }
 
-    /// The peers that have to do with a bridge. None, if the bridge is down, is on no wire, or has no
-    /// business on this host.
+    /// Returns the peers that take part in a bridge. There are none if the bridge is down, has no VNI, or is not
+    /// present on this host.
     pub(super) fn peers_in(&self, bridge: &Bridge) -> Vec<Peer<'_>> {
         if !bridge.admin.is_up() || bridge.vni.is_none() || !self.is_here(&bridge.name) {
             return Vec::new();
@@ -248,8 +249,8 @@ impl Site {
         peers.filter(|peer| !self.is_down(peer) && takes_part(peer)).collect()
     }
 
-    /// Whether a host can send frames of a bridge to somebody: by an access port, or by a trunk that
-    /// it is the DF for (rules F5 and F8), if only what is for one MAC.
+    /// Whether a host can deliver frames of a bridge, at least unicast: by an access port, or by a trunk that it is the
+    /// DF for (rules F5 and F8).
     fn has_exit(&self, host: &Name, bridge: &Name) -> bool {
         let by_access = self.topology.access_ports.values().any(|port| {
             let is_there = port.binding.as_ref().is_some_and(|binding| binding.host == *host);
@@ -283,6 +284,6 @@ impl Site {
     pub(super) fn tunnel_mtu(&self, bridge: &Bridge) -> Option<usize> {
         let peers = self.peers_in(bridge);
         let longest = peers.iter().filter_map(|peer| self.max_frame(peer)).min();
-        longest.map(|octets| octets.saturating_sub(HEADER_LEN))
+        longest.map(|len| len.saturating_sub(HEADER_LEN))
     }
 }

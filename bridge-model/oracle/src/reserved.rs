@@ -1,4 +1,4 @@
-//! Section 5: destinations that are addressed to bridges.
+//! Section 5: reserved destination MACs, which address the bridge itself.
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::topology::{RedundancyMode, ReservedPolicy, TrunkPort};
@@ -6,12 +6,12 @@ use bridge_model::types::{MacAddr, VlanId};
 use wire::ethernet::Header;
 use wire::reserved::ReservedClass::{self, LinkLocal, Probe, Pvst, Registration, Vendor};
 
-use super::outcome::{Leaving, Outcome};
+use super::outcome::{EgressCopies, Outcome};
 use super::rewrite::Transit;
 use super::site::{Ports, Site};
 
 impl Site {
-    /// The fate of a frame to a reserved destination.
+    /// Returns the outcome of a frame to a reserved destination.
     pub(super) fn reserved(
         &self,
         ports: Ports<'_>,
@@ -21,7 +21,7 @@ impl Site {
     ) -> Outcome {
         let Some(trunk) = ports.trunk else {
             return match class {
-                // An interface of the underlay alone leads to a switch of the fabric.
+                // An underlay-only interface connects to a fabric switch, so its LLDP is consumed.
                 LinkLocal(0xe) if ports.is_underlay_only() => Outcome::Consumed(PuntReason::Lldp),
                 LinkLocal(0x0 | 0x8) | Pvst if ports.access.is_some() => {
                     Outcome::Dropped(DropReason::BpduOnAccess)
@@ -56,27 +56,27 @@ impl Site {
             .is_some_and(|gateway| gateway.reserved.get(&address) == Some(&ReservedPolicy::Pass))
     }
 
-    /// To the other trunks of the gateway bridge, byte for byte; with a VID, to those that carry it.
+    /// Relays a frame unchanged to the other trunks of the gateway bridge, or to those that carry its VID.
     fn relay(&self, from: &TrunkPort, header: Header, frame: &[u8]) -> Outcome {
         let carries = |trunk: &TrunkPort| match header.outer_vid_raw() {
             None | Some(0) => true,
             Some(raw) => VlanId::new(raw).is_ok_and(|vid| self.carries(trunk, vid)),
         };
         let transit = Transit::unchanged(frame, header);
-        let mut leaving = Leaving::default();
+        let mut egress = EgressCopies::default();
         for trunk in self.topology.trunks.values() {
             let is_other = trunk.gateway_bridge == from.gateway_bridge && trunk.name != from.name;
             if !is_other || !self.trunk_is_up(trunk) || !carries(trunk) {
                 continue;
             }
             if let Some(interface) = self.egress_interface(trunk) {
-                leaving.push(self.send(&transit, interface, &[]));
+                egress.push(self.send(&transit, interface, &[]));
             }
         }
-        if leaving.is_empty() {
+        if egress.is_empty() {
             return Outcome::Dropped(DropReason::BpduNoRelay);
         }
-        // To groups only, so nobody is told that a frame was too long.
-        leaving.finish().0
+        // Relayed frames are multicast, so there are no MTU notices.
+        egress.finish().0
     }
 }

@@ -1,32 +1,32 @@
-//! How a frame looks when it leaves.
+//! Builds the egress form of a frame: tags, padding and the MTU check.
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::{Priority, VlanTag};
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, Header, MAX_TAGS, MIN_FRAME_LEN, TAG_LEN};
 
-/// A frame on its way through: how many tags were taken off it, and the priority to give new ones.
+/// A frame being forwarded, with the number of popped tags and the priority for pushed tags.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transit<'a> {
     pub(super) frame: &'a [u8],
     pub(super) header: Header,
     popped: usize,
-    /// PCP and DEI of the tag it arrived with, a priority tag included.
+    /// PCP and DEI of the ingress tag, including a priority tag.
     priority: Priority,
 }
 
 impl<'a> Transit<'a> {
-    /// A frame that lost its first `popped` tags.
+    /// Wraps a frame whose first `popped` tags are popped.
     pub(super) fn new(frame: &'a [u8], header: Header, popped: usize) -> Self {
         let priority = header.outer.map(VlanTag::priority).unwrap_or_default();
         Self { frame, header, popped, priority }
     }
 
-    /// A frame that leaves exactly as it came.
+    /// Wraps a frame that keeps all its tags.
     pub(super) fn unchanged(frame: &'a [u8], header: Header) -> Self {
         Self::new(frame, header, 0)
     }
 
-    /// The same frame with another priority than that of its outer tag.
+    /// Overrides the priority taken from the outer tag.
     pub(super) fn with_priority(self, priority: Priority) -> Self {
         Self { priority, ..self }
     }
@@ -36,19 +36,18 @@ impl<'a> Transit<'a> {
         self.priority
     }
 
-    /// How many tags are left, of those that count as tags.
+    /// Returns the number of parsed tags that are not popped.
     pub(super) fn tags_kept(&self) -> usize {
         self.header.tag_count() - self.popped
     }
 
-    /// The frame as its bridge sees it: without the tags that were taken off, and padded if it became
-    /// too short by that.
-    pub(super) fn inside(&self) -> Vec<u8> {
+    /// Returns the frame without its popped tags, padded if that made it too short.
+    pub(super) fn untagged(&self) -> Vec<u8> {
         self.with_tags(&[])
     }
 
-    /// The frame with `push` in front, for a link that takes layer 3 packets of `mtu` bytes.
-    pub(super) fn leave(&self, push: &[VlanTag], mtu: u16) -> Result<Vec<u8>, DropReason> {
+    /// Returns the frame with the tags in `push`, or an error if it exceeds the layer 3 `mtu`.
+    pub(super) fn for_egress(&self, push: &[VlanTag], mtu: u16) -> Result<Vec<u8>, DropReason> {
         let bytes = self.with_tags(push);
         let tags = (push.len() + self.tags_kept()).min(MAX_TAGS);
         if bytes.len() > HEADER_LEN + tags * TAG_LEN + usize::from(mtu) {

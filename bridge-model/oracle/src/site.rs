@@ -1,10 +1,10 @@
-//! Who is where on this host: questions to the topology, answered by looking.
+//! Topology queries about this host's ports and bridge ports. Nothing is precomputed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Domain, HostView, Link, Place};
+use bridge_model::compile::{BridgePortKey, Domain, HostView, Link};
 use bridge_model::election;
 use bridge_model::topology::{
     AccessPort, Binding, Bridge, GatewayBridge, LinkKey, RedundancyMode, StaticMac, StormControl,
@@ -14,7 +14,7 @@ use bridge_model::types::{InterfaceId, MacAddr, Name, VlanId};
 
 use super::overlay::Peer;
 
-/// A topology and the host it is looked at from.
+/// A topology as seen from one host.
 #[derive(Clone, Debug)]
 pub(super) struct Site {
     pub(super) topology: Topology,
@@ -23,16 +23,16 @@ pub(super) struct Site {
     pub(super) neighbors: BTreeMap<IpAddr, MacAddr>,
 }
 
-/// What is on one interface: at least one of these.
+/// The ports on one interface. At least one is present.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ports<'a> {
     pub(super) trunk: Option<&'a TrunkPort>,
     pub(super) access: Option<&'a AccessPort>,
-    /// An underlay link.
+    /// The interface has an underlay link.
     pub(super) underlay: bool,
 }
 
-/// What a bridge port is bound to.
+/// The interface or peer address that a bridge port is bound to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum BoundTo {
     Interface(Binding),
@@ -52,7 +52,7 @@ impl Site {
         let here = Binding { host: self.view.host.clone(), interface: view.name.clone() };
         let topology = &self.topology;
         let trunk = topology.trunk_on(&here);
-        // Whether a link of a LAG is used is for LACP to say.
+        // LACP, not the carrier, decides whether a LAG member is used.
         if view.link == Link::Down && trunk.is_none_or(|trunk| trunk.binding().is_some()) {
             return Err(DropReason::RxLinkDown);
         }
@@ -83,13 +83,13 @@ impl Site {
         access.admin.is_up() && self.bridge(&access.bridge).is_some_and(|b| b.admin.is_up())
     }
 
-    /// The interface of this host that a binding means, if it is there and has carrier.
-    pub(super) fn live(&self, binding: Option<&Binding>) -> Option<InterfaceId> {
+    /// Returns the local interface of a binding, if it exists and has carrier.
+    pub(super) fn interface_if_up(&self, binding: Option<&Binding>) -> Option<InterfaceId> {
         let id = self.local(binding)?;
         (self.view.interface(id)?.link == Link::Up).then_some(id)
     }
 
-    /// The interface of this host that a binding means, if it is there.
+    /// Returns the local interface of a binding, if it exists.
     pub(super) fn local(&self, binding: Option<&Binding>) -> Option<InterfaceId> {
         let binding = binding.filter(|binding| binding.host == self.view.host)?;
         self.view.interface_id(&binding.interface)
@@ -99,17 +99,17 @@ impl Site {
         self.trunk_is_up(trunk) && self.egress_interface(trunk).is_some()
     }
 
-    /// The interface here that carries a trunk, alone or with others.
+    /// Returns the local interface of a trunk, or its first local LAG member.
     pub(super) fn link_here(&self, trunk: &TrunkPort) -> Option<InterfaceId> {
         let mut links = self.topology.links_of_trunk(trunk).iter();
         links.find_map(|link| self.local(Some(link)))
     }
 
-    /// What frames leave a trunk by, if they can: of a LAG one link stands for all.
+    /// Returns the egress interface of a trunk that can send. One member represents a whole LAG.
     pub(super) fn egress_interface(&self, trunk: &TrunkPort) -> Option<InterfaceId> {
         match self.topology.lag_of_trunk(trunk) {
             _ if self.view.withdrawn_trunks.contains(&trunk.name) => None,
-            None => self.live(trunk.binding()),
+            None => self.interface_if_up(trunk.binding()),
             Some(lag) if self.view.lags_up.contains(&lag.name) => self.link_here(trunk),
             Some(_) => None,
         }
@@ -121,7 +121,7 @@ impl Site {
         links.map(|link| &link.host).collect::<BTreeSet<_>>().into_iter()
     }
 
-    /// Whether a host has a link of a LAG that several may forward a VLAN by.
+    /// Whether a host has a member in an MLAG that carries the VLAN.
     pub(super) fn shares(&self, host: &Name, key: &LinkKey) -> bool {
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);
         let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);
@@ -157,13 +157,12 @@ impl Site {
             .collect()
     }
 
-    /// The designated forwarder (DF) of the VID of a link (section 6); without leases no host
-    /// knows of another's carrier, which therefore does not count. In mode `lease` it is that of the one
-    /// trunk that is elected among all of the site that carry the VID; in mode `mlag` the host is elected
-    /// among those with links of such a trunk, and only what is flooded needs the DF role. In mode
-    /// `stp-transparent` one host is elected for all VIDs of the gateway bridge, since spanning tree frames
-    /// do not pass between hosts; what its trunks do not carry nobody forwards.
-    pub(super) fn holder(&self, key: &LinkKey) -> Option<&Name> {
+    /// Returns the designated forwarder (DF) of a link's VID (section 6). Without leases, hosts do not know each
+    /// other's carrier state, so it is ignored. In mode `lease`, the DF is the host of the trunk elected among all that
+    /// carry the VID. In mode `mlag`, it is elected among the hosts with links of such a trunk, and only flooding needs
+    /// the DF role. In mode `stp-transparent`, one host is elected for all VIDs of the gateway bridge, since BPDUs do
+    /// not pass between hosts; VIDs that its trunks do not carry are not forwarded.
+    pub(super) fn df_host(&self, key: &LinkKey) -> Option<&Name> {
         if let Some(hosts) = self.assigned(key) {
             return hosts.first().copied();
         }
@@ -191,7 +190,7 @@ impl Site {
                     vids.len()
                 };
                 let hosts = bound.iter().map(|(host, _)| (*host, vlans_of(host)));
-                let elected = election::host_of_tree(&gateway.name, hosts)?;
+                let elected = election::stp_forwarder(&gateway.name, hosts)?;
                 carriers.map(|(host, _)| *host).find(|host| *host == elected)
             }
             RedundancyMode::Lease => {
@@ -202,12 +201,12 @@ impl Site {
         }
     }
 
-    /// Those of [`Self::carriers`] that are the DF: within the DF host, the
-    /// election goes on among those that can be used.
+    /// Returns the [`Self::carriers`] that forward the VID. Within the DF host, a second election picks among the
+    /// usable trunks.
     pub(super) fn forwarders(&self, gateway: &GatewayBridge, key: &LinkKey) -> Vec<&TrunkPort> {
         let vid = key.vid;
         let carriers = self.carriers(&gateway.name, vid);
-        if gateway.mode != RedundancyMode::Mlag && self.holder(key) != Some(&self.view.host) {
+        if gateway.mode != RedundancyMode::Mlag && self.df_host(key) != Some(&self.view.host) {
             return Vec::new();
         }
         match gateway.mode {
@@ -236,29 +235,31 @@ impl Site {
     }
 
     /// Every bridge port that a domain can send to at present.
-    pub(super) fn places(&self, domain: &Domain) -> Vec<Place> {
-        let mut places = Vec::new();
+    pub(super) fn bridge_ports(&self, domain: &Domain) -> Vec<BridgePortKey> {
+        let mut bridge_ports = Vec::new();
         match domain {
             Domain::Bridge(name) | Domain::Transparent(name) => {
                 if self.domain_of(name) != *domain {
-                    return places;
+                    return bridge_ports;
                 }
                 for access in self.topology.access_ports.values().filter(|p| p.bridge == *name) {
-                    if self.access_is_up(access) && self.live(access.binding.as_ref()).is_some() {
-                        places.push(Place::Access(access.name.clone()));
+                    if self.access_is_up(access)
+                        && self.interface_if_up(access.binding.as_ref()).is_some()
+                    {
+                        bridge_ports.push(BridgePortKey::Access(access.name.clone()));
                     }
                 }
                 if self.bridge(name).is_some_and(|bridge| bridge.admin.is_up()) {
                     for link in self.links_to(name) {
-                        places.extend(self.trunk_places(&link.key));
-                        let segment = Place::segment(&link.key);
-                        if self.is_distant(name, &segment) {
-                            places.push(segment);
+                        bridge_ports.extend(self.trunk_bridge_ports(&link.key));
+                        let segment = BridgePortKey::segment(&link.key);
+                        if self.is_remote_segment(name, &segment) {
+                            bridge_ports.push(segment);
                         }
                     }
                 }
                 if let Some(bridge) = self.bridge(name) {
-                    places.extend(self.peers_in(bridge).iter().map(Peer::place));
+                    bridge_ports.extend(self.peers_in(bridge).iter().map(Peer::bridge_port));
                 }
             }
             Domain::Transit(gateway, vid) => {
@@ -266,18 +267,18 @@ impl Site {
                     let gateway_bridge = gateway.clone();
                     let key = LinkKey { gateway_bridge, vid: *vid, inner_vid: None };
                     let trunks = self.carriers(gateway, *vid).into_iter();
-                    places.extend(trunks.map(|trunk| self.trunk_place(trunk, &key)));
+                    bridge_ports.extend(trunks.map(|trunk| self.trunk_bridge_port(trunk, &key)));
                 }
             }
         }
-        places
+        bridge_ports
     }
 
-    /// Whether the VID of a link meets its bridge on this host. Where data transits and another host has
-    /// the DF role, it passes from trunk to trunk as one without a link does.
+    /// Whether a link's VID is attached to its bridge on this host. With transit, while another host is the DF, it
+    /// passes from trunk to trunk like an unlinked VID.
     pub(super) fn is_attached(&self, key: &LinkKey) -> bool {
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);
-        !gateway.is_some_and(GatewayBridge::transits) || self.holder(key) == Some(&self.view.host)
+        !gateway.is_some_and(GatewayBridge::transits) || self.df_host(key) == Some(&self.view.host)
     }
 
     /// Whether a VID passes from trunk to trunk on this host and meets no bridge.
@@ -288,7 +289,7 @@ impl Site {
             && !links.any(|link| self.is_attached(&link.key))
     }
 
-    /// The learning domain of a VID of a gateway bridge, or a pair.
+    /// Returns the learning domain of a gateway bridge's VID or QinQ pair.
     pub(super) fn domain_behind(&self, key: &LinkKey) -> Domain {
         match self.topology.vlan_links.get(key).filter(|link| self.is_attached(&link.key)) {
             Some(link) => self.domain_of(&link.bridge),
@@ -297,101 +298,102 @@ impl Site {
     }
 
     /// The trunks that forward the frames of a link, as bridge ports.
-    pub(super) fn trunk_places(&self, key: &LinkKey) -> Vec<Place> {
+    pub(super) fn trunk_bridge_ports(&self, key: &LinkKey) -> Vec<BridgePortKey> {
         let Some(gateway) = self.topology.gateway_bridges.get(&key.gateway_bridge) else {
             return Vec::new();
         };
         let forwarders = self.forwarders(gateway, key);
-        forwarders.into_iter().map(|trunk| self.trunk_place(trunk, key)).collect()
+        forwarders.into_iter().map(|trunk| self.trunk_bridge_port(trunk, key)).collect()
     }
 
-    /// What is behind a VID of a trunk that forwards it.
-    pub(super) fn trunk_place(&self, trunk: &TrunkPort, key: &LinkKey) -> Place {
+    /// Returns the bridge port for a VID of a trunk that forwards it.
+    pub(super) fn trunk_bridge_port(&self, trunk: &TrunkPort, key: &LinkKey) -> BridgePortKey {
         if self.gateway_of(trunk).is_some_and(GatewayBridge::has_segments) {
-            return Place::segment(key);
+            return BridgePortKey::segment(key);
         }
-        Place::Trunk { trunk: trunk.name.clone(), vid: key.vid, inner_vid: key.inner_vid }
+        BridgePortKey::Trunk { trunk: trunk.name.clone(), vid: key.vid, inner_vid: key.inner_vid }
     }
 
-    /// Whether what is flooded goes to a bridge port. To a segment that another host forwards it does not: that
-    /// host is a bridge port of its own. Of hosts that share one, the DF sends it there.
-    pub(super) fn takes_floods(&self, place: &Place) -> bool {
-        let Place::Segment { .. } = place else { return true };
-        let Some(key) = self.link_key(place) else { return false };
-        !self.trunk_places(&key).is_empty() && self.holder(&key) == Some(&self.view.host)
+    /// Whether this host floods to a bridge port. It does not flood to a segment that another host forwards, since that
+    /// host is a bridge port of its own. On an MLAG only the DF floods.
+    pub(super) fn takes_floods(&self, bridge_port: &BridgePortKey) -> bool {
+        let BridgePortKey::Segment { .. } = bridge_port else { return true };
+        let Some(key) = self.link_key(bridge_port) else { return false };
+        !self.trunk_bridge_ports(&key).is_empty() && self.df_host(&key) == Some(&self.view.host)
     }
 
-    /// Whether a bridge port is a segment that MACs of a bridge here are reached in by another host.
-    pub(super) fn is_distant(&self, bridge: &Name, place: &Place) -> bool {
-        let Place::Segment { .. } = place else { return false };
-        self.link_key(place).is_some_and(|key| self.is_one_port(&key))
+    /// Whether a bridge port is a segment of a local bridge that is reached through another host.
+    pub(super) fn is_remote_segment(&self, bridge: &Name, bridge_port: &BridgePortKey) -> bool {
+        let BridgePortKey::Segment { .. } = bridge_port else { return false };
+        self.link_key(bridge_port).is_some_and(|key| self.is_one_port(&key))
             && self.bridge(bridge).is_some_and(|bridge| bridge.vni.is_some())
             && self.is_here(bridge)
-            && self.peer_at(place).is_some()
+            && self.peer_at(bridge_port).is_some()
     }
 
     /// The port by which a bridge port is reached.
-    pub(super) fn port_of(&self, place: &Place) -> Option<Name> {
-        if let Some(port) = place.port() {
+    pub(super) fn port_of(&self, bridge_port: &BridgePortKey) -> Option<Name> {
+        if let Some(port) = bridge_port.port() {
             return Some(port.clone());
         }
-        if let Some(peer) = self.peer_at(place) {
-            return peer.place().port().cloned();
+        if let Some(peer) = self.peer_at(bridge_port) {
+            return peer.bridge_port().port().cloned();
         }
-        self.trunk_to(place).map(|trunk| trunk.name.clone())
+        self.trunk_to(bridge_port).map(|trunk| trunk.name.clone())
     }
 
     /// The trunk of this host by which a bridge port is reached.
-    pub(super) fn trunk_to(&self, place: &Place) -> Option<&TrunkPort> {
-        if let Place::Trunk { trunk, .. } = place {
+    pub(super) fn trunk_to(&self, bridge_port: &BridgePortKey) -> Option<&TrunkPort> {
+        if let BridgePortKey::Trunk { trunk, .. } = bridge_port {
             return self.topology.trunks.get(trunk);
         }
-        let key = self.link_key(place)?;
+        let key = self.link_key(bridge_port)?;
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge)?;
         self.forwarders(gateway, &key).first().copied()
     }
 
-    /// What a bridge port is bound to: an interface, or the address of a peer. A segment is the same one whatever
-    /// leads to it.
-    pub(super) fn binding(&self, place: &Place) -> Option<BoundTo> {
-        let binding = match place {
-            Place::Access(port) => self.topology.access_ports.get(port)?.binding.as_ref(),
-            Place::Trunk { trunk, .. } => self.topology.trunks.get(trunk)?.binding(),
-            Place::Standby(..) => None,
-            Place::Peer(_) => return Some(BoundTo::Peer(self.peer_at(place)?.remote)),
-            Place::Segment { .. } => return None,
+    /// Returns the interface or peer address that a bridge port is bound to. A segment has no binding: it stays the
+    /// same whatever leads to it.
+    pub(super) fn binding(&self, bridge_port: &BridgePortKey) -> Option<BoundTo> {
+        let binding = match bridge_port {
+            BridgePortKey::Access(port) => self.topology.access_ports.get(port)?.binding.as_ref(),
+            BridgePortKey::Trunk { trunk, .. } => self.topology.trunks.get(trunk)?.binding(),
+            BridgePortKey::Standby(..) => None,
+            BridgePortKey::Peer(_) => {
+                return Some(BoundTo::Peer(self.peer_at(bridge_port)?.remote));
+            }
+            BridgePortKey::Segment { .. } => return None,
         };
         Some(BoundTo::Interface(binding?.clone()))
     }
 
-    /// Where a static MAC is located: behind a tunnel; behind the host of its access port, if that
-    /// is not this one; or where frames of its trunk's VLAN leave (rule F8), if anywhere. Of several
-    /// trunks that forward it here, only the one that it names will do.
-    pub(super) fn static_place(&self, entry: &StaticMac) -> Option<Place> {
+    /// Returns the bridge port of a static MAC: its tunnel, its access port or that port's host, or the egress of its
+    /// trunk's VLAN (rule F8), if any. If several local trunks forward the VLAN, only the named one qualifies.
+    pub(super) fn static_port(&self, entry: &StaticMac) -> Option<BridgePortKey> {
         let topology = &self.topology;
         let port = &entry.port;
         if topology.tunnels.contains_key(port) {
-            return Some(Place::Peer(Name::of_peer(port)));
+            return Some(BridgePortKey::Peer(Name::of_peer(port)));
         }
         let here = &self.view.host;
         if let Some((trunk, (vid, inner_vid))) = topology.trunks.get(port).zip(entry.vid) {
             let gateway_bridge = trunk.gateway_bridge.clone();
             let key = LinkKey { gateway_bridge, vid, inner_vid };
             if self.is_one_port(&key) {
-                return Some(Place::segment(&key));
+                return Some(BridgePortKey::segment(&key));
             }
-            let holder = self.holder(&key)?;
-            if holder != here {
-                return Some(Place::Peer(Name::of_peer(holder)));
+            let df_host = self.df_host(&key)?;
+            if df_host != here {
+                return Some(BridgePortKey::Peer(Name::of_peer(df_host)));
             }
-            let places = self.trunk_places(&key);
-            let named = places.iter().find(|place| place.port() == Some(port));
-            return named.or(places.first().filter(|_| places.len() == 1)).cloned();
+            let bridge_ports = self.trunk_bridge_ports(&key);
+            let named = bridge_ports.iter().find(|bridge_port| bridge_port.port() == Some(port));
+            return named.or(bridge_ports.first().filter(|_| bridge_ports.len() == 1)).cloned();
         }
         let access = topology.access_ports.get(port).and_then(|port| port.binding.as_ref());
         match access.filter(|binding| binding.host != *here) {
-            Some(binding) => Some(Place::Peer(Name::of_peer(&binding.host))),
-            None => Some(Place::Access(port.clone())),
+            Some(binding) => Some(BridgePortKey::Peer(Name::of_peer(&binding.host))),
+            None => Some(BridgePortKey::Access(port.clone())),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Storm control (section 2 rule 6; redundancy rule 5 for frames on their way out): token buckets in exact arithmetic.
+//! Storm control (section 2 rule 6; redundancy rule 5 for egress): token buckets in exact arithmetic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use bridge_model::compile::{StormLimits, StormRate};
 use bridge_model::topology::StormControl;
 use bridge_model::types::{MacAddr, Name, VlanId};
 
-/// What kind of flooded traffic a frame is.
+/// The kind of flooded traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Broadcast,
@@ -16,7 +16,7 @@ pub(super) enum Kind {
     UnknownUnicast,
 }
 
-/// In which direction a frame crosses a port. Each has buckets of its own, with the same limits.
+/// Ingress or egress. Both directions have the same limits but separate buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Direction {
     In,
@@ -110,8 +110,7 @@ impl Storms {
         Ok(())
     }
 
-    /// Goes on with other limits: a bucket keeps its level if its port and its rate stay, else it
-    /// starts full.
+    /// Applies new limits. A bucket keeps its level if its port and rate are unchanged, and otherwise starts full.
     pub(super) fn retain(&mut self, control: impl Fn(&Name) -> Option<StormControl>) {
         self.0.retain(|(port, vid, _, kind), bucket| {
             let limits = control(port).map(|c| if vid.is_some() { c.per_vlan } else { c.port });

@@ -1,4 +1,4 @@
-//! Section 3, row "tunnel", and rule F3: into a tunnel and out of it.
+//! Section 3, row "tunnel", and rule F3: encapsulation and decapsulation.
 //!
 //! ```text
 //! Ethernet [tag of the link] | IP | UDP, VXLAN  or  GRE | inner frame, as its bridge sees it
@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::Place;
+use bridge_model::compile::BridgePortKey;
 use bridge_model::topology::{Bridge, TunnelDscp, TunnelKind, UdpChecksum};
 use bridge_model::types::{IndividualMac, MacAddr, Name, Priority, Tpid, VlanId, VlanTag, Vni};
 use wire::checksum::Sum;
@@ -24,36 +24,36 @@ use super::overlay::{Path, Peer};
 use super::rewrite::Transit;
 use super::site::Site;
 
-/// A tunnel packet for one of our addresses.
+/// A tunnel packet for a local address.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outer<'f> {
     pub(super) packet: Packet<'f>,
-    /// The datagram of VXLAN; `None` is GRE.
+    /// The UDP datagram of VXLAN; `None` for GRE.
     pub(super) datagram: Option<Datagram<'f>>,
 }
 
-/// What came out of a tunnel: a frame for a bridge.
+/// A decapsulated frame and its bridge.
 #[derive(Clone, Debug)]
 pub(super) struct Decapsulated {
     pub(super) bridge: Name,
-    /// Of a transparent bridge: the VID of the outer tag, which stays.
+    /// For a transparent bridge, the VID of the frame's outer tag, which is not popped.
     pub(super) payload_vid: Option<VlanId>,
-    /// Where its sender is: behind the peer, or in a segment, by whatever host.
-    pub(super) place: Place,
+    /// The sender's bridge port: the peer, or a segment reached through any host.
+    pub(super) bridge_port: BridgePortKey,
     /// The peer's port.
     pub(super) port: Name,
-    /// What the peer says of it.
+    /// The mark that the peer sent.
     pub(super) mark: Mark,
     pub(super) source: IndividualMac,
-    /// The frame as its bridge sees it.
+    /// The inner frame, without a priority tag.
     pub(super) frame: Vec<u8>,
     pub(super) header: Header,
-    /// Of a priority tag that was taken off.
+    /// The priority of the popped priority tag.
     pub(super) priority: Priority,
 }
 
 impl Site {
-    /// U10: from whom it is, and for which bridge.
+    /// U10: identifies the peer and the bridge of a tunnel packet, and decapsulates it.
     pub(super) fn decapsulate(&self, outer: &Outer<'_>) -> Result<Decapsulated, DropReason> {
         let inner = match outer.datagram {
             Some(datagram) => tunnel::vxlan(datagram.payload),
@@ -93,37 +93,44 @@ impl Site {
         if !bridge.admin.is_up() {
             return Err(DropReason::AdminDown);
         }
-        let place = self.segment(bridge, &peer, &inner).filter(|_| peer.is_host());
-        let takes_part = || self.peers_in(bridge).iter().any(|member| member.name == peer.name);
-        if place.is_none() && !takes_part() {
+        let bridge_port = self.segment(bridge, &peer, &inner).filter(|_| peer.is_host());
+        let takes_part = || self.peers_in(bridge).iter().any(|other| other.name == peer.name);
+        if bridge_port.is_none() && !takes_part() {
             return Err(DropReason::VtepUnknown);
         }
-        let place = place.unwrap_or_else(|| peer.place());
-        let mut frame = self.unwrap_frame(bridge, (&peer, place), &inner, outer.packet.ecn)?;
+        let bridge_port = bridge_port.unwrap_or_else(|| peer.bridge_port());
+        let mut frame = self.admit_inner(bridge, (&peer, bridge_port), &inner, outer.packet.ecn)?;
         if outer.packet.destination.is_multicast() {
-            // G4: every host has got it.
+            // G4: every host receives a multicast packet, so mark it as flooded.
             frame.mark = Mark::NONE.flooded();
         }
         Ok(frame)
     }
 
-    /// The segment that a frame is said to come from, if the bridge has it here and the peer speaks for it:
-    /// whoever does if this host forwards it, else the host that does or one that shares it.
-    fn segment(&self, bridge: &Bridge, peer: &Peer<'_>, inner: &Inner<'_>) -> Option<Place> {
+    /// Returns the source segment in a frame's mark, if the bridge has it here and the peer may send for it. Any host
+    /// may if this host forwards the segment; otherwise only its forwarder or a host that shares it.
+    fn segment(
+        &self,
+        bridge: &Bridge,
+        peer: &Peer<'_>,
+        inner: &Inner<'_>,
+    ) -> Option<BridgePortKey> {
         let segments = self.topology.segments();
         let mut links = self.links_to(&bridge.name);
         let link = links.find(|link| segments.get(&link.key) == Some(&inner.mark.segment()))?;
-        let place = Place::segment(&link.key);
-        let speaks = self.peer_at(&place).is_none_or(|speaker| speaker.name == peer.name)
-            || self.shares(peer.name, &link.key);
-        (speaks && self.places(&self.domain_of(&bridge.name)).contains(&place)).then_some(place)
+        let bridge_port = BridgePortKey::segment(&link.key);
+        let represents =
+            self.peer_at(&bridge_port).is_none_or(|forwarder| forwarder.name == peer.name)
+                || self.shares(peer.name, &link.key);
+        (represents && self.bridge_ports(&self.domain_of(&bridge.name)).contains(&bridge_port))
+            .then_some(bridge_port)
     }
 
     /// U11: sections 2, 3 and 5 for the inner frame.
-    fn unwrap_frame(
+    fn admit_inner(
         &self,
         bridge: &Bridge,
-        (peer, place): (&Peer<'_>, Place),
+        (peer, bridge_port): (&Peer<'_>, BridgePortKey),
         inner: &Inner<'_>,
         outer_ecn: u8,
     ) -> Result<Decapsulated, DropReason> {
@@ -151,7 +158,7 @@ impl Site {
         }
         inherit_ecn(&mut bytes, outer_ecn);
         let transit = Transit::new(&bytes, header, popped);
-        let mut frame = transit.inside();
+        let mut frame = transit.untagged();
         if frame.len() < MIN_FRAME_LEN {
             frame.resize(MIN_FRAME_LEN, 0);
         }
@@ -159,7 +166,7 @@ impl Site {
         Ok(Decapsulated {
             bridge: bridge.name.clone(),
             payload_vid,
-            place,
+            bridge_port,
             port: Name::of_peer(peer.name),
             mark: if peer.is_host() { inner.mark } else { Mark::NONE },
             source,
@@ -169,7 +176,7 @@ impl Site {
         })
     }
 
-    /// One copy to a peer, which is told `mark` of it. One that leaves in fragments is still whole.
+    /// Encapsulates one copy for a peer, with `mark`. The caller fragments it if needed.
     pub(super) fn encapsulate(
         &self,
         bridge: &Bridge,
@@ -177,24 +184,25 @@ impl Site {
         mark: Mark,
         transit: &Transit<'_>,
     ) -> Result<Copy, Refused> {
-        let refused = |reason| Refused { exit: Exit::Peer(peer.name.clone()), reason, told: None };
-        let mut inner = transit.inside();
+        let refused =
+            |reason| Refused { exit: Exit::Peer(peer.name.clone()), reason, reported_mtu: None };
+        let mut inner = transit.untagged();
         let vni = bridge.vni.ok_or_else(|| refused(DropReason::TunnelNoRoute))?;
         let longest = self.max_frame(peer).ok_or_else(|| refused(DropReason::TunnelNoRoute))?;
         if inner.len() > longest && !self.may_fragment(peer, &inner) {
             let headers = HEADER_LEN + transit.tags_kept() * TAG_LEN;
             let mtu = u16::try_from(longest.saturating_sub(headers)).unwrap_or(u16::MAX);
-            let told = (!transit.header.destination.is_group()).then_some(mtu);
-            return Err(Refused { told, ..refused(DropReason::MtuExceeded) });
+            let reported_mtu = (!transit.header.destination.is_group()).then_some(mtu);
+            return Err(Refused { reported_mtu, ..refused(DropReason::MtuExceeded) });
         }
         self.clamp_mss(bridge, &mut inner);
         let (path, next_hop) = self
             .resolved_path(peer, flow_hash(&inner))
             .ok_or_else(|| refused(DropReason::NeighborUnresolved))?;
-        // Nobody else knows what it means.
+        // Only hosts understand marks.
         let mark = if peer.is_host() { mark } else { Mark::NONE };
-        let packet =
-            wrap(peer, (vni, mark), &inner).ok_or_else(|| refused(DropReason::MtuExceeded))?;
+        let packet = build_packet(peer, (vni, mark), &inner)
+            .ok_or_else(|| refused(DropReason::MtuExceeded))?;
         let tag = path.link.link.vlan.map(|vid| VlanTag::new(Tpid::CTag, vid, Priority::default()));
         let tags: Vec<VlanTag> = tag.into_iter().collect();
         let ether_type =
@@ -203,8 +211,8 @@ impl Site {
         Ok(Copy { interface: path.link.interface, bytes })
     }
 
-    /// The path of a flow, and the address of its next hop: that which the hash picks, or the first
-    /// behind it whose next hop is known.
+    /// Returns the path and next hop MAC for a flow: the path that the hash selects, or the next one whose next hop is
+    /// resolved.
     fn resolved_path<'a>(&'a self, peer: &Peer<'a>, hash: u16) -> Option<(Path<'a>, MacAddr)> {
         if let Some(link) = peer.group_link {
             return Some((Path { link, next_hop: peer.remote }, group_mac(peer.remote)));
@@ -215,7 +223,7 @@ impl Site {
         in_turn.copied().find_map(|path| Some((path, *self.neighbors.get(&path.next_hop)?)))
     }
 
-    /// Lowers the segment size that a TCP SYN segment announces to what the bridge's tunnels take.
+    /// Clamps the MSS of a TCP SYN to fit the bridge's tunnels.
     fn clamp_mss(&self, bridge: &Bridge, frame: &mut [u8]) {
         if !bridge.mss_clamp {
             return;
@@ -230,8 +238,7 @@ impl Site {
         let tcp = ip.offset + ip.header_len;
         let checksum_at = tcp + 16;
         let old = u16::from_be_bytes([frame[checksum_at], frame[checksum_at + 1]]);
-        // RFC 1624 equation 3. An option may begin at an odd byte: its halves then lie in the other
-        // halves of two words.
+        // RFC 1624 equation 3. At an odd offset the MSS value straddles two checksum words, so swap its bytes.
         let in_place =
             |word: u16| if (at - tcp).is_multiple_of(2) { word } else { word.swap_bytes() };
         let new =
@@ -241,10 +248,10 @@ impl Site {
     }
 }
 
-/// U10: a checksum that is there is right, and one that is missing may be missing.
+/// U10: whether the UDP checksum is valid, or is zero where that is allowed.
 fn checksum_passes(outer: &Outer<'_>, peer: &Peer<'_>) -> bool {
     match outer.datagram {
-        // That of GRE was looked at with its header.
+        // The GRE checksum was verified with its header.
         None => true,
         Some(Datagram { checksum: 0, .. }) => {
             outer.packet.source.is_ipv4() || peer.zone.udp_checksum == UdpChecksum::Zero
@@ -254,7 +261,7 @@ fn checksum_passes(outer: &Outer<'_>, peer: &Peer<'_>) -> bool {
 }
 
 /// The IP packet that carries a frame; `None` if it would be too long for IP.
-fn wrap(peer: &Peer<'_>, (vni, mark): (Vni, Mark), inner: &[u8]) -> Option<Vec<u8>> {
+fn build_packet(peer: &Peer<'_>, (vni, mark): (Vni, Mark), inner: &[u8]) -> Option<Vec<u8>> {
     let hash = flow_hash(inner);
     let addresses: (IpAddr, IpAddr) = (peer.local, peer.remote);
     let (protocol, payload) = match peer.zone.kind {

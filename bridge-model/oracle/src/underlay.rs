@@ -1,5 +1,4 @@
-//! What a frame of the underlay may do, before it turns out to hold a tunnel's: rules U0 to U9 and the
-//! way to and from the kernel (U13).
+//! Underlay ingress before decapsulation (rules U0 to U9), and traffic to and from the kernel (U13).
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -17,51 +16,51 @@ use wire::membership::Query;
 use wire::neighbor::{ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION};
 
 use super::classify::named_vid;
-use super::outcome::{Copy, Exit, Leaving, Notice, Outcome, Refused};
+use super::outcome::{Copy, EgressCopies, Exit, Notice, Outcome, Refused};
 use super::overlay::Underlay;
 use super::rewrite::Transit;
 use super::site::{Ports, Site};
 use super::tunnel::{Decapsulated, Outer};
 
-/// Where a frame comes from that no bridge port takes.
+/// The origin of a frame that belongs to no bridge port.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Side<'a> {
     /// From the underlay, by this link.
     Wire(Underlay<'a>),
-    /// From the kernel, which this link gives the rest of its frames to.
+    /// From the kernel interface of this link.
     Kernel(Underlay<'a>),
 }
 
-/// What a frame of the underlay is to this host.
+/// The classification of an underlay frame.
 #[derive(Clone, Copy, Debug)]
 enum Verdict<'f> {
-    /// For a protocol of ours. The kernel gets it too, if it owns the addresses.
+    /// A protocol packet. The kernel also gets it if it owns the addresses.
     Protocol(PuntReason),
-    /// BFD or a host message: ours, whoever owns the addresses.
+    /// BFD or a host message, consumed even if the kernel owns the addresses.
     Consumed(PuntReason),
-    /// Not ours. The kernel gets it; without, it is dropped for this.
+    /// Other traffic, which goes to the kernel or is otherwise dropped for this reason.
     NotOurs(DropReason),
-    /// A fragment of a packet for us.
+    /// A fragment of a packet for a local address.
     Fragment,
     /// A tunnel packet.
     Tunnel(Outer<'f>),
 }
 
-/// What becomes of a frame of the underlay.
+/// The result of receiving an underlay frame.
 #[derive(Debug)]
 pub(super) enum Received {
-    /// It ends here, or goes to the kernel.
+    /// The frame is consumed, dropped, or passed to the kernel.
     Done(Outcome, Vec<Notice>),
-    /// A frame for a bridge came out of it.
-    Inside(Box<Decapsulated>),
-    /// It is a fragment. Unless rule U14 takes it, it ends so; `None` is a drop, on a link without a kernel.
+    /// The frame carried an inner frame for a bridge.
+    Decapsulated(Box<Decapsulated>),
+    /// A fragment, with its outcome if rule U14 does not take it. `None` is a drop, on a link without a kernel
+    /// interface.
     Fragment(Option<Outcome>),
 }
 
 impl Site {
-    /// U0: whether a frame belongs to the underlay or comes from the kernel, and how many tags are
-    /// taken off for that. On an interface with an underlay link tags are read as on a trunk: of that
-    /// trunk's TPID, or of 0x8100 if there is none.
+    /// U0: decides whether a frame belongs to the underlay or comes from the kernel, and how many tags are popped. An
+    /// interface with an underlay link parses tags like a trunk, with its trunk's TPID, or 0x8100 if it has none.
     pub(super) fn side(
         &self,
         interface: InterfaceId,
@@ -91,7 +90,7 @@ impl Site {
         Ok(link.map(|link| (Side::Wire(*link), popped)))
     }
 
-    /// U1 to U10.
+    /// U1 to U10: processes a frame received on an underlay link.
     pub(super) fn receive(
         &self,
         link: &Underlay<'_>,
@@ -100,43 +99,43 @@ impl Site {
     ) -> Result<Received, DropReason> {
         let packet = transit.frame.get(HEADER_LEN + popped * TAG_LEN..).unwrap_or_default();
         let done = |outcome| Ok(Received::Done(outcome, Vec::new()));
-        match self.judge(link, transit, packet)? {
+        match self.classify_packet(link, transit, packet)? {
             Verdict::Tunnel(outer) => {
-                self.decapsulate(&outer).map(|inner| Received::Inside(Box::new(inner)))
+                self.decapsulate(&outer).map(|inner| Received::Decapsulated(Box::new(inner)))
             }
-            Verdict::Fragment => {
-                Ok(Received::Fragment(link.kernel.map(|kernel| self.pass(transit, kernel, &[]))))
-            }
+            Verdict::Fragment => Ok(Received::Fragment(
+                link.kernel.map(|kernel| self.send_bypass(transit, kernel, &[])),
+            )),
             Verdict::Consumed(reason) => done(Outcome::Consumed(reason)),
             Verdict::Protocol(reason) => match link.kernel {
                 Some(kernel) => {
-                    let outcome = self.pass(transit, kernel, &[]);
+                    let outcome = self.send_bypass(transit, kernel, &[]);
                     Ok(Received::Done(outcome, vec![Notice::Copied(reason)]))
                 }
                 None => done(Outcome::Consumed(reason)),
             },
             Verdict::NotOurs(reason) => match link.kernel {
-                Some(kernel) => done(self.pass(transit, kernel, &[])),
+                Some(kernel) => done(self.send_bypass(transit, kernel, &[])),
                 None => Err(reason),
             },
         }
     }
 
-    /// U1 to U9. An error is a drop even where there is a kernel to give frames to.
-    fn judge<'f>(
+    /// U1 to U9: classifies an underlay frame. An error is a drop even if the link has a kernel interface.
+    fn classify_packet<'f>(
         &self,
         link: &Underlay<'_>,
         transit: &Transit<'_>,
         bytes: &'f [u8],
     ) -> Result<Verdict<'f>, DropReason> {
         let header = &transit.header;
-        // U1
+        // U1: unicast must be addressed to the link's MAC.
         let is_group = header.destination.is_group();
         if !is_group && header.destination != link.view.mac {
             return Err(DropReason::NotForUs);
         }
         let not_ours = |reason| Ok(Verdict::NotOurs(reason));
-        // U2, U3. What has further tags has the type of a tag.
+        // U2, U3: a frame with further tags is neither ARP nor IP.
         let is_tagged = transit.tags_kept() > 0;
         let stray = if is_group { DropReason::NotForUs } else { DropReason::TunnelUnexpected };
         if header.type_or_length == ETHER_TYPE_ARP && !is_tagged {
@@ -152,7 +151,7 @@ impl Site {
             }
             Some(Ok(packet)) => (Some(packet), packet.source, packet.destination),
         };
-        // U4
+        // U4: neighbour discovery and membership queries, then multicast.
         if packet.as_ref().is_some_and(is_neighbor_discovery) {
             return Ok(Verdict::Protocol(PuntReason::UnderlayNeighbor));
         }
@@ -167,20 +166,20 @@ impl Site {
                 .sent_to_group(link, whole)
                 .map_or_else(Verdict::NotOurs, Verdict::Tunnel));
         }
-        // U5
+        // U5: the destination address must be local.
         let is_ours = if is_group {
             self.is_vtep_to_group(link, source, destination)
         } else {
-            self.is_ours(destination)
+            self.is_local_address(destination)
         };
         if !is_ours {
             return not_ours(stray);
         }
-        // U6
+        // U6: fragments.
         let Some(packet) = packet.filter(|packet| !is_fragment(packet)) else {
             return Ok(Verdict::Fragment);
         };
-        // U7 to U9
+        // U7 to U9: ICMP, host messages, UDP and GRE.
         match (packet.protocol, packet.source) {
             (PROTOCOL_ICMP, IpAddr::V4(_)) | (PROTOCOL_ICMPV6, IpAddr::V6(_)) => {
                 Ok(Verdict::Protocol(PuntReason::UnderlayIcmp))
@@ -194,7 +193,7 @@ impl Site {
         }
     }
 
-    /// U7.
+    /// U7: whether the packet is a host-to-host control message.
     fn is_host_message(&self, packet: &Packet<'_>) -> bool {
         host_message::parse(packet).is_some_and(|(carrier, _)| match carrier {
             Carrier::Vxlan(port) => port == host_message::DEFAULT_PORT || self.expects_vxlan(port),
@@ -202,7 +201,7 @@ impl Site {
         })
     }
 
-    /// U8.
+    /// U8: classifies a UDP packet as VXLAN, BFD or other traffic.
     fn datagram<'f>(&self, packet: Packet<'f>) -> Verdict<'f> {
         let Some(datagram) = Datagram::parse(packet.payload) else {
             return Verdict::NotOurs(DropReason::TunnelBadHeader);
@@ -219,27 +218,31 @@ impl Site {
         }
     }
 
-    /// U9.
+    /// U9: whether any peer uses GRE.
     fn uses_gre(&self) -> bool {
         self.peers().iter().any(|peer| peer.zone.kind == TunnelKind::Gre)
     }
 
-    /// U13: from the kernel out by its link, with the link's tag.
-    pub(super) fn leave_kernel(&self, link: &Underlay<'_>, transit: &Transit<'_>) -> Outcome {
+    /// U13: sends a frame from the kernel on its link, with the link's tag.
+    pub(super) fn send_from_kernel(&self, link: &Underlay<'_>, transit: &Transit<'_>) -> Outcome {
         let tag = link.link.vlan.map(|vid| VlanTag::new(Tpid::CTag, vid, Priority::default()));
         let tags: Vec<VlanTag> = tag.into_iter().collect();
-        self.pass(transit, link.interface, &tags)
+        self.send_bypass(transit, link.interface, &tags)
     }
 
-    /// A frame between the underlay and the kernel. Nobody is told if it is too long: it is in no
-    /// bridge.
-    fn pass(&self, transit: &Transit<'_>, interface: InterfaceId, push: &[VlanTag]) -> Outcome {
+    /// Passes a frame between the underlay and the kernel. It belongs to no bridge, so an MTU error is not reported.
+    fn send_bypass(
+        &self,
+        transit: &Transit<'_>,
+        interface: InterfaceId,
+        push: &[VlanTag],
+    ) -> Outcome {
         let mtu = self.view.interface(interface).map_or(0, |view| view.mtu);
         let exit = Exit::Interface(interface);
-        let copy = transit.leave(push, mtu).map(|bytes| Copy { interface, bytes });
-        let mut leaving = Leaving::default();
-        leaving.push(copy.map_err(|reason| Refused { exit, reason, told: None }));
-        leaving.finish().0
+        let copy = transit.for_egress(push, mtu).map(|bytes| Copy { interface, bytes });
+        let mut egress = EgressCopies::default();
+        egress.push(copy.map_err(|reason| Refused { exit, reason, reported_mtu: None }));
+        egress.finish().0
     }
 }
 
@@ -249,8 +252,8 @@ fn is_neighbor_discovery(packet: &Packet<'_>) -> bool {
         && matches!(packet.payload.first(), Some(&(NEIGHBOR_SOLICITATION | NEIGHBOR_ADVERTISEMENT)))
 }
 
-/// An address of an IPv4 packet of which no more is read.
+/// Reads the IPv4 address at offset `at` of an unparsed packet.
 fn ipv4_address(bytes: &[u8], at: usize) -> IpAddr {
-    let octets = bytes.get(at..at + 4).and_then(|octets| octets.try_into().ok());
-    octets.map_or(Ipv4Addr::UNSPECIFIED, Ipv4Addr::from_octets).into()
+    let address = bytes.get(at..at + 4).and_then(|address| address.try_into().ok());
+    address.map_or(Ipv4Addr::UNSPECIFIED, Ipv4Addr::from_octets).into()
 }

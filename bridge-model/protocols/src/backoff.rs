@@ -5,9 +5,9 @@ use std::time::Duration;
 
 /// The length of the first block.
 const FIRST: Duration = Duration::from_secs(30);
-/// The most doublings, which give about an hour.
+/// Maximum number of doublings, which gives a block of about an hour.
 const DOUBLINGS: u32 = 7;
-/// A port that stays open this long starts again at [`FIRST`].
+/// After a port has stayed unblocked for this long, its next block lasts [`FIRST`] again.
 const RESET_AFTER: Duration = Duration::from_secs(3600);
 
 /// For each key, the number of recent blocks and when the last one began or ended.
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_time_lasts_twice_as_long_up_to_an_hour_and_an_hour_open_begins_anew() {
+    fn block_time_doubles_up_to_an_hour_and_resets_after_an_hour_unblocked() {
         let mut backoff = Backoff::default();
         let mut now = Duration::ZERO;
         let mut times = Vec::new();

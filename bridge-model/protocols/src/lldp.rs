@@ -1,8 +1,8 @@
-//! Sending LLDP (IEEE 802.1AB): what each link of a trunk says about itself, and when.
+//! LLDP transmission (IEEE 802.1AB): the advertisement of each link of a trunk, and its schedule.
 //!
-//! A link sends [`FAST_COUNT`] frames in consecutive ticks when it comes up, when what it says
-//! changes, and when it has a new neighbour. After that it sends one every [`PERIOD`]. A link that
-//! stops sending while it still has carrier withdraws what it said.
+//! A link sends [`FAST_COUNT`] frames in consecutive ticks when it comes up, when its advertisement changes, and when
+//! it has a new neighbour. After that it sends one every [`PERIOD`]. A link that stops sending while it still has
+//! carrier withdraws its advertisement.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,22 +14,22 @@ use wire::lldp::{Advertisement, NamedVlan};
 
 /// How often [`Advertiser::tick`] is to be called: `msgFastTx`.
 pub const TICK: Duration = Duration::from_secs(1);
-/// `msgTxInterval`.
+/// The interval between regular frames: `msgTxInterval`.
 pub const PERIOD: Duration = Duration::from_secs(30);
-/// `txFastInit`.
+/// The number of frames sent at the fast rate after a change: `txFastInit`.
 pub const FAST_COUNT: u8 = 4;
 
-/// Four periods (`msgTxHold`), in seconds.
+/// The advertised TTL in seconds: four periods (`msgTxHold`).
 const TIME_TO_LIVE: u16 = 120;
-/// The longest LLDPDU, whatever the MTU.
+/// Maximum length of an LLDPDU, regardless of the MTU.
 const MAX_LEN: u16 = 1500;
-/// More VLANs than this never fit, since each takes at least ten bytes.
+/// Maximum number of advertised VLANs. More never fit, since each takes at least ten bytes.
 const MAX_VLANS: usize = 150;
 
-/// The host as it runs now.
+/// The host's current configuration and link state.
 #[derive(Clone, Copy, Debug)]
 pub struct Host<'a> {
-    /// The site.
+    /// The site configuration.
     pub topology: &'a Topology,
     /// The interfaces and their carrier.
     pub view: &'a HostView,
@@ -42,7 +42,7 @@ pub struct Host<'a> {
 /// A frame to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
-    /// The trunk that counts it.
+    /// The trunk whose counters the frame is added to.
     pub trunk: Name,
     /// The interface to send on, even if it is a LAG member that carries no data.
     pub interface: InterfaceId,
@@ -50,7 +50,7 @@ pub struct Outgoing {
     pub frame: Vec<u8>,
 }
 
-/// One link that sends.
+/// The transmit state of one link.
 #[derive(Debug)]
 struct Sender {
     trunk: Name,
@@ -68,7 +68,7 @@ pub struct Advertiser {
 }
 
 impl Advertiser {
-    /// Follows the host, and returns the frames that are due.
+    /// Updates the advertisements from the host's state, and returns the frames that are due.
     pub fn tick(&mut self, now: Duration, host: Host<'_>) -> Vec<Outgoing> {
         let mut senders = senders(host);
         let mut frames = Vec::new();
@@ -121,7 +121,7 @@ fn senders(host: Host<'_>) -> BTreeMap<InterfaceId, Sender> {
     senders
 }
 
-/// What a link of a trunk says; nothing without carrier.
+/// Builds the advertisement of a trunk's link; `None` without carrier.
 fn advertisement(host: Host<'_>, trunk: &TrunkPort, id: InterfaceId) -> Option<Advertisement> {
     let interface = host.view.interface(id).filter(|interface| interface.link == Link::Up)?;
     let lag = host.lags.iter().find(|lag| lag.interfaces().any(|member| member == id));

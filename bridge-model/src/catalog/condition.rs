@@ -4,10 +4,10 @@
 //! `docs/ops/conditions.md` follow from this list. The daemon decides when a condition holds, and
 //! adds the object and a message.
 
-/// How bad a condition is. A worse severity compares greater.
+/// The severity of a condition. A worse severity compares greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Normal operation that explains what is seen.
+    /// Normal operation, reported because it explains observed behaviour.
     Info,
     /// Something does not work as configured, or soon will not.
     Warning,
@@ -38,7 +38,7 @@ macro_rules! optional {
 macro_rules! conditions {
     ($($variant:ident = $word:literal, $severity:ident, meaning: $meaning:literal,
        effect: $effect:literal, remedy: $remedy:literal $(, details: $details:literal)?;)*) => {
-        /// Which condition it is.
+        /// Identifies a condition.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Reason {
             $(#[doc = $meaning] $variant,)*
@@ -53,27 +53,27 @@ macro_rules! conditions {
                 match self { $(Self::$variant => $word),* }
             }
 
-            /// How bad it is.
+            /// The severity of the condition.
             pub const fn severity(self) -> Severity {
                 match self { $(Self::$variant => Severity::$severity),* }
             }
 
-            /// What is the case.
+            /// Describes the condition.
             pub const fn meaning(self) -> &'static str {
                 match self { $(Self::$variant => $meaning),* }
             }
 
-            /// What it means for traffic.
+            /// The effect on traffic.
             pub const fn effect(self) -> &'static str {
                 match self { $(Self::$variant => $effect),* }
             }
 
-            /// What to do. It has to be right for every cause of the condition.
+            /// The recommended action, which must be right for every cause of the condition.
             pub const fn remedy(self) -> &'static str {
                 match self { $(Self::$variant => $remedy),* }
             }
 
-            /// When it is raised and cleared, and whatever else is too long for `sluice status`.
+            /// The rules for raising and clearing the condition, and other notes too long for `sluice status`.
             pub const fn details(self) -> Option<&'static str> {
                 match self { $(Self::$variant => optional!($($details)?)),* }
             }
@@ -478,7 +478,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_catalogue_lists_the_worst_conditions_first() {
+    fn conditions_are_sorted_by_descending_severity() {
         assert!(Reason::ALL.is_sorted_by(|a, b| a.severity() >= b.severity()));
     }
 }

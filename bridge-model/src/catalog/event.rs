@@ -2,17 +2,17 @@
 
 macro_rules! events {
     ($($(#[$about:meta])+ $kind:ident = $name:literal { $($(#[$doc:meta])+ $event:ident = $action:literal,)+ })+) => {
-        /// What an event is about.
+        /// The subject of an event.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum EventKind {
             $($(#[$about])+ $kind,)+
         }
 
         impl EventKind {
-            /// All of them, in the order of their discriminants.
+            /// Every event kind, in discriminant order.
             pub const ALL: &[Self] = &[$(Self::$kind,)+];
 
-            /// The word that users see.
+            /// The name shown to users.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$kind => $name,)+
@@ -20,24 +20,24 @@ macro_rules! events {
             }
         }
 
-        /// What happened: a kind and an action.
+        /// The type of an event: a kind and an action.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum EventType {
             $($($(#[$doc])+ $event,)+)+
         }
 
         impl EventType {
-            /// All of them, in the order of their discriminants.
+            /// Every event type, in discriminant order.
             pub const ALL: &[Self] = &[$($(Self::$event,)+)+];
 
-            /// What it is about.
+            /// The subject of the event.
             pub const fn kind(self) -> EventKind {
                 match self {
                     $($(Self::$event)|+ => EventKind::$kind,)+
                 }
             }
 
-            /// The word that users see. Several kinds may have the same.
+            /// The action name shown to users. Several kinds may share one.
             pub const fn action(self) -> &'static str {
                 const ACTIONS: &[&str] = &[$($($action,)+)+];
                 ACTIONS[self as usize]

@@ -1,4 +1,5 @@
-//! The closed lists that Sluice reports from. Counters, the API, `sluice explain` and the manual follow them.
+//! Catalogues of conditions, events and drop reasons. Counters, the API, `sluice explain` and the manual derive from
+//! them.
 
 pub mod condition;
 pub mod event;

@@ -1,4 +1,4 @@
-//! The closed lists: why a frame was dropped, why one was consumed.
+//! Catalogues of the reasons for dropping or consuming a frame.
 //!
 //! Declared once; counters, API, CLI and documentation follow. Adding a reason here forces a name,
 //! a meaning and a remedy, and a test fails until `docs/ops/drop-reasons.md` names it.
@@ -6,14 +6,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Where in the pipeline a frame ends.
+/// The pipeline stage that drops a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stage {
     /// Parsing and admission (forwarding rules section 2).
     Admission,
     /// Reserved addresses (section 5).
     Reserved,
-    /// Which bridge, which tag (section 3).
+    /// Classification by bridge and tag (section 3).
     Classify,
     /// Learning the source (section 4).
     Learn,
@@ -25,18 +25,18 @@ pub enum Stage {
     Tunnel,
 }
 
-/// What a drop says about the network.
+/// The kind of problem that a drop indicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
     /// Normal operation: a bridge has to drop such frames.
     Expected,
-    /// Somebody configured something wrongly, here or on the neighbour.
+    /// A misconfiguration, on this host or on the neighbour.
     Config,
     /// A limit was reached.
     Capacity,
-    /// A station behaves as an attacker or a broken one would.
+    /// An end host is attacking or broken.
     Attack,
-    /// It should not happen: report it.
+    /// A bug in Sluice, which should be reported.
     Bug,
 }
 
@@ -68,18 +68,18 @@ impl Severity {
     }
 }
 
-/// The text names no reason.
+/// The text is not the name of a drop reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a known reason")]
 pub struct UnknownReason {
-    /// What was given.
+    /// The unrecognised text.
     pub text: String,
 }
 
 macro_rules! drop_reasons {
     ($($(#[$doc:meta])* $variant:ident = $name:literal, $stage:ident, $severity:ident,
        $meaning:literal, $remedy:literal;)*) => {
-        /// Why a frame was not sent. Every dropped frame has exactly one.
+        /// The reason that a frame was dropped. Every dropped frame has exactly one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum DropReason {
@@ -95,22 +95,22 @@ macro_rules! drop_reasons {
                 match self { $(Self::$variant => $name),* }
             }
 
-            /// Where the frame ended.
+            /// The pipeline stage that drops the frame.
             pub const fn stage(self) -> Stage {
                 match self { $(Self::$variant => Stage::$stage),* }
             }
 
-            /// What it says about the network.
+            /// The kind of problem that the drop indicates.
             pub const fn severity(self) -> Severity {
                 match self { $(Self::$variant => Severity::$severity),* }
             }
 
-            /// What happened, in a sentence.
+            /// A one-sentence description of the drop.
             pub const fn meaning(self) -> &'static str {
                 match self { $(Self::$variant => $meaning),* }
             }
 
-            /// What to do about it.
+            /// The recommended action.
             pub const fn remedy(self) -> &'static str {
                 match self { $(Self::$variant => $remedy),* }
             }
@@ -281,7 +281,7 @@ drop_reasons! {
 }
 
 impl DropReason {
-    /// How many reasons there are.
+    /// Number of drop reasons.
     pub const COUNT: usize = Self::ALL.len();
 
     /// The number used as a table index.
@@ -309,7 +309,7 @@ impl FromStr for DropReason {
     }
 }
 
-/// Which protocol a consumed frame belonged to. A consumed frame ended here on purpose.
+/// The protocol of a consumed frame, meaning one that terminates at this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum PuntReason {
@@ -327,7 +327,7 @@ pub enum PuntReason {
     UnderlayIcmp,
     /// Bidirectional forwarding detection with a peer.
     Bfd,
-    /// A request that was answered for the station asked for (`neighborSuppression`).
+    /// A request answered on behalf of its target end host (`neighborSuppression`).
     NeighborSuppressed,
     /// A probe for loops that a gateway sent.
     LoopProbe,
@@ -355,7 +355,7 @@ impl PuntReason {
         Self::UnderlayMembership,
         Self::HostMessage,
     ];
-    /// How many reasons there are.
+    /// Number of punt reasons.
     pub const COUNT: usize = Self::ALL.len();
 
     /// The word used in counters, API and CLI.

@@ -1,4 +1,4 @@
-//! The steps of a compile, and what one compile keeps for the next (ADR 46).
+//! The compile steps, and the state kept for incremental compiles (ADR 46).
 //!
 //! Each step rewrites the part of the tables that an [`Extent`] names. A full compile takes the same steps over empty
 //! tables.
@@ -14,15 +14,15 @@ use super::notes::Notes;
 use super::underlay::{Peers, Underlay};
 use super::{
     CompileError, Compiled, FidTable, HostView, Numbering, fids, groups, interfaces, lags, mirrors,
-    passing, underlay, watched,
+    switchover, underlay, watched,
 };
 use crate::topology::{Topology, VlanSet};
 use crate::types::{Fid, Name, PortId};
 
-/// A compiled site, from which a similar one is compiled at the cost of the difference.
+/// A compiled site, from which a changed site can be compiled incrementally.
 #[derive(Clone, Debug)]
 pub struct Compilation {
-    /// With what a controller adds.
+    /// The site, merged with the objects that a controller adds.
     site: Topology,
     view: HostView,
     numbering: Numbering,
@@ -32,14 +32,14 @@ pub struct Compilation {
     is_unaffected: bool,
 }
 
-/// The result, and the intermediate results that are too costly to work out for each change.
+/// The compiled tables, and intermediate results too costly to recompute for each change.
 #[derive(Clone, Debug, Default)]
 struct Output {
     compiled: Compiled,
     /// By trunk, the VIDs for which it is elected.
     elected: BTreeMap<Name, VlanSet>,
     classes: TrunkClasses,
-    /// The ports that are no peers.
+    /// The ports that are not tunnel peers.
     local_ports: Vec<PortId>,
     notes: Notes,
 }
@@ -51,10 +51,10 @@ impl Compilation {
         view: &HostView,
         numbering: &mut Numbering,
     ) -> Result<Self, CompileError> {
-        Self::after(None, site, view, numbering)
+        Self::compile_from(None, site, view, numbering)
     }
 
-    /// The same result as that of [`new`](Self::new). It shares with this one what has not changed.
+    /// Compiles incrementally. The result equals that of [`new`](Self::new), and shares unchanged parts with `self`.
     ///
     /// `numbering` is the one that this compilation left, with any numbers retired or released since.
     pub fn next(
@@ -63,20 +63,19 @@ impl Compilation {
         view: &HostView,
         numbering: &mut Numbering,
     ) -> Result<Self, CompileError> {
-        Self::after(Some(self), site, view, numbering)
+        Self::compile_from(Some(self), site, view, numbering)
     }
 
-    /// The result.
     pub const fn compiled(&self) -> &Compiled {
         &self.output.compiled
     }
 
-    /// How many bridges had to be compiled.
+    /// Number of bridges that had to be compiled.
     pub const fn bridge_count(&self) -> usize {
         self.bridge_count
     }
 
-    /// This host has no part in what changed since the previous compilation, so the result is the same.
+    /// Whether the changes since the previous compilation do not affect this host, so the result is the same.
     pub const fn is_unaffected(&self) -> bool {
         self.is_unaffected
     }
@@ -90,7 +89,7 @@ impl Compilation {
         }
     }
 
-    fn after(
+    fn compile_from(
         previous: Option<&Self>,
         site: &Topology,
         view: &HostView,
@@ -98,7 +97,7 @@ impl Compilation {
     ) -> Result<Self, CompileError> {
         // The merged site inherits the index, if it exists by then.
         site.index();
-        let site = &*view.fabric.over(site);
+        let site = &*view.fabric.merge_into(site);
         let previous = previous.filter(|old| extent::has_same_structure(old.inputs(), site, view));
         let same_peers = previous.filter(|old| extent::has_same_peers(old.inputs(), site, view));
         let mut next = numbering.clone();
@@ -132,9 +131,9 @@ impl Output {
         numbering: &mut Numbering,
     ) -> Result<(), CompileError> {
         let plan = Plan::new(local);
-        plan.number(local, numbering)?;
+        plan.assign_ids(local, numbering)?;
         if let Some(previous) = previous {
-            self.clear(local.extent, previous);
+            self.clear_extent(local.extent, previous);
         }
         let Compiled { tables, static_macs, watched, notes } = &mut self.compiled;
         if previous.is_none_or(|old| !Arc::ptr_eq(&old.peers, &local.underlay.peers)) {
@@ -155,24 +154,26 @@ impl Output {
         }
         interfaces::update(local, numbering, &mut self.classes, &mut tables.interfaces);
         tables.lags = lags::build(local, numbering);
-        tables.passing.extend(passing::build(local, numbering));
-        tables.passing.sort_by(|a, b| (&a.gateway_bridge, a.vid).cmp(&(&b.gateway_bridge, b.vid)));
-        let mut of_mirrors = Vec::new();
-        tables.mirrors = mirrors::build(local, numbering, &mut of_mirrors);
+        tables.switchovers.extend(switchover::build(local, numbering));
+        tables
+            .switchovers
+            .sort_by(|a, b| (&a.gateway_bridge, a.vid).cmp(&(&b.gateway_bridge, b.vid)));
+        let mut mirror_notes = Vec::new();
+        tables.mirrors = mirrors::build(local, numbering, &mut mirror_notes);
         *watched = watched::build(local, watched);
         for bridge in &local.extent.bridges {
-            let of_macs = fids::add_static_macs(local, numbering, bridge, static_macs);
+            let mac_notes = fids::add_static_macs(local, numbering, bridge, static_macs);
             let table =
                 numbering.fid_of_bridge(bridge, None).and_then(|fid| tables.fids.get(fid.index()));
-            self.notes.update_bridge(local, bridge, table, of_macs);
+            self.notes.update_bridge(local, bridge, table, mac_notes);
         }
         self.notes.transit.update(local);
-        *notes = self.notes.list(local, of_mirrors);
+        *notes = self.notes.list(local, mirror_notes);
         Ok(())
     }
 
-    /// Removes what stands under the old fids and VNIs of `extent`.
-    fn clear(&mut self, extent: &Extent, previous: &Compilation) {
+    /// Removes the table entries under the old fids and VNIs of `extent`.
+    fn clear_extent(&mut self, extent: &Extent, previous: &Compilation) {
         let Compiled { tables, static_macs, .. } = &mut self.compiled;
         for domain in extent.domains(&previous.numbering) {
             if let Some(fid) = previous.numbering.fid_of(&domain) {
@@ -180,7 +181,7 @@ impl Output {
             }
         }
         let is_kept = |fid: Fid| tables.fids[fid.index()].owner.is_some();
-        tables.passing.retain(|passing| is_kept(passing.fid));
+        tables.switchovers.retain(|switchover| is_kept(switchover.fid));
         for bridge in extent.bridges.iter().filter_map(|name| previous.site.bridges.get(name)) {
             if let Some(vni) = &bridge.vni {
                 tables.underlay.vnis.remove(vni);

@@ -1,5 +1,5 @@
-//! Who forwards a VLAN where no cluster says it: a pure function of the site, so that every host comes to the
-//! same result.
+//! DF election for when no cluster assignment applies. It is a pure function of the site, so every host gets the same
+//! result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,36 +11,36 @@ use crate::types::{Name, VlanId};
 /// Trunks, each with one of the hosts that it is bound to.
 pub(super) type Trunks<'a> = Vec<(&'a TrunkPort, &'a Name)>;
 
-/// What was elected.
+/// The election state of all gateway bridges.
 #[derive(Debug, Default)]
 pub(super) struct Elected<'a> {
-    /// By gateway bridge. A VID is elected when it is asked for, so that a compile pays only for those that it needs.
+    /// Candidates by gateway bridge. VIDs are elected on demand, so a compile pays only for those it needs.
     candidates: BTreeMap<&'a Name, Vec<Candidate<'a>>>,
     /// By gateway bridge in mode `stp-transparent`.
-    pub(super) trees: BTreeMap<&'a Name, Tree<'a>>,
+    pub(super) trees: BTreeMap<&'a Name, StpElection<'a>>,
 }
 
 #[derive(Debug)]
 struct Candidate<'a> {
-    /// The name under which it stands.
+    /// The name that is hashed in the election: the trunk's or the host's.
     name: &'a Name,
     host: &'a Name,
     carried: VlanSet,
     is_passed_over: bool,
 }
 
-/// Who forwards for a gateway bridge that leaves loops to the fabric's spanning tree.
+/// The election result for a gateway bridge that relies on the physical network's spanning tree.
 #[derive(Debug)]
-pub(super) struct Tree<'a> {
-    /// The one host that does.
+pub(super) struct StpElection<'a> {
+    /// The only host that forwards.
     pub(super) host: &'a Name,
     /// The hosts that stand by.
     pub(super) others: Hosts,
-    /// VIDs that only they carry, and nobody forwards.
-    pub(super) left_out: VlanSet,
+    /// VIDs that only standby hosts carry, and that therefore have no forwarder.
+    pub(super) unforwarded: VlanSet,
 }
 
-/// The host that forwards each linked VLAN where nobody guards leases. One that is `passed_over` forwards only what
+/// Returns the DF of each linked VLAN when there are no arbiters. A host in `passed_over` forwards only the VLANs that
 /// no other host carries.
 pub fn forwarders<'a>(
     topology: &'a Topology,
@@ -50,14 +50,14 @@ pub fn forwarders<'a>(
     for (gateway, trunks) in candidates(topology) {
         elected.elect(topology, gateway, &trunks, passed_over);
     }
-    let mut holders = BTreeMap::new();
+    let mut forwarders = BTreeMap::new();
     for (&gateway, candidates) in &elected.candidates {
         let vids = union(candidates.iter().map(|one| &one.carried));
-        holders.extend(
-            vids.iter().filter_map(|vid| Some(((gateway, vid), elected.holder(gateway, vid)?))),
+        forwarders.extend(
+            vids.iter().filter_map(|vid| Some(((gateway, vid), elected.forwarder(gateway, vid)?))),
         );
     }
-    holders
+    forwarders
 }
 
 fn union<'s>(sets: impl Iterator<Item = &'s VlanSet>) -> VlanSet {
@@ -85,7 +85,7 @@ fn is_up(topology: &Topology, trunk: &TrunkPort) -> bool {
 
 impl<'a> Elected<'a> {
     /// The host that forwards a VID of a gateway bridge.
-    pub(super) fn holder(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
+    pub(super) fn forwarder(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
         let mut carriers =
             self.candidates.get(gateway)?.iter().filter(|one| one.carried.contains(vid));
         let first = carriers.clone().filter(|one| !one.is_passed_over);
@@ -99,8 +99,9 @@ impl<'a> Elected<'a> {
         self.candidates.values().flatten().map(|one| one.host)
     }
 
-    /// The host of the trunk that wins the election among those that carry a VID forwards it. In mode `mlag` hosts
-    /// stand for themselves, and in mode `stp-transparent` one is elected for the whole gateway bridge.
+    /// Registers the candidates of a gateway bridge. In mode `lease` the trunks that carry a VID compete, and the
+    /// winner's host forwards it. In mode `mlag` the hosts compete. In mode `stp-transparent` one host is elected for
+    /// the whole gateway bridge.
     pub(super) fn elect(
         &mut self,
         topology: &'a Topology,
@@ -122,7 +123,7 @@ impl<'a> Elected<'a> {
         }
     }
 
-    /// Elects one of those that carry it for each VID, each standing under a name.
+    /// Registers the trunks as candidates for per-VID election, each under the name that `name` returns.
     fn elect_by_vid(
         &mut self,
         topology: &'a Topology,
@@ -153,14 +154,14 @@ impl<'a> Elected<'a> {
         }
         let counts = || by_host.iter().map(|(host, vids)| (*host, vids.len()));
         let first = counts().filter(|(host, _)| !passed_over.contains(*host));
-        let winner = election::host_of_tree(gateway, first);
-        let Some(host) = winner.or_else(|| election::host_of_tree(gateway, counts())) else {
+        let winner = election::stp_forwarder(gateway, first);
+        let Some(host) = winner.or_else(|| election::stp_forwarder(gateway, counts())) else {
             return;
         };
         let carried = by_host.remove(host).unwrap_or_default();
-        let left_out = union(by_host.values()).difference(&carried);
+        let unforwarded = union(by_host.values()).difference(&carried);
         let others = by_host.into_keys().cloned().collect();
-        self.trees.insert(gateway, Tree { host, others: Hosts(others), left_out });
+        self.trees.insert(gateway, StpElection { host, others: Hosts(others), unforwarded });
         self.candidates
             .insert(gateway, vec![Candidate { name: host, host, carried, is_passed_over: false }]);
     }

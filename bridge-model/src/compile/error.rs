@@ -1,13 +1,12 @@
-//! Why a topology that keeps all limits cannot be compiled for this host, and what is remarkable
-//! about one that can.
+//! Errors and notes from compiling a valid topology for this host.
 
 use std::fmt;
 
 use super::TransitGaps;
 use crate::topology::{ObjectRef, VlanSet};
-use crate::types::{MemberId, Name};
+use crate::types::{BridgePortId, Name};
 
-/// The topology asks for what this host or this release cannot do.
+/// The topology needs something that this host or this release cannot do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompileError {
     /// Each transparent bridge takes 4096 learning domains.
@@ -17,67 +16,58 @@ pub enum CompileError {
          that was just removed counts until its MACs are swept)"
     )]
     TooManyTransparentBridges {
-        /// The bridge that found no room.
+        /// The bridge that did not fit.
         bridge: Name,
-        /// How many there may be.
         limit: u16,
     },
-    /// More bridges and transit VLANs than numbers.
+    /// There are more bridges and transit VLANs than fids.
     #[error(
         "{owner}: a host carries at most {limit} bridges and transit VLANs; \
          move some to another host"
     )]
     FidsExhausted {
-        /// The bridge or gateway bridge that found no room.
+        /// The bridge or gateway bridge that did not fit.
         owner: Name,
-        /// How many there may be.
         limit: u16,
     },
-    /// More places in one bridge than numbers.
+    /// A bridge has more bridge ports than there are IDs.
     #[error(
         "{owner}: it would have {count} ports, VLANs of trunks and tunnel peers on this host, and a \
          bridge has at most {limit}: split the bridge",
-        limit = MemberId::MAX.0
+        limit = BridgePortId::MAX.0
     )]
-    TooManyMembers {
+    TooManyBridgePorts {
         /// The bridge or gateway bridge.
         owner: Name,
-        /// How many places it would have.
+        /// Number of bridge ports that it would have.
         count: usize,
     },
-    /// The places of one bridge would fit, if the numbers of flushed ones were free already.
+    /// A bridge's ports would fit, but retired IDs have not been released yet.
     #[error(
         "{owner}: a bridge has at most {limit} ports, VLANs of trunks and tunnel peers on one host, and \
          {retired} that were flushed or removed count until their MACs are swept: try again in a moment",
-        limit = MemberId::MAX.0
+        limit = BridgePortId::MAX.0
     )]
-    MembersExhausted {
+    BridgePortIdsExhausted {
         /// The bridge or gateway bridge.
         owner: Name,
-        /// How many numbers wait to be released.
+        /// Number of retired IDs awaiting release.
         retired: usize,
     },
-    /// More ports than numbers.
+    /// There are more ports than port IDs.
     #[error("this host has {count} bridge ports; at most 65535 are possible")]
-    TooManyPorts {
-        /// How many there are.
-        count: usize,
-    },
+    TooManyPorts { count: usize },
 }
 
-/// Something that works differently from what one may expect, although nothing is wrong.
+/// A remark about a valid site that behaves differently than one might expect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Note {
     /// The host is not in the site.
     #[error("hosts/{host} is not in the site, so no port is bound here")]
-    HostUnknown {
-        /// This host.
-        host: Name,
-    },
+    HostUnknown { host: Name },
     /// A port waits for its interface.
     #[error("{port}: this host has no interface {interface}, so the port waits")]
     Waiting {
-        /// The port.
         port: ObjectRef,
         /// The interface it is bound to.
         interface: Name,
@@ -87,7 +77,7 @@ pub enum Note {
     MirrorWaiting {
         /// The mirrored port.
         port: ObjectRef,
-        /// Its `mirrorTo`.
+        /// The port's `mirrorTo` interface.
         interface: Name,
     },
     /// A static MAC is not in force.
@@ -96,42 +86,31 @@ pub enum Note {
          port is neither on this host nor behind one of its tunnels"
     )]
     StaticNotInForce {
-        /// The static MAC.
         entry: ObjectRef,
-        /// The port it names.
+        /// The port that the static MAC names.
         port: Name,
     },
-    /// Spanning tree passes, data does not.
+    /// A gateway bridge passes BPDUs between its trunks, but no data.
     #[error(
         "gatewayBridges/{gateway_bridge} passes BPDUs but no data between its trunks: the fabric \
          may block a port for a path that does not exist; set `transit: true`"
     )]
-    TreeWithoutTransit {
-        /// The gateway bridge.
-        gateway_bridge: Name,
-    },
-    /// The switches count on a path for frames that do not pass, or not unchanged.
+    TreeWithoutTransit { gateway_bridge: Name },
+    /// Transit drops or alters some frames that the switches expect to pass unchanged.
     #[error("gatewayBridges/{gateway_bridge}: transit differs from a cable: {gaps}")]
-    TransitPartial {
-        /// The gateway bridge.
-        gateway_bridge: Name,
-        /// How it differs.
-        gaps: TransitGaps,
-    },
-    /// To the fabric's spanning tree this host is no cable.
+    TransitPartial { gateway_bridge: Name, gaps: TransitGaps },
+    /// Transit joins more than two trunks, so the switches' spanning tree sees a shared medium.
     #[error(
         "gatewayBridges/{gateway_bridge} passes data between {trunks} trunks of hosts/{host}: the \
          switches' spanning tree sees them as a shared medium"
     )]
     SharedMedium {
-        /// The gateway bridge.
         gateway_bridge: Name,
-        /// This host.
         host: Name,
-        /// How many trunks it has here.
+        /// Number of the gateway bridge's trunks on this host.
         trunks: usize,
     },
-    /// The fabric's spanning tree sees no path between hosts, and so must not meet two of them.
+    /// In mode `stp-transparent` only one host forwards, because spanning tree sees no path between hosts.
     #[error(
         "gatewayBridges/{gateway_bridge} forwards only on hosts/{host} in mode stp-transparent; \
          {others} stand by but cannot take over, because the cluster has fewer than three \
@@ -139,57 +118,44 @@ pub enum Note {
         unless_none(.host, .left_out)
     )]
     TreeOnOneHost {
-        /// The gateway bridge.
         gateway_bridge: Name,
         /// The host that forwards.
         host: Name,
-        /// The hosts that have trunks too.
+        /// The standby hosts, which also have trunks.
         others: Hosts,
-        /// VIDs that only trunks of theirs carry.
+        /// VIDs that only the standby hosts' trunks carry.
         left_out: VlanSet,
     },
-    /// The native VLAN leads nowhere.
+    /// A trunk's native VLAN has no VLAN link.
     #[error("{trunk}: native VLAN {vid} has no VLAN link, so untagged frames are dropped")]
     NativeUnlinked {
-        /// The trunk.
         trunk: ObjectRef,
-        /// Its native VID.
+        /// The trunk's native VID.
         vid: crate::types::VlanId,
     },
     /// An underlay link waits for its interface.
     #[error("hosts/{host}: this host has no interface {interface}, so its underlay link waits")]
-    UnderlayWaiting {
-        /// This host.
-        host: Name,
-        /// The interface.
-        interface: Name,
-    },
-    /// A link is to leave its addresses to the kernel, to which there is no way.
+    UnderlayWaiting { host: Name, interface: Name },
+    /// An underlay link shares its addresses with the kernel, but the tap interface is missing.
     #[error(
         "hosts/{host}: this host has no interface {interface}, which connects \
          underlay {link} to the kernel: frames for the kernel are dropped, and the gateway itself \
          answers ARP, neighbour discovery and ping; add the interface {interface}"
     )]
     KernelMissing {
-        /// This host.
         host: Name,
-        /// The link: its interface, and behind a colon its VLAN.
+        /// The link, as `interface` or `interface:VLAN`.
         link: String,
         /// The interface that is missing.
         interface: Name,
     },
-    /// A host that is to tunnel has no way onto the underlay.
+    /// This host is in a tunnel zone but has no underlay link.
     #[error(
         "hosts/{host} is in tunnelZones/{zone} but has no underlay link: no frame reaches another \
          host; set `underlay` on it"
     )]
-    NoUnderlay {
-        /// This host.
-        host: Name,
-        /// The zone.
-        zone: Name,
-    },
-    /// There is no way to a peer.
+    NoUnderlay { host: Name, zone: Name },
+    /// There is no route to a peer.
     #[error(
         "{peer}: no underlay link with carrier and no route leads to {remote}; bring a link up, \
          add a route to hosts/{host}, or add an address in that network to a link of its `underlay`"
@@ -197,59 +163,46 @@ pub enum Note {
     NoRoute {
         /// The host or tunnel.
         peer: ObjectRef,
-        /// Its address.
+        /// The peer's address.
         remote: std::net::IpAddr,
-        /// This host.
         host: Name,
     },
-    /// A bridge is on several hosts but has no number to tunnel by.
+    /// A bridge is on several hosts but has no VNI.
     #[error(
         "bridges/{bridge} has ports here and on {others}, but no VNI, so it is a separate network \
          on each host; set `vni` on the bridge"
     )]
-    NoVni {
-        /// The bridge.
-        bridge: Name,
-        /// The other hosts.
-        others: Hosts,
-    },
+    NoVni { bridge: Name, others: Hosts },
     /// A bridge is on several hosts that do not tunnel to each other.
     #[error(
         "bridges/{bridge} has ports here and on {others}, with which this host shares no tunnel zone: \
          no frame of the bridge reaches them; put the hosts into one of `tunnelZones`"
     )]
-    NoCommonZone {
-        /// The bridge.
-        bridge: Name,
-        /// The other hosts.
-        others: Hosts,
-    },
-    /// Tunnels of a bridge take less than IPv6 needs.
+    NoCommonZone { bridge: Name, others: Hosts },
+    /// A bridge's tunnel MTU is below the IPv6 minimum.
     #[error(
         "bridges/{bridge}: one of its tunnels carries packets of at most {mtu} bytes, but IPv6 \
          needs 1280: end hosts do not go below that size, so larger IPv6 packets are lost; raise \
          the MTU of the underlay, including every switch and router on the path"
     )]
     TooNarrowForIpv6 {
-        /// The bridge.
         bridge: Name,
-        /// The largest packet that all its tunnels take, in octets.
+        /// The largest packet that fits all of the bridge's tunnels, in bytes.
         mtu: u16,
     },
 }
 
-/// What is to be said about VLANs that no trunk of the host with the right carries; nothing if there
-/// are none.
-struct LeftOut<'a> {
+/// Formats the clause about VLANs that no trunk of the forwarding host carries. Empty if there are none.
+struct UnforwardedVlans<'a> {
     host: &'a Name,
     vids: &'a VlanSet,
 }
 
-const fn unless_none<'a>(host: &'a Name, vids: &'a VlanSet) -> LeftOut<'a> {
-    LeftOut { host, vids }
+const fn unless_none<'a>(host: &'a Name, vids: &'a VlanSet) -> UnforwardedVlans<'a> {
+    UnforwardedVlans { host, vids }
 }
 
-impl fmt::Display for LeftOut<'_> {
+impl fmt::Display for UnforwardedVlans<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { host, vids } = self;
         if vids.is_empty() {
@@ -259,7 +212,7 @@ impl fmt::Display for LeftOut<'_> {
     }
 }
 
-/// Hosts, as a sentence names them: the first three, and how many more.
+/// A list of hosts that displays as the first three names and a count of the rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hosts(pub Vec<Name>);
 

@@ -1,14 +1,14 @@
-//! What a compile has to work out: everything on this host, or what a change can have touched (ADR 46).
+//! The extent of a compile: everything on this host, or only what a change can affect (ADR 46).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::rights::Rights;
+use super::df_roles::DfRoles;
 use super::underlay::Peers;
-use super::{Domain, HostView, Leases, Numbering, Shut};
+use super::{Blocked, Domain, HostView, Leases, Numbering};
 use crate::topology::{LinkKey, Topology, Tunnel, VlanLink, VlanSet};
 use crate::types::{Name, VlanId};
 
-/// What tables are compiled from.
+/// The inputs of a compile.
 #[derive(Clone, Copy)]
 pub(super) struct Inputs<'a> {
     pub(super) site: &'a Topology,
@@ -20,9 +20,9 @@ pub(super) struct Inputs<'a> {
 /// The parts of the tables that are compiled. All others stay as they were.
 #[derive(Debug, Default)]
 pub(super) struct Extent {
-    /// Nothing stays.
+    /// Whether this is a full compile.
     pub(super) is_whole: bool,
-    /// Bridges in which this host has a part, or had one.
+    /// Bridges that this host participates in, or did before the change.
     pub(super) bridges: BTreeSet<Name>,
     /// By gateway bridge, VIDs that trunks may treat differently now. The bridges of their links are in `bridges`.
     pub(super) vids: BTreeMap<Name, VlanSet>,
@@ -31,7 +31,7 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    /// Everything in which `host` has a part.
+    /// The extent of a full compile for `host`.
     pub(super) fn whole(site: &Topology, host: &Name) -> Self {
         let mut extent = Self { is_whole: true, ..Self::default() };
         extent.add_access_ports_of(site, host);
@@ -42,20 +42,20 @@ impl Extent {
         extent
     }
 
-    /// What can differ between the tables of two inputs that [have the same structure](has_same_structure). `None`:
-    /// anything.
+    /// Returns the parts of the tables that can differ between two inputs that [have the same
+    /// structure](has_same_structure), or `None` if a full compile is needed.
     pub(super) fn between(old: Inputs<'_>, new: Inputs<'_>) -> Option<Self> {
-        let rights = Rights::new(new.site, new.view);
-        let vids = rights.changes_since(&Rights::new(old.site, old.view))?;
+        let df_roles = DfRoles::new(new.site, new.view);
+        let vids = df_roles.changes_since(&DfRoles::new(old.site, old.view))?;
         let mut extent = Self { vids, ..Self::default() };
         extent.add_objects(old.site, new.site);
-        extent.add_blocks(new.site, &old.view.shut, &new.view.shut);
+        extent.add_blocks(new.site, &old.view.blocked, &new.view.blocked);
         let (was, is) = (&old.view.fabric.vnis, &new.view.fabric.vnis);
         if was != is {
             let chosen = was.keys().chain(is.keys());
             extent.bridges.extend(chosen.filter(|name| was.get(*name) != is.get(*name)).cloned());
         }
-        let is_gateway = |peer: &Name| rights.involves(peer) || new.peers.siblings.contains(peer);
+        let is_gateway = |peer: &Name| df_roles.involves(peer) || new.peers.siblings.contains(peer);
         let (was, is) = (&old.view.quarantine, &new.view.quarantine);
         extent.bridges.extend(is.changes_since(was, new.site, is_gateway));
         let up_or_down = old.view.peers_down.symmetric_difference(&new.view.peers_down);
@@ -79,12 +79,12 @@ impl Extent {
             let links = vids.iter().flat_map(|vid| links_at(new.site, gateway, vid));
             extent.bridges.extend(links.map(|link| link.bridge.clone()));
         }
-        extent.keep_part_of(&new.view.host, old.site, new.site);
+        extent.restrict_to_host(&new.view.host, old.site, new.site);
         Some(extent)
     }
 
-    /// Those of `vids` of a gateway bridge that are compiled.
-    pub(super) fn among(&self, gateway: &Name, vids: &VlanSet) -> VlanSet {
+    /// Returns the subset of a gateway bridge's `vids` that is in the extent.
+    pub(super) fn intersect_vids(&self, gateway: &Name, vids: &VlanSet) -> VlanSet {
         self.vids.get(gateway).map(|ours| ours.intersection(vids)).unwrap_or_default()
     }
 
@@ -93,7 +93,7 @@ impl Extent {
         self.removed_links.iter().filter(move |key| key.gateway_bridge == *gateway)
     }
 
-    /// Its learning domains that have a number.
+    /// The learning domains in the extent that have a fid.
     pub(super) fn domains(&self, numbering: &Numbering) -> Vec<Domain> {
         if self.is_whole {
             return numbering.domains().cloned().collect();
@@ -139,7 +139,7 @@ impl Extent {
             if is.is_none() {
                 self.removed_links.push(key.clone());
             }
-            // One QinQ pair more or less does not concern the others of its outer VID.
+            // Adding or removing one QinQ pair does not affect other pairs with the same outer VID.
             let is_linked = |site| links_at(site, &key.gateway_bridge, key.vid).next().is_some();
             if key.inner_vid.is_none() || is_linked(old) != is_linked(new) {
                 self.vids_mut(&key.gateway_bridge).insert(key.vid);
@@ -150,25 +150,25 @@ impl Extent {
     fn add_blocks(
         &mut self,
         site: &Topology,
-        old: &BTreeMap<Name, Shut>,
-        new: &BTreeMap<Name, Shut>,
+        old: &BTreeMap<Name, Blocked>,
+        new: &BTreeMap<Name, Blocked>,
     ) {
-        let open = Shut::default();
+        let unblocked = Blocked::default();
         for port in old.keys().chain(new.keys()).filter(|port| old.get(*port) != new.get(*port)) {
             self.bridges.extend(site.access_ports.get(port).map(|port| port.bridge.clone()));
             let Some(trunk) = site.trunks.get(port) else { continue };
-            let [was, is] = [old, new].map(|blocks| blocks.get(port).unwrap_or(&open));
+            let [was, is] = [old, new].map(|blocks| blocks.get(port).unwrap_or(&unblocked));
             let vids = self.vids_mut(&trunk.gateway_bridge);
             if was.port != is.port {
                 vids.add(&site.carried_vids(trunk));
             }
             let named = was.vids.keys().chain(is.vids.keys()).copied();
-            vids.extend(named.filter(|vid| was.of_vid(*vid) != is.of_vid(*vid)));
+            vids.extend(named.filter(|vid| was.reason_for(*vid) != is.reason_for(*vid)));
         }
     }
 
-    /// Drops what `host` has no part in, before or after.
-    fn keep_part_of(&mut self, host: &Name, old: &Topology, new: &Topology) {
+    /// Drops the bridges and VIDs that `host` participates in neither before nor after the change.
+    fn restrict_to_host(&mut self, host: &Name, old: &Topology, new: &Topology) {
         let (gateways, indices) = (gateways_of(new, host), [old.index(), new.index()]);
         self.vids.retain(|gateway, vids| gateways.contains(gateway) && !vids.is_empty());
         self.bridges.retain(|bridge| {
@@ -182,8 +182,8 @@ impl Extent {
     }
 }
 
-/// Whether two inputs differ only in what [`Extent::between`] follows. The patterns name every field, so that a new
-/// one cannot be overlooked.
+/// Whether two inputs differ only in fields that [`Extent::between`] tracks. The patterns name every field, so that a
+/// new one cannot be overlooked.
 pub(super) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostView) -> bool {
     let Topology {
         hosts,
@@ -214,13 +214,13 @@ pub(super) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         peers_down: _,
         quarantine: _,
         path_mtus: _,
-        shut: _,
+        blocked: _,
         fabric: _,
     } = old.view;
     let [old_leases, new_leases] = [leases, &view.leases].map(|leases| {
-        let Leases { hosts, fallen, stranded, assignments: _, open: _, passing: _ } =
+        let Leases { hosts, fenced, trunk_down, assignments: _, open: _, switchover: _ } =
             leases.as_ref()?;
-        Some((hosts, fallen, stranded))
+        Some((hosts, fenced, trunk_down))
     });
     (hosts, tunnel_zones, failover) == (&site.hosts, &site.tunnel_zones, &site.failover)
         && (gateway_bridges, lags, trunks) == (&site.gateway_bridges, &site.lags, &site.trunks)
@@ -239,7 +239,7 @@ pub(super) fn has_same_peers(old: Inputs<'_>, site: &Topology, view: &HostView) 
         && old.view.fabric.routes == view.fabric.routes
 }
 
-/// Whether two tunnels differ in their bridges at most.
+/// Whether two tunnels are equal except for their bridges.
 fn is_same_endpoint(was: Option<&Tunnel>, is: Option<&Tunnel>) -> bool {
     let bare = |tunnel: &Tunnel| Tunnel { bridges: Vec::new(), ..tunnel.clone() };
     was.map(bare) == is.map(bare)

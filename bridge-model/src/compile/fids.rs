@@ -1,4 +1,4 @@
-//! Learning domains: who is a member, who is flooded to.
+//! Compiles the learning domains: their bridge ports and flood lists.
 
 mod failover;
 
@@ -9,8 +9,8 @@ use super::local::{Lease, Local, LocalTrunk};
 use super::policies::Policies;
 use super::underlay::{self, LocalPeer};
 use super::{
-    CompileError, Domain, FidTable, Member, MemberRoute, Note, Numbering, Place, PushTags,
-    Redirect, StaticMacs, TUNNEL_GROUP, Tables, groups,
+    BridgePort, BridgePortKey, BridgePortRoute, CompileError, Domain, FidTable, Note, Numbering,
+    PushTags, Redirect, StaticMacs, TUNNEL_GROUP, Tables, groups,
 };
 use crate::topology::{
     Ageing, Bridge, GatewayBridge, Kind, LinkKey, MacPolicy, ObjectRef, StaticMac, TrunkPort,
@@ -18,13 +18,13 @@ use crate::topology::{
 };
 use crate::types::{InterfaceId, Name, PeerId, SegmentId, VlanId, Vni};
 
-/// A place that a domain can send to at present.
+/// A bridge port that a learning domain can currently send to.
 #[derive(Debug)]
-struct Planned {
-    way: Way,
+struct PlannedPort {
+    egress: Egress,
     split_horizon: u16,
     segment: SegmentId,
-    /// The port by which it is reached.
+    /// The port through which the bridge port is reached.
     port: Name,
     is_flooded_to: bool,
     redirect: Redirect,
@@ -32,12 +32,12 @@ struct Planned {
     standby: Option<Box<PlannedStandby>>,
 }
 
-impl Planned {
-    fn new(way: Way, port: &Name) -> Self {
-        let split_horizon = if matches!(way, Way::Tunnel { .. }) { TUNNEL_GROUP } else { 0 };
+impl PlannedPort {
+    fn new(egress: Egress, port: &Name) -> Self {
+        let split_horizon = if matches!(egress, Egress::Tunnel { .. }) { TUNNEL_GROUP } else { 0 };
         let (segment, port) = (SegmentId::NONE, port.clone());
         Self {
-            way,
+            egress,
             split_horizon,
             segment,
             port,
@@ -48,13 +48,13 @@ impl Planned {
         }
     }
 
-    /// A VLAN link by a trunk of this host. `group` is the link's split-horizon group.
+    /// Plans the bridge port for a VLAN link on a local trunk. `group` is the link's split-horizon group.
     fn by_trunk(local: &Local<'_>, trunk: &LocalTrunk<'_>, key: &LinkKey, group: u16) -> Self {
         let (interface, push) = (trunk.interface, push_tags(trunk.trunk, key));
         let mut planned =
-            Self::new(Way::Port { interface, vid: Some(key.vid), push }, &trunk.trunk.name);
+            Self::new(Egress::Port { interface, vid: Some(key.vid), push }, &trunk.trunk.name);
         planned.is_flooded_to = trunk.floods.contains(key.vid);
-        if trunk.gateway.has_segments() || local.rights.is_granted(&key.gateway_bridge) {
+        if trunk.gateway.has_segments() || local.df_roles.is_granted(&key.gateway_bridge) {
             planned.segment = local.segment_id(key);
         }
         if !trunk.gateway.has_segments() && !trunk.gateway.transits() {
@@ -63,30 +63,32 @@ impl Planned {
         planned
     }
 
-    fn member(&self, numbering: &Numbering) -> Option<Member> {
+    fn bridge_port(&self, numbering: &Numbering) -> Option<BridgePort> {
         let port = numbering.port_id(&self.port)?;
-        let route = match self.way {
-            Way::Port { interface, vid, push } => MemberRoute::Port { interface, port, vid, push },
-            Way::Tunnel { peer, vni } => MemberRoute::Tunnel { peer, vni },
-            Way::None => MemberRoute::Retired,
+        let route = match self.egress {
+            Egress::Port { interface, vid, push } => {
+                BridgePortRoute::Port { interface, port, vid, push }
+            }
+            Egress::Tunnel { peer, vni } => BridgePortRoute::Tunnel { peer, vni },
+            Egress::None => BridgePortRoute::Retired,
         };
         let Self { split_horizon, segment, redirect, policy, .. } = *self;
-        Some(Member { route, split_horizon, segment, redirect, policy })
+        Some(BridgePort { route, split_horizon, segment, redirect, policy })
     }
 }
 
-/// How to get to a place.
+/// The path to a bridge port.
 #[derive(Clone, Copy, Debug)]
-enum Way {
+enum Egress {
     Port { interface: InterfaceId, vid: Option<VlanId>, push: PushTags },
     Tunnel { peer: PeerId, vni: Vni },
     None,
 }
 
-/// The learning domains that are compiled, with their members, by name.
+/// The learning domains being compiled, with their bridge ports, keyed by name.
 #[derive(Debug)]
 pub(super) struct Plan {
-    domains: BTreeMap<Domain, BTreeMap<Place, Planned>>,
+    domains: BTreeMap<Domain, BTreeMap<BridgePortKey, PlannedPort>>,
 }
 
 /// The domain in which a bridge learns.
@@ -104,24 +106,24 @@ impl Plan {
         plan.add_links(local);
         plan.add_transit(local);
         plan.add_peers(local);
-        plan.add_distant_segments(local);
+        plan.add_remote_segments(local);
         let policies = Policies::new(local.topology);
         plan.set_policies(&policies);
-        for (domain, members) in &mut plan.domains {
-            failover::plan(local, &policies, domain, members);
+        for (domain, bridge_ports) in &mut plan.domains {
+            failover::plan(local, &policies, domain, bridge_ports);
         }
         plan
     }
 
     fn set_policies(&mut self, policies: &Policies<'_>) {
-        for (domain, members) in &mut self.domains {
-            for (place, planned) in members {
-                planned.policy = policies.at(domain, place);
+        for (domain, bridge_ports) in &mut self.domains {
+            for (port_key, planned) in bridge_ports {
+                planned.policy = policies.policy_for(domain, port_key);
             }
         }
     }
 
-    fn domain(&mut self, domain: Domain) -> &mut BTreeMap<Place, Planned> {
+    fn domain(&mut self, domain: Domain) -> &mut BTreeMap<BridgePortKey, PlannedPort> {
         self.domains.entry(domain).or_default()
     }
 
@@ -129,12 +131,13 @@ impl Plan {
         for access in
             local.accesses.iter().filter(|one| local.extent.bridges.contains(&one.bridge.name))
         {
-            let members = self.domain(bridge_domain(local, &access.bridge.name));
+            let bridge_ports = self.domain(bridge_domain(local, &access.bridge.name));
             if access.is_usable {
                 let (interface, push) = (access.interface, PushTags::None);
-                let way = Way::Port { interface, vid: None, push };
+                let egress = Egress::Port { interface, vid: None, push };
                 let port = &access.port.name;
-                members.insert(Place::Access(port.clone()), Planned::new(way, port));
+                bridge_ports
+                    .insert(BridgePortKey::Access(port.clone()), PlannedPort::new(egress, port));
             }
         }
     }
@@ -150,84 +153,87 @@ impl Plan {
                 .iter()
                 .filter(|l| l.gateway.name == key.gateway_bridge && l.carried.contains(key.vid));
             for trunk in trunks {
-                let members = self.domain(bridge_domain(local, &link.bridge));
+                let bridge_ports = self.domain(bridge_domain(local, &link.bridge));
                 let bridge = local.topology.bridges.get(&link.bridge);
                 let bridge_up = bridge.is_some_and(|bridge| bridge.admin.is_up());
                 if bridge_up && trunk.forwards.contains(key.vid) {
                     let (port, planned) =
-                        (&trunk.trunk.name, Planned::by_trunk(local, trunk, key, *group));
-                    members.insert(trunk_place(trunk.gateway, port, key), planned);
+                        (&trunk.trunk.name, PlannedPort::by_trunk(local, trunk, key, *group));
+                    bridge_ports.insert(trunk_port_key(trunk.gateway, port, key), planned);
                 }
             }
         }
     }
 
-    /// VIDs that pass from trunk to trunk, whether they lead to a bridge elsewhere or not. What needs a lease to
-    /// get into a bridge passes on without one.
+    /// Adds the VIDs that pass from trunk to trunk, whether or not they are linked to a bridge elsewhere. Transit needs
+    /// no lease, even for a VID that needs one to enter its bridge.
     fn add_transit(&mut self, local: &Local<'_>) {
         let mut linked = BTreeMap::new();
         for trunk in local.trunks.iter().filter(|local| local.gateway.transits()) {
             let gateway = &trunk.gateway.name;
             let linked: &VlanSet =
                 linked.entry(gateway).or_insert_with(|| local.topology.linked_vids(gateway));
-            let is_leased = local.rights.is_granted(gateway);
-            let lease = if is_leased { Lease::Over } else { Lease::Valid };
-            for vid in local.extent.among(gateway, &trunk.transits(linked, lease)).iter() {
-                let members = self.domain(Domain::Transit(gateway.clone(), vid));
+            let is_leased = local.df_roles.is_granted(gateway);
+            let lease = if is_leased { Lease::Expired } else { Lease::Valid };
+            for vid in local.extent.intersect_vids(gateway, &trunk.transits(linked, lease)).iter() {
+                let bridge_ports = self.domain(Domain::Transit(gateway.clone(), vid));
                 if trunk.is_usable {
                     let key = LinkKey { gateway_bridge: gateway.clone(), vid, inner_vid: None };
-                    let way = Way::Port {
+                    let egress = Egress::Port {
                         interface: trunk.interface,
                         vid: Some(vid),
                         push: push_tags(trunk.trunk, &key),
                     };
                     let port = &trunk.trunk.name;
-                    members.insert(trunk_place(trunk.gateway, port, &key), Planned::new(way, port));
+                    bridge_ports.insert(
+                        trunk_port_key(trunk.gateway, port, &key),
+                        PlannedPort::new(egress, port),
+                    );
                 }
             }
         }
     }
 
-    /// Other hosts and foreign endpoints, in every bridge that is here and there.
+    /// Adds the other hosts and external VTEPs to each bridge that they share with this host.
     fn add_peers(&mut self, local: &Local<'_>) {
-        for (domain, members) in &mut self.domains {
-            let Some((bridge, vni)) = tunnelled(local, domain) else { continue };
+        for (domain, bridge_ports) in &mut self.domains {
+            let Some((bridge, vni)) = tunnelled_bridge(local, domain) else { continue };
             for (id, peer) in peers_of(local, bridge) {
-                let planned = Planned::new(Way::Tunnel { peer: id, vni }, &peer.port);
-                members.insert(Place::Peer(peer.port.clone()), planned);
+                let planned = PlannedPort::new(Egress::Tunnel { peer: id, vni }, &peer.port);
+                bridge_ports.insert(BridgePortKey::Peer(peer.port.clone()), planned);
             }
         }
     }
 
-    /// Segments that this host does not forward, behind the host that does or may soon.
-    fn add_distant_segments(&mut self, local: &Local<'_>) {
+    /// Adds the segments that this host does not forward, reached through the host that does or soon may.
+    fn add_remote_segments(&mut self, local: &Local<'_>) {
         for (key, link) in &local.links {
             let domain = bridge_domain(local, &link.bridge);
-            let Some((bridge, vni)) = tunnelled(local, &domain) else { continue };
-            if local.view.fabric.has_chosen(bridge) {
+            let Some((bridge, vni)) = tunnelled_bridge(local, &domain) else { continue };
+            if local.view.fabric.assigns_vni(bridge) {
                 continue;
             }
-            let Some(members) = self.domains.get_mut(&domain) else { continue };
-            let place = Place::segment(key);
-            if members.contains_key(&place) || !local.is_one_place(key) {
+            let Some(bridge_ports) = self.domains.get_mut(&domain) else { continue };
+            let port_key = BridgePortKey::segment(key);
+            if bridge_ports.contains_key(&port_key) || !local.is_single_bridge_port(key) {
                 continue;
             }
             if let Some(peer) = local.hosts_of_segment(key).next() {
                 let port = &local.underlay.peers.list[peer.index()].port;
-                let mut planned = Planned::new(Way::Tunnel { peer, vni }, port);
+                let mut planned = PlannedPort::new(Egress::Tunnel { peer, vni }, port);
                 planned.is_flooded_to = false;
                 planned.redirect = Redirect::of(local, key);
-                if local.trunks.iter().any(|trunk| trunk.takes_for(key)) {
-                    // What comes in by it is still from there.
+                if local.trunks.iter().any(|trunk| trunk.accepts_link(key)) {
+                    // Frames that the trunk still accepts must carry this segment's mark.
                     planned.segment = local.segment_id(key);
                 }
-                members.insert(place, planned);
+                bridge_ports.insert(port_key, planned);
             }
         }
     }
 
-    /// Has every place numbered.
-    pub(super) fn number(
+    /// Assigns an ID to every port, learning domain and bridge port.
+    pub(super) fn assign_ids(
         &self,
         local: &Local<'_>,
         numbering: &mut Numbering,
@@ -238,10 +244,11 @@ impl Plan {
                 numbering.retire_domain(&domain);
             }
         }
-        for (domain, members) in &self.domains {
-            let unlearned = members.iter().filter(|(_, planned)| !planned.policy.learns());
-            let unlearned: BTreeSet<Place> = unlearned.map(|(place, _)| place.clone()).collect();
-            numbering.assign(domain, members, |planned| &planned.port, unlearned, &moved)?;
+        for (domain, bridge_ports) in &self.domains {
+            let unlearned = bridge_ports.iter().filter(|(_, planned)| !planned.policy.learns());
+            let unlearned: BTreeSet<BridgePortKey> =
+                unlearned.map(|(port_key, _)| port_key.clone()).collect();
+            numbering.assign(domain, bridge_ports, |planned| &planned.port, unlearned, &moved)?;
         }
         Ok(())
     }
@@ -249,9 +256,9 @@ impl Plan {
     /// Writes the domains, with their VNIs and flood groups.
     pub(super) fn write(&self, local: &Local<'_>, numbering: &Numbering, tables: &mut Tables) {
         let Tables { fids, underlay, .. } = tables;
-        for (domain, members) in &self.domains {
+        for (domain, bridge_ports) in &self.domains {
             let Some(fid) = numbering.fid_of(domain) else { continue };
-            let mut table = fid_table(local, numbering, domain, members);
+            let mut table = fid_table(local, numbering, domain, bridge_ports);
             if !table.is_transit
                 && let Some(bridge) = local.topology.bridges.get(domain.owner())
             {
@@ -267,23 +274,23 @@ impl Plan {
     }
 }
 
-/// The bridge of a domain whose frames may use tunnels, and its VNI.
-fn tunnelled<'a>(local: &Local<'a>, domain: &Domain) -> Option<(&'a Bridge, Vni)> {
+/// Returns a domain's bridge and VNI, if its frames may use tunnels.
+fn tunnelled_bridge<'a>(local: &Local<'a>, domain: &Domain) -> Option<(&'a Bridge, Vni)> {
     let (Domain::Bridge(name) | Domain::Transparent(name)) = domain else { return None };
     let bridge = local.topology.bridges.get(name).filter(|bridge| bridge.admin.is_up())?;
     Some((bridge, bridge.vni?))
 }
 
-/// The peers that frames of a bridge go to: hosts that have something of the bridge, and foreign
-/// endpoints that carry it. One that is down is nowhere.
+/// The peers that a bridge sends to: hosts with a port or VLAN link in it, and external VTEPs that carry it. Peers that
+/// are down are skipped.
 fn peers_of<'l>(
     local: &'l Local<'_>,
     bridge: &Bridge,
 ) -> impl Iterator<Item = (PeerId, &'l LocalPeer)> {
     let mut hosts =
-        local.hosts_of(bridge, |key| local.rights.receivers(&key.gateway_bridge, key.vid));
+        local.hosts_of(bridge, |key| local.df_roles.receivers(&key.gateway_bridge, key.vid));
     hosts.extend(&local.underlay.peers.siblings);
-    if local.view.fabric.has_chosen(bridge) {
+    if local.view.fabric.assigns_vni(bridge) {
         hosts.clear();
     }
     let names = hosts.into_iter().chain(local.index.tunnels_of_bridge(&bridge.name));
@@ -291,12 +298,16 @@ fn peers_of<'l>(
     ids.map(|id| (id, &local.underlay.peers.list[id.index()]))
 }
 
-/// The place of a VID, or a pair, of a trunk that forwards it.
-pub(super) fn trunk_place(gateway: &GatewayBridge, trunk: &Name, key: &LinkKey) -> Place {
+/// The bridge port key for a VID or QinQ pair on a trunk that forwards it.
+pub(super) fn trunk_port_key(
+    gateway: &GatewayBridge,
+    trunk: &Name,
+    key: &LinkKey,
+) -> BridgePortKey {
     if gateway.has_segments() {
-        Place::segment(key)
+        BridgePortKey::segment(key)
     } else {
-        Place::Trunk { trunk: trunk.clone(), vid: key.vid, inner_vid: key.inner_vid }
+        BridgePortKey::Trunk { trunk: trunk.clone(), vid: key.vid, inner_vid: key.inner_vid }
     }
 }
 
@@ -313,45 +324,45 @@ fn fid_table(
     local: &Local<'_>,
     numbering: &Numbering,
     domain: &Domain,
-    planned: &BTreeMap<Place, Planned>,
+    planned: &BTreeMap<BridgePortKey, PlannedPort>,
 ) -> FidTable {
     let bridge = match domain {
         Domain::Bridge(name) | Domain::Transparent(name) => local.topology.bridges.get(name),
         Domain::Transit(..) => None,
     };
-    let unused = Member {
-        route: MemberRoute::Retired,
+    let unused = BridgePort {
+        route: BridgePortRoute::Retired,
         split_horizon: 0,
         segment: SegmentId::NONE,
         redirect: Redirect::Never,
         policy: MacPolicy::OPEN,
     };
-    let mut members = vec![unused];
+    let mut bridge_ports = vec![unused];
     let (mut flood, mut standby) = (Vec::new(), Vec::new());
     let mut tunnel_mtu: Option<u16> = None;
-    for (place, planned) in planned {
-        let number = numbering.member_of(domain, place);
-        let (Some(member), Some(found)) = (number, planned.member(numbering)) else {
+    for (port_key, planned) in planned {
+        let number = numbering.bridge_port_id(domain, port_key);
+        let (Some(bridge_port), Some(found)) = (number, planned.bridge_port(numbering)) else {
             continue;
         };
-        if members.len() <= member.index() {
-            members.resize(member.index() + 1, unused);
+        if bridge_ports.len() <= bridge_port.index() {
+            bridge_ports.resize(bridge_port.index() + 1, unused);
         }
-        members[member.index()] = found;
-        if let Way::Tunnel { peer, .. } = planned.way {
+        bridge_ports[bridge_port.index()] = found;
+        if let Egress::Tunnel { peer, .. } = planned.egress {
             let mtu = local.underlay.peers.list.get(peer.index()).and_then(LocalPeer::inner_mtu);
             tunnel_mtu = tunnel_mtu.into_iter().chain(mtu).min();
         }
-        standby.extend(planned.standby(member, numbering));
+        standby.extend(planned.standby(bridge_port, numbering));
         if planned.is_flooded_to {
-            flood.push(member);
+            flood.push(bridge_port);
         }
     }
     FidTable {
         owner: Some(domain.owner().clone()),
         ageing: bridge.map_or(Ageing::default(), |bridge| bridge.ageing).get(),
         mac_limit: bridge.and_then(|bridge| bridge.mac_limit),
-        members,
+        bridge_ports,
         flood,
         flood_group: None,
         suppress: bridge.is_some_and(|bridge| bridge.neighbor_suppression),
@@ -362,8 +373,8 @@ fn fid_table(
     }
 }
 
-/// Adds the static MACs of a bridge that are in force here. Returns notes on the others that concern this host: their
-/// port is bound here, or their bridge is here.
+/// Adds a bridge's static MACs that are in effect on this host. Returns notes on those that are not, if their port or
+/// bridge is on this host.
 pub(super) fn add_static_macs(
     local: &Local<'_>,
     numbering: &Numbering,
@@ -373,14 +384,15 @@ pub(super) fn add_static_macs(
     let mut notes = Vec::new();
     for entry in local.topology.statics_of(bridge) {
         let key = &entry.key;
-        let place = static_place(local, entry);
+        let port_key = static_mac_port_key(local, entry);
         let fid = numbering.fid_of_bridge(&key.bridge, key.payload_vid);
         let domain = bridge_domain(local, &key.bridge);
-        let member = place.as_ref().and_then(|place| numbering.member_of(&domain, place));
-        if let (Some(fid), Some(member)) = (fid, member) {
-            in_force.insert((fid, key.mac), member);
+        let bridge_port =
+            port_key.as_ref().and_then(|port_key| numbering.bridge_port_id(&domain, port_key));
+        if let (Some(fid), Some(bridge_port)) = (fid, bridge_port) {
+            in_force.insert((fid, key.mac), bridge_port);
         } else if numbering.port_id(&entry.port).is_some()
-            || fid.is_some() && !matches!(place, Some(Place::Access(_)))
+            || fid.is_some() && !matches!(port_key, Some(BridgePortKey::Access(_)))
         {
             let (entry, port) = (ObjectRef::new(Kind::StaticMac, key), entry.port.clone());
             notes.push(Note::StaticNotInForce { entry, port });
@@ -389,31 +401,31 @@ pub(super) fn add_static_macs(
     notes
 }
 
-/// The place that a static MAC names. An access port of another host is behind that host. What is in a
-/// VLAN of a trunk is in that segment, or where no trunk stands for the others, reached by whoever forwards
-/// that VLAN, which may be another trunk of the gateway bridge or another host; `None` if nobody does.
-fn static_place(local: &Local<'_>, entry: &StaticMac) -> Option<Place> {
+/// Resolves a static MAC to its bridge port. Another host's access port resolves to the tunnel to that host. A VLAN of
+/// a trunk resolves to its segment or, if each trunk is a separate bridge port, to the trunk or host that forwards the
+/// VLAN. Returns `None` if the VLAN has no forwarder.
+fn static_mac_port_key(local: &Local<'_>, entry: &StaticMac) -> Option<BridgePortKey> {
     let topology = local.topology;
     let here = &local.view.host;
     if topology.tunnels.contains_key(&entry.port) {
-        return Some(Place::Peer(Name::of_peer(&entry.port)));
+        return Some(BridgePortKey::Peer(Name::of_peer(&entry.port)));
     }
     if let (Some(trunk), Some((vid, inner_vid))) = (topology.trunks.get(&entry.port), entry.vid) {
         let gateway = &trunk.gateway_bridge;
         let key = LinkKey { gateway_bridge: gateway.clone(), vid, inner_vid };
-        if local.is_one_place(&key) {
-            return Some(Place::segment(&key));
+        if local.is_single_bridge_port(&key) {
+            return Some(BridgePortKey::segment(&key));
         }
-        let holder = local.rights.holder(gateway, vid)?;
-        if holder != here {
-            return Some(Place::Peer(Name::of_peer(holder)));
+        let df = local.df_roles.forwarder(gateway, vid)?;
+        if df != here {
+            return Some(BridgePortKey::Peer(Name::of_peer(df)));
         }
         let trunk = local.forwarder(gateway, vid, &trunk.name)?.clone();
-        return Some(Place::Trunk { trunk, vid, inner_vid });
+        return Some(BridgePortKey::Trunk { trunk, vid, inner_vid });
     }
     let port = topology.access_ports.get(&entry.port);
     Some(match port.and_then(|port| port.binding.as_ref()) {
-        Some(binding) if binding.host != *here => Place::Peer(Name::of_peer(&binding.host)),
-        _ => Place::Access(entry.port.clone()),
+        Some(binding) if binding.host != *here => BridgePortKey::Peer(Name::of_peer(&binding.host)),
+        _ => BridgePortKey::Access(entry.port.clone()),
     })
 }

@@ -11,7 +11,7 @@ use crate::topology::{Topology, TrunkPort};
 use crate::types::Name;
 
 /// Maximum number of objects that a message names.
-const NAMED: usize = 8;
+const MAX_NAMED: usize = 8;
 
 /// The parts of the site that a host does not run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl LeftOut {
         linked.any(|gateway| gateways.contains(gateway) && !self.gateway_bridges.contains(gateway))
     }
 
-    /// Adds the gateway bridges on which `host` has a trunk only in a site that it has `refused` as a whole.
+    /// Adds the gateway bridges that have a trunk on `host` in the `refused` site but not in the `running` one.
     pub fn add_refused(&mut self, refused: &Topology, running: &Topology, host: &Name) {
         let missing = &gateways_of(refused, host) - &gateways_of(running, host);
         self.gateway_bridges.extend(missing.into_iter().cloned());
@@ -60,7 +60,7 @@ impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let gateways = self.gateway_bridges.iter().map(|name| format!("gatewayBridges/{name}"));
         let mut all = gateways.chain(self.bridges.iter().map(|name| format!("bridges/{name}")));
-        f.write_str(&all.by_ref().take(NAMED).collect::<Vec<_>>().join(", "))?;
+        f.write_str(&all.by_ref().take(MAX_NAMED).collect::<Vec<_>>().join(", "))?;
         match all.count() {
             0 => Ok(()),
             more => write!(f, " and {more} more"),
@@ -68,7 +68,7 @@ impl fmt::Display for LeftOut {
     }
 }
 
-/// What a host has too much of.
+/// The limit that a host exceeds.
 #[derive(Debug, PartialEq, Eq)]
 enum Excess {
     TransparentBridges,
@@ -81,11 +81,11 @@ enum Excess {
     Other,
 }
 
-/// What the host of `view` has to leave out to run `site`; `None` if no choice helps. `can_encode` says whether the data
-/// plane has room for some tables.
+/// Returns the parts of `site` that the host of `view` must leave out to run the rest, or `None` if no choice helps.
+/// `can_encode` reports whether the data plane has room for a set of tables.
 ///
-/// What has a number in `numbering` already runs, and goes last. Next, bridges with a VLAN link are kept, then those
-/// whose interface comes first on the host. The number of compiles is logarithmic in the excess.
+/// Objects with an ID in `numbering` are already running, and are left out last. Next in priority are bridges with a
+/// VLAN link, then those whose interface comes first on the host. The number of compiles is logarithmic in the excess.
 pub fn fit(
     site: &Topology,
     view: &HostView,
@@ -101,10 +101,10 @@ pub fn fit(
             Ok(_) => Excess::Tables,
             Err(CompileError::TooManyTransparentBridges { .. }) => Excess::TransparentBridges,
             Err(CompileError::FidsExhausted { .. }) => Excess::PlainBridges,
-            Err(CompileError::TooManyMembers { owner, .. }) => Excess::PortsOf(owner),
-            Err(CompileError::MembersExhausted { .. } | CompileError::TooManyPorts { .. }) => {
-                Excess::Other
-            }
+            Err(CompileError::TooManyBridgePorts { owner, .. }) => Excess::PortsOf(owner),
+            Err(
+                CompileError::BridgePortIdsExhausted { .. } | CompileError::TooManyPorts { .. },
+            ) => Excess::Other,
         })
     };
     let mut left_out = LeftOut::default();
@@ -113,7 +113,7 @@ pub fn fit(
             Excess::Lags => gateways_with_lags(site, view, numbering),
             _ => bridges(site, view, numbering, &excess),
         };
-        let count = least(names.len(), |count| {
+        let count = smallest_sufficient(names.len(), |count| {
             excess_without(left_out.with(&excess, &names[..count])).as_ref() != Some(&excess)
         })?;
         left_out = left_out.with(&excess, &names[..count]);
@@ -168,8 +168,8 @@ fn gateways_with_lags(site: &Topology, view: &HostView, numbering: &Numbering) -
     names
 }
 
-/// The least count in `1..=max` that `is_enough`, by exponential search.
-fn least(max: usize, mut is_enough: impl FnMut(usize) -> bool) -> Option<usize> {
+/// The smallest count in `1..=max` that satisfies `is_enough`, found by exponential search.
+fn smallest_sufficient(max: usize, mut is_enough: impl FnMut(usize) -> bool) -> Option<usize> {
     let (mut too_few, mut enough) = (0_usize, max.min(1));
     while too_few < max && !is_enough(enough) {
         (too_few, enough) = (enough, max.min(enough * 2));

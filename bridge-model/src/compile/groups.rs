@@ -1,30 +1,30 @@
-//! Flood groups: one copy to a multicast group of the underlay in place of one to each external VTEP
-//! (forwarding rules G1 to G5).
+//! Flood groups: one copy to an underlay multicast group instead of one to each external VTEP (forwarding rules G1 to
+//! G5).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::local::Local;
-use super::{FidTable, MemberRoute, PathTable, PeerTable, UnderlayTable};
+use super::{BridgePortRoute, FidTable, PathTable, PeerTable, UnderlayTable};
 use crate::topology::Bridge;
-use crate::types::{MemberId, Name, PeerId, SharedMap, UnderlayId, Vni};
+use crate::types::{BridgePortId, Name, PeerId, SharedMap, UnderlayId, Vni};
 
-/// The flood groups of one host; empty on a host without.
+/// The flood groups of one host. Empty if it has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FloodGroups {
-    /// The group of each bridge, in the form of a peer: `remote` is the group, the one path is the link
-    /// that it is joined on, and `port` is that of the link.
+    /// Each bridge's group, represented as a peer: `remote` is the group address, the only path is the link on which it
+    /// is joined, and `port` is that link's port.
     pub by_vni: SharedMap<Vni, PeerTable>,
-    /// Those groups, each with its link.
+    /// The joined groups, each with its link.
     pub joined: BTreeSet<(UnderlayId, IpAddr)>,
-    /// The VTEP addresses of all hosts of the site. What they send to a group is not for hosts.
+    /// The VTEP addresses of all hosts of the site. Hosts ignore frames that these addresses send to a group.
     pub hosts: BTreeSet<IpAddr>,
 }
 
 /// The group that a learning domain floods to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FloodGroup {
-    /// Its key in [`FloodGroups::by_vni`].
+    /// The group's key in [`FloodGroups::by_vni`].
     pub vni: Vni,
     /// The bridge floods unknown unicast to its tunnels.
     pub takes_unknown_unicast: bool,
@@ -49,14 +49,18 @@ pub(super) fn add(
     let takes_unknown_unicast = bridge.mac_policy.flood_unknown_unicast;
     fid.flood_group = Some(FloodGroup { vni, takes_unknown_unicast });
     listeners.sort_unstable();
-    let listens = |member: &MemberId| match fid.members.get(member.index()).map(|m| m.route) {
-        Some(MemberRoute::Tunnel { peer, .. }) => listeners.binary_search(&peer).is_ok(),
+    let listens = |bridge_port: &BridgePortId| match fid
+        .bridge_ports
+        .get(bridge_port.index())
+        .map(|m| m.route)
+    {
+        Some(BridgePortRoute::Tunnel { peer, .. }) => listeners.binary_search(&peer).is_ok(),
         _ => false,
     };
-    fid.flood.retain(|member| !listens(member));
+    fid.flood.retain(|bridge_port| !listens(bridge_port));
 }
 
-/// Works out what follows from the groups of all bridges.
+/// Derives the joined groups and the host addresses from the groups of all bridges.
 pub(super) fn join(local: &Local<'_>, groups: &mut FloodGroups) {
     let all = groups.by_vni.values();
     groups.joined =

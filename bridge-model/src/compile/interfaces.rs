@@ -1,14 +1,14 @@
-//! Interfaces and ports: what a frame that arrives meets first.
+//! Compiles the interface and port tables, which classify arriving frames.
 
 use std::collections::BTreeMap;
 
-use super::fids::{bridge_domain, trunk_place};
+use super::fids::{bridge_domain, trunk_port_key};
 use super::local::{Lease, Local, LocalAccess, LocalTrunk};
 use super::reserved::OnUnderlay;
 use super::underlay::LocalLink;
 use super::{
-    Class, Domain, InterfaceTable, InterfaceView, Link, Numbering, Place, PortTable, TaggedClasses,
-    TransitClasses, VidClasses, reserved,
+    BridgePortKey, Class, Domain, InterfaceTable, InterfaceView, Link, Numbering, PortTable,
+    TaggedClasses, TransitClasses, VidClasses, reserved,
 };
 use crate::catalog::reason::DropReason;
 use crate::topology::{LinkKey, VlanLink, VlanSet};
@@ -19,7 +19,7 @@ pub(super) type TrunkClasses = BTreeMap<(Name, Lease), VidClasses>;
 
 const UNKNOWN: Class = Class::Drop(DropReason::VlanUnknown);
 
-/// Brings the classes of trunks up to date, and with them the tables of all interfaces.
+/// Updates the VID classes of trunks, then the tables of all interfaces.
 pub(super) fn update(
     local: &Local<'_>,
     numbering: &Numbering,
@@ -28,8 +28,8 @@ pub(super) fn update(
 ) {
     for trunk in local.trunks.iter().filter(|trunk| trunk.is_up) {
         let outlasts_lease =
-            trunk.gateway.transits() && local.rights.is_granted(&trunk.gateway.name);
-        for lease in [Lease::Valid].into_iter().chain(outlasts_lease.then_some(Lease::Over)) {
+            trunk.gateway.transits() && local.df_roles.is_granted(&trunk.gateway.name);
+        for lease in [Lease::Valid].into_iter().chain(outlasts_lease.then_some(Lease::Expired)) {
             let updated = Builder { local, numbering, classes, lease }.updated_classes(trunk);
             classes.insert((trunk.trunk.name.clone(), lease), updated);
         }
@@ -48,7 +48,7 @@ pub(super) fn update(
             Ports { id, trunk: trunks.get(&id).copied(), access: accesses.get(&id).copied() };
         let table = builder.interface(view, ports);
         match tables.get_mut(id.index()) {
-            // Readers compare what is shared faster.
+            // Keep the old table: shared data is faster for readers to compare.
             Some(old) if *old == table => {}
             Some(old) => *old = table,
             None => tables.push(table),
@@ -56,7 +56,7 @@ pub(super) fn update(
     }
 }
 
-/// Rewrites the ports whose numbers had other names, and the `local_ports`, which are no peers, old and new.
+/// Rewrites the ports whose ID has a new name, and the old and new `local_ports` (ports other than peers).
 pub(super) fn update_ports(
     local: &Local<'_>,
     numbering: &Numbering,
@@ -86,10 +86,10 @@ pub(super) fn update_ports(
         by_name.insert(&access.port.name, port);
     }
     for link in &local.underlay.links {
-        by_name.insert(&link.port, unlimited(&link.port, link.interface));
+        by_name.insert(&link.port, port_without_limits(&link.port, link.interface));
     }
-    // A peer is on no interface of its own, and nothing is behind a number whose port is gone.
-    let nowhere = |name: &Name| unlimited(name, InterfaceId::default());
+    // A tunnel peer has no interface, and neither has an ID whose port was removed.
+    let unbound = |name: &Name| port_without_limits(name, InterfaceId::default());
     let names = numbering.port_names();
     let before = std::mem::replace(
         local_ports,
@@ -99,7 +99,7 @@ pub(super) fn update_ports(
         names.changed(old_names).chain(before.iter().chain(&*local_ports).map(|id| id.index()))
     {
         let Some(name) = names.get(at) else { continue };
-        let port = by_name.get(name).cloned().unwrap_or_else(|| nowhere(name));
+        let port = by_name.get(name).cloned().unwrap_or_else(|| unbound(name));
         if ports.get(at) != Some(&port) {
             ports.fill(at..at + 1, port);
         }
@@ -109,7 +109,7 @@ pub(super) fn update_ports(
     }
 }
 
-fn unlimited(name: &Name, interface: InterfaceId) -> PortTable {
+fn port_without_limits(name: &Name, interface: InterfaceId) -> PortTable {
     PortTable {
         name: name.clone(),
         interface,
@@ -142,11 +142,11 @@ impl Builder<'_> {
         let access_port = access.and_then(|access| port_of(&access.port.name));
         let native = trunk.and_then(|trunk| trunk.trunk.native);
         let (link_port, first_link_port) = self.link_ports(id);
-        // What a member of an aggregation takes is for LACP to say, which follows the link by itself.
+        // LACP tracks the link state of a LAG member itself, and decides whether it accepts frames.
         let is_down = view.link == Link::Down && trunk.is_none_or(|trunk| trunk.lag.is_none());
         let (untagged, tagged, reserved) = if is_down {
             let drop = Class::Drop(DropReason::RxLinkDown);
-            (drop.clone(), TaggedClasses::All(drop), reserved::all(DropReason::RxLinkDown))
+            (drop.clone(), TaggedClasses::All(drop), reserved::drop_all(DropReason::RxLinkDown))
         } else {
             (
                 self.untagged(ports),
@@ -170,13 +170,15 @@ impl Builder<'_> {
         }
     }
 
-    /// What the data of a trunk meets once the lease is over that some of it needs.
+    /// The classes that apply to a trunk's data frames after this host's lease has expired.
     fn transit(&self, ports: Ports<'_>) -> Option<TransitClasses> {
         let trunk = ports.trunk.filter(|trunk| trunk.gateway.transits())?;
-        let is_leased = self.local.rights.is_granted(&trunk.gateway.name);
-        let over = Builder { lease: Lease::Over, ..*self };
-        (is_leased && !trunk.forwards.is_empty())
-            .then(|| TransitClasses { untagged: over.untagged(ports), tagged: over.tagged(ports) })
+        let is_leased = self.local.df_roles.is_granted(&trunk.gateway.name);
+        let expired = Builder { lease: Lease::Expired, ..*self };
+        (is_leased && !trunk.forwards.is_empty()).then(|| TransitClasses {
+            untagged: expired.untagged(ports),
+            tagged: expired.tagged(ports),
+        })
     }
 
     /// The port of the untagged underlay link on an interface, and that of the first link.
@@ -218,7 +220,7 @@ impl Builder<'_> {
     fn native(&self, trunk: &LocalTrunk<'_>) -> Class {
         match (self.trunk_classes(trunk), trunk.trunk.native) {
             (TaggedClasses::Trunk { classes, .. }, Some(vid)) => match classes.get(vid) {
-                // A pair needs an inner tag, and an untagged frame has none.
+                // A QinQ pair needs an inner tag, and an untagged frame has none.
                 Class::Stacked(_) => Class::Drop(DropReason::VlanUnknown),
                 class => class.clone(),
             },
@@ -227,33 +229,33 @@ impl Builder<'_> {
     }
 
     fn access(&self, access: &LocalAccess<'_>) -> Class {
-        if let Some(reason) = access.shut.filter(|_| access.is_up) {
+        if let Some(reason) = access.blocked.filter(|_| access.is_up) {
             return Class::Drop(reason);
         }
         let domain = bridge_domain(self.local, &access.bridge.name);
-        let place = Place::Access(access.port.name.clone());
-        match (self.numbering.fid_of(&domain), self.numbering.member_of(&domain, &place)) {
-            (Some(fid), Some(member)) => Class::Forward { fid, member },
+        let port_key = BridgePortKey::Access(access.port.name.clone());
+        match (self.numbering.fid_of(&domain), self.numbering.bridge_port_id(&domain, &port_key)) {
+            (Some(fid), Some(bridge_port)) => Class::Forward { fid, bridge_port },
             _ => Class::Drop(DropReason::AdminDown),
         }
     }
 
-    /// Tagged frames: those of the ports, but for the VLANs of underlay links. With a link on the
-    /// interface, tags are read as on a trunk.
+    /// Classifies tagged frames: by the interface's ports, except for the VLANs of underlay links. An interface with an
+    /// underlay link reads tags like a trunk.
     fn tagged(&self, ports: Ports<'_>) -> TaggedClasses {
-        let of_ports = self.tagged_of_ports(ports);
+        let port_classes = self.tagged_for_ports(ports);
         let mut links = self.local.underlay.links_on(ports.id).peekable();
         if links.peek().is_none() {
-            return of_ports;
+            return port_classes;
         }
-        let (tpid, mut classes) = match of_ports {
+        let (tpid, mut classes) = match port_classes {
             TaggedClasses::Trunk { tpid, classes } => (tpid, classes),
             TaggedClasses::All(class) => {
                 let tpid = ports.trunk.map_or(Tpid::CTag, |trunk| trunk.trunk.tpid);
                 (tpid, VidClasses::uniform(class))
             }
-            // Where tags are payload, none can be that of a link: the topology's check refuses it.
-            TaggedClasses::Transparent { .. } | TaggedClasses::Payload => return of_ports,
+            // The topology check rejects a tagged underlay link on an interface whose tags are payload.
+            TaggedClasses::Transparent { .. } | TaggedClasses::Payload => return port_classes,
         };
         for (id, link) in links {
             if let Some(vlan) = link.link.vlan {
@@ -263,12 +265,12 @@ impl Builder<'_> {
         TaggedClasses::Trunk { tpid, classes }
     }
 
-    fn tagged_of_ports(&self, Ports { id, trunk, access }: Ports<'_>) -> TaggedClasses {
+    fn tagged_for_ports(&self, Ports { id, trunk, access }: Ports<'_>) -> TaggedClasses {
         match (trunk, access) {
             (Some(trunk), _) => self.trunk_classes(trunk),
             (None, Some(access)) => match self.access(access) {
-                Class::Forward { fid, member } if access.bridge.transparent => {
-                    TaggedClasses::Transparent { base: fid, member }
+                Class::Forward { fid, bridge_port } if access.bridge.transparent => {
+                    TaggedClasses::Transparent { base: fid, bridge_port }
                 }
                 Class::Forward { .. } if access.bridge.dot1q_tunnel => TaggedClasses::Payload,
                 Class::Forward { .. } => {
@@ -294,7 +296,7 @@ impl Builder<'_> {
         self.classes.get(&(trunk.trunk.name.clone(), self.lease)).cloned()
     }
 
-    /// The classes of the previous compile, without the VIDs that are compiled and the QinQ pairs that are gone.
+    /// The classes of the previous compile, minus the VIDs being recompiled and the removed QinQ pairs.
     fn kept_classes(&self, trunk: &LocalTrunk<'_>) -> VidClasses {
         let Some(mut classes) = self.known_classes(trunk) else {
             return VidClasses::uniform(UNKNOWN);
@@ -315,10 +317,10 @@ impl Builder<'_> {
         let (extent, gateway) = (self.local.extent, &trunk.gateway.name);
         let mut classes = self.kept_classes(trunk);
         let transit = trunk.transits(&self.local.topology.linked_vids(gateway), self.lease);
-        for vid in extent.among(gateway, &transit).iter() {
+        for vid in extent.intersect_vids(gateway, &transit).iter() {
             let domain = Domain::Transit(trunk.gateway.name.clone(), vid);
-            // A trunk that cannot be used is no member.
-            let class = self.member(&domain, trunk, vid, None);
+            // An unusable trunk is not a bridge port.
+            let class = self.forward_class(&domain, trunk, vid, None);
             classes.set(vid, class.unwrap_or(Class::Drop(DropReason::TrunkStandby)));
         }
         for link in self.local.links_of_gateway(gateway) {
@@ -326,9 +328,12 @@ impl Builder<'_> {
                 set_link(&mut classes, &link.key, self.link_class(trunk, link));
             }
         }
-        if let Some(shut) = trunk.shut {
-            let carried = extent.among(gateway, &self.local.topology.carried_vids(trunk.trunk));
-            for (vid, reason) in carried.iter().filter_map(|vid| Some((vid, shut.of_vid(vid)?))) {
+        if let Some(blocked) = trunk.blocked {
+            let carried =
+                extent.intersect_vids(gateway, &self.local.topology.carried_vids(trunk.trunk));
+            for (vid, reason) in
+                carried.iter().filter_map(|vid| Some((vid, blocked.reason_for(vid)?)))
+            {
                 classes.set(vid, Class::Drop(reason));
             }
         }
@@ -341,13 +346,13 @@ impl Builder<'_> {
             return Class::Drop(DropReason::AdminDown);
         }
         let domain = bridge_domain(self.local, &link.bridge);
-        // Without the right to forward this VID the trunk is no member.
-        let takes = trunk.takes.contains(link.key.vid);
-        let member = || self.member(&domain, trunk, link.key.vid, link.key.inner_vid);
-        takes.then(member).flatten().unwrap_or(Class::Drop(DropReason::TrunkStandby))
+        // A trunk that may not forward this VID is not a bridge port.
+        let takes = trunk.accepts.contains(link.key.vid);
+        let bridge_port = || self.forward_class(&domain, trunk, link.key.vid, link.key.inner_vid);
+        takes.then(bridge_port).flatten().unwrap_or(Class::Drop(DropReason::TrunkStandby))
     }
 
-    fn member(
+    fn forward_class(
         &self,
         domain: &Domain,
         trunk: &LocalTrunk<'_>,
@@ -355,10 +360,10 @@ impl Builder<'_> {
         inner_vid: Option<VlanId>,
     ) -> Option<Class> {
         let key = LinkKey { gateway_bridge: trunk.gateway.name.clone(), vid, inner_vid };
-        let place = trunk_place(trunk.gateway, &trunk.trunk.name, &key);
+        let port_key = trunk_port_key(trunk.gateway, &trunk.trunk.name, &key);
         let fid = self.numbering.fid_of(domain)?;
-        let member = self.numbering.member_of(domain, &place)?;
-        Some(Class::Forward { fid, member })
+        let bridge_port = self.numbering.bridge_port_id(domain, &port_key)?;
+        Some(Class::Forward { fid, bridge_port })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Aggregations: which ones carry a trunk of this host, and what their machines are told.
+//! Compiles the LACP configuration of each LAG that carries a trunk of this host.
 
 use std::num::NonZeroU16;
 
@@ -10,10 +10,10 @@ use crate::topology::{Lag, RedundancyMode};
 use crate::types::{IndividualMac, InterfaceId, MacAddr, Name};
 use wire::lacpdu::{Port, System};
 
-/// The priority of every port: which links stand by is not configured.
+/// The LACP priority of every port. The choice of standby links is not configurable.
 const PORT_PRIORITY: u16 = 0x8000;
 
-/// The aggregations whose trunk is up, by the names of the trunks.
+/// Builds the tables of the LAGs whose trunk is up, ordered by trunk name.
 pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<LagTable> {
     let up = local.trunks.iter().filter(|trunk| trunk.is_up);
     let tables = up.filter_map(|trunk| {
@@ -32,7 +32,7 @@ fn config(view: &HostView, trunk: &LocalTrunk<'_>, lag: &Lag) -> GroupConfig {
     GroupConfig {
         system: System {
             priority: options.system_priority,
-            mac: options.system.map_or_else(|| system_of(view, lag), IndividualMac::get),
+            mac: options.system.map_or_else(|| system_mac(view, lag), IndividualMac::get),
         },
         key: options.key.map_or_else(|| key_of(&lag.name), NonZeroU16::get),
         mode: options.mode,
@@ -45,7 +45,7 @@ fn config(view: &HostView, trunk: &LocalTrunk<'_>, lag: &Lag) -> GroupConfig {
 }
 
 fn member(view: &HostView, lag: &Lag, interface: InterfaceId) -> Option<MemberConfig> {
-    let number = port_number(node(view, lag)?, interface.0.checked_add(1)?)?;
+    let number = port_number(host_index(view, lag)?, interface.0.checked_add(1)?)?;
     Some(MemberConfig {
         interface,
         mac: view.interface(interface)?.mac,
@@ -54,9 +54,8 @@ fn member(view: &HostView, lag: &Lag, interface: InterfaceId) -> Option<MemberCo
     })
 }
 
-/// The number of this host among those of an aggregation, in the order in which the site names them: the
-/// others keep theirs when one more joins at the end.
-fn node(view: &HostView, lag: &Lag) -> Option<u8> {
+/// This host's index among the hosts of a LAG, in site order, so appending a host does not renumber the others.
+fn host_index(view: &HostView, lag: &Lag) -> Option<u8> {
     let mut hosts: Vec<&Name> = Vec::new();
     for member in &lag.members {
         if !hosts.contains(&&member.host) {
@@ -67,14 +66,14 @@ fn node(view: &HostView, lag: &Lag) -> Option<u8> {
     u8::try_from(at).ok()
 }
 
-/// Who we say we are. One host is one system, whatever aggregations it has, as with any switch.
-/// Hosts that share an aggregation have to agree, on an address that nobody has (bit 1 of the
-/// first octet, IEEE 802 clause 8.4), made from what the site calls it and its first member.
-fn system_of(view: &HostView, lag: &Lag) -> MacAddr {
+/// The LACP system MAC. Like a switch, a host uses one for all of its own LAGs. Hosts that share a LAG must agree on
+/// one, so they derive a locally administered address (bit 1 of the first byte, IEEE 802 clause 8.4) from the LAG's
+/// name and first member.
+fn system_mac(view: &HostView, lag: &Lag) -> MacAddr {
     if lag.hosts().len() > 1 {
         let first = lag.members.first().map(ToString::to_string).unwrap_or_default();
-        let [_, _, octets @ ..] = election::weight(first.bytes(), &lag.name).to_be_bytes();
-        let [first, rest @ ..] = octets;
+        let [_, _, bytes @ ..] = election::weight(first.bytes(), &lag.name).to_be_bytes();
+        let [first, rest @ ..] = bytes;
         let mut address = [first & 0xfc | 0x02, 0, 0, 0, 0, 0];
         address[1..].copy_from_slice(&rest);
         return MacAddr::new(address);
@@ -82,7 +81,7 @@ fn system_of(view: &HostView, lag: &Lag) -> MacAddr {
     view.system_id
 }
 
-/// Aggregations of one system differ in it.
+/// Derives the LACP key, which distinguishes the LAGs of one system, from the LAG's name.
 fn key_of(name: &Name) -> u16 {
     let key = election::weight([], name) % u64::from(u16::MAX);
     u16::try_from(key).unwrap_or_default() + 1

@@ -1,4 +1,4 @@
-//! What a controller adds to the site on one host. None of it is in the log.
+//! Objects that a controller adds to the site on one host. They are not in the Raft log.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ pub struct NextHop {
 /// Tunnels, VNIs and routes from a controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Learned {
-    /// One for each external VTEP.
+    /// One tunnel for each external VTEP.
     pub tunnels: BTreeMap<Name, Tunnel>,
     /// The VNIs of bridges that have none in the site.
     pub vnis: BTreeMap<Name, Vni>,
@@ -32,8 +32,8 @@ pub struct Learned {
 }
 
 impl Learned {
-    /// The site with these tunnels and VNIs. The site may be newer than they are, and wins every conflict.
-    pub fn over<'a>(&self, site: &'a Topology) -> Cow<'a, Topology> {
+    /// Returns the site merged with these tunnels and VNIs. The site may be newer, and wins every conflict.
+    pub fn merge_into<'a>(&self, site: &'a Topology) -> Cow<'a, Topology> {
         let mut merged = Cow::Borrowed(site);
         if !self.vnis.is_empty() {
             let taken: BTreeSet<Vni> = site.bridges.values().filter_map(|one| one.vni).collect();
@@ -47,7 +47,7 @@ impl Learned {
             let of_hosts = site.hosts.values().flat_map(|host| host.vtep.addresses());
             let taken: BTreeSet<IpAddr> =
                 of_hosts.chain(site.tunnels.values().map(|tunnel| tunnel.remote)).collect();
-            // To the old peers of a renumbered bridge, its new VNI may be another tenant's.
+            // If a bridge's VNI has changed, its old peers may use the new VNI for another tenant.
             let renumbered = self.peer_vnis.iter().filter(|(name, vni)| {
                 merged.bridges.get(*name).is_some_and(|bridge| bridge.vni != Some(**vni))
             });
@@ -66,12 +66,12 @@ impl Learned {
 
     /// Whether a bridge has its VNI from the controller. Another host may know that number as a different bridge, so
     /// such a bridge has no tunnels between hosts.
-    pub fn has_chosen(&self, bridge: &Bridge) -> bool {
+    pub fn assigns_vni(&self, bridge: &Bridge) -> bool {
         self.vnis.get(&bridge.name).is_some_and(|vni| bridge.vni == Some(*vni))
     }
 }
 
-/// Those of `routes` that cover an address, the longest prefix first.
+/// The entries of `routes` that cover an address, longest prefix first.
 pub fn covering<V>(routes: &BTreeMap<IpNet, V>, to: IpAddr) -> impl Iterator<Item = (&IpNet, &V)> {
     let longest = (!routes.is_empty()).then(|| IpNet::from(to));
     std::iter::successors(longest, IpNet::supernet).filter_map(|net| routes.get_key_value(&net))

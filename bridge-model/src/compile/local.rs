@@ -1,14 +1,13 @@
-//! The part of a topology that this host carries: which ports are bound here, which of them can be
-//! used, and who forwards which VLAN.
+//! The local part of a topology: the ports bound to this host, their state, and the VLANs that each forwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::df_roles::DfRoles;
 use super::extent::Extent;
-use super::rights::Rights;
 use super::transit::LinkGaps;
 use super::underlay::Underlay;
-use super::{HostView, Link, Note, Shut};
+use super::{Blocked, HostView, Link, Note};
 use crate::catalog::reason::DropReason;
 use crate::election;
 use crate::topology::{
@@ -17,55 +16,54 @@ use crate::topology::{
 };
 use crate::types::{InterfaceId, Name, PeerId, SegmentId, SharedMap, VlanId};
 
-/// A trunk that is bound to an interface of this host, or to an aggregation of some.
+/// A trunk bound to an interface or a LAG of this host.
 #[derive(Debug)]
 pub(super) struct LocalTrunk<'a> {
     pub(super) trunk: &'a TrunkPort,
     pub(super) gateway: &'a GatewayBridge,
-    /// What frames are sent by: of an aggregation, the first member stands for all.
+    /// The egress interface. For a LAG, the first member represents all of them.
     pub(super) interface: InterfaceId,
-    /// What they come in by.
+    /// The ingress interfaces.
     pub(super) interfaces: Vec<InterfaceId>,
     pub(super) lag: Option<&'a Lag>,
     /// The VIDs in its allowed list, by default those with a link.
     pub(super) carried: VlanSet,
-    /// Whether it is administratively up, with its gateway bridge.
+    /// Whether the trunk and its gateway bridge are administratively up.
     pub(super) is_up: bool,
     /// Whether it is up, has carrier and is not withdrawn.
     pub(super) is_usable: bool,
-    /// The VIDs that it has the right to forward between the fabric and their bridges.
+    /// The VIDs that the trunk may forward between the physical network and their bridges.
     pub(super) forwards: VlanSet,
-    /// The VIDs that it takes frames of for their bridges: those that it forwards, and all of an aggregation that
-    /// this host is about to leave.
-    pub(super) takes: VlanSet,
-    /// Those among them that it also floods to: of hosts that share an aggregation only one does.
+    /// The VIDs that the trunk accepts into their bridges: those that it forwards, or all of them on a LAG that this
+    /// host is about to leave.
+    pub(super) accepts: VlanSet,
+    /// The forwarded VIDs that the trunk also floods to. Of the hosts that share a LAG, only one floods.
     pub(super) floods: VlanSet,
-    /// What is shut. It has no VID of that in any other set.
-    pub(super) shut: Option<&'a Shut>,
+    /// The trunk's blocked state. A blocked VID is in none of the sets above.
+    pub(super) blocked: Option<&'a Blocked>,
 }
 
-/// Whether a trunk still has the right to forward that the tables were made for.
+/// Whether the lease that the tables were compiled for is still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lease {
-    /// It has.
     Valid,
-    /// Another host may have it by now.
-    Over,
+    /// Another host may be the DF by now.
+    Expired,
 }
 
 impl LocalTrunk<'_> {
-    /// Whether frames of a VLAN link are taken from it.
-    pub(super) fn takes_for(&self, key: &LinkKey) -> bool {
-        self.gateway.name == key.gateway_bridge && self.takes.contains(key.vid)
+    /// Whether the trunk accepts frames of a VLAN link.
+    pub(super) fn accepts_link(&self, key: &LinkKey) -> bool {
+        self.gateway.name == key.gateway_bridge && self.accepts.contains(key.vid)
     }
 
-    /// The VIDs that pass from trunk to trunk and meet no bridge here: those without a link, and those that
-    /// another host forwards. The fabric may have cut every other way for them.
+    /// The VIDs that pass from trunk to trunk without entering a bridge here: those without a link, and those that
+    /// another host forwards. Spanning tree may have blocked every other path for them.
     pub(super) fn transits(&self, linked: &VlanSet, lease: Lease) -> VlanSet {
         match lease {
             _ if !self.gateway.transits() => VlanSet::default(),
             Lease::Valid => self.carried.difference(&linked.intersection(&self.forwards)),
-            Lease::Over => self.carried.clone(),
+            Lease::Expired => self.carried.clone(),
         }
     }
 }
@@ -76,37 +74,37 @@ pub(super) struct LocalAccess<'a> {
     pub(super) port: &'a AccessPort,
     pub(super) bridge: &'a Bridge,
     pub(super) interface: InterfaceId,
-    /// Whether it is administratively up, with its bridge.
+    /// Whether the port and its bridge are administratively up.
     pub(super) is_up: bool,
-    /// Whether it is up, not shut, and has carrier.
+    /// Whether the port is up, is not blocked, and has carrier.
     pub(super) is_usable: bool,
-    /// Why it is shut, if it is.
-    pub(super) shut: Option<DropReason>,
+    /// The drop reason, if the port is blocked.
+    pub(super) blocked: Option<DropReason>,
 }
 
-/// What this host carries.
+/// The ports, underlay and DF roles of this host.
 #[derive(Debug)]
 pub(super) struct Local<'a> {
     pub(super) topology: &'a Topology,
     pub(super) view: &'a HostView,
-    /// By name.
+    /// Sorted by name.
     pub(super) trunks: Vec<LocalTrunk<'a>>,
-    /// By name.
+    /// Sorted by name.
     pub(super) accesses: Vec<LocalAccess<'a>>,
-    /// Links, peers and the ways to them.
+    /// Underlay links, peers and the paths to them.
     pub(super) underlay: Underlay<'a>,
-    pub(super) rights: Rights<'a>,
+    pub(super) df_roles: DfRoles<'a>,
     pub(super) index: Arc<Index>,
-    /// What is compiled.
+    /// The parts being compiled.
     pub(super) extent: &'a Extent,
-    /// The VLAN links of its bridges.
+    /// The VLAN links of the bridges being compiled.
     pub(super) links: BTreeMap<&'a LinkKey, &'a VlanLink>,
     segments: BTreeMap<&'a LinkKey, SegmentId>,
     waiting: Vec<Note>,
 }
 
 impl<'a> Local<'a> {
-    /// `elected` has the VIDs of each trunk from the previous compile, and is brought up to date.
+    /// `elected` holds the VIDs that each trunk won in the previous compile, and is updated.
     pub(super) fn new(
         topology: &'a Topology,
         view: &'a HostView,
@@ -120,7 +118,7 @@ impl<'a> Local<'a> {
             trunks: Vec::new(),
             accesses: Vec::new(),
             underlay,
-            rights: Rights::new(topology, view),
+            df_roles: DfRoles::new(topology, view),
             index: topology.index(),
             extent,
             links: BTreeMap::new(),
@@ -155,9 +153,9 @@ impl<'a> Local<'a> {
                     is_up,
                     is_usable: is_up && has_carrier && !view.withdrawn_trunks.contains(&trunk.name),
                     forwards: VlanSet::default(),
-                    takes: VlanSet::default(),
+                    accepts: VlanSet::default(),
                     floods: VlanSet::default(),
-                    shut: view.shut.get(&trunk.name),
+                    blocked: view.blocked.get(&trunk.name),
                 });
             }
         }
@@ -175,15 +173,15 @@ impl<'a> Local<'a> {
                 .and_then(|b| local.resolve(&ids, b, Kind::AccessPort, &port.name));
             if let (Some(interface), Some(bridge)) = (bound, topology.bridges.get(&port.bridge)) {
                 let is_up = port.admin.is_up() && bridge.admin.is_up();
-                let shut = view.shut.get(&port.name).and_then(|shut| shut.port);
-                let is_usable = is_up && shut.is_none() && local.has_carrier(interface);
+                let blocked = view.blocked.get(&port.name).and_then(|blocked| blocked.port);
+                let is_usable = is_up && blocked.is_none() && local.has_carrier(interface);
                 local.accesses.push(LocalAccess {
                     port,
                     bridge,
                     interface,
                     is_up,
                     is_usable,
-                    shut,
+                    blocked,
                 });
             }
         }
@@ -211,8 +209,8 @@ impl<'a> Local<'a> {
         self.links.values().copied().filter(move |link| link.key.gateway_bridge == *gateway)
     }
 
-    /// The hosts where a bridge has something to send to: an access port that is administratively up, or one of its VLAN
-    /// links, whose hosts `reach` names.
+    /// The hosts that a bridge sends to: those with an access port that is administratively up, and those that `reach`
+    /// returns for its VLAN links.
     pub(super) fn hosts_of<I: Iterator<Item = &'a Name>>(
         &self,
         bridge: &Bridge,
@@ -246,10 +244,9 @@ impl<'a> Local<'a> {
         id
     }
 
-    /// The hosts by which a segment that this one does not forward can be reached, the first of which is
-    /// asked to.
+    /// The peers through which a segment that this host does not forward is reachable, preferred one first.
     pub(super) fn hosts_of_segment(&self, key: &'a LinkKey) -> impl Iterator<Item = PeerId> {
-        let hosts = self.rights.hosts_of_segment(key);
+        let hosts = self.df_roles.hosts_of_segment(key);
         let bridge = &self.topology.vlan_links[key].bridge;
         hosts.filter_map(|host| self.usable_peer(host, bridge))
     }
@@ -269,15 +266,15 @@ impl<'a> Local<'a> {
         self.trunks.iter().any(forwards)
     }
 
-    /// Whether the segment of a VLAN link is one place on this host. Where a spanning tree may have cut it
-    /// between our trunks, each of them is a place of its own as long as they forward.
-    pub(super) fn is_one_place(&self, key: &LinkKey) -> bool {
+    /// Whether a VLAN link's segment is a single bridge port on this host. Where spanning tree may have split it
+    /// between local trunks, each trunk is a separate bridge port while it forwards.
+    pub(super) fn is_single_bridge_port(&self, key: &LinkKey) -> bool {
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);
         gateway.is_some_and(GatewayBridge::has_segments)
-            || self.rights.is_granted(&key.gateway_bridge) && !self.forwards(key)
+            || self.df_roles.is_granted(&key.gateway_bridge) && !self.forwards(key)
     }
 
-    /// What the segment of a VLAN link is called in tunnels.
+    /// The ID that marks a VLAN link's segment in tunnels.
     pub(super) fn segment_id(&self, key: &LinkKey) -> SegmentId {
         self.segments.get(key).copied().unwrap_or_default()
     }
@@ -286,66 +283,68 @@ impl<'a> Local<'a> {
         self.view.interface(interface).is_some_and(|view| view.link == Link::Up)
     }
 
-    /// Gives each usable trunk its right to forward, of the VIDs for which this host has it: in mode
-    /// `lease` to one trunk per VID, otherwise to all that are here. In mode `mlag` that is needed for
-    /// floods alone.
+    /// Assigns the VIDs for which this host is DF to its usable trunks: to one trunk per VID in mode `lease`, otherwise
+    /// to all. In mode `mlag` this only governs flooding.
     fn elect(&mut self, elected: &mut BTreeMap<Name, VlanSet>) {
-        let mut rights: Vec<VlanSet> = Vec::with_capacity(self.trunks.len());
+        let mut df_vids: Vec<VlanSet> = Vec::with_capacity(self.trunks.len());
         for local in &self.trunks {
-            let rivals: Vec<&LocalTrunk<'_>> = self
+            let competitors: Vec<&LocalTrunk<'_>> = self
                 .trunks
                 .iter()
-                .filter(|rival| rival.is_usable && rival.gateway.name == local.gateway.name)
+                .filter(|other| other.is_usable && other.gateway.name == local.gateway.name)
                 .collect();
             let wins = |vid: &VlanId| match local.gateway.mode {
                 RedundancyMode::Lease => {
-                    let candidates = rivals
+                    let candidates = competitors
                         .iter()
-                        .filter(|rival| rival.carried.contains(*vid))
-                        .map(|rival| &rival.trunk.name);
+                        .filter(|other| other.carried.contains(*vid))
+                        .map(|other| &other.trunk.name);
                     election::forwarder(*vid, candidates) == Some(&local.trunk.name)
                 }
                 RedundancyMode::StpTransparent | RedundancyMode::Mlag => true,
             };
-            let may = |vid: &VlanId| self.rights.is_here(&local.gateway.name, *vid);
+            let is_df = |vid: &VlanId| self.df_roles.is_local_df(&local.gateway.name, *vid);
             let won = elected.entry(local.trunk.name.clone()).or_default();
             if local.is_usable
                 && let Some(vids) = self.extent.vids.get(&local.gateway.name)
             {
                 *won = won.difference(vids);
                 won.extend(
-                    vids.intersection(&local.carried).iter().filter(|vid| may(vid) && wins(vid)),
+                    vids.intersection(&local.carried).iter().filter(|vid| is_df(vid) && wins(vid)),
                 );
             }
-            rights.push(won.clone());
+            df_vids.push(won.clone());
         }
-        for (local, rights) in self.trunks.iter_mut().zip(rights) {
+        for (local, df_vids) in self.trunks.iter_mut().zip(df_vids) {
             let is_shared = local.gateway.mode == RedundancyMode::Mlag;
             let is_left = local.lag.is_some_and(|lag| self.view.lags_left.contains(&lag.name));
             (local.forwards, local.floods) = match is_shared && local.is_usable {
                 true if is_left => Default::default(),
-                true => (local.carried.clone(), rights),
-                false => (rights.clone(), rights),
+                true => (local.carried.clone(), df_vids),
+                false => (df_vids.clone(), df_vids),
             };
-            // The partner may send for some milliseconds after no frame is sent to it any more.
+            // The LACP partner may keep sending for some milliseconds after this host stops.
             let lingers = is_shared && is_left && local.is_up;
-            local.takes = if lingers { local.carried.clone() } else { local.forwards.clone() };
-            // Whoever was elected stays so: another trunk would close the same loop.
-            if let Some(shut) = local.shut {
-                let sets =
-                    [&mut local.carried, &mut local.forwards, &mut local.takes, &mut local.floods];
+            local.accepts = if lingers { local.carried.clone() } else { local.forwards.clone() };
+            // A blocked trunk stays elected, because another trunk would close the same loop.
+            if let Some(blocked) = local.blocked {
+                let sets = [
+                    &mut local.carried,
+                    &mut local.forwards,
+                    &mut local.accepts,
+                    &mut local.floods,
+                ];
                 for vids in sets {
-                    if shut.port.is_some() {
+                    if blocked.port.is_some() {
                         *vids = VlanSet::default();
                     }
-                    shut.vids.keys().for_each(|vid| vids.remove(*vid));
+                    blocked.vids.keys().for_each(|vid| vids.remove(*vid));
                 }
             }
         }
     }
 
-    /// The trunk here by which a VID of a gateway bridge is forwarded: `preferred` if it is one, else the
-    /// only one.
+    /// The local trunk that forwards a VID of a gateway bridge: the only one, or `preferred` if there are several.
     pub(super) fn forwarder(&self, gateway: &Name, vid: VlanId, preferred: &Name) -> Option<&Name> {
         let forwards = |local: &&LocalTrunk<'_>| {
             local.gateway.name == *gateway && local.forwards.contains(vid)
@@ -358,8 +357,7 @@ impl<'a> Local<'a> {
         }
     }
 
-    /// The ports that are here, each with what it is bound to: the name of its interface or of its
-    /// aggregation, or the address of a peer.
+    /// Maps each local port to its binding: the name of its interface or LAG, or the address of a peer.
     pub(super) fn bindings(&self) -> SharedMap<Name, String> {
         let named = |id| self.view.interface(id).map(|interface| interface.name.to_string());
         let trunks = self.trunks.iter().map(|local| {
@@ -374,15 +372,17 @@ impl<'a> Local<'a> {
         bindings
     }
 
-    /// That one host alone forwards for a gateway bridge of which several have trunks, this one too.
-    fn note_tree(&self, gateway: &GatewayBridge) -> Option<Note> {
-        let tree = self.rights.tree(&gateway.name).filter(|tree| !tree.others.0.is_empty())?;
-        let is_of_it = |local: &LocalTrunk<'_>| local.is_up && local.gateway.name == gateway.name;
-        self.trunks.iter().any(is_of_it).then(|| Note::TreeOnOneHost {
+    /// The note that only one host forwards for a gateway bridge that has trunks here and on other hosts.
+    fn note_single_stp_host(&self, gateway: &GatewayBridge) -> Option<Note> {
+        let tree =
+            self.df_roles.stp_election(&gateway.name).filter(|tree| !tree.others.0.is_empty())?;
+        let is_in_gateway =
+            |local: &LocalTrunk<'_>| local.is_up && local.gateway.name == gateway.name;
+        self.trunks.iter().any(is_in_gateway).then(|| Note::TreeOnOneHost {
             gateway_bridge: gateway.name.clone(),
             host: tree.host.clone(),
             others: tree.others.clone(),
-            left_out: tree.left_out.clone(),
+            left_out: tree.unforwarded.clone(),
         })
     }
 
@@ -408,7 +408,7 @@ impl<'a> Local<'a> {
                 notes.push(Note::TreeWithoutTransit { gateway_bridge });
             }
             notes.extend(super::transit::note(self, gateway, gaps));
-            notes.extend(self.note_tree(gateway));
+            notes.extend(self.note_single_stp_host(gateway));
         }
         for local in &self.trunks {
             if let Some(vid) = local.trunk.native

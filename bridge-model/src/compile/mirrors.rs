@@ -1,4 +1,4 @@
-//! Which ports of this host are mirrored, and to which interface.
+//! Compiles this host's mirror ports.
 
 use super::local::Local;
 use super::{Note, Numbering};
@@ -8,15 +8,14 @@ use crate::types::{InterfaceId, PortId};
 /// A port whose frames are copied to an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MirrorTable {
-    /// The port.
     pub port: PortId,
-    /// Which of its frames.
+    /// The direction of the frames to copy.
     pub direction: Direction,
     /// The interface that sends the copies. No port is bound to it.
     pub to: InterfaceId,
 }
 
-/// The mirrors whose interface this host has; the others get a note.
+/// Builds the mirrors whose interface exists on this host, and adds a note for each other one.
 pub(super) fn build(
     local: &Local<'_>,
     numbering: &Numbering,

@@ -1,6 +1,7 @@
-//! Topology to tables: what one host's data plane needs to know, as plain data.
+//! Compiles a topology into plain-data forwarding tables for one host's data plane.
 
 mod compilation;
+mod df_roles;
 mod elected;
 mod error;
 mod extent;
@@ -14,13 +15,12 @@ mod local;
 mod mirrors;
 mod notes;
 mod numbering;
-mod passing;
 mod policies;
 mod redirect;
 mod reserved;
-mod rights;
 mod scope;
 mod standby;
+mod switchover;
 mod tables;
 mod transit;
 mod underlay;
@@ -29,7 +29,7 @@ mod view;
 mod watched;
 
 use crate::topology::Topology;
-use crate::types::{Fid, IndividualMac, MemberId, SharedMap};
+use crate::types::{BridgePortId, Fid, IndividualMac, SharedMap};
 
 pub use compilation::Compilation;
 pub use elected::forwarders;
@@ -38,26 +38,26 @@ pub use fit::{LeftOut, fit};
 pub use groups::{FloodGroup, FloodGroups};
 pub use learned::{Learned, NextHop, covering};
 pub use mirrors::MirrorTable;
-pub use numbering::{Domain, Location, Numbering, Place, ReroutedSegment};
-pub use passing::{PassingRole, PassingTable};
+pub use numbering::{BridgePortKey, Domain, Location, Numbering, ReroutedSegment};
 pub use redirect::Redirect;
 pub use scope::Scope;
 pub use standby::{FailedOver, Standby};
+pub use switchover::{SwitchoverRole, SwitchoverTable};
 pub use tables::{
-    Class, Encapsulation, FidTable, InterfaceTable, LagTable, MacLimit, Member, MemberRoute,
-    OverLimit, PathTable, PeerTable, PortTable, PushTags, Relay, ReservedAction, ReservedTable,
-    SegmentTable, Speakers, StormLimits, StormRate, TUNNEL_GROUP, Tables, TaggedClasses,
-    TransitClasses, UnderlayLinkTable, UnderlayTable, VidClasses, VniTable,
+    BridgePort, BridgePortRoute, Class, Encapsulation, FidTable, InterfaceTable, LagTable,
+    MacLimit, OverLimit, PathTable, PeerTable, PortTable, PushTags, Relay, ReservedAction,
+    ReservedTable, SegmentSources, SegmentTable, StormLimits, StormRate, TUNNEL_GROUP, Tables,
+    TaggedClasses, TransitClasses, UnderlayLinkTable, UnderlayTable, VidClasses, VniTable,
 };
 pub use transit::{TransitGap, TransitGaps};
 pub use verdict::{Verdict, Verdicts};
-pub use view::{HostView, InterfaceView, Leases, Link, Shut};
-pub use watched::{Hashed, Watch, Watched, probe_source};
+pub use view::{Blocked, HostView, InterfaceView, Leases, Link};
+pub use watched::{NameHash, ProbedBridgePort, ProbedPort, probe_source};
 
-/// The member behind which each static MAC is.
-pub type StaticMacs = SharedMap<(Fid, IndividualMac), MemberId>;
+/// Maps each static MAC to its bridge port.
+pub type StaticMacs = SharedMap<(Fid, IndividualMac), BridgePortId>;
 
-/// What a compile yields.
+/// The output of a compile.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Compiled {
     /// The tables for the data plane.
@@ -65,15 +65,14 @@ pub struct Compiled {
     /// Static MACs that are in force on this host.
     pub static_macs: StaticMacs,
     /// The ports on which loop detection probes.
-    pub watched: Vec<Watched>,
-    /// What the operator should know.
+    pub watched: Vec<ProbedPort>,
+    /// Remarks for the operator.
     pub notes: Vec<Note>,
 }
 
-/// Compiles `topology`, which keeps the limits of [`Topology::check`], for the host of `view`.
+/// Compiles `topology`, which must pass [`Topology::check`], for the host of `view`.
 ///
-/// Numbers come from `numbering` and stay the same from one call to the next. An error leaves
-/// `numbering` as it was.
+/// IDs come from `numbering` and are stable across calls. An error leaves `numbering` unchanged.
 pub fn compile(
     topology: &Topology,
     view: &HostView,

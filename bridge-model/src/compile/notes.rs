@@ -1,11 +1,11 @@
-//! Collects the notes of a compile. Those on bridges are kept from one compile to the next.
+//! Collects the notes of a compile. Notes on bridges are kept from one compile to the next.
 
 use super::local::Local;
 use super::transit::LinkGaps;
 use super::{FidTable, Hosts, Note};
 use crate::types::{Name, SharedMap};
 
-/// What IPv6 needs of every link (RFC 8200 section 5), in octets.
+/// The minimum link MTU of IPv6 (RFC 8200 section 5), in bytes.
 const IPV6_MIN_MTU: u16 = 1280;
 
 #[derive(Clone, Debug, Default)]
@@ -18,8 +18,8 @@ pub(super) struct Notes {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct BridgeNotes {
     static_macs: Vec<Note>,
-    separated: Option<Note>,
-    narrow: Option<Note>,
+    partitioned: Option<Note>,
+    low_mtu: Option<Note>,
 }
 
 impl Notes {
@@ -31,8 +31,9 @@ impl Notes {
         static_macs: Vec<Note>,
     ) {
         let mtu = table.and_then(|table| table.tunnel_mtu).filter(|mtu| *mtu < IPV6_MIN_MTU);
-        let narrow = mtu.map(|mtu| Note::TooNarrowForIpv6 { bridge: bridge.clone(), mtu });
-        let notes = BridgeNotes { static_macs, separated: separated(local, bridge), narrow };
+        let low_mtu = mtu.map(|mtu| Note::TooNarrowForIpv6 { bridge: bridge.clone(), mtu });
+        let notes =
+            BridgeNotes { static_macs, partitioned: partition_note(local, bridge), low_mtu };
         if notes == BridgeNotes::default() {
             self.bridges.remove(bridge);
         } else {
@@ -40,25 +41,25 @@ impl Notes {
         }
     }
 
-    /// All notes, those of one kind together.
-    pub(super) fn list(&self, local: &Local<'_>, of_mirrors: Vec<Note>) -> Vec<Note> {
+    /// All notes, grouped by kind.
+    pub(super) fn list(&self, local: &Local<'_>, mirror_notes: Vec<Note>) -> Vec<Note> {
         let bridges = || self.bridges.values();
         let mut notes: Vec<Note> = bridges().flat_map(|one| &one.static_macs).cloned().collect();
         local.note_host(&mut notes);
-        notes.extend(bridges().filter_map(|one| one.separated.clone()));
+        notes.extend(bridges().filter_map(|one| one.partitioned.clone()));
         local.note_gateways(&self.transit, &mut notes);
-        notes.extend(of_mirrors);
-        notes.extend(bridges().filter_map(|one| one.narrow.clone()));
+        notes.extend(mirror_notes);
+        notes.extend(bridges().filter_map(|one| one.low_mtu.clone()));
         notes
     }
 }
 
-/// A bridge is here and on other hosts, which no tunnel joins. Hosts that may come to forward a VLAN
-/// count: leases are given after a change, and its author should hear of this before.
-fn separated(local: &Local<'_>, bridge: &Name) -> Option<Note> {
+/// The note for a bridge that is also on other hosts that no tunnel reaches. Hosts that may later forward a VLAN count
+/// too: leases are granted after a change, and its author should be warned before that.
+fn partition_note(local: &Local<'_>, bridge: &Name) -> Option<Note> {
     let bridge = local.topology.bridges.get(bridge).filter(|bridge| bridge.admin.is_up())?;
     let mut hosts =
-        local.hosts_of(bridge, |key| local.rights.candidates(&key.gateway_bridge, key.vid));
+        local.hosts_of(bridge, |key| local.df_roles.candidates(&key.gateway_bridge, key.vid));
     hosts.take(&local.view.host)?;
     let has_vni = bridge.vni.is_some();
     hosts.retain(|host| !(has_vni && local.underlay.peer_id(host).is_some()));

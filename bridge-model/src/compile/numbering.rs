@@ -1,10 +1,8 @@
-//! Numbers that mean the same from one compile to the next, so that what was learned survives a
-//! change of something else.
+//! Assigns IDs that are stable across compiles, so that learned MACs survive unrelated changes.
 //!
-//! A number that is no longer wanted is *retired*: the tables do not use it, yet the MAC table may
-//! still hold entries with it. It is handed out again only after [`Numbering::release`], which the
-//! writer of the MAC table calls when it has swept those entries away. So a flush costs no scan: it
-//! retires the numbers, and the next compile hands out others.
+//! An ID that is no longer needed is *retired*: the tables do not use it, but MAC table entries may still hold it. It
+//! is reused only after [`Numbering::release`], which the MAC table's writer calls once it has swept those entries. A
+//! flush therefore needs no scan: it retires the IDs, and the next compile assigns new ones.
 
 mod ports;
 
@@ -15,10 +13,10 @@ use std::sync::Arc;
 use self::ports::Ports;
 use super::{CompileError, Scope};
 use crate::topology::{LinkKey, Topology};
-use crate::types::{Fid, MemberId, Name, SharedMap, VlanId};
+use crate::types::{BridgePortId, Fid, Name, SharedMap, VlanId};
 
-/// A learning domain by name. That of a transparent bridge has one [`Fid`] for each VID, 0 (untagged)
-/// included.
+/// Identifies a learning domain by name. A transparent bridge's domain has one [`Fid`] for each VID, including 0
+/// (untagged).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Domain {
     /// A bridge.
@@ -42,7 +40,7 @@ impl Domain {
         first.index()..first.index() + usize::from(self.width())
     }
 
-    /// How many fids it takes.
+    /// Number of fids that the domain occupies.
     const fn width(&self) -> u16 {
         match self {
             Self::Transparent(_) => TRANSPARENT_WIDTH,
@@ -51,45 +49,42 @@ impl Domain {
     }
 }
 
-/// A place that a learning domain can send to, by name.
+/// Identifies a bridge port by name, independently of its ID.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Place {
+pub enum BridgePortKey {
     /// An access port.
     Access(Name),
-    /// One VID of a trunk, or one pair.
+    /// One VID or QinQ pair of a trunk.
     Trunk {
-        /// The trunk.
         trunk: Name,
         /// The VID of the outer tag.
         vid: VlanId,
-        /// The VID of the inner tag, of a pair.
+        /// The inner VID of a QinQ pair.
         inner_vid: Option<VlanId>,
     },
-    /// One VID of the physical side of a gateway bridge, or one pair, by whatever trunk it is reached, here
-    /// or on another host: what is known of its stations outlasts the trunk.
+    /// One VID or QinQ pair of a gateway bridge's Ethernet segment, whichever local or remote trunk reaches it. Its
+    /// MACs survive a change of trunk.
     Segment {
-        /// The gateway bridge.
         gateway_bridge: Name,
         /// The VID of the outer tag.
         vid: VlanId,
-        /// The VID of the inner tag, of a pair.
+        /// The inner VID of a QinQ pair.
         inner_vid: Option<VlanId>,
     },
-    /// Another host or a foreign endpoint: the name of its port, [`Name::of_peer`].
+    /// Another host or an external VTEP, by the name of its port ([`Name::of_peer`]).
     Peer(Name),
-    /// A number that is set aside for a VLAN of this trunk, from a takeover until the next compile. Nothing is learned
-    /// behind it.
+    /// An ID reserved for a VLAN of this trunk, used from a takeover until the next compile. No MACs are learned on it.
     Standby(Name, VlanId, Option<VlanId>),
 }
 
-impl Place {
+impl BridgePortKey {
     /// The segment that a VLAN link leads to.
     pub fn segment(key: &LinkKey) -> Self {
         let LinkKey { gateway_bridge, vid, inner_vid } = key.clone();
         Self::Segment { gateway_bridge, vid, inner_vid }
     }
 
-    /// The trunks behind which a host that forwards the VLAN of a link may have it, each a place.
+    /// The per-trunk bridge ports that a link's VLAN can have on a host that forwards it.
     pub fn trunks_of(topology: &Topology, key: &LinkKey) -> impl Iterator<Item = Self> {
         let trunks = topology.trunks.values();
         let of_gateway = trunks.filter(|trunk| trunk.gateway_bridge == key.gateway_bridge);
@@ -100,7 +95,7 @@ impl Place {
         })
     }
 
-    /// The bridge port; `None` of a segment, which may be reached by another one tomorrow.
+    /// The port's name, or `None` for a segment, whose port can change.
     pub fn port(&self) -> Option<&Name> {
         match self {
             Self::Access(port)
@@ -112,40 +107,39 @@ impl Place {
     }
 }
 
-/// What a pair of numbers stands for, as users want to read it.
+/// The user-visible names behind a (fid, bridge port ID) pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
     /// The bridge; the gateway bridge, for a transit VID.
     pub owner: Name,
-    /// The bridge port by which it is reached.
+    /// The port through which the bridge port is reached.
     pub port: Name,
-    /// The VID on a trunk, be it that of another host; of a transparent bridge, the outer VID of the payload.
+    /// The VID on a local or remote trunk. For a transparent bridge, the outer VID of the payload.
     pub vid: Option<VlanId>,
-    /// The inner VID of a pair.
+    /// The inner VID of a QinQ pair.
     pub inner_vid: Option<VlanId>,
 }
 
-/// A segment that is reached by another port than before, and keeps its MACs.
+/// A segment that has moved to another port and keeps its MACs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReroutedSegment<'a> {
-    /// Its gateway bridge.
     pub gateway_bridge: &'a Name,
     /// The VID of its outer tag.
     pub vid: VlanId,
-    /// The port before.
+    /// The previous port.
     pub from: &'a Name,
-    /// The port now.
+    /// The current port.
     pub to: &'a Name,
 }
 
 /// Fids of one transparent bridge.
 const TRANSPARENT_WIDTH: u16 = 4096;
-/// Transparent bridges on one host: their fids are the upper ones, 4096 each.
+/// Maximum number of transparent bridges on one host. They use the highest fids, 4096 each.
 pub(super) const TRANSPARENT_MAX: u16 = 7;
 const FIRST_TRANSPARENT_SLOT: u16 = 16 - TRANSPARENT_MAX;
 const LAST_PLAIN_FID: u16 = FIRST_TRANSPARENT_SLOT * TRANSPARENT_WIDTH - 1;
 
-/// Numbers from 1 up to a limit: released ones first, the least of them first.
+/// Allocates IDs from 1 up to a limit, reusing the lowest released one first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Pool {
     used: u16,
@@ -165,49 +159,56 @@ impl Pool {
         })
     }
 
-    fn give_back(&mut self, number: u16) {
+    fn release(&mut self, number: u16) {
         self.released.insert(number, ());
     }
 }
 
-/// What is known of one fid, or of the first fid of a transparent bridge.
+/// The IDs allocated within one fid, or within the first fid of a transparent bridge.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Numbered {
+struct DomainIds {
     domain: Domain,
     retired: bool,
     pool: Pool,
-    members: BTreeMap<Place, MemberId>,
-    places: BTreeMap<MemberId, Place>,
-    /// By which port each segment is reached at present.
-    segments: BTreeMap<MemberId, Name>,
-    retired_members: BTreeSet<MemberId>,
-    /// Where nothing was learned at the last compile.
-    unlearned: BTreeSet<Place>,
+    by_key: BTreeMap<BridgePortKey, BridgePortId>,
+    by_id: BTreeMap<BridgePortId, BridgePortKey>,
+    /// The port through which each segment is currently reached.
+    segments: BTreeMap<BridgePortId, Name>,
+    retired_ports: BTreeSet<BridgePortId>,
+    /// The bridge ports that had learning disabled at the last compile.
+    unlearned: BTreeSet<BridgePortKey>,
 }
 
-impl Numbered {
+impl DomainIds {
     fn fids(&self, first: Fid) -> impl Iterator<Item = Fid> + use<> {
         (first.0..=first.0 + (self.domain.width() - 1)).map(Fid)
     }
 
-    /// Whether it has exactly these places, and reaches segments by these ports.
-    fn has<P>(&self, places: &BTreeMap<Place, P>, port: impl Fn(&P) -> &Name) -> bool {
-        let mut both = self.members.iter().zip(places);
-        let is_same = |((place, member), (wanted, by)): ((&Place, &MemberId), (&Place, &P))| {
-            place == wanted
-                && (place.port().is_some() || self.segments.get(member) == Some(port(by)))
+    /// Whether the domain has exactly these bridge ports, and reaches its segments through the same ports.
+    fn matches<P>(
+        &self,
+        port_keys: &BTreeMap<BridgePortKey, P>,
+        port: impl Fn(&P) -> &Name,
+    ) -> bool {
+        let mut both = self.by_key.iter().zip(port_keys);
+        let is_same = |((port_key, bridge_port), (wanted, by)): (
+            (&BridgePortKey, &BridgePortId),
+            (&BridgePortKey, &P),
+        )| {
+            port_key == wanted
+                && (port_key.port().is_some() || self.segments.get(bridge_port) == Some(port(by)))
         };
-        self.members.len() == places.len() && both.all(is_same)
+        self.by_key.len() == port_keys.len() && both.all(is_same)
     }
 }
 
-/// The numbers in use on one host. Deterministic: the same history gives the same numbers. Each compile makes a copy,
-/// which shares what it does not change.
+/// The IDs in use on one host. The same history always gives the same IDs. Each compile makes a copy, which shares the
+/// unchanged parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Numbering {
     domains: SharedMap<Domain, Fid>,
-    fids: SharedMap<Fid, Numbered>,
-    /// Those of `fids` that are retired, or have a retired member.
+    fids: SharedMap<Fid, DomainIds>,
+    /// The entries of `fids` that are retired or have a retired bridge port.
     unswept: SharedMap<Fid, ()>,
     plain_pool: Pool,
     ports: Ports,
@@ -216,18 +217,17 @@ pub struct Numbering {
 }
 
 impl Numbering {
-    /// The most transparent bridges on one host.
+    /// Maximum number of transparent bridges on one host.
     pub const TRANSPARENT_BRIDGES_MAX: u16 = TRANSPARENT_MAX;
-    /// The most other bridges and transit VLANs on one host.
+    /// Maximum number of other bridges and transit VLANs on one host.
     pub const BRIDGES_MAX: u16 = LAST_PLAIN_FID;
 
-    /// The fid of a domain; of a transparent bridge, that of untagged frames.
+    /// The fid of a domain. For a transparent bridge, the fid of untagged frames.
     pub fn fid_of(&self, domain: &Domain) -> Option<Fid> {
         self.domains.get(domain).copied()
     }
 
-    /// The fid in which a bridge learns: of a transparent one, for frames whose outer tag has
-    /// `payload_vid`.
+    /// The fid in which a bridge learns. For a transparent bridge, the fid of frames whose outer tag has `payload_vid`.
     pub fn fid_of_bridge(&self, bridge: &Name, payload_vid: Option<VlanId>) -> Option<Fid> {
         if let Some(fid) = self.fid_of(&Domain::Bridge(bridge.clone())) {
             return Some(fid);
@@ -236,44 +236,52 @@ impl Numbering {
         Some(Fid(base.0 + payload_vid.map_or(0, VlanId::get)))
     }
 
-    /// The number of a place in a domain.
-    pub fn member_of(&self, domain: &Domain, place: &Place) -> Option<MemberId> {
-        self.fids.get(&self.fid_of(domain)?)?.members.get(place).copied()
+    /// The ID of a bridge port in a domain.
+    pub fn bridge_port_id(
+        &self,
+        domain: &Domain,
+        port_key: &BridgePortKey,
+    ) -> Option<BridgePortId> {
+        self.fids.get(&self.fid_of(domain)?)?.by_key.get(port_key).copied()
     }
 
-    /// What a pair of numbers stands for; `None` if it is not in use (any more).
-    pub fn locate(&self, fid: Fid, member: MemberId) -> Option<Location> {
-        let (first, numbered) = self.numbered(fid)?;
-        let place = numbered.places.get(&member).filter(|_| !numbered.retired)?;
+    /// Resolves a fid and bridge port ID to names. Returns `None` if they are not in use.
+    pub fn locate(&self, fid: Fid, bridge_port: BridgePortId) -> Option<Location> {
+        let (first, ids) = self.domain_ids(fid)?;
+        let port_key = ids.by_id.get(&bridge_port).filter(|_| !ids.retired)?;
         let payload_vid = VlanId::new(fid.0 - first.0).ok();
-        let (vid, inner_vid) = match place {
-            Place::Access(_) | Place::Peer(_) => (payload_vid, None),
-            Place::Trunk { vid, inner_vid, .. }
-            | Place::Segment { vid, inner_vid, .. }
-            | Place::Standby(_, vid, inner_vid) => (Some(*vid), *inner_vid),
+        let (vid, inner_vid) = match port_key {
+            BridgePortKey::Access(_) | BridgePortKey::Peer(_) => (payload_vid, None),
+            BridgePortKey::Trunk { vid, inner_vid, .. }
+            | BridgePortKey::Segment { vid, inner_vid, .. }
+            | BridgePortKey::Standby(_, vid, inner_vid) => (Some(*vid), *inner_vid),
         };
-        let port = place.port().or_else(|| numbered.segments.get(&member))?.clone();
-        Some(Location { owner: numbered.domain.owner().clone(), port, vid, inner_vid })
+        let port = port_key.port().or_else(|| ids.segments.get(&bridge_port))?.clone();
+        Some(Location { owner: ids.domain.owner().clone(), port, vid, inner_vid })
     }
 
-    /// The gateway bridge, if a pair of numbers stands for one of its segments.
-    pub fn segment_of(&self, fid: Fid, member: MemberId) -> Option<&Name> {
-        match self.numbered(fid)?.1.places.get(&member)? {
-            Place::Segment { gateway_bridge, .. } => Some(gateway_bridge),
-            Place::Access(_) | Place::Trunk { .. } | Place::Peer(_) | Place::Standby(..) => None,
+    /// Returns the gateway bridge if the bridge port is one of its segments.
+    pub fn segment_of(&self, fid: Fid, bridge_port: BridgePortId) -> Option<&Name> {
+        match self.domain_ids(fid)?.1.by_id.get(&bridge_port)? {
+            BridgePortKey::Segment { gateway_bridge, .. } => Some(gateway_bridge),
+            BridgePortKey::Access(_)
+            | BridgePortKey::Trunk { .. }
+            | BridgePortKey::Peer(_)
+            | BridgePortKey::Standby(..) => None,
         }
     }
 
-    /// The segments that have kept their numbers since `before`, and have another port.
+    /// The segments that have kept their IDs since `before` but moved to another port.
     pub fn rerouted<'a>(&'a self, before: &'a Self) -> Vec<ReroutedSegment<'a>> {
         let mut rerouted = Vec::new();
         for (_, was, now) in before.fids.diff(&self.fids) {
             let Some((was, now)) = was.zip(now) else { continue };
-            for (member, to) in &now.segments {
-                if let Some(from) = was.segments.get(member)
+            for (bridge_port, to) in &now.segments {
+                if let Some(from) = was.segments.get(bridge_port)
                     && from != to
-                    && let Some(Place::Segment { gateway_bridge, vid, .. }) = now.places.get(member)
-                    && was.places.get(member) == now.places.get(member)
+                    && let Some(BridgePortKey::Segment { gateway_bridge, vid, .. }) =
+                        now.by_id.get(bridge_port)
+                    && was.by_id.get(bridge_port) == now.by_id.get(bridge_port)
                 {
                     rerouted.push(ReroutedSegment { gateway_bridge, vid: *vid, from, to });
                 }
@@ -282,190 +290,194 @@ impl Numbering {
         rerouted
     }
 
-    /// Whether a pair of numbers stands for a place in `scope`.
+    /// Whether a bridge port is in `scope`.
     pub fn covers(
         &self,
         scope: &Scope,
         topology: &Topology,
-        (fid, member): (Fid, MemberId),
+        (fid, bridge_port): (Fid, BridgePortId),
     ) -> bool {
-        let numbered = self.numbered(fid).map(|(_, numbered)| numbered).filter(|n| !n.retired);
-        let place =
-            numbered.and_then(|numbered| Some((&numbered.domain, numbered.places.get(&member)?)));
-        place.is_some_and(|(domain, place)| scope.covers(topology, domain, place))
+        let ids = self.domain_ids(fid).map(|(_, ids)| ids).filter(|n| !n.retired);
+        let port_key = ids.and_then(|ids| Some((&ids.domain, ids.by_id.get(&bridge_port)?)));
+        port_key.is_some_and(|(domain, port_key)| scope.covers(topology, domain, port_key))
     }
 
-    /// The domain that a fid belongs to, and the outer VID of the payload if it is that of a
-    /// transparent bridge.
+    /// The domain that a fid belongs to and, for a transparent bridge, the outer VID of the payload.
     pub fn domain_of(&self, fid: Fid) -> Option<(&Domain, Option<VlanId>)> {
-        let (first, numbered) = self.numbered(fid).filter(|(_, numbered)| !numbered.retired)?;
-        Some((&numbered.domain, VlanId::new(fid.0 - first.0).ok()))
+        let (first, ids) = self.domain_ids(fid).filter(|(_, ids)| !ids.retired)?;
+        Some((&ids.domain, VlanId::new(fid.0 - first.0).ok()))
     }
 
-    /// Retires every member in `scope`, so that the next compile gives their places other numbers
-    /// and everything learned there is void. Returns those retired now.
-    pub fn retire(&mut self, topology: &Topology, scope: &Scope) -> Vec<(Fid, MemberId)> {
+    /// Retires every bridge port ID in `scope`, which invalidates the MACs learned there. The next compile assigns new
+    /// IDs. Returns the newly retired ones.
+    pub fn retire(&mut self, topology: &Topology, scope: &Scope) -> Vec<(Fid, BridgePortId)> {
         let mut retired = Vec::new();
-        for (&first, numbered) in &self.fids.clone() {
-            for member in
-                &self.retire_members(first, |place| scope.covers(topology, &numbered.domain, place))
-            {
-                retired.extend(numbered.fids(first).map(|fid| (fid, *member)));
+        for (&first, ids) in &self.fids.clone() {
+            for bridge_port in &self.retire_bridge_ports(first, |port_key| {
+                scope.covers(topology, &ids.domain, port_key)
+            }) {
+                retired.extend(ids.fids(first).map(|fid| (fid, *bridge_port)));
             }
         }
         retired
     }
 
-    /// Every retired member that is not released yet.
-    pub fn retired(&self) -> Vec<(Fid, MemberId)> {
+    /// Every retired bridge port ID that has not been released.
+    pub fn retired(&self) -> Vec<(Fid, BridgePortId)> {
         let mut retired = Vec::new();
-        for (first, numbered) in self.unswept() {
-            for member in &numbered.retired_members {
-                retired.extend(numbered.fids(first).map(|fid| (fid, *member)));
+        for (first, ids) in self.unswept() {
+            for bridge_port in &ids.retired_ports {
+                retired.extend(ids.fids(first).map(|fid| (fid, *bridge_port)));
             }
         }
         retired
     }
 
-    /// Every retired fid that is not released yet: all entries under it are void.
+    /// Every retired fid that has not been released. All MAC entries under it are invalid.
     pub fn retired_fids(&self) -> Vec<Fid> {
         self.unswept()
-            .filter(|(_, numbered)| numbered.retired)
-            .flat_map(|(first, numbered)| numbered.fids(first))
+            .filter(|(_, ids)| ids.retired)
+            .flat_map(|(first, ids)| ids.fids(first))
             .collect()
     }
 
-    /// Makes retired numbers available again. The caller has removed every entry that uses them. Of a
-    /// transparent bridge the first fid stands for all: release them together, as they were retired.
-    /// Numbers that are not retired are left alone.
-    pub fn release(&mut self, members: &[(Fid, MemberId)], fids: &[Fid]) {
-        for (fid, member) in members {
-            if let Some(numbered) = self.fids.get_mut(fid)
-                && numbered.retired_members.remove(member)
+    /// Makes retired IDs available again. The caller must have removed every MAC entry that uses them. The first fid of
+    /// a transparent bridge represents all of its fids, so release them together. IDs that are not retired are ignored.
+    pub fn release(&mut self, bridge_ports: &[(Fid, BridgePortId)], fids: &[Fid]) {
+        for (fid, bridge_port) in bridge_ports {
+            if let Some(ids) = self.fids.get_mut(fid)
+                && ids.retired_ports.remove(bridge_port)
             {
-                numbered.pool.give_back(member.0);
-                if numbered.retired_members.is_empty() {
+                ids.pool.release(bridge_port.0);
+                if ids.retired_ports.is_empty() {
                     self.unswept.remove(fid);
                 }
             }
         }
         for fid in fids {
-            let Some(numbered) = self.fids.get(fid).filter(|numbered| numbered.retired) else {
+            let Some(ids) = self.fids.get(fid).filter(|ids| ids.retired) else {
                 continue;
             };
-            if numbered.domain.width() == 1 {
-                self.plain_pool.give_back(fid.0);
+            if ids.domain.width() == 1 {
+                self.plain_pool.release(fid.0);
             }
             self.fids.remove(fid);
             self.unswept.remove(fid);
         }
     }
 
-    fn numbered(&self, fid: Fid) -> Option<(Fid, &Numbered)> {
+    fn domain_ids(&self, fid: Fid) -> Option<(Fid, &DomainIds)> {
         let first =
             if fid.0 > LAST_PLAIN_FID { Fid(fid.0 - fid.0 % TRANSPARENT_WIDTH) } else { fid };
         Some((first, self.fids.get(&first)?))
     }
 
-    fn unswept(&self) -> impl Iterator<Item = (Fid, &Numbered)> {
-        self.unswept.keys().filter_map(|fid| self.numbered(*fid))
+    fn unswept(&self) -> impl Iterator<Item = (Fid, &DomainIds)> {
+        self.unswept.keys().filter_map(|fid| self.domain_ids(*fid))
     }
 
-    /// The domains that have a number.
+    /// The domains that have a fid.
     pub(super) fn domains(&self) -> impl Iterator<Item = &Domain> {
         self.domains.keys()
     }
 
-    /// The domains in which members were [retired](Self::retire) since the compile that left `before`.
+    /// The domains in which bridge ports were [retired](Self::retire) since the compile that left `before`.
     pub(super) fn flushed_since<'a>(
         &'a self,
         before: &'a Self,
     ) -> impl Iterator<Item = &'a Domain> {
         let both =
             before.fids.diff(&self.fids).into_iter().filter_map(|(_, was, now)| was.zip(now));
-        both.filter(|(was, now)| was.members.len() != now.members.len()).map(|(_, now)| &now.domain)
+        both.filter(|(was, now)| was.by_key.len() != now.by_key.len()).map(|(_, now)| &now.domain)
     }
 
-    /// Returns the members that it has retired, ascending.
-    fn retire_members(&mut self, fid: Fid, goes: impl Fn(&Place) -> bool) -> Vec<MemberId> {
-        let places = self.fids.get(&fid).into_iter().flat_map(|numbered| &numbered.places);
-        let gone: Vec<MemberId> =
-            places.filter(|(_, place)| goes(place)).map(|(member, _)| *member).collect();
+    /// Retires the bridge ports of `fid` that match the predicate, and returns their IDs in ascending order.
+    fn retire_bridge_ports(
+        &mut self,
+        fid: Fid,
+        should_retire: impl Fn(&BridgePortKey) -> bool,
+    ) -> Vec<BridgePortId> {
+        let port_keys = self.fids.get(&fid).into_iter().flat_map(|ids| &ids.by_id);
+        let gone: Vec<BridgePortId> = port_keys
+            .filter(|(_, port_key)| should_retire(port_key))
+            .map(|(bridge_port, _)| *bridge_port)
+            .collect();
         if !gone.is_empty()
-            && let Some(numbered) = self.fids.get_mut(&fid)
+            && let Some(ids) = self.fids.get_mut(&fid)
         {
-            for place in gone.iter().filter_map(|member| numbered.places.remove(member)) {
-                numbered.members.remove(&place);
+            for port_key in gone.iter().filter_map(|bridge_port| ids.by_id.remove(bridge_port)) {
+                ids.by_key.remove(&port_key);
             }
-            numbered.retired_members.extend(&gone);
+            ids.retired_ports.extend(&gone);
             self.unswept.insert(fid, ());
         }
         gone
     }
 
-    /// Retires a fid as a whole, so that its members need no sweep of their own.
+    /// Retires a whole fid, so that its bridge ports need no separate sweep.
     pub(super) fn retire_domain(&mut self, domain: &Domain) {
         if let Some(fid) = self.domains.remove(domain)
-            && let Some(numbered) = self.fids.get_mut(&fid)
+            && let Some(ids) = self.fids.get_mut(&fid)
         {
-            numbered.retired = true;
-            numbered.members.clear();
-            numbered.places.clear();
-            numbered.retired_members.clear();
+            ids.retired = true;
+            ids.by_key.clear();
+            ids.by_id.clear();
+            ids.retired_ports.clear();
             self.unswept.insert(fid, ());
         }
     }
 
-    /// Numbers exactly these `places` of a domain, each with what says by which `port` it is reached: known ones keep
-    /// their numbers, the rest are retired.
+    /// Assigns IDs to exactly the given bridge ports of a domain. Known ones keep their IDs, and those not given are
+    /// retired. `port` returns the port through which each is reached.
     ///
-    /// A place loses its number, and with that its entries, when its port has `moved` or it becomes `unlearned`. So does
-    /// one that learns again, which makes MAC sync repeat what other hosts have announced.
+    /// A bridge port loses its ID, and so its MAC entries, when its port has `moved` or its learning is disabled
+    /// (`unlearned`). It also does when learning is re-enabled, which makes MAC sync repeat the other hosts'
+    /// announcements.
     pub(super) fn assign<P>(
         &mut self,
         domain: &Domain,
-        places: &BTreeMap<Place, P>,
+        port_keys: &BTreeMap<BridgePortKey, P>,
         port: impl Fn(&P) -> &Name,
-        unlearned: BTreeSet<Place>,
+        unlearned: BTreeSet<BridgePortKey>,
         moved: &BTreeSet<Name>,
     ) -> Result<(), CompileError> {
-        let fid = self.fid_of(domain).map_or_else(|| self.allot(domain), Ok)?;
-        if places.len() > usize::from(MemberId::MAX.0) {
-            let (owner, count) = (domain.owner().clone(), places.len());
-            return Err(CompileError::TooManyMembers { owner, count });
+        let fid = self.fid_of(domain).map_or_else(|| self.allocate_fid(domain), Ok)?;
+        if port_keys.len() > usize::from(BridgePortId::MAX.0) {
+            let (owner, count) = (domain.owner().clone(), port_keys.len());
+            return Err(CompileError::TooManyBridgePorts { owner, count });
         }
         let toggled = &self.fids[&fid].unlearned ^ &unlearned;
-        let retired = self.retire_members(fid, |place| {
-            !places.contains_key(place)
-                || toggled.contains(place)
-                || place.port().is_some_and(|port| moved.contains(port))
+        let retired = self.retire_bridge_ports(fid, |port_key| {
+            !port_keys.contains_key(port_key)
+                || toggled.contains(port_key)
+                || port_key.port().is_some_and(|port| moved.contains(port))
         });
         let is_same =
-            retired.is_empty() && toggled.is_empty() && self.fids[&fid].has(places, &port);
-        if !is_same && let Some(numbered) = self.fids.get_mut(&fid) {
-            numbered.unlearned = unlearned;
-            for place in places.keys() {
-                if numbered.members.contains_key(place) {
+            retired.is_empty() && toggled.is_empty() && self.fids[&fid].matches(port_keys, &port);
+        if !is_same && let Some(ids) = self.fids.get_mut(&fid) {
+            ids.unlearned = unlearned;
+            for port_key in port_keys.keys() {
+                if ids.by_key.contains_key(port_key) {
                     continue;
                 }
-                let number = numbered.pool.take(MemberId::MAX.0).ok_or_else(|| {
-                    CompileError::MembersExhausted {
+                let number = ids.pool.take(BridgePortId::MAX.0).ok_or_else(|| {
+                    CompileError::BridgePortIdsExhausted {
                         owner: domain.owner().clone(),
-                        retired: numbered.retired_members.len(),
+                        retired: ids.retired_ports.len(),
                     }
                 })?;
-                numbered.members.insert(place.clone(), MemberId(number));
-                numbered.places.insert(MemberId(number), place.clone());
+                ids.by_key.insert(port_key.clone(), BridgePortId(number));
+                ids.by_id.insert(BridgePortId(number), port_key.clone());
             }
-            let segments = places.iter().filter(|(place, _)| place.port().is_none());
+            let segments = port_keys.iter().filter(|(port_key, _)| port_key.port().is_none());
             let by_number = segments
-                .filter_map(|(place, by)| Some((*numbered.members.get(place)?, port(by).clone())));
-            numbered.segments = by_number.collect();
+                .filter_map(|(port_key, by)| Some((*ids.by_key.get(port_key)?, port(by).clone())));
+            ids.segments = by_number.collect();
         }
         Ok(())
     }
 
-    fn allot(&mut self, domain: &Domain) -> Result<Fid, CompileError> {
+    fn allocate_fid(&mut self, domain: &Domain) -> Result<Fid, CompileError> {
         let fid = match domain {
             Domain::Transparent(bridge) => (FIRST_TRANSPARENT_SLOT..16)
                 .map(|slot| Fid(slot * TRANSPARENT_WIDTH))
@@ -483,14 +495,14 @@ impl Numbering {
         self.domains.insert(domain.clone(), fid);
         self.fids.insert(
             fid,
-            Numbered {
+            DomainIds {
                 domain: domain.clone(),
                 retired: false,
                 pool: Pool::default(),
-                members: BTreeMap::new(),
-                places: BTreeMap::new(),
+                by_key: BTreeMap::new(),
+                by_id: BTreeMap::new(),
                 segments: BTreeMap::new(),
-                retired_members: BTreeSet::new(),
+                retired_ports: BTreeSet::new(),
                 unlearned: BTreeSet::new(),
             },
         );

@@ -1,6 +1,6 @@
-//! The MAC policy that holds at each bridge port (forwarding rule M1).
+//! The effective MAC policy of each bridge port (forwarding rule M1).
 
-use super::{Domain, Place};
+use super::{BridgePortKey, Domain};
 use crate::topology::{GatewayBridge, MacPolicy, Topology, TrunkPort};
 
 /// The policies of a site, looked up by bridge port.
@@ -20,8 +20,8 @@ impl<'a> Policies<'a> {
         Self { topology, strict_trunks: topology.trunks.values().filter(is_strict).collect() }
     }
 
-    pub(super) fn at(&self, domain: &Domain, place: &Place) -> MacPolicy {
-        let own = self.of_port(place).unwrap_or_default();
+    pub(super) fn policy_for(&self, domain: &Domain, port_key: &BridgePortKey) -> MacPolicy {
+        let own = self.port_policy(port_key).unwrap_or_default();
         match domain {
             Domain::Bridge(name) | Domain::Transparent(name) => {
                 self.topology.bridges.get(name).map_or(own, |bridge| own.and(bridge.mac_policy))
@@ -31,18 +31,18 @@ impl<'a> Policies<'a> {
         }
     }
 
-    fn of_port(&self, place: &Place) -> Option<MacPolicy> {
-        match place {
-            Place::Access(port) => Some(self.topology.access_ports.get(port)?.mac_policy),
-            Place::Trunk { trunk, .. } => Some(self.topology.trunks.get(trunk)?.mac_policy),
-            // Entries of a segment outlast its trunks, so its policy must not change with a fail-over.
-            Place::Segment { gateway_bridge, vid, .. } => self
+    fn port_policy(&self, port_key: &BridgePortKey) -> Option<MacPolicy> {
+        match port_key {
+            BridgePortKey::Access(port) => Some(self.topology.access_ports.get(port)?.mac_policy),
+            BridgePortKey::Trunk { trunk, .. } => Some(self.topology.trunks.get(trunk)?.mac_policy),
+            // A segment's MAC entries outlive its trunks, so its policy must not change in a fail-over.
+            BridgePortKey::Segment { gateway_bridge, vid, .. } => self
                 .strict_trunks
                 .iter()
                 .filter(|trunk| trunk.gateway_bridge == *gateway_bridge && trunk.allows(*vid))
                 .map(|trunk| trunk.mac_policy)
                 .reduce(MacPolicy::and),
-            Place::Peer(_) | Place::Standby(..) => None,
+            BridgePortKey::Peer(_) | BridgePortKey::Standby(..) => None,
         }
     }
 }

@@ -1,22 +1,22 @@
-//! What a host passes on that is sent to it for a trunk that has failed (redundancy rule 6).
+//! Redirection of frames that reach this host for a trunk that has failed (redundancy rule 6).
 
 use super::local::Local;
 use crate::topology::{LinkKey, RedundancyMode};
 
-/// Whose frames are [redirected](wire::tunnel::Mark::REDIRECTED) to a segment behind another host.
+/// Selects the senders whose frames are [redirected](wire::tunnel::Mark::REDIRECTED) to a segment behind another host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redirect {
-    /// Nobody's: no trunk to it has failed here.
+    /// No redirection: no local trunk to the segment has failed.
     Never,
-    /// Those of hosts. A foreign endpoint does not say what it has flooded, and that would be there twice; it follows
-    /// the announcements of the host that takes over.
+    /// Frames from Sluice hosts only. An external VTEP does not mark flooded frames, so they would be duplicated; it
+    /// follows the new DF's announcements instead.
     FromHosts,
-    /// Also those of foreign endpoints: hosts that share an aggregation each forward them anyway, and none takes over.
+    /// Frames from external VTEPs too. All hosts that share a LAG forward them anyway, and there is no takeover.
     FromAll,
 }
 
 impl Redirect {
-    /// Of the segment of a VLAN link that this host does not forward.
+    /// The redirect mode for the segment of a VLAN link that this host does not forward.
     pub(super) fn of(local: &Local<'_>, key: &LinkKey) -> Self {
         let trunks = local.trunks.iter().filter(|trunk| trunk.gateway.name == key.gateway_bridge);
         let mut failed = trunks.filter(|trunk| trunk.is_up && !trunk.is_usable);

@@ -1,4 +1,4 @@
-//! What an interface does with each reserved destination (forwarding rules section 5).
+//! Compiles each interface's actions for reserved destination addresses (forwarding rules section 5).
 
 use super::local::{Local, LocalAccess, LocalTrunk};
 use super::{Numbering, Relay, ReservedAction, ReservedTable};
@@ -21,8 +21,8 @@ impl ReservedTable {
     }
 }
 
-/// Everything is dropped for the same reason.
-pub(super) fn all(reason: DropReason) -> ReservedTable {
+/// A table that drops everything for the same reason.
+pub(super) fn drop_all(reason: DropReason) -> ReservedTable {
     let drop = ReservedAction::Drop(reason);
     ReservedTable {
         link_local: [drop; 16],
@@ -34,19 +34,19 @@ pub(super) fn all(reason: DropReason) -> ReservedTable {
     }
 }
 
-/// What an interface is to the underlay.
+/// The role of an interface in the underlay.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OnUnderlay {
-    /// Nothing.
+    /// The interface is not part of the underlay.
     No,
-    /// It carries underlay links.
+    /// The interface carries underlay links.
     Link,
-    /// It leads to the kernel.
+    /// The interface is a tap to the kernel.
     Kernel,
 }
 
-/// The table of an interface. One that carries a trunk is a link to another bridge, and control
-/// frames belong to the link: an access port on the same device does not change their fate.
+/// Builds the table of an interface. Control frames belong to the physical link, so a trunk's actions apply even if an
+/// access port shares the device.
 pub(super) fn build(
     local: &Local<'_>,
     trunk: Option<&LocalTrunk<'_>>,
@@ -55,32 +55,32 @@ pub(super) fn build(
     numbering: &Numbering,
 ) -> ReservedTable {
     match (trunk, access, underlay) {
-        (Some(trunk), ..) if !trunk.is_up => all(DropReason::AdminDown),
+        (Some(trunk), ..) if !trunk.is_up => drop_all(DropReason::AdminDown),
         (Some(trunk), ..) => on_trunk(local, trunk, numbering),
-        (None, Some(access), _) if !access.is_up => all(DropReason::AdminDown),
+        (None, Some(access), _) if !access.is_up => drop_all(DropReason::AdminDown),
         (None, Some(_), _) => on_access(),
         (None, None, OnUnderlay::Link) => on_underlay(),
-        (None, None, OnUnderlay::Kernel) => all(DropReason::Reserved),
-        (None, None, OnUnderlay::No) => all(DropReason::PortUnbound),
+        (None, None, OnUnderlay::Kernel) => drop_all(DropReason::Reserved),
+        (None, None, OnUnderlay::No) => drop_all(DropReason::PortUnbound),
     }
 }
 
-/// What happens to reserved destinations inside a tunnel: the same as on an access port, but that hosts know
-/// of each other where their bridges meet, and do not probe for it.
+/// The actions for reserved destinations inside a tunnel. They are those of an access port, except that loop probes are
+/// dropped: hosts already know where their bridges meet.
 pub(super) fn in_tunnels() -> ReservedTable {
     ReservedTable { probe: ReservedAction::Drop(DropReason::Reserved), ..on_access() }
 }
 
-/// An interface that carries nothing but the underlay: its neighbours are switches, so LLDP tells who.
+/// The table of an interface that carries only the underlay. It consumes LLDP to identify the neighbouring switch.
 fn on_underlay() -> ReservedTable {
-    let mut table = all(DropReason::Reserved);
+    let mut table = drop_all(DropReason::Reserved);
     table.link_local[0xe] = ReservedAction::Consume(PuntReason::Lldp);
     table
 }
 
 fn on_access() -> ReservedTable {
     let bpdu = ReservedAction::Drop(DropReason::BpduOnAccess);
-    let mut table = all(DropReason::Reserved);
+    let mut table = drop_all(DropReason::Reserved);
     table.link_local[0x0] = bpdu;
     table.link_local[0x8] = bpdu;
     table.pvst = bpdu;
@@ -89,13 +89,13 @@ fn on_access() -> ReservedTable {
 }
 
 fn on_trunk(local: &Local<'_>, trunk: &LocalTrunk<'_>, numbering: &Numbering) -> ReservedTable {
-    let is_shut = trunk.shut.is_some_and(|shut| shut.port.is_some());
+    let is_blocked = trunk.blocked.is_some_and(|blocked| blocked.port.is_some());
     let spanning_tree = |reason| match trunk.gateway.mode {
-        // The trees on both sides of a trunk that is shut are two: none is to wait for the other.
-        RedundancyMode::StpTransparent if !is_shut => ReservedAction::Relay(Some(reason)),
+        // A blocked trunk separates two spanning trees, so neither should depend on the other's BPDUs.
+        RedundancyMode::StpTransparent if !is_blocked => ReservedAction::Relay(Some(reason)),
         _ => ReservedAction::Consume(reason),
     };
-    let mut table = all(DropReason::Reserved);
+    let mut table = drop_all(DropReason::Reserved);
     table.link_local[0x0] = spanning_tree(PuntReason::Bpdu);
     table.link_local[0x8] = spanning_tree(PuntReason::Bpdu);
     table.link_local[0x2] = ReservedAction::Consume(PuntReason::SlowProtocol);
@@ -103,18 +103,18 @@ fn on_trunk(local: &Local<'_>, trunk: &LocalTrunk<'_>, numbering: &Numbering) ->
     table.pvst = spanning_tree(PuntReason::Pvst);
     table.probe = ReservedAction::Consume(PuntReason::LoopProbe);
     for (last, action) in (0x00..).zip(&mut table.link_local) {
-        pass(trunk, last, action);
+        apply_policy(trunk, last, action);
     }
     for (last, action) in (0x20..).zip(&mut table.registration) {
-        pass(trunk, last, action);
+        apply_policy(trunk, last, action);
     }
     table.relay = relays(local, trunk, numbering);
     table
 }
 
-/// Lets an address pass if the gateway bridge's policy says so. The topology's check keeps the policy
-/// off addresses with a fixed fate.
-fn pass(trunk: &LocalTrunk<'_>, last: u8, action: &mut ReservedAction) {
+/// Relays an address if the gateway bridge's policy passes it. The topology check rejects policies for addresses with a
+/// fixed action.
+fn apply_policy(trunk: &LocalTrunk<'_>, last: u8, action: &mut ReservedAction) {
     let address = MacAddr::new([0x01, 0x80, 0xc2, 0x00, 0x00, last]);
     if trunk.gateway.reserved.get(&address) == Some(&ReservedPolicy::Pass) {
         *action = ReservedAction::Relay(None);
@@ -127,7 +127,7 @@ fn relays(local: &Local<'_>, trunk: &LocalTrunk<'_>, numbering: &Numbering) -> V
         .iter()
         .filter(|other| {
             other.is_usable
-                && other.shut.is_none_or(|shut| shut.port.is_none())
+                && other.blocked.is_none_or(|blocked| blocked.port.is_none())
                 && other.gateway.name == trunk.gateway.name
                 && other.trunk.name != trunk.trunk.name
         })

@@ -1,28 +1,27 @@
-//! What a flush covers.
+//! The scope of a MAC flush.
 
 use std::fmt;
 
-use super::{Domain, Place};
+use super::{BridgePortKey, Domain};
 use crate::topology::Topology;
 use crate::types::{Name, VlanId};
 
-/// A set of places whose learned stations are forgotten together.
+/// A set of bridge ports whose learned MACs are flushed together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// One access port, one trunk with all its VIDs, or one peer by the name of its port
-    /// ([`Name::of_peer`]). What is behind a trunk is so for every host with a trunk into the same fabric.
+    /// One access port, one trunk with all its VIDs, or one peer by the name of its port ([`Name::of_peer`]). A trunk's
+    /// scope also covers its segments on every other host with a trunk into the same physical network.
     Port(Name),
-    /// Everything behind the trunks of a gateway bridge. In mode `stp-transparent` what was learned behind
-    /// peers stays, even if they reach it by such trunks: they alone know which stations these are.
+    /// All MACs behind the trunks of a gateway bridge. In mode `stp-transparent`, MACs learned behind peers stay even
+    /// if the peers reach them through such trunks, because only the peers know which MACs those are.
     GatewayBridge {
-        /// The gateway bridge.
         name: Name,
-        /// Only this VID (outer, of pairs), or all.
+        /// Limits the flush to one VID (the outer VID of QinQ pairs).
         vid: Option<VlanId>,
     },
-    /// All places of a bridge.
+    /// All bridge ports of a bridge.
     Bridge(Name),
-    /// Everything.
+    /// All bridge ports of this host.
     All,
 }
 
@@ -41,29 +40,31 @@ impl fmt::Display for Scope {
 }
 
 impl Scope {
-    /// Whether `place`, as part of `domain`, is covered.
-    pub fn covers(&self, topology: &Topology, domain: &Domain, place: &Place) -> bool {
+    /// Whether the scope covers a bridge port of `domain`.
+    pub fn covers(&self, topology: &Topology, domain: &Domain, port_key: &BridgePortKey) -> bool {
         match self {
             Self::All => true,
-            Self::Port(port) => match place {
-                Place::Segment { gateway_bridge, vid, .. } => {
+            Self::Port(port) => match port_key {
+                BridgePortKey::Segment { gateway_bridge, vid, .. } => {
                     let trunk = topology.trunks.get(port);
                     trunk.is_some_and(|trunk| {
                         trunk.gateway_bridge == *gateway_bridge && trunk.allows(*vid)
                     })
                 }
-                _ => place.port() == Some(port),
+                _ => port_key.port() == Some(port),
             },
             Self::Bridge(bridge) => match domain {
                 Domain::Bridge(name) | Domain::Transparent(name) => name == bridge,
                 Domain::Transit(..) => false,
             },
-            Self::GatewayBridge { name, vid: wanted } => match place {
-                Place::Access(_) | Place::Peer(_) | Place::Standby(..) => false,
-                Place::Segment { gateway_bridge, vid, .. } => {
+            Self::GatewayBridge { name, vid: wanted } => match port_key {
+                BridgePortKey::Access(_) | BridgePortKey::Peer(_) | BridgePortKey::Standby(..) => {
+                    false
+                }
+                BridgePortKey::Segment { gateway_bridge, vid, .. } => {
                     gateway_bridge == name && wanted.is_none_or(|wanted| wanted == *vid)
                 }
-                Place::Trunk { trunk, vid, .. } => {
+                BridgePortKey::Trunk { trunk, vid, .. } => {
                     wanted.is_none_or(|wanted| wanted == *vid)
                         && topology
                             .trunks

@@ -1,17 +1,13 @@
 //! The compiled form of a topology for one host: dense arrays that the data plane indexes.
 //!
-//! A pure value. It knows nothing of learned MACs and nothing of devices: an interface is a number
-//! that the caller mapped from a name.
+//! The tables are plain values without learned MACs or devices: an interface is a number that the caller mapped from a
+//! name.
 //!
-//! ```text
-//! interface --tag--> Class ----> Fid -------> members (where this learning domain can send to)
-//!                      |           |             ^
-//!                      +-- member  +-- flood list (numbers of members)
-//! ```
+//! An interface and a tag select a [`Class`], which names a [`Fid`] and the ingress bridge port. Each fid has a list of bridge ports, and a flood list of their IDs.
 //!
-//! The MAC table maps (fid, address) to a member *of that fid*, so the number in an entry stays
-//! small, and retiring a member (a flush, a port that went down) makes every entry that points at it
-//! void in one step: [`MemberRoute::Retired`] reads as "unknown".
+//! The MAC table maps (fid, address) to a bridge port *of that fid*, which keeps the ID in an entry small. Retiring a
+//! bridge port (on a flush or link loss) invalidates all of its entries at once, because [`BridgePortRoute::Retired`]
+//! reads as "unknown".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,12 +15,12 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{FloodGroup, FloodGroups, MirrorTable, PassingTable, Redirect, Standby};
+use super::{FloodGroup, FloodGroups, MirrorTable, Redirect, Standby, SwitchoverTable};
 use crate::catalog::reason::{DropReason, PuntReason};
 use crate::lacp::GroupConfig;
 use crate::topology::{BfdTimers, Fragmentation, MacPolicy, Route, SendsTo, TunnelDscp, VlanSet};
 use crate::types::{
-    Fid, InterfaceId, MacAddr, MemberId, Name, PeerId, PortId, SegmentId, SharedMap, SharedVec,
+    BridgePortId, Fid, InterfaceId, MacAddr, Name, PeerId, PortId, SegmentId, SharedMap, SharedVec,
     Tpid, UnderlayId, VlanId, Vni,
 };
 
@@ -33,45 +29,45 @@ use crate::types::{
 pub struct Tables {
     /// By [`InterfaceId`].
     pub interfaces: Vec<InterfaceTable>,
-    /// By [`PortId`]: the bridge ports of this host. A number whose port is gone keeps the port's
-    /// last name, until another port takes it; nothing refers to it.
+    /// The ports of this host, by [`PortId`]. The ID of a removed port keeps its last name until it is reused; nothing
+    /// refers to it.
     pub ports: SharedVec<PortTable>,
     /// By [`Fid`]; element 0 is unused and empty.
     pub fids: SharedVec<FidTable>,
-    /// Aggregations with a trunk that is up. Wherever an interface is named to send by, one of these
-    /// stands for all members of its aggregation; it carries nothing else.
+    /// The LAGs whose trunk is up. As an egress interface, a LAG member represents the whole LAG, and carries nothing
+    /// else.
     pub lags: Vec<LagTable>,
-    /// Where tunnels begin and end on this host.
+    /// The underlay links, tunnel peers and VNIs of this host.
     pub underlay: UnderlayTable,
-    /// VLANs that pass to another host or from one, at this moment.
-    pub passing: Vec<PassingTable>,
+    /// VLANs currently in a switchover from or to this host.
+    pub switchovers: Vec<SwitchoverTable>,
     /// The ports whose frames are copied to an interface.
     pub mirrors: Vec<MirrorTable>,
 }
 
-/// What happens to a frame that arrives on one interface, before anything is looked up.
+/// Classifies the frames that arrive on one interface, before the MAC look-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceTable {
     /// The interface's name in the node file.
     pub name: Name,
-    /// The largest layer 3 packet that may leave by it, in octets; the frame may be 14 octets
-    /// longer plus 4 for each tag.
+    /// The largest layer 3 packet that the interface may send, in bytes. The frame may be 14 bytes longer, plus 4 for
+    /// each tag.
     pub mtu: u16,
     /// Untagged and priority-tagged frames.
     pub untagged: Class,
-    /// The bridge port that untagged frames are counted for.
+    /// The port that untagged frames are counted for.
     pub untagged_port: Option<PortId>,
     /// Tagged frames.
     pub tagged: TaggedClasses,
-    /// The bridge port that tagged frames are counted for.
+    /// The port that tagged frames are counted for.
     pub tagged_port: Option<PortId>,
-    /// What happens to reserved destinations.
+    /// The actions for reserved destination addresses.
     pub reserved: ReservedTable,
-    /// What its data meets instead while the right to forward is elsewhere; `None`: it is dropped then.
+    /// The classes that apply while another host is the DF. With `None`, data frames are dropped then.
     pub transit: Option<Box<TransitClasses>>,
 }
 
-/// Data of a trunk that passes from trunk to trunk and meets no bridge.
+/// The classes of frames that pass from trunk to trunk without entering a bridge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransitClasses {
     /// Untagged and priority-tagged frames.
@@ -80,24 +76,23 @@ pub struct TransitClasses {
     pub tagged: TaggedClasses,
 }
 
-/// What happens to tagged frames of an interface.
+/// Classifies the tagged frames of an interface.
 ///
-/// The outer tag is that of either TPID. In order: on a [`TaggedClasses::Trunk`], a foreign TPID is
-/// [`DropReason::BadTpid`] before its VID is looked at; then VID 0 makes the frame an untagged one
-/// (the tag is taken off, its PCP and DEI kept for the egress tag) and VID 4095 is
-/// [`DropReason::VlanReserved`]; then the class decides. With [`TaggedClasses::All`] the same holds if
-/// the class is [`DropReason::TaggedOnAccess`]; any other reason there (nothing is bound, the port is
-/// down) comes first, whatever the VID. On a [`TaggedClasses::Transparent`] port every tag is payload,
-/// a priority tag too: it selects `base` and stays; only VID 4095 is [`DropReason::VlanReserved`]. So it is with
-/// [`TaggedClasses::Payload`], where no tag selects anything.
+/// The outer tag may have either TPID. On a [`TaggedClasses::Trunk`] the checks run in this order: the wrong TPID is
+/// [`DropReason::BadTpid`]; VID 0 makes the frame untagged (the tag is removed, and its PCP and DEI are kept for the
+/// egress tag); VID 4095 is [`DropReason::VlanReserved`]; then the class decides. The same holds for
+/// [`TaggedClasses::All`] if the class is [`DropReason::TaggedOnAccess`]; any other reason there (no port bound, port
+/// down) applies whatever the VID. On a [`TaggedClasses::Transparent`] port every tag is payload, including a priority
+/// tag, which selects `base` and is kept; only VID 4095 is [`DropReason::VlanReserved`]. [`TaggedClasses::Payload`] is
+/// the same, except that tags select nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaggedClasses {
-    /// All alike: no trunk here.
+    /// One class for all VIDs, on an interface without a trunk.
     All(Class),
-    /// A trunk, or an interface with underlay links, whatever else is on it: by VID of the outer tag
-    /// when its TPID is `tpid`; any other TPID is [`DropReason::BadTpid`].
+    /// An interface with a trunk or with underlay links. Frames are classified by outer VID if the TPID is `tpid`; any
+    /// other TPID is [`DropReason::BadTpid`].
     Trunk {
-        /// The TPID that this trunk speaks.
+        /// The TPID that this trunk uses.
         tpid: Tpid,
         /// By VID.
         classes: VidClasses,
@@ -108,8 +103,8 @@ pub enum TaggedClasses {
     Transparent {
         /// The fid of VID 0; those of VIDs 1..=4094 follow.
         base: Fid,
-        /// The port's member number, the same in every one of these fids.
-        member: MemberId,
+        /// The bridge port ID, which is the same in all of these fids.
+        bridge_port: BridgePortId,
     },
     /// An access port of a bridge with `dot1qTunnel`: the tags are payload, and the frame has the class of an
     /// untagged one.
@@ -140,60 +135,58 @@ impl VidClasses {
     }
 }
 
-/// Where a frame belongs (forwarding rules section 3).
+/// The result of classifying a frame (forwarding rules section 3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// Into a learning domain, as if sent by `member`.
+    /// The frame enters a learning domain through `bridge_port`.
     Forward {
         /// The learning domain.
         fid: Fid,
-        /// The member of `fid` that the frame came in by.
-        member: MemberId,
+        /// The ingress bridge port within `fid`.
+        bridge_port: BridgePortId,
     },
-    /// Nowhere.
+    /// The frame is dropped.
     Drop(DropReason),
-    /// It belongs to the underlay: see [`UnderlayTable`]. The tag that selected the link is taken
-    /// off.
+    /// The frame belongs to the underlay (see [`UnderlayTable`]). The tag that selected the link is removed.
     Underlay(UnderlayId),
-    /// From the kernel, by the exception path: out by this underlay link, with its tag.
+    /// The frame comes from the kernel on the exception path, and leaves on this underlay link with the link's tag.
     Kernel(UnderlayId),
-    /// By the VID of the inner tag, whose TPID is 0x8100 (a pair of service and customer tag). An
-    /// unlisted pair is [`DropReason::VlanUnknown`], and so is any other inside: untagged, VID 0 or
-    /// 4095, or another TPID.
+    /// QinQ: classifies by the inner VID, whose TPID must be 0x8100. An unlisted pair is [`DropReason::VlanUnknown`],
+    /// as is a missing inner tag, inner VID 0 or 4095, or another inner TPID.
     Stacked(Box<VidClasses>),
 }
 
-/// A bridge port: what counts, limits and names are attached to.
+/// A port: the unit that has a name, counters and limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortTable {
     /// The port's name in the topology.
     pub name: Name,
-    /// The interface it is bound to. Of a peer, which its paths lead to, it means nothing.
+    /// The interface that the port is bound to. Unused for a tunnel peer, which has paths instead.
     pub interface: InterfaceId,
     /// Limits on flooded traffic that arrives here, for the whole port.
     pub storm: StormLimits,
-    /// The same for each VID of a trunk, on its own.
+    /// Limits on flooded traffic for each VID of a trunk separately.
     pub storm_per_vid: StormLimits,
-    /// How many stations may be learned here, over all its VIDs.
+    /// Maximum number of MACs learned on the port, over all its VIDs.
     pub mac_limit: Option<MacLimit>,
 }
 
-/// An aggregation of interfaces of this host. Which of them carry data is not a matter of tables.
+/// A LAG of this host's interfaces. LACP, not the tables, decides which members carry data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LagTable {
-    /// Its name in the topology.
+    /// The LAG's name in the topology.
     pub name: Name,
     /// The trunk that it carries.
     pub port: PortId,
-    /// Other hosts have links in it, too: frames for stations there leave by any host, and what is flooded
-    /// by the one that has the right to.
+    /// Whether other hosts also have links in the LAG. If so, any host sends known unicast to it, but only the DF
+    /// floods.
     pub is_shared: bool,
-    /// What its machines are told, the members included.
+    /// The configuration of the LACP state machines, including the members.
     pub config: GroupConfig,
 }
 
 impl LagTable {
-    /// Its members.
+    /// The interfaces of the LAG members.
     pub fn interfaces(&self) -> impl Iterator<Item = InterfaceId> {
         self.config.members.iter().map(|member| member.interface)
     }
@@ -214,9 +207,9 @@ impl StormLimits {
     /// No limit.
     pub const NONE: Self = Self { broadcast: None, multicast: None, unknown_unicast: None };
 
-    /// What holds for a port unless the site says otherwise: far above what a segment of thousands of stations
-    /// has to say to all, far below what a loop makes of it. Multicast may be streams. After a fail-over or a
-    /// flush every station is unknown until it speaks, so there is room for a burst from all.
+    /// The default limits of a port: far above the broadcast rate of a segment with thousands of end hosts, and far
+    /// below that of a loop. Multicast is higher to allow streams. Unknown unicast allows a large burst, because every
+    /// MAC is unknown after a fail-over or flush until it transmits.
     pub const STANDARD: Self = Self {
         broadcast: Some(StormRate::per_second(10_000)),
         multicast: Some(StormRate::per_second(100_000)),
@@ -241,19 +234,19 @@ impl StormRate {
     }
 }
 
-/// A bound on the number of learned stations.
+/// A limit on the number of learned MACs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MacLimit {
     /// Learned entries; static ones do not count.
     pub entries: u32,
-    /// What happens to a frame whose source can no longer be learned.
+    /// The action for a frame whose source can no longer be learned.
     pub over: OverLimit,
 }
 
-/// What happens to a frame from a station beyond the MAC limit. It is never learned.
+/// The action for a frame from a new MAC beyond the MAC limit. The MAC is never learned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OverLimit {
-    /// Forwarded all the same.
+    /// The frame is forwarded anyway.
     #[default]
     Forward,
     /// Dropped as [`DropReason::MacLimit`].
@@ -263,115 +256,112 @@ pub enum OverLimit {
 /// A learning domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FidTable {
-    /// The bridge (or gateway bridge, for transit of VLANs without a link) it belongs to; `None`
-    /// for an unused number.
+    /// The owning bridge, or the gateway bridge for a transit VLAN. `None` for an unused fid.
     pub owner: Option<Name>,
     /// How long a learned entry may stay idle.
     pub ageing: Duration,
-    /// How many stations may be learned in this domain.
+    /// Maximum number of MACs learned in this domain.
     pub mac_limit: Option<MacLimit>,
-    /// By [`MemberId`]; element 0 is [`MemberRoute::Retired`].
-    pub members: Vec<Member>,
-    /// Members that a flooded frame goes to, in the order of their [`Place`](super::Place)s, so that the last frame that a
-    /// port may flood does not hang on history; the ingress member and members of its
-    /// split-horizon group are skipped. A segment that another host forwards is not among them, but that
-    /// host is.
-    pub flood: Vec<MemberId>,
+    /// By [`BridgePortId`]; element 0 is [`BridgePortRoute::Retired`].
+    pub bridge_ports: Vec<BridgePort>,
+    /// The bridge ports that a flooded frame goes to, except the ingress port and its split-horizon group. Sorted by
+    /// [`BridgePortKey`](super::BridgePortKey), so the order of the copies does not depend on history. A segment that
+    /// another host forwards is not listed, but that host is.
+    pub flood: Vec<BridgePortId>,
     /// One more copy goes to the group of its bridge, unless the frame came by a tunnel.
     pub flood_group: Option<FloodGroup>,
-    /// Known neighbours are answered for (`neighborSuppression`).
+    /// Whether ARP and ND requests for known neighbours are answered locally (`neighborSuppression`).
     pub suppress: bool,
-    /// The largest layer 3 packet that every tunnel of this domain carries, in octets; `None` without
-    /// tunnels. The effective MTU of the bridge. A peer without a path, to which nothing goes however
-    /// small, does not count.
+    /// The bridge's effective MTU: the largest layer 3 packet that all of its tunnels carry, in bytes. `None` without
+    /// tunnels. Peers without a path do not count.
     pub tunnel_mtu: Option<u16>,
-    /// TCP SYN segments to and from tunnels announce at most `tunnel_mtu` less the headers.
+    /// Whether the MSS of TCP SYN segments to and from tunnels is clamped to `tunnel_mtu` minus the headers.
     pub clamp_mss: bool,
-    /// Its frames pass from trunk to trunk and meet no bridge: that needs no right to forward.
+    /// Whether frames pass from trunk to trunk without entering a bridge, which needs no DF role.
     pub is_transit: bool,
-    /// What members become in a fail-over. None of it is in force.
+    /// The replacements for bridge ports in a fail-over. They are not in force.
     pub standby: Vec<Standby>,
 }
 
 impl FidTable {
-    /// Whether flooded frames go to a member. Those that another host has flooded go nowhere else either,
-    /// known or not.
-    pub fn takes_floods(&self, member: MemberId) -> bool {
-        self.flood.contains(&member)
+    /// Whether a bridge port is in the flood list. Frames that another host has flooded go only to such ports, even if
+    /// the destination is known.
+    pub fn takes_floods(&self, bridge_port: BridgePortId) -> bool {
+        self.flood.contains(&bridge_port)
     }
 }
 
-/// One place that a learning domain can send to.
+/// A port, VLAN of a trunk, or tunnel that a learning domain can send to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// How to get there.
-    pub route: MemberRoute,
-    /// Members of one group never send to each other, known or unknown; 0 is no group. The trunks
-    /// of one VLAN link form a group unless the gateway bridge transits.
+pub struct BridgePort {
+    /// The egress route.
+    pub route: BridgePortRoute,
+    /// Bridge ports in the same group never send to each other, known unicast included; 0 is no group. The trunks of
+    /// one VLAN link form a group unless the gateway bridge has transit.
     pub split_horizon: u16,
-    /// What other hosts are told of frames that came in here; [`SegmentId::NONE`]: nothing. What they say so of
-    /// does not leave here.
+    /// The segment mark on tunnelled frames that entered here, or [`SegmentId::NONE`] for no mark. Frames with this
+    /// mark never leave through this bridge port.
     pub segment: SegmentId,
-    /// What comes by another tunnel and goes on to it all the same.
+    /// Selects the frames from other tunnels that may leave here despite split horizon.
     pub redirect: Redirect,
-    /// Whether MACs are learned behind it, which sources it may use, and whether unknown unicast goes to it. No learned
-    /// entry names a member that does not [learn](MacPolicy::learns): it gets another number when it stops.
+    /// Controls learning, allowed sources and unknown unicast flooding. No learned entry names a bridge port that does
+    /// not [learn](MacPolicy::learns), because disabling learning assigns a new ID.
     pub policy: MacPolicy,
 }
 
-/// How a frame leaves towards a member.
+/// The egress route of a bridge port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberRoute {
-    /// The number is not in use (any more): table entries that name it are void.
+pub enum BridgePortRoute {
+    /// The ID is not in use, so MAC entries that name it are invalid.
     Retired,
     /// Out of a local port.
     Port {
-        /// The device to send by.
+        /// The egress interface.
         interface: InterfaceId,
-        /// The bridge port it is counted for.
+        /// The port that the frame is counted for.
         port: PortId,
-        /// The VID it is counted for, if the port is a trunk.
+        /// The VID that the frame is counted for, if the port is a trunk.
         vid: Option<VlanId>,
-        /// What is put in front.
+        /// The tags to push.
         push: PushTags,
     },
     /// In a tunnel.
     Tunnel {
-        /// To whom.
+        /// The remote end of the tunnel.
         peer: PeerId,
         /// The VNI, or the key of GRE.
         vni: Vni,
     },
 }
 
-/// [`Member::split_horizon`] of every [`MemberRoute::Tunnel`], and the group of every frame that came by a
-/// tunnel, whatever member it is from: it never leaves by another one (rule F6), but for [`Member::redirect`].
+/// The [`BridgePort::split_horizon`] group of every [`BridgePortRoute::Tunnel`], and of every frame received from a
+/// tunnel, whatever its bridge port. Such a frame never leaves through another tunnel (rule F6), except by
+/// [`BridgePort::redirect`].
 pub const TUNNEL_GROUP: u16 = u16::MAX;
 
-/// The tags that a frame gets on its way out, after those that its class is keyed by were taken off.
+/// The tags pushed on egress, after the tags used for classification were removed.
 ///
-/// PCP and DEI come from the outer tag it arrived with, a priority tag included, else they are 0; both
-/// of [`PushTags::Two`] carry them. A frame that leaves shorter than it came, and shorter than 60
-/// octets, is padded with zeros to 60.
+/// PCP and DEI come from the ingress outer tag, including a priority tag, and are otherwise 0. Both tags of
+/// [`PushTags::Two`] carry them. A frame that shrinks to less than 60 bytes is padded with zeros to 60.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushTags {
-    /// None: untagged (the tag stack of a transparent bridge is payload and stays).
+    /// No tag. The tag stack of a transparent bridge is payload and stays.
     None,
-    /// One.
+    /// A single tag.
     One(Tpid, VlanId),
-    /// Those of a native VLAN that leaves untagged: none, but this one in front of a payload that begins with a tag.
+    /// A native VLAN that leaves untagged. The tag is pushed only if the payload itself begins with a tag.
     Native(Tpid, VlanId),
     /// A service tag outside and a customer tag (0x8100) inside.
     Two(Tpid, VlanId, VlanId),
 }
 
-/// What happens to each reserved destination on one interface (forwarding rules section 5).
+/// The action for each reserved destination on one interface (forwarding rules section 5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReservedTable {
-    /// 01:80:c2:00:00:00 to :0f, by last octet. A frame to :00 or :08 that would be consumed or
-    /// relayed and is tagged with a VID other than 0 is [`DropReason::BpduTagged`].
+    /// 01:80:c2:00:00:00 to :0f, by last byte. A frame to :00 or :08 that would be consumed or relayed and is tagged
+    /// with a VID other than 0 is [`DropReason::BpduTagged`].
     pub link_local: [ReservedAction; 16],
-    /// 01:80:c2:00:00:20 to :2f, by the low half of the last octet.
+    /// 01:80:c2:00:00:20 to :2f, by the low nibble of the last byte.
     pub registration: [ReservedAction; 16],
     /// 01:00:0c:cc:cc:cd with SNAP protocol 0x010b.
     pub pvst: ReservedAction,
@@ -379,45 +369,45 @@ pub struct ReservedTable {
     pub vendor: ReservedAction,
     /// A probe for loops, of this cluster or another.
     pub probe: ReservedAction,
-    /// Where [`ReservedAction::Relay`] sends: the other trunks of the gateway bridge.
+    /// The targets of [`ReservedAction::Relay`]: the other trunks of the gateway bridge.
     pub relay: Vec<Relay>,
 }
 
 /// A trunk that control frames are passed on to, byte for byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relay {
-    /// The device to send by.
+    /// The egress interface.
     pub interface: InterfaceId,
-    /// The bridge port it is counted for.
+    /// The port that the frame is counted for.
     pub port: PortId,
     /// VIDs that this trunk carries: a tagged per-VLAN BPDU goes only where its VLAN goes.
     pub vids: VlanSet,
 }
 
-/// The fate of a frame to a reserved destination.
+/// The action for a frame to a reserved destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReservedAction {
     /// Dropped.
     Drop(DropReason),
     /// Taken by the control plane.
     Consume(PuntReason),
-    /// Passed on to the other trunks unchanged, ahead of data; with a reason, the control plane gets
-    /// a copy to read, also when there is nobody to pass it on to ([`DropReason::BpduNoRelay`]).
-    /// Tagged with a VID other than 0, it goes only to trunks that carry the VID.
+    /// Relayed unchanged to the other trunks, ahead of data. With a reason, the control plane also gets a copy, even if
+    /// there is no trunk to relay to ([`DropReason::BpduNoRelay`]). A frame tagged with a VID other than 0 goes only to
+    /// trunks that carry the VID.
     Relay(Option<PuntReason>),
 }
 
-/// Where tunnels begin and end on one host; empty on a host without.
+/// The underlay links, tunnel peers and VNIs of one host. Empty on a host without an underlay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnderlayTable {
     /// By [`UnderlayId`].
     pub links: Vec<UnderlayLinkTable>,
-    /// Every address of this host on the underlay: those of its links and its VTEP addresses. What is
-    /// for another address is not for us, whatever link it came by.
+    /// Every underlay address of this host: link and VTEP addresses. Packets to any other address are not local,
+    /// whichever link they arrive on.
     pub local: Vec<IpAddr>,
-    /// Its own VTEP addresses, without the anycast address.
+    /// This host's VTEP addresses, without the anycast address.
     pub vteps: Vec<IpAddr>,
-    /// Its static routes, for host messages to addresses that are no peers.
+    /// Static routes, used for host messages to addresses that are not peers.
     pub routes: Vec<Route>,
     /// By [`PeerId`].
     pub peers: SharedVec<PeerTable>,
@@ -427,47 +417,46 @@ pub struct UnderlayTable {
     pub groups: FloodGroups,
     /// UDP ports at which VXLAN is expected, ascending.
     pub vxlan_ports: Vec<u16>,
-    /// What happens to reserved destinations inside a tunnel: always dropped (section 5).
+    /// The actions for reserved destinations inside a tunnel, which always drop (section 5).
     pub reserved: Option<ReservedTable>,
 }
 
-/// An interface, or one VLAN of it, that speaks IP.
+/// An IP link on an interface, or on one VLAN of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnderlayLinkTable {
-    /// What its own packets (all but those in tunnels) are counted for; named [`Name::of_underlay`].
+    /// The port that counts the link's non-tunnel packets, named by [`Name::of_underlay`].
     pub port: PortId,
-    /// The device.
     pub interface: InterfaceId,
     /// The tag (0x8100, priority 0) of everything on it; `None` is untagged.
     pub vlan: Option<VlanId>,
-    /// Its own address, the source of all that is sent by it.
+    /// The source MAC of all frames sent on the link.
     pub mac: MacAddr,
-    /// The largest IP packet, in octets.
+    /// The largest IP packet, in bytes.
     pub mtu: u16,
     /// This host's addresses on it, with the prefix.
     pub addresses: Vec<IpNet>,
-    /// Where everything goes that is neither a tunnel's nor ours; `None`: it is dropped.
+    /// The tap that receives packets that Sluice does not handle itself. With `None` they are dropped.
     pub kernel: Option<InterfaceId>,
 }
 
-/// The far end of a tunnel: a host or a foreign endpoint.
+/// The far end of a tunnel: a host or an external VTEP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTable {
-    /// The host or the tunnel.
+    /// The name of the host or tunnel object.
     pub name: Name,
-    /// It is a host of this site, which answers pings as we do, and not a foreign endpoint.
+    /// Whether the peer is a Sluice host, which is known to answer pings, rather than an external VTEP.
     pub is_host: bool,
-    /// It is a host that shares the anycast address of this one.
+    /// Whether the peer is a host that shares this host's anycast address.
     pub is_sibling: bool,
-    /// Which hosts an external VTEP sends to.
+    /// The hosts that an external VTEP sends to.
     pub sends_to: SendsTo,
-    /// What its frames are counted for; named [`Name::of_peer`].
+    /// The port that counts the peer's frames, named by [`Name::of_peer`].
     pub port: PortId,
-    /// Our address.
+    /// The local tunnel address.
     pub local: IpAddr,
-    /// Its address, of the same family. No two peers have the same.
+    /// The peer's address, of the same family. Unique among peers.
     pub remote: IpAddr,
-    /// How frames are wrapped for it, and expected from it.
+    /// The encapsulation sent to the peer and expected from it.
     pub encapsulation: Encapsulation,
     /// The outer DSCP.
     pub dscp: TunnelDscp,
@@ -475,24 +464,24 @@ pub struct PeerTable {
     pub ecn: bool,
     /// The outer TTL or hop limit.
     pub ttl: u8,
-    /// Which frames leave in fragments.
+    /// Selects the frames that may be fragmented.
     pub fragmentation: Fragmentation,
-    /// The ways to it, 1 to 8, among which flows are spread: that of number `flow hash * n >> 16`,
-    /// then the following ones while a way's next hop is unresolved. Empty: there is no route.
+    /// Up to 8 ECMP paths; empty if there is no route. A flow uses path `flow hash * n >> 16`, or the next one whose
+    /// next hop is resolved.
     pub paths: Vec<PathTable>,
-    /// The largest IP packet that every path takes, in octets; 0 without a path.
+    /// The largest IP packet that fits every path, in bytes; 0 without a path.
     pub mtu: u16,
-    /// How it is watched.
+    /// The BFD timers, if BFD monitors the peer.
     pub bfd: Option<BfdTimers>,
 }
 
 impl PeerTable {
-    /// The longest inner frame, in octets from the destination address on, tags included.
+    /// The longest inner frame, in bytes from the destination address on, tags included.
     pub fn max_frame(&self) -> u16 {
         self.mtu.saturating_sub(self.overhead())
     }
 
-    /// Octets from the outer IP header to the inner frame.
+    /// Bytes from the start of the outer IP header to the inner frame.
     pub const fn overhead(&self) -> u16 {
         let ip = if self.remote.is_ipv4() { 20 } else { 40 };
         ip + match self.encapsulation {
@@ -502,16 +491,16 @@ impl PeerTable {
     }
 }
 
-/// One way to a peer.
+/// One path to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PathTable {
-    /// The link to send by.
+    /// The egress link.
     pub link: UnderlayId,
     /// The neighbour on that link: a router or the peer itself.
     pub next_hop: IpAddr,
 }
 
-/// How frames are wrapped.
+/// The tunnel encapsulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encapsulation {
     /// VXLAN (RFC 7348).
@@ -527,10 +516,10 @@ pub enum Encapsulation {
     Gre,
 }
 
-/// What a VNI leads to.
+/// The bridge that a VNI maps to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VniTable {
-    /// The learning domain; of a transparent bridge that of untagged frames.
+    /// The learning domain. For a transparent bridge, that of untagged frames.
     pub fid: Fid,
     /// The tag stack of the inner frame is payload and its outer VID selects `fid + VID`.
     pub transparent: bool,
@@ -539,38 +528,38 @@ pub struct VniTable {
     pub dot1q_tunnel: bool,
     /// The bridge is administratively up.
     pub is_up: bool,
-    /// The member that each peer is in this domain; a peer that is not here has no business in it.
-    pub members: BTreeMap<PeerId, MemberId>,
+    /// The bridge port of each peer in this domain. Frames from other peers are not accepted.
+    pub bridge_ports: BTreeMap<PeerId, BridgePortId>,
     /// The segments that hosts name in their marks.
     pub segments: BTreeMap<SegmentId, SegmentTable>,
 }
 
-/// A segment as frames from it come in by tunnels.
+/// A segment, as the source of marked frames from tunnels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentTable {
-    /// The member that it is.
-    pub member: MemberId,
-    /// The hosts that speak for it: all if this host forwards it. What another host has marked is from that
-    /// host, so that stations are found by whoever has taken over, before anybody says that it has.
-    pub speakers: Speakers,
+    /// The segment's bridge port.
+    pub bridge_port: BridgePortId,
+    /// The hosts whose marked frames are learned on the segment; all hosts if this one forwards it. Marked frames from
+    /// any other host are learned on that host's tunnel, so MACs follow a takeover before it is announced.
+    pub sources: SegmentSources,
 }
 
-/// Who speaks for a segment.
+/// The hosts whose marked frames are attributed to a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Speakers {
+pub enum SegmentSources {
     /// Every host.
     All,
-    /// These.
+    /// Only the listed peers.
     Only(BTreeSet<PeerId>),
 }
 
 impl SegmentTable {
-    /// The member that a frame is from which `peer` has marked with the segment, if that is not the peer.
-    pub fn member_of(&self, peer: PeerId) -> Option<MemberId> {
-        let speaks = match &self.speakers {
-            Speakers::All => true,
-            Speakers::Only(peers) => peers.contains(&peer),
+    /// The ingress bridge port for a frame that `peer` marked with this segment, or `None` if it is the peer's own.
+    pub fn ingress_port(&self, peer: PeerId) -> Option<BridgePortId> {
+        let is_source = match &self.sources {
+            SegmentSources::All => true,
+            SegmentSources::Only(peers) => peers.contains(&peer),
         };
-        speaks.then_some(self.member)
+        is_source.then_some(self.bridge_port)
     }
 }

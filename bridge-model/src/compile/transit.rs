@@ -1,6 +1,6 @@
-//! What transit does not carry, although a cable would (rule F12).
+//! Finds the frames that transit does not carry although a cable would (rule F12).
 //!
-//! BPDUs pass whatever the trunks carry, so the switches count on a path for all of it.
+//! BPDUs pass whatever the trunks carry, so the switches assume a path for all traffic.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,7 +40,7 @@ pub enum TransitGap {
     Mtu(u16),
 }
 
-/// The gaps of one gateway bridge, as a sentence lists them.
+/// The transit gaps of one gateway bridge, displayed as a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransitGaps(pub Vec<TransitGap>);
 
@@ -53,7 +53,7 @@ impl fmt::Display for TransitGaps {
     }
 }
 
-/// VLANs as a sentence names them: a long list is only counted.
+/// Formats VLANs for a message. A long list is shown as a count.
 struct Vlans<'a>(&'a VlanSet);
 
 impl fmt::Display for Vlans<'_> {
@@ -98,10 +98,10 @@ impl LinkGaps {
     }
 }
 
-/// The note on a gateway bridge whose trunks on this host do not make a cable.
+/// The note for a gateway bridge whose transit on this host differs from a cable.
 pub(super) fn note(local: &Local<'_>, gateway: &GatewayBridge, links: &LinkGaps) -> Option<Note> {
-    let is_of_it = |trunk: &&LocalTrunk<'_>| trunk.is_up && trunk.gateway.name == gateway.name;
-    let trunks: Vec<&LocalTrunk<'_>> = local.trunks.iter().filter(is_of_it).collect();
+    let is_in_gateway = |trunk: &&LocalTrunk<'_>| trunk.is_up && trunk.gateway.name == gateway.name;
+    let trunks: Vec<&LocalTrunk<'_>> = local.trunks.iter().filter(is_in_gateway).collect();
     if !gateway.transits() || trunks.len() < 2 {
         return None;
     }

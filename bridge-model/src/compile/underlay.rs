@@ -1,4 +1,4 @@
-//! Where this host joins the underlay, whom it tunnels to, and by which ways.
+//! Compiles this host's underlay links, its tunnel peers and the paths to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -9,23 +9,23 @@ use ipnet::IpNet;
 use super::fids::bridge_domain;
 use super::local::Local;
 use super::{
-    Encapsulation, FidTable, HostView, InterfaceView, Link, MemberRoute, Note, Numbering,
-    PathTable, PeerTable, Place, SegmentTable, Speakers, UnderlayLinkTable, UnderlayTable,
-    VniTable, covering, reserved,
+    BridgePortKey, BridgePortRoute, Encapsulation, FidTable, HostView, InterfaceView, Link, Note,
+    Numbering, PathTable, PeerTable, SegmentSources, SegmentTable, UnderlayLinkTable,
+    UnderlayTable, VniTable, covering, reserved,
 };
 use crate::topology::{
     Bridge, Host, IpFamily, Kind, LinkKey, ObjectRef, Route, SendsTo, Topology, Tunnel, TunnelKind,
     TunnelZone, UdpChecksum, UnderlayLink,
 };
 use crate::types::{
-    InterfaceId, MemberId, Name, PeerId, PortId, SegmentId, SharedMap, UnderlayId, Vni,
+    BridgePortId, InterfaceId, Name, PeerId, PortId, SegmentId, SharedMap, UnderlayId, Vni,
 };
 
-/// An underlay link whose interface is there.
+/// An underlay link whose interface exists.
 #[derive(Debug)]
 pub(super) struct LocalLink<'a> {
     pub(super) link: &'a UnderlayLink,
-    /// The port that it counts for.
+    /// The port that counts the link's packets.
     pub(super) port: Name,
     pub(super) interface: InterfaceId,
     view: &'a InterfaceView,
@@ -41,9 +41,9 @@ impl LocalLink<'_> {
 /// The far end of a tunnel of this host.
 #[derive(Debug, PartialEq)]
 pub(super) struct LocalPeer {
-    /// The port that it counts for.
+    /// The port that counts the peer's frames.
     pub(super) port: Name,
-    /// All but the number of its port.
+    /// The peer's table, with the port ID not yet filled in.
     table: PeerTable,
 }
 
@@ -55,9 +55,9 @@ pub(super) struct Peers {
     ids: BTreeMap<Name, PeerId>,
     /// The hosts that share this host's anycast address, and so may hand on frames of any bridge.
     pub(super) siblings: Vec<Name>,
-    /// The address of each one's port.
+    /// The remote address of each peer's port.
     bindings: SharedMap<Name, String>,
-    /// Those without a path, by name.
+    /// The peers without a path, sorted by name.
     unrouted: Vec<PeerId>,
 }
 
@@ -76,7 +76,7 @@ impl Peers {
         Self { list, ids, siblings, bindings, unrouted }
     }
 
-    /// The peers that have another number or table in `other`, or none.
+    /// The peers whose ID or table differs in `other`, or that exist in only one of the two.
     pub(super) fn changed<'p>(&'p self, other: &'p Self) -> impl Iterator<Item = &'p Name> {
         let count =
             if std::ptr::eq(self, other) { 0 } else { self.list.len().max(other.list.len()) };
@@ -98,9 +98,9 @@ pub(super) struct Underlay<'a> {
     pub(super) peers: Arc<Peers>,
     /// The zones that this host is in.
     zones: Vec<&'a TunnelZone>,
-    /// Interfaces that its links name and the node file does not have.
+    /// Interfaces that underlay links name but the node file lacks.
     missing: BTreeSet<&'a Name>,
-    /// Links whose way to the kernel is missing in the node file.
+    /// Links whose tap to the kernel is missing from the node file.
     without_kernel: Vec<(&'a UnderlayLink, &'a Name)>,
 }
 
@@ -129,7 +129,7 @@ impl<'a> Underlay<'a> {
                 if peer.name == host.name {
                     continue;
                 }
-                if let Some((local, remote)) = between(host, peer, zone.family) {
+                if let Some((local, remote)) = vtep_pair(host, peer, zone.family) {
                     let mut found = underlay.peer(view, zone, &peer.name, None, (local, remote));
                     found.table.is_sibling =
                         host.anycast_vtep.is_some() && host.anycast_vtep == peer.anycast_vtep;
@@ -212,8 +212,8 @@ impl<'a> Underlay<'a> {
         LocalPeer { port: Name::of_peer(name), table }
     }
 
-    /// The ways to an address. One that is on a link needs no router. Otherwise the most specific route
-    /// with a next hop on a link decides, a static one before a learned one. A link without carrier is none.
+    /// The paths to an address. An on-link address needs no router. Otherwise the most specific route with an on-link
+    /// next hop wins, static before learned. Links without carrier are ignored.
     fn paths(&self, view: &HostView, to: IpAddr) -> Vec<PathTable> {
         if let Some(link) = self.link_to(to) {
             return vec![PathTable { link, next_hop: to }];
@@ -222,27 +222,28 @@ impl<'a> Underlay<'a> {
         let mut routes: Vec<&Route> =
             routes.iter().filter(|route| route.to.contains(&to)).collect();
         routes.sort_by_key(|route| std::cmp::Reverse(route.to.prefix_len()));
-        let ways = |route: &&Route| {
-            let mut ways: Vec<PathTable> = Vec::new();
+        let paths = |route: &&Route| {
+            let mut paths: Vec<PathTable> = Vec::new();
             for &next_hop in &route.via {
-                let way = self.link_to(next_hop).map(|link| PathTable { link, next_hop });
-                ways.extend(way.filter(|way| !ways.contains(way)));
+                let path = self.link_to(next_hop).map(|link| PathTable { link, next_hop });
+                paths.extend(path.filter(|path| !paths.contains(path)));
             }
-            ways.truncate(Route::MAX_NEXT_HOPS);
-            ways
+            paths.truncate(Route::MAX_NEXT_HOPS);
+            paths
         };
-        let configured = routes.iter().map(|route| (route.to, ways(route)));
+        let configured = routes.iter().map(|route| (route.to, paths(route)));
         let learned = covering(&view.fabric.routes, to).map(|(prefix, hops)| {
-            let ways = hops.iter().filter_map(|hop| {
-                let (link, _) =
-                    self.numbered(|on| on.has_carrier() && on.link.label() == hop.link).next()?;
+            let paths = hops.iter().filter_map(|hop| {
+                let (link, _) = self
+                    .links_where(|on| on.has_carrier() && on.link.label() == hop.link)
+                    .next()?;
                 Some(PathTable { link, next_hop: hop.address })
             });
-            (*prefix, ways.take(Route::MAX_NEXT_HOPS).collect())
+            (*prefix, paths.take(Route::MAX_NEXT_HOPS).collect())
         });
-        let usable = configured.chain(learned).filter(|(_, ways)| !ways.is_empty());
+        let usable = configured.chain(learned).filter(|(_, paths)| !paths.is_empty());
         let best = usable.min_by_key(|(prefix, _)| std::cmp::Reverse(prefix.prefix_len()));
-        best.map(|(_, ways)| ways).unwrap_or_default()
+        best.map(|(_, paths)| paths).unwrap_or_default()
     }
 
     /// The link with carrier whose prefix holds an address: of several the longest prefix, then the
@@ -256,8 +257,7 @@ impl<'a> Underlay<'a> {
         prefixes.min().map(|(_, id)| id)
     }
 
-    /// The ports of links and peers, each with what it is bound to: a peer whose address changes loses
-    /// what was learned behind it.
+    /// Maps the port of each link and peer to its binding, so that a peer whose address changes loses its learned MACs.
     pub(super) fn bindings(&self) -> SharedMap<Name, String> {
         let links =
             self.links.iter().map(|link| (link.port.clone(), link.link.interface.to_string()));
@@ -273,32 +273,32 @@ impl<'a> Underlay<'a> {
 
     /// The untagged link on an interface.
     pub(super) fn untagged_on(&self, on: InterfaceId) -> Option<UnderlayId> {
-        let is_it = |link: &LocalLink<'_>| link.interface == on && link.link.vlan.is_none();
-        self.numbered(is_it).next().map(|(id, _)| id)
+        let matches = |link: &LocalLink<'_>| link.interface == on && link.link.vlan.is_none();
+        self.links_where(matches).next().map(|(id, _)| id)
     }
 
-    /// The links on an interface, with their numbers.
+    /// The links on an interface, with their IDs.
     pub(super) fn links_on(
         &self,
         on: InterfaceId,
     ) -> impl Iterator<Item = (UnderlayId, &LocalLink<'a>)> {
-        self.numbered(move |link| link.interface == on)
+        self.links_where(move |link| link.interface == on)
     }
 
-    /// The link that an interface serves as its way to the kernel.
+    /// The link for which `interface` is the tap to the kernel.
     pub(super) fn kernel_of(&self, interface: InterfaceId) -> Option<UnderlayId> {
-        self.numbered(|link| link.kernel == Some(interface)).next().map(|(id, _)| id)
+        self.links_where(|link| link.kernel == Some(interface)).next().map(|(id, _)| id)
     }
 
-    fn numbered(
+    fn links_where(
         &self,
-        is_it: impl Fn(&LocalLink<'a>) -> bool,
+        matches: impl Fn(&LocalLink<'a>) -> bool,
     ) -> impl Iterator<Item = (UnderlayId, &LocalLink<'a>)> {
         let numbered = (0..).map(UnderlayId).zip(&self.links);
-        numbered.filter(move |(_, link)| is_it(link))
+        numbered.filter(move |(_, link)| matches(link))
     }
 
-    /// The peer with the name of an object.
+    /// Looks up a peer by the name of its host or tunnel object.
     pub(super) fn peer_id(&self, name: &Name) -> Option<PeerId> {
         self.peers.ids.get(name).copied()
     }
@@ -326,11 +326,10 @@ impl<'a> Underlay<'a> {
 }
 
 impl LocalPeer {
-    /// The largest layer 3 packet that it takes, in octets; `None` without a path, by which nothing
-    /// leaves, however small.
+    /// The largest inner layer 3 packet, in bytes, or `None` if the peer has no path.
     pub(super) fn inner_mtu(&self) -> Option<u16> {
         let table = &self.table;
-        (!table.paths.is_empty()).then(|| table.max_frame().saturating_sub(ETHERNET))
+        (!table.paths.is_empty()).then(|| table.max_frame().saturating_sub(ETHERNET_HEADER_LEN))
     }
 
     fn object(&self) -> ObjectRef {
@@ -339,7 +338,7 @@ impl LocalPeer {
     }
 }
 
-/// How frames are wrapped for an endpoint of a zone.
+/// The encapsulation for an endpoint of a zone.
 fn encapsulation(zone: &TunnelZone, remote: IpAddr) -> Encapsulation {
     match zone.kind {
         TunnelKind::Gre => Encapsulation::Gre,
@@ -355,16 +354,16 @@ fn encapsulation(zone: &TunnelZone, remote: IpAddr) -> Encapsulation {
     }
 }
 
-/// Octets of an Ethernet header.
-const ETHERNET: u16 = 14;
+/// Length of an Ethernet header, in bytes.
+const ETHERNET_HEADER_LEN: u16 = 14;
 
-/// Our address and that of another host, of the family by which two hosts of a zone reach each other.
-fn between(here: &Host, there: &Host, family: Option<IpFamily>) -> Option<(IpAddr, IpAddr)> {
+/// The local and remote VTEP addresses that two hosts of a zone use to reach each other.
+fn vtep_pair(here: &Host, there: &Host, family: Option<IpFamily>) -> Option<(IpAddr, IpAddr)> {
     let families = family.map_or(vec![IpFamily::V4, IpFamily::V6], |family| vec![family]);
     families.into_iter().find_map(|f| Some((here.vtep.get(f)?, there.vtep.get(f)?)))
 }
 
-/// Writes what does not belong to a bridge; nothing on a host without an underlay.
+/// Writes the parts of the underlay table that belong to no bridge. Does nothing on a host without an underlay.
 pub(super) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut UnderlayTable) {
     let underlay = &local.underlay;
     let Some(host) = underlay.joined_host() else { return };
@@ -382,9 +381,10 @@ pub(super) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut Under
         addresses: link.link.addresses.clone(),
         kernel: link.kernel,
     });
-    let of_links = underlay.links.iter().flat_map(|link| &link.link.addresses).map(IpNet::addr);
+    let link_addresses =
+        underlay.links.iter().flat_map(|link| &link.link.addresses).map(IpNet::addr);
     let addresses: BTreeSet<IpAddr> =
-        of_links.chain(host.vtep.addresses()).chain(host.anycast_vtep).collect();
+        link_addresses.chain(host.vtep.addresses()).chain(host.anycast_vtep).collect();
     let vxlan = underlay.zones.iter().filter(|zone| zone.kind == TunnelKind::Vxlan);
     let ports: BTreeSet<u16> = vxlan.map(|zone| zone.udp_port).collect();
     table.links = links.collect();
@@ -396,28 +396,28 @@ pub(super) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut Under
     table.reserved = Some(reserved::in_tunnels());
 }
 
-/// Who speaks for the segment of a VLAN link: of others than the host that forwards it, those that share it and,
-/// for a moment, the one before it.
-fn speakers(local: &Local<'_>, key: &LinkKey, bridge: &Name) -> Speakers {
-    // A speaker's marked frames are accepted even if it is no member of the bridge.
+/// The hosts whose marked frames are attributed to a VLAN link's segment. If this host does not forward it: its DF, the
+/// hosts that share its LAG and, during a switchover, the previous DF.
+fn segment_sources(local: &Local<'_>, key: &LinkKey, bridge: &Name) -> SegmentSources {
+    // A source's marked frames are accepted even if it has no bridge port, so apply the quarantine here.
     let quarantine = &local.view.quarantine;
     let peer =
         |host: &Name| local.underlay.peer_id(host).filter(|_| !quarantine.excludes(host, bridge));
     if local.forwards(key) {
         if !quarantine.excludes_a_gateway(bridge) {
-            return Speakers::All;
+            return SegmentSources::All;
         }
-        let candidates = local.rights.candidates(&key.gateway_bridge, key.vid);
-        return Speakers::Only(candidates.filter_map(peer).collect());
+        let candidates = local.df_roles.candidates(&key.gateway_bridge, key.vid);
+        return SegmentSources::Only(candidates.filter_map(peer).collect());
     }
-    let way = local.hosts_of_segment(key).next();
-    let sharing = local.rights.sharing(&key.gateway_bridge, key.vid);
-    let former = local.rights.former(&key.gateway_bridge, key.vid);
+    let path = local.hosts_of_segment(key).next();
+    let sharing = local.df_roles.sharing(&key.gateway_bridge, key.vid);
+    let former = local.df_roles.previous_df(&key.gateway_bridge, key.vid);
     let sharing = sharing.chain(former).filter_map(peer);
-    Speakers::Only(way.into_iter().chain(sharing).collect())
+    SegmentSources::Only(path.into_iter().chain(sharing).collect())
 }
 
-/// What the VNI of a bridge leads to. `table` still floods to every peer.
+/// Builds the VNI table of a bridge. The flood list of `table` must still include every peer.
 pub(super) fn vni(
     local: &Local<'_>,
     numbering: &Numbering,
@@ -427,21 +427,24 @@ pub(super) fn vni(
     local.underlay.joined_host()?;
     let domain = bridge_domain(local, &bridge.name);
     let (vni, fid) = bridge.vni.zip(numbering.fid_of(&domain))?;
-    let peer = |member: &MemberId| match table.members[member.index()].route {
-        MemberRoute::Tunnel { peer, .. } => Some((peer, *member)),
-        MemberRoute::Port { .. } | MemberRoute::Retired => None,
+    let peer = |bridge_port: &BridgePortId| match table.bridge_ports[bridge_port.index()].route {
+        BridgePortRoute::Tunnel { peer, .. } => Some((peer, *bridge_port)),
+        BridgePortRoute::Port { .. } | BridgePortRoute::Retired => None,
     };
     let segments = local.index.links_of_bridge(&bridge.name).filter_map(|key| {
         let segment = Some(local.segment_id(key)).filter(|id| *id != SegmentId::NONE)?;
-        let member = numbering.member_of(&domain, &Place::segment(key))?;
-        Some((segment, SegmentTable { member, speakers: speakers(local, key, &bridge.name) }))
+        let bridge_port = numbering.bridge_port_id(&domain, &BridgePortKey::segment(key))?;
+        Some((
+            segment,
+            SegmentTable { bridge_port, sources: segment_sources(local, key, &bridge.name) },
+        ))
     });
     let table = VniTable {
         fid,
         transparent: bridge.transparent,
         dot1q_tunnel: bridge.dot1q_tunnel,
         is_up: bridge.admin.is_up(),
-        members: table.flood.iter().filter_map(peer).collect(),
+        bridge_ports: table.flood.iter().filter_map(peer).collect(),
         segments: segments.collect(),
     };
     Some((vni, table))

@@ -1,4 +1,4 @@
-//! What a host has: the other half of what tables are compiled from.
+//! The runtime state of a host, which is compiled together with the topology.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,61 +14,61 @@ use crate::types::{InterfaceId, MacAddr, Name, VlanId};
 /// Whether a device has carrier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Link {
-    /// It can send and receive.
+    /// The device can send and receive.
     #[default]
     Up,
-    /// It cannot: its ports are no place to send to, and what was learned behind them is void.
+    /// The device has no carrier: its ports are not forwarded to, and their learned MACs are invalid.
     Down,
 }
 
 /// An interface of the node file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceView {
-    /// Its name in the node file.
+    /// The interface's name in the node file.
     pub name: Name,
-    /// The largest layer 3 packet it can send, in octets.
+    /// The largest layer 3 packet that the interface can send, in bytes.
     pub mtu: u16,
-    /// Its own address: the source of what this host sends as a station.
+    /// The source MAC of frames that this host originates on the interface.
     pub mac: MacAddr,
     /// Whether it has carrier.
     pub link: Link,
 }
 
 impl InterfaceView {
-    /// Stands in the slot of an interface that was removed, so that the others keep their numbers.
+    /// Fills the slot of a removed interface, so that the others keep their IDs.
     pub const VACANT: Self =
         Self { name: Name::VACANT, mtu: 0, mac: MacAddr::ZERO, link: Link::Down };
 }
 
-/// What the cluster has granted of the right to forward, as the tables of one host need it.
+/// The cluster's DF assignment and this host's lease state, as input to a compile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leases {
-    /// The rights in force.
+    /// The current and previous assignment.
     pub assignments: Arc<Assignments>,
-    /// The names of the members that they mention.
+    /// The host names of the cluster members in the assignments.
     pub hosts: BTreeMap<NodeId, Name>,
     /// The VIDs that this host forwards now, by gateway bridge.
     pub open: BTreeMap<Name, VlanSet>,
-    /// Hosts that lost what these rights gave them: their backups forward.
-    pub fallen: BTreeSet<Name>,
-    /// Gateway bridges with hosts that have no working trunk there: others are asked for its stations.
-    pub stranded: BTreeSet<(Name, Name)>,
-    /// The VIDs that these rights have taken from a host that works, a moment ago: it may still forward them,
-    /// and until the next one does, what is for them goes to both.
-    pub passing: BTreeMap<Name, VlanSet>,
+    /// Fenced hosts, whose backups forward in their place.
+    pub fenced: BTreeSet<Name>,
+    /// (Gateway bridge, host) pairs where the host has no working trunk. Its MACs are reached through other hosts.
+    pub trunk_down: BTreeSet<(Name, Name)>,
+    /// The VIDs in a switchover, by gateway bridge. The old DF may still forward them, so their frames go to both hosts
+    /// until the new DF does.
+    pub switchover: BTreeMap<Name, VlanSet>,
 }
 
-/// What this host has shut by itself of one port, whatever the site says, and what frames are dropped for
-/// that arrive there.
+/// The parts of one port that this host has blocked regardless of the site, each with the drop reason for arriving
+/// frames.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Shut {
+pub struct Blocked {
     /// The whole port.
     pub port: Option<DropReason>,
     /// VIDs of a trunk.
     pub vids: BTreeMap<VlanId, DropReason>,
 }
 
-impl Shut {
+impl Blocked {
     /// Adds a VID, or the whole port.
     pub fn add(&mut self, vid: Option<VlanId>, reason: DropReason) {
         match vid {
@@ -77,8 +77,8 @@ impl Shut {
         }
     }
 
-    /// Why a VID is shut, if it is.
-    pub fn of_vid(&self, vid: VlanId) -> Option<DropReason> {
+    /// The drop reason, if the VID is blocked.
+    pub fn reason_for(&self, vid: VlanId) -> Option<DropReason> {
         self.port.or_else(|| self.vids.get(&vid).copied())
     }
 }
@@ -88,68 +88,64 @@ impl Shut {
 pub struct HostView {
     /// The host's name, as the topology knows it.
     pub host: Name,
-    /// Its interfaces; the index is the [`InterfaceId`].
+    /// The host's interfaces, indexed by [`InterfaceId`].
     pub interfaces: Vec<InterfaceView>,
-    /// What it is called in LACP, in the LAGs that it has alone.
+    /// The LACP system ID for LAGs that only this host has.
     pub system_id: MacAddr,
-    /// Hosts and tunnels (by the names of those objects) that are known to be out of reach: nothing is
-    /// sent to them, and what was learned behind them is void.
+    /// Names of hosts and tunnels known to be unreachable. Nothing is sent to them, and their learned MACs are invalid.
     pub peers_down: BTreeSet<Name>,
     /// Hosts that are left out of some bridges, because a VNI or VID may have its old meaning there.
     pub quarantine: Quarantine,
-    /// The largest IP packet that was found to reach a peer, in octets, where that is less than what
-    /// the links take.
+    /// The discovered path MTU of each peer, in bytes, where it is below the link MTU.
     pub path_mtus: BTreeMap<Name, u16>,
-    /// Who forwards for gateway bridges in mode `lease`; `None` without a cluster that decides it: then
-    /// it is elected over the site.
+    /// The cluster's DF assignment. With `None`, DFs are elected from the site.
     pub leases: Option<Leases>,
     /// Hosts that are elected only where no other host carries a VLAN: see
     /// [`Assignment::passed_over`](crate::assignment::Assignment::passed_over).
     pub passed_over: BTreeSet<Name>,
-    /// What the claims of gateways change about that; `None` for a compile that no worker runs.
+    /// The exceptions that gateways' claims make to the DF roles. `None` for a compile that no worker runs.
     pub verdicts: Option<Verdicts>,
-    /// Aggregations that frames can be sent by. A trunk on another is as good as without carrier.
+    /// The LAGs that can send frames. A trunk on any other LAG counts as having no carrier.
     pub lags_up: BTreeSet<Name>,
-    /// Aggregations over several hosts that this one is about to leave: what still comes by them is taken, and
-    /// what is for the fabric goes there by the others.
+    /// The MLAGs that this host is about to leave. It still accepts their frames, but sends through the other hosts.
     pub lags_left: BTreeSet<Name>,
-    /// Trunks whose switch port passes nothing, as trunk probes have found. They are as good as without carrier, but
-    /// still take control frames.
+    /// Trunks whose switch port passes nothing, according to trunk probes. They count as having no carrier, but still
+    /// accept control frames.
     pub withdrawn_trunks: BTreeSet<Name>,
     /// The parts of the site that exceed a limit of this host.
     pub left_out: LeftOut,
-    /// By port: what loop detection and the guards have blocked. Where a loop is blocked nobody else forwards in its
-    /// place: there it would be the same one.
-    pub shut: BTreeMap<Name, Shut>,
-    /// What a controller adds to the site.
+    /// The ports and VIDs blocked by loop detection, BPDU guard or root guard. No other trunk replaces a blocked one,
+    /// because it would close the same loop.
+    pub blocked: BTreeMap<Name, Blocked>,
+    /// The tunnels, VNIs and routes that a controller adds to the site.
     pub fabric: Arc<Learned>,
 }
 
 impl Leases {
-    /// Nothing is known of any rights: this host forwards no VID that needs a lease.
+    /// The state before any assignment is known: this host forwards no VID that needs a lease.
     pub fn none() -> Self {
         let assignments = Arc::new(Assignments::new(Assignment::default(), None));
         Self {
             assignments,
             hosts: BTreeMap::new(),
             open: BTreeMap::new(),
-            fallen: BTreeSet::new(),
-            stranded: BTreeSet::new(),
-            passing: BTreeMap::new(),
+            fenced: BTreeSet::new(),
+            trunk_down: BTreeSet::new(),
+            switchover: BTreeMap::new(),
         }
     }
 }
 
 impl HostView {
-    /// The most interfaces that a host can have.
+    /// Maximum number of interfaces on a host.
     pub const INTERFACES_MAX: usize = 2048;
-    /// The most LAGs that carry a trunk of one host.
+    /// Maximum number of LAGs that carry a trunk of one host.
     pub const LAGS_MAX: usize = 256;
 
-    /// For a compilation that speaks to no switch. The daemon gives each host its own.
+    /// The LACP system ID for offline compiles. The daemon gives each host its own.
     const DEFAULT_SYSTEM_ID: MacAddr = MacAddr::new([0x02, 0, 0, 0, 0, 1]);
 
-    /// A host that knows of no peer that is out of reach, and of no cluster.
+    /// Creates the view of a host with no unreachable peers and no cluster.
     pub fn new(host: Name, interfaces: Vec<InterfaceView>) -> Self {
         Self {
             host,
@@ -165,18 +161,18 @@ impl HostView {
             lags_left: BTreeSet::new(),
             withdrawn_trunks: BTreeSet::new(),
             left_out: LeftOut::default(),
-            shut: BTreeMap::new(),
+            blocked: BTreeMap::new(),
             fabric: Arc::default(),
         }
     }
 
-    /// The number of the interface `name`.
+    /// The ID of the interface `name`.
     pub fn interface_id(&self, name: &Name) -> Option<InterfaceId> {
         let index = self.interfaces.iter().position(|interface| interface.name == *name)?;
         u16::try_from(index).ok().map(InterfaceId)
     }
 
-    /// The interface with number `id`.
+    /// The interface with ID `id`.
     pub fn interface(&self, id: InterfaceId) -> Option<&InterfaceView> {
         self.interfaces.get(id.index())
     }

@@ -7,8 +7,7 @@ use crate::types::{InterfaceId, MacAddr, Name, SharedMap, Tpid, VlanId};
 
 /// A port of this host on which loop detection probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watched {
-    /// The port.
+pub struct ProbedPort {
     pub port: Name,
     /// Whether it is an access port rather than a trunk.
     pub is_access: bool,
@@ -18,32 +17,32 @@ pub struct Watched {
     pub mac: MacAddr,
     /// The TPID of outer tags.
     pub tpid: Tpid,
-    /// The VID of untagged frames, of a trunk.
+    /// The VID of untagged frames on a trunk.
     pub native: Option<VlanId>,
-    /// The VID whose frames leave untagged, of a trunk.
+    /// The VID whose frames leave a trunk untagged.
     pub untagged_vid: Option<VlanId>,
-    /// It has carrier.
+    /// Whether the port has carrier.
     pub is_usable: bool,
-    /// It sends probes without having received one.
+    /// Whether the port sends probes without having received one.
     pub sends_probes: bool,
-    /// Its bridge ports, by outer and inner VID.
-    pub places: Places,
+    /// The port's bridge ports, by outer and inner VID.
+    pub bridge_ports: BridgePorts,
 }
 
-type Places = SharedMap<(Option<VlanId>, Option<VlanId>), Watch>;
+type BridgePorts = SharedMap<(Option<VlanId>, Option<VlanId>), ProbedBridgePort>;
 
 /// A bridge port: one VLAN of a trunk, or an access port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Watch {
+pub struct ProbedBridgePort {
     /// The outer VID; `None` for an access port.
     pub vid: Option<VlanId>,
     /// The inner VID, of a QinQ pair.
     pub inner_vid: Option<VlanId>,
-    /// The bridge.
-    pub bridge: Hashed,
+    /// The hash of the bridge's name.
+    pub bridge: NameHash,
     /// The Ethernet segment. Its trunks receive each other's probes, and do not forward to each
     /// other.
-    pub segment: Option<Hashed>,
+    pub segment: Option<NameHash>,
     /// Whether the trunk has transit, and so does forward to the other trunks of its host.
     pub transits: bool,
     /// Whether tagged frames enter the bridge here as untagged ones do (`dot1qTunnel`).
@@ -54,9 +53,9 @@ pub struct Watch {
 
 /// The hash of a name, as probes carry it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Hashed(pub u64);
+pub struct NameHash(pub u64);
 
-impl Hashed {
+impl NameHash {
     /// The hash of an object's name.
     pub fn of(name: &Name) -> Self {
         Self(election::weight([], name))
@@ -70,9 +69,9 @@ impl Hashed {
     }
 }
 
-/// A locally administered MAC that stands for an interface's own. Some NICs (i40e, ice) drop a frame
-/// that arrives with their own MAC as its source, and would hide a loop back into the same port. A
-/// kernel bridge logs such a frame from a tap.
+/// Derives a locally administered probe source MAC from an interface's own. Some NICs (i40e, ice) drop a frame that
+/// arrives with their own MAC as its source, which would hide a loop back into the same port. A kernel bridge logs such
+/// a frame from a tap.
 pub fn probe_source(own: MacAddr) -> MacAddr {
     let [first, b, c, d, e, f] = own.octets();
     MacAddr::new([(first | 0x02) ^ 0x80, b, c, d, e, f])
@@ -80,14 +79,14 @@ pub fn probe_source(own: MacAddr) -> MacAddr {
 
 /// The ports of this host that are up, each with its bridge ports that forward or are blocked.
 /// Loops in VLANs that only pass from trunk to trunk are left to the fabric.
-pub(super) fn build(local: &Local<'_>, previous: &[Watched]) -> Vec<Watched> {
+pub(super) fn build(local: &Local<'_>, previous: &[ProbedPort]) -> Vec<ProbedPort> {
     let mac = |interface: InterfaceId| {
         local
             .view
             .interface(interface)
             .map_or(MacAddr::ZERO, |interface| probe_source(interface.mac))
     };
-    let trunks = local.trunks.iter().filter(|trunk| trunk.is_up).map(|trunk| Watched {
+    let trunks = local.trunks.iter().filter(|trunk| trunk.is_up).map(|trunk| ProbedPort {
         port: trunk.trunk.name.clone(),
         is_access: false,
         interfaces: trunk.interfaces.clone(),
@@ -97,9 +96,9 @@ pub(super) fn build(local: &Local<'_>, previous: &[Watched]) -> Vec<Watched> {
         untagged_vid: trunk.trunk.untagged_vid(),
         is_usable: trunk.is_usable,
         sends_probes: trunk.trunk.loop_probes,
-        places: places(local, trunk, previous),
+        bridge_ports: bridge_ports(local, trunk, previous),
     });
-    let accesses = local.accesses.iter().filter(|access| access.is_up).map(|access| Watched {
+    let accesses = local.accesses.iter().filter(|access| access.is_up).map(|access| ProbedPort {
         port: access.port.name.clone(),
         is_access: true,
         interfaces: vec![access.interface],
@@ -109,12 +108,12 @@ pub(super) fn build(local: &Local<'_>, previous: &[Watched]) -> Vec<Watched> {
         untagged_vid: None,
         is_usable: local.has_carrier(access.interface),
         sends_probes: access.port.loop_probes,
-        places: [(
+        bridge_ports: [(
             (None, None),
-            Watch {
+            ProbedBridgePort {
                 vid: None,
                 inner_vid: None,
-                bridge: Hashed::of(&access.bridge.name),
+                bridge: NameHash::of(&access.bridge.name),
                 segment: None,
                 transits: false,
                 takes_tags: access.bridge.dot1q_tunnel,
@@ -126,35 +125,35 @@ pub(super) fn build(local: &Local<'_>, previous: &[Watched]) -> Vec<Watched> {
     trunks.chain(accesses).collect()
 }
 
-fn places(local: &Local<'_>, trunk: &LocalTrunk<'_>, previous: &[Watched]) -> Places {
+fn bridge_ports(local: &Local<'_>, trunk: &LocalTrunk<'_>, previous: &[ProbedPort]) -> BridgePorts {
     let previous = previous.iter().find(|one| one.port == trunk.trunk.name);
-    let mut places = previous.map(|one| one.places.clone()).unwrap_or_default();
+    let mut bridge_ports = previous.map(|one| one.bridge_ports.clone()).unwrap_or_default();
     for key in local.extent.removed_from(&trunk.gateway.name) {
-        places.remove(&(Some(key.vid), key.inner_vid));
+        bridge_ports.remove(&(Some(key.vid), key.inner_vid));
     }
     let allowed = local.topology.carried_vids(trunk.trunk);
     for link in local.links_of_gateway(&trunk.gateway.name) {
         let vid = link.key.vid;
         let is_open = trunk.forwards.contains(vid);
-        let is_shut = || trunk.shut.is_some_and(|shut| shut.of_vid(vid).is_some());
-        let is_watched = is_open || allowed.contains(vid) && is_shut();
-        let watch = Watch {
+        let is_blocked = || trunk.blocked.is_some_and(|blocked| blocked.reason_for(vid).is_some());
+        let is_watched = is_open || allowed.contains(vid) && is_blocked();
+        let watch = ProbedBridgePort {
             vid: Some(vid),
             inner_vid: link.key.inner_vid,
-            bridge: Hashed::of(&link.bridge),
-            segment: Some(Hashed::of_segment(&link.key)),
+            bridge: NameHash::of(&link.bridge),
+            segment: Some(NameHash::of_segment(&link.key)),
             transits: trunk.gateway.transits(),
             takes_tags: false,
             is_open,
         };
         let key = (watch.vid, watch.inner_vid);
         if is_watched {
-            places.insert(key, watch);
+            bridge_ports.insert(key, watch);
         } else {
-            places.remove(&key);
+            bridge_ports.remove(&key);
         }
     }
-    places
+    bridge_ports
 }
 
 #[cfg(test)]
@@ -162,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_probe_never_has_the_mac_of_its_interface() {
+    fn probe_source_differs_from_interface_mac() {
         for first in (0..=u8::MAX).step_by(2) {
             let own = MacAddr::new([first, 0x96, 0x91, 0, 0, 1]);
             let source = probe_source(own);

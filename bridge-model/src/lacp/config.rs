@@ -1,17 +1,17 @@
-//! What an aggregation is told to be.
+//! The configuration of a LAG.
 
 use crate::types::{InterfaceId, MacAddr};
 use wire::lacpdu::{Port, System};
 
-/// Who starts talking, if anybody does.
+/// The LACP activity mode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mode {
-    /// We do.
+    /// This end initiates LACP.
     #[default]
     Active,
-    /// The partner has to.
+    /// This end only answers the partner's LACPDUs.
     Passive,
-    /// Nobody: every link with carrier is used.
+    /// No LACP: every link with carrier is used.
     Static,
 }
 
@@ -26,7 +26,7 @@ impl Mode {
     }
 }
 
-/// How often we ask to be sent to.
+/// The LACPDU rate requested from the partner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rate {
     /// Once a second; three seconds of silence end a link.
@@ -46,19 +46,18 @@ impl Rate {
     }
 }
 
-/// What to do when no link has a partner.
+/// The behaviour when no link has an LACP partner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fallback {
     /// Carry nothing.
     #[default]
     Never,
-    /// Use one link as if it were not aggregated. Never for an aggregation that hosts share.
+    /// Use one link as if it were not aggregated. Not allowed for an MLAG.
     OneLink,
 }
 
-/// How many links make an aggregation worth its name. Counted are links that we could use: up, with
-/// the right partner, not held back. Whether the partner is in sync does not count: two ends that both
-/// waited for that would wait for each other.
+/// The minimum number of usable links for a LAG to be in service. A link is usable if it is up, has the right partner
+/// and is not held. The partner need not be in sync: two ends that both waited for that would deadlock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MinLinks {
     /// To go into service, at least 1.
@@ -73,57 +72,56 @@ impl Default for MinLinks {
     }
 }
 
-/// Whether a port may be one of several.
+/// Whether a port may be aggregated with others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Aggregation {
-    /// It may.
+    /// The port may be aggregated.
     #[default]
     Aggregatable,
-    /// It is a link of its own.
+    /// The port operates as a single link.
     Individual,
 }
 
-/// A port of the aggregation on this host.
+/// A LAG member on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberConfig {
-    /// Which one.
     pub interface: InterfaceId,
-    /// Its own address, the source of its PDUs.
+    /// The source MAC of the member's LACPDUs.
     pub mac: MacAddr,
-    /// What the partner knows it by.
+    /// The LACP port priority and number.
     pub port: Port,
-    /// Whether it may be one of several.
+    /// Whether the member may be aggregated with others.
     pub aggregation: Aggregation,
 }
 
-/// An aggregation on this host. System and key are the same on every host that has a part in it.
+/// A LAG on this host. System and key are the same on every host that shares it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// Who we say we are.
+    /// The LACP actor system.
     pub system: System,
-    /// Ports that we would aggregate with each other have the same, not 0. Never derived from speed.
+    /// The LACP key, shared by ports that may aggregate. Never 0, and never derived from link speed.
     pub key: u16,
-    /// Who starts talking.
+    /// The LACP activity mode.
     pub mode: Mode,
-    /// How often we want to be sent to.
+    /// The LACPDU rate requested from the partner.
     pub rate: Rate,
-    /// How many links there have to be.
+    /// Minimum number of usable links.
     pub min_links: MinLinks,
-    /// How many links are used; the others stand by. At least 1.
+    /// Maximum number of active links, at least 1. The others stand by.
     pub max_links: u16,
-    /// What happens without a partner.
+    /// The behaviour without an LACP partner.
     pub fallback: Fallback,
     /// The members on this host.
     pub members: Vec<MemberConfig>,
 }
 
-/// The largest number of a host among those that share an aggregation.
+/// The highest index of a host among those that share a LAG.
 pub const MAX_NODE: u8 = 7;
-/// The largest number of a port within its host.
+/// The highest port number within one host.
 pub const MAX_LOCAL_PORT: u16 = 0x0fff;
 
-/// The number of a port: the host's in the top bits (RFC 7275 section 7.2.3), so that hosts that share a
-/// system never use the same. `None` beyond [`MAX_NODE`] and outside of 1 to [`MAX_LOCAL_PORT`].
+/// The LACP port number, with the host index in the top bits (RFC 7275 section 7.2.3) so that hosts sharing a system
+/// never collide. Returns `None` if `node` exceeds [`MAX_NODE`] or `local` is not in 1 to [`MAX_LOCAL_PORT`].
 pub fn port_number(node: u8, local: u16) -> Option<u16> {
     let is_possible = node <= MAX_NODE && (1..=MAX_LOCAL_PORT).contains(&local);
     is_possible.then_some(0x8000 | u16::from(node) << 12 | local)

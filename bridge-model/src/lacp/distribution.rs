@@ -1,14 +1,13 @@
-//! Which member a flow leaves by: a table of buckets that moves as few of them as possible when
-//! members come and go.
+//! Maps flows to LAG members through a bucket table, moving as few buckets as possible when members change.
 
 use std::collections::BTreeMap;
 
 use crate::types::InterfaceId;
 
-/// How many buckets there are: the low eight bits of a flow's hash choose one.
+/// Number of buckets. The low eight bits of a flow's hash select one.
 pub const BUCKETS: usize = 256;
 
-/// Buckets over the members that distribute. Any two members have the same number of them, or one more.
+/// Assigns buckets to the distributing LAG members. Their bucket counts differ by at most one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Distribution {
     buckets: [Option<InterfaceId>; BUCKETS],
@@ -21,7 +20,7 @@ impl Default for Distribution {
 }
 
 impl Distribution {
-    /// By bucket; all `None` without members.
+    /// The member for each bucket; all `None` without members.
     pub const fn buckets(&self) -> &[Option<InterfaceId>; BUCKETS] {
         &self.buckets
     }
@@ -31,9 +30,8 @@ impl Distribution {
         self.buckets.get(hash as usize % BUCKETS).copied().flatten()
     }
 
-    /// Spreads the buckets over other members. Those of members that are gone go to the ones that have
-    /// least; then a member that lacks more than one takes them from the ones that have most, and
-    /// nothing else moves. Whether anything has changed.
+    /// Redistributes the buckets over `members`, and returns whether any moved. Buckets of removed members go to the
+    /// members with the fewest. Then buckets move from the fullest members until the counts differ by at most one.
     pub fn set(&mut self, members: &[InterfaceId]) -> bool {
         let before = self.buckets;
         let mut counts: BTreeMap<InterfaceId, usize> =
@@ -51,13 +49,13 @@ impl Distribution {
             *bucket = Some(*member);
             *count += 1;
         }
-        self.level(&mut counts);
+        self.rebalance(&mut counts);
         self.buckets != before
     }
 
-    /// Moves buckets from those who have most to those who have least. Which of a member's buckets moves
-    /// does not matter: a walk round the table takes them from all over it.
-    fn level(&mut self, counts: &mut BTreeMap<InterfaceId, usize>) {
+    /// Moves buckets from the members with the most to those with the fewest. A rotating cursor picks them from across
+    /// the table.
+    fn rebalance(&mut self, counts: &mut BTreeMap<InterfaceId, usize>) {
         let mut at = 0;
         loop {
             let least = counts.iter().min_by_key(|(_, count)| **count);

@@ -1,5 +1,5 @@
-//! LAGs as plain data: their configuration, the table that spreads flows over their members, and what
-//! hosts tell each other about a LAG that they share. The state machines are in the `protocols` crate.
+//! LAGs as plain data: their configuration, the table that spreads flows over their members, and the state that hosts
+//! exchange about an MLAG. The state machines are in the `protocols` crate.
 
 mod config;
 mod distribution;
@@ -10,4 +10,4 @@ pub use config::{
     Rate, port_number,
 };
 pub use distribution::{BUCKETS, Distribution};
-pub use shared::{Elsewhere, SharedLag};
+pub use shared::{RemoteLagState, SharedLag};

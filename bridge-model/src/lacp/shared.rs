@@ -1,33 +1,32 @@
-//! An aggregation over several hosts: what they tell each other of it, and what follows for each.
+//! The state that hosts exchange about an MLAG, and what each derives from it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::replicated::NodeId;
 
-/// What a host says of an aggregation that it shares and has a partner on. Names are digests: a pulse has no room
-/// for more.
+/// One host's report on an MLAG on which it has an LACP partner. Names are digests, to fit into a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedLag {
-    /// The aggregation.
+    /// Digest of the LAG's name.
     pub lag: u32,
-    /// The system and key at the other end.
+    /// Digest of the partner's system and key.
     pub partner: u32,
-    /// Links of this host that could carry frames, were there enough of them.
+    /// Number of this host's links that could carry frames if the minimum link count were met.
     pub links: u8,
 }
 
-/// What a host has to know of its aggregation on the others.
+/// The state of an MLAG on the other hosts that share it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Elsewhere {
-    /// Links there that lead to the same partner and could carry frames.
+pub struct RemoteLagState {
+    /// Number of links on other hosts that lead to the same partner and could carry frames.
     pub links: u16,
-    /// Most of the hosts have another partner than this one. Of as many those stay whose links are in use; if all
-    /// are, the host that was the first member of the cluster decides.
+    /// Whether a different partner than this host's wins the vote. The partner of the most hosts wins. Ties go to one
+    /// whose links are in use, then to that of the oldest cluster member.
     pub has_other_partner: bool,
 }
 
-/// What speaks for a partner, the weightiest first.
+/// The support for one LACP partner, with fields in order of precedence.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Votes {
     hosts: usize,
@@ -35,8 +34,8 @@ struct Votes {
     first: Option<Reverse<NodeId>>,
 }
 
-impl Elsewhere {
-    /// What `me`, which has `own`, concludes from what the others say of the same aggregation.
+impl RemoteLagState {
+    /// Combines the report `own` of host `me` with the other hosts' reports on the same MLAG.
     pub fn of(me: NodeId, own: &SharedLag, others: &BTreeMap<NodeId, SharedLag>) -> Self {
         let same = others.values().filter(|other| other.partner == own.partner);
         let links = same.map(|other| u16::from(other.links)).sum();

@@ -1,4 +1,4 @@
-//! How large a site may grow.
+//! Limits on the size of a site.
 //!
 //! These limits are checked before a change is proposed, never by the replicated state machine. A site
 //! that was stored under other limits therefore still opens, and may change in any way that does not
@@ -22,18 +22,17 @@ pub const DOCUMENT_BYTES: usize = 32 << 20;
 /// The most keys, values and collections in a site document, and in the export of a site.
 pub const DOCUMENT_VALUES: usize = 4_000_000;
 
-/// The longest line of an export, which is one object. It keeps the answers about one object small.
+/// The longest line of an export, which is one object. This keeps API responses about one object small.
 pub const OBJECT_BYTES: usize = 512 << 10;
 
 /// Room for the comments that frame the daemon's copy of the site.
 const FRAME_BYTES: usize = 256;
 
-/// The most objects of one kind.
+/// The limit on the number of objects of one kind.
 #[derive(Clone, Copy, Debug)]
 pub struct CountLimit {
-    /// The kind.
     pub kind: Kind,
-    /// The most objects.
+    /// Maximum number of objects.
     pub limit: usize,
     count: fn(&Topology) -> usize,
 }
@@ -47,7 +46,7 @@ impl CountLimit {
     }
 }
 
-/// The limit of each kind that a site has a list of.
+/// The limits for each kind of object that a site has a list of.
 pub const COUNT_LIMITS: &[CountLimit] = &[
     CountLimit { kind: Kind::Host, limit: 10_000, count: |site| site.hosts.len() },
     CountLimit { kind: Kind::Bridge, limit: 100_000, count: |site| site.bridges.len() },
@@ -70,21 +69,19 @@ pub enum Excess {
         kind.collection()
     )]
     Count {
-        /// The kind.
         kind: Kind,
-        /// Its limit.
+        /// Maximum number of objects of this kind.
         limit: usize,
     },
-    /// More VLAN links than tunnel headers can tell apart, which could loop frames into the fabric.
+    /// More VLAN links than tunnel headers can distinguish, which could loop frames into the physical network.
     #[error(
         "bridges/{bridge}: {count} VLAN links would lead into it, and a bridge with a VNI has at most \
          {limit}: link the other VLANs to another bridge",
         limit = SegmentId::MAX.0
     )]
     Links {
-        /// The bridge.
         bridge: Name,
-        /// How many links it would have.
+        /// Number of VLAN links that the bridge would have.
         count: usize,
     },
     /// The export would be too long to be read back.
@@ -93,7 +90,7 @@ pub enum Excess {
          objects, or shorten their names and descriptions"
     )]
     SiteSize {
-        /// Its size.
+        /// The size of the export.
         bytes: usize,
     },
     /// The export would have too many values to be read back.
@@ -102,7 +99,7 @@ pub enum Excess {
          remove objects, or shorten their lists"
     )]
     SiteValues {
-        /// How many, at most.
+        /// An upper bound on the number of keys and values.
         values: usize,
     },
     /// The document has too many values to be read.
@@ -114,15 +111,15 @@ pub enum Excess {
          {OBJECT_BYTES}: shorten its lists"
     )]
     ObjectSize {
-        /// Its first field, which names it.
+        /// The object's first field, which names it.
         start: String,
-        /// Its size.
+        /// The size of the object in an export.
         bytes: usize,
     },
 }
 
 impl Excess {
-    /// The figure that is exceeded.
+    /// The value of the exceeded limit.
     pub fn limit(&self) -> usize {
         match self {
             Self::Count { limit, .. } => *limit,
@@ -134,25 +131,25 @@ impl Excess {
     }
 }
 
-/// How many objects the site's lists hold.
+/// Total number of objects in the site's lists.
 pub fn object_count(site: &Topology) -> usize {
     COUNT_LIMITS.iter().map(|kind| (kind.count)(site)).sum()
 }
 
-/// Whether the site may change from `before` to `after`.
+/// Checks that a change from `before` to `after` does not exceed a size limit further.
 pub fn check(before: &Topology, after: &Topology) -> Result<(), Excess> {
     Meter::default().check(before, after)
 }
 
 impl Meter {
-    /// As [`check`]. Only a site that is at a limit of documents is written out.
+    /// Like [`check`], but serialises the site only if it is near a document limit.
     pub fn check(&mut self, before: &Topology, after: &Topology) -> Result<(), Excess> {
         COUNT_LIMITS.iter().try_for_each(|of| of.check(before, (of.count)(after)))?;
         check_links(before, after)?;
         self.check_size(before, after)
     }
 
-    /// As [`check_size`].
+    /// Like [`check_size`], but serialises the site only if it is near a document limit.
     pub fn check_size(&mut self, before: &Topology, after: &Topology) -> Result<(), Excess> {
         if self.has_room(after) { Ok(()) } else { check_size(before, after) }
     }
@@ -181,7 +178,7 @@ pub fn check_size(before: &Topology, after: &Topology) -> Result<(), Excess> {
     Ok(())
 }
 
-/// An upper bound for an export, in which every value but the root and its first key follows a separator.
+/// An upper bound on the values in an export: each one but the root and its first key follows a separator.
 fn value_count(yaml: &str) -> usize {
     2 + separator_count(yaml)
 }
@@ -194,7 +191,7 @@ fn longest_line(text: &str) -> &str {
     text.lines().max_by_key(|line| line.len()).unwrap_or_default()
 }
 
-/// No bridge with a VNI gets more VLAN links than there are segment numbers.
+/// Checks that no bridge with a VNI gets more VLAN links than there are segment IDs.
 fn check_links(before: &Topology, after: &Topology) -> Result<(), Excess> {
     let numbered = |site: &Topology, bridge: &Name| {
         let has_vni = site.bridges.get(bridge).is_some_and(|bridge| bridge.vni.is_some());

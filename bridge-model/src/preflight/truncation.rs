@@ -18,12 +18,12 @@ pub const END_MARKER: &str = "# end of site";
 
 const ANNOUNCEMENT: &str = "# This file is cut off unless it has the line \"# end of site\". Keep both lines, or remove both.";
 
-/// The site as YAML between the announcement and the end marker.
+/// Serialises the site as YAML, between a header that announces the end marker and the marker itself.
 pub fn export(site: &Topology) -> String {
     format!("{ANNOUNCEMENT}\n{}{END_MARKER}\n", site::to_yaml(site))
 }
 
-/// Why a document is taken for an accident. The text follows the document's name.
+/// The reason that a document looks empty or truncated. The message is printed after the document's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Truncation {
     /// Nothing but white space, or the zero bytes that a crash leaves.
@@ -38,21 +38,21 @@ pub enum Truncation {
     /// The last key or list entry has no value.
     #[error("looks cut off: it ends in line {line} with a key or `-` that has no value")]
     NoLastValue {
-        /// Its line, from 1.
+        /// The line number, from 1.
         line: usize,
     },
-    /// It is the beginning of a longer document that describes the site.
+    /// The document is a prefix of a longer one that describes the site.
     #[error(
         "looks cut off: it ends in line {line}, and up to there it equals a longer document of this site"
     )]
     Prefix {
-        /// Its last line, from 1.
+        /// The number of the last line, from 1.
         line: usize,
     },
 }
 
 impl Truncation {
-    /// What the text alone shows.
+    /// Detects truncation from the text alone.
     pub fn of(text: &str) -> Option<Self> {
         if trim(text).is_empty() {
             return Some(Self::Empty);
@@ -81,7 +81,7 @@ impl Truncation {
         if self.is_empty() { "empty" } else { "cut_off" }
     }
 
-    /// What to do if the document is meant as it is.
+    /// The recommended action if the document is intended as it is.
     pub const fn help(&self) -> &'static str {
         if self.is_empty() {
             "to remove every object on purpose, write `{}`, or use `sluice apply --prune --allow-empty -f FILE`"
@@ -95,25 +95,26 @@ impl Truncation {
 /// lines of a file on purpose gives the same bytes as a cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tolerance {
-    /// For the site file, which is loaded without anybody seeing a plan.
+    /// For the site file, which is loaded without showing a plan.
     OneObject,
     /// For a document that a client sends.
     HalfOfSite,
 }
 
-/// What a document is about to replace.
+/// The state that a document is about to replace.
 #[derive(Clone, Copy, Debug)]
 pub struct Baseline<'a> {
     /// The site in force.
     pub site: &'a Topology,
     /// The document that was loaded last, if the new one has never been loaded.
     pub last_document: Option<&'a str>,
-    /// See [`Tolerance`].
+    /// The number of trailing objects that the document may drop.
     pub tolerance: Tolerance,
 }
 
 impl Baseline<'_> {
-    /// Whether `text` may replace the site. `parsed` is `None` if it has errors, which a cut may explain.
+    /// Checks that `text` may replace the site. `parsed` is `None` if the text has errors, which truncation may
+    /// explain.
     pub fn check(&self, text: &str, parsed: Option<&Topology>) -> Result<(), Truncation> {
         let is_site_empty = *self.site == Topology::default();
         let no_last_value = match Truncation::of(text) {
@@ -136,7 +137,7 @@ impl Baseline<'_> {
         Err(Truncation::Prefix { line: text.lines().count() })
     }
 
-    /// Where `text` ends within the last document, or within an export without end marker.
+    /// Finds the cut if `text` is a prefix of the last document, or of an export without end marker.
     fn cut(&self, text: &str) -> Option<Cut> {
         self.last_document.and_then(|last| cut(text, last)).or_else(|| {
             let header = text.split_inclusive('\n').take_while(|line| line.starts_with('#'));
@@ -157,7 +158,7 @@ impl Baseline<'_> {
         };
         match cut {
             Cut::WithinLine => loss.removed + loss.changed == 0,
-            // Nobody deletes the second half of one object together with all that follow it.
+            // Losing part of one object and all objects after it is unlikely to be a deliberate edit.
             Cut::BetweenLines if loss.changed > 0 => loss.removed == 0,
             Cut::BetweenLines => loss.removed <= tolerated,
         }
@@ -175,7 +176,7 @@ enum Cut {
     BetweenLines,
 }
 
-/// Where `text` ends, if `whole` begins with it and has further content.
+/// Classifies the cut, if `text` is a prefix of `whole` and the rest has content.
 fn cut(text: &str, whole: &str) -> Option<Cut> {
     let rest = whole.strip_prefix(text)?;
     last_content(rest)?;
@@ -193,7 +194,7 @@ pub fn is_marker_comment(comment: &str) -> bool {
     comment == ANNOUNCEMENT || comment == END_MARKER
 }
 
-/// The index of the last line that says something, and that line without its comment.
+/// The index of the last line with content, and that line without its comment.
 fn last_content(text: &str) -> Option<(usize, &str)> {
     let lines = text.lines().rev().map(|line| trim(comments::split(trim(line)).0));
     // `null` is what jq and yq print for empty input.

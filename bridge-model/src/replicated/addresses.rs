@@ -14,7 +14,7 @@ impl Replicated {
         self.further_addresses.get(&member).map_or(&[], Vec::as_slice)
     }
 
-    /// All addresses of a member; none if it cannot be reached.
+    /// All cluster addresses of a member. Empty if it has none.
     pub fn addresses_of<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = &'a String> {
         let first = Some(&member.address).filter(|address| !address.is_empty());
         first.into_iter().chain(self.further_addresses_of(member.id))

@@ -18,7 +18,7 @@ impl Annotated {
 }
 
 impl Object {
-    /// This object with `metadata` in place of what it had.
+    /// Returns this object with its metadata replaced.
     #[must_use]
     pub fn with_metadata(self, metadata: Metadata) -> Self {
         let (object, _) = self.into_parts();
@@ -28,7 +28,7 @@ impl Object {
         Self::Annotated(Box::new(Annotated { object, metadata }))
     }
 
-    /// Its description and labels, if it has any.
+    /// The object's description and labels, if it has any.
     pub fn metadata(&self) -> Option<&Metadata> {
         match self {
             Self::Annotated(annotated) => Some(&annotated.metadata),
@@ -36,7 +36,7 @@ impl Object {
         }
     }
 
-    /// The object without them: never [`Object::Annotated`].
+    /// The object without its metadata. Never [`Object::Annotated`].
     pub fn bare(&self) -> &Self {
         match self {
             Self::Annotated(annotated) => &annotated.object,

@@ -1,53 +1,53 @@
-//! A list that grows at its end and is forgotten from its beginning, in blocks that clones share:
-//! a clone, and the first change after it, cost a block and not the list.
+//! A FIFO queue stored in blocks that clones share, so the first change after a clone copies one block rather than the
+//! whole queue.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-/// Elements of one block.
+/// Number of elements per block.
 const BLOCK: usize = 256;
 
-/// The list, oldest first.
+/// The queue, oldest element first.
 #[derive(Clone)]
-pub(super) struct Blocks<T> {
-    /// All full but the last.
+pub(super) struct BlockQueue<T> {
+    /// Every block except the last is full.
     blocks: VecDeque<Arc<Vec<T>>>,
-    /// Elements at the beginning of the first block that are forgotten: less than a block.
-    forgotten: usize,
+    /// Number of elements already popped from the first block. Less than a block.
+    popped: usize,
     len: usize,
 }
 
-impl<T> Default for Blocks<T> {
+impl<T> Default for BlockQueue<T> {
     fn default() -> Self {
-        Self { blocks: VecDeque::new(), forgotten: 0, len: 0 }
+        Self { blocks: VecDeque::new(), popped: 0, len: 0 }
     }
 }
 
-// Where blocks begin says nothing.
-impl<T: PartialEq> PartialEq for Blocks<T> {
+// Equality ignores block boundaries.
+impl<T: PartialEq> PartialEq for BlockQueue<T> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
     }
 }
 
-impl<T: Eq> Eq for Blocks<T> {}
+impl<T: Eq> Eq for BlockQueue<T> {}
 
-impl<T: fmt::Debug> fmt::Debug for Blocks<T> {
+impl<T: fmt::Debug> fmt::Debug for BlockQueue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }
 }
 
-impl<T> Blocks<T> {
+impl<T> BlockQueue<T> {
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    /// The element at a place below [`Self::len`].
-    fn at(&self, place: usize) -> &T {
-        let place = self.forgotten + place;
-        &self.blocks[place / BLOCK][place % BLOCK]
+    /// The element at an index below [`Self::len`].
+    fn at(&self, index: usize) -> &T {
+        let index = self.popped + index;
+        &self.blocks[index / BLOCK][index % BLOCK]
     }
 
     pub(super) fn first(&self) -> Option<&T> {
@@ -55,10 +55,10 @@ impl<T> Blocks<T> {
     }
 
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
-        (0..self.len).map(|place| self.at(place))
+        (0..self.len).map(|index| self.at(index))
     }
 
-    /// How many elements at the beginning are `before`; those that are not follow them.
+    /// Binary search: returns the number of leading elements that satisfy `before`.
     pub(super) fn partition_point(&self, before: impl Fn(&T) -> bool) -> usize {
         let (mut low, mut high) = (0, self.len);
         while low < high {
@@ -68,13 +68,13 @@ impl<T> Blocks<T> {
         low
     }
 
-    /// The elements behind so many at the beginning.
-    pub(super) fn skipping(&self, place: usize) -> impl DoubleEndedIterator<Item = &T> {
-        (place..self.len).map(|place| self.at(place))
+    /// Iterates from the given index to the end.
+    pub(super) fn iter_from(&self, index: usize) -> impl DoubleEndedIterator<Item = &T> {
+        (index..self.len).map(|index| self.at(index))
     }
 }
 
-impl<T: Clone> Blocks<T> {
+impl<T: Clone> BlockQueue<T> {
     pub(super) fn push(&mut self, element: T) {
         self.len += 1;
         match self.blocks.back_mut() {
@@ -87,20 +87,20 @@ impl<T: Clone> Blocks<T> {
         }
     }
 
-    /// Forgets the first element.
-    pub(super) fn forget_first(&mut self) -> Option<T> {
+    /// Removes and returns the oldest element.
+    pub(super) fn pop_front(&mut self) -> Option<T> {
         let first = self.first()?.clone();
         self.len -= 1;
-        self.forgotten += 1;
-        if self.forgotten == BLOCK || self.len == 0 {
+        self.popped += 1;
+        if self.popped == BLOCK || self.len == 0 {
             self.blocks.pop_front();
-            self.forgotten = 0;
+            self.popped = 0;
         }
         Some(first)
     }
 }
 
-impl<T: Clone> FromIterator<T> for Blocks<T> {
+impl<T: Clone> FromIterator<T> for BlockQueue<T> {
     fn from_iter<I: IntoIterator<Item = T>>(elements: I) -> Self {
         let mut blocks = Self::default();
         elements.into_iter().for_each(|element| blocks.push(element));
@@ -113,17 +113,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_queue_whose_clones_keep_what_they_saw() {
-        let mut blocks = Blocks::default();
+    fn block_queue_matches_vecdeque_and_clones_are_independent() {
+        let mut blocks = BlockQueue::default();
         let mut plain = VecDeque::new();
         let mut clones = Vec::new();
         for step in 0..3000_usize {
             blocks.push(step);
             plain.push_back(step);
-            // Grows, then shrinks to nothing, then grows again.
+            // The queue grows, empties, then grows again.
             let forget = usize::from(step > 500) * 2 + usize::from(step % 3 == 0);
             for _ in 0..forget {
-                assert_eq!(blocks.forget_first(), plain.pop_front());
+                assert_eq!(blocks.pop_front(), plain.pop_front());
             }
             assert_eq!((blocks.len(), blocks.first()), (plain.len(), plain.front()));
             if step % 97 == 0 {
@@ -133,10 +133,10 @@ mod tests {
         for (blocks, plain) in clones {
             assert!(blocks.iter().eq(&plain) && blocks.iter().rev().eq(plain.iter().rev()));
             let limit = plain.front().copied().unwrap_or(0) + 5;
-            let place = plain.partition_point(|element| *element < limit);
-            assert_eq!(blocks.partition_point(|element| *element < limit), place);
-            assert!(blocks.skipping(place).eq(plain.range(place..)));
-            assert_eq!(blocks, plain.into_iter().collect::<Blocks<_>>());
+            let index = plain.partition_point(|element| *element < limit);
+            assert_eq!(blocks.partition_point(|element| *element < limit), index);
+            assert!(blocks.iter_from(index).eq(plain.range(index..)));
+            assert_eq!(blocks, plain.into_iter().collect::<BlockQueue<_>>());
         }
     }
 }

@@ -1,11 +1,11 @@
-//! What can be asked of the state machine, and what it answers.
+//! The commands of the replicated state machine, and its responses.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::{
-    BadToken, ClusterId, LogVersion, Member, NodeId, Object, Record, RotationRefusal, RotationStep,
-    Token, TokenDigest, Trial, WallTime,
+    BadToken, ClusterId, LogVersion, Member, NodeId, Object, PendingConfirm, Record,
+    RotationRefusal, RotationStep, Token, TokenDigest, WallTime,
 };
 use crate::assignment::Assignment;
 use crate::topology::{ObjectRef, Topology, TopologyError};
@@ -15,147 +15,141 @@ use crate::types::{Name, Revision};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Etag(pub Revision);
 
-/// Who asked for a change.
+/// The originator of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Author {
     /// Name of a certificate or token, or `local:<user>`.
     pub name: String,
-    /// Where the request came in: a member, and the remote address if there was one.
+    /// The member that received the request, and the remote address if there was one.
     pub origin: String,
 }
 
-/// Makes a repeated request harmless.
+/// An idempotency key, which makes a retried request harmless.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// As the client chose it: 1 to 64 characters.
+    /// The client-chosen ID, 1 to 64 characters.
     pub id: String,
-    /// What was asked, to tell a repetition from another request with the same id.
+    /// Digest of the request, to distinguish a retry from a different request with the same ID.
     pub digest: u64,
 }
 
-/// What is asked, by whom and when.
+/// A log entry: an action with its author and time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// The clock of the leader that took it.
+    /// The leader's wall time when it accepted the command.
     pub at: WallTime,
-    /// Who asked.
     pub author: Author,
     /// The id of the request, if it has one.
     pub request: Option<RequestId>,
-    /// What to do.
     pub action: Action,
 }
 
-/// What to do.
+/// An operation on the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Change the site.
     Change(Change),
-    /// Keep the change on trial.
+    /// Confirm the pending commit-confirmed change.
     Confirm(Revision),
-    /// Undo the change on trial.
+    /// Roll back the pending commit-confirmed change.
     Revert {
-        /// Its revision.
+        /// The revision of the pending change.
         revision: Revision,
-        /// Only if its time is over: what a leader's timer asks.
+        /// Revert only if the confirmation timeout has expired. Set by the leader's timer.
         expired: bool,
     },
-    /// Make the site what it was at a revision.
+    /// Restore the site to an earlier revision.
     Rollback {
-        /// The revision.
         to: Revision,
-        /// Only if the site is at this one.
+        /// Refuse unless the site is at this revision.
         expected: Option<Revision>,
     },
     /// The first command of a cluster.
     Found {
-        /// Its identity.
+        /// The ID of the new cluster.
         cluster: ClusterId,
-        /// Its first member, with its number.
+        /// The first member, including its ID.
         member: Member,
     },
-    /// A new member, by a token that is used up. Its number is the index of the command.
+    /// Add a member, consuming its join token. The member's ID is the log index of the command.
     Admit {
-        /// The member; its number is ignored.
+        /// The new member. Its ID is ignored.
         member: Member,
-        /// The token it presents.
+        /// Digest of the join token.
         token: TokenDigest,
-        /// The newest log version that its release supports. For the leader's checks before the
-        /// proposal; the state machine ignores it, so an older member may drop it.
+        /// The newest log version that the member's release supports. Only the leader reads it, before proposing, so an
+        /// older member may drop the field.
         supported: LogVersion,
     },
-    /// A member's new name, address or key. Role and number stay.
+    /// Update a member's name, address or key. Its role and ID stay.
     Amend(Member),
     /// Replaces the cluster addresses of a member after its first.
     Advertise {
-        /// Which.
         member: NodeId,
-        /// Each `host:port`.
+        /// The additional addresses, each `host:port`.
         further: Vec<String>,
     },
-    /// A member goes, for good.
+    /// Remove a member permanently.
     Expel(NodeId),
     /// Sets the clock of the log back to the time of this command.
     RewindClock,
-    /// A new token.
+    /// Add a token.
     Mint(Token),
-    /// A token goes.
+    /// Revoke a token by name.
     Revoke(String),
-    /// A member begins to announce stations: the index becomes its incarnation.
+    /// Start a member's MAC announcements. The log index becomes its incarnation.
     Begin(NodeId),
     /// Replace the site.
     Restore(Box<Topology>),
-    /// Another term of the right to forward, if it is the next one.
+    /// Install a new DF assignment, if its generation is the next one.
     Grant(Box<Assignment>),
-    /// A member forwards nothing until it is called back.
+    /// Stop a member from forwarding until it is undrained.
     Drain {
-        /// Which.
         member: NodeId,
-        /// Also what no other host has a trunk for.
+        /// Also give up VLANs that no other host has a trunk for.
         forced: bool,
     },
-    /// It may forward again.
+    /// Let a drained member forward again.
     Undrain(NodeId),
-    /// A member is to fail, to see what becomes of its VLANs.
+    /// Make a member fail on purpose, to measure the fail-over.
     Drill {
-        /// Which.
         member: NodeId,
-        /// Only its trunks of this gateway bridge.
+        /// Fail only the member's trunks of this gateway bridge.
         gateway: Option<Name>,
     },
     /// A step of a CA rotation.
     Rotate(Box<RotationStep>),
 }
 
-/// A change of the site: all of it or none.
+/// An atomic change of the site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// What to do, in order.
+    /// The edits, applied in order.
     pub edits: Vec<Edit>,
-    /// What must be the case before.
-    pub guards: Guards,
-    /// Undo it after this time unless it is confirmed.
-    pub trial: Option<Duration>,
+    /// Preconditions for the change.
+    pub preconditions: Preconditions,
+    /// For commit-confirmed: roll back after this time unless confirmed.
+    pub confirm_timeout: Option<Duration>,
 }
 
-/// What must be the case for a change to be made.
+/// The preconditions of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Guards {
-    /// The site is at this revision.
+pub struct Preconditions {
+    /// The site must be at this revision.
     pub revision: Option<Revision>,
-    /// These objects have not changed since.
+    /// These objects must still have these etags.
     pub etags: Vec<(ObjectRef, Etag)>,
 }
 
 /// Whether an object must exist before it is put.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Presence {
-    /// Either.
+    /// The object may or may not exist.
     #[default]
     Any,
-    /// It must not.
+    /// The object must not exist.
     Absent,
-    /// It must.
+    /// The object must exist.
     Present,
 }
 
@@ -166,59 +160,57 @@ pub enum Edit {
     Put(Object, Presence),
     /// Removes an object.
     Remove {
-        /// Which.
         object: ObjectRef,
-        /// That it does not exist is no error.
+        /// Do not fail if the object does not exist.
         allow_missing: bool,
     },
     /// Replaces the whole site.
     Replace(Box<Topology>),
 }
 
-/// What the state machine says to a command. A refused command has changed nothing.
+/// The state machine's response to a command. A refused command has changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The site changed.
     Changed(Changed),
-    /// The site is as it was, at this revision.
+    /// The site is unchanged, at this revision.
     Unchanged(Revision),
-    /// A number was given.
+    /// A new member was admitted with this ID.
     Numbered(NodeId),
-    /// It is done.
+    /// The command succeeded.
     Done,
-    /// It was refused.
+    /// The command was refused.
     Refused(Refusal),
 }
 
-/// How the site changed.
+/// The result of a command that changed the site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// What changed; its revision is that of the site now.
+    /// The history record, whose revision is the site's new one.
     pub record: std::sync::Arc<Record>,
-    /// When it will be undone unless confirmed.
+    /// The time at which the change is rolled back unless confirmed.
     pub deadline: Option<WallTime>,
 }
 
-/// Why a command was refused.
+/// The reason that a command was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The site would break limits.
-    #[error("{}", limits(.0))]
+    #[error("{}", format_errors(.0))]
     Limits(Vec<TopologyError>),
     /// The site is at another revision.
     #[error("the site is at revision {actual}, not at {expected}: read it again, then retry")]
     RevisionMismatch {
-        /// Asked for.
+        /// The revision that the request expected.
         expected: Revision,
-        /// What it is.
+        /// The site's current revision.
         actual: Revision,
     },
     /// The object has changed.
     #[error("{object} has changed since it was read: read it again, then retry")]
     EtagMismatch {
-        /// Which.
         object: ObjectRef,
-        /// Its version now.
+        /// The object's current etag.
         actual: Etag,
     },
     /// The object exists.
@@ -233,33 +225,33 @@ pub enum Refusal {
     /// The request was refused before.
     #[error("the request with the id {0:?} was refused before: to try again, use a new id")]
     RequestRefused(String),
-    /// Another change is on trial.
+    /// A commit-confirmed change is pending.
     #[error("revision {} is awaiting confirmation: confirm it (sluice confirm) or roll it back (sluice rollback) first", .0.revision)]
-    TrialPending(Trial),
-    /// That change is not on trial.
+    TrialPending(PendingConfirm),
+    /// The revision is not pending confirmation.
     #[error(
         "revision {0} is not awaiting confirmation: it was confirmed, rolled back, or not a commit-confirmed change"
     )]
     NothingOnTrial(Revision),
-    /// The trial is not over.
+    /// The confirmation timeout has not expired.
     #[error("the confirmation timeout of revision {} has not expired", .0.revision)]
-    TrialNotOver(Trial),
+    TrialNotOver(PendingConfirm),
     /// The revision is not in the history.
     #[error(
         "revision {revision} is not in the history, which holds revisions {oldest} to {newest}"
     )]
     RevisionUnknown {
-        /// Asked for.
+        /// The requested revision.
         revision: Revision,
-        /// The oldest that is.
+        /// The oldest revision in the history.
         oldest: Revision,
-        /// The newest that is.
+        /// The newest revision in the history.
         newest: Revision,
     },
-    /// The cluster has been founded.
+    /// The cluster already exists.
     #[error("the cluster exists already")]
     Founded,
-    /// No member has this number.
+    /// No member has this ID.
     #[error("there is no member {0}")]
     NoSuchMember(NodeId),
     /// Another member has this name.
@@ -267,10 +259,10 @@ pub enum Refusal {
         "{0} is the name of another member: choose another, or remove that member first (sluice cluster remove {0})"
     )]
     MemberExists(Name),
-    /// Nobody else votes.
+    /// The member is the only voter.
     #[error("{0} is the only voter: removing it would end the cluster")]
     LastVoter(Name),
-    /// The token is not good for this.
+    /// The token is not valid for this command.
     #[error("the token is {0}: create a new one on a member (sluice cluster token)")]
     Token(BadToken),
     /// A token has this name.
@@ -284,7 +276,7 @@ pub enum Refusal {
     Rotation(RotationRefusal),
 }
 
-fn limits(errors: &[TopologyError]) -> String {
+fn format_errors(errors: &[TopologyError]) -> String {
     use fmt::Write as _;
     let mut text = String::new();
     for (at, error) in errors.iter().enumerate() {

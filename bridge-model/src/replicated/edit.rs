@@ -1,17 +1,17 @@
-//! The edits of a change, gathered into what each object was and shall be.
+//! Folds the edits of a change into a before and after state for each object.
 
 use std::collections::BTreeMap;
 
-use super::{Edit, Etag, Guards, Object, ObjectChange, Presence, Refusal, Replicated};
+use super::{Edit, Etag, Object, ObjectChange, Preconditions, Presence, Refusal, Replicated};
 use crate::topology::{ObjectRef, Topology};
 
-/// What an object was, and shall be.
-type Sides = (Option<Object>, Option<Object>);
+/// An object before and after a change.
+type BeforeAfter = (Option<Object>, Option<Object>);
 
-/// The site with some edits made, which nobody sees yet.
+/// A site with uncommitted edits applied.
 struct Staged<'a> {
     site: &'a Topology,
-    changed: BTreeMap<ObjectRef, Sides>,
+    changed: BTreeMap<ObjectRef, BeforeAfter>,
 }
 
 impl Staged<'_> {
@@ -49,7 +49,7 @@ impl Staged<'_> {
                 }
             }
             Edit::Replace(newer) => {
-                // What edits before it did is replaced as well.
+                // A replacement also discards the earlier edits.
                 let changes = self.site.changes_to(newer).into_iter();
                 let sides = changes.map(|change| (change.object, (change.before, change.after)));
                 self.changed = sides.collect();
@@ -59,21 +59,23 @@ impl Staged<'_> {
     }
 }
 
-/// What `edits`, in order, change about a site.
+/// The object changes that result from applying `edits` in order.
 pub(super) fn changes(site: &Topology, edits: &[Edit]) -> Result<Vec<ObjectChange>, Refusal> {
     let mut staged = Staged { site, changed: BTreeMap::new() };
     edits.iter().try_for_each(|edit| staged.edit(edit))?;
     Ok(differing(staged.changed))
 }
 
-/// The objects whose sides differ, in the order of [`ObjectRef`].
-pub(super) fn differing(sides: impl IntoIterator<Item = (ObjectRef, Sides)>) -> Vec<ObjectChange> {
+/// The objects whose before and after states differ, in the order of [`ObjectRef`].
+pub(super) fn differing(
+    sides: impl IntoIterator<Item = (ObjectRef, BeforeAfter)>,
+) -> Vec<ObjectChange> {
     let differ = sides.into_iter().filter(|(_, (before, after))| before != after);
     differ.map(|(object, (before, after))| ObjectChange { object, before, after }).collect()
 }
 
-impl Guards {
-    /// Whether they hold before a change.
+impl Preconditions {
+    /// Checks the preconditions against the state before the change.
     pub(super) fn check(&self, state: &Replicated) -> Result<(), Refusal> {
         let actual = state.revision;
         if let Some(expected) = self.revision.filter(|expected| *expected != actual) {

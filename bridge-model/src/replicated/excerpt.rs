@@ -1,8 +1,8 @@
-//! The part of a site in which a change can have broken a limit.
+//! Extracts the part of a site that must be revalidated after a change.
 //!
-//! It has all hosts, gateway bridges, LAGs, trunks, zones and tunnels. Of the bridges, VLAN links, access ports
-//! and static MACs it has those that share a limit with a changed object, and what they refer to. If the site kept
-//! the limits before, [`Topology::check`] finds the same errors in the excerpt as in the whole.
+//! The excerpt has all hosts, gateway bridges, LAGs, trunks, zones and tunnels. It has only those bridges, VLAN links,
+//! access ports and static MACs that share a constraint with a changed object, and the objects that they refer to. If
+//! the site was valid before, [`Topology::check`] finds the same errors in the excerpt as in the whole.
 
 use std::collections::BTreeSet;
 
@@ -20,18 +20,18 @@ pub(super) fn around(site: &Topology, changes: &[ObjectChange]) -> Topology {
     touched.excerpt(site, &index)
 }
 
-/// Where changed objects were, or are.
+/// The objects touched by a change, before or after it.
 #[derive(Default)]
 struct Touched<'a> {
-    /// All their access ports count.
+    /// Hosts whose access ports are all included.
     hosts: BTreeSet<&'a Name>,
-    /// All their VLAN links count.
+    /// Gateway bridges whose VLAN links are all included.
     gateways: BTreeSet<&'a Name>,
     vlans: BTreeSet<(&'a Name, VlanId)>,
-    /// Everything that leads into them counts.
+    /// Bridges whose ports, VLAN links and static MACs are all included.
     bridges: BTreeSet<&'a Name>,
     vnis: BTreeSet<Vni>,
-    /// Access ports, trunks and tunnels, which share one space of names.
+    /// Access ports, trunks and tunnels, which share one namespace.
     ports: BTreeSet<&'a Name>,
     statics: BTreeSet<&'a StaticKey>,
 }

@@ -1,58 +1,54 @@
-//! How the site came to be what it is.
+//! The change history of the site.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::blocks::Blocks;
+use super::blocks::BlockQueue;
 use super::{Author, Object, WallTime};
 use crate::topology::{Difference, ObjectRef, Topology};
 use crate::types::Revision;
 
-/// Why the site changed.
+/// The cause of a change to the site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A request.
+    /// An ordinary change request.
     Change,
-    /// A request to go back to a revision.
+    /// A request to roll back to a revision.
     Rollback(Revision),
-    /// The trial of a revision was not confirmed in time.
+    /// A commit-confirmed revision was not confirmed in time.
     Expired(Revision),
-    /// The trial of a revision was undone by request.
+    /// A commit-confirmed revision was rolled back by request.
     Reverted(Revision),
     /// A saved site was restored.
     Restored,
 }
 
-/// One object that changed; at least one side is there, and they differ.
+/// The change to one object. `before` and `after` differ, so at least one is set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectChange {
-    /// Which.
     pub object: ObjectRef,
-    /// What it was.
+    /// The object before the change, or `None` if it was created.
     pub before: Option<Object>,
-    /// What it is.
+    /// The object after the change, or `None` if it was removed.
     pub after: Option<Object>,
 }
 
-/// A change of the site that was made.
+/// A committed change of the site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its revision.
     pub revision: Revision,
-    /// When.
+    /// The commit time.
     pub at: WallTime,
-    /// Who asked.
     pub author: Author,
     /// The id of the request.
     pub request: Option<String>,
-    /// Why.
     pub cause: Cause,
-    /// What changed, in the order of [`ObjectRef`].
+    /// The changed objects, in the order of [`ObjectRef`].
     pub objects: Vec<ObjectChange>,
 }
 
 impl Record {
-    /// The same as users read it.
+    /// The changes in the form shown to users.
     pub fn differences(&self) -> Vec<Difference> {
         let (mut old, mut new) = (Topology::default(), Topology::default());
         for change in &self.objects {
@@ -63,35 +59,35 @@ impl Record {
     }
 }
 
-/// Most records that are kept.
-const MOST_RECORDS: usize = 10_000;
-/// Most object changes in the records that are kept.
-const MOST_CHANGES: usize = 200_000;
+/// Maximum number of records kept.
+const MAX_RECORDS: usize = 10_000;
+/// Maximum number of object changes in the kept records.
+const MAX_CHANGES: usize = 200_000;
 
-/// Changes in the order of their revisions: the newest 10,000 with at most 200,000 object changes. The
-/// newest is always kept, whatever its size: it may be on trial.
+/// The newest 10,000 records with at most 200,000 object changes, in revision order. The newest record is kept whatever
+/// its size, because it may be pending confirmation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// Oldest first.
-    records: Blocks<Arc<Record>>,
-    /// Object changes in all of them.
+    records: BlockQueue<Arc<Record>>,
+    /// Total number of object changes in `records`.
     changes: usize,
-    /// Everything up to here is forgotten.
+    /// The newest revision whose record was discarded.
     forgotten: Revision,
 }
 
 /// The history does not reach back that far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the history begins after revision {oldest}")]
-pub struct Forgotten {
-    /// The oldest revision of the site that can be gone back to, and watched from.
+pub struct HistoryTruncated {
+    /// The oldest revision that can be rolled back to or watched from.
     pub oldest: Revision,
 }
 
 impl History {
-    /// Of these records, oldest first; everything up to `forgotten` came before.
+    /// Builds a history from records, oldest first. Those up to revision `forgotten` were discarded.
     pub fn new(records: impl IntoIterator<Item = Arc<Record>>, forgotten: Revision) -> Self {
-        let records: Blocks<Arc<Record>> = records.into_iter().collect();
+        let records: BlockQueue<Arc<Record>> = records.into_iter().collect();
         let changes = records.iter().map(|record| record.objects.len()).sum();
         Self { records, changes, forgotten }
     }
@@ -101,7 +97,7 @@ impl History {
         self.records.iter()
     }
 
-    /// The oldest revision of the site that can be gone back to.
+    /// The oldest revision that can be rolled back to.
     pub fn oldest(&self) -> Revision {
         self.forgotten
     }
@@ -109,45 +105,45 @@ impl History {
     /// The records with a revision of at least `from`, oldest first.
     ///
     /// # Errors
-    /// Some of them are forgotten.
-    pub fn since(&self, from: Revision) -> Result<Vec<Arc<Record>>, Forgotten> {
+    /// Fails if some of those records have been discarded.
+    pub fn since(&self, from: Revision) -> Result<Vec<Arc<Record>>, HistoryTruncated> {
         let oldest = self.forgotten;
         if from <= oldest && oldest > Revision::default() {
-            return Err(Forgotten { oldest });
+            return Err(HistoryTruncated { oldest });
         }
-        let place = self.records.partition_point(|record| record.revision < from);
-        Ok(self.records.skipping(place).cloned().collect())
+        let index = self.records.partition_point(|record| record.revision < from);
+        Ok(self.records.iter_from(index).cloned().collect())
     }
 
     /// The record of a revision, if it is kept.
     pub fn record(&self, revision: Revision) -> Option<&Arc<Record>> {
-        let place = self.records.partition_point(|record| record.revision < revision);
-        self.records.skipping(place).next().filter(|record| record.revision == revision)
+        let index = self.records.partition_point(|record| record.revision < revision);
+        self.records.iter_from(index).next().filter(|record| record.revision == revision)
     }
 
-    /// Whether it can be gone back to the site of a revision.
+    /// Whether the site can be rolled back to a revision.
     pub(super) fn reaches(&self, revision: Revision) -> bool {
         revision == self.forgotten || self.record(revision).is_some()
     }
 
-    /// What each object was at a revision, of those that changed since.
+    /// The state at revision `after` of each object that has changed since.
     pub(super) fn before(&self, after: Revision) -> BTreeMap<&ObjectRef, Option<&Object>> {
-        let place = self.records.partition_point(|record| record.revision <= after);
-        let newest_first = self.records.skipping(place).rev();
+        let index = self.records.partition_point(|record| record.revision <= after);
+        let newest_first = self.records.iter_from(index).rev();
         newest_first
             .flat_map(|record| &record.objects)
             .map(|change| (&change.object, change.before.as_ref()))
             .collect()
     }
 
-    /// Adds the newest record, and forgets the oldest while there are too many.
+    /// Appends a record, and discards the oldest ones while over the limits.
     pub(super) fn push(&mut self, record: Arc<Record>) {
         self.changes += record.objects.len();
         self.records.push(record);
-        while self.records.len() > MOST_RECORDS
-            || (self.changes > MOST_CHANGES && self.records.len() > 1)
+        while self.records.len() > MAX_RECORDS
+            || (self.changes > MAX_CHANGES && self.records.len() > 1)
         {
-            let Some(oldest) = self.records.forget_first() else { break };
+            let Some(oldest) = self.records.pop_front() else { break };
             self.changes -= oldest.objects.len();
             self.forgotten = oldest.revision;
         }
@@ -177,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn large_changes_are_forgotten_sooner_but_never_the_newest() {
+    fn history_evicts_by_size_but_keeps_newest_record() {
         let mut history = History::default();
         let mut push = |revision, changes| {
             history.push(record(revision, changes));
@@ -188,7 +184,7 @@ mod tests {
         assert_eq!(push(30, 10_000), (0, 3));
         assert_eq!(push(40, 1), (10, 3));
         assert_eq!(push(50, 100_000), (20, 3));
-        // It may be on trial, and has to be undone then.
+        // The newest record may be pending confirmation, and is needed to roll it back.
         assert_eq!(push(60, 200_001), (50, 1));
         assert_eq!(push(70, 1), (60, 1));
         let again = History::new(history.records().cloned(), history.oldest());

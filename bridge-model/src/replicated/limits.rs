@@ -1,10 +1,8 @@
-//! Whether a site that kept the limits still does after a few changes, without looking at all of it.
+//! Incremental validation of a valid site after a few changes.
 //!
-//! A limit that is broken now and was kept before concerns an object that changed. So it suffices to
-//! look, for each of them, at every limit that it has part in. That is done here for the objects that
-//! are provisioned by the thousand: bridges, VLAN links, access ports and static MACs. Where this is
-//! not sure that all is well, [`Topology::check`] of an excerpt decides and says what is wrong; so errors
-//! are always its own.
+//! A newly violated constraint must involve a changed object, so it suffices to check the constraints of each changed
+//! object. This module does so for the objects that are provisioned by the thousand: bridges, VLAN links, access ports
+//! and static MACs. If it cannot prove validity, [`Topology::check`] runs on an excerpt, so all errors come from there.
 
 use std::ops::Bound;
 
@@ -15,32 +13,34 @@ use crate::topology::{
 };
 use crate::types::Name;
 
-/// The most changes that are looked at one by one: each may take a walk over its bridge.
-const FEW: usize = 64;
+/// Maximum number of changes that are checked one by one. Each may scan its bridge.
+const MAX_FAST_CHANGES: usize = 64;
 
 impl Topology {
-    /// What [`Topology::check`] says of a site that was made from `valid`, at the cost of what differs.
+    /// Same result as [`Topology::check`] for a site derived from `valid`, but checks only the differences.
     pub(crate) fn check_since(&self, valid: &Self) -> Result<(), Vec<TopologyError>> {
         check_after(self, &valid.changes_to(self))
     }
 }
 
-/// What [`Topology::check`] says of a site that kept the limits before `changes` were made.
+/// Same result as [`Topology::check`] for a site that was valid before `changes`.
 pub(super) fn check_after(
     site: &Topology,
     changes: &[ObjectChange],
 ) -> Result<(), Vec<TopologyError>> {
-    if changes.len() <= FEW && changes.iter().all(|change| is_sound(site, change)) {
+    if changes.len() <= MAX_FAST_CHANGES
+        && changes.iter().all(|change| is_known_valid(site, change))
+    {
         Ok(())
-    } else if changes.len() <= FEW.max(object_count(site) / 8) {
+    } else if changes.len() <= MAX_FAST_CHANGES.max(object_count(site) / 8) {
         excerpt::around(site, changes).check()
     } else {
         site.check()
     }
 }
 
-/// Whether an object that changed surely breaks no limit.
-fn is_sound(site: &Topology, change: &ObjectChange) -> bool {
+/// Whether a changed object is certain to violate no constraint.
+fn is_known_valid(site: &Topology, change: &ObjectChange) -> bool {
     let index = &*site.index();
     let link_may_go =
         |link: &VlanLink| site.statics_of(&link.bridge).all(|entry| entry.vid.is_none());
@@ -71,7 +71,8 @@ fn is_sound(site: &Topology, change: &ObjectChange) -> bool {
     }
 }
 
-/// Nobody referred to a new bridge before; whoever does now has changed too.
+/// Whether a new or changed bridge is certain to be valid. Any object that refers to a new bridge has changed too, and
+/// is checked separately.
 fn bridge(index: &Index, before: Option<&Bridge>, after: &Bridge) -> bool {
     let is_alike = before.is_none_or(|before| {
         before.transparent == after.transparent
@@ -92,7 +93,7 @@ fn link(site: &Topology, index: &Index, link: &VlanLink) -> bool {
             let whole = LinkKey { inner_vid: None, ..link.key.clone() };
             return !site.vlan_links.contains_key(&whole);
         }
-        // Pairs of a VID follow the whole of it.
+        // QinQ pairs sort directly after the plain link of their outer VID.
         let after = (Bound::Excluded(&link.key), Bound::Unbounded);
         let next = site.vlan_links.range(after).next();
         !next.is_some_and(|(key, _)| key.vid == *vid && key.gateway_bridge == *gateway_bridge)
@@ -106,7 +107,7 @@ fn link(site: &Topology, index: &Index, link: &VlanLink) -> bool {
         && site.gateway_bridges.contains_key(gateway_bridge)
         && is_vid_free()
         && (link.join || is_alone())
-        // A trunk without a list carries every VID with a link.
+        // A trunk without an `allowed` list carries every linked VID.
         && !index.is_underlay_vlan(*vid)
 }
 
@@ -175,20 +176,19 @@ accessPorts:
     mirrorTo: mon1
 ";
 
-    /// Whether putting an object into the site, and removing it again, is decided without a walk over
-    /// all of it.
-    fn is_quick(object: Object) -> (bool, bool) {
+    /// Whether putting an object into the site, and removing it again, are each validated by the fast path.
+    fn takes_fast_path(object: Object) -> (bool, bool) {
         let mut after = site::parse("x", SITE).unwrap();
         let name = object.reference();
         let before = after.put(object.clone());
         let put = ObjectChange { object: name.clone(), before, after: Some(object) };
-        let is_put_quick = is_sound(&after, &put);
+        let is_put_quick = is_known_valid(&after, &put);
         let before = after.take(&name);
-        (is_put_quick, is_sound(&after, &ObjectChange { object: name, before, after: None }))
+        (is_put_quick, is_known_valid(&after, &ObjectChange { object: name, before, after: None }))
     }
 
     #[test]
-    fn what_is_provisioned_by_the_thousand_is_decided_quickly() {
+    fn valid_bridges_links_and_ports_skip_full_validation() {
         let name = |text: &str| text.parse::<Name>().unwrap();
         let bridge = |text, vni: u32| {
             let vni = Some(crate::types::Vni::new(vni).unwrap());
@@ -204,28 +204,28 @@ accessPorts:
             let binding = Binding { host: name("h"), interface: name(interface) };
             Object::AccessPort(AccessPort::new(name(text), name("web"), Some(binding)))
         };
-        assert_eq!(is_quick(bridge("new", 8)), (true, true));
-        // Its VLAN link is in the way of its removal.
-        assert_eq!(is_quick(bridge("web", 9)), (true, false));
-        assert_eq!(is_quick(bridge("new", 7)), (false, true));
+        assert_eq!(takes_fast_path(bridge("new", 8)), (true, true));
+        // The bridge's VLAN link prevents its removal.
+        assert_eq!(takes_fast_path(bridge("web", 9)), (true, false));
+        assert_eq!(takes_fast_path(bridge("new", 7)), (false, true));
         let flood_group = Some([192, 0, 2, 1].into());
         let grouped = Bridge { flood_group, ..Bridge::new(name("new")) };
-        assert_eq!(is_quick(Object::Bridge(grouped)), (false, true));
-        assert_eq!(is_quick(link(11, None, "db")), (true, true));
-        assert_eq!(is_quick(link(11, Some(5), "db")), (true, true));
-        assert_eq!(is_quick(link(10, None, "db")), (true, true));
-        assert_eq!(is_quick(link(10, Some(5), "db")), (false, true));
-        assert_eq!(is_quick(link(11, None, "web")), (false, true));
-        assert_eq!(is_quick(link(11, None, "nowhere")), (false, true));
-        assert_eq!(is_quick(port("q", "eth2")), (true, true));
-        assert_eq!(is_quick(port("p", "eth2")), (true, true));
-        assert_eq!(is_quick(port("q", "eth0")), (true, true));
-        assert_eq!(is_quick(port("q", "eth1")), (false, true));
-        assert_eq!(is_quick(port("t", "eth2")), (false, true));
-        assert_eq!(is_quick(port("q", "mon0")), (false, true));
-        assert_eq!(is_quick(port("q", "mon1")), (false, true));
+        assert_eq!(takes_fast_path(Object::Bridge(grouped)), (false, true));
+        assert_eq!(takes_fast_path(link(11, None, "db")), (true, true));
+        assert_eq!(takes_fast_path(link(11, Some(5), "db")), (true, true));
+        assert_eq!(takes_fast_path(link(10, None, "db")), (true, true));
+        assert_eq!(takes_fast_path(link(10, Some(5), "db")), (false, true));
+        assert_eq!(takes_fast_path(link(11, None, "web")), (false, true));
+        assert_eq!(takes_fast_path(link(11, None, "nowhere")), (false, true));
+        assert_eq!(takes_fast_path(port("q", "eth2")), (true, true));
+        assert_eq!(takes_fast_path(port("p", "eth2")), (true, true));
+        assert_eq!(takes_fast_path(port("q", "eth0")), (true, true));
+        assert_eq!(takes_fast_path(port("q", "eth1")), (false, true));
+        assert_eq!(takes_fast_path(port("t", "eth2")), (false, true));
+        assert_eq!(takes_fast_path(port("q", "mon0")), (false, true));
+        assert_eq!(takes_fast_path(port("q", "mon1")), (false, true));
         let mirror = Mirror { to: Some(name("eth0")), direction: None };
         let mirrored = AccessPort { mirror, ..AccessPort::new(name("q"), name("web"), None) };
-        assert_eq!(is_quick(Object::AccessPort(mirrored)), (false, true));
+        assert_eq!(takes_fast_path(Object::AccessPort(mirrored)), (false, true));
     }
 }

@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, and who of them should vote.
+//! Cluster membership and the choice of voters.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,17 +7,17 @@ use std::sync::Arc;
 use super::{Refusal, WallTime};
 use crate::types::{Name, SharedMap};
 
-/// A cluster's identity: 16 random octets.
+/// A cluster's identity: 16 random bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 16]);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|octet| write!(f, "{octet:02x}"))
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
-/// A member's number. Never used again after the member is gone, not even for the same host.
+/// A cluster member's ID. Never reused after the member is removed, even for the same host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -27,7 +27,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// What a member is for.
+/// The role of a cluster member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberRole {
     /// A gateway host: may vote, and forwards frames.
@@ -45,38 +45,36 @@ impl MemberRole {
     }
 }
 
-/// A member.
+/// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
     pub id: NodeId,
-    /// Its name: that of the host in the site.
+    /// The member's name, which is that of its host in the site.
     pub name: Name,
-    /// What it is for.
     pub role: MemberRole,
-    /// Where others reach it, `host:port`; empty if they cannot.
+    /// The cluster address, `host:port`. Empty if the member has none.
     pub address: String,
-    /// SHA-256 of its public key; all zero before there are certificates.
+    /// SHA-256 of the member's public key. All zero before there are certificates.
     pub key: [u8; 32],
-    /// When it joined.
+    /// The time at which the member joined.
     pub joined: WallTime,
-    /// The index at which it last began to announce stations; 0: never. The first half of the
-    /// versions of its announcements (redundancy rule 6).
+    /// The log index at which the member last began announcing MACs, or 0 if it never has. Forms the first half of its
+    /// announcements' versions (redundancy rule 6).
     pub incarnation: u64,
 }
 
-/// The members.
+/// The current cluster members, and the IDs of removed ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// By number.
+    /// Keyed by ID.
     members: SharedMap<NodeId, Member>,
     by_name: SharedMap<Name, NodeId>,
-    /// Numbers that are gone.
+    /// IDs of removed members.
     expelled: Arc<BTreeSet<NodeId>>,
 }
 
 impl Members {
-    /// Of these members and numbers of former ones.
+    /// Builds the set from current members and the IDs of removed ones.
     pub fn new(
         members: impl IntoIterator<Item = Member>,
         expelled: impl IntoIterator<Item = NodeId>,
@@ -88,12 +86,12 @@ impl Members {
         Self { members, by_name, expelled: Arc::new(expelled.into_iter().collect()) }
     }
 
-    /// Everyone, by number.
+    /// All members, in ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
 
-    /// The member with this number.
+    /// The member with this ID.
     pub fn get(&self, id: NodeId) -> Option<&Member> {
         self.members.get(&id)
     }
@@ -103,26 +101,25 @@ impl Members {
         self.members.get(self.by_name.get(name)?)
     }
 
-    /// Numbers of former members.
+    /// IDs of removed members.
     pub fn expelled(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.expelled.iter().copied()
     }
 
-    /// Who should vote: every gateway and witness, but never an even number of them. Of two, one is
-    /// left out, because two voters stop as soon as one fails: they are worse than one. Left out is who
-    /// joined last; `leader`, if it is among them, stays.
+    /// The members that should vote: all gateways and witnesses, reduced to an odd number. Two voters are worse than
+    /// one, because they stop when either fails. The newest member other than `leader` is the one left out.
     pub fn voters(&self, leader: Option<NodeId>) -> BTreeSet<NodeId> {
         let mut voters: BTreeSet<NodeId> =
             self.members.values().filter(|member| member.role.may_vote()).map(|m| m.id).collect();
         if voters.len().is_multiple_of(2) {
-            // Numbers grow, so that the highest joined last.
+            // IDs increase, so the highest joined last.
             let left_out = voters.iter().rev().copied().find(|id| Some(*id) != leader);
             left_out.map(|id| voters.remove(&id));
         }
         voters
     }
 
-    /// Makes the first member.
+    /// Adds the founding member.
     pub(super) fn found(&mut self, member: Member) {
         self.by_name.insert(member.name.clone(), member.id);
         self.members.insert(member.id, member);
@@ -151,7 +148,7 @@ impl Members {
         Ok(())
     }
 
-    /// Removes a member, unless nobody could vote without it.
+    /// Removes a member, unless it is the last one that may vote.
     pub(super) fn expel(&mut self, id: NodeId) -> Result<(), Refusal> {
         let member = self.get(id).ok_or(Refusal::NoSuchMember(id))?;
         if member.role.may_vote()
@@ -166,14 +163,14 @@ impl Members {
         Ok(())
     }
 
-    /// A member begins to announce stations.
+    /// Records the log index at which a member begins announcing MACs.
     pub(super) fn begin(&mut self, id: NodeId, index: u64) -> Result<(), Refusal> {
         let member = self.members.get_mut(&id).ok_or(Refusal::NoSuchMember(id))?;
         member.incarnation = index;
         Ok(())
     }
 
-    /// A name is that of one member.
+    /// Checks that no other member has this member's name.
     fn check_name(&self, member: &Member) -> Result<(), Refusal> {
         match self.by_name(&member.name) {
             Some(other) if other.id != member.id => Err(Refusal::MemberExists(member.name.clone())),

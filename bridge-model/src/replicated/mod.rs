@@ -1,13 +1,11 @@
-//! What a cluster agrees on: the site with its history, the members, and the tokens, as a pure state
-//! machine.
+//! The replicated state of a cluster, as a pure state machine: the site with its history, the members and the tokens.
 //!
-//! Every member applies the same commands in the same order, so everything here is a function of the
-//! commands alone: the time is that of the command (it goes back only by [`Action::RewindClock`]), a number is
-//! the index of the command. Whether a change keeps the limits of the site ([`Topology::check`]) is
-//! decided here and nowhere else, so that two changes that were asked for at the same moment on two
-//! hosts cannot both be right on their own and wrong together.
+//! Every member applies the same commands in the same order, so the state depends on the commands alone: time comes
+//! from the command (and goes back only by [`Action::RewindClock`]), and IDs come from its log index. A change is
+//! validated ([`Topology::check`]) here and nowhere else, so two concurrent changes that are each valid cannot combine
+//! into an invalid site.
 //!
-//! It must not know how commands come to be ordered, stored or sent.
+//! This module must not depend on how commands are ordered, stored or sent.
 
 mod addresses;
 mod annotated;
@@ -34,16 +32,16 @@ use std::sync::Arc;
 pub use addresses::MAX_ADDRESSES;
 pub use annotated::Annotated;
 pub use command::{
-    Action, Answer, Author, Change, Changed, Command, Edit, Etag, Guards, Presence, Refusal,
+    Action, Answer, Author, Change, Changed, Command, Edit, Etag, Preconditions, Presence, Refusal,
     RequestId,
 };
-pub use drain::{Drain, Drill, Vlans, Way};
-pub use history::{Cause, Forgotten, History, ObjectChange, Record};
+pub use drain::{Drain, Drill, VlanPath, Vlans};
+pub use history::{Cause, History, HistoryTruncated, ObjectChange, Record};
 pub use members::{ClusterId, Member, MemberRole, Members, NodeId};
 pub use object::Object;
-pub use requests::{Outcome, Remembered, Requests};
+pub use requests::{AnsweredRequest, Outcome, Requests};
 pub use rotation::{
-    Authorities, CaId, Replacement, Rotation, RotationPhase, RotationProgress, RotationRefusal,
+    CaId, CaState, Replacement, Rotation, RotationPhase, RotationProgress, RotationRefusal,
     RotationStep,
 };
 pub use tokens::{ApiRole, BadToken, Purpose, Token, TokenDigest, Tokens};
@@ -54,25 +52,25 @@ use crate::assignment::{Assignment, Assignments, Generation};
 use crate::topology::{ObjectRef, Topology};
 use crate::types::{Revision, SharedMap};
 
-/// Milliseconds since 1970, by the clock of whoever led the cluster.
+/// Milliseconds since the Unix epoch, by the leader's clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WallTime(pub u64);
 
-/// The revisions that made an object and changed it last.
+/// The revisions that created an object and last changed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
-    /// Made by.
+    /// The revision that created the object.
     pub created: Revision,
-    /// Changed last by. The object's etag.
+    /// The revision that last changed the object, used as its etag.
     pub changed: Revision,
 }
 
-/// A change that is undone unless somebody confirms it.
+/// A commit-confirmed change, which is rolled back unless it is confirmed in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trial {
-    /// Its revision.
+pub struct PendingConfirm {
+    /// The revision of the change.
     pub revision: Revision,
-    /// From when on it may be undone.
+    /// The time from which the change may be rolled back automatically.
     pub deadline: WallTime,
 }
 
@@ -87,43 +85,40 @@ pub struct Replicated {
     pub rewound: u64,
     /// The index of the command that changed the site last.
     pub revision: Revision,
-    /// The site. It keeps the limits.
+    /// The site, which is always valid.
     pub topology: Arc<Topology>,
-    /// One for each object of the site.
+    /// The revision stamps of each object of the site.
     pub stamps: SharedMap<ObjectRef, Stamp>,
-    /// How the site came to be what it is.
+    /// The recent changes of the site.
     pub history: History,
-    /// Requests that were answered.
+    /// Recently answered requests, for detecting retries.
     pub requests: Requests,
-    /// The change on trial.
-    pub trial: Option<Trial>,
-    /// The revision that was confirmed last: who repeats its [`Action::Confirm`] is told again that
-    /// it stays.
+    /// The commit-confirmed change that is pending, if any.
+    pub pending_confirm: Option<PendingConfirm>,
+    /// The last confirmed revision, so that a retried [`Action::Confirm`] succeeds again.
     pub confirmed: Option<Revision>,
-    /// Members.
     pub members: Members,
     /// The cluster addresses after [`Member::address`], of the members that have several.
     pub further_addresses: SharedMap<NodeId, Vec<String>>,
-    /// Tokens.
     pub tokens: Tokens,
-    /// Who may forward what (redundancy rule 2); `None` before the first term.
+    /// The DF assignment (redundancy rule 2), or `None` before the first one.
     pub assignments: Option<Arc<Assignments>>,
-    /// Members that forward nothing for a while, because somebody wants it so.
+    /// Members that an operator has drained.
     pub drained: BTreeMap<NodeId, Drain>,
-    /// The newest failure on purpose.
+    /// The latest drill.
     pub drill: Option<Drill>,
     /// The rotation of the CAs, and those that are retired.
-    pub authorities: Arc<Authorities>,
+    pub ca_state: Arc<CaState>,
     /// The newest version of any command in the log, even a refused one. It never goes down, and every
     /// member supports it.
     pub log_version: LogVersion,
 }
 
 impl Replicated {
-    /// Applies a command; `index` is its place in the log, higher than that of any before it.
+    /// Applies a command. `index` is its log index, which must be higher than all previous ones.
     ///
-    /// A request that is repeated is answered as it was the first time; one that was refused stays so.
-    /// While a change is on trial, the site changes only by [`Action::Revert`] and [`Action::Rollback`], which end the trial.
+    /// A retried request gets its original response, even if that was a refusal. While a commit-confirmed change is
+    /// pending, the site changes only by [`Action::Revert`] and [`Action::Rollback`], which end the pending state.
     pub fn apply(&mut self, index: u64, command: &Command) -> Answer {
         self.clock = self.clock.max(command.at);
         self.log_version = self.log_version.max(command.action.log_version());
@@ -151,7 +146,7 @@ impl Replicated {
             Action::Mint(token) => self.tokens.mint(token, self.clock)?,
             Action::Revoke(name) => self.tokens.revoke(name)?,
             Action::Begin(id) => self.members.begin(*id, index)?,
-            Action::Grant(term) => self.grant(term),
+            Action::Grant(assignment) => self.grant(assignment),
             Action::Drain { member, forced } => {
                 self.drain(*member, *forced, &command.author.name)?;
             }
@@ -174,14 +169,16 @@ impl Replicated {
         Ok(())
     }
 
-    /// Several members may propose what they see at the same time: the first to be ordered is the next
-    /// term, and what was seen before that says nothing any more.
-    fn grant(&mut self, term: &Assignment) {
+    /// Installs an assignment if it is the next generation. Of concurrent proposals the first in the log wins, and the
+    /// others are stale and ignored.
+    fn grant(&mut self, assignment: &Assignment) {
         let present = self.assignments.as_deref().map(Assignments::current);
         let next = present.map_or(Generation(0), |present| present.generation).next();
-        let votes = |guard| self.members.get(guard).is_some_and(|member| member.role.may_vote());
-        if term.generation == next && term.arbiters.iter().all(votes) {
-            self.assignments = Some(Arc::new(Assignments::new(term.clone(), present.cloned())));
+        let votes =
+            |arbiter| self.members.get(arbiter).is_some_and(|member| member.role.may_vote());
+        if assignment.generation == next && assignment.arbiters.iter().all(votes) {
+            self.assignments =
+                Some(Arc::new(Assignments::new(assignment.clone(), present.cloned())));
         }
     }
 
@@ -194,7 +191,7 @@ impl Replicated {
         self.tokens.check_join(token, member.role, self.clock).map_err(Refusal::Token)?;
         let id = NodeId(index);
         self.members.admit(Member { id, joined: self.clock, incarnation: 0, ..member.clone() })?;
-        self.tokens.use_up(token);
+        self.tokens.consume(token);
         Ok(Answer::Numbered(id))
     }
 }

@@ -27,7 +27,7 @@ pub enum Object {
 }
 
 impl Object {
-    /// Its kind and identity.
+    /// The object's kind and ID.
     pub fn reference(&self) -> ObjectRef {
         match self {
             Self::Annotated(annotated) => annotated.object().reference(),
@@ -45,7 +45,7 @@ impl Object {
         }
     }
 
-    /// Its keys and values as the site file has them, defaults included.
+    /// The object's keys and values as in the site file, defaults included.
     pub fn settings(&self) -> Vec<(&'static str, Value)> {
         let mut alone = Topology::default();
         alone.put(self.clone());
@@ -53,8 +53,8 @@ impl Object {
         fields.map(|field| (field.key, field.value)).collect()
     }
 
-    /// What a site holds once this object is put into it: nothing for default fail-over timers without
-    /// a description or labels.
+    /// The form in which a site stores this object: `None` for default fail-over timers without a description or
+    /// labels.
     pub(super) fn stored(&self) -> Option<Self> {
         match self {
             Self::Failover(timers) => timers.unless_default().map(Self::Failover),
@@ -63,14 +63,14 @@ impl Object {
     }
 }
 
-/// A VID as it is written in an identity: no sign, no leading zero.
+/// Parses a VID in an object ID, which has no sign and no leading zero.
 fn vid(text: &str) -> Option<VlanId> {
     let is_plain = text.bytes().all(|b| b.is_ascii_digit()) && !text.starts_with('0');
     is_plain.then_some(text)?.parse().ok().and_then(|raw| VlanId::new(raw).ok())
 }
 
 impl LinkKey {
-    /// The VLAN link whose identity reads `id`: `gw/10`, `gw/10.20`.
+    /// Parses the ID of a VLAN link, such as `gw/10` or `gw/10.20`.
     pub(crate) fn from_id(id: &str) -> Option<Self> {
         let (gateway, vids) = id.split_once('/')?;
         let (outer, inner) = match vids.split_once('.') {
@@ -81,7 +81,7 @@ impl LinkKey {
     }
 }
 
-/// The static MAC whose identity reads `id`: `web/52:54:00:00:00:01`, behind which may be `/10`.
+/// Parses the ID of a static MAC, such as `web/52:54:00:00:00:01`, optionally followed by a VID such as `/10`.
 fn static_key(id: &str) -> Option<StaticKey> {
     let (bridge, rest) = id.split_once('/')?;
     let (mac, payload_vid) = match rest.split_once('/') {
@@ -89,7 +89,7 @@ fn static_key(id: &str) -> Option<StaticKey> {
         None => (rest, None),
     };
     let address: MacAddr = mac.parse().ok()?;
-    // One address can be written in several ways, but an identity in one only.
+    // A MAC has several spellings, but an ID accepts only the canonical one.
     let address = (address.to_string() == mac).then_some(address)?;
     Some(StaticKey { bridge: bridge.parse().ok()?, mac: address.try_into().ok()?, payload_vid })
 }
@@ -102,14 +102,14 @@ fn wrapped<T: Clone>(
 }
 
 impl Topology {
-    /// The object, if it is there.
+    /// Looks up an object, with its metadata.
     pub fn object(&self, object: &ObjectRef) -> Option<Object> {
         self.bare_object(object).map(|found| self.annotate(found))
     }
 
     /// An object of this site with the description and labels that it has here.
     pub fn annotate(&self, object: Object) -> Object {
-        // Spares most sites the name of each object.
+        // Most sites have no metadata, so skip building the object's reference.
         if self.metadata.is_empty() {
             return object;
         }
@@ -140,7 +140,7 @@ impl Topology {
 
     /// Every object, in the order of [`ObjectRef`].
     pub fn all_objects(&self) -> Vec<Object> {
-        // Names are in the order of their texts; keys with numbers are not.
+        // Named objects are already in text order, but keys that contain numbers are not.
         let mut links: Vec<_> = self.vlan_links.values().cloned().collect();
         links.sort_by_cached_key(|link| link.key.to_string());
         let mut statics: Vec<_> = self.static_macs.values().cloned().collect();
@@ -217,7 +217,7 @@ impl Topology {
         }
     }
 
-    /// What changes when `newer` replaces this site, in the order of [`ObjectRef`].
+    /// The object changes that turn this site into `newer`, in the order of [`ObjectRef`].
     pub(super) fn changes_to(&self, newer: &Self) -> Vec<ObjectChange> {
         let mut found = Vec::new();
         compare(&self.hosts, &newer.hosts, Object::Host, &mut found);
@@ -237,7 +237,7 @@ impl Topology {
                 after: newer.failover.map(Object::Failover),
             });
         }
-        let mut relabelled = self.metadata_unlike(newer);
+        let mut relabelled = self.metadata_differences(newer);
         for change in &mut found {
             relabelled.remove(&change.object);
             change.before = change.before.take().map(|object| self.annotate(object));
@@ -252,8 +252,8 @@ impl Topology {
         found
     }
 
-    /// Makes these changes.
-    pub(super) fn make(&mut self, changes: &[ObjectChange]) {
+    /// Applies object changes to the site.
+    pub(super) fn apply_changes(&mut self, changes: &[ObjectChange]) {
         for change in changes {
             self.set(&change.object, change.after.as_ref());
         }

@@ -1,117 +1,116 @@
-//! Memory of requests: one that is repeated because its answer was lost is not done twice, whichever
-//! member it reaches and whoever leads by then.
+//! Deduplicates requests, so a retry after a lost response is not applied twice, whichever member or leader receives
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::blocks::Blocks;
+use super::blocks::BlockQueue;
 use super::{RequestId, WallTime};
 use crate::types::Revision;
 
 /// How long a request is remembered.
-const KEPT_MS: u64 = 24 * 60 * 60 * 1000;
-/// How many are.
-const MOST: usize = 100_000;
-/// Parts of the index: a change copies one of them at most.
-const PARTS: usize = 256;
+const RETENTION_MS: u64 = 24 * 60 * 60 * 1000;
+/// Maximum number of remembered requests.
+const MAX_REQUESTS: usize = 100_000;
+/// Number of index shards. A change copies at most one.
+const SHARDS: usize = 256;
 
 /// A request that was answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remembered {
-    /// The request.
+pub struct AnsweredRequest {
     pub request: RequestId,
-    /// When.
+    /// The time of the response.
     pub at: WallTime,
-    /// The revision of the site after it.
+    /// The revision of the site after the request.
     pub revision: Revision,
-    /// What became of it.
     pub outcome: Outcome,
 }
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It made the revision.
+    /// The request created the revision.
     Changed,
     /// There was nothing to change.
     Unchanged,
-    /// It was refused. A copy of it that was under way for long must not be made after that.
+    /// The request was refused. A delayed duplicate must not be applied later.
     Refused,
 }
 
-impl Remembered {
-    fn is_over(&self, now: WallTime) -> bool {
-        self.at.0.saturating_add(KEPT_MS) <= now.0
+impl AnsweredRequest {
+    fn is_expired(&self, now: WallTime) -> bool {
+        self.at.0.saturating_add(RETENTION_MS) <= now.0
     }
 }
 
-/// One part of the index.
-type Part = Arc<BTreeMap<String, Arc<Remembered>>>;
+/// One shard of the index.
+type Shard = Arc<BTreeMap<String, Arc<AnsweredRequest>>>;
 
 /// Requests that were answered in the last 24 hours, at most 100,000 of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
     /// Oldest first.
-    given: Blocks<Arc<Remembered>>,
-    /// By id: as many parts as [`PARTS`], or none while there are no requests.
-    by_id: Vec<Part>,
+    queue: BlockQueue<Arc<AnsweredRequest>>,
+    /// The index by ID: [`SHARDS`] shards, or none while there are no requests.
+    by_id: Vec<Shard>,
 }
 
-/// Which part of the index has an id (FNV-1a, folded).
-fn part(id: &str) -> usize {
+/// The shard that holds an ID (FNV-1a, folded).
+fn shard(id: &str) -> usize {
     let hash = id
         .bytes()
         .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    hash.to_be_bytes().into_iter().map(usize::from).sum::<usize>() % PARTS
+    hash.to_be_bytes().into_iter().map(usize::from).sum::<usize>() % SHARDS
 }
 
 impl Requests {
-    /// Of these, oldest first.
-    pub fn new(given: impl IntoIterator<Item = Remembered>) -> Self {
+    /// Builds the set from answered requests, oldest first.
+    pub fn new(given: impl IntoIterator<Item = AnsweredRequest>) -> Self {
         let mut requests = Self::default();
         given.into_iter().for_each(|remembered| requests.add(remembered));
         requests
     }
 
-    /// All of them, oldest first.
-    pub fn iter(&self) -> impl Iterator<Item = &Remembered> {
-        self.given.iter().map(|remembered| &**remembered)
+    /// All remembered requests, oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = &AnsweredRequest> {
+        self.queue.iter().map(|remembered| &**remembered)
     }
 
-    /// The request with this id, unless its time is over.
-    pub fn find(&self, id: &str, now: WallTime) -> Option<&Remembered> {
-        let remembered = self.by_id.get(part(id))?.get(id)?;
-        (!remembered.is_over(now)).then_some(&**remembered)
+    /// The request with this ID, unless it has expired.
+    pub fn find(&self, id: &str, now: WallTime) -> Option<&AnsweredRequest> {
+        let remembered = self.by_id.get(shard(id))?.get(id)?;
+        (!remembered.is_expired(now)).then_some(&**remembered)
     }
 
-    /// Remembers a request that is not remembered, and forgets what is too old or too much.
-    pub(super) fn remember(&mut self, remembered: Remembered) {
+    /// Adds a new request, and evicts those that are expired or over the limit.
+    pub(super) fn remember(&mut self, remembered: AnsweredRequest) {
         let now = remembered.at;
-        while self.given.first().is_some_and(|first| first.is_over(now)) || self.given.len() >= MOST
+        while self.queue.first().is_some_and(|first| first.is_expired(now))
+            || self.queue.len() >= MAX_REQUESTS
         {
-            self.forget_first();
+            self.evict_oldest();
         }
         self.add(remembered);
     }
 
-    fn add(&mut self, remembered: Remembered) {
+    fn add(&mut self, remembered: AnsweredRequest) {
         let remembered = Arc::new(remembered);
         let id = remembered.request.id.clone();
-        self.by_id.resize(PARTS, Part::default());
-        Arc::make_mut(&mut self.by_id[part(&id)]).insert(id, Arc::clone(&remembered));
-        self.given.push(remembered);
+        self.by_id.resize(SHARDS, Shard::default());
+        Arc::make_mut(&mut self.by_id[shard(&id)]).insert(id, Arc::clone(&remembered));
+        self.queue.push(remembered);
     }
 
-    fn forget_first(&mut self) {
-        let Some(first) = self.given.forget_first() else { return };
+    fn evict_oldest(&mut self) {
+        let Some(first) = self.queue.pop_front() else { return };
         let id = &first.request.id;
-        if let Some(part) = self.by_id.get_mut(part(id))
+        if let Some(shard) = self.by_id.get_mut(shard(id))
             // A later request may have the id by now.
-            && part.get(id).is_some_and(|found| Arc::ptr_eq(found, &first))
+            && shard.get(id).is_some_and(|found| Arc::ptr_eq(found, &first))
         {
-            Arc::make_mut(part).remove(id);
+            Arc::make_mut(shard).remove(id);
         }
-        if self.given.len() == 0 {
+        if self.queue.len() == 0 {
             self.by_id.clear();
         }
     }
@@ -121,8 +120,8 @@ impl Requests {
 mod tests {
     use super::*;
 
-    fn remembered(id: u64, at: u64) -> Remembered {
-        Remembered {
+    fn remembered(id: u64, at: u64) -> AnsweredRequest {
+        AnsweredRequest {
             request: RequestId { id: format!("r{id}"), digest: id },
             at: WallTime(at),
             revision: Revision(id),
@@ -131,16 +130,16 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_of_too_many_are_forgotten() {
+    fn oldest_requests_are_evicted_at_capacity() {
         let mut requests = Requests::default();
-        for id in 0..MOST as u64 + 10 {
+        for id in 0..MAX_REQUESTS as u64 + 10 {
             requests.remember(remembered(id, 5));
         }
-        assert_eq!(requests.iter().count(), MOST);
+        assert_eq!(requests.iter().count(), MAX_REQUESTS);
         for id in 0..10 {
             assert_eq!(requests.find(&format!("r{id}"), WallTime(5)), None);
         }
-        for id in [10, 11, 5000, MOST as u64 + 9] {
+        for id in [10, 11, 5000, MAX_REQUESTS as u64 + 9] {
             let found = requests.find(&format!("r{id}"), WallTime(5));
             assert_eq!(found, Some(&remembered(id, 5)));
         }
@@ -148,12 +147,12 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_forgotten_after_a_day_and_its_id_is_free() {
+    fn request_id_is_reusable_after_a_day() {
         let mut requests = Requests::default();
         requests.remember(remembered(1, 1000));
-        assert!(requests.find("r1", WallTime(999 + KEPT_MS)).is_some());
-        assert_eq!(requests.find("r1", WallTime(1000 + KEPT_MS)), None);
-        let again = remembered(1, 1000 + KEPT_MS);
+        assert!(requests.find("r1", WallTime(999 + RETENTION_MS)).is_some());
+        assert_eq!(requests.find("r1", WallTime(1000 + RETENTION_MS)), None);
+        let again = remembered(1, 1000 + RETENTION_MS);
         requests.remember(again.clone());
         assert_eq!(requests.iter().collect::<Vec<_>>(), [&again]);
         assert_eq!(requests.find("r1", again.at), Some(&again));

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use super::{NodeId, Purpose, Replicated};
 use crate::types::Name;
 
-/// The most members that a message names.
-const NAMED: usize = 10;
+/// Maximum number of members that a message names.
+const MAX_NAMED: usize = 10;
 
 /// Identifies a CA: SHA-256 of its subject name, which its certificates carry as their issuer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,23 +25,23 @@ pub struct CaId(pub [u8; 32]);
 /// The replacement of one CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
-    /// The CA that goes.
+    /// The CA being retired.
     pub old: CaId,
-    /// The CA that comes.
+    /// The CA being introduced.
     pub new: CaId,
     /// The certificate of `new`, DER.
     pub certificate: Vec<u8>,
 }
 
-/// What members do in a phase of a rotation.
+/// The phase of a CA rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RotationPhase {
-    /// Accept certificates and heartbeats of both CAs, and go on presenting the old ones.
+    /// Members accept certificates and heartbeats of both CAs, and still present the old certificates.
     Trust,
-    /// Present the new ones to members, and issue from the new CAs. API servers keep their old certificate,
-    /// because only the operator knows when all clients trust the new CA.
+    /// Members present new certificates to each other and issue from the new CAs. API servers keep their old
+    /// certificate, because only the operator knows when all clients trust the new CA.
     Reissue,
-    /// Move the API servers too, and forget the old CAs.
+    /// API servers switch to the new CA too, and members drop the old CAs.
     Retire,
 }
 
@@ -70,12 +70,12 @@ pub struct Rotation {
     pub done: BTreeSet<NodeId>,
 }
 
-/// What the cluster has agreed about its CAs. Empty until the first rotation.
+/// The replicated state of the cluster's CAs. Empty until the first rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Authorities {
+pub struct CaState {
     /// The rotation in progress.
     pub rotation: Option<Rotation>,
-    /// CAs that nobody may trust any more.
+    /// CAs that must no longer be trusted.
     pub retired: BTreeSet<CaId>,
 }
 
@@ -89,13 +89,13 @@ pub enum RotationStep {
         /// The CA for API clients and servers.
         client: Replacement,
     },
-    /// A member has a phase on disk and in use. Ignored if that phase is over.
+    /// A member has persisted and applied a phase. Ignored if that phase is over.
     Done {
-        /// Who.
+        /// The member that completed the phase.
         member: NodeId,
-        /// Which rotation.
+        /// The ID of the rotation.
         id: u64,
-        /// Which phase.
+        /// The completed phase.
         phase: RotationPhase,
     },
     /// Retires the old CAs.
@@ -104,22 +104,22 @@ pub enum RotationStep {
     Abort,
 }
 
-/// How far a rotation is. Its text says what comes next.
+/// The progress of a rotation. Displays as the next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RotationProgress {
     /// The current phase.
     pub phase: RotationPhase,
-    /// Members that have not completed it.
+    /// Members that have not completed the phase.
     pub waiting: Vec<Name>,
 }
 
-/// Why a step of a rotation is not possible now.
+/// The reason that a rotation step is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RotationRefusal {
     /// There is nothing to finish or abort.
     #[error("no CA rotation is in progress: `sluice cluster rotate-ca start` begins one")]
     NotStarted,
-    /// One rotation at a time.
+    /// Another rotation is in progress.
     #[error("a CA rotation is in progress: {0}")]
     InProgress(RotationProgress),
     /// Some member would be locked out.
@@ -137,10 +137,10 @@ impl fmt::Display for RotationProgress {
                 "all members use the new CAs; update your API clients, then run `sluice cluster rotate-ca finish`",
             );
         }
-        let named: Vec<_> = self.waiting.iter().take(NAMED).map(Name::as_str).collect();
+        let named: Vec<_> = self.waiting.iter().take(MAX_NAMED).map(Name::as_str).collect();
         write!(f, "waiting for {}", named.join(", "))?;
-        if self.waiting.len() > NAMED {
-            write!(f, " and {} more", self.waiting.len() - NAMED)?;
+        if self.waiting.len() > MAX_NAMED {
+            write!(f, " and {} more", self.waiting.len() - MAX_NAMED)?;
         }
         let task = match self.phase {
             RotationPhase::Trust => "trust the new CAs",
@@ -152,9 +152,9 @@ impl fmt::Display for RotationProgress {
 }
 
 impl Replicated {
-    /// How far the rotation is; `None` if there is none.
+    /// The progress of the CA rotation, if there is one.
     pub fn rotation_progress(&self) -> Option<RotationProgress> {
-        let rotation = self.authorities.rotation.as_ref()?;
+        let rotation = self.ca_state.rotation.as_ref()?;
         let waiting = self.members.iter().filter(|member| !rotation.done.contains(&member.id));
         let waiting = waiting.map(|member| member.name.clone()).collect();
         Some(RotationProgress { phase: rotation.phase, waiting })
@@ -166,7 +166,7 @@ impl Replicated {
         step: &RotationStep,
     ) -> Result<(), RotationRefusal> {
         let progress = self.rotation_progress();
-        let Authorities { rotation, retired } = Arc::make_mut(&mut self.authorities);
+        let CaState { rotation, retired } = Arc::make_mut(&mut self.ca_state);
         match (step, rotation.as_mut().zip(progress)) {
             (RotationStep::Start { peer, client }, None) => {
                 let (phase, done) = (RotationPhase::Trust, BTreeSet::new());
@@ -174,7 +174,7 @@ impl Replicated {
                 *rotation = Some(Rotation { id: index, phase, peer, client, done });
             }
             (RotationStep::Start { peer, .. }, Some((current, progress))) => {
-                // The same one again is a retry after a lost answer.
+                // Starting the same rotation again is a retry after a lost response.
                 if current.peer != *peer {
                     return Err(RotationRefusal::InProgress(progress));
                 }
@@ -210,19 +210,19 @@ impl Replicated {
         Ok(())
     }
 
-    /// Ends a phase that no member is left to complete.
+    /// Ends the current phase if every member has completed it.
     pub(super) fn advance_rotation(&mut self) {
         if self.rotation_progress().is_none_or(|progress| !progress.waiting.is_empty()) {
             return;
         }
-        let rotation = &mut Arc::make_mut(&mut self.authorities).rotation;
+        let rotation = &mut Arc::make_mut(&mut self.ca_state).rotation;
         match rotation {
             Some(current) if current.phase == RotationPhase::Trust => {
                 current.enter(RotationPhase::Reissue);
-                // They pin the old CA, which members stop presenting now.
+                // Join tokens pin the old CA, which members stop presenting in this phase.
                 let joins = self.tokens.iter().filter(|it| matches!(it.purpose, Purpose::Join(_)));
                 for digest in joins.map(|token| token.digest).collect::<Vec<_>>() {
-                    self.tokens.use_up(digest);
+                    self.tokens.consume(digest);
                 }
             }
             Some(Rotation { phase: RotationPhase::Retire, .. }) => *rotation = None,

@@ -1,41 +1,41 @@
-//! How the site changes: by requests, by going back, and by being restored.
+//! Applies changes, rollbacks and restores to the site.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    Action, Answer, Cause, Change, Changed, Command, ObjectChange, Outcome, Record, Refusal,
-    Remembered, Replicated, Stamp, Trial, WallTime, edit, limits,
+    Action, Answer, AnsweredRequest, Cause, Change, Changed, Command, ObjectChange, Outcome,
+    PendingConfirm, Record, Refusal, Replicated, Stamp, WallTime, edit, limits,
 };
 use crate::topology::{ObjectRef, Topology};
 use crate::types::Revision;
 
-/// A change that is about to be made, or is found not to be one.
+/// A change that is ready to commit. It may be empty.
 struct Plan {
     cause: Cause,
     objects: Vec<ObjectChange>,
-    trial: Option<Duration>,
-    /// Whether the limits are to be checked.
+    confirm_timeout: Option<Duration>,
+    /// Whether the resulting site must be validated.
     is_checked: bool,
 }
 
 impl Plan {
     fn new(cause: Cause, objects: Vec<ObjectChange>) -> Self {
-        Self { cause, objects, trial: None, is_checked: true }
+        Self { cause, objects, confirm_timeout: None, is_checked: true }
     }
 }
 
 impl Replicated {
-    /// What `change` would do to the site now: the site after it, and the record it would leave, with
-    /// the revision of the site before it. For `validate_only`, and to compile before proposing.
+    /// Dry-runs `change`. Returns the resulting site and its history record, which carries the current revision. Used
+    /// for `validate_only`, and to compile before proposing.
     ///
     /// # Errors
-    /// Why it would be refused.
+    /// Returns the refusal that the change would get.
     pub fn preview(&self, change: &Change) -> Result<(Arc<Topology>, Record), Refusal> {
         let plan = self.plan_change(change)?;
         let mut topology = Arc::clone(&self.topology);
         if !plan.objects.is_empty() {
-            make(&mut topology, &plan)?;
+            apply_plan(&mut topology, &plan)?;
         }
         let record = Record {
             revision: self.revision,
@@ -55,18 +55,18 @@ impl Replicated {
     pub fn site_at(&self, revision: Revision) -> Result<Topology, Refusal> {
         let changes = self.changes_back_to(revision)?;
         let mut site = Topology::clone(&self.topology);
-        site.make(&changes);
+        site.apply_changes(&changes);
         Ok(site)
     }
 
-    /// Makes a change of the site, unless its request has been answered.
+    /// Applies a change of the site, unless its request has already been answered.
     pub(super) fn change_once(&mut self, index: u64, command: &Command) -> Result<Answer, Refusal> {
-        if let Some(answer) = self.answered(command)? {
+        if let Some(answer) = self.previous_answer(command)? {
             return Ok(answer);
         }
         let answer = self.change(index, command);
         if let Some(request) = command.request.clone() {
-            self.requests.remember(Remembered {
+            self.requests.remember(AnsweredRequest {
                 request,
                 at: self.clock,
                 revision: self.revision,
@@ -86,17 +86,17 @@ impl Replicated {
             Action::Revert { revision, expired } => self.plan_revert(*revision, *expired)?,
             Action::Rollback { to, expected } => self.plan_rollback(*to, *expected)?,
             Action::Restore(site) => {
-                self.check_no_trial()?;
+                self.check_no_pending_confirm()?;
                 Plan::new(Cause::Restored, self.topology.changes_to(site))
             }
-            // The others do not change the site.
+            // Other actions do not change the site.
             _ => return Ok(Answer::Unchanged(self.revision)),
         };
         self.commit(index, command, plan)
     }
 
-    /// What a request was answered before.
-    fn answered(&self, command: &Command) -> Result<Option<Answer>, Refusal> {
+    /// The earlier response, if the command is a retry.
+    fn previous_answer(&self, command: &Command) -> Result<Option<Answer>, Refusal> {
         let Some(request) = &command.request else { return Ok(None) };
         let Some(remembered) = self.requests.find(&request.id, self.clock) else { return Ok(None) };
         if remembered.request.digest != request.digest {
@@ -109,34 +109,34 @@ impl Replicated {
             Outcome::Refused => return Err(Refusal::RequestRefused(request.id.clone())),
         };
         Ok(Some(record.map_or(Answer::Unchanged(revision), |record| {
-            let trial = self.trial.filter(|trial| trial.revision == revision);
-            let deadline = trial.map(|trial| trial.deadline);
+            let pending = self.pending_confirm.filter(|pending| pending.revision == revision);
+            let deadline = pending.map(|pending| pending.deadline);
             Answer::Changed(Changed { record: Arc::clone(record), deadline })
         })))
     }
 
-    fn check_no_trial(&self) -> Result<(), Refusal> {
-        self.trial.map_or(Ok(()), |trial| Err(Refusal::TrialPending(trial)))
+    fn check_no_pending_confirm(&self) -> Result<(), Refusal> {
+        self.pending_confirm.map_or(Ok(()), |pending| Err(Refusal::TrialPending(pending)))
     }
 
     fn plan_change(&self, change: &Change) -> Result<Plan, Refusal> {
-        self.check_no_trial()?;
-        change.guards.check(self)?;
+        self.check_no_pending_confirm()?;
+        change.preconditions.check(self)?;
         let objects = edit::changes(&self.topology, &change.edits)?;
-        Ok(Plan { trial: change.trial, ..Plan::new(Cause::Change, objects) })
+        Ok(Plan { confirm_timeout: change.confirm_timeout, ..Plan::new(Cause::Change, objects) })
     }
 
     fn plan_revert(&self, revision: Revision, expired: bool) -> Result<Plan, Refusal> {
-        let trial = self.trial.filter(|trial| trial.revision == revision);
-        let trial = trial.ok_or(Refusal::NothingOnTrial(revision))?;
-        if expired && self.clock < trial.deadline {
-            return Err(Refusal::TrialNotOver(trial));
+        let pending = self.pending_confirm.filter(|pending| pending.revision == revision);
+        let pending = pending.ok_or(Refusal::NothingOnTrial(revision))?;
+        if expired && self.clock < pending.deadline {
+            return Err(Refusal::TrialNotOver(pending));
         }
         let cause = if expired { Cause::Expired(revision) } else { Cause::Reverted(revision) };
-        // The newest record is that of the change on trial, and nothing is newer.
+        // The pending change is always the newest record.
         let objects = self.changes_since(Revision(revision.0.saturating_sub(1)));
-        // It kept the limits before. Were a newer program to know more of them, a trial that cannot be
-        // undone would be worse.
+        // Skip validation: the earlier site was valid, and stricter checks in a newer release must not prevent the
+        // rollback.
         Ok(Plan { is_checked: false, ..Plan::new(cause, objects) })
     }
 
@@ -157,7 +157,7 @@ impl Replicated {
         }
     }
 
-    /// What undoes every change after a revision.
+    /// The object changes that undo everything after a revision.
     fn changes_since(&self, revision: Revision) -> Vec<ObjectChange> {
         let targets = self.history.before(revision).into_iter();
         edit::differing(targets.map(|(object, target)| {
@@ -169,7 +169,7 @@ impl Replicated {
         if plan.objects.is_empty() {
             return Ok(Answer::Unchanged(self.revision));
         }
-        make(&mut self.topology, &plan)?;
+        apply_plan(&mut self.topology, &plan)?;
         let revision = Revision(index);
         self.stamp(&plan.objects, revision);
         let record = Arc::new(Record {
@@ -182,12 +182,12 @@ impl Replicated {
         });
         self.revision = revision;
         self.history.push(Arc::clone(&record));
-        let deadline = plan.trial.map(|trial| {
-            let trial_ms = u64::try_from(trial.as_millis()).unwrap_or(u64::MAX);
-            WallTime(self.clock.0.saturating_add(trial_ms))
+        let deadline = plan.confirm_timeout.map(|pending| {
+            let timeout_ms = u64::try_from(pending.as_millis()).unwrap_or(u64::MAX);
+            WallTime(self.clock.0.saturating_add(timeout_ms))
         });
-        // Whatever was on trial is so no more: only going back gets here while something is.
-        self.trial = deadline.map(|deadline| Trial { revision, deadline });
+        // This ends any pending confirmation: only a revert or rollback gets here while one is pending.
+        self.pending_confirm = deadline.map(|deadline| PendingConfirm { revision, deadline });
         Ok(Answer::Changed(Changed { record, deadline }))
     }
 
@@ -205,11 +205,11 @@ impl Replicated {
         }
     }
 
-    /// Keeps the change on trial. Done again for the revision that was confirmed last: whoever repeats
-    /// it has lost the answer and wants to know that the change stays.
+    /// Confirms the pending change. Also succeeds for the last confirmed revision, so a retry after a lost response is
+    /// safe.
     pub(super) fn confirm(&mut self, revision: Revision) -> Result<(), Refusal> {
-        if self.trial.is_some_and(|trial| trial.revision == revision) {
-            self.trial = None;
+        if self.pending_confirm.is_some_and(|pending| pending.revision == revision) {
+            self.pending_confirm = None;
             self.confirmed = Some(revision);
         } else if self.confirmed != Some(revision) {
             return Err(Refusal::NothingOnTrial(revision));
@@ -218,16 +218,16 @@ impl Replicated {
     }
 }
 
-/// Makes a planned change of a site, or leaves it as it is if that would break limits.
-fn make(topology: &mut Arc<Topology>, plan: &Plan) -> Result<(), Refusal> {
-    // Before the clone, so that no other change of this site has to catch up again.
+/// Applies a plan to the site, or leaves the site unchanged if the result would be invalid.
+fn apply_plan(topology: &mut Arc<Topology>, plan: &Plan) -> Result<(), Refusal> {
+    // Build the index before cloning, so later changes of this site can reuse it.
     topology.index();
     let mut site = Topology::clone(topology);
-    site.make(&plan.objects);
+    site.apply_changes(&plan.objects);
     if plan.is_checked
         && let Err(errors) = limits::check_after(&site, &plan.objects)
     {
-        let errors = errors.into_iter().map(|error| error.of_change(topology));
+        let errors = errors.into_iter().map(|error| error.relative_to(topology));
         return Err(Refusal::Limits(errors.collect()));
     }
     *topology = Arc::new(site);

@@ -9,7 +9,7 @@ use super::{MemberRole, Refusal, WallTime};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenDigest(pub [u8; 32]);
 
-/// What a client of the API may do. Higher roles may do all that lower ones may.
+/// The permissions of an API client. Each role includes the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ApiRole {
     /// Read everything.
@@ -30,7 +30,7 @@ impl fmt::Display for ApiRole {
     }
 }
 
-/// What a token is for.
+/// The purpose of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// One host joins with this role. Used once.
@@ -39,54 +39,52 @@ pub enum Purpose {
     Api(ApiRole),
 }
 
-/// A token.
+/// A join token or API token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// Of its secret.
+    /// The digest of the token's secret.
     pub digest: TokenDigest,
-    /// What it is called.
     pub name: String,
-    /// What it is for.
     pub purpose: Purpose,
-    /// From when on it is void.
+    /// The time from which the token is invalid.
     pub expires: WallTime,
 }
 
-/// Why a token is not good.
+/// The reason that a token is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadToken {
-    /// There is none with this secret.
+    /// No token has this secret.
     #[error("unknown, used up or revoked")]
     Unknown,
-    /// Its time is over.
+    /// The token has expired.
     #[error("expired")]
     Expired,
-    /// It has another purpose.
+    /// The token has another purpose.
     #[error("meant for another purpose")]
     OtherPurpose,
 }
 
-/// The tokens that are not used up.
+/// The tokens that have not been consumed or revoked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
     tokens: BTreeMap<TokenDigest, Token>,
 }
 
 impl Tokens {
-    /// Of these.
+    /// Builds the set from a list of tokens.
     pub fn new(tokens: impl IntoIterator<Item = Token>) -> Self {
         Self { tokens: tokens.into_iter().map(|token| (token.digest, token)).collect() }
     }
 
-    /// All of them, in the order of their digests.
+    /// All tokens, in digest order.
     pub fn iter(&self) -> impl Iterator<Item = &Token> {
         self.tokens.values()
     }
 
-    /// The role that a client with this token has at `now`.
+    /// The name and API role of this token at `now`.
     ///
     /// # Errors
-    /// It has none.
+    /// Fails if the token is unknown, expired or not an API token.
     pub fn api_role(
         &self,
         digest: TokenDigest,
@@ -98,23 +96,23 @@ impl Tokens {
         }
     }
 
-    /// Whether a host may join by a token.
+    /// Checks that a token lets a host join with `role`.
     pub(super) fn check_join(
         &self,
         digest: TokenDigest,
         role: MemberRole,
         now: WallTime,
     ) -> Result<(), BadToken> {
-        let is_it = self.get(digest, now)?.purpose == Purpose::Join(role);
-        is_it.then_some(()).ok_or(BadToken::OtherPurpose)
+        let is_match = self.get(digest, now)?.purpose == Purpose::Join(role);
+        is_match.then_some(()).ok_or(BadToken::OtherPurpose)
     }
 
-    /// Uses a token up.
-    pub(super) fn use_up(&mut self, digest: TokenDigest) {
+    /// Removes a token that has been used.
+    pub(super) fn consume(&mut self, digest: TokenDigest) {
         self.tokens.remove(&digest);
     }
 
-    /// Adds a token. A repetition is no error: its maker may have lost the answer.
+    /// Adds a token. Adding the same one again succeeds, so a retry after a lost response is safe.
     pub(super) fn mint(&mut self, token: &Token, now: WallTime) -> Result<(), Refusal> {
         if token.expires <= now {
             return Err(Refusal::Token(BadToken::Expired));
@@ -133,10 +131,10 @@ impl Tokens {
     /// Removes the token of this name.
     pub(super) fn revoke(&mut self, name: &str) -> Result<(), Refusal> {
         let count = self.tokens.len();
-        // An expired one and its successor may have the same name until the next is made.
+        // Remove all matches: an expired token may share its name with its successor.
         self.tokens.retain(|_, token| token.name != name);
-        let has_gone = self.tokens.len() < count;
-        has_gone.then_some(()).ok_or_else(|| Refusal::NoSuchToken(name.to_owned()))
+        let was_removed = self.tokens.len() < count;
+        was_removed.then_some(()).ok_or_else(|| Refusal::NoSuchToken(name.to_owned()))
     }
 
     fn get(&self, digest: TokenDigest, now: WallTime) -> Result<&Token, BadToken> {

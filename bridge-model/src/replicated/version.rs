@@ -1,4 +1,4 @@
-//! Log versions: which release can apply a command.
+//! Log versions, which determine the releases that can apply a command.
 //!
 //! Protobuf readers skip fields they do not know, so an older member would apply part of a newer
 //! command and diverge without noticing. Every command is therefore stamped with
@@ -31,7 +31,7 @@ impl LogVersion {
         if number == 0 { Self::V1 } else { Self(number) }
     }
 
-    /// Its number, from 1.
+    /// The version number, from 1.
     pub const fn get(self) -> u32 {
         self.0
     }
@@ -50,13 +50,15 @@ impl fmt::Display for LogVersion {
 }
 
 impl Action {
-    /// The oldest log version that can apply it.
+    /// The oldest log version that can apply this action.
     pub fn log_version(&self) -> LogVersion {
         match self {
             Self::Change(change) => of_change(change),
             Self::Restore(site) => of_site(site),
             Self::RewindClock | Self::Advertise { .. } => LogVersion::V3,
-            Self::Grant(term) if term.failover.unless_default().is_some() => LogVersion::V2,
+            Self::Grant(assignment) if assignment.failover.unless_default().is_some() => {
+                LogVersion::V2
+            }
             Self::Rotate(_) => LogVersion::V2,
             Self::Confirm(_)
             | Self::Revert { .. }
@@ -82,8 +84,8 @@ fn of_change(change: &Change) -> LogVersion {
         Edit::Remove { object, .. } => of_kind(object.kind),
         Edit::Replace(site) => of_site(site),
     });
-    let guards = change.guards.etags.iter().map(|(object, _)| of_kind(object.kind));
-    edits.chain(guards).max().unwrap_or_default()
+    let preconditions = change.preconditions.etags.iter().map(|(object, _)| of_kind(object.kind));
+    edits.chain(preconditions).max().unwrap_or_default()
 }
 
 fn of_site(site: &Topology) -> LogVersion {
@@ -107,20 +109,20 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_mirror(object))
 }
 
-/// Trunks that say how their native VLAN leaves, and bridges that take tags as payload.
+/// Version 2 is needed for `nativeEgress` on a trunk and `dot1qTunnel` on a bridge.
 fn of_port_modes(object: &Object) -> LogVersion {
     let is_newer = matches!(object, Object::Trunk(trunk) if trunk.native_egress.is_some())
         || matches!(object, Object::Bridge(bridge) if bridge.dot1q_tunnel);
     if is_newer { LogVersion::V2 } else { LogVersion::V1 }
 }
 
-/// Static MACs with IP addresses.
+/// Version 2 is needed for static MACs with IP addresses.
 fn of_seed(object: &Object) -> LogVersion {
     let is_newer = matches!(object, Object::StaticMac(entry) if !entry.seed.is_empty());
     if is_newer { LogVersion::V2 } else { LogVersion::V1 }
 }
 
-/// LAGs without LACP, and ports that send no probes or no LLDP.
+/// Version 2 is needed for LAGs without LACP, and for ports that disable loop probes or LLDP.
 fn of_link_protocols(object: &Object) -> LogVersion {
     let is_newer = matches!(object, Object::Lag(lag) if lag.key_without_lacp().is_some())
         || matches!(object, Object::Trunk(trunk) if !(trunk.loop_probes && trunk.lldp))
@@ -219,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_description_or_label_needs_version_2() {
+    fn description_or_label_needs_log_version_2() {
         for (keys, version) in [
             ("vni: 7", LogVersion::V1),
             ("description: x", LogVersion::V2),
@@ -233,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mac_policy_needs_version_2_unless_it_is_the_default() {
+    fn non_default_mac_policy_needs_log_version_2() {
         let site = "
             bridges: [{name: web, WEB}]
             gatewayBridges: [{name: gw}]
@@ -255,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_common_version_is_that_of_the_oldest_member_and_never_below_the_one_in_use() {
+    fn common_log_version_is_lowest_supported_but_never_decreases() {
         let member = |id| Member {
             id: NodeId(id),
             name: format!("gw-{id}").parse().unwrap(),

@@ -1,4 +1,4 @@
-//! VLANs that nobody forwards, because the host that would is not there, or has no trunk that works.
+//! Finds VLANs without a forwarder because their hosts are missing, drained or have no working trunk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,15 +14,15 @@ use crate::types::{Name, VlanId};
 pub struct Waiting {
     /// The gateway bridge.
     pub gateway: Name,
-    /// Any of these would forward them, if it were there.
+    /// Missing hosts, any of which would forward the VLANs if it were running.
     pub hosts: BTreeSet<Name>,
-    /// Any of these would, if it were called back.
+    /// Drained hosts, any of which would forward the VLANs if it were undrained.
     pub drained: BTreeSet<Name>,
-    /// Any of these would, if a trunk of it worked.
-    pub stranded: BTreeSet<Name>,
-    /// Any of these would, if it were there and called back.
-    pub away: BTreeSet<Name>,
-    /// Which.
+    /// Hosts that would forward the VLANs if one of their trunks worked.
+    pub trunk_down: BTreeSet<Name>,
+    /// Hosts that are both missing and drained.
+    pub missing_and_drained: BTreeSet<Name>,
+    /// The VLANs that have no forwarder.
     pub vids: VlanSet,
 }
 
@@ -32,35 +32,35 @@ impl fmt::Display for Waiting {
         let either = |hosts: &BTreeSet<Name>| {
             hosts.iter().map(Name::as_str).collect::<Vec<_>>().join(" or ")
         };
-        let ways = [
+        let causes = [
             ("host", &self.hosts),
             ("`sluice undrain` of", &self.drained),
-            ("a working trunk on", &self.stranded),
-            ("a start and `sluice undrain` of", &self.away),
+            ("a working trunk on", &self.trunk_down),
+            ("a start and `sluice undrain` of", &self.missing_and_drained),
         ];
-        let ways = ways.iter().filter(|(_, hosts)| !hosts.is_empty());
-        let ways: Vec<String> =
-            ways.map(|(what, hosts)| format!("{what} {}", either(hosts))).collect();
-        write!(f, "{noun} {} {verb} for {}", self.vids, ways.join(", or for "))
+        let causes = causes.iter().filter(|(_, hosts)| !hosts.is_empty());
+        let causes: Vec<String> =
+            causes.map(|(what, hosts)| format!("{what} {}", either(hosts))).collect();
+        write!(f, "{noun} {} {verb} for {}", self.vids, causes.join(", or for "))
     }
 }
 
 impl Replicated {
-    /// What waits if only hosts that satisfy `is_there` work. Where leases are guarded, any host that carries a VLAN
-    /// may forward it; elsewhere the site names one. `stranded` members have no working trunk of a segment, by its place in
-    /// the term.
+    /// The VLANs without a forwarder if only hosts that satisfy `is_present` are running. With arbiters, any host that
+    /// carries a VLAN may forward it; without, the site elects one. `trunk_down` lists (member, segment index in the
+    /// assignment) pairs without a working trunk.
     ///
-    /// Nothing, as long as nobody can join: hosts that are alone may run the same site side by side.
+    /// Empty on a standalone host, because several of them may run the same site independently.
     pub fn waiting(
         &self,
-        is_there: impl Fn(&Name) -> bool,
-        stranded: &BTreeSet<(NodeId, u16)>,
+        is_present: impl Fn(&Name) -> bool,
+        trunk_down: &BTreeSet<(NodeId, u16)>,
     ) -> Vec<Waiting> {
-        if self.is_standalone() { Vec::new() } else { self.unforwarded(is_there, stranded) }
+        if self.is_standalone() { Vec::new() } else { self.unforwarded(is_present, trunk_down) }
     }
 
-    /// What waits on a standalone host whose site was restored: a snapshot brings the hosts of a cluster, and not
-    /// its members.
+    /// The VLANs without a forwarder on a standalone host whose site was restored. A snapshot has a cluster's hosts,
+    /// but not its members.
     pub fn waiting_after_restore(&self) -> Vec<Waiting> {
         let is_restored = || self.history.records().any(|record| record.cause == Cause::Restored);
         if self.is_standalone() && is_restored() {
@@ -70,27 +70,29 @@ impl Replicated {
         }
     }
 
-    /// Whether nobody can join yet. Members have keys from `sluice cluster init` on.
+    /// Whether no other host can join yet. Members have keys only after `sluice cluster init`.
     pub fn is_standalone(&self) -> bool {
         self.members.iter().all(|member| member.key == [0; 32])
     }
 
     fn unforwarded(
         &self,
-        is_there: impl Fn(&Name) -> bool,
-        stranded: &BTreeSet<(NodeId, u16)>,
+        is_present: impl Fn(&Name) -> bool,
+        trunk_down: &BTreeSet<(NodeId, u16)>,
     ) -> Vec<Waiting> {
         let works = |host: &Name| {
             let member = self.members.by_name(host);
-            member.is_some_and(|member| member.role == MemberRole::Gateway) && is_there(host)
+            member.is_some_and(|member| member.role == MemberRole::Gateway) && is_present(host)
         };
-        let stranded = self.by_name(stranded);
+        let trunk_down = self.resolve_names(trunk_down);
         let links = self.topology.vlan_links.keys();
         let linked: BTreeSet<_> = links.map(|link| (&link.gateway_bridge, link.vid)).collect();
         let mut waiting: BTreeMap<(&Name, BTreeSet<&Name>), Vec<VlanId>> = BTreeMap::new();
-        for (link, hosts) in self.chosen() {
+        for (link, hosts) in self.eligible_hosts() {
             let forwards = |host: &&Name| {
-                works(host) && !stranded.contains(&(link.0, host)) && !self.is_kept_out(link, host)
+                works(host)
+                    && !trunk_down.contains(&(link.0, host))
+                    && !self.is_drained_from(link, host)
             };
             if linked.contains(&link) && !hosts.iter().any(forwards) {
                 waiting.entry((link.0, hosts)).or_default().push(link.1);
@@ -98,53 +100,56 @@ impl Replicated {
         }
         let found = waiting.into_iter().map(|((gateway, hosts), vids)| {
             let hosts = hosts.into_iter().cloned();
-            let (there, gone): (BTreeSet<_>, BTreeSet<_>) = hosts.partition(|host| works(host));
-            // A host that is drained leaves a shared aggregation, whatever its cable is like.
-            let is_kept_out =
-                |host: &Name| vids.iter().all(|vid| self.is_kept_out((gateway, *vid), host));
-            let (stranded, drained) = there
+            let (present, missing): (BTreeSet<_>, BTreeSet<_>) =
+                hosts.partition(|host| works(host));
+            // A drained host leaves an MLAG regardless of its link state, so report it as drained.
+            let is_drained_from =
+                |host: &Name| vids.iter().all(|vid| self.is_drained_from((gateway, *vid), host));
+            let (trunk_down, drained) = present
                 .into_iter()
-                .partition(|host| stranded.contains(&(gateway, host)) && !is_kept_out(host));
-            let (away, hosts) = gone.into_iter().partition(is_kept_out);
+                .partition(|host| trunk_down.contains(&(gateway, host)) && !is_drained_from(host));
+            let (missing_and_drained, hosts) = missing.into_iter().partition(is_drained_from);
             Waiting {
                 gateway: gateway.clone(),
                 hosts,
                 drained,
-                stranded,
-                away,
+                trunk_down,
+                missing_and_drained,
                 vids: vids.into_iter().collect(),
             }
         });
         found.collect()
     }
 
-    /// Gateway bridges and hosts, of members and places in the term.
-    fn by_name(&self, stranded: &BTreeSet<(NodeId, u16)>) -> BTreeSet<(&Name, &Name)> {
+    /// Resolves (member, segment index) pairs to (gateway bridge, host) names.
+    fn resolve_names(&self, trunk_down: &BTreeSet<(NodeId, u16)>) -> BTreeSet<(&Name, &Name)> {
         let named = |(member, place): &(NodeId, u16)| {
             let gateway =
                 self.assignments.as_deref()?.current().segments.keys().nth(usize::from(*place))?;
             Some((gateway, &self.members.get(*member)?.name))
         };
-        stranded.iter().filter_map(named).collect()
+        trunk_down.iter().filter_map(named).collect()
     }
 
-    /// Whether a host is drained and has given a VLAN up. One that no other host can forward it keeps.
-    fn is_kept_out(&self, (gateway, vid): (&Name, VlanId), host: &Name) -> bool {
+    /// Whether a host is drained and has given up a VLAN. A drained host keeps a VLAN that no other host can forward.
+    fn is_drained_from(&self, (gateway, vid): (&Name, VlanId), host: &Name) -> bool {
         let member = self.members.by_name(host).map(|member| member.id);
         let Some(member) = member.filter(|id| self.drained.contains_key(id)) else { return false };
-        let table =
-            self.assignments.as_deref().and_then(|rights| rights.current().segments.get(gateway));
-        let line = table.and_then(|table| table.line(vid));
-        !line.is_some_and(|line| line.holders().any(|holder| holder == member))
+        let table = self
+            .assignments
+            .as_deref()
+            .and_then(|assignments| assignments.current().segments.get(gateway));
+        let pair = table.and_then(|table| table.pair(vid));
+        !pair.is_some_and(|pair| pair.holders().any(|holder| holder == member))
     }
 
-    /// The hosts that could forward each VLAN now, in what is in force.
-    fn chosen(&self) -> BTreeMap<(&Name, VlanId), BTreeSet<&Name>> {
-        let term = self.assignments.as_deref().map(Assignments::current);
+    /// The hosts that could forward each VLAN under the current assignment.
+    fn eligible_hosts(&self) -> BTreeMap<(&Name, VlanId), BTreeSet<&Name>> {
+        let assignment = self.assignments.as_deref().map(Assignments::current);
         let site = &self.topology;
-        if !term.is_some_and(Assignment::has_arbiters) {
-            let nobody = BTreeSet::new();
-            let passed_over = term.map_or(&nobody, |term| &term.passed_over);
+        if !assignment.is_some_and(Assignment::has_arbiters) {
+            let empty = BTreeSet::new();
+            let passed_over = assignment.map_or(&empty, |assignment| &assignment.passed_over);
             let elected = forwarders(site, passed_over).into_iter();
             return elected.map(|(link, host)| (link, BTreeSet::from([host]))).collect();
         }

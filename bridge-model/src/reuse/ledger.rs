@@ -1,4 +1,4 @@
-//! Finds the reused VNIs and VIDs in the history of the site, at the cost of the new records.
+//! Finds reused VNIs and VIDs in the site's history, reading only the new records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,16 +12,16 @@ use crate::types::{Name, Revision, SharedMap, VlanId, Vni};
 /// Revisions between two sweeps, each of which visits every entry.
 const SWEEP_INTERVAL: u64 = 10_000;
 
-/// A number that selects a bridge on the wire.
+/// An identifier that selects a bridge on the wire.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Number {
+pub enum WireId {
     /// A VNI, which is also the GRE key.
     Vni(Vni),
     /// A VID or QinQ pair of a gateway bridge.
     Vlan(LinkKey),
 }
 
-impl fmt::Display for Number {
+impl fmt::Display for WireId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Vni(vni) => write!(f, "VNI {vni}"),
@@ -30,22 +30,22 @@ impl fmt::Display for Number {
     }
 }
 
-/// By bridge, the lowest revision that a peer must run on account of each number.
+/// By bridge and identifier, the lowest revision that a peer must run.
 ///
 /// A VNI is listed under the bridge that *took* it: an outdated peer would put another tenant behind it. A VLAN is
 /// listed under the bridge that *lost* it: an outdated gateway would still join the two.
-pub(super) type Requirements = SharedMap<Name, BTreeMap<Number, Revision>>;
+pub(super) type Requirements = SharedMap<Name, BTreeMap<WireId, Revision>>;
 
-/// The last time that a bridge gave up a number.
+/// The last time that a bridge released an identifier.
 #[derive(Clone, Debug)]
 struct Release {
     bridge: Name,
     at: Revision,
-    /// The bridge's own requirement for the number, which applies again if it takes the number back.
+    /// The bridge's own requirement for the identifier, which applies again if it takes the identifier back.
     required: Revision,
 }
 
-/// The reuse of numbers up to one revision, as one host sees it. A clone is cheap.
+/// The reuse of VNIs and VIDs up to one revision, as one host sees it. A clone is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     pub(super) marker: Marker,
@@ -54,10 +54,10 @@ pub struct Ledger {
     pub(super) requirements: Requirements,
     /// Hosts that have or had a trunk.
     pub(super) gateways: BTreeSet<Name>,
-    releases: SharedMap<Number, Release>,
-    /// When a bridge was last deleted. A later one of the same name may be another tenant's.
+    releases: SharedMap<WireId, Release>,
+    /// The revision at which each bridge was last deleted. A later bridge of the same name may be another tenant's.
     deletions: SharedMap<Name, Revision>,
-    /// The history is forgotten up to here, so any VNI may have been released by then.
+    /// The history is truncated up to this revision, so any VNI may have been released by then.
     horizon: Revision,
     swept: Revision,
 }
@@ -74,7 +74,7 @@ impl Ledger {
         &self.marker
     }
 
-    /// The cluster that numbers the revisions, unless this host has no peer in it.
+    /// The cluster that the revisions belong to, or `None` if this host has no peer in it.
     pub fn cluster(&self) -> Option<ClusterId> {
         (!self.marker.hosts.is_empty()).then_some(self.marker.cluster)
     }
@@ -95,7 +95,8 @@ impl Ledger {
         next
     }
 
-    /// The other members that forward. A removed member may still run, and counts until it leaves the site too.
+    /// The other members that forward. A removed member may still be running, so it counts until it also leaves the
+    /// site.
     fn peers(&self, me: &Name, state: &Replicated) -> Arc<BTreeSet<Name>> {
         let known = &self.marker.hosts;
         let members = || {
@@ -136,7 +137,7 @@ impl Ledger {
             if let Some((vni, stamp)) = bridge.vni.zip(stamp)
                 && stamp.changed > read
             {
-                self.require(&bridge.name, Number::Vni(vni), stamp.changed.min(self.horizon));
+                self.require(&bridge.name, WireId::Vni(vni), stamp.changed.min(self.horizon));
             }
         }
     }
@@ -149,28 +150,28 @@ impl Ledger {
             if let (Some(Object::Bridge(bridge)), None) = (before, after) {
                 self.deletions.insert(bridge.name.clone(), record.revision);
             }
-            let (before, after) = (before.and_then(number_of), after.and_then(number_of));
+            let (before, after) = (before.and_then(wire_id_of), after.and_then(wire_id_of));
             if before == after {
                 continue;
             }
             if let Some((number, bridge)) = before {
-                let (at, required) = (record.revision, self.waive(bridge, &number));
+                let (at, required) = (record.revision, self.remove_requirement(bridge, &number));
                 self.releases.insert(number, Release { bridge: bridge.clone(), at, required });
             }
             taken.extend(after);
         }
-        // After all releases, because one change can swap numbers.
+        // Take after all releases, because one change can swap identifiers.
         for (number, bridge) in taken {
             match number {
-                Number::Vni(_) => self.take_vni(bridge, number),
-                Number::Vlan(key) => self.take_vlan(bridge, &key),
+                WireId::Vni(_) => self.take_vni(bridge, number),
+                WireId::Vlan(key) => self.take_vlan(bridge, &key),
             }
         }
     }
 
-    fn take_vni(&mut self, bridge: &Name, vni: Number) {
+    fn take_vni(&mut self, bridge: &Name, vni: WireId) {
         let required = match self.releases.remove(&vni) {
-            Some(release) if self.is_by(&release, bridge) => release.required,
+            Some(release) if self.is_released_by(&release, bridge) => release.required,
             Some(release) => release.at,
             None => Revision::default(),
         };
@@ -178,29 +179,30 @@ impl Ledger {
     }
 
     fn take_vlan(&mut self, bridge: &Name, key: &LinkKey) {
-        let number = |inner_vid| Number::Vlan(LinkKey { inner_vid, ..key.clone() });
-        self.waive(bridge, &number(key.inner_vid));
+        let number = |inner_vid| WireId::Vlan(LinkKey { inner_vid, ..key.clone() });
+        self.remove_requirement(bridge, &number(key.inner_vid));
         // A whole VID overlaps each of its QinQ pairs.
-        let overlapping: Vec<Number> = if key.inner_vid.is_some() {
+        let overlapping: Vec<WireId> = if key.inner_vid.is_some() {
             vec![number(None), number(key.inner_vid)]
         } else {
             let all = self.releases.range(number(None)..=number(VlanId::new(VlanId::MAX).ok()));
             all.map(|(number, _)| number.clone()).collect()
         };
         for number in overlapping {
-            let release = self.releases.get(&number).filter(|one| !self.is_by(one, bridge));
+            let release =
+                self.releases.get(&number).filter(|one| !self.is_released_by(one, bridge));
             if let Some(Release { bridge, at, .. }) = release.cloned() {
                 self.require(&bridge, number, at);
             }
         }
     }
 
-    /// Whether `bridge` itself made the release, and not a deleted one of its name.
-    fn is_by(&self, release: &Release, bridge: &Name) -> bool {
+    /// Whether `bridge` itself made the release, rather than a deleted bridge of the same name.
+    fn is_released_by(&self, release: &Release, bridge: &Name) -> bool {
         release.bridge == *bridge && self.deletions.get(bridge).is_none_or(|at| *at < release.at)
     }
 
-    fn require(&mut self, bridge: &Name, number: Number, revision: Revision) {
+    fn require(&mut self, bridge: &Name, number: WireId, revision: Revision) {
         if revision > Revision::default() {
             let mut numbers = self.requirements.get(bridge).cloned().unwrap_or_default();
             numbers.insert(number, revision);
@@ -210,7 +212,7 @@ impl Ledger {
     }
 
     /// Removes a requirement and returns it.
-    fn waive(&mut self, bridge: &Name, number: &Number) -> Revision {
+    fn remove_requirement(&mut self, bridge: &Name, number: &WireId) -> Revision {
         let Some(numbers) = self.requirements.get_mut(bridge) else { return Revision::default() };
         let required = numbers.remove(number).unwrap_or_default();
         if numbers.is_empty() {
@@ -219,7 +221,7 @@ impl Ledger {
         required
     }
 
-    /// An outdated host still uses a trunk that the site has lost.
+    /// Records the hosts of changed or removed trunks, which an outdated host may still use.
     fn note_former_gateways(&mut self, record: &Record, site: &Topology) {
         for before in record.objects.iter().filter_map(|change| change.before.as_ref()) {
             let links = match before.bare() {
@@ -231,7 +233,7 @@ impl Ledger {
         }
     }
 
-    /// Bounds the ledger by the size of the history and of the site.
+    /// Drops old entries, so the ledger stays bounded by the size of the history and the site.
     fn sweep(&mut self, site: &Topology) {
         let horizon = self.horizon;
         self.swept = horizon;
@@ -243,11 +245,11 @@ impl Ledger {
     }
 }
 
-/// The number that an object assigns, and the bridge that gets it.
-fn number_of(object: &Object) -> Option<(Number, &Name)> {
+/// The identifier that an object assigns, and the bridge that gets it.
+fn wire_id_of(object: &Object) -> Option<(WireId, &Name)> {
     match object {
-        Object::Bridge(bridge) => Some((Number::Vni(bridge.vni?), &bridge.name)),
-        Object::VlanLink(link) => Some((Number::Vlan(link.key.clone()), &link.bridge)),
+        Object::Bridge(bridge) => Some((WireId::Vni(bridge.vni?), &bridge.name)),
+        Object::VlanLink(link) => Some((WireId::Vlan(link.key.clone()), &link.bridge)),
         _ => None,
     }
 }

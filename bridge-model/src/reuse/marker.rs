@@ -18,7 +18,7 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Reads what `Display` has written.
+    /// Parses the `Display` form.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.split_whitespace();
         let cluster = ClusterId(u128::from_str_radix(words.next()?, 16).ok()?.to_be_bytes());

@@ -14,26 +14,31 @@ struct Evidence {
     since: Duration,
 }
 
-/// Evidence from BFD packets and status reports. It does not outlast the tunnel to a host, because the host may return
-/// with an older disk.
+/// The revision of each peer, from BFD packets and status reports. It is discarded when the tunnel goes down, because
+/// the host may return with an older disk.
 #[derive(Clone, Debug, Default)]
 pub struct PeerRevisions(BTreeMap<Name, Evidence>);
 
 impl PeerRevisions {
-    /// The BFD packets of `host` name this revision from now on. `None`: they name none, or the tunnel is down.
-    pub fn tunnel(&mut self, now: Duration, host: Name, runs: Option<(ClusterId, Revision)>) {
+    /// Records the revision in the BFD packets of `host`. `None` if they carry none, or the tunnel is down.
+    pub fn record_bfd(&mut self, now: Duration, host: Name, runs: Option<(ClusterId, Revision)>) {
         self.0.insert(host, Evidence { in_tunnel: runs, reported: None, since: now });
     }
 
-    /// A status report of `host` arrived at `heard`.
-    pub fn report(&mut self, heard: Duration, host: Name, runs: (ClusterId, Revision)) {
+    /// Records a status report that arrived from `host`.
+    pub fn record_report(
+        &mut self,
+        received_at: Duration,
+        host: Name,
+        runs: (ClusterId, Revision),
+    ) {
         let evidence = self.0.entry(host).or_default();
-        if heard >= evidence.since {
+        if received_at >= evidence.since {
             evidence.reported = Some(runs);
         }
     }
 
-    /// Revision 0 if nothing is known.
+    /// The newest revision that `host` is known to run, or 0 if unknown.
     pub(super) fn of(&self, cluster: ClusterId, host: &Name) -> Revision {
         let all = self.0.get(host).into_iter().flat_map(|one| [one.in_tunnel, one.reported]);
         let ours = all.flatten().filter(|(of, _)| *of == cluster);

@@ -1,10 +1,10 @@
-//! Decides which hosts are left out of which bridges.
+//! Decides which outdated hosts are excluded from which bridges.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::ledger::Requirements;
-use super::{Ledger, Number, PeerRevisions};
+use super::{Ledger, PeerRevisions, WireId};
 use crate::topology::Topology;
 use crate::types::{Name, Revision};
 
@@ -12,19 +12,19 @@ use crate::types::{Name, Revision};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Outdated {
     runs: Revision,
-    /// It may have a trunk.
+    /// Whether the host may have a trunk.
     is_gateway: bool,
 }
 
 impl Outdated {
-    fn misreads(self, number: &Number, required: Revision) -> bool {
-        self.runs < required && (self.is_gateway || matches!(number, Number::Vni(_)))
+    fn misreads(self, number: &WireId, required: Revision) -> bool {
+        self.runs < required && (self.is_gateway || matches!(number, WireId::Vni(_)))
     }
 }
 
 /// The hosts that must exchange no frames with this one in certain bridges.
 ///
-/// It has its default value while all hosts are up to date, so it adds nothing to an ordinary change.
+/// Equals the default while all hosts are up to date, so it adds no work to an ordinary change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quarantine {
     hosts: BTreeMap<Name, Outdated>,
@@ -32,17 +32,17 @@ pub struct Quarantine {
     requirements: Option<Requirements>,
 }
 
-/// Why this host waits for another.
+/// The reason that this host waits for another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     /// The revision that ends the wait.
     required: Revision,
-    /// Each number with the bridge that it affects. Empty at start-up.
-    numbers: Vec<(Number, Name)>,
+    /// Each reused identifier with the bridge that it affects. Empty at start-up.
+    numbers: Vec<(WireId, Name)>,
 }
 
 impl Quarantine {
-    /// For the site that `ledger` was made for.
+    /// Computes the quarantine for the site that `ledger` describes.
     pub fn new(ledger: &Ledger, peers: &PeerRevisions) -> Self {
         let marker = &ledger.marker;
         let outdated = marker.hosts.iter().filter_map(|host| {
@@ -73,8 +73,8 @@ impl Quarantine {
         self.hosts.iter().any(|(name, host)| host.is_gateway && self.excludes(name, bridge))
     }
 
-    /// The bridges of `site` that may exclude other hosts than in `old`. `is_gateway` names further hosts that can be
-    /// peers of a bridge without an access port in it.
+    /// The bridges of `site` whose excluded hosts may differ from `old`. `is_gateway` identifies further hosts that can
+    /// be peers of a bridge without an access port in it.
     pub(crate) fn changes_since(
         &self,
         old: &Self,
@@ -106,7 +106,7 @@ impl Quarantine {
         bridges
     }
 
-    /// Why `me` waits for `host`, if it does.
+    /// The reason that `me` waits for `host`, if it does.
     pub fn wait(&self, ledger: &Ledger, site: &Topology, me: &Name, host: &Name) -> Option<Wait> {
         let outdated = self.hosts.get(host)?;
         let shared = &bridges_of(site, me) & &bridges_of(site, host);
@@ -117,8 +117,8 @@ impl Quarantine {
         wait.required = Revision::default();
         for (bridge, numbers) in requirements {
             for (number, required) in numbers {
-                // A VLAN does not reach its new bridge either, even if the old one is gone.
-                let matters = shared.contains(bridge) || matches!(number, Number::Vlan(_));
+                // A moved VLAN does not reach its new bridge either, even if the old bridge is gone.
+                let matters = shared.contains(bridge) || matches!(number, WireId::Vlan(_));
                 if matters && outdated.misreads(number, *required) {
                     wait.required = wait.required.max(*required);
                     wait.numbers.push((number.clone(), bridge.clone()));
@@ -152,8 +152,8 @@ impl fmt::Display for Wait {
         };
         write!(f, "it is left out of bridge {bridge} {until}, because it may still ")?;
         match number {
-            Number::Vni(_) => write!(f, "use {number} for another bridge")?,
-            Number::Vlan(_) => write!(f, "link {number} to that bridge")?,
+            WireId::Vni(_) => write!(f, "use {number} for another bridge")?,
+            WireId::Vlan(_) => write!(f, "link {number} to that bridge")?,
         }
         if more.is_empty() { Ok(()) } else { write!(f, " (and {} more)", more.len()) }
     }

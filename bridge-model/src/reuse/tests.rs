@@ -27,7 +27,7 @@ fn members(names: &[&str]) -> Members {
     Members::new((1..).zip(names).map(member), [])
 }
 
-/// The states after each of some sites, from revision 1. A site lists `BRIDGE:VNI`, or `BRIDGE:VNI:VID[.INNER]`.
+/// The replicated state after each of `sites`, from revision 1. A site lists `BRIDGE:VNI` or `BRIDGE:VNI:VID[.INNER]`.
 fn states(sites: &[&str]) -> Vec<Replicated> {
     let members = members(&["me", "gw", "cn"]);
     let mut state = Replicated { cluster: CLUSTER, members, ..Replicated::default() };
@@ -58,12 +58,12 @@ fn ledger(states: &[Replicated]) -> Ledger {
     states.iter().fold(Ledger::default(), |ledger, state| ledger.after(&name("me"), state))
 }
 
-/// The lowest revision with which `host` takes part in red, and in blue.
+/// The lowest revision with which `host` is admitted to bridge red, and to bridge blue.
 fn required(ledger: &Ledger, host: &str) -> [u64; 2] {
     ["red", "blue"].map(|bridge| {
         let is_enough = |revision: &u64| {
             let mut peers = PeerRevisions::default();
-            peers.report(Duration::ZERO, name(host), (CLUSTER, Revision(*revision)));
+            peers.record_report(Duration::ZERO, name(host), (CLUSTER, Revision(*revision)));
             !Quarantine::new(ledger, &peers).excludes(&name(host), &name(bridge))
         };
         (0..10).find(is_enough).unwrap()
@@ -78,7 +78,7 @@ fn check(sites: &[&str], host: &str, expected: [u64; 2]) {
 }
 
 #[test]
-fn a_bridge_with_a_reused_vni_needs_the_revision_that_released_it() {
+fn reused_vni_requires_revision_that_released_it() {
     check(&["red:1", "", "blue:1"], "cn", [0, 2]);
     check(&["red:1", "red:2", "red:2 blue:1"], "cn", [0, 2]);
     check(&["red:1 blue:2", "red:2 blue:1"], "cn", [2, 2]);
@@ -89,7 +89,7 @@ fn a_bridge_with_a_reused_vni_needs_the_revision_that_released_it() {
 }
 
 #[test]
-fn a_bridge_that_lost_a_vlan_to_another_needs_that_revision_of_gateways_only() {
+fn moved_vlan_quarantines_only_outdated_gateways() {
     for (was, is) in [("7", "7"), ("7.1", "7.1"), ("7", "7.1"), ("7.1", "7")] {
         let sites = [&*format!("red:1:{was}"), "red:1", &format!("red:1 blue:2:{is}")];
         check(&sites, "gw", [2, 0]);
@@ -99,7 +99,7 @@ fn a_bridge_that_lost_a_vlan_to_another_needs_that_revision_of_gateways_only() {
 }
 
 #[test]
-fn changes_without_reuse_wait_for_nobody() {
+fn changes_without_reuse_quarantine_no_host() {
     for sites in [
         ["red:1:7", "red:1", "red:1:7"],
         ["red:1", "red:2", "red:1"],
@@ -112,14 +112,14 @@ fn changes_without_reuse_wait_for_nobody() {
 }
 
 #[test]
-fn forgotten_history_counts_as_reuse() {
+fn truncated_history_is_treated_as_vni_reuse() {
     let mut state = states(&["red:1 old:2", "red:1", "red:1 blue:2"]).remove(2);
     state.history = History::new(state.history.records().skip(2).cloned(), Revision(2));
     assert_eq!(required(&ledger(&[state]), "cn"), [1, 2]);
 }
 
 #[test]
-fn a_removed_member_stays_excluded_and_a_standalone_host_never_is() {
+fn quarantine_covers_removed_members_but_not_standalone_hosts() {
     let mut states = states(&["red:1", "blue:1"]);
     states[1].members = members(&["me", "gw"]);
     assert_eq!(required(&ledger(&states), "cn"), [0, 2]);
@@ -127,7 +127,7 @@ fn a_removed_member_stays_excluded_and_a_standalone_host_never_is() {
 }
 
 #[test]
-fn a_starting_host_excludes_outdated_peers_from_all_bridges_until_it_has_the_history() {
+fn outdated_peers_are_fully_excluded_until_history_loads() {
     let states = states(&["red:1", "red:2 blue:1"]);
     let started = Ledger::from(Marker::parse(&ledger(&states).marker().to_string()).unwrap());
     assert_eq!(required(&started, "cn"), [2, 2]);
@@ -135,17 +135,17 @@ fn a_starting_host_excludes_outdated_peers_from_all_bridges_until_it_has_the_his
 }
 
 #[test]
-fn evidence_counts_only_from_this_cluster_and_since_the_tunnel_was_last_down() {
+fn peer_revision_ignores_other_clusters_and_stale_reports() {
     let (cn, at) = (name("cn"), Duration::from_secs);
     let mut peers = PeerRevisions::default();
-    peers.report(at(1), cn.clone(), (CLUSTER, Revision(5)));
-    peers.tunnel(at(2), cn.clone(), None);
-    peers.report(at(1), cn.clone(), (CLUSTER, Revision(5)));
+    peers.record_report(at(1), cn.clone(), (CLUSTER, Revision(5)));
+    peers.record_bfd(at(2), cn.clone(), None);
+    peers.record_report(at(1), cn.clone(), (CLUSTER, Revision(5)));
     assert_eq!(peers.of(CLUSTER, &cn), Revision(0));
-    peers.tunnel(at(3), cn.clone(), Some((ClusterId([8; 16]), Revision(9))));
+    peers.record_bfd(at(3), cn.clone(), Some((ClusterId([8; 16]), Revision(9))));
     assert_eq!(peers.of(CLUSTER, &cn), Revision(0));
-    peers.tunnel(at(4), cn.clone(), Some((CLUSTER, Revision(3))));
+    peers.record_bfd(at(4), cn.clone(), Some((CLUSTER, Revision(3))));
     assert_eq!(peers.of(CLUSTER, &cn), Revision(3));
-    peers.report(at(4), cn.clone(), (CLUSTER, Revision(5)));
+    peers.record_report(at(4), cn.clone(), (CLUSTER, Revision(5)));
     assert_eq!(peers.of(CLUSTER, &cn), Revision(5));
 }

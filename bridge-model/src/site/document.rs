@@ -1,11 +1,11 @@
-//! The document: its lists of objects, key by key.
+//! Reads the lists of a site document into objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::error::{OtherPlace, SiteError};
+use super::error::{OtherLocation, SiteError};
 use super::keys::Mapping;
-use super::node::{Node, Place, Value};
+use super::node::{Location, Node, Value};
 use super::object::Object;
 use super::suggest::Suggestions;
 use super::values::{self, Errors};
@@ -16,14 +16,14 @@ use crate::text::Shortened;
 use crate::topology::{Failover, Kind, ObjectRef, Prune, Topology, TopologyError};
 use crate::types::SharedMap;
 
-/// What was read, and where each object stands.
+/// The parsed objects, and the source node of each.
 #[derive(Default)]
 pub(super) struct Document<'n> {
     pub(super) topology: Topology,
     pub(super) errors: Errors,
     nodes: BTreeMap<ObjectRef, &'n Node>,
     failover: Option<&'n Node>,
-    /// Kinds of which an object could not be read: references to them may well be right.
+    /// Kinds with an object that failed to parse. Missing references to them are not reported.
     incomplete: BTreeSet<Kind>,
 }
 
@@ -31,20 +31,20 @@ pub(super) struct Document<'n> {
 type Slot<K, V> = fn(&mut Topology) -> &mut SharedMap<K, V>;
 
 impl<'n> Document<'n> {
-    /// Reads the objects, each on its own.
+    /// Reads the objects without checking the constraints between them.
     pub(super) fn read(root: &'n Node) -> Self {
         let mut document = Self::default();
         let entries = match &root.value {
             Value::Map(entries) => entries.as_slice(),
             Value::Null => &[],
             other => {
-                let message = format!("expected the lists of a site, found {}", other.what());
+                let message = format!("expected the lists of a site, found {}", other.type_name());
                 let help = "begin with a key such as `bridges:`".to_owned();
-                document.errors.push(SiteError::at(&root.place, "value", message, help));
+                document.errors.push(SiteError::at(&root.location, "value", message, help));
                 &[]
             }
         };
-        for (place, key, node) in entries {
+        for (location, key, node) in entries {
             if values::is_full(&document.errors) {
                 return document;
             }
@@ -58,7 +58,7 @@ impl<'n> Document<'n> {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("a site has: {}", all.join(", ")),
             };
-            document.errors.push(SiteError::at(place, "unknown_key", message, help));
+            document.errors.push(SiteError::at(location, "unknown_key", message, help));
         }
         document
     }
@@ -66,14 +66,17 @@ impl<'n> Document<'n> {
     fn read_list(&mut self, kind: Kind, node: &'n Node) {
         let items = match &node.value {
             Value::Null => return,
-            // The one key that holds a single object.
+            // `failover` is the only key that holds a single object.
             _ if kind == Kind::Failover => std::slice::from_ref(node),
             Value::List(items) => items.as_slice(),
             other => {
-                let message =
-                    format!("expected a list of {}, found {}", kind.collection(), other.what());
+                let message = format!(
+                    "expected a list of {}, found {}",
+                    kind.collection(),
+                    other.type_name()
+                );
                 let help = "write one object per line after '-'".to_owned();
-                self.errors.push(SiteError::at(&node.place, "value", message, help));
+                self.errors.push(SiteError::at(&node.location, "value", message, help));
                 self.incomplete.insert(kind);
                 return;
             }
@@ -112,7 +115,7 @@ impl<'n> Document<'n> {
         Some(())
     }
 
-    /// Reads one object and puts it into the topology, unless another stands there already.
+    /// Reads one object and adds it to the topology, unless it is a duplicate.
     fn insert<K: Clone + Ord + fmt::Display, V: Mapping + Clone>(
         &mut self,
         kind: Kind,
@@ -121,8 +124,8 @@ impl<'n> Document<'n> {
         identity: fn(&V) -> &K,
     ) -> Option<()> {
         let mut object = Object::open(&mut self.errors, node, kind.noun())?;
-        // A default in the place of a mistake would make sound parts of the overlay look wrong, such
-        // as the routes over an underlay link that could not be read.
+        // Drop an unreadable overlay object: substituting defaults would cause false errors, such as on the routes over
+        // an unreadable underlay link.
         let is_overlay = matches!(kind, Kind::Host | Kind::TunnelZone | Kind::Tunnel);
         let read = V::read(&mut object).filter(|_| object.is_readable() || !is_overlay);
         let metadata = metadata::read(&mut object);
@@ -137,7 +140,7 @@ impl<'n> Document<'n> {
                 duplicate_message(&reference, other),
                 format!("remove one of the two {}", kind.collection()),
             );
-            error.other = Some(other_place(other, &reference));
+            error.other = Some(other_location(other, &reference));
             self.errors.push(error);
             return Some(());
         }
@@ -147,7 +150,7 @@ impl<'n> Document<'n> {
         Some(())
     }
 
-    /// The keys that stand in each object, with or without a value.
+    /// The keys written in each object, with or without a value.
     pub(super) fn written_keys(self) -> BTreeMap<ObjectRef, BTreeSet<String>> {
         let keys = |node: &Node| match &node.value {
             Value::Map(entries) => entries.iter().map(|(_, key, _)| key.clone()).collect(),
@@ -157,8 +160,7 @@ impl<'n> Document<'n> {
         self.nodes.into_iter().chain(failover).map(|(object, node)| (object, keys(node))).collect()
     }
 
-    /// Adds the limits that are not kept when the objects are laid over `base`, at the places of the
-    /// objects at fault.
+    /// Validates the objects merged over `base`, and reports each error at the location of the object at fault.
     pub(super) fn check(&mut self, base: &Topology) {
         if values::is_full(&self.errors) {
             return;
@@ -177,10 +179,10 @@ impl<'n> Document<'n> {
                 continue;
             }
             let Some(node) = self.nodes.get(error.object()) else { continue };
-            let place = place_of(node, error).unwrap_or_else(|| head(node));
-            let mut shown = SiteError::at(place, error.code(), error.to_string(), error.help());
+            let location = location_of(node, error).unwrap_or_else(|| head(node));
+            let mut shown = SiteError::at(location, error.code(), error.to_string(), error.help());
             shown.other =
-                error.other().and_then(|other| Some(other_place(self.nodes.get(other)?, other)));
+                error.other().and_then(|other| Some(other_location(self.nodes.get(other)?, other)));
             missing.extend(target.map(|target| (self.errors.len(), target)));
             self.errors.push(shown);
         }
@@ -207,33 +209,33 @@ fn duplicate_message(reference: &ObjectRef, other: &Node) -> String {
     }
 }
 
-/// Where an object begins: its first key.
-fn head(node: &Node) -> &Place {
+/// The location of an object's first key.
+fn head(node: &Node) -> &Location {
     match &node.value {
-        Value::Map(entries) => entries.first().map_or(&node.place, |(place, _, _)| place),
-        _ => &node.place,
+        Value::Map(entries) => entries.first().map_or(&node.location, |(location, _, _)| location),
+        _ => &node.location,
     }
 }
 
-/// The value at fault, as near as the text has it.
-fn place_of<'n>(node: &'n Node, error: &TopologyError) -> Option<&'n Place> {
+/// The location of the value at fault, as precisely as the text allows.
+fn location_of<'n>(node: &'n Node, error: &TopologyError) -> Option<&'n Location> {
     let (key, value) = entry(node, error.field())?;
     if let (Some((index, key)), Value::List(items)) = (error.item(), &value.value)
         && let Some(item) = items.get(index)
     {
-        return Some(entry(item, key).map_or_else(|| head(item), shown));
+        return Some(entry(item, key).map_or_else(|| head(item), entry_location));
     }
-    Some(shown((key, value)))
+    Some(entry_location((key, value)))
 }
 
-fn shown<'n>((key, value): (&'n Place, &'n Node)) -> &'n Place {
-    // A collection that begins on a later line has no extent of its own.
-    if value.place.span.is_empty() { key } else { &value.place }
+fn entry_location<'n>((key, value): (&'n Location, &'n Node)) -> &'n Location {
+    // A collection that begins on a later line has an empty span.
+    if value.location.span.is_empty() { key } else { &value.location }
 }
 
-fn entry<'n>(node: &'n Node, key: &str) -> Option<(&'n Place, &'n Node)> {
+fn entry<'n>(node: &'n Node, key: &str) -> Option<(&'n Location, &'n Node)> {
     let Value::Map(entries) = &node.value else { return None };
-    entries.iter().find(|(_, found, _)| found == key).map(|(place, _, value)| (place, value))
+    entries.iter().find(|(_, found, _)| found == key).map(|(location, _, value)| (location, value))
 }
 
 fn field_text<'n>(node: &'n Node, key: &str) -> Option<&'n str> {
@@ -243,7 +245,7 @@ fn field_text<'n>(node: &'n Node, key: &str) -> Option<&'n str> {
     }
 }
 
-fn other_place(node: &Node, reference: &ObjectRef) -> OtherPlace {
-    let Place { line, column, span } = head(node).clone();
-    OtherPlace { line, column, span, label: format!("{reference} stands here") }
+fn other_location(node: &Node, reference: &ObjectRef) -> OtherLocation {
+    let Location { line, column, span } = head(node).clone();
+    OtherLocation { line, column, span, label: format!("{reference} stands here") }
 }

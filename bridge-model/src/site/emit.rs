@@ -1,12 +1,12 @@
-//! A topology as a site file.
+//! Serialises a topology as a site file.
 
 use std::fmt::Write as _;
 
 use super::keys::Field;
 use crate::topology::{Kind, Topology, Value};
 
-/// The site file of a topology: what [`super::parse`] reads as the same topology. Objects stand in a
-/// fixed order, one to a line; what is at its default is left out.
+/// Serialises a topology so that [`super::parse`] reads it back unchanged. Objects are in a fixed order, one per line,
+/// and defaults are omitted.
 pub fn to_yaml(topology: &Topology) -> String {
     let mut yaml = String::new();
     let mut last = None;
@@ -33,7 +33,7 @@ pub(crate) fn mapping(fields: Vec<Field>) -> Value {
     Value::Map(set.map(|field| (field.key, field.value)).collect())
 }
 
-/// The site file for a person to change: one key to a line, and those at their default as comments.
+/// Serialises a topology for editing: one key per line, with defaults as comments.
 pub fn to_editable(topology: &Topology) -> String {
     let mut yaml = String::new();
     let mut last = None;

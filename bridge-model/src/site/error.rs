@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::node::Place;
+use super::node::Location;
 use crate::text::{Escaped, Excerpt, needs_escape};
 use crate::topology::Topology;
 
@@ -12,16 +12,16 @@ pub(super) const COLLECTED_MAX: usize = Topology::ERRORS_MAX;
 /// How many errors the display shows. The rest are counted.
 const SHOWN_MAX: usize = 20;
 
-/// A second place in the file that an error is about: where the other object stands.
+/// The location of a second object that an error refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OtherPlace {
+pub struct OtherLocation {
     /// Line, from 1.
     pub line: usize,
     /// Column in characters, from 1.
     pub column: usize,
-    /// Octets of the text.
+    /// Byte range in the text.
     pub span: Range<usize>,
-    /// What is there.
+    /// The label shown at the location.
     pub label: String,
 }
 
@@ -32,21 +32,26 @@ pub struct SiteError {
     pub line: usize,
     /// Column in characters, from 1.
     pub column: usize,
-    /// The octets of the text that are at fault.
+    /// The byte range at fault.
     pub span: Range<usize>,
     /// A stable name for the kind of error.
     pub code: &'static str,
-    /// What is wrong: the object, the value, the other object.
+    /// The description, which names the object, the value and any conflicting object.
     pub message: String,
-    /// What to do about it.
+    /// The suggested fix.
     pub help: String,
-    /// The other object, if it stands in the same file.
-    pub other: Option<OtherPlace>,
+    /// The conflicting object, if it is in the same file.
+    pub other: Option<OtherLocation>,
 }
 
 impl SiteError {
-    pub(super) fn at(place: &Place, code: &'static str, message: String, help: String) -> Self {
-        let Place { line, column, span } = place.clone();
+    pub(super) fn at(
+        location: &Location,
+        code: &'static str,
+        message: String,
+        help: String,
+    ) -> Self {
+        let Location { line, column, span } = location.clone();
         Self {
             line,
             column,
@@ -59,13 +64,13 @@ impl SiteError {
     }
 }
 
-/// Messages repeat keys and values of the file, which may hold anything.
+/// Escapes control characters, because messages quote arbitrary keys and values from the file.
 fn escaped(text: String) -> String {
     if text.contains(needs_escape) { Escaped(&text).to_string() } else { text }
 }
 
-/// All errors of a site file, in the order of their places. Its display shows the first 20 with
-/// file, line, column, the line itself, a caret and what to do, and counts the rest.
+/// All errors of a site file, in source order. `Display` shows the first 20 with file, line, column, the source line, a
+/// caret and a suggested fix, and counts the rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SiteErrors {
     source_name: String,
@@ -85,17 +90,17 @@ impl SiteErrors {
         Self { source_name, text: text.to_owned(), errors, is_complete }
     }
 
-    /// The errors, in the order of their places.
+    /// The errors, in source order.
     pub fn iter(&self) -> impl Iterator<Item = &SiteError> {
         self.errors.iter()
     }
 
-    /// How many there are: at least one.
+    /// Number of errors, at least one.
     pub fn len(&self) -> usize {
         self.errors.len()
     }
 
-    /// Whether there is none, which does not happen.
+    /// Always false: there is at least one error.
     pub fn is_empty(&self) -> bool {
         self.errors.is_empty()
     }
@@ -133,7 +138,7 @@ impl SiteErrors {
         let text = &self.text;
         writeln!(f, "{}:{line}:{column}: {message} [{code}]", self.source_name)?;
         writeln!(f, "{}", Excerpt { text, span: span.clone(), line: *line })?;
-        if let Some(OtherPlace { line, span, label, .. }) = other {
+        if let Some(OtherLocation { line, span, label, .. }) = other {
             writeln!(f, "{} {label}", Excerpt { text, span: span.clone(), line: *line })?;
         }
         writeln!(f, "  help: {help}")

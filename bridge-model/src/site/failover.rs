@@ -64,20 +64,20 @@ mod tests {
     const SLOW: &str = "failover: {heartbeatInterval: 100ms, multiplier: 10}\n";
 
     #[test]
-    fn timers_are_exported_as_they_were_written() {
+    fn failover_timers_round_trip() {
         let site = parse("site", SLOW).unwrap();
         assert_eq!(site.failover_timers().lease().as_millis(), 1000);
         assert_eq!(to_yaml(&site), SLOW);
     }
 
     #[test]
-    fn default_timers_are_the_same_site_as_none() {
+    fn default_failover_timers_equal_absent_ones() {
         let site = parse("site", "failover: {heartbeatInterval: 5ms, multiplier: 4}").unwrap();
         assert_eq!(site, Topology::default());
     }
 
     #[test]
-    fn a_document_changes_the_timers_only_if_it_names_them_or_prunes() {
+    fn merge_keeps_failover_timers_unless_set_or_pruned() {
         let slow = parse("site", SLOW).unwrap();
         let after = |text, prune| {
             slow.merge(&parse_over("document", text, &slow).unwrap(), prune).failover_timers()

@@ -1,4 +1,4 @@
-//! Keys that go together and make one field of an object.
+//! Groups of site-file keys that together form one field of an object.
 
 use super::keys::{Group, Key, site_keys};
 use super::values::{COUNT, NAME, OVER_LIMIT, VID};

@@ -1,7 +1,7 @@
-//! How the keys of the site file are declared.
+//! The macro and types that declare the keys of the site file.
 //!
-//! [`site_keys!`] declares a struct and its keys together. The reader, the writer, differences,
-//! `sluice set`, `sluice explain` and the tables of `docs/ops/site-file.md` follow from that.
+//! [`site_keys!`] declares a struct and its keys together. The parser, the writer, diffs, `sluice set`,
+//! `sluice explain` and the tables of `docs/ops/site-file.md` derive from it.
 
 use super::node::Node;
 use super::object::Object;
@@ -32,7 +32,7 @@ macro_rules! site_keys {
 
         impl $crate::site::keys::Mapping for $name {
             fn read(object: &mut $crate::site::object::Object<'_, '_>) -> Option<Self> {
-                // Every key is read before any is missed, so that all errors are found.
+                // Read every key before failing on a missing one, so that all errors are found.
                 $(let $field = $keys $(.with_default($default))?.read(object);)+
                 Some(Self { $($field: $field?),+ })
             }
@@ -63,7 +63,7 @@ macro_rules! site_keys {
         }
 
         impl $name {
-            /// Every other key is at its default.
+            /// Creates the object with every other key at its default.
             $new_visibility fn $new($($argument: $argument_type),*) -> Self {
                 $($(let $field: $type = $default;)?)+
                 Self { $($field),+ }
@@ -75,16 +75,16 @@ pub(crate) use site_keys;
 
 /// A struct that the site file holds as a mapping. [`site_keys!`] implements it.
 pub(crate) trait Mapping: Sized {
-    /// Reads its keys. A value that cannot be read is an error, and counts as left out.
+    /// Reads the struct's keys. An unreadable value is reported, then treated as omitted.
     fn read(object: &mut Object<'_, '_>) -> Option<Self>;
 
-    /// Its keys with their values, defaults included.
+    /// The struct's keys with their values, defaults included.
     fn fields(&self) -> Vec<Field>;
 
-    /// Its keys as the reference describes them.
+    /// The struct's keys as the reference describes them.
     fn keys() -> Vec<KeyInfo>;
 
-    /// Reads it as the value of another key. Messages call it a `noun`.
+    /// Reads the struct as the value of another key. Messages call it a `noun`.
     fn read_nested(errors: &mut Errors, node: &Node, noun: &'static str) -> Option<Self> {
         let mut object = Object::open(errors, node, noun)?;
         let read = Self::read(&mut object).filter(|_| object.is_readable());
@@ -92,7 +92,7 @@ pub(crate) trait Mapping: Sized {
         read
     }
 
-    /// Writes it as the value of another key.
+    /// Writes the struct as the value of another key.
     fn to_value(&self) -> Value {
         let set = self.fields().into_iter().filter(|field| field.value != Value::Absent);
         Value::Map(set.map(|field| (field.key, field.value)).collect())
@@ -104,34 +104,33 @@ pub(crate) trait Mapping: Sized {
 pub(crate) struct Field {
     pub(crate) key: &'static str,
     pub(crate) value: Value,
-    /// Whether it names the object, so that two versions of one object never differ in it.
+    /// Whether the key is part of the object's name, and so never differs between its versions.
     pub(crate) identity: bool,
-    /// Whether leaving it out would mean the same.
+    /// Whether omitting the key would mean the same.
     pub(crate) is_default: bool,
 }
 
 /// One key of the site file, as the reference describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyInfo {
-    /// The key.
     pub name: &'static str,
-    /// Which values it takes.
+    /// A description of the accepted values.
     pub holds: &'static str,
-    /// What leaving it out means; `None` if it is required.
+    /// The default, or `None` if the key is required.
     pub default: Option<String>,
-    /// What it means.
+    /// The description shown by `sluice explain`.
     pub meaning: &'static str,
-    /// What the reference page adds, in Markdown.
+    /// Extra Markdown for the reference page.
     pub note: Option<&'static str>,
-    /// The fields of the API that hold it, by their JSON names; `None` is the field of the same name.
+    /// The JSON names of the API fields that hold the key. `None` means the field of the same name.
     pub api_fields: Option<&'static [&'static str]>,
-    /// The keys inside its value.
+    /// The keys nested in the value.
     pub keys: Vec<KeyInfo>,
 }
 
-/// How one type of value is read and written.
+/// The reader and writer for one type of value.
 pub(crate) struct Format<V> {
-    /// Which values there are, for the reference.
+    /// A description of the accepted values, for the reference.
     pub(super) holds: &'static str,
     pub(super) read: Read<V>,
     pub(super) write: fn(&V) -> Value,
@@ -184,33 +183,33 @@ impl<T, V> Key<T, V> {
         }
     }
 
-    /// The key is part of the object's name.
+    /// Marks the key as part of the object's name.
     pub(crate) fn identity(self) -> Self {
         Self { is_identity: true, ..self }
     }
 
-    /// The key has to be written. Its default only stands in for a mistake, so that checking goes on.
+    /// Marks the key as required. Its default is used only after an error, so that checking can continue.
     pub(crate) fn required(self) -> Self {
         Self { is_always_required: true, ..self }
     }
 
-    /// What the reference says in place of the default value.
+    /// Sets the text that the reference shows instead of the default value.
     pub(crate) fn unset(self, text: &'static str) -> Self {
         Self { default_text: Some(text), ..self }
     }
 
-    /// The keys inside its value, for the reference.
+    /// Sets the nested keys, for the reference.
     pub(crate) fn nested(self, nested: fn() -> Vec<KeyInfo>) -> Self {
         Self { nested, ..self }
     }
 
-    /// See [`KeyInfo::note`].
+    /// Sets [`KeyInfo::note`].
     pub(crate) fn note(mut self, note: &'static str) -> Self {
         self.info.note = Some(note);
         self
     }
 
-    /// See [`KeyInfo::api_fields`].
+    /// Sets [`KeyInfo::api_fields`].
     pub(crate) fn api(mut self, fields: &'static [&'static str]) -> Self {
         self.info.api_fields = Some(fields);
         self
@@ -220,7 +219,7 @@ impl<T, V> Key<T, V> {
         Self { default: Some(default), ..self }
     }
 
-    /// What leaving the key out means; `None` if that is an error.
+    /// The value to use if the key is omitted, or `None` if the key is required.
     fn if_left_out(&self) -> Option<&T> {
         self.default.as_ref().filter(|_| !self.is_always_required)
     }
@@ -263,16 +262,16 @@ impl<T, V> Key<T, V> {
     }
 }
 
-/// The keys of `K` behind one field of type `T`. They stand among the other keys of the object, and
-/// have their own defaults and meanings.
+/// The keys of `K`, combined into one field of type `T`. They appear among the object's other keys, with their own
+/// defaults and descriptions.
 pub(crate) struct Group<K, T> {
-    /// It may refuse keys that do not go together.
+    /// Combines the keys into the field, and may report invalid combinations.
     pub(super) join: fn(K, &mut Object<'_, '_>) -> T,
     pub(super) split: fn(&T) -> K,
 }
 
 impl<Inner: Clone> Group<Inner, Inner> {
-    /// For a field that is a mapping itself.
+    /// A group for a field that is itself a mapping.
     pub(crate) fn inline() -> Self {
         Self { join: |keys, _| keys, split: Inner::clone }
     }

@@ -51,7 +51,7 @@ fn labels(errors: &mut Errors, node: &Node) -> Option<BTreeMap<String, String>> 
             });
             pairs.collect::<Option<_>>()?
         }
-        // As tables print them: `rack=r4,owner=netops`.
+        // Accept the form that tables print: `rack=r4,owner=netops`.
         Value::Scalar(text) if text.split(',').all(|pair| pair.contains('=')) => {
             if let Err(error) = Metadata::check_label_count(text.split(',').count()) {
                 return refuse(errors, node, error, "remove some");
@@ -59,7 +59,7 @@ fn labels(errors: &mut Errors, node: &Node) -> Option<BTreeMap<String, String>> 
             text.split(',').filter_map(|pair| pair.trim_start().split_once('=')).collect()
         }
         other => {
-            let message = format!("expected labels as a mapping, found {}", other.what());
+            let message = format!("expected labels as a mapping, found {}", other.type_name());
             return refuse(errors, node, message, HELP);
         }
     };
@@ -105,7 +105,7 @@ failover: {@}
     }
 
     #[test]
-    fn every_object_takes_both_and_exports_them() {
+    fn description_and_labels_round_trip_on_every_kind() {
         let keys = "description: Web tier, labels: {rack: 04, public: true, note: }";
         let site = parse("test", &EVERY_KIND.replace('@', keys)).unwrap();
 
@@ -119,7 +119,7 @@ failover: {@}
     }
 
     #[test]
-    fn a_change_of_them_alone_is_a_difference_and_a_replaced_object_loses_them() {
+    fn metadata_shows_in_diff_and_is_replaced_with_its_object() {
         let (plain, described) = (
             bridge("description: ''").unwrap(),
             bridge("description: none, labels: {a: b}").unwrap(),
@@ -137,7 +137,7 @@ failover: {@}
     }
 
     #[test]
-    fn each_limit_holds_exactly_and_is_named() {
+    fn metadata_limits_are_exact_and_named_in_errors() {
         type Keys = fn(usize) -> String;
         let table: [(Keys, usize); 4] = [
             (|n| format!("description: {}", "x".repeat(n)), Metadata::DESCRIPTION_BYTES_MAX),
@@ -164,7 +164,7 @@ failover: {@}
         }
     }
 
-    /// Any text, with what YAML and terminals give a meaning to more often than by chance.
+    /// Arbitrary text, biased towards characters that are special to YAML and terminals.
     fn text() -> impl Strategy<Value = String> {
         const AWKWARD: &[&str] = &[
             "\"",
@@ -213,7 +213,7 @@ failover: {@}
         })]
 
         #[test]
-        fn any_text_survives_the_site_file_exactly(
+        fn arbitrary_metadata_text_round_trips(
             description in text(),
             mut labels in prop::collection::btree_map(text(), text(), 0..4),
         ) {

@@ -1,8 +1,8 @@
 //! The site file: YAML or JSON text to a topology and back.
 //!
-//! Reading goes in three steps, so that all errors come at once: text to a tree of values with their
-//! places (`node`), tree to objects (`document`), objects to a topology that keeps the limits
-//! ([`Topology::check`]), whose errors are shown where the objects stand.
+//! Parsing has three steps, so that all errors are reported at once: text to a tree of values with source locations
+//! (`node`), tree to objects (`document`), and validation ([`Topology::check`]), whose errors are shown at the objects'
+//! locations.
 //!
 //! Each key is declared with its field in [`crate::topology`], by the macro in `keys`. The formats of
 //! the values are in `values`, `overlay` and `storm`.
@@ -27,15 +27,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use emit::mapping;
 pub use emit::{to_editable, to_yaml};
-pub use error::{OtherPlace, SiteError, SiteErrors};
+pub use error::{OtherLocation, SiteError, SiteErrors};
 pub use keys::KeyInfo;
 pub use reference::reference;
 
 use crate::topology::{Failover, ObjectRef, Topology};
 
-/// Reads a site file. Every error is found at once: unknown keys, values, and the limits of
-/// [`Topology::check`]; only a text that is not YAML at all ends at its first error. `source_name`
-/// stands before line and column in the messages.
+/// Parses and validates a site file. All errors are reported at once: unknown keys, bad values and those of
+/// [`Topology::check`]. Only a YAML syntax error stops parsing. Messages show `source_name` before line and column.
 pub fn parse(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
     let mut site = parse_over(source_name, text, &Topology::default())?;
     if !site.metadata.contains_key(&Failover::reference()) {
@@ -44,14 +43,14 @@ pub fn parse(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
     Ok(site)
 }
 
-/// Reads a document that is to be laid over `base`: its objects may refer to those of `base`, and
-/// the limits are those of both together. Returns the objects of the document alone. What breaks a
-/// limit and stands only in `base` is left to [`Topology::check`] of the merged site.
+/// Parses a document that will be merged over `base`, and returns only the document's objects. They may refer to
+/// objects of `base`, and both are validated together. Errors in objects that are only in `base` are left to
+/// [`Topology::check`] of the merged site.
 pub fn parse_over(source_name: &str, text: &str, base: &Topology) -> Result<Topology, SiteErrors> {
     read(source_name, text, Some(base))
 }
 
-/// Reads the objects of a document without looking at their references or the limits between them.
+/// Parses the objects of a document without checking references or constraints between them.
 pub fn parse_objects(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
     read(source_name, text, None)
 }

@@ -1,4 +1,4 @@
-//! The text as a tree of values, each with its place, before anything is known of their meaning.
+//! Parses YAML into an untyped tree of values with source locations.
 
 mod builder;
 mod syntax;
@@ -11,18 +11,18 @@ use granit_parser::{Parser, Span};
 use self::builder::Builder;
 use super::error::SiteError;
 
-/// Where something stands in the text.
+/// A location in the source text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// Line, from 1.
     pub(super) line: usize,
     /// Column in characters, from 1.
     pub(super) column: usize,
-    /// Octets of the text.
+    /// Byte range in the text.
     pub(super) span: Range<usize>,
 }
 
-impl Place {
+impl Location {
     const START: Self = Self { line: 1, column: 1, span: 0..0 };
 
     fn of(text: &str, span: &Span) -> Self {
@@ -38,26 +38,26 @@ impl Place {
     }
 }
 
-/// A value.
+/// A value with its source location.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
-    pub(super) place: Place,
+    pub(super) location: Location,
     pub(super) value: Value,
 }
 
-/// What a value is. An alias shares the collection of its anchor.
+/// An untyped YAML value. An alias shares the collection of its anchor.
 #[derive(Clone, Debug)]
 pub(super) enum Value {
     Null,
-    /// A text, number or truth value, as it is written (of a quoted one, what it says).
+    /// A string, number or boolean as written, without quotes.
     Scalar(String),
     List(Rc<Vec<Node>>),
-    Map(Rc<Vec<(Place, String, Node)>>),
+    Map(Rc<Vec<(Location, String, Node)>>),
 }
 
 impl Value {
-    /// What it is, for messages.
-    pub(super) fn what(&self) -> &'static str {
+    /// Describes the value's type, for messages.
+    pub(super) fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "nothing",
             Self::Scalar(_) => "a single value",
@@ -67,14 +67,14 @@ impl Value {
     }
 }
 
-/// Reads a text as YAML, of which JSON is a part. Several documents give one mapping with the entries of
-/// all, in which a key may therefore repeat.
+/// Parses YAML, which includes JSON. Several documents are joined into one mapping, in which a key may therefore
+/// repeat.
 pub(super) fn read(text: &str) -> Result<Node, Box<SiteError>> {
     let mut builder = Builder::default();
     let options = granit_parser::options! { emit_comments: false };
     for event in Parser::new_from_str_with_options(text, options) {
         let (event, span) = event.map_err(|error| syntax::explain(text, &error))?;
-        builder.add(event, Place::of(text, &span))?;
+        builder.add(event, Location::of(text, &span))?;
     }
     Ok(join(builder.into_documents()))
 }
@@ -87,10 +87,10 @@ fn join(documents: Vec<Node>) -> Node {
             Value::Map(entries) => {
                 joined.get_or_insert_with(Vec::new).extend(Rc::unwrap_or_clone(entries));
             }
-            // No site: the caller says so.
+            // The document is not a mapping, which the caller reports.
             Value::Scalar(_) | Value::List(_) => return document,
         }
     }
     let value = joined.map_or(Value::Null, |entries| Value::Map(Rc::new(entries)));
-    Node { place: Place::START, value }
+    Node { location: Location::START, value }
 }

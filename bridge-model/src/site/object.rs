@@ -1,32 +1,36 @@
-//! A mapping that is read key by key, so that what nobody asked for is found.
+//! Reads a mapping key by key, and reports unknown keys.
 
 use super::error::SiteError;
-use super::node::{Node, Place, Value};
+use super::node::{Location, Node, Value};
 use super::values::{Errors, Read, is_full, is_word};
 use crate::nearest::nearest;
 use crate::text::Shortened;
 
-/// A mapping while it is read.
+/// A mapping that is being read.
 pub(crate) struct Object<'n, 'e> {
     errors: &'e mut Errors,
-    entries: &'n [(Place, String, Node)],
-    place: &'n Place,
-    what: &'static str,
-    asked: Vec<&'static str>,
+    entries: &'n [(Location, String, Node)],
+    location: &'n Location,
+    noun: &'static str,
+    known_keys: Vec<&'static str>,
     is_readable: bool,
 }
 
 impl<'n, 'e> Object<'n, 'e> {
-    /// Begins to read `node`, a `what`, which has to be a mapping.
-    pub(super) fn open(errors: &'e mut Errors, node: &'n Node, what: &'static str) -> Option<Self> {
+    /// Starts reading `node`, which must be a mapping. Messages call it a `noun`.
+    pub(super) fn open(errors: &'e mut Errors, node: &'n Node, noun: &'static str) -> Option<Self> {
         if is_full(errors) {
             return None;
         }
         let Value::Map(entries) = &node.value else {
             errors.push(SiteError::at(
-                &node.place,
+                &node.location,
                 "value",
-                format!("expected {} with its keys, found {}", one(what), node.value.what()),
+                format!(
+                    "expected {} with its keys, found {}",
+                    with_article(noun),
+                    node.value.type_name()
+                ),
                 "write a mapping: {key: value, ...}, or one `key: value` per line".to_owned(),
             ));
             return None;
@@ -34,9 +38,9 @@ impl<'n, 'e> Object<'n, 'e> {
         Some(Self {
             errors,
             entries,
-            place: &node.place,
-            what,
-            asked: Vec::new(),
+            location: &node.location,
+            noun,
+            known_keys: Vec::new(),
             is_readable: true,
         })
     }
@@ -47,40 +51,40 @@ impl<'n, 'e> Object<'n, 'e> {
         key: &'static str,
         read: impl FnOnce(&mut Errors, &Node) -> Option<T>,
     ) -> Option<T> {
-        self.asked.push(key);
+        self.known_keys.push(key);
         let node = self.node(key)?;
         let value = read(self.errors, node);
         self.is_readable &= value.is_some();
         value
     }
 
-    /// Whether a key says `none`, as differences print a key without a value. Where `read` takes that word for a
-    /// value, such as a name, it is that value.
+    /// Whether a key's value is `none`, which diffs print for an unset key. False if `read` accepts that word as a
+    /// value, such as a name.
     pub(super) fn says_none<T>(&mut self, key: &'static str, read: Read<T>) -> bool {
         let is_none = |node: &Node| is_word(node, "none") && read(&mut Vec::new(), node).is_none();
         let says_none = self.node(key).is_some_and(is_none);
         if says_none {
-            self.asked.push(key);
+            self.known_keys.push(key);
         }
         says_none
     }
 
-    /// The value of a key that has to be there.
+    /// The value of a required key.
     pub(super) fn required<T>(
         &mut self,
         key: &'static str,
         read: impl FnOnce(&mut Errors, &Node) -> Option<T>,
     ) -> Option<T> {
         if self.node(key).is_none() {
-            self.asked.push(key);
-            let message = format!("the {} has no `{key}`", self.what);
+            self.known_keys.push(key);
+            let message = format!("the {} has no `{key}`", self.noun);
             self.refuse_whole("missing_key", message, format!("add `{key}`"));
             return None;
         }
         self.optional(key, read)
     }
 
-    /// Whether every value that was asked for so far could be read.
+    /// Whether every value requested so far could be read.
     pub(super) const fn is_readable(&self) -> bool {
         self.is_readable
     }
@@ -90,39 +94,39 @@ impl<'n, 'e> Object<'n, 'e> {
         self.node(key).is_some()
     }
 
-    /// Notes an error about one key, or about the whole if the key is not there.
+    /// Reports an error at one key, or at the mapping if the key is absent.
     pub(super) fn refuse(&mut self, key: &str, message: &str, help: &str) {
-        let place = self.node(key).map_or(self.place, |node| &node.place);
-        self.errors.push(SiteError::at(place, "value", message.to_owned(), help.to_owned()));
+        let location = self.node(key).map_or(self.location, |node| &node.location);
+        self.errors.push(SiteError::at(location, "value", message.to_owned(), help.to_owned()));
     }
 
-    /// Ends reading: every key that nobody asked for is an error.
+    /// Finishes reading, and reports every key that was not requested as unknown.
     pub(super) fn close(self) {
-        for (place, key, node) in self.entries {
+        for (location, key, node) in self.entries {
             if is_full(self.errors) {
                 return;
             }
-            if self.asked.contains(&key.as_str()) {
+            if self.known_keys.contains(&key.as_str()) {
                 continue;
             }
-            let help = match nearest(key, self.asked.iter().copied()) {
+            let help = match nearest(key, self.known_keys.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
                 // In braces, `allowed: 10,20` is a value and then a key without one.
                 None if matches!(node.value, Value::Null) && key.starts_with(char::is_numeric) => {
                     "between braces a comma ends the value: put quotes around a list such as \"10,20-30\""
                         .to_owned()
                 }
-                None => format!("{} has: {}", one(self.what), self.asked.join(", ")),
+                None => format!("{} has: {}", with_article(self.noun), self.known_keys.join(", ")),
             };
-            let message = format!("{} has no key `{}`", one(self.what), Shortened(key));
-            self.errors.push(SiteError::at(place, "unknown_key", message, help));
+            let message = format!("{} has no key `{}`", with_article(self.noun), Shortened(key));
+            self.errors.push(SiteError::at(location, "unknown_key", message, help));
         }
     }
 
     fn refuse_whole(&mut self, code: &'static str, message: String, help: String) {
-        // The mapping as such has no extent; its first key shows where it begins.
-        let place = self.entries.first().map_or(self.place, |(place, _, _)| place);
-        self.errors.push(SiteError::at(place, code, message, help));
+        // The mapping itself has an empty span, so point at its first key.
+        let location = self.entries.first().map_or(self.location, |(location, _, _)| location);
+        self.errors.push(SiteError::at(location, code, message, help));
     }
 
     fn node(&self, key: &str) -> Option<&'n Node> {
@@ -132,7 +136,7 @@ impl<'n, 'e> Object<'n, 'e> {
 }
 
 /// The noun with its article.
-fn one(what: &str) -> String {
-    let article = if what.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
-    format!("{article} {what}")
+fn with_article(noun: &str) -> String {
+    let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
+    format!("{article} {noun}")
 }

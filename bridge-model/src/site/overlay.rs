@@ -104,7 +104,7 @@ fn prefix(errors: &mut Errors, node: &Node) -> Option<IpNet> {
     })
 }
 
-/// A prefix without bits behind its length: `198.51.100.0/24`.
+/// A prefix without host bits: `198.51.100.0/24`.
 pub(crate) const DESTINATION: Format<IpNet> = Format {
     holds: "a prefix, such as 198.51.100.0/24",
     read: |errors, node| {

@@ -1,19 +1,19 @@
-//! The limits of the overlay: each has an error of its own, which shows the value at fault.
+//! Tests that each overlay constraint has its own error, which points at the value at fault.
 
 use std::time::Duration;
 
-use super::overlay_tests::{WHOLE, accepted, marked, places};
+use super::overlay_tests::{WHOLE, accepted, error_locations, marked};
 use super::*;
 use crate::topology::{BfdTimers, TunnelDscp, TunnelZone};
 
-/// One limit: what breaks it, the text that does with a mark at the place, and the error's code.
+/// A test case: a description, the site text with `§` at the expected error, and the error code.
 type Case<'a> = (&'a str, String, &'a str);
 
 #[track_caller]
 fn check(cases: &[Case<'_>], has_other: bool) {
     for (what, text, code) in cases {
-        let (text, place) = marked(text);
-        assert_eq!(places(&text), [format!("{place} {code}")], "{what}:\n{text}");
+        let (text, location) = marked(text);
+        assert_eq!(error_locations(&text), [format!("{location} {code}")], "{what}:\n{text}");
         let errors = parse("site.yaml", &text).unwrap_err();
         let error = errors.iter().next().unwrap();
         assert!(!error.help.is_empty(), "{what}");
@@ -32,7 +32,7 @@ bridges: [{name: web, vni: 7}, {name: db, vni: 9}]
 "#;
 
 #[test]
-fn any_two_hosts_of_a_zone_have_one_tunnel_and_an_ip_version_for_it() {
+fn zones_may_not_overlap_and_need_a_common_ip_version() {
     let zones = |zones: &str| format!("{HOSTS}tunnelZones: [{zones}]\n");
     let overlap = "{name: y, kind: gre, hosts: [a, b]}, {name: z, kind: vxlan, hosts: §[b, d, a]}";
     let no_v6 = "{name: z, kind: gre, hosts: §[d, a], ipVersion: ipv6}";
@@ -53,7 +53,7 @@ fn any_two_hosts_of_a_zone_have_one_tunnel_and_an_ip_version_for_it() {
 }
 
 #[test]
-fn an_anycast_address_is_nobodys_own_and_evpn_needs_vxlan() {
+fn invalid_anycast_vtep_and_evpn_over_gre_are_refused() {
     let host = |shared| format!("hosts: [{{name: a, vtep: 192.0.2.1, anycastVtep: §{shared}}}]\n");
     let gre = "tunnelZones: [{name: z, kind: gre, controlPlane: §evpn}]\n";
     let cases = [
@@ -66,7 +66,7 @@ fn an_anycast_address_is_nobodys_own_and_evpn_needs_vxlan() {
 }
 
 #[test]
-fn a_flood_group_is_a_multicast_address_of_a_bridge_with_a_vni_and_vteps_in_one_zone() {
+fn flood_group_needs_multicast_address_vni_and_single_zone() {
     let bridge = |keys: &str| format!("bridges: [{{name: web, {keys}}}]\n");
     let cases = [
         ("unicast", bridge("vni: 7, floodGroup: §192.0.2.9"), "not_a_flood_group"),
@@ -86,7 +86,7 @@ fn a_flood_group_is_a_multicast_address_of_a_bridge_with_a_vni_and_vteps_in_one_
 }
 
 #[test]
-fn a_tunnel_has_a_name_and_a_remote_of_its_own_that_a_host_can_talk_to() {
+fn tunnel_needs_unique_name_and_unique_reachable_remote() {
     let tunnels = |tunnels: &str| {
         let zone = "tunnelZones: [{name: z, kind: gre, hosts: [a, b]}]";
         format!("{HOSTS}{zone}\ntunnels: [{tunnels}]\n")
@@ -163,7 +163,7 @@ fn lag(interface: &str) -> String {
 }
 
 #[test]
-fn an_underlay_link_has_its_frames_for_itself() {
+fn underlay_link_cannot_share_its_vlan_with_a_port() {
     let untagged = |others: String| underlay("{interface: §up0, addresses: 192.0.2.1/24}", &others);
     let vlan =
         |others: String| underlay("{interface: up0, vlan: §40, addresses: 192.0.2.1/24}", &others);
@@ -194,7 +194,7 @@ fn an_underlay_link_has_its_frames_for_itself() {
 }
 
 #[test]
-fn an_interface_to_the_kernel_serves_one_link_and_carries_nothing_else() {
+fn kernel_tap_is_exclusive_to_one_underlay_link() {
     let kernel = |others: String| {
         underlay("{interface: up0, addresses: 192.0.2.1/24, kernel: §tap0}", &others)
     };
@@ -216,7 +216,7 @@ fn an_interface_to_the_kernel_serves_one_link_and_carries_nothing_else() {
 }
 
 #[test]
-fn one_card_carries_the_underlay_a_trunk_and_further_vlans_at_once() {
+fn one_nic_can_carry_underlay_links_and_a_trunk() {
     accepted(
         "hosts: [{name: a, vtep: 192.0.2.1, underlay: [{interface: up0, addresses: [192.0.2.1/24]}, \
          {interface: up0, vlan: 40, addresses: [198.51.100.1/24]}]}, \
@@ -227,7 +227,7 @@ fn one_card_carries_the_underlay_a_trunk_and_further_vlans_at_once() {
          # An access port takes what is untagged, and leaves VLANs to the underlay.\n\
          accessPorts: [{name: p, bridge: web, host: b, interface: up0}]",
     );
-    // A trunk with service tags leaves what is untagged.
+    // An S-tag trunk leaves untagged frames to the underlay.
     accepted(
         "hosts: [{name: a, underlay: [{interface: up0, addresses: [192.0.2.1/24]}]}]\n\
          gatewayBridges: [{name: gw}]\n\
@@ -236,7 +236,7 @@ fn one_card_carries_the_underlay_a_trunk_and_further_vlans_at_once() {
 }
 
 #[test]
-fn an_address_is_that_of_one_machine() {
+fn duplicate_underlay_addresses_are_refused() {
     let hosts = |hosts: &str| format!("hosts: [{hosts}]\n");
     let on_link = "underlay: [{interface: up0, addresses: 192.0.2.1/24}]";
     let here = "underlay: [{interface: up0, addresses: §192.0.2.1/25}]";
@@ -264,7 +264,7 @@ fn an_address_is_that_of_one_machine() {
 }
 
 #[test]
-fn an_address_that_is_not_that_of_a_machine_is_refused() {
+fn non_host_link_addresses_are_refused() {
     let link =
         |address: &str| underlay(&format!("{{interface: up0, addresses: §\"{address}\"}}"), "");
     for bad in [
@@ -305,7 +305,7 @@ fn an_address_that_is_not_that_of_a_machine_is_refused() {
 }
 
 #[test]
-fn every_next_hop_can_be_reached() {
+fn invalid_routes_and_next_hops_are_refused() {
     let routes = |routes: &str| {
         format!(
             "hosts: [{{name: a, vtep: 203.0.113.1, \
@@ -369,7 +369,7 @@ fn dc(site: &mut Topology) -> &mut TunnelZone {
 }
 
 #[test]
-fn a_program_is_refused_what_a_site_file_cannot_say() {
+fn check_refuses_out_of_range_values_that_bypass_the_parser() {
     let site = accepted(WHOLE);
     let errors = |change: fn(&mut Topology)| {
         let mut site = site.clone();

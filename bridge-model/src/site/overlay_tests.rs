@@ -1,4 +1,4 @@
-//! What a site file may say of the overlay, and what is said about one that is wrong.
+//! Tests for parsing the overlay keys of a site file, and for their error messages.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub(super) fn accepted(text: &str) -> Topology {
 }
 
 /// The errors of `text`, each as `line:column code`.
-pub(super) fn places(text: &str) -> Vec<String> {
+pub(super) fn error_locations(text: &str) -> Vec<String> {
     let errors = parse("site.yaml", text).map_err(|errors| {
         errors.iter().map(|e| format!("{}:{} {}", e.line, e.column, e.code)).collect()
     });
@@ -88,7 +88,7 @@ fn every_key_of_the_overlay_is_read_and_survives_a_round_trip() {
 }
 
 #[test]
-fn what_is_left_out_has_the_documented_default_and_is_not_written() {
+fn omitted_overlay_keys_get_defaults_and_are_not_exported() {
     let text = "hosts: [{name: a, vtep: 192.0.2.1}]\nbridges: [{name: b, vni: 1}]\n\
         tunnelZones: [{name: z, kind: vxlan, hosts: [a]}]\n\
         tunnels: [{name: t, zone: z, remote: 192.0.2.9}]\n";
@@ -107,16 +107,16 @@ fn what_is_left_out_has_the_documented_default_and_is_not_written() {
     for key in ["underlay", "routes", "ipVersion", "udp", "dscp", "bfd", "Suppression", "mss"] {
         assert!(!yaml.contains(key), "{key} in {yaml}");
     }
-    // The same, said.
-    let said = accepted(&text.replace(
+    // Spelling out the defaults gives the same site.
+    let explicit = accepted(&text.replace(
         "hosts: [a]}",
         "hosts: [a], ipVersion: auto, udpChecksum: auto, udpPort: 4789, dscp: 0, ecn: false, ttl: 64, fragmentation: auto, bfd: {interval: 100ms, multiplier: 3}}",
     ));
-    assert_eq!(said, site);
+    assert_eq!(explicit, site);
 }
 
 #[test]
-fn off_is_off_whatever_the_writer_of_the_yaml_makes_of_it() {
+fn bfd_off_accepts_quoted_and_boolean_spellings() {
     let zone = |bfd: &str| {
         accepted(&format!("tunnelZones: [{{name: z, kind: gre, bfd: {bfd}}}]")).tunnel_zones["z"]
             .bfd
@@ -128,7 +128,7 @@ fn off_is_off_whatever_the_writer_of_the_yaml_makes_of_it() {
     assert_eq!(zone("{interval: 1m}").unwrap().interval, BfdTimers::MAX_INTERVAL);
 }
 
-/// `text` without its mark `§`, and the place that it marks.
+/// Removes the marker `§` from `text`, and returns the text and the marker's `line:column`.
 pub(super) fn marked(text: &str) -> (String, String) {
     let (before, after) = text.split_once('§').unwrap_or_else(|| panic!("no mark in {text}"));
     let line = before.lines().count();
@@ -137,7 +137,7 @@ pub(super) fn marked(text: &str) -> (String, String) {
 }
 
 #[test]
-fn bad_values_are_named_where_they_stand() {
+fn bad_overlay_values_are_reported_at_their_location() {
     let host = |rest: &str| format!("hosts: [{{name: a, {rest}}}]");
     let zone = |rest: &str| format!("tunnelZones: [{{name: z, kind: vxlan, {rest}}}]");
     let table = [
@@ -187,13 +187,13 @@ fn bad_values_are_named_where_they_stand() {
         ("tunnelZones: [{§name: z}]".to_owned(), "missing_key"),
     ];
     for (text, code) in table {
-        let (text, place) = marked(&text);
-        assert_eq!(places(&text), [format!("{place} {code}")], "{text}");
+        let (text, location) = marked(&text);
+        assert_eq!(error_locations(&text), [format!("{location} {code}")], "{text}");
     }
 }
 
 #[test]
-fn the_edges_of_every_range_are_accepted() {
+fn zone_settings_accept_boundary_values() {
     accepted(
         "tunnelZones: [{name: y, kind: vxlan, udpPort: 1, dscp: 63, bfd: {interval: 10ms, multiplier: 1}}, \
          {name: z, kind: vxlan, udpPort: 65535, dscp: 0, bfd: {interval: 60s, multiplier: 255}}]",
@@ -201,7 +201,7 @@ fn the_edges_of_every_range_are_accepted() {
 }
 
 #[test]
-fn a_value_that_cannot_be_read_raises_no_errors_about_what_depends_on_it() {
+fn unreadable_value_causes_no_follow_on_errors() {
     // The route is right if the link is; the tunnel is right if the zone is.
     let text = "\
 hosts:
@@ -209,11 +209,11 @@ hosts:
 tunnelZones: [{name: z, kind: vxlan, hosts: [a], dscp: 99}]
 tunnels: [{name: t, zone: z, remote: 192.0.2.9}]
 ";
-    assert_eq!(places(text), ["2:19 value", "2:68 value", "3:56 value"]);
+    assert_eq!(error_locations(text), ["2:19 value", "2:68 value", "3:56 value"]);
 }
 
 #[test]
-fn a_difference_shows_the_underlay_old_and_new() {
+fn diff_shows_old_and_new_underlay_values() {
     let old =
         accepted("hosts: [{name: a}]\ntunnelZones: [{name: z, kind: gre}]\nbridges: [{name: web}]");
     let new = accepted(

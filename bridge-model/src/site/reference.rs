@@ -79,7 +79,7 @@ mod tests {
     use crate::site::storm::{STORM_DEFAULT, trunk_storm_keys};
 
     #[test]
-    fn the_reader_knows_every_key_of_the_reference() {
+    fn parser_accepts_every_documented_key() {
         fn without_values(keys: &[KeyInfo]) -> String {
             let entry = |key: &KeyInfo| match key.holds {
                 _ if key.keys.is_empty() => format!("{}: null", key.name),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_of_storm_control_is_that_of_its_rates() {
+    fn documented_storm_control_default_matches_rates() {
         for key in trunk_storm_keys().into_iter().take(3) {
             let entry = format!("{}: {}", key.name, key.default.unwrap());
             assert!(STORM_DEFAULT.split(['{', ',', '}']).any(|it| it.trim() == entry), "{entry}");

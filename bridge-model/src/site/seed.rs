@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_in_any_order_and_spelling_and_are_exported() {
+    fn static_mac_addresses_are_normalised_and_round_trip() {
         let read = site("addresses: ['2001:DB8::1', 10.0.0.1, 10.0.0.1], router: yes").unwrap();
 
         let addresses = ["10.0.0.1", "2001:db8::1"].map(|text| text.parse().unwrap()).into();
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_answered_for_is_refused() {
+    fn invalid_static_mac_addresses_are_refused() {
         let many = |count: usize| {
             let all: Vec<_> = (1..=count).map(|last| format!("'fd00::{last:x}'")).collect();
             format!("addresses: [{}]", all.join(", "))

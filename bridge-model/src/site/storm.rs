@@ -16,7 +16,7 @@ pub(crate) const STORM_DEFAULT: &str =
 
 type Slot = fn(&mut StormLimits) -> &mut Option<StormRate>;
 
-/// Key, field and meaning. Their defaults depend on where they stand, so `site_keys!` does not fit.
+/// The key, field and description of each rate. Their defaults depend on context, so `site_keys!` cannot declare them.
 const RATES: [(&str, Slot, &str); 3] = [
     ("broadcast", |it| &mut it.broadcast, "Limit on frames to ff:ff:ff:ff:ff:ff."),
     ("multicast", |it| &mut it.multicast, "Limit on frames to other group addresses."),
@@ -73,7 +73,7 @@ pub(crate) fn trunk_storm_keys() -> Vec<KeyInfo> {
     rates.into_iter().chain([per_vlan]).collect()
 }
 
-/// A mapping, or the word for no limit at all.
+/// Reads a mapping, or a keyword that means no limit.
 fn mapping<T>(
     errors: &mut Errors,
     node: &Node,
@@ -95,7 +95,7 @@ fn is_unlimited(node: &Node) -> bool {
     [UNLIMITED, "off", "false", "disabled"].iter().any(|keyword| is_word(node, keyword))
 }
 
-/// A rate that is left out stays as it is in `limits`.
+/// Reads the rates. An omitted rate keeps its value from `limits`.
 fn read_limits(object: &mut Object<'_, '_>, mut limits: StormLimits) -> StormLimits {
     for (key, slot, _) in RATES {
         let rate = object.optional(key, |errors, node| {

@@ -1,4 +1,4 @@
-//! The object that a reference to a missing one probably means.
+//! Suggests the intended object for a reference to a missing one.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ impl<'s> Suggestions<'s> {
         Self { site, comparisons: 0, found: BTreeMap::new() }
     }
 
-    /// The nearest name that could stand in the place of `missing`.
+    /// The existing name that is closest to `missing`.
     pub(super) fn get(&mut self, missing: &'s ObjectRef) -> Option<&'s str> {
         if !self.found.contains_key(missing) && self.comparisons < COMPARISONS_MAX {
             let names = names(self.site, missing.kind);
@@ -65,7 +65,7 @@ tunnelZones: [{name: north, kind: gre}]
 ";
 
     #[test]
-    fn a_misspelt_reference_is_answered_with_the_nearest_name_of_its_kind() {
+    fn misspelt_reference_suggests_nearest_name_of_its_kind() {
         let site = parse("site", SITE).unwrap();
         for (document, start) in [
             (
@@ -88,7 +88,7 @@ tunnelZones: [{name: north, kind: gre}]
     }
 
     #[test]
-    fn of_thousands_of_misspelt_references_the_first_in_the_file_get_a_suggestion() {
+    fn suggestions_are_limited_to_first_misspelt_references() {
         const BRIDGES: usize = 4000;
         let (mut bridges, mut ports) = ("bridges:\n".to_owned(), "accessPorts:\n".to_owned());
         for index in (0..BRIDGES).rev() {

@@ -1,4 +1,4 @@
-//! What a site file may say, and what is said about one that is wrong.
+//! Tests for parsing site files, and for their error messages.
 
 mod limits;
 mod spellings;
@@ -57,7 +57,7 @@ tunnels:
 "#;
 
 /// The errors of `text`, each as `line:column code`.
-fn places(text: &str) -> Vec<String> {
+fn error_locations(text: &str) -> Vec<String> {
     match parse("site.yaml", text) {
         Ok(_) => Vec::new(),
         Err(errors) => {
@@ -93,7 +93,7 @@ fn json_is_read_as_yaml() {
 }
 
 #[test]
-fn an_empty_site_is_a_site() {
+fn empty_document_parses_as_empty_site() {
     for text in ["", "{}", "# nothing yet\n", "bridges:\n", "bridges: []\n"] {
         assert_eq!(accepted(text), Topology::default(), "{text:?}");
     }
@@ -101,7 +101,7 @@ fn an_empty_site_is_a_site() {
 }
 
 #[test]
-fn names_that_look_like_something_else_stay_names() {
+fn names_resembling_numbers_or_booleans_stay_strings() {
     let topology = accepted("bridges: [{name: 0010}, {name: true}, {name: \"null\"}, {name: 1e3}]");
     let names: Vec<&str> = topology.bridges.keys().map(crate::types::Name::as_str).collect();
     assert_eq!(names, ["0010", "1e3", "null", "true"]);
@@ -130,11 +130,11 @@ vlanLinks:
         "7:28 value",
         "8:19 missing_reference",
     ];
-    assert_eq!(places(text), expected);
+    assert_eq!(error_locations(text), expected);
 }
 
 #[test]
-fn a_misspelt_key_is_answered_with_the_nearest_at_every_level() {
+fn misspelt_key_gets_suggestion_at_every_level() {
     for (text, meant) in [("birdges: []", "bridges"), ("bridges: [{nmae: web}]", "name")] {
         let errors = parse("site", text).unwrap_err().to_string();
         assert!(errors.contains(&format!("did you mean `{meant}`?")), "{errors}");
@@ -142,7 +142,7 @@ fn a_misspelt_key_is_answered_with_the_nearest_at_every_level() {
 }
 
 #[test]
-fn an_aggregation_that_would_never_use_a_link_is_refused() {
+fn lag_with_fewer_members_than_min_links_is_refused() {
     let site = |links: u8| {
         format!(
             "hosts: [{{name: a}}]\nlags: [{{name: l, minLinks: {links}, members: [{{host: a, interface: e}}]}}]\n"
@@ -156,7 +156,7 @@ fn an_aggregation_that_would_never_use_a_link_is_refused() {
 }
 
 #[test]
-fn a_lag_that_hosts_share_cannot_do_without_lacp() {
+fn mlag_requires_lacp() {
     for (option, key) in [("lacp: static", "lacp"), ("fallback: true", "fallback")] {
         let site = |second: &str| {
             let members = format!("[{{host: a, interface: e}}, {{host: {second}, interface: f}}]");
@@ -173,7 +173,7 @@ fn a_lag_that_hosts_share_cannot_do_without_lacp() {
 }
 
 #[test]
-fn each_limit_names_the_place_and_the_other_object() {
+fn constraint_errors_give_location_and_conflicting_object() {
     let site = |more: &str| {
         format!(
             "hosts: [{{name: a, vtep: 192.0.2.1}}, {{name: b}}]\n\
@@ -229,11 +229,11 @@ fn each_limit_names_the_place_and_the_other_object() {
         "1:134 no_policy_address",
         "2:45 vni_taken",
     ];
-    assert_eq!(places(gateways), expected);
+    assert_eq!(error_locations(gateways), expected);
 }
 
 #[test]
-fn an_error_shows_file_line_caret_other_place_and_remedy() {
+fn error_shows_file_line_caret_other_object_and_help() {
     let text = "\
 gatewayBridges: [{name: gw}]
 bridges: [{name: web}, {name: db}]
@@ -254,7 +254,7 @@ site.yaml:5:4: vlanLinks/gw/100: this VLAN is already linked to bridges/web; a s
 }
 
 #[test]
-fn bad_values_are_named() {
+fn bad_values_are_reported_at_their_location() {
     let table = [
         ("bridges: [{name: -x}]", "1:18 value"),
         ("bridges: [{name: [a]}]", "1:18 value"),
@@ -296,12 +296,12 @@ fn bad_values_are_named() {
         ("hosts: []\n---\n- a\n", "3:1 value"),
     ];
     for (text, expected) in table {
-        assert_eq!(places(text), [expected], "{text}");
+        assert_eq!(error_locations(text), [expected], "{text}");
     }
 }
 
 #[test]
-fn a_site_of_4094_vlans_is_within_the_limits_of_the_reader() {
+fn site_with_4094_vlans_fits_parser_limits() {
     use std::fmt::Write as _;
     let mut text = "hosts: [{name: a}]\ngatewayBridges: [{name: gw}]\n\
         trunks: [{name: t, gatewayBridge: gw, host: a, interface: e}]\n"
@@ -318,7 +318,7 @@ fn a_site_of_4094_vlans_is_within_the_limits_of_the_reader() {
 }
 
 #[test]
-fn a_document_laid_over_a_site_may_refer_to_it_and_has_to_fit_it() {
+fn partial_document_is_validated_against_base_site() {
     let base = accepted("bridges: [{name: web}]\ngatewayBridges: [{name: gw}]");
     let over = |text: &str| parse_over("part.yaml", text, &base);
     let link = "vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web}]";

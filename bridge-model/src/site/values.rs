@@ -1,4 +1,4 @@
-//! The formats of values: how each is read and written.
+//! Readers and writers for the value types of the site file.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,28 +22,28 @@ use crate::topology::{
 };
 use crate::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 
-/// A value is split at no more commas than this; the rest then fails as one item.
+/// Maximum number of items in a comma-separated value. The remainder fails as one item.
 const COMMA_ITEMS_MAX: usize = 65_536;
 
 /// Errors found so far. Reading goes on after an error, with the value left out.
 pub(super) type Errors = Vec<SiteError>;
 
-/// Whether so much is wrong that reading on would only cost time and memory.
+/// Whether the error limit is reached, so parsing should stop.
 pub(super) fn is_full(errors: &[SiteError]) -> bool {
     errors.len() >= COLLECTED_MAX
 }
 
-/// Reads a value, or notes why it cannot be read.
+/// Reads a value, or records an error.
 pub(super) type Read<T> = fn(&mut Errors, &Node) -> Option<T>;
 
-/// Notes that the value of `node` cannot be read.
+/// Records an error for the value of `node`, and returns `None`.
 pub(super) fn refuse<T>(
     errors: &mut Errors,
     node: &Node,
     message: impl fmt::Display,
     help: &str,
 ) -> Option<T> {
-    errors.push(SiteError::at(&node.place, "value", message.to_string(), help.to_owned()));
+    errors.push(SiteError::at(&node.location, "value", message.to_string(), help.to_owned()));
     None
 }
 
@@ -51,13 +51,13 @@ pub(super) fn scalar<'n>(errors: &mut Errors, node: &'n Node, expected: &str) ->
     match &node.value {
         Value::Scalar(text) => Some(text),
         other => {
-            let message = format!("expected {expected}, found {}", other.what());
+            let message = format!("expected {expected}, found {}", other.type_name());
             refuse(errors, node, message, &format!("write {expected}"))
         }
     }
 }
 
-/// A value whose type knows how to read it and whose error says what is expected.
+/// Reads a value through `FromStr`, using its error as the message.
 fn parsed<T: FromStr<Err: fmt::Display>>(
     errors: &mut Errors,
     node: &Node,
@@ -70,7 +70,7 @@ fn parsed<T: FromStr<Err: fmt::Display>>(
     }
 }
 
-/// Notes that `text`, the value of `node`, is not what was expected.
+/// Records that `text`, the value of `node`, is not what was expected.
 pub(super) fn mismatch<T>(
     errors: &mut Errors,
     node: &Node,
@@ -277,7 +277,7 @@ pub(crate) const AGEING: Format<Ageing> = Format {
     write: |it| write_interval(&it.get()),
 };
 
-/// A protocol timer in whole milliseconds: `100ms`, `1.5s`. It needs its unit.
+/// Reads a protocol timer in whole milliseconds: `100ms`, `1.5s`. The unit is required.
 pub(super) fn interval(errors: &mut Errors, node: &Node) -> Option<Duration> {
     let help = "write whole milliseconds or seconds with their unit: 100ms, 1s";
     let interval = duration(errors, node, BareNumber::Refused, help)?;
@@ -303,7 +303,7 @@ fn duration(errors: &mut Errors, node: &Node, bare: BareNumber, help: &str) -> O
 /// A list whose items are read one by one.
 pub(super) fn list<T>(errors: &mut Errors, node: &Node, read: Read<T>) -> Option<Vec<T>> {
     let Value::List(items) = &node.value else {
-        let message = format!("expected a list, found {}", node.value.what());
+        let message = format!("expected a list, found {}", node.value.type_name());
         return refuse(
             errors,
             node,
@@ -330,13 +330,13 @@ pub(super) fn each<T>(errors: &mut Errors, items: &[Node], read: Read<T>) -> Opt
     (values.len() == items.len()).then_some(values)
 }
 
-/// The items of a list, of one value, or of values between commas as tables print them.
+/// The items of a list, a single value, or comma-separated values as tables print them.
 pub(super) fn items(node: &Node) -> Cow<'_, [Node]> {
     match &node.value {
         Value::List(items) => Cow::Borrowed(items),
         Value::Scalar(text) if text.contains(',') => {
             let item = |part: &str| Node {
-                place: node.place.clone(),
+                location: node.location.clone(),
                 value: Value::Scalar(part.trim().to_owned()),
             };
             text.splitn(COMMA_ITEMS_MAX, ',').map(item).collect()

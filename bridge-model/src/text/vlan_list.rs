@@ -1,4 +1,4 @@
-//! VLAN lists as switches print them.
+//! Parses VLAN lists in the forms that switches print.
 
 use std::str::FromStr;
 
@@ -11,17 +11,17 @@ use crate::types::VlanId;
 pub enum AllowedVlans {
     /// `all` or `linked`: every VLAN that has a link, as `all` on a switch is every VLAN that exists.
     Linked,
-    /// These; `none` is the empty set.
+    /// Only the listed VLANs. `none` is the empty set.
     Only(VlanSet),
 }
 
 /// The text is not a VLAN list.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidVlanList {
-    /// It is blank, which could mean all or none.
+    /// The list is blank, which could mean all or none.
     #[error("the VLAN list is blank: write `all` or `none`")]
     Blank,
-    /// One of its items is wrong.
+    /// An item of the list is invalid.
     #[error("{} is not a VLAN id from 1 to 4094, or an ascending range of them", Quoted(.0))]
     Item(String),
 }
@@ -46,7 +46,7 @@ impl FromStr for AllowedVlans {
     }
 }
 
-/// Adds what stands between two commas.
+/// Adds the VIDs and ranges of one comma-separated item.
 fn add_item(set: &mut VlanSet, item: &str) -> Option<()> {
     let spaced = item.to_ascii_lowercase().replace(['-', '–'], " to ").replace("..", " to ");
     let vid = |word: &str| VlanId::new(parse_number(word)?.try_into().ok()?).ok();
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_every_vendor_give_the_same_set() {
+    fn vendor_vlan_list_syntaxes_parse_to_same_set() {
         for text in [
             "10,20-30",
             "10, 20 - 30,",
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_exact_at_the_edges_of_words() {
+    fn vlan_ranges_are_exact_at_bitmap_word_boundaries() {
         let edges = [1, 62, 63, 64, 65, 127, 128, 4093, 4094];
         for (first, last) in edges.iter().flat_map(|first| edges.map(|last| (*first, last))) {
             if first < last {
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wrong_item_is_named() {
+    fn invalid_vlan_list_item_is_named_in_error() {
         for item in ["0", "4095", "30-20", "20-", "-20", "1-2-3", "10.20", "all", "add 10"] {
             let error = InvalidVlanList::Item(item.to_owned());
             assert_eq!(format!("5, {item},6").parse::<AllowedVlans>(), Err(error));

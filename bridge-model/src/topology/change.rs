@@ -1,4 +1,4 @@
-//! How two descriptions of a site differ, and how one is laid over another.
+//! Diffs and merges of two topologies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,36 +6,32 @@ use std::fmt;
 use super::{ObjectRef, Topology, Value};
 use crate::site::keys::Field;
 
-/// What happens to objects that the newer description does not mention.
+/// The treatment of objects that the newer topology omits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Prune {
-    /// They stay.
+    /// Keep omitted objects.
     #[default]
     Keep,
-    /// They go.
+    /// Remove omitted objects.
     Remove,
 }
 
-/// What happened to an object.
+/// The kind of change to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is new.
     Added,
-    /// It has other properties.
     Changed,
-    /// It is gone.
     Removed,
 }
 
-/// One object that differs between two descriptions.
+/// One object that differs between two topologies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// What happened.
     pub kind: Change,
     /// The object, such as `vlanLinks/gw/100`.
     pub object: ObjectRef,
-    /// The properties that differ: key in the site file, old and new text. Of an object that is new
-    /// or gone, those that are not at their default; the missing side is empty.
+    /// The differing properties, as (site-file key, old text, new text). For an added or removed object, its
+    /// non-default properties, with the missing side empty.
     pub fields: Vec<(String, String, String)>,
 }
 
@@ -61,7 +57,7 @@ impl fmt::Display for Difference {
 
 fn text(field: &Field) -> String {
     match &field.value {
-        // No list allows every linked VLAN; `none` would say the opposite.
+        // An absent list allows every linked VLAN, so `none` would say the opposite.
         Value::Absent if field.key == "allowed" => "linked".to_owned(),
         Value::Absent => "none".to_owned(),
         Value::Text(text) => text.clone(),
@@ -78,11 +74,11 @@ fn properties(fields: &[Field]) -> impl Iterator<Item = (String, String)> + '_ {
 }
 
 impl Topology {
-    /// What changes when `newer` replaces this description, in the order of [`super::Kind::ALL`].
+    /// The differences between this topology and `newer`, in the order of [`super::Kind::ALL`].
     pub fn diff(&self, newer: &Self) -> Vec<Difference> {
-        let mut old: BTreeMap<_, _> = self.described_unlike(newer).collect();
+        let mut old: BTreeMap<_, _> = self.described_differences(newer).collect();
         let mut differences = Vec::new();
-        for (object, fields) in newer.described_unlike(self) {
+        for (object, fields) in newer.described_differences(self) {
             match old.remove(&object) {
                 None => {
                     let fields = properties(&fields).map(|(key, new)| (key, String::new(), new));
@@ -114,8 +110,8 @@ impl Topology {
         differences
     }
 
-    /// This description with `newer` laid over it: objects of `newer` replace those of the same
-    /// identity; the others stay or go as `prune` says.
+    /// Merges `newer` over this topology. Its objects replace those with the same ID, and `prune` decides whether the
+    /// others stay.
     #[must_use]
     pub fn merge(&self, newer: &Self, prune: Prune) -> Self {
         if prune == Prune::Remove {

@@ -1,4 +1,4 @@
-//! The limits of forwarding rules section 1, checked where the state is committed.
+//! Validates the constraints of forwarding rules section 1 when a change is committed.
 //!
 //! The replicated state machine applies these rules to stored entries, so they are frozen. A new rule
 //! belongs in a check before the proposal: see docs/adr/0036-log-versions.md.
@@ -28,16 +28,16 @@ impl Errors {
     }
 }
 
-/// The object `id` of `kind`.
-pub(super) fn the(kind: Kind, id: impl fmt::Display) -> ObjectRef {
+/// A reference to the object `id` of `kind`.
+pub(super) fn ref_to(kind: Kind, id: impl fmt::Display) -> ObjectRef {
     ObjectRef::new(kind, id)
 }
 
 impl Topology {
-    /// The most errors that [`Topology::check`] returns, which bounds its memory.
+    /// Maximum number of errors that [`Topology::check`] returns, which bounds its memory.
     pub const ERRORS_MAX: usize = 100_000;
 
-    /// Whether every limit is kept; otherwise all errors, in the order of the site file.
+    /// Checks every constraint. Returns all errors, in the order of the site file.
     pub fn check(&self) -> Result<(), Vec<TopologyError>> {
         let mut errors = Errors::default();
         self.check_addresses(&mut errors);
@@ -58,7 +58,7 @@ impl Topology {
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
-    /// The objects that name `object`: it cannot be removed while there are any.
+    /// The objects that refer to `object`, and so prevent its removal.
     pub fn referrers(&self, object: &ObjectRef) -> Vec<ObjectRef> {
         let mut referrers = Vec::new();
         self.visit_references(|referrer, _, target| {
@@ -70,18 +70,18 @@ impl Topology {
         referrers
     }
 
-    /// Every reference: who refers, by which key, to what.
+    /// Visits every reference as (referrer, key, target).
     fn visit_references(&self, mut visit: impl FnMut(ObjectRef, &'static str, ObjectRef)) {
         let mut add = |from: ObjectRef, field, kind, target: &Name| {
-            visit(from, field, the(kind, target));
+            visit(from, field, ref_to(kind, target));
         };
         for lag in self.lags.values() {
             for member in &lag.members {
-                add(the(Kind::Lag, &lag.name), "members", Kind::Host, &member.host);
+                add(ref_to(Kind::Lag, &lag.name), "members", Kind::Host, &member.host);
             }
         }
         for trunk in self.trunks.values() {
-            let from = || the(Kind::Trunk, &trunk.name);
+            let from = || ref_to(Kind::Trunk, &trunk.name);
             add(from(), "gatewayBridge", Kind::GatewayBridge, &trunk.gateway_bridge);
             match &trunk.attachment {
                 Some(Attachment::Interface(b)) => add(from(), "host", Kind::Host, &b.host),
@@ -90,19 +90,19 @@ impl Topology {
             }
         }
         for (key, link) in &self.vlan_links {
-            let from = || the(Kind::VlanLink, key);
+            let from = || ref_to(Kind::VlanLink, key);
             add(from(), "gatewayBridge", Kind::GatewayBridge, &key.gateway_bridge);
             add(from(), "bridge", Kind::Bridge, &link.bridge);
         }
         for port in self.access_ports.values() {
-            let from = || the(Kind::AccessPort, &port.name);
+            let from = || ref_to(Kind::AccessPort, &port.name);
             add(from(), "bridge", Kind::Bridge, &port.bridge);
             if let Some(binding) = &port.binding {
                 add(from(), "host", Kind::Host, &binding.host);
             }
         }
         for (key, entry) in &self.static_macs {
-            let from = || the(Kind::StaticMac, key);
+            let from = || ref_to(Kind::StaticMac, key);
             add(from(), "bridge", Kind::Bridge, &key.bridge);
             let kind = if self.trunks.contains_key(&entry.port) {
                 Kind::Trunk
@@ -115,11 +115,11 @@ impl Topology {
         }
         for zone in self.tunnel_zones.values() {
             for host in &zone.hosts {
-                add(the(Kind::TunnelZone, &zone.name), "hosts", Kind::Host, host);
+                add(ref_to(Kind::TunnelZone, &zone.name), "hosts", Kind::Host, host);
             }
         }
         for tunnel in self.tunnels.values() {
-            let from = || the(Kind::Tunnel, &tunnel.name);
+            let from = || ref_to(Kind::Tunnel, &tunnel.name);
             add(from(), "zone", Kind::TunnelZone, &tunnel.zone);
             for bridge in &tunnel.bridges {
                 add(from(), "bridges", Kind::Bridge, bridge);
@@ -155,7 +155,7 @@ impl Topology {
         let mut holders = BTreeMap::new();
         for bridge in self.bridges.values() {
             let Some(vni) = bridge.vni else { continue };
-            let object = the(Kind::Bridge, &bridge.name);
+            let object = ref_to(Kind::Bridge, &bridge.name);
             if let Some(other) = holders.get(&vni).cloned() {
                 errors.push(TopologyError::VniTaken { object, vni, other });
             } else {
@@ -166,7 +166,7 @@ impl Topology {
 
     fn check_gateway_bridges(&self, errors: &mut Errors) {
         for gateway in self.gateway_bridges.values() {
-            let object = || the(Kind::GatewayBridge, &gateway.name);
+            let object = || ref_to(Kind::GatewayBridge, &gateway.name);
             let transparent = gateway.mode == RedundancyMode::StpTransparent;
             if gateway.transit && !transparent {
                 errors.push(TopologyError::TransitNeedsMode { object: object() });
@@ -184,7 +184,7 @@ impl Topology {
         }
     }
 
-    /// One port per interface and role; a lag member carries nothing else.
+    /// Checks that an interface has at most one trunk and one access port, and that a LAG member carries nothing else.
     fn check_bindings(&self, errors: &mut Errors) {
         let mut tagged: BTreeMap<&Binding, ObjectRef> = BTreeMap::new();
         let mut untagged: BTreeMap<&Binding, ObjectRef> = BTreeMap::new();
@@ -196,7 +196,7 @@ impl Topology {
         };
         for lag in self.lags.values() {
             for binding in &lag.members {
-                let object = the(Kind::Lag, &lag.name);
+                let object = ref_to(Kind::Lag, &lag.name);
                 if let Some(other) = tagged.get(binding) {
                     errors.push(taken(object, binding, other));
                 } else {
@@ -206,7 +206,7 @@ impl Topology {
             }
         }
         for trunk in self.trunks.values() {
-            let object = the(Kind::Trunk, &trunk.name);
+            let object = ref_to(Kind::Trunk, &trunk.name);
             match &trunk.attachment {
                 Some(Attachment::Interface(binding)) => {
                     if let Some(other) = tagged.get(binding) {
@@ -217,7 +217,7 @@ impl Topology {
                 }
                 Some(Attachment::Lag(lag)) => {
                     if let Some(other) = lags.get(lag).cloned() {
-                        let lag = the(Kind::Lag, lag);
+                        let lag = ref_to(Kind::Lag, lag);
                         errors.push(TopologyError::LagTaken { object, lag, other });
                     } else {
                         lags.insert(lag, object);
@@ -226,7 +226,7 @@ impl Topology {
                 None => {}
             }
         }
-        // Of several trunks on one interface, the first stays in the map.
+        // Reversed, so that the first of several trunks on one interface stays in the map.
         let trunks: BTreeMap<&Binding, &TrunkPort> = self
             .trunks
             .values()
@@ -235,20 +235,25 @@ impl Topology {
             .collect();
         for port in self.access_ports.values() {
             let Some(binding) = &port.binding else { continue };
-            let object = the(Kind::AccessPort, &port.name);
+            let object = ref_to(Kind::AccessPort, &port.name);
             if let Some(other) = untagged.get(binding) {
                 errors.push(taken(object, binding, other));
                 continue;
             }
             untagged.insert(binding, object.clone());
             let trunk = trunks.get(binding);
-            errors.extend(trunk.and_then(|trunk| self.beside_trunk(port, trunk)));
+            errors.extend(trunk.and_then(|trunk| self.shared_interface_error(port, trunk)));
         }
     }
 
-    /// Why an access port cannot share the interface of a trunk, if it cannot.
-    fn beside_trunk(&self, port: &AccessPort, trunk: &TrunkPort) -> Option<TopologyError> {
-        let (object, other) = (the(Kind::AccessPort, &port.name), the(Kind::Trunk, &trunk.name));
+    /// The error, if any, from an access port sharing a trunk's interface.
+    fn shared_interface_error(
+        &self,
+        port: &AccessPort,
+        trunk: &TrunkPort,
+    ) -> Option<TopologyError> {
+        let (object, other) =
+            (ref_to(Kind::AccessPort, &port.name), ref_to(Kind::Trunk, &trunk.name));
         let binding = trunk.binding()?.clone();
         if let Some(vid) = trunk.native {
             return Some(TopologyError::UntaggedTaken { object, binding, vid, other });
@@ -259,7 +264,7 @@ impl Topology {
 
     fn check_trunks(&self, errors: &mut Errors) {
         for trunk in self.trunks.values() {
-            let object = || the(Kind::Trunk, &trunk.name);
+            let object = || ref_to(Kind::Trunk, &trunk.name);
             if let (Some(vid), Some(allowed)) = (trunk.native, &trunk.allowed)
                 && !allowed.contains(vid)
             {
@@ -269,18 +274,18 @@ impl Topology {
             if gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag)
                 && trunk.binding().is_some()
             {
-                let gateway = the(Kind::GatewayBridge, &trunk.gateway_bridge);
+                let gateway = ref_to(Kind::GatewayBridge, &trunk.gateway_bridge);
                 errors.push(TopologyError::MlagNeedsLag { object: object(), gateway });
             }
         }
         self.check_shared_lags(errors);
     }
 
-    /// Aggregations over several hosts.
+    /// Checks LAGs, especially those that span several hosts.
     fn check_shared_lags(&self, errors: &mut Errors) {
         const LIMIT: usize = lacp::MAX_NODE as usize + 1;
         for lag in self.lags.values() {
-            let (object, count) = (the(Kind::Lag, &lag.name), lag.hosts().len());
+            let (object, count) = (ref_to(Kind::Lag, &lag.name), lag.hosts().len());
             if count > LIMIT {
                 errors.push(TopologyError::LagTooWide { object, count, limit: LIMIT });
                 continue;
@@ -289,35 +294,35 @@ impl Topology {
                 errors.push(TopologyError::MlagNeedsLacp { object: object.clone(), field });
             }
             let (count, links) = (lag.members.len(), lag.lacp.min_links.get());
-            // One that has no member yet is no mistake, and `minLinks` cannot be 0.
+            // A LAG without members is valid, although `minLinks` cannot be 0.
             if usize::from(links) > count.max(1) {
                 errors.push(TopologyError::LagTooNarrow { object, count, links });
             }
         }
         let mut taken: BTreeMap<(&Name, VlanId), &TrunkPort> = BTreeMap::new();
         for trunk in self.trunks.values() {
-            let object = the(Kind::Trunk, &trunk.name);
+            let object = ref_to(Kind::Trunk, &trunk.name);
             let gateway = &trunk.gateway_bridge;
             let is_mlag =
                 self.gateway_bridges.get(gateway).is_some_and(|g| g.mode == RedundancyMode::Mlag);
             if !is_mlag {
                 if self.lag_of_trunk(trunk).is_some_and(|lag| lag.hosts().len() > 1) {
-                    let gateway = the(Kind::GatewayBridge, gateway);
+                    let gateway = ref_to(Kind::GatewayBridge, gateway);
                     errors.push(TopologyError::LagNeedsMlag { object, gateway });
                 }
                 continue;
             }
-            // Linked ones first: they are what the site's author thinks of.
+            // Try linked VIDs first, so the error names one that the site's author uses.
             let allowed = trunk.allowed.clone().unwrap_or_else(|| VlanId::all().collect());
             let linked = self.linked_vids(gateway);
             let linked = linked.iter().filter(|vid| allowed.contains(*vid));
             let vids: Vec<VlanId> = linked.chain(allowed.iter()).collect();
-            // Two trunks on one aggregation are another mistake.
+            // Two trunks on one LAG are reported separately.
             let is_other = |other: &&TrunkPort| other.attachment != trunk.attachment;
             let find = |vid| taken.get(&(gateway, vid)).copied().filter(is_other);
             let twice = vids.iter().find_map(|vid| Some((*vid, find(*vid)?)));
             if let Some((vid, other)) = twice.filter(|_| trunk.attachment.is_some()) {
-                let other = the(Kind::Trunk, &other.name);
+                let other = ref_to(Kind::Trunk, &other.name);
                 errors.push(TopologyError::MlagVidTwice { object, vid, other });
             } else if trunk.attachment.is_some() {
                 taken.extend(vids.into_iter().map(|vid| ((gateway, vid), trunk)));
@@ -326,19 +331,19 @@ impl Topology {
     }
 
     fn check_links(&self, errors: &mut Errors) {
-        // By (gateway bridge, bridge): the first link, and whether a link without `join` was seen.
+        // The first link without `join`, by (gateway bridge, bridge).
         let mut first: BTreeMap<(&Name, &Name), &LinkKey> = BTreeMap::new();
         for (key, link) in &self.vlan_links {
-            let object = || the(Kind::VlanLink, key);
+            let object = || ref_to(Kind::VlanLink, key);
             if key.inner_vid.is_some() {
                 let whole = LinkKey { inner_vid: None, ..key.clone() };
                 if self.vlan_links.contains_key(&whole) {
-                    let other = the(Kind::VlanLink, whole);
+                    let other = ref_to(Kind::VlanLink, whole);
                     let (object, vid) = (object(), key.vid);
                     errors.push(TopologyError::VlanTaken { object, vid, other });
                 }
             }
-            let bridge = || the(Kind::Bridge, &link.bridge);
+            let bridge = || ref_to(Kind::Bridge, &link.bridge);
             if self.bridges.get(&link.bridge).is_some_and(|bridge| bridge.transparent) {
                 errors.push(TopologyError::TransparentLink { object: object(), bridge: bridge() });
             }
@@ -350,7 +355,7 @@ impl Topology {
                     entry.insert(key);
                 }
                 std::collections::btree_map::Entry::Occupied(entry) => {
-                    let other = the(Kind::VlanLink, entry.get());
+                    let other = ref_to(Kind::VlanLink, entry.get());
                     errors.push(TopologyError::JoinNeeded {
                         object: object(),
                         bridge: bridge(),
@@ -361,12 +366,12 @@ impl Topology {
         }
     }
 
-    /// Ports share one space of names; tunnels and hosts share that of peers.
+    /// Checks that port names are unique, and that no tunnel has the name of a host.
     fn check_port_names(&self, errors: &mut Errors) {
         let mut check = |kind: Kind, name: &Name, others: &[Kind]| {
-            let taken = others.iter().map(|other| the(*other, name));
+            let taken = others.iter().map(|other| ref_to(*other, name));
             if let Some(other) = taken.into_iter().find(|other| self.contains(other)) {
-                errors.push(TopologyError::PortNameTaken { object: the(kind, name), other });
+                errors.push(TopologyError::PortNameTaken { object: ref_to(kind, name), other });
             }
         };
         for name in self.access_ports.keys() {
@@ -386,13 +391,13 @@ impl Topology {
     }
 
     pub(crate) fn static_mac_error(&self, entry: &StaticMac) -> Option<TopologyError> {
-        let object = the(Kind::StaticMac, &entry.key);
+        let object = ref_to(Kind::StaticMac, &entry.key);
         let bridge = self.bridges.get(&entry.key.bridge)?;
         if entry.key.payload_vid.is_some() && !bridge.transparent {
             return Some(TopologyError::NoPayloadVid { object });
         }
         if let Some(port) = self.access_ports.get(&entry.port) {
-            let port_ref = the(Kind::AccessPort, &port.name);
+            let port_ref = ref_to(Kind::AccessPort, &port.name);
             return match entry.vid {
                 _ if port.bridge != bridge.name => {
                     Some(TopologyError::StaticElsewhere { object, port: port_ref })
@@ -404,7 +409,7 @@ impl Topology {
             };
         }
         if let Some(tunnel) = self.tunnels.get(&entry.port) {
-            let port = the(Kind::Tunnel, &tunnel.name);
+            let port = ref_to(Kind::Tunnel, &tunnel.name);
             return match entry.vid {
                 _ if !tunnel.bridges.contains(&bridge.name) => {
                     Some(TopologyError::StaticElsewhere { object, port })
@@ -414,7 +419,7 @@ impl Topology {
             };
         }
         let trunk = self.trunks.get(&entry.port)?;
-        let port = the(Kind::Trunk, &trunk.name);
+        let port = ref_to(Kind::Trunk, &trunk.name);
         let leads = |(vid, inner_vid)| {
             let key = LinkKey { gateway_bridge: trunk.gateway_bridge.clone(), vid, inner_vid };
             self.vlan_links.get(&key).is_some_and(|link| link.bridge == bridge.name)

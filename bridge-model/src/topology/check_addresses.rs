@@ -1,29 +1,29 @@
-//! Addresses on the underlay: each is that of one machine, and of one only.
+//! Checks that each underlay address is a valid host address with a single owner.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::check::{Errors, the};
+use super::check::{Errors, ref_to};
 use super::{
-    Host, IpFamily, Kind, ObjectRef, OverlayError, Spot, Topology, TopologyError, unfit_for_host,
-    unfit_for_link,
+    FieldPath, Host, IpFamily, Kind, ObjectRef, OverlayError, Topology, TopologyError,
+    unfit_for_host, unfit_for_link,
 };
 
 impl Topology {
-    /// Tunnel endpoints, the addresses of links, and the remote ends of tunnels.
+    /// Checks VTEP, link and tunnel remote addresses.
     pub(super) fn check_addresses(&self, errors: &mut Errors) {
-        self.check_that_addresses_fit(errors);
+        self.check_host_addresses(errors);
         let vteps = self.check_vteps(errors);
-        let on_links = self.check_links_addresses(&vteps, errors);
+        let on_links = self.check_link_addresses(&vteps, errors);
         self.check_remotes(&vteps, &on_links, errors);
         self.check_anycast([&vteps, &on_links], errors);
     }
 
-    /// Hosts may share an anycast address, but it is nobody's own.
+    /// Hosts may share an anycast address, but it must not be any host's VTEP or link address.
     fn check_anycast(&self, owners: [&BTreeMap<IpAddr, ObjectRef>; 2], errors: &mut Errors) {
         for host in self.hosts.values() {
             let Some(address) = host.anycast_vtep else { continue };
-            let (object, spot) = (the(Kind::Host, &host.name), Spot::of("anycastVtep"));
+            let (object, spot) = (ref_to(Kind::Host, &host.name), FieldPath::of("anycastVtep"));
             if let Some(why) = unfit_for_host(&address) {
                 errors.push(OverlayError::NotAHostAddress { object, spot, address, why }.into());
             } else if let Some(other) = owners.iter().find_map(|all| all.get(&address)).cloned() {
@@ -36,7 +36,7 @@ impl Topology {
         }
     }
 
-    fn check_that_addresses_fit(&self, errors: &mut Errors) {
+    fn check_host_addresses(&self, errors: &mut Errors) {
         let mut refuse = |object: &ObjectRef, spot, address: IpAddr, why: Option<&'static str>| {
             let object = object.clone();
             if let Some(why) = why {
@@ -44,52 +44,53 @@ impl Topology {
             }
         };
         for host in self.hosts.values() {
-            let object = the(Kind::Host, &host.name);
+            let object = ref_to(Kind::Host, &host.name);
             for address in host.vtep.addresses() {
-                refuse(&object, Spot::of("vtep"), address, unfit_for_host(&address));
+                refuse(&object, FieldPath::of("vtep"), address, unfit_for_host(&address));
             }
             for (index, link) in host.underlay.iter().enumerate() {
                 for address in &link.addresses {
-                    let spot = Spot::link(index, "addresses");
+                    let spot = FieldPath::link(index, "addresses");
                     refuse(&object, spot, address.addr(), unfit_for_link(address));
                 }
             }
             for (index, route) in host.routes.iter().enumerate() {
                 for via in &route.via {
-                    refuse(&object, Spot::route(index, "via"), *via, unfit_for_host(via));
+                    refuse(&object, FieldPath::route(index, "via"), *via, unfit_for_host(via));
                 }
             }
         }
         for tunnel in self.tunnels.values() {
-            let object = the(Kind::Tunnel, &tunnel.name);
-            refuse(&object, Spot::of("remote"), tunnel.remote, unfit_for_host(&tunnel.remote));
+            let object = ref_to(Kind::Tunnel, &tunnel.name);
+            refuse(&object, FieldPath::of("remote"), tunnel.remote, unfit_for_host(&tunnel.remote));
         }
     }
 
-    /// Who has which tunnel endpoint address.
+    /// Checks that VTEP addresses are unique, and returns the owner of each.
     fn check_vteps(&self, errors: &mut Errors) -> BTreeMap<IpAddr, ObjectRef> {
-        let mut holders: BTreeMap<IpAddr, ObjectRef> = BTreeMap::new();
+        let mut owners: BTreeMap<IpAddr, ObjectRef> = BTreeMap::new();
         for host in self.hosts.values() {
             for address in host.vtep.addresses() {
-                let object = the(Kind::Host, &host.name);
-                if let Some(other) = holders.get(&address).cloned() {
+                let object = ref_to(Kind::Host, &host.name);
+                if let Some(other) = owners.get(&address).cloned() {
                     let field = "vtep";
                     errors.push(TopologyError::VtepTaken { object, field, address, other });
                 } else {
-                    holders.insert(address, object);
+                    owners.insert(address, object);
                 }
             }
         }
-        holders
+        owners
     }
 
-    /// Who has which address on a link. A host's tunnel endpoint may be one of them.
-    fn check_links_addresses(
+    /// Checks that link addresses are unique, and returns the owner of each. A host's VTEP may be one of its link
+    /// addresses.
+    fn check_link_addresses(
         &self,
         vteps: &BTreeMap<IpAddr, ObjectRef>,
         errors: &mut Errors,
     ) -> BTreeMap<IpAddr, ObjectRef> {
-        let mut holders: BTreeMap<IpAddr, ObjectRef> = BTreeMap::new();
+        let mut owners: BTreeMap<IpAddr, ObjectRef> = BTreeMap::new();
         let addresses = |host: &Host| {
             let links = host.underlay.iter().enumerate();
             let pairs: Vec<(usize, IpAddr)> = links
@@ -98,43 +99,43 @@ impl Topology {
             pairs
         };
         for host in self.hosts.values() {
-            let object = the(Kind::Host, &host.name);
+            let object = ref_to(Kind::Host, &host.name);
             for (index, address) in addresses(host) {
                 let endpoint_of = vteps.get(&address).filter(|other| **other != object);
-                if let Some(other) = endpoint_of.or(holders.get(&address)).cloned() {
-                    let (object, spot) = (object.clone(), Spot::link(index, "addresses"));
+                if let Some(other) = endpoint_of.or(owners.get(&address)).cloned() {
+                    let (object, spot) = (object.clone(), FieldPath::link(index, "addresses"));
                     let taken = OverlayError::AddressTaken { object, spot, address, other };
                     errors.push(taken.into());
                 } else {
-                    holders.insert(address, object.clone());
+                    owners.insert(address, object.clone());
                 }
             }
         }
-        holders
+        owners
     }
 
-    /// A foreign endpoint is none of our hosts, and one tunnel leads to it.
+    /// Checks that an external VTEP's address belongs to no host and to only one tunnel.
     fn check_remotes(
         &self,
         vteps: &BTreeMap<IpAddr, ObjectRef>,
         on_links: &BTreeMap<IpAddr, ObjectRef>,
         errors: &mut Errors,
     ) {
-        let mut holders: BTreeMap<IpAddr, ObjectRef> = BTreeMap::new();
+        let mut owners: BTreeMap<IpAddr, ObjectRef> = BTreeMap::new();
         for tunnel in self.tunnels.values() {
-            let (object, address) = (the(Kind::Tunnel, &tunnel.name), tunnel.remote);
+            let (object, address) = (ref_to(Kind::Tunnel, &tunnel.name), tunnel.remote);
             let field = "remote";
             if let Some(other) = vteps.get(&address).cloned() {
                 errors.push(TopologyError::VtepTaken { object, field, address, other });
             } else if let Some(other) = on_links.get(&address).cloned() {
-                let spot = Spot::of(field);
+                let spot = FieldPath::of(field);
                 let taken = OverlayError::AddressTaken { object, spot, address, other };
                 errors.push(taken.into());
-            } else if let Some(other) = holders.get(&address).cloned() {
+            } else if let Some(other) = owners.get(&address).cloned() {
                 let remote = address;
                 errors.push(OverlayError::RemoteTaken { object, remote, other }.into());
             } else {
-                holders.insert(address, object);
+                owners.insert(address, object);
             }
         }
     }

@@ -1,14 +1,14 @@
-//! Flood groups: each is one that a host can join, and all who flood by it wrap frames alike.
+//! Checks that each flood group can be joined, and that all its VTEPs use the same encapsulation.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::check::{Errors, the};
-use super::{Bridge, Kind, OverlayError, Spot, Topology, Tunnel, TunnelKind};
+use super::check::{Errors, ref_to};
+use super::{Bridge, FieldPath, Kind, OverlayError, Topology, Tunnel, TunnelKind};
 use crate::types::Name;
 
 impl Topology {
-    /// The bridges whose floods reach an external VTEP by their group, and not by a copy of its own.
+    /// The bridges that flood to an external VTEP through their group, rather than by ingress replication.
     pub fn flooded_by_group<'t>(&'t self, tunnel: &'t Tunnel) -> impl Iterator<Item = &'t Bridge> {
         let bridges = tunnel.bridges.iter().filter_map(|name| self.bridges.get(name));
         bridges.filter(|bridge| self.joins_group(tunnel, bridge))
@@ -27,7 +27,7 @@ impl Topology {
     pub(super) fn check_flood_groups(&self, errors: &mut Errors) {
         for bridge in self.bridges.values() {
             let Some(address) = bridge.flood_group else { continue };
-            let (object, spot) = (the(Kind::Bridge, &bridge.name), Spot::of("floodGroup"));
+            let (object, spot) = (ref_to(Kind::Bridge, &bridge.name), FieldPath::of("floodGroup"));
             if let Some(why) = unfit_for_floods(address) {
                 errors.push(OverlayError::NotAFloodGroup { object, spot, address, why }.into());
             } else if bridge.vni.is_none() {
@@ -40,10 +40,10 @@ impl Topology {
                 let other = *first.entry(&bridge.name).or_insert(tunnel);
                 if other.zone != tunnel.zone {
                     let error = OverlayError::GroupInTwoZones {
-                        object: the(Kind::Tunnel, &tunnel.name),
-                        spot: Spot::of("zone"),
-                        bridge: the(Kind::Bridge, &bridge.name),
-                        other: the(Kind::Tunnel, &other.name),
+                        object: ref_to(Kind::Tunnel, &tunnel.name),
+                        spot: FieldPath::of("zone"),
+                        bridge: ref_to(Kind::Bridge, &bridge.name),
+                        other: ref_to(Kind::Tunnel, &other.name),
                     };
                     errors.push(error.into());
                 }
@@ -52,7 +52,7 @@ impl Topology {
     }
 }
 
-/// Why floods cannot be sent to an address, or `None` if they can.
+/// The reason that an address cannot be a flood group, or `None` if it can.
 fn unfit_for_floods(address: IpAddr) -> Option<&'static str> {
     const CONTROL: &str = "it is reserved for the control protocols of a link";
     const SOURCE_SPECIFIC: &str = "it is source-specific, and Sluice joins a group for all sources";
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_group_is_an_any_source_group_that_no_control_protocol_uses() {
+    fn flood_group_must_be_unreserved_any_source_multicast() {
         let is_fit = |text: &str| unfit_for_floods(text.parse().unwrap()).is_none();
         for fit in ["239.0.19.137", "224.0.1.0", "233.252.0.1", "ff05::100", "ff02::100"] {
             assert!(is_fit(fit), "{fit}");

@@ -1,29 +1,29 @@
-//! Tunnel zones and tunnels: any two peers have one tunnel, and an IP version for it.
+//! Checks tunnel zones and tunnels: any two peers must have one tunnel and a common IP version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::check::{Errors, the};
+use super::check::{Errors, ref_to};
 use super::{
-    BfdTimers, ControlPlane, Host, IpFamily, Kind, ObjectRef, OverlayError, SendsTo, Spot,
+    BfdTimers, ControlPlane, FieldPath, Host, IpFamily, Kind, ObjectRef, OverlayError, SendsTo,
     Topology, TopologyError, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
 };
 use crate::types::Name;
 
 impl Topology {
-    /// Zones and tunnels.
     pub(super) fn check_tunnels(&self, errors: &mut Errors) {
         for zone in self.tunnel_zones.values() {
-            check_names(&the(Kind::TunnelZone, &zone.name), "hosts", &zone.hosts, errors);
+            check_names(&ref_to(Kind::TunnelZone, &zone.name), "hosts", &zone.hosts, errors);
             check_ranges(zone, errors);
             self.check_families(zone, errors);
         }
         self.check_overlaps(errors);
         for tunnel in self.tunnels.values() {
-            let object = the(Kind::Tunnel, &tunnel.name);
+            let object = ref_to(Kind::Tunnel, &tunnel.name);
             check_names(&object, "bridges", &tunnel.bridges, errors);
             errors.extend(bad_bfd(&object, tunnel.bfd).map(Into::into));
             if tunnel.sends_to == SendsTo::Anycast && tunnel.bfd.is_some() {
-                let (object, spot, value) = (object.clone(), Spot::of("sendsTo"), "anycast".into());
+                let (object, spot, value) =
+                    (object.clone(), FieldPath::of("sendsTo"), "anycast".into());
                 let expected = "`one` or `all`, or no `bfd`: hosts cannot share a BFD session";
                 errors.push(OverlayError::OutOfRange { object, spot, value, expected }.into());
             }
@@ -31,7 +31,7 @@ impl Topology {
                 if self.bridges.get(name).is_some_and(|bridge| bridge.vni.is_none()) {
                     errors.push(TopologyError::BridgeWithoutVni {
                         object: object.clone(),
-                        bridge: the(Kind::Bridge, name),
+                        bridge: ref_to(Kind::Bridge, name),
                     });
                 }
             }
@@ -43,13 +43,13 @@ impl Topology {
         zone.hosts.iter().filter_map(|name| self.hosts.get(name))
     }
 
-    /// Every host of a zone reaches every other one.
+    /// Checks that all hosts of a zone have a VTEP of a common IP version.
     fn check_families(&self, zone: &TunnelZone, errors: &mut Errors) {
-        let object = || the(Kind::TunnelZone, &zone.name);
-        // The first host with one IP version only: all others need that one.
+        let object = || ref_to(Kind::TunnelZone, &zone.name);
+        // The first single-stack host, whose IP version all others need.
         let mut first: Option<(&Host, IpFamily)> = None;
         for host in self.hosts_of(zone) {
-            let here = || the(Kind::Host, &host.name);
+            let here = || ref_to(Kind::Host, &host.name);
             if host.vtep.is_empty() {
                 errors.push(TopologyError::HostWithoutVtep { object: object(), host: here() });
                 continue;
@@ -67,7 +67,7 @@ impl Topology {
                     let error = OverlayError::NoCommonFamily {
                         object: object(),
                         host: here(),
-                        other: the(Kind::Host, &other.name),
+                        other: ref_to(Kind::Host, &other.name),
                     };
                     errors.push(error.into());
                 }
@@ -83,14 +83,14 @@ impl Topology {
         }
     }
 
-    /// Two hosts share at most one zone: there is one tunnel between them.
+    /// Checks that two hosts share at most one zone, since only one tunnel joins them.
     fn check_overlaps(&self, errors: &mut Errors) {
         let zones: Vec<(&TunnelZone, BTreeSet<&Name>)> =
             self.tunnel_zones.values().map(|zone| (zone, zone.hosts.iter().collect())).collect();
         let mut earlier_zones: BTreeMap<&Name, Vec<usize>> = BTreeMap::new();
         for (index, (zone, hosts)) in zones.iter().enumerate() {
-            // A zone that shares two hosts is in two of these lists, so the longest can be left out:
-            // that of a hub, which is in every zone.
+            // A zone that shares two hosts is in two of these lists, so the longest can be skipped. That is usually the
+            // list of a hub, which is in every zone.
             let mut lists: Vec<_> =
                 hosts.iter().filter_map(|host| earlier_zones.get(host)).collect();
             lists.sort_by_key(|list| list.len());
@@ -103,9 +103,9 @@ impl Topology {
                     let mut shared = hosts.intersection(others);
                     let (a, b) = (shared.next()?, shared.next()?);
                     Some(OverlayError::ZonesOverlap {
-                        object: the(Kind::TunnelZone, &zone.name),
-                        pair: (the(Kind::Host, a), the(Kind::Host, b)),
-                        other: the(Kind::TunnelZone, &earlier.name),
+                        object: ref_to(Kind::TunnelZone, &zone.name),
+                        pair: (ref_to(Kind::Host, a), ref_to(Kind::Host, b)),
+                        other: ref_to(Kind::TunnelZone, &earlier.name),
                     })
                 });
             errors.extend(overlap.map(Into::into));
@@ -115,16 +115,16 @@ impl Topology {
         }
     }
 
-    /// A tunnel that no host of its zone can use.
+    /// The error for a tunnel that no host of its zone can use.
     fn unreachable(&self, tunnel: &Tunnel) -> Option<OverlayError> {
         let zone = self.tunnel_zones.get(&tunnel.zone)?;
         let family = IpFamily::of(&tunnel.remote);
         let mut hosts = self.hosts_of(zone).filter(|host| !host.vtep.is_empty()).peekable();
         hosts.peek()?;
         hosts.all(|host| host.vtep.get(family).is_none()).then(|| OverlayError::RemoteUnreachable {
-            object: the(Kind::Tunnel, &tunnel.name),
+            object: ref_to(Kind::Tunnel, &tunnel.name),
             remote: tunnel.remote,
-            other: the(Kind::TunnelZone, &zone.name),
+            other: ref_to(Kind::TunnelZone, &zone.name),
         })
     }
 }
@@ -132,16 +132,17 @@ impl Topology {
 fn check_names(object: &ObjectRef, field: &'static str, names: &[Name], errors: &mut Errors) {
     let mut seen = BTreeSet::new();
     for name in names.iter().filter(|name| !seen.insert(*name)) {
-        let (object, spot, value) = (object.clone(), Spot::of(field), name.to_string());
+        let (object, spot, value) = (object.clone(), FieldPath::of(field), name.to_string());
         errors.push(OverlayError::ListedTwice { object, spot, value }.into());
     }
 }
 
-/// Numbers that the site file cannot hold, but a program can, and what GRE has no header for.
+/// Checks value ranges, which an API client can exceed although a site file cannot, and settings that GRE does not
+/// support.
 fn check_ranges(zone: &TunnelZone, errors: &mut Errors) {
-    let object = || the(Kind::TunnelZone, &zone.name);
+    let object = || ref_to(Kind::TunnelZone, &zone.name);
     let mut refuse = |field, value: String, expected| {
-        let (object, spot) = (object(), Spot::of(field));
+        let (object, spot) = (object(), FieldPath::of(field));
         errors.push(OverlayError::OutOfRange { object, spot, value, expected }.into());
     };
     if !TunnelZone::is_vxlan_port(zone.udp_port) {
@@ -167,7 +168,7 @@ fn check_ranges(zone: &TunnelZone, errors: &mut Errors) {
         let has_checksum = zone.udp_checksum != UdpChecksum::default();
         for (field, is_set) in [("udpPort", has_port), ("udpChecksum", has_checksum)] {
             if is_set {
-                let (object, spot) = (object(), Spot::of(field));
+                let (object, spot) = (object(), FieldPath::of(field));
                 errors.push(OverlayError::UdpNeedsVxlan { object, spot }.into());
             }
         }
@@ -178,7 +179,7 @@ fn bad_bfd(object: &ObjectRef, bfd: Option<BfdTimers>) -> Option<OverlayError> {
     let bfd = bfd.filter(|bfd| !bfd.is_in_range())?;
     Some(OverlayError::OutOfRange {
         object: object.clone(),
-        spot: Spot::of("bfd"),
+        spot: FieldPath::of("bfd"),
         value: format!("{:?} x {}", bfd.interval, bfd.multiplier),
         expected: "an interval of whole milliseconds from 10ms to 60s and a multiplier of 1 to 255",
     })

@@ -1,13 +1,12 @@
-//! Underlay links and routes: what they want of an interface is theirs alone, and every next hop can
-//! be reached.
+//! Checks that underlay links do not collide with ports, and that every next hop is reachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 
-use super::check::{Errors, the};
+use super::check::{Errors, ref_to};
 use super::{
-    Attachment, Binding, Host, IpFamily, Kind, ObjectRef, OverlayError, Route, Spot, Topology,
+    Attachment, Binding, FieldPath, Host, IpFamily, Kind, ObjectRef, OverlayError, Route, Topology,
     TrunkPort, UnderlayLink, unfit_for_host,
 };
 use crate::types::{Name, Tpid};
@@ -21,16 +20,16 @@ pub(super) struct Ports<'a> {
 }
 
 impl Ports<'_> {
-    /// One of them, if there is any.
+    /// Any one of the ports, if there is one.
     pub(super) fn any(&self) -> Option<ObjectRef> {
-        let lag = self.lag.map(|lag| the(Kind::Lag, lag));
-        lag.or_else(|| self.trunk.map(|trunk| the(Kind::Trunk, &trunk.name)))
-            .or_else(|| self.access.map(|port| the(Kind::AccessPort, &port.name)))
+        let lag = self.lag.map(|lag| ref_to(Kind::Lag, lag));
+        lag.or_else(|| self.trunk.map(|trunk| ref_to(Kind::Trunk, &trunk.name)))
+            .or_else(|| self.access.map(|port| ref_to(Kind::AccessPort, &port.name)))
     }
 }
 
 impl Topology {
-    /// The links and routes of every host.
+    /// Checks the links and routes of every host.
     pub(super) fn check_underlay(&self, errors: &mut Errors) {
         let ports = self.ports_by_interface();
         for host in self.hosts.values() {
@@ -68,14 +67,14 @@ impl Topology {
     ) {
         let mut seen = BTreeSet::new();
         for (index, link) in host.underlay.iter().enumerate() {
-            let object = the(Kind::Host, &host.name);
+            let object = ref_to(Kind::Host, &host.name);
             if !seen.insert((&link.interface, link.vlan)) {
-                let (spot, label) = (Spot::link(index, "interface"), link.label());
+                let (spot, label) = (FieldPath::link(index, "interface"), link.label());
                 errors.push(OverlayError::UnderlayTwice { object, spot, label }.into());
                 continue;
             }
             if link.addresses.is_empty() {
-                let (spot, label) = (Spot::link(index, "addresses"), link.label());
+                let (spot, label) = (FieldPath::link(index, "addresses"), link.label());
                 let object = object.clone();
                 errors.push(OverlayError::UnderlayWithoutAddress { object, spot, label }.into());
             }
@@ -86,59 +85,59 @@ impl Topology {
         }
     }
 
-    /// What an underlay link wants of its interface and somebody else has.
+    /// The conflict, if any, between an underlay link and the ports on its interface.
     fn collision(
         &self,
         (index, link): (usize, &UnderlayLink),
         binding: Binding,
         ports: &Ports<'_>,
     ) -> Option<OverlayError> {
-        let object = the(Kind::Host, &binding.host);
-        let lag = ports.lag.map(|lag| the(Kind::Lag, lag));
+        let object = ref_to(Kind::Host, &binding.host);
+        let lag = ports.lag.map(|lag| ref_to(Kind::Lag, lag));
         let Some(vlan) = link.vlan else {
             let native = ports.trunk.filter(|trunk| trunk.native.is_some());
             let other = lag
-                .or_else(|| native.map(|trunk| the(Kind::Trunk, &trunk.name)))
-                .or_else(|| ports.access.map(|port| the(Kind::AccessPort, &port.name)))?;
-            let spot = Spot::link(index, "interface");
+                .or_else(|| native.map(|trunk| ref_to(Kind::Trunk, &trunk.name)))
+                .or_else(|| ports.access.map(|port| ref_to(Kind::AccessPort, &port.name)))?;
+            let spot = FieldPath::link(index, "interface");
             return Some(OverlayError::UntaggedTaken { object, spot, binding, other });
         };
-        let spot = Spot::link(index, "vlan");
+        let spot = FieldPath::link(index, "vlan");
         if let Some(trunk) = ports.trunk
             && lag.is_none()
         {
-            let other = the(Kind::Trunk, &trunk.name);
+            let other = ref_to(Kind::Trunk, &trunk.name);
             if trunk.native == Some(vlan) || self.carried_vids(trunk).contains(vlan) {
                 return Some(OverlayError::VlanTaken { object, spot, binding, vlan, other });
             }
-            // The tags of one interface are told apart by VID, behind one TPID.
+            // All VLANs of one interface must use the same TPID.
             if trunk.tpid != Tpid::CTag {
                 return Some(OverlayError::UnderlayTpid { object, spot, binding, vlan, other });
             }
         }
-        // Where tags are payload, frames leave the access port with whatever tags they have.
+        // An access port whose tags are payload can send frames with any VID.
         let with_tags = ports.access.filter(|port| {
             let bridge = self.bridges.get(&port.bridge);
             bridge.is_some_and(|bridge| bridge.transparent || bridge.dot1q_tunnel)
         });
-        let other = lag.or_else(|| with_tags.map(|port| the(Kind::AccessPort, &port.name)))?;
+        let other = lag.or_else(|| with_tags.map(|port| ref_to(Kind::AccessPort, &port.name)))?;
         Some(OverlayError::VlanTaken { object, spot, binding, vlan, other })
     }
 }
 
-/// An interface to the kernel serves one link and carries nothing else.
+/// Checks that a tap to the kernel serves one link and carries nothing else.
 fn check_kernel(host: &Host, ports: &BTreeMap<&Binding, Ports<'_>>, errors: &mut Errors) {
     let links: BTreeSet<&Name> = host.underlay.iter().map(|link| &link.interface).collect();
     let mut seen = BTreeSet::new();
     for (index, link) in host.underlay.iter().enumerate() {
         let Some(kernel) = &link.kernel else { continue };
-        let object = the(Kind::Host, &host.name);
+        let object = ref_to(Kind::Host, &host.name);
         let binding = Binding { host: host.name.clone(), interface: kernel.clone() };
         let is_own = !seen.insert(kernel) || links.contains(kernel);
         let other =
             if is_own { Some(object.clone()) } else { ports.get(&binding).and_then(Ports::any) };
         if let Some(other) = other {
-            let spot = Spot::link(index, "kernel");
+            let spot = FieldPath::link(index, "kernel");
             errors.push(OverlayError::KernelTaken { object, spot, binding, other }.into());
         }
     }
@@ -147,12 +146,12 @@ fn check_kernel(host: &Host, ports: &BTreeMap<&Binding, Ports<'_>>, errors: &mut
 fn check_routes(host: &Host, errors: &mut Errors) {
     let mut seen = BTreeSet::new();
     for (index, route) in host.routes.iter().enumerate() {
-        let object = || the(Kind::Host, &host.name);
+        let object = || ref_to(Kind::Host, &host.name);
         if route.to != route.to.trunc() {
             errors.push(
                 OverlayError::OutOfRange {
                     object: object(),
-                    spot: Spot::route(index, "to"),
+                    spot: FieldPath::route(index, "to"),
                     value: route.to.to_string(),
                     expected: "a prefix without host bits, such as 198.51.100.0/24",
                 }
@@ -160,7 +159,7 @@ fn check_routes(host: &Host, errors: &mut Errors) {
             );
         }
         if !seen.insert(route.to.trunc()) {
-            let (spot, to) = (Spot::route(index, "to"), route.to);
+            let (spot, to) = (FieldPath::route(index, "to"), route.to);
             errors.push(OverlayError::RouteTwice { object: object(), spot, to }.into());
         }
         check_next_hops(host, index, route, errors);
@@ -168,8 +167,8 @@ fn check_routes(host: &Host, errors: &mut Errors) {
 }
 
 fn check_next_hops(host: &Host, index: usize, route: &Route, errors: &mut Errors) {
-    let object = || the(Kind::Host, &host.name);
-    let (spot, to) = (Spot::route(index, "via"), route.to);
+    let object = || ref_to(Kind::Host, &host.name);
+    let (spot, to) = (FieldPath::route(index, "via"), route.to);
     let count = route.via.len();
     if !(1..=Route::MAX_NEXT_HOPS).contains(&count) {
         errors.push(OverlayError::NextHopCount { object: object(), spot, to, count }.into());
@@ -182,7 +181,7 @@ fn check_next_hops(host: &Host, index: usize, route: &Route, errors: &mut Errors
         let error = if !seen.insert(via) {
             OverlayError::ListedTwice { object, spot, value: format!("next hop {via}") }
         } else if unfit_for_host(&via).is_some() {
-            // Named among the addresses.
+            // Already reported by the address checks.
             continue;
         } else if IpFamily::of(&via) != IpFamily::of(&to.addr()) {
             OverlayError::NextHopFamily { object, spot, to, via }

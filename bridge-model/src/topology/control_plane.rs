@@ -1,6 +1,6 @@
-//! Who names the external VTEPs of a tunnel zone, and how those address the hosts.
+//! The source of a tunnel zone's external VTEPs, and the way that those VTEPs address the hosts.
 
-/// Where the hosts of a zone learn of external VTEPs and their MACs.
+/// The source from which the hosts of a zone learn external VTEPs and their MACs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ControlPlane {
     /// From `tunnels` and from frames.
@@ -26,15 +26,15 @@ impl ControlPlane {
     }
 }
 
-/// Which gateways get a unicast frame from an external VTEP.
+/// The gateways that receive a unicast frame from an external VTEP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SendsTo {
-    /// The one behind which the VTEP has learned the destination.
+    /// The gateway behind which the VTEP has learned the destination.
     #[default]
     One,
     /// The designated forwarder and perhaps others, so every frame counts as flooded.
     All,
-    /// Any one of those that share an anycast address. It is the only one to get BUM, too.
+    /// Any one of the gateways that share an anycast address. It is also the only one to receive BUM.
     Anycast,
 }
 

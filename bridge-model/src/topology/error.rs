@@ -1,34 +1,32 @@
-//! Why a combination of objects is refused. Every error names the object at fault, the object that
-//! holds what it wants, and what to do.
+//! Validation errors of a topology. Each names the object at fault, any conflicting object, and a fix.
 
 use std::net::IpAddr;
 
-use super::{Binding, Kind, ObjectRef, OverlayError, Spot, Topology};
+use super::{Binding, FieldPath, Kind, ObjectRef, OverlayError, Topology};
 use crate::types::{MacAddr, VlanId, Vni};
 
-/// A limit of forwarding rules section 1 that a topology breaks.
+/// A violated constraint of forwarding rules section 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopologyError {
-    /// A reference to an object that is not there.
+    /// A reference to an object that does not exist.
     #[error("{object}: {field} names {target}, which does not exist")]
     Missing {
-        /// Who refers.
+        /// The referring object.
         object: ObjectRef,
-        /// By which key.
+        /// The key that holds the reference.
         field: &'static str,
-        /// To what.
+        /// The missing object.
         target: ObjectRef,
     },
-    /// An object is to go that another one refers to.
+    /// An object is being removed while another refers to it.
     #[error("{object}: in use by {other}")]
     InUse {
-        /// The object that is to go.
+        /// The object being removed.
         object: ObjectRef,
-        /// Who refers to it.
+        /// The referring object.
         other: ObjectRef,
     },
-    /// A trunk, an access port, a tunnel share a name, although ports are named in one space; or a
-    /// tunnel and a host, which are peers alike.
+    /// Two ports (trunks, access ports or tunnels) share a name, or a tunnel and a host do.
     #[error("{object}: the name is taken by {other}")]
     PortNameTaken {
         /// The access port or tunnel.
@@ -41,61 +39,54 @@ pub enum TopologyError {
     VniTaken {
         /// The bridge at fault.
         object: ObjectRef,
-        /// The number.
         vni: Vni,
-        /// The bridge that holds it.
+        /// The bridge that already has the VNI.
         other: ObjectRef,
     },
-    /// Two hosts, or a host and a foreign tunnel endpoint, share an address.
+    /// Two hosts, or a host and an external VTEP, share an address.
     #[error("{object}: tunnel endpoint {address} already belongs to {other}")]
     VtepTaken {
-        /// Who is at fault.
         object: ObjectRef,
-        /// By which key.
+        /// The key that holds the address.
         field: &'static str,
-        /// The address.
         address: IpAddr,
-        /// Who holds it.
+        /// The object that already has the address.
         other: ObjectRef,
     },
-    /// A VID is linked as a whole and by pairs at once.
+    /// A VID is linked both as a whole and by QinQ pairs.
     #[error("{object}: VLAN {vid} is already linked as a whole by {other}")]
     VlanTaken {
-        /// The pair link.
+        /// The QinQ link.
         object: ObjectRef,
         /// The outer VID.
         vid: VlanId,
         /// The link without inner VID.
         other: ObjectRef,
     },
-    /// A bridge has a second link to one gateway bridge without saying that this is meant.
+    /// A bridge has a second link to one gateway bridge without `join`.
     #[error("{object}: {bridge} is already linked to this gateway bridge by {other}")]
     JoinNeeded {
         /// The link at fault.
         object: ObjectRef,
-        /// The bridge.
         bridge: ObjectRef,
-        /// The link that was there.
+        /// The existing link.
         other: ObjectRef,
     },
-    /// Two ports of one role on one interface.
+    /// Two trunks or two access ports share an interface, or a port is on a LAG member.
     #[error("{object}: interface {binding} already carries {other}")]
     InterfaceTaken {
-        /// Who is at fault.
         object: ObjectRef,
-        /// The interface.
         binding: Binding,
-        /// Who holds it.
+        /// The object that already uses the interface.
         other: ObjectRef,
     },
-    /// Two trunks on one lag.
+    /// Two trunks are on one LAG.
     #[error("{object}: {lag} already carries {other}")]
     LagTaken {
         /// The trunk at fault.
         object: ObjectRef,
-        /// The lag.
         lag: ObjectRef,
-        /// The trunk that holds it.
+        /// The trunk that already uses the LAG.
         other: ObjectRef,
     },
     /// Untagged frames of an interface are claimed by a native VLAN and by an access port.
@@ -103,187 +94,117 @@ pub enum TopologyError {
         "{object}: untagged frames of {binding} already belong to native VLAN {vid} of {other}"
     )]
     UntaggedTaken {
-        /// The access port.
         object: ObjectRef,
-        /// The interface.
         binding: Binding,
         /// The native VID.
         vid: VlanId,
-        /// The trunk.
         other: ObjectRef,
     },
     /// An access port whose tags are payload, on the interface of a trunk.
     #[error(
         "{object}: its bridge has `dot1qTunnel`, but tagged frames of {binding} already belong to {other}"
     )]
-    TaggedTaken {
-        /// The access port.
-        object: ObjectRef,
-        /// The interface.
-        binding: Binding,
-        /// The trunk.
-        other: ObjectRef,
-    },
+    TaggedTaken { object: ObjectRef, binding: Binding, other: ObjectRef },
     /// The native VID is not in the trunk's allowed list.
     #[error("{object}: native VLAN {vid} is not in the trunk's allowed list")]
-    NativeNotAllowed {
-        /// The trunk.
-        object: ObjectRef,
-        /// The VID.
-        vid: VlanId,
-    },
-    /// A trunk of an `mlag` gateway bridge is not on a lag.
+    NativeNotAllowed { object: ObjectRef, vid: VlanId },
+    /// A trunk of an `mlag` gateway bridge is not on a LAG.
     #[error("{object}: {gateway} is in mode mlag, whose trunks must be bound to a LAG")]
-    MlagNeedsLag {
-        /// The trunk.
-        object: ObjectRef,
-        /// The gateway bridge.
-        gateway: ObjectRef,
-    },
-    /// Links of several hosts in one aggregation, where nobody takes care of what returns.
+    MlagNeedsLag { object: ObjectRef, gateway: ObjectRef },
+    /// A LAG spans several hosts outside mode `mlag`, where nothing keeps frames from looping back.
     #[error("{object}: its LAG has members on several hosts, and {gateway} is not in mode mlag")]
-    LagNeedsMlag {
-        /// The trunk.
-        object: ObjectRef,
-        /// The gateway bridge.
-        gateway: ObjectRef,
-    },
-    /// Two aggregations of one `mlag` gateway bridge lead to one segment: a loop.
+    LagNeedsMlag { object: ObjectRef, gateway: ObjectRef },
+    /// Two LAGs of one `mlag` gateway bridge carry the same VID, which is a loop.
     #[error("{object}: VID {vid} is also carried by {other}")]
     MlagVidTwice {
-        /// The trunk.
         object: ObjectRef,
-        /// The least of them.
+        /// The first VID that both carry.
         vid: VlanId,
         /// The other trunk.
         other: ObjectRef,
     },
-    /// An aggregation over more hosts than port numbers tell apart.
+    /// A LAG spans more hosts than LACP port numbers can distinguish.
     #[error("{object}: its LAG members are on {count} hosts, and the limit is {limit}")]
     LagTooWide {
-        /// The lag.
         object: ObjectRef,
-        /// How many hosts it has.
+        /// Number of hosts that the LAG spans.
         count: usize,
-        /// How many it can have.
+        /// Maximum number of hosts.
         limit: usize,
     },
-    /// Only LACP shows that the links of several hosts end in one aggregation, and lets a host leave it.
+    /// An MLAG may forward without LACP. Only LACP shows that the links of several hosts end in one LAG, and lets a
+    /// host leave it.
     #[error(
         "{object}: it has members on several hosts, and `{field}` lets them forward without LACP, \
          which can duplicate frames or make a loop"
     )]
     MlagNeedsLacp {
-        /// The lag.
         object: ObjectRef,
-        /// The key that does without LACP.
+        /// The key that allows forwarding without LACP.
         field: &'static str,
     },
-    /// An aggregation that asks for more links than it has never uses any.
+    /// A LAG's `minLinks` exceeds its number of members, so it would never come up.
     #[error("{object}: it needs {links} links and has {count}, so it would use none")]
     LagTooNarrow {
-        /// The lag.
         object: ObjectRef,
-        /// How many it has, on all hosts.
+        /// Number of members, on all hosts.
         count: usize,
-        /// How many it needs.
+        /// The value of `minLinks`.
         links: u16,
     },
     /// A VLAN link to a transparent bridge.
     #[error("{object}: {bridge} is transparent, and a transparent bridge takes access ports only")]
-    TransparentLink {
-        /// The link.
-        object: ObjectRef,
-        /// The bridge.
-        bridge: ObjectRef,
-    },
+    TransparentLink { object: ObjectRef, bridge: ObjectRef },
     /// `transit` outside `stp-transparent`.
     #[error("{object}: transit is on, but only mode stp-transparent passes data between trunks")]
-    TransitNeedsMode {
-        /// The gateway bridge.
-        object: ObjectRef,
-    },
+    TransitNeedsMode { object: ObjectRef },
     /// `trunkProbes` outside `lease`.
     #[error("{object}: trunkProbes is on, but trunks can probe each other only in mode lease")]
-    ProbesNeedMode {
-        /// The gateway bridge.
-        object: ObjectRef,
-    },
+    ProbesNeedMode { object: ObjectRef },
     /// A `pass` policy where the trunks lead to one segment.
     #[error("{object}: {address} may pass between trunks only in mode stp-transparent")]
     PassNeedsMode {
-        /// The gateway bridge.
         object: ObjectRef,
         /// The reserved address.
         address: MacAddr,
     },
-    /// A policy for an address whose fate is fixed.
+    /// A policy for a reserved address whose handling is fixed.
     #[error("{object}: the handling of {address} cannot be configured")]
-    NoPolicyAddress {
-        /// The gateway bridge.
-        object: ObjectRef,
-        /// The address.
-        address: MacAddr,
-    },
+    NoPolicyAddress { object: ObjectRef, address: MacAddr },
     /// A static MAC on a port that does not belong to its bridge.
     #[error("{object}: {port} does not lead to this bridge")]
-    StaticElsewhere {
-        /// The static MAC.
-        object: ObjectRef,
-        /// The port.
-        port: ObjectRef,
-    },
+    StaticElsewhere { object: ObjectRef, port: ObjectRef },
     /// A static MAC on a trunk without a VID.
     #[error("{object}: {port} is a trunk, so the VLAN that leads to the bridge is needed")]
-    StaticNeedsVid {
-        /// The static MAC.
-        object: ObjectRef,
-        /// The trunk.
-        port: ObjectRef,
-    },
+    StaticNeedsVid { object: ObjectRef, port: ObjectRef },
     /// A static MAC names a VID that does not lead to its bridge on that trunk.
     #[error("{object}: VLAN {vid} of {port} does not lead to this bridge")]
     StaticWrongVid {
-        /// The static MAC.
         object: ObjectRef,
         /// The trunk, access port or tunnel.
         port: ObjectRef,
-        /// The VID.
         vid: VlanId,
     },
     /// A payload VID on a bridge that is not transparent.
     #[error("{object}: only a transparent bridge tells MACs apart by the VLAN of their payload")]
-    NoPayloadVid {
-        /// The static MAC.
-        object: ObjectRef,
-    },
+    NoPayloadVid { object: ObjectRef },
     /// A host of a tunnel zone has no tunnel endpoint address.
     #[error("{object}: {host} has no vtep address")]
-    HostWithoutVtep {
-        /// The zone.
-        object: ObjectRef,
-        /// The host.
-        host: ObjectRef,
-    },
+    HostWithoutVtep { object: ObjectRef, host: ObjectRef },
     /// A bridge on a tunnel has no VNI.
     #[error("{object}: {bridge} has no vni")]
-    BridgeWithoutVni {
-        /// The tunnel.
-        object: ObjectRef,
-        /// The bridge.
-        bridge: ObjectRef,
-    },
-    /// A limit of the overlay.
+    BridgeWithoutVni { object: ObjectRef, bridge: ObjectRef },
+    /// A violated constraint of the overlay.
     #[error(transparent)]
     Overlay(#[from] OverlayError),
-    /// A port is mirrored to an interface that carries something.
+    /// A port is mirrored to an interface that is in use.
     #[error("{object}: {binding} cannot be its mirror, because {other} uses that interface")]
     MirrorTaken {
         /// The mirrored port.
         object: ObjectRef,
         /// The interface of the mirror.
         binding: Binding,
-        /// Who uses it.
+        /// The object that already uses the interface.
         other: ObjectRef,
     },
 }
@@ -296,10 +217,10 @@ const POLICY_ADDRESSES: &str = "a policy can be set for 01:80:c2:00:00:03 to :07
     and :20 to :2f; the handling of all others is fixed";
 
 impl TopologyError {
-    /// The same for whoever changed `before` into the site that has the error: a reference into the void is
-    /// their fault if they removed its target.
+    /// Restates the error as caused by a change from `before`: a missing reference becomes `InUse` if the change
+    /// removed its target.
     #[must_use]
-    pub fn of_change(self, before: &Topology) -> Self {
+    pub fn relative_to(self, before: &Topology) -> Self {
         match self {
             Self::Missing { object: other, target: object, .. } if before.contains(&object) => {
                 Self::InUse { object, other }
@@ -345,7 +266,7 @@ impl TopologyError {
         }
     }
 
-    /// The object that holds what the first one wants, or that stands in its way.
+    /// The conflicting or referenced object, if any.
     pub fn other(&self) -> Option<&ObjectRef> {
         match self {
             Self::Missing { target: other, .. }
@@ -415,11 +336,11 @@ impl TopologyError {
         }
     }
 
-    /// Of a key that holds a list of mappings: which of them, from 0, and its key at fault.
+    /// If the key holds a list of mappings: the index of the item at fault, from 0, and the key within it.
     pub fn item(&self) -> Option<(usize, &'static str)> {
         match self {
             Self::Overlay(error) => {
-                let Spot { item, .. } = error.spot();
+                let FieldPath { item, .. } = error.spot();
                 item
             }
             _ => None,
@@ -463,7 +384,7 @@ impl TopologyError {
         }
     }
 
-    /// What to do about it.
+    /// The suggested fix.
     pub fn help(&self) -> String {
         match self {
             Self::Missing { object, target, .. } => {

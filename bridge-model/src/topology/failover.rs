@@ -1,4 +1,4 @@
-//! The fail-over timers: the one setting of the site as a whole.
+//! The fail-over timers, which are the only site-wide setting.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -17,19 +17,19 @@ pub struct Failover {
 /// Fail-over timers that are out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFailover {
-    /// The heartbeat interval.
+    /// The heartbeat interval is out of range.
     #[error("a heartbeat interval of {0:?} is out of range")]
     Interval(Duration),
-    /// The multiplier.
+    /// The multiplier is out of range.
     #[error("a multiplier of {0} is out of range")]
     Multiplier(u64),
-    /// Their product.
+    /// The lease, which is interval times multiplier, is too long.
     #[error("a lease of {0:?} (heartbeat interval x multiplier) is too long")]
     Lease(Duration),
 }
 
 impl InvalidFailover {
-    /// What would be accepted.
+    /// Describes the accepted range.
     pub const fn help(self) -> &'static str {
         match self {
             Self::Interval(_) => "choose whole milliseconds from 5ms to 10s; the default is 5ms",
@@ -42,7 +42,7 @@ impl InvalidFailover {
 }
 
 impl Failover {
-    /// What a site without the setting runs with: 5 ms x 4.
+    /// The default timers: 5 ms x 4.
     pub const DEFAULT: Self = Self { heartbeat_interval: Duration::from_millis(5), multiplier: 4 };
     /// The identity of the only object of its kind: `failover/site`.
     pub const ID: &str = "site";
@@ -82,7 +82,7 @@ impl Failover {
         self.heartbeat_interval.saturating_mul(self.multiplier as u32)
     }
 
-    /// Its name among the objects of a site.
+    /// The object reference of the timers.
     pub fn reference() -> ObjectRef {
         ObjectRef::new(Kind::Failover, Self::ID)
     }

@@ -1,5 +1,4 @@
-//! Every object as a list of fields, from which the site file and the differences between two sites
-//! are written.
+//! Lists every object's fields, from which the site file and diffs are written.
 
 use std::fmt;
 
@@ -11,8 +10,8 @@ use crate::types::SharedMap;
 /// An object with its fields.
 type Described = (ObjectRef, Vec<Field>);
 
-/// Those of `objects` that are not the same in `others`.
-fn unlike<'a, K: fmt::Display + Ord, T: Mapping + PartialEq>(
+/// The entries of `objects` that are absent from or different in `others`.
+fn differing_objects<'a, K: fmt::Display + Ord, T: Mapping + PartialEq>(
     kind: Kind,
     objects: &'a SharedMap<K, T>,
     others: Option<&'a SharedMap<K, T>>,
@@ -29,12 +28,13 @@ impl Topology {
         self.describe(None)
     }
 
-    /// The objects that are not the same in `other`, in no order. It costs as much as differs.
-    pub(crate) fn described_unlike<'a>(
+    /// The objects that are absent from or different in `other`, unordered. The cost is proportional to the
+    /// differences.
+    pub(crate) fn described_differences<'a>(
         &'a self,
         other: &'a Self,
     ) -> impl Iterator<Item = Described> + 'a {
-        let relabelled = self.metadata_unlike(other).into_iter();
+        let relabelled = self.metadata_differences(other).into_iter();
         let relabelled =
             relabelled.filter(|name| self.bare_object(name) == other.bare_object(name));
         let relabelled = relabelled.filter_map(|name| {
@@ -45,24 +45,40 @@ impl Topology {
         self.describe(Some(other)).chain(relabelled)
     }
 
-    /// Leaves out the objects that `other` has too, with whatever description and labels.
+    /// Lists objects with their fields, skipping those that equal their counterpart in `other` apart from metadata.
     fn describe<'a>(&'a self, other: Option<&'a Self>) -> impl Iterator<Item = Described> + 'a {
         let timers = self.failover.filter(|_| other.is_none_or(|o| o.failover != self.failover));
         let kinds: [Box<dyn Iterator<Item = Described>>; 10] = [
-            Box::new(unlike(Kind::Host, &self.hosts, other.map(|o| &o.hosts))),
-            Box::new(unlike(Kind::Bridge, &self.bridges, other.map(|o| &o.bridges))),
-            Box::new(unlike(
+            Box::new(differing_objects(Kind::Host, &self.hosts, other.map(|o| &o.hosts))),
+            Box::new(differing_objects(Kind::Bridge, &self.bridges, other.map(|o| &o.bridges))),
+            Box::new(differing_objects(
                 Kind::GatewayBridge,
                 &self.gateway_bridges,
                 other.map(|o| &o.gateway_bridges),
             )),
-            Box::new(unlike(Kind::Lag, &self.lags, other.map(|o| &o.lags))),
-            Box::new(unlike(Kind::Trunk, &self.trunks, other.map(|o| &o.trunks))),
-            Box::new(unlike(Kind::VlanLink, &self.vlan_links, other.map(|o| &o.vlan_links))),
-            Box::new(unlike(Kind::AccessPort, &self.access_ports, other.map(|o| &o.access_ports))),
-            Box::new(unlike(Kind::StaticMac, &self.static_macs, other.map(|o| &o.static_macs))),
-            Box::new(unlike(Kind::TunnelZone, &self.tunnel_zones, other.map(|o| &o.tunnel_zones))),
-            Box::new(unlike(Kind::Tunnel, &self.tunnels, other.map(|o| &o.tunnels))),
+            Box::new(differing_objects(Kind::Lag, &self.lags, other.map(|o| &o.lags))),
+            Box::new(differing_objects(Kind::Trunk, &self.trunks, other.map(|o| &o.trunks))),
+            Box::new(differing_objects(
+                Kind::VlanLink,
+                &self.vlan_links,
+                other.map(|o| &o.vlan_links),
+            )),
+            Box::new(differing_objects(
+                Kind::AccessPort,
+                &self.access_ports,
+                other.map(|o| &o.access_ports),
+            )),
+            Box::new(differing_objects(
+                Kind::StaticMac,
+                &self.static_macs,
+                other.map(|o| &o.static_macs),
+            )),
+            Box::new(differing_objects(
+                Kind::TunnelZone,
+                &self.tunnel_zones,
+                other.map(|o| &o.tunnel_zones),
+            )),
+            Box::new(differing_objects(Kind::Tunnel, &self.tunnels, other.map(|o| &o.tunnels))),
         ];
         let timers = timers.map(|timers| (Failover::reference(), failover::fields(timers)));
         kinds.into_iter().flatten().chain(timers).map(|(object, mut fields)| {

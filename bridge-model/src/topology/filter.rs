@@ -1,4 +1,4 @@
-//! Filters of a listing by the keys of its objects: `bridge=web,host=gw-a`.
+//! Filters for listings, by the keys of their objects: `bridge=web,host=gw-a`.
 
 use std::fmt;
 
@@ -35,7 +35,8 @@ impl Key {
         }
     }
 
-    /// The name in a value, which may have its kind before it, as `sluice` prints objects.
+    /// Strips the optional collection prefix from a value, as in `bridges/web`. Returns `None` for the wrong
+    /// collection.
     fn bare(self, value: &str) -> Option<&str> {
         let Some((collection, name)) = value.split_once('/') else { return Some(value) };
         let key = match Kind::from_collection(collection)? {
@@ -85,8 +86,8 @@ fn vni(value: &Name) -> Option<Vni> {
 }
 
 impl Filter {
-    /// Reads terms `KEY=VALUE` with commas between them. A blank text is none: an unset shell variable must
-    /// not select every object.
+    /// Parses comma-separated `KEY=VALUE` terms. Blank text is an error, so that an unset shell variable does not
+    /// select every object.
     pub fn parse(kind: Kind, text: &str) -> Result<Self, InvalidFilter> {
         let read = |term: &str| {
             let (word, value) = term.split_once('=')?;
@@ -102,7 +103,7 @@ impl Filter {
         Ok(Self(terms))
     }
 
-    /// Whether it has no term.
+    /// Whether the filter has no terms.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -131,25 +132,28 @@ impl Filter {
         })
     }
 
-    /// At most `limit` objects, ascending, among which are all that pass; `None` if the index has no list so short.
+    /// A sorted superset of the matching objects, from the index. Returns `None` if the index has no such list of at
+    /// most `limit` objects.
     pub fn candidates(&self, site: &Topology, kind: Kind, limit: usize) -> Option<Vec<ObjectRef>> {
         let index = site.index();
         let mut found = self.0.iter().find_map(|(key, value)| match (kind, key) {
-            (Kind::Bridge, Key::Vni) => few(kind, index.bridges_with_vni(vni(value)?), limit),
-            (Kind::Trunk, Key::GatewayBridge) => few(kind, index.trunks_of_gateway(value), limit),
-            (Kind::VlanLink, Key::Bridge) => few(kind, index.links_of_bridge(value), limit),
+            (Kind::Bridge, Key::Vni) => at_most(kind, index.bridges_with_vni(vni(value)?), limit),
+            (Kind::Trunk, Key::GatewayBridge) => {
+                at_most(kind, index.trunks_of_gateway(value), limit)
+            }
+            (Kind::VlanLink, Key::Bridge) => at_most(kind, index.links_of_bridge(value), limit),
             (Kind::VlanLink, Key::GatewayBridge) => {
-                few(kind, site.links_of(value).map(|it| &it.key), limit)
+                at_most(kind, site.links_of(value).map(|it| &it.key), limit)
             }
-            (Kind::AccessPort, Key::Bridge) => few(kind, index.ports_of_bridge(value), limit),
-            (Kind::AccessPort, Key::Host) => few(kind, index.ports_of_host(value), limit),
+            (Kind::AccessPort, Key::Bridge) => at_most(kind, index.ports_of_bridge(value), limit),
+            (Kind::AccessPort, Key::Host) => at_most(kind, index.ports_of_host(value), limit),
             (Kind::StaticMac, Key::Bridge) => {
-                few(kind, site.statics_of(value).map(|it| &it.key), limit)
+                at_most(kind, site.statics_of(value).map(|it| &it.key), limit)
             }
-            (Kind::StaticMac, Key::Port) => few(kind, index.statics_of_port(value), limit),
-            (Kind::TunnelZone, Key::Host) => few(kind, index.zones_of_host(value), limit),
-            (Kind::Tunnel, Key::Bridge) => few(kind, index.tunnels_of_bridge(value), limit),
-            (Kind::Tunnel, Key::Zone) => few(kind, index.tunnels_of_zone(value), limit),
+            (Kind::StaticMac, Key::Port) => at_most(kind, index.statics_of_port(value), limit),
+            (Kind::TunnelZone, Key::Host) => at_most(kind, index.zones_of_host(value), limit),
+            (Kind::Tunnel, Key::Bridge) => at_most(kind, index.tunnels_of_bridge(value), limit),
+            (Kind::Tunnel, Key::Zone) => at_most(kind, index.tunnels_of_zone(value), limit),
             _ => None,
         })?;
         found.sort_unstable();
@@ -157,7 +161,7 @@ impl Filter {
     }
 }
 
-fn few(
+fn at_most(
     kind: Kind,
     mut ids: impl Iterator<Item: fmt::Display>,
     limit: usize,
@@ -179,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_may_have_its_own_kind_before_it() {
+    fn filter_value_accepts_matching_collection_prefix() {
         let parse = |text| Filter::parse(Kind::AccessPort, text).map(|filter| filter.to_string());
         assert_eq!(parse("bridge=bridges/web,host=hosts/a").unwrap(), "bridge=web,host=a");
         parse("host=bridges/web").unwrap_err();

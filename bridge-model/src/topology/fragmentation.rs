@@ -1,9 +1,9 @@
-//! What becomes of a frame that is too long for its tunnel.
+//! The fragmentation policy for frames that are too long for their tunnel.
 
-/// Which frames leave in several IP fragments if they are too long for their tunnel (rule F10).
+/// Selects the frames that are sent as IP fragments if they are too long for their tunnel (rule F10).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fragmentation {
-    /// None, and fragments that arrive are not reassembled.
+    /// No frames are fragmented, and received fragments are not reassembled.
     Off,
     /// IPv4 packets without the Don't Fragment bit.
     #[default]

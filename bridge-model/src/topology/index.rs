@@ -1,4 +1,4 @@
-//! The references of a site, read backwards: the ports of a bridge, the zones of a host, and so on.
+//! A reverse index of a site's references: the ports of a bridge, the zones of a host, and so on.
 
 mod relation;
 
@@ -11,10 +11,10 @@ use self::relation::Relation;
 use super::{Binding, LinkKey, StaticKey, Topology, VlanSet};
 use crate::types::{Name, VlanId, Vni};
 
-/// See the module. Every list ascends, and names objects whether or not what they refer to exists.
+/// The reverse references of one site. Every list is sorted, and includes objects whose target does not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Index {
-    /// The site that it describes.
+    /// The indexed site.
     site: Topology,
     /// Host and name of each access port.
     ports_by_bridge: Relation<Name, (Option<Name>, Name)>,
@@ -39,7 +39,7 @@ pub struct Index {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Linked {
     vids: VlanSet,
-    /// How many links a VID has besides its first (QinQ), if any.
+    /// Number of links that a VID has beyond its first (QinQ), if any.
     further: RedBlackTreeMapSync<VlanId, usize>,
 }
 
@@ -177,7 +177,7 @@ impl Index {
         self.statics_by_port.of(port)
     }
 
-    /// Makes it the index of `site`, at the cost of what differs.
+    /// Updates the index to `site` incrementally.
     fn follow(&mut self, site: &Topology) {
         let before = std::mem::replace(&mut self.site, site.indexed_maps());
         for (name, old, new) in before.access_ports.diff(&site.access_ports) {
@@ -245,13 +245,13 @@ fn paired<K, V: Clone>(
     keys.into_iter().map(move |key| (key, value.clone()))
 }
 
-/// The index that a site, or the one that it was cloned from, was last asked for. It is no part of the site's value.
+/// The most recent index of a site, or of the site that it was cloned from. Ignored in comparisons.
 #[derive(Default)]
 pub struct IndexCache(Mutex<Option<Arc<Index>>>);
 
 impl IndexCache {
     fn lock(&self) -> MutexGuard<'_, Option<Arc<Index>>> {
-        // A panic during an update leaves it empty.
+        // Poisoning is harmless: a panic during an update leaves the cache empty.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -277,8 +277,8 @@ impl fmt::Debug for IndexCache {
 }
 
 impl Topology {
-    /// The index of the site as it is now. It costs as much as was written since the last call, on this site
-    /// or on the one that it was cloned from.
+    /// The up-to-date index of the site. The cost is proportional to the writes since the last call, on this site or on
+    /// the one that it was cloned from.
     pub fn index(&self) -> Arc<Index> {
         let mut cached = self.index_cache.lock();
         let mut index = cached.take().unwrap_or_default();

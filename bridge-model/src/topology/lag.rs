@@ -1,4 +1,4 @@
-//! Aggregations of links, as the site describes them.
+//! LAGs as the site describes them.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
@@ -12,7 +12,7 @@ use crate::site::values::{
 use crate::types::{IndividualMac, Name};
 
 site_keys! {
-    /// An aggregation of links (IEEE 802.1AX).
+    /// A link aggregation group (IEEE 802.1AX).
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Lag {
         /// Name of the LAG.
@@ -27,7 +27,7 @@ site_keys! {
 }
 
 site_keys! {
-    /// How an aggregation speaks LACP. The defaults get along with every partner that speaks it.
+    /// The LACP settings of a LAG. The defaults work with every LACP partner.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct LacpOptions {
         /// Whether this side starts LACP, or only answers the switch. A `static` LAG has no LACP, and
@@ -56,7 +56,7 @@ site_keys! {
 }
 
 impl LacpOptions {
-    /// That of most switches.
+    /// The default LACP system priority of most switches.
     pub const DEFAULT_PRIORITY: u16 = 0x8000;
 }
 
@@ -67,12 +67,12 @@ impl Default for LacpOptions {
 }
 
 impl Lag {
-    /// The hosts that have members.
+    /// The hosts that have members in the LAG.
     pub fn hosts(&self) -> BTreeSet<&Name> {
         self.members.iter().map(|member| &member.host).collect()
     }
 
-    /// The key that lets it carry frames without an LACP partner, if one is set.
+    /// The site-file key that lets the LAG forward without an LACP partner, if one is set.
     pub fn key_without_lacp(&self) -> Option<&'static str> {
         match self.lacp.mode {
             Mode::Static => Some("lacp"),
@@ -82,7 +82,7 @@ impl Lag {
 }
 
 impl Topology {
-    /// The interfaces that carry a trunk: one, or the members of its aggregation.
+    /// The interfaces that carry a trunk: one, or the members of its LAG.
     pub fn links_of_trunk<'a>(&'a self, trunk: &'a TrunkPort) -> &'a [Binding] {
         match &trunk.attachment {
             Some(Attachment::Interface(binding)) => std::slice::from_ref(binding),
@@ -91,7 +91,7 @@ impl Topology {
         }
     }
 
-    /// The aggregation that carries a trunk.
+    /// The LAG that carries a trunk.
     pub fn lag_of_trunk(&self, trunk: &TrunkPort) -> Option<&Lag> {
         match &trunk.attachment {
             Some(Attachment::Lag(lag)) => self.lags.get(lag),
@@ -99,7 +99,7 @@ impl Topology {
         }
     }
 
-    /// The trunk that an interface carries, alone or with others.
+    /// The trunk that an interface carries, alone or as a LAG member.
     pub fn trunk_on(&self, binding: &Binding) -> Option<&TrunkPort> {
         self.trunks.values().find(|trunk| self.links_of_trunk(trunk).contains(binding))
     }

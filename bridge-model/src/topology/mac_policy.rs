@@ -1,4 +1,4 @@
-//! What a port or a bridge does with MACs that have no static entry.
+//! The learning and flooding policy of a port or bridge for MACs without a static entry.
 
 use crate::site::keys::{Key, site_keys};
 use crate::site::values::BOOL;
@@ -21,7 +21,7 @@ site_keys! {
 }
 
 impl MacPolicy {
-    /// That of a plain learning bridge, and the default.
+    /// The default policy, that of a plain learning bridge.
     pub const OPEN: Self =
         Self { learning: true, flood_unknown_unicast: true, static_macs_only: false };
 
@@ -35,7 +35,7 @@ impl MacPolicy {
         }
     }
 
-    /// Whether MACs are learned under it.
+    /// Whether MACs are learned under this policy.
     pub const fn learns(self) -> bool {
         self.learning && !self.static_macs_only
     }

@@ -1,4 +1,4 @@
-//! Descriptions and labels: what people and their tools note on an object. Forwarding never reads them.
+//! Descriptions and labels that users and tools attach to objects. Forwarding never reads them.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ pub struct Metadata {
 /// A description or label is past its limit, or a key is malformed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMetadata {
-    /// Its length in bytes.
+    /// The description is too long. Holds its length in bytes.
     #[error("the description has {0} bytes; at most {max} are allowed", max = Metadata::DESCRIPTION_BYTES_MAX)]
     DescriptionTooLong(usize),
-    /// Their number.
+    /// There are too many labels. Holds their number.
     #[error("there are {0} labels; at most {max} are allowed", max = Metadata::LABELS_MAX)]
     TooManyLabels(usize),
-    /// The key.
+    /// A label key is malformed.
     #[error(
         "{} is not a label key: expected 1 to {max} bytes without `=`, `,` and control characters",
         Quoted(.0), max = Metadata::KEY_BYTES_MAX
@@ -34,7 +34,7 @@ pub enum InvalidMetadata {
         Quoted(.key), max = Metadata::VALUE_BYTES_MAX
     )]
     ValueTooLong {
-        /// The label.
+        /// The label's key.
         key: String,
         /// The length of its value.
         bytes: usize,
@@ -44,7 +44,7 @@ pub enum InvalidMetadata {
 impl Metadata {
     /// The longest description, in bytes of UTF-8.
     pub const DESCRIPTION_BYTES_MAX: usize = 4096;
-    /// The most labels of one object.
+    /// Maximum number of labels on one object.
     pub const LABELS_MAX: usize = 64;
     /// The longest key of a label: room for a DNS name as prefix and 63 characters after it.
     pub const KEY_BYTES_MAX: usize = 320;
@@ -69,7 +69,7 @@ impl Metadata {
         if count > Self::LABELS_MAX { Err(InvalidMetadata::TooManyLabels(count)) } else { Ok(()) }
     }
 
-    /// Whether this can be a label. `=` and `,` separate labels in tables and paths in update masks.
+    /// Validates a label. Keys exclude `=` and `,`, which separate labels in tables and paths in update masks.
     pub fn check_label(key: &str, value: &str) -> Result<(), InvalidMetadata> {
         let is_forbidden = |c| matches!(c, '=' | ',') || needs_escape(c);
         if key.is_empty() || key.len() > Self::KEY_BYTES_MAX || key.contains(is_forbidden) {

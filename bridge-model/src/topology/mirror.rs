@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::check::{Errors, the};
+use super::check::{Errors, ref_to};
 use super::{Binding, Kind, ObjectRef, Topology, TopologyError};
 use crate::site::keys::{Key, site_keys};
 use crate::site::values::{DIRECTION, NAME};
 use crate::types::Name;
 
-/// Which frames of a port are meant, as the gateway sees them.
+/// The direction of a port's frames, from the gateway's point of view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Direction {
-    /// Those that it receives.
+    /// Received frames.
     Rx,
-    /// Those that it sends.
+    /// Sent frames.
     Tx,
-    /// Both.
+    /// Received and sent frames.
     #[default]
     Both,
 }
@@ -30,12 +30,12 @@ impl Direction {
         }
     }
 
-    /// Whether received frames are meant.
+    /// Whether received frames are included.
     pub const fn has_rx(self) -> bool {
         matches!(self, Self::Rx | Self::Both)
     }
 
-    /// Whether sent frames are meant.
+    /// Whether sent frames are included.
     pub const fn has_tx(self) -> bool {
         matches!(self, Self::Tx | Self::Both)
     }
@@ -56,7 +56,7 @@ site_keys! {
 }
 
 impl Mirror {
-    /// Neither key is set.
+    /// No mirroring.
     pub const NONE: Self = Self { to: None, direction: None };
 }
 
@@ -67,7 +67,7 @@ impl Topology {
         let mut add = |kind, port: &Name, mirror: &Mirror, links: &[Binding]| {
             let Some(to) = &mirror.to else { return };
             let on = |link: &Binding| Binding { host: link.host.clone(), interface: to.clone() };
-            mirrors.extend(links.iter().map(|link| (the(kind, port), on(link))));
+            mirrors.extend(links.iter().map(|link| (ref_to(kind, port), on(link))));
         };
         for trunk in self.trunks.values() {
             add(Kind::Trunk, &trunk.name, &trunk.mirror, self.links_of_trunk(trunk));
@@ -80,7 +80,7 @@ impl Topology {
         mirrors
     }
 
-    /// The interface of a mirror carries nothing else, so a copy is never bridged or mirrored again.
+    /// Checks that a mirror's interface carries nothing else, so a copy is never bridged or mirrored again.
     pub(super) fn check_mirrors(&self, errors: &mut Errors) {
         let mirrors = self.mirrors();
         if mirrors.is_empty() {
@@ -103,7 +103,7 @@ impl Topology {
             let links = host.underlay.iter();
             for interface in links.flat_map(|link| link.kernel.iter().chain([&link.interface])) {
                 let binding = Binding { host: host.name.clone(), interface: interface.clone() };
-                users.insert(binding, the(Kind::Host, &host.name));
+                users.insert(binding, ref_to(Kind::Host, &host.name));
             }
         }
         users
@@ -130,13 +130,13 @@ accessPorts: [{name: p, bridge: web, host: a, interface: vm1, mirrorTo: PORT}]";
     }
 
     #[test]
-    fn ports_may_share_a_mirror_and_other_hosts_may_use_its_name() {
+    fn mirror_interface_may_be_shared_and_is_per_host() {
         assert_eq!(codes("mon0", "mon0"), [""; 0]);
         assert_eq!(codes("mon0", "eth1"), [""; 0]);
     }
 
     #[test]
-    fn an_interface_that_carries_anything_is_no_mirror() {
+    fn interface_in_use_cannot_be_a_mirror() {
         for taken in ["vm1", "eth0", "up0", "tap0"] {
             assert_eq!(codes("mon0", taken), ["mirror_taken"], "{taken}");
         }

@@ -1,5 +1,4 @@
-//! The site as the administrator describes it: objects, the limits between them, and how two
-//! descriptions differ.
+//! The site as the administrator describes it: its objects, the constraints between them, and diffs.
 
 mod change;
 mod check;
@@ -52,7 +51,7 @@ pub use overlay::{
     BfdTimers, Host, IpFamily, Route, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
     UnderlayLink, Vtep, unfit_for_host, unfit_for_link,
 };
-pub use overlay_error::{OverlayError, Spot};
+pub use overlay_error::{FieldPath, OverlayError};
 pub use seed::{InvalidSeed, Seed};
 pub use selector::{InvalidSelector, Selector};
 pub use value::Value;
@@ -60,36 +59,27 @@ pub use vlan_set::VlanSet;
 
 use crate::types::{MacAddr, Name, SegmentId, SharedMap, VlanId};
 
-/// All objects of a site. Any combination of objects can be held; [`Topology::check`] says whether
-/// it keeps the limits.
+/// All objects of a site. It can hold an invalid combination; [`Topology::check`] validates it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     /// Machines that run the daemon.
     pub hosts: SharedMap<Name, Host>,
-    /// Bridges.
     pub bridges: SharedMap<Name, Bridge>,
-    /// Gateway bridges.
     pub gateway_bridges: SharedMap<Name, GatewayBridge>,
-    /// Aggregations.
     pub lags: SharedMap<Name, Lag>,
-    /// Trunks.
     pub trunks: SharedMap<Name, TrunkPort>,
-    /// VLAN links.
     pub vlan_links: SharedMap<LinkKey, VlanLink>,
-    /// Access ports.
     pub access_ports: SharedMap<Name, AccessPort>,
-    /// Static MACs.
     pub static_macs: SharedMap<StaticKey, StaticMac>,
-    /// Tunnel zones.
     pub tunnel_zones: SharedMap<Name, TunnelZone>,
-    /// Tunnels to foreign endpoints.
+    /// Tunnels to external VTEPs.
     pub tunnels: SharedMap<Name, Tunnel>,
-    /// The fail-over timers. In a site, `None` stands for the defaults. A document that is laid over a site
-    /// may spell the defaults out, to return to them.
+    /// The fail-over timers. In a site, `None` means the defaults. A document that is merged over a site may spell out
+    /// the defaults to restore them.
     pub failover: Option<Failover>,
     /// Descriptions and labels, of those objects that have any.
     pub metadata: SharedMap<ObjectRef, Metadata>,
-    /// For [`Topology::index`].
+    /// The cache behind [`Topology::index`].
     pub index_cache: IndexCache,
 }
 
@@ -105,7 +95,7 @@ impl Topology {
     }
 
     /// The objects whose description or labels are not the same in `other`.
-    pub(crate) fn metadata_unlike<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a ObjectRef> {
+    pub(crate) fn metadata_differences<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a ObjectRef> {
         self.metadata.diff(&other.metadata).into_iter().map(|(object, ..)| object).collect()
     }
 
@@ -130,8 +120,8 @@ impl Topology {
         entries.take_while(move |(key, _)| key.bridge == *bridge).map(|(_, entry)| entry)
     }
 
-    /// The number by which hosts tell each other the segment of each VLAN link: its place among those of the
-    /// same bridge. The 127th has none.
+    /// The segment ID that marks each VLAN link in tunnels: its position among the links of its bridge. Links from the
+    /// 127th on have none.
     pub fn segments(&self) -> BTreeMap<&LinkKey, SegmentId> {
         let mut last: BTreeMap<&Name, u8> = BTreeMap::new();
         let numbered = self.vlan_links.iter().filter_map(|(key, link)| {

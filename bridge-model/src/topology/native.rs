@@ -6,10 +6,10 @@ use crate::types::VlanId;
 /// How frames of a trunk's native VLAN leave. They are accepted with or without a tag either way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NativeEgress {
-    /// With their tag, like those of any other VLAN.
+    /// Frames leave tagged, like those of any other VLAN.
     #[default]
     Tagged,
-    /// Without a tag, unless their payload begins with one: the switch would take that tag for the VLAN.
+    /// Frames leave untagged, unless their payload begins with a tag, which the switch would mistake for the VLAN.
     Untagged,
 }
 

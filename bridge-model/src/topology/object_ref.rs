@@ -1,4 +1,4 @@
-//! How an object is named across kinds: `vlanLinks/gw/10`.
+//! References to objects of any kind, such as `vlanLinks/gw/10`.
 
 use std::fmt;
 
@@ -62,7 +62,7 @@ impl Kind {
         }
     }
 
-    /// The word for one of them in a sentence.
+    /// The singular noun for this kind in messages.
     pub const fn noun(self) -> &'static str {
         match self {
             Self::Host => "host",
@@ -88,7 +88,6 @@ impl Kind {
 /// An object by kind and identity. Its text form is what users type: `bridges/web`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectRef {
-    /// The kind.
     pub kind: Kind,
     /// The identity within the kind: a name, `gw/10`, `gw/10.20`, `web/52:54:00:00:00:01`.
     pub id: String,

@@ -18,10 +18,10 @@ use crate::site::values::{
 };
 use crate::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 
-/// Whether the administrator wants an object to work.
+/// The administrative state of an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AdminState {
-    /// It works.
+    /// The object is enabled.
     #[default]
     Up,
     /// Frames that would use it are dropped as `admin_down`.
@@ -47,16 +47,16 @@ impl AdminState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ageing(u32);
 
-/// The duration is no ageing time.
+/// An ageing time that is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{seconds} s is not an ageing time: expected 10 s to 86400 s")]
 pub struct InvalidAgeing {
-    /// What was given.
+    /// The rejected value.
     pub seconds: u64,
 }
 
 impl Ageing {
-    /// The ageing time of `seconds`, or why it is none.
+    /// Creates an ageing time, checking its range.
     pub fn from_secs(seconds: u64) -> Result<Self, InvalidAgeing> {
         match u32::try_from(seconds) {
             Ok(short) if (10..=86_400).contains(&short) => Ok(Self(short)),
@@ -64,12 +64,12 @@ impl Ageing {
         }
     }
 
-    /// As a duration.
+    /// The ageing time as a duration.
     pub const fn get(self) -> Duration {
         Duration::from_secs(self.0 as u64)
     }
 
-    /// In seconds.
+    /// The ageing time in seconds.
     pub const fn as_secs(self) -> u32 {
         self.0
     }
@@ -130,7 +130,7 @@ pub enum RedundancyMode {
     Lease,
     /// All trunks forward and pass spanning tree frames on; one host at a time joins a VLAN to its bridge.
     StpTransparent,
-    /// The trunks are one multi-chassis aggregation.
+    /// The trunks form one multi-chassis LAG.
     Mlag,
 }
 
@@ -145,8 +145,7 @@ impl RedundancyMode {
     }
 }
 
-/// What a gateway bridge does with a reserved address that is neither spanning tree, PAUSE, a slow
-/// protocol nor LLDP.
+/// A gateway bridge's policy for a reserved address other than spanning tree, PAUSE, slow protocols and LLDP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReservedPolicy {
     /// Dropped as `reserved`.
@@ -202,8 +201,8 @@ impl GatewayBridge {
         self.mode == RedundancyMode::StpTransparent && self.transit
     }
 
-    /// Whether all its trunks are known to lead into one fabric, so that what is behind one of them is
-    /// behind each. In mode `stp-transparent` a spanning tree may have cut the fabric between them.
+    /// Whether all trunks are known to lead into one Ethernet segment, so that a MAC behind one is behind each. In mode
+    /// `stp-transparent`, spanning tree may have split the network between them.
     pub fn has_segments(&self) -> bool {
         matches!(self.mode, RedundancyMode::Lease | RedundancyMode::Mlag)
     }
@@ -226,21 +225,21 @@ impl fmt::Display for Binding {
     }
 }
 
-/// What carries a trunk.
+/// The interface or LAG that carries a trunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attachment {
     /// One interface of one host.
     Interface(Binding),
-    /// An aggregation.
+    /// A LAG, by name.
     Lag(Name),
 }
 
 /// Limits on flooded traffic that arrives on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StormControl {
-    /// For the whole port.
+    /// Limits for the whole port.
     pub port: StormLimits,
-    /// For each VID of a trunk, on its own. Meaningless on an access port.
+    /// Limits for each VID of a trunk separately. Unused on an access port.
     pub per_vlan: StormLimits,
 }
 
@@ -250,7 +249,7 @@ impl StormControl {
 }
 
 impl Default for StormControl {
-    /// On for the port as a whole.
+    /// The standard limits for the whole port, and none per VLAN.
     fn default() -> Self {
         Self { port: StormLimits::STANDARD, ..Self::OFF }
     }
@@ -317,12 +316,12 @@ impl TrunkPort {
         Self { attachment, ..Self::unattached(name, gateway_bridge) }
     }
 
-    /// Whether it carries a VID that has a VLAN link.
+    /// Whether the trunk carries a VID that has a VLAN link.
     pub fn allows(&self, linked: VlanId) -> bool {
         self.allowed.as_ref().is_none_or(|allowed| allowed.contains(linked))
     }
 
-    /// The interface that carries it, if one does on its own.
+    /// The trunk's interface, unless it is unbound or on a LAG.
     pub fn binding(&self) -> Option<&Binding> {
         match &self.attachment {
             Some(Attachment::Interface(binding)) => Some(binding),
@@ -424,7 +423,7 @@ impl fmt::Display for StaticKey {
 }
 
 site_keys! {
-    /// A station whose place the administrator fixed.
+    /// A MAC that the administrator has fixed to a port.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct StaticMac {
         /// Which MAC of which bridge.

@@ -1,4 +1,4 @@
-//! The objects of the overlay: where a host joins the underlay, and who tunnels to whom.
+//! The objects of the overlay: hosts with their underlay links and routes, tunnel zones, and tunnels.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -19,14 +19,12 @@ use wire::ip::{HOP_LIMIT, why_not_host_address};
 /// An IP version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum IpFamily {
-    /// IPv4.
     V4,
-    /// IPv6.
     V6,
 }
 
 impl IpFamily {
-    /// That of an address.
+    /// The IP version of an address.
     pub const fn of(address: &IpAddr) -> Self {
         match address {
             IpAddr::V4(_) => Self::V4,
@@ -46,9 +44,7 @@ impl IpFamily {
 /// The tunnel endpoint addresses of a host: at most one of each family.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vtep {
-    /// IPv4.
     pub v4: Option<Ipv4Addr>,
-    /// IPv6.
     pub v6: Option<Ipv6Addr>,
 }
 
@@ -61,12 +57,12 @@ impl Vtep {
         }
     }
 
-    /// Its addresses, IPv4 first.
+    /// The addresses, IPv4 first.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         [self.get(IpFamily::V4), self.get(IpFamily::V6)].into_iter().flatten()
     }
 
-    /// Whether there is none.
+    /// Whether the host has no VTEP address.
     pub const fn is_empty(&self) -> bool {
         self.v4.is_none() && self.v6.is_none()
     }
@@ -118,16 +114,16 @@ site_keys! {
 }
 
 impl UnderlayLink {
-    /// The interface, and behind a colon the VLAN: how the link is named to people.
+    /// The link's name for users: `interface` or `interface:VLAN`.
     pub fn label(&self) -> String {
         self.vlan
             .map_or_else(|| self.interface.to_string(), |vlan| format!("{}:{vlan}", self.interface))
     }
 }
 
-/// Why an address cannot be that of one machine on the underlay, or `None` if it can.
+/// The reason that an address cannot be a host's underlay address, or `None` if it can.
 ///
-/// An IPv6 link-local address is refused too: it says nothing without its link, and is not unique.
+/// An IPv6 link-local address is refused too, because it is unique only on its link.
 pub fn unfit_for_host(address: &IpAddr) -> Option<&'static str> {
     let (is_local, is_mapped) = match address {
         IpAddr::V4(_) => (false, false),
@@ -140,10 +136,10 @@ pub fn unfit_for_host(address: &IpAddr) -> Option<&'static str> {
         .or_else(|| is_mapped.then_some("it is an IPv4 address in IPv6 notation"))
 }
 
-/// Why an address with its prefix cannot be that of one machine on a link, or `None` if it can.
+/// The reason that an address with its prefix cannot be a host's address on a link, or `None` if it can.
 pub fn unfit_for_link(address: &IpNet) -> Option<&'static str> {
     let host_bits = address.max_prefix_len() - address.prefix_len();
-    // RFC 3021 and RFC 6164: a prefix with one host bit has neither.
+    // A prefix with one host bit has no network or broadcast address (RFC 3021, RFC 6164).
     let is_network = host_bits > 1 && address.addr() == address.network();
     let is_broadcast =
         host_bits > 1 && address.addr().is_ipv4() && address.addr() == address.broadcast();
@@ -153,7 +149,7 @@ pub fn unfit_for_link(address: &IpNet) -> Option<&'static str> {
 }
 
 site_keys! {
-    /// A way to addresses that are not on a link.
+    /// A static route to addresses that are not on a link.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Route {
         /// The destination; 0.0.0.0/0 and ::/0 are the default routes.
@@ -164,11 +160,11 @@ site_keys! {
 }
 
 impl Route {
-    /// The most next hops of one route.
+    /// Maximum number of next hops in one route.
     pub const MAX_NEXT_HOPS: usize = 8;
 }
 
-/// How hosts wrap overlay frames.
+/// The encapsulation of overlay frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TunnelKind {
     /// VXLAN (RFC 7348).
@@ -194,9 +190,9 @@ pub enum UdpChecksum {
     /// Zero over IPv4 (RFC 7348), computed over IPv6, where a zero one that arrives is dropped.
     #[default]
     Auto,
-    /// Zero over both, and zero is accepted over IPv6 (RFC 6935, RFC 6936).
+    /// Zero over IPv4 and IPv6, and zero is accepted over IPv6 (RFC 6935, RFC 6936).
     Zero,
-    /// Computed over both.
+    /// Computed over IPv4 and IPv6.
     Computed,
 }
 
@@ -214,9 +210,9 @@ impl UdpChecksum {
 /// The DSCP of the outer header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TunnelDscp {
-    /// Always this one, 0 to 63.
+    /// A fixed DSCP, 0 to 63.
     Fixed(u8),
-    /// That of the inner IP packet (RFC 2983, uniform model); 0 for what is not IP.
+    /// The DSCP of the inner IP packet (RFC 2983, uniform model), or 0 for non-IP frames.
     Copy,
 }
 
@@ -224,7 +220,7 @@ impl TunnelDscp {
     /// The largest DSCP (RFC 2474).
     pub const MAX: u8 = 63;
 
-    /// Whether a fixed one is a DSCP.
+    /// Whether a fixed DSCP is at most 63.
     pub const fn is_in_range(self) -> bool {
         match self {
             Self::Fixed(dscp) => dscp <= Self::MAX,
@@ -240,7 +236,7 @@ impl Default for TunnelDscp {
 }
 
 site_keys! {
-    /// How the liveness of a peer is watched (RFC 5880, asynchronous mode).
+    /// The BFD timers for a peer (RFC 5880, asynchronous mode).
     #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
     pub struct BfdTimers {
         /// How often BFD control packets are sent, and the fastest that the other end may send them.
@@ -325,10 +321,10 @@ impl TunnelZone {
     /// The outer TTL of a zone that sets none.
     pub const DEFAULT_TTL: u8 = HOP_LIMIT;
 
-    /// The UDP ports of BFD (RFC 5881, RFC 5883), at which VXLAN cannot be expected.
+    /// The UDP ports of BFD (RFC 5881, RFC 5883), which VXLAN cannot use.
     pub const BFD_PORTS: [u16; 2] = [3784, 4784];
 
-    /// The address of its own that `host` gives the zone's controller.
+    /// The VTEP address that `host` reports to the zone's controller.
     pub fn controlled_vtep(&self, host: &Host) -> Option<IpAddr> {
         match host.anycast_vtep.as_ref().map(IpFamily::of).or(self.family) {
             Some(family) => host.vtep.get(family),

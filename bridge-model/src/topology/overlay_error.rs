@@ -1,5 +1,4 @@
-//! Why the objects of the overlay are refused. Every error names the object at fault, the value, the
-//! object that holds what it wants, and what to do.
+//! Validation errors of the overlay. Each names the object at fault, the value, any conflicting object, and a fix.
 
 use std::net::IpAddr;
 
@@ -8,16 +7,16 @@ use ipnet::IpNet;
 use super::{Binding, IpFamily, ObjectRef, Route};
 use crate::types::VlanId;
 
-/// Where in an object a value at fault stands.
+/// The location of a faulty value within an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Spot {
+pub struct FieldPath {
     /// The key in the site file.
     pub field: &'static str,
-    /// If that key holds a list of mappings: which of them, from 0, and the key in it.
+    /// If that key holds a list of mappings: the index of the item, from 0, and the key within it.
     pub item: Option<(usize, &'static str)>,
 }
 
-impl Spot {
+impl FieldPath {
     /// The value of a key.
     pub(super) const fn of(field: &'static str) -> Self {
         Self { field, item: None }
@@ -34,191 +33,118 @@ impl Spot {
     }
 }
 
-/// A limit of the overlay that a topology breaks.
+/// A violated constraint of the overlay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OverlayError {
-    /// A number that the site file could not have held.
+    /// A value is out of range.
     #[error("{object}: {} {value} is out of range", spot.field)]
     OutOfRange {
-        /// The object.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The value.
+        spot: FieldPath,
         value: String,
-        /// What is in range.
+        /// A description of the accepted range.
         expected: &'static str,
     },
-    /// An address that is not that of one machine.
+    /// An address is not a valid host address.
     #[error("{object}: {address} is not the address of a host: {why}")]
     NotAHostAddress {
         /// The host or tunnel.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The address.
+        spot: FieldPath,
         address: IpAddr,
-        /// What it is instead.
+        /// The reason that the address is refused.
         why: &'static str,
     },
     /// Two machines, or two links of one, share an address.
     #[error("{object}: address {address} already belongs to {}", self.holder())]
     AddressTaken {
-        /// Who is at fault.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The address.
+        spot: FieldPath,
         address: IpAddr,
-        /// Who holds it: maybe the same host.
+        /// The object that already has the address, which may be the same host.
         other: ObjectRef,
     },
     /// A list names the same thing twice.
     #[error("{object}: {value} is listed twice")]
     ListedTwice {
-        /// The object.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// What is listed.
+        spot: FieldPath,
+        /// The duplicate item.
         value: String,
     },
     /// Two underlay links of a host are the same.
     #[error("{object}: underlay link {label} is listed twice")]
     UnderlayTwice {
-        /// The host.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
+        spot: FieldPath,
         /// The interface and VLAN.
         label: String,
     },
     /// An underlay link without address.
     #[error("{object}: underlay link {label} has no address")]
     UnderlayWithoutAddress {
-        /// The host.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
+        spot: FieldPath,
         /// The interface and VLAN.
         label: String,
     },
-    /// An underlay link wants the untagged frames of an interface that belong to a port.
+    /// An untagged underlay link is on an interface whose untagged frames belong to a port.
     #[error("{object}: untagged frames of {binding} already belong to {other}")]
     UntaggedTaken {
-        /// The host.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The interface.
+        spot: FieldPath,
         binding: Binding,
-        /// The access port, the trunk with a native VLAN, or the lag.
+        /// The access port, the trunk with a native VLAN, or the LAG.
         other: ObjectRef,
     },
-    /// An underlay link wants a VLAN that a port carries.
+    /// An underlay link uses a VLAN that a port carries.
     #[error("{object}: VLAN {vlan} of {binding} already belongs to {other}")]
     VlanTaken {
-        /// The host.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The interface.
+        spot: FieldPath,
         binding: Binding,
-        /// The VLAN.
         vlan: VlanId,
-        /// The trunk, the access port of a transparent bridge, or the lag.
+        /// The trunk, the access port of a transparent bridge, or the LAG.
         other: ObjectRef,
     },
-    /// An underlay VLAN next to a trunk that speaks service tags.
+    /// An underlay VLAN shares its interface with a trunk that uses service tags.
     #[error(
         "{object}: {other} on {binding} has tpid 0x88a8, and VLAN {vlan} of the underlay is tagged 0x8100"
     )]
     UnderlayTpid {
-        /// The host.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The interface.
+        spot: FieldPath,
         binding: Binding,
-        /// The VLAN.
         vlan: VlanId,
-        /// The trunk.
         other: ObjectRef,
     },
     /// The interface to the kernel carries something else as well.
     #[error("{object}: kernel interface {binding} already carries {}", self.holder())]
     KernelTaken {
-        /// The host.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The interface.
+        spot: FieldPath,
         binding: Binding,
-        /// What it carries: a port, or another link of the host itself.
+        /// The other user: a port, or another link of the same host.
         other: ObjectRef,
     },
     /// Two routes of a host to one prefix.
     #[error("{object}: there are two routes to {to}")]
-    RouteTwice {
-        /// The host.
-        object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The prefix.
-        to: IpNet,
-    },
+    RouteTwice { object: ObjectRef, spot: FieldPath, to: IpNet },
     /// A route with no next hop, or with too many.
     #[error("{object}: the route to {to} has {count} next hops")]
-    NextHopCount {
-        /// The host.
-        object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The prefix.
-        to: IpNet,
-        /// How many.
-        count: usize,
-    },
+    NextHopCount { object: ObjectRef, spot: FieldPath, to: IpNet, count: usize },
     /// A next hop of the other IP version.
     #[error("{object}: next hop {via} of the route to {to} is of the other IP version")]
-    NextHopFamily {
-        /// The host.
-        object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The prefix.
-        to: IpNet,
-        /// The next hop.
-        via: IpAddr,
-    },
+    NextHopFamily { object: ObjectRef, spot: FieldPath, to: IpNet, via: IpAddr },
     /// A next hop that no underlay link leads to.
     #[error("{object}: next hop {via} of the route to {to} is on no underlay link of this host")]
-    NextHopOffLink {
-        /// The host.
-        object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The prefix.
-        to: IpNet,
-        /// The next hop.
-        via: IpAddr,
-    },
+    NextHopOffLink { object: ObjectRef, spot: FieldPath, to: IpNet, via: IpAddr },
     /// A next hop that is the host itself.
     #[error("{object}: next hop {via} of the route to {to} is an address of this host")]
-    NextHopOwn {
-        /// The host.
-        object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The prefix.
-        to: IpNet,
-        /// The next hop.
-        via: IpAddr,
-    },
+    NextHopOwn { object: ObjectRef, spot: FieldPath, to: IpNet, via: IpAddr },
     /// Two hosts would have two tunnels to each other.
     #[error("{object}: {} and {} are both in {other} already", pair.0, pair.1)]
     ZonesOverlap {
-        /// The zone.
         object: ObjectRef,
         /// Two hosts that share both zones.
         pair: (ObjectRef, ObjectRef),
@@ -228,59 +154,40 @@ pub enum OverlayError {
     /// A host has no tunnel endpoint address of the zone's IP version.
     #[error("{object}: {other} has no {} vtep address", family.name())]
     HostWithoutFamily {
-        /// The zone.
         object: ObjectRef,
         /// The zone's IP version.
         family: IpFamily,
-        /// The host.
         other: ObjectRef,
     },
     /// Two hosts of a zone have no IP version in common.
     #[error("{object}: {host} and {other} have no IP version in common")]
     NoCommonFamily {
-        /// The zone.
         object: ObjectRef,
-        /// A host.
+        /// The first host.
         host: ObjectRef,
-        /// One that it cannot reach.
+        /// The host that it cannot reach.
         other: ObjectRef,
     },
     /// `udpPort` or `udpChecksum` where there is no UDP.
     #[error("{object}: {} has no effect, because gre has no UDP header", spot.field)]
-    UdpNeedsVxlan {
-        /// The zone.
-        object: ObjectRef,
-        /// Where.
-        spot: Spot,
-    },
+    UdpNeedsVxlan { object: ObjectRef, spot: FieldPath },
     /// An address that floods cannot be sent to.
     #[error("{object}: {address} cannot be a flood group: {why}")]
     NotAFloodGroup {
-        /// The bridge.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The address.
+        spot: FieldPath,
         address: IpAddr,
-        /// What it is instead.
+        /// The reason that the address is refused.
         why: &'static str,
     },
     /// A flood group of a bridge that is on no tunnel.
     #[error("{object}: floodGroup has no effect without a vni")]
-    GroupWithoutVni {
-        /// The bridge.
-        object: ObjectRef,
-        /// Where.
-        spot: Spot,
-    },
+    GroupWithoutVni { object: ObjectRef, spot: FieldPath },
     /// One copy to a group cannot have the headers of two zones.
     #[error("{object}: {other} uses the flood group of {bridge} in another tunnel zone")]
     GroupInTwoZones {
-        /// The tunnel.
         object: ObjectRef,
-        /// Where.
-        spot: Spot,
-        /// The bridge.
+        spot: FieldPath,
         bridge: ObjectRef,
         /// The tunnel of the other zone.
         other: ObjectRef,
@@ -288,27 +195,18 @@ pub enum OverlayError {
     /// Two tunnels to one endpoint.
     #[error("{object}: {other} already leads to {remote}")]
     RemoteTaken {
-        /// The tunnel.
         object: ObjectRef,
-        /// The endpoint.
         remote: IpAddr,
-        /// The tunnel that leads there.
+        /// The existing tunnel to the endpoint.
         other: ObjectRef,
     },
     /// A remote endpoint that no host of the zone can talk to.
     #[error("{object}: no host of {other} has a {} vtep address to reach {remote} from", IpFamily::of(remote).name())]
-    RemoteUnreachable {
-        /// The tunnel.
-        object: ObjectRef,
-        /// The endpoint.
-        remote: IpAddr,
-        /// The zone.
-        other: ObjectRef,
-    },
+    RemoteUnreachable { object: ObjectRef, remote: IpAddr, other: ObjectRef },
 }
 
 impl OverlayError {
-    /// Who holds the address or interface, in words.
+    /// Names the current owner of the address or interface, for messages.
     fn holder(&self) -> String {
         match self.other() {
             Some(other) => other.to_string(),
@@ -346,7 +244,7 @@ impl OverlayError {
         }
     }
 
-    /// The object that holds what the first one wants, or that stands in its way.
+    /// The conflicting object, if any.
     pub fn other(&self) -> Option<&ObjectRef> {
         match self {
             Self::AddressTaken { object, other, .. } | Self::KernelTaken { object, other, .. } => {
@@ -377,8 +275,8 @@ impl OverlayError {
         }
     }
 
-    /// Where in the object the value at fault stands.
-    pub const fn spot(&self) -> Spot {
+    /// The location of the faulty value within the object.
+    pub const fn spot(&self) -> FieldPath {
         match self {
             Self::OutOfRange { spot, .. }
             | Self::NotAHostAddress { spot, .. }
@@ -401,8 +299,8 @@ impl OverlayError {
             | Self::UdpNeedsVxlan { spot, .. } => *spot,
             Self::ZonesOverlap { .. }
             | Self::HostWithoutFamily { .. }
-            | Self::NoCommonFamily { .. } => Spot::of("hosts"),
-            Self::RemoteTaken { .. } | Self::RemoteUnreachable { .. } => Spot::of("remote"),
+            | Self::NoCommonFamily { .. } => FieldPath::of("hosts"),
+            Self::RemoteTaken { .. } | Self::RemoteUnreachable { .. } => FieldPath::of("remote"),
         }
     }
 
@@ -436,7 +334,7 @@ impl OverlayError {
         }
     }
 
-    /// What to do about it.
+    /// The suggested fix.
     pub fn help(&self) -> String {
         match self {
             Self::OutOfRange { expected, .. } => format!("choose {expected}"),

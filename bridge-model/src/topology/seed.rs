@@ -10,7 +10,7 @@ use crate::site::seed::ADDRESSES;
 use crate::site::values::BOOL;
 
 site_keys! {
-    /// What an orchestrator knows about the end host behind a static MAC.
+    /// The IP addresses and router flag of the end host behind a static MAC.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     pub struct Seed {
         /// The IP addresses of the MAC. A bridge with neighborSuppression answers for them without
@@ -23,15 +23,14 @@ site_keys! {
     }
 }
 
-/// Why a [`Seed`] is refused.
+/// The reason that a [`Seed`] is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSeed {
     /// No end host can have the address.
     #[error("{address} cannot be the address of an end host: {why}")]
     NoHostAddress {
-        /// The address.
         address: IpAddr,
-        /// Why not.
+        /// The reason that the address is refused.
         why: &'static str,
     },
     /// There are more than [`Seed::ADDRESSES_MAX`].
@@ -43,7 +42,7 @@ pub enum InvalidSeed {
 }
 
 impl Seed {
-    /// The most addresses of one MAC.
+    /// Maximum number of addresses for one MAC.
     pub const ADDRESSES_MAX: usize = 256;
 
     /// Whether an end host can have `address`.

@@ -17,7 +17,7 @@ pub struct Selector {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Term {
     key: String,
-    /// `None`: any value.
+    /// The accepted values, or `None` for any value.
     values: Option<Vec<String>>,
     /// A negated term also holds for an object without the key.
     is_negated: bool,
@@ -26,13 +26,13 @@ struct Term {
 /// The text is not a selector.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSelector {
-    /// An unset shell variable must not select every object.
+    /// The selector is blank. An unset shell variable must not select every object.
     #[error("the label selector is blank: expected a term such as env=prod")]
     Blank,
-    /// Its length in bytes.
+    /// The selector is too long. Holds its length in bytes.
     #[error("the label selector has {0} bytes; at most {max} are allowed", max = Selector::BYTES_MAX)]
     TooLong(usize),
-    /// One of its terms is wrong.
+    /// A term is malformed.
     #[error(
         "{} is not a term of a label selector: expected KEY=VALUE, KEY!=VALUE, KEY, !KEY, \
          KEY in (A,B) or KEY notin (A,B)",
@@ -100,7 +100,7 @@ impl Term {
             return Some(Self { key: label_key(key)?, values: Some(values), is_negated });
         }
         if let Some((key, value)) = text.split_once('=') {
-            // Most likely a second term that lacks its comma, which `!=` would let match everything.
+            // A second `=` most likely means a missing comma, and with `!=` the term would match everything.
             let value = Some(value.strip_prefix('=').unwrap_or(value).trim())
                 .filter(|value| !value.contains('='))?;
             let negated = key.strip_suffix('!');
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_term_has_to_hold() {
+    fn selector_matches_only_if_every_term_holds() {
         let labels = [("env", "prod"), ("x.io/rack", "r 1"), ("spare", "")];
         let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         for (text, expected) in [
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_selects_nothing() {
+    fn malformed_selectors_are_rejected() {
         for term in ["", "=a", "!", "!a=b", "a in b", "a in (b", "a of (b)", "(a)", "a!=b c=d"] {
             let error = InvalidSelector::Term(term.to_owned());
             assert_eq!(format!("env=prod, {term}").parse::<Selector>(), Err(error));

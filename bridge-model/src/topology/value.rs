@@ -19,7 +19,7 @@ pub enum Value {
     Number(u64),
     /// A number that is customary in hexadecimal.
     Hex(u16),
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// A list.
     List(Vec<Value>),
@@ -43,11 +43,11 @@ impl Value {
     }
 }
 
-/// Whether YAML reads `text` as this very text when it stands without quotes.
+/// Whether YAML reads `text` unchanged as a string without quotes.
 fn is_plain(text: &str) -> bool {
     let starts = text.bytes().next().is_some_and(|b| b.is_ascii_alphabetic());
     let rest = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'));
-    // Words that some version of YAML takes for something else.
+    // Words that some YAML version reads as a boolean, null or number.
     let taken = ["true", "false", "null", "yes", "no", "on", "off", "y", "n", "nan", "inf"];
     let is_word = starts && rest && !taken.iter().any(|word| text.eq_ignore_ascii_case(word));
     let is_duration = text
@@ -69,7 +69,7 @@ fn write_quoted(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
             '"' | '\\' => write!(f, "\\{c}")?,
             '\n' => f.write_str("\\n")?,
             '\t' => f.write_str("\\t")?,
-            // YAML allows neither of the last two in a file.
+            // YAML forbids U+FFFE and U+FFFF in a file.
             _ if !needs_escape(c) && !matches!(c, '\u{fffe}' | '\u{ffff}') => f.write_char(c)?,
             '\0'..='\u{ffff}' => write!(f, "\\u{:04x}", u32::from(c))?,
             _ => write!(f, "\\U{:08x}", u32::from(c))?,

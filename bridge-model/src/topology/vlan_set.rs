@@ -11,8 +11,8 @@ const WORD: u16 = 64;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct VlanSet(Box<[u64; WORDS]>);
 
-/// The word of a VID, and its bit there.
-const fn place(vid: VlanId) -> (usize, u64) {
+/// The word index and bit mask of a VID.
+const fn bit_position(vid: VlanId) -> (usize, u64) {
     let raw = vid.get();
     ((raw / WORD) as usize, 1 << (raw % WORD))
 }
@@ -28,13 +28,13 @@ impl VlanSet {
 
     /// Whether `vid` is a member.
     pub fn contains(&self, vid: VlanId) -> bool {
-        let (word, bit) = place(vid);
+        let (word, bit) = bit_position(vid);
         self.0.get(word).is_some_and(|word| word & bit != 0)
     }
 
     /// Adds `vid`.
     pub fn insert(&mut self, vid: VlanId) {
-        let (word, bit) = place(vid);
+        let (word, bit) = bit_position(vid);
         if let Some(word) = self.0.get_mut(word) {
             *word |= bit;
         }
@@ -42,7 +42,7 @@ impl VlanSet {
 
     /// Removes `vid`.
     pub fn remove(&mut self, vid: VlanId) {
-        let (word, bit) = place(vid);
+        let (word, bit) = bit_position(vid);
         if let Some(word) = self.0.get_mut(word) {
             *word &= !bit;
         }
@@ -50,7 +50,8 @@ impl VlanSet {
 
     /// Adds every VID from `first` to `last`, both included.
     pub fn insert_range(&mut self, first: VlanId, last: VlanId) {
-        let ((first_word, first_bit), (last_word, last_bit)) = (place(first), place(last));
+        let ((first_word, first_bit), (last_word, last_bit)) =
+            (bit_position(first), bit_position(last));
         for (index, word) in self.0.iter_mut().enumerate().take(last_word + 1).skip(first_word) {
             let from_first = if index == first_word { !(first_bit - 1) } else { u64::MAX };
             let to_last = if index == last_word { last_bit | (last_bit - 1) } else { u64::MAX };
@@ -103,7 +104,7 @@ impl VlanSet {
         self.0.iter().zip(firsts).flat_map(members)
     }
 
-    /// How many members there are.
+    /// Number of VIDs in the set.
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
@@ -180,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_join_neighbours() {
+    fn consecutive_vids_merge_into_ranges() {
         let vids = [10, 11, 12, 20, 4094].map(|raw| VlanId::new(raw).unwrap());
         let mut set: VlanSet = vids.into_iter().collect();
         assert_eq!(set.to_string(), "10-12,20,4094");
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn every_vid_is_a_member_of_its_own() {
+    fn set_operations_work_for_every_vid() {
         let all: VlanSet = VlanId::all().collect();
         assert_eq!((all.len(), all.to_string().as_str()), (4094, "1-4094"));
         assert!(all.iter().eq(VlanId::all()));

@@ -32,25 +32,24 @@ macro_rules! index {
 }
 
 index! {
-    /// A local interface (a DPDK device) in the order of the node file: what ingress tables are
-    /// indexed by.
+    /// Index of a local interface (a DPDK device), in node file order. Indexes the ingress tables.
     InterfaceId;
 }
 
 index! {
-    /// A *bridge port* (802.1Q) of this host, dense: what counters are indexed by. Not a DPDK port:
-    /// that is a device, see [`InterfaceId`].
+    /// Dense index of a port of this host, such as a trunk or an access port. Indexes the counters. For a DPDK port,
+    /// see [`InterfaceId`].
     PortId;
 }
 
 index! {
-    /// A *Filtering Identifier* (802.1Q FID): the learning domain that a (bridge, VID) pair maps
-    /// to. 0 is never allotted, so tables use it for "none".
+    /// A *Filtering Identifier* (802.1Q FID): the learning domain that a (bridge, VID) pair maps to. 0 is never
+    /// allocated, so tables use it for "none".
     Fid;
 }
 
 index! {
-    /// A tunnel end of this host's tables, dense: a host or a foreign endpoint.
+    /// Dense index of a tunnel peer in this host's tables: a host or an external VTEP.
     PeerId;
 }
 
@@ -60,14 +59,14 @@ index! {
 }
 
 index! {
-    /// A place that one learning domain can send a frame to: an access port, or one VLAN on one
-    /// trunk. Numbered within its [`Fid`], so that few bits in a MAC table entry suffice. 0 is
-    /// never allotted; at most [`MemberId::MAX`].
-    MemberId;
+    /// Identifies a bridge port of one learning domain: an access port, a VLAN of a trunk, or a tunnel. Numbered within
+    /// its [`Fid`], so it needs few bits in a MAC table entry. 0 is never allocated; the highest is
+    /// [`BridgePortId::MAX`].
+    BridgePortId;
 }
 
-impl MemberId {
-    /// The largest member number: what fits in an entry of the smallest MAC table.
+impl BridgePortId {
+    /// The highest bridge port ID that fits in an entry of the smallest MAC table.
     pub const MAX: Self = Self(4095);
 }
 

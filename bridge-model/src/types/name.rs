@@ -12,8 +12,8 @@ use crate::text::Quoted;
 
 /// The name of an object: 1 to 63 characters of `a-z A-Z 0-9 - _ .`, starting with a letter or digit.
 ///
-/// A name is what users see everywhere; numbers stay inside. One of up to 24 characters is kept in place: sites
-/// are maps by name, and a look into them then follows no pointer for each comparison.
+/// Users see names everywhere; numeric IDs stay internal. Names of up to 24 characters are stored inline, so look-ups
+/// in a site's maps follow no pointer per comparison.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(CompactString);
 
@@ -24,12 +24,12 @@ pub struct Name(CompactString);
     Quoted(.text)
 )]
 pub struct InvalidName {
-    /// What was given.
+    /// The rejected text.
     pub text: String,
 }
 
 impl InvalidName {
-    /// The name that the text becomes with dashes for its other punctuation: `Ethernet1-1` for `Ethernet1/1`.
+    /// A valid name made by replacing other punctuation with dashes: `Ethernet1-1` for `Ethernet1/1`.
     pub fn suggestion(&self) -> Option<Name> {
         let is_printable = self.text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
         if self.text.len() > Name::MAX_LEN || !is_printable {
@@ -45,17 +45,16 @@ impl Name {
     /// The longest name, in characters.
     pub const MAX_LEN: usize = 63;
 
-    /// The name in a slot that no interface has. It is empty, so nothing can refer to it.
+    /// The name of an unused interface slot. It is empty, so nothing can refer to it.
     pub const VACANT: Self = Self(CompactString::const_new(""));
 
-    /// The name of the port by which a host, or a tunnel to a foreign endpoint, is reached: the
-    /// object's name behind an `@`, which no object's own name can begin with.
+    /// The port name of a host or a tunnel to an external VTEP: `@` and the object's name. No object's own name can
+    /// begin with `@`.
     pub fn of_peer(object: &Self) -> Self {
         Self(format_compact!("@{object}"))
     }
 
-    /// The name of the port that an underlay link counts for: its interface behind a `%`, and its VLAN
-    /// behind a colon.
+    /// The port name of an underlay link: `%interface` or `%interface:VLAN`.
     pub fn of_underlay(interface: &Self, vlan: Option<VlanId>) -> Self {
         match vlan {
             None => Self(format_compact!("%{interface}")),
@@ -63,8 +62,8 @@ impl Name {
         }
     }
 
-    /// The name of a flood group as a peer: its address behind a `*`. Bridges that share a group share it, and
-    /// with it the numbering of fragments.
+    /// The peer name of a flood group: `*` and its address. Bridges that share a group share this name, and so the
+    /// numbering of fragments.
     pub fn of_group(address: IpAddr) -> Self {
         Self(format_compact!("*{address}"))
     }
@@ -75,7 +74,7 @@ impl Name {
         Self(if text.starts_with('-') { format_compact!("0{text}") } else { text.into() })
     }
 
-    /// The host or tunnel that is reached by the port of this name; `None` if it is not such a port.
+    /// The host or tunnel behind this port name, or `None` if it is not a peer's port.
     pub fn peer(&self) -> Option<&str> {
         self.0.strip_prefix('@')
     }
@@ -124,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_short_and_plain() {
+    fn name_accepts_only_valid_length_and_characters() {
         for good in ["a", "gw-a", "eth1.100", "0000_3b", &"x".repeat(63)] {
             assert!(good.parse::<Name>().is_ok(), "{good}");
         }

@@ -1,4 +1,4 @@
-//! An ordered map whose clones share their entries and can tell quickly how they differ.
+//! An ordered map whose clones share their entries and can be diffed quickly.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::{fmt, iter, ptr, vec};
 
 use rpds::{ListSync, RedBlackTreeMapSync};
 
-/// After this many writes a map forgets its relatives, and the next comparison with one visits every entry.
+/// After this many writes a map discards its journal, and the next comparison with an earlier clone visits every entry.
 const JOURNAL_CAPACITY: usize = 4096;
 
 /// A persistent ordered map with the interface of `BTreeMap`. A clone is O(1), and a write O(log n).
@@ -16,9 +16,9 @@ const JOURNAL_CAPACITY: usize = 4096;
 /// [`diff`](Self::diff) and `==` of two maps that descend from one clone cost as much as the writes since.
 pub struct SharedMap<K: Ord, V> {
     entries: RedBlackTreeMapSync<K, V>,
-    /// The same in maps whose journals start from the same entries.
+    /// Shared by all maps whose journals start from the same entries.
     origin: Arc<()>,
-    /// The keys written since the origin, newest first. Relatives share its tail.
+    /// The keys written since the origin, newest first. Clones share the tail of the list.
     journal: ListSync<K>,
 }
 
@@ -193,7 +193,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             self.origin = Arc::new(());
         }
         if Arc::get_mut(&mut self.origin).is_some() {
-            // No relative is left to compare with.
+            // No clone is left to compare with.
             self.journal = ListSync::new_sync();
         } else {
             self.journal.push_front_mut(key.clone());

@@ -1,4 +1,4 @@
-//! An array whose clones share their elements and can tell quickly how they differ.
+//! An array whose clones share their elements and can be diffed quickly.
 
 use std::fmt;
 use std::iter::repeat_n;
@@ -14,7 +14,7 @@ type Chunk<T> = Arc<Vec<Arc<T>>>;
 /// A clone is O(1). The first write to it copies one pointer for each 64 elements, and
 /// [`changed`](Self::changed) and `==` compare as many.
 pub struct SharedVec<T> {
-    /// All but the last one are full, and none is empty.
+    /// Every chunk but the last is full, and none is empty.
     chunks: Arc<Vec<Chunk<T>>>,
 }
 
@@ -94,7 +94,7 @@ impl<T> SharedVec<T> {
         self.chunks.get(index / CHUNK)?.get(index % CHUNK)
     }
 
-    /// `index` is at most the length.
+    /// Sets or appends an element. `index` must be at most the length.
     fn put(&mut self, index: usize, value: Arc<T>) {
         let chunks = Arc::make_mut(&mut self.chunks);
         let Some(chunk) = chunks.get_mut(index / CHUNK).map(Arc::make_mut) else {
@@ -202,7 +202,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_behaves_as_a_vector_and_finds_every_change(
+        fn shared_vec_matches_vec_and_reports_changed_indices(
             count in 0..200_usize,
             steps in vec((0..4, 0..200_usize, 0..3_u8), 0..20),
         ) {

@@ -1,4 +1,4 @@
-//! Section 2: admission, rule by rule and in order.
+//! Tests of frame admission (forwarding rules section 2), in rule order.
 
 use bridge_model::compile::Link;
 
@@ -24,10 +24,10 @@ pub(crate) fn world() -> World {
 }
 
 #[test]
-fn section_2_1_a_frame_without_whole_header_or_tags_is_malformed() {
+fn section_2_1_truncated_header_or_tag_is_malformed() {
     let mut w = world();
-    for octets in [0, 1, 6, 12, 13] {
-        check(&mut w, &[("vm1", frame("A", "B").cut(octets), "drop malformed")]);
+    for bytes in [0, 1, 6, 12, 13] {
+        check(&mut w, &[("vm1", frame("A", "B").cut(bytes), "drop malformed")]);
     }
     check(
         &mut w,
@@ -47,7 +47,7 @@ fn section_2_1_a_frame_without_whole_header_or_tags_is_malformed() {
 }
 
 #[test]
-fn section_2_2_a_source_that_is_a_group_or_zero_is_dropped_and_not_learned() {
+fn section_2_2_group_or_zero_source_is_dropped_and_not_learned() {
     let mut w = world();
     for source in ["*", "m", "00:00:00:00:00:00", "01:80:c2:00:00:00"] {
         check(
@@ -56,7 +56,7 @@ fn section_2_2_a_source_that_is_a_group_or_zero_is_dropped_and_not_learned() {
                 ("vm1", frame(source, "B"), "drop bad_source"),
                 ("eth1", frame(source, "*").tag(10), "drop bad_source"),
                 ("spare", frame(source, "*"), "drop bad_source"),
-                // Before the destination is looked at.
+                // The source is checked before the destination.
                 ("vm1", frame(source, "01:80:c2:00:00:00"), "drop bad_source"),
             ],
         );
@@ -65,7 +65,7 @@ fn section_2_2_a_source_that_is_a_group_or_zero_is_dropped_and_not_learned() {
 }
 
 #[test]
-fn section_2_3_what_is_down_drops_everything_before_it_looks_at_the_destination() {
+fn section_2_3_admin_down_drops_before_destination_check() {
     let text = SITE.replace("host: h, interface: vm1}", "host: h, interface: vm1, admin: down}");
     let mut w = World::new(&text, &["eth1", "vm1", "vm2", "vm3"]);
     check(
@@ -115,7 +115,7 @@ fn section_2_3_what_is_down_drops_everything_before_it_looks_at_the_destination(
 }
 
 #[test]
-fn section_2_3_an_interface_without_port_or_without_carrier_admits_nothing() {
+fn section_2_3_unbound_or_link_down_interface_drops_all_frames() {
     let mut w = world();
     check(
         &mut w,
@@ -141,7 +141,7 @@ fn section_2_3_an_interface_without_port_or_without_carrier_admits_nothing() {
 }
 
 #[test]
-fn section_2_4_a_reserved_destination_never_reaches_section_4() {
+fn section_2_4_reserved_destination_is_not_learned_or_forwarded() {
     let mut w = world();
     check(
         &mut w,
@@ -150,7 +150,7 @@ fn section_2_4_a_reserved_destination_never_reaches_section_4() {
             ("vm1", frame("A", "01:80:c2:00:00:20").tag(10), "drop reserved"),
             ("eth1", frame("A", "01:80:c2:00:00:2f").tag(10), "drop reserved"),
             ("eth1", frame("A", "01:00:0c:cc:cc:cc").tag(4095), "drop reserved"),
-            // Their neighbours are ordinary groups.
+            // Adjacent addresses are ordinary multicast groups.
             ("vm1", frame("A", "01:80:c2:00:00:10"), "eth1[10] vm2[]"),
             ("vm1", frame("A", "01:80:c2:00:00:30"), "eth1[10] vm2[]"),
             ("vm1", frame("A", "01:80:c2:00:01:00"), "eth1[10] vm2[]"),
@@ -161,12 +161,12 @@ fn section_2_4_a_reserved_destination_never_reaches_section_4() {
 }
 
 #[test]
-fn section_2_5_a_priority_tag_counts_as_untagged_and_its_priority_is_kept() {
+fn section_2_5_priority_tag_counts_as_untagged_and_keeps_pcp() {
     let mut w = world();
     check(
         &mut w,
         &[
-            ("vm1", frame("A", "*").urgent_tag(0), "eth1[10p5d] vm2[]"),
+            ("vm1", frame("A", "*").tag_with_pcp(0), "eth1[10p5d] vm2[]"),
             ("vm1", frame("A", "*").stag(0), "eth1[10] vm2[]"),
             ("eth1", frame("B", "*").tag(0), "drop untagged_on_trunk"),
         ],
@@ -176,9 +176,9 @@ fn section_2_5_a_priority_tag_counts_as_untagged_and_its_priority_is_kept() {
     check(
         &mut w,
         &[
-            ("eth1", frame("B", "*").urgent_tag(0), "vm1[] vm2[]"),
+            ("eth1", frame("B", "*").tag_with_pcp(0), "vm1[] vm2[]"),
             ("eth1", frame("B", "*"), "vm1[] vm2[]"),
-            // A priority tag of a TPID that the trunk does not speak is no tag of ours.
+            // A priority tag must also have the trunk's TPID.
             ("eth1", frame("B", "*").stag(0), "drop bad_tpid"),
         ],
     );
@@ -194,15 +194,15 @@ fn section_2_5_vid_4095_is_reserved() {
             ("vm1", frame("A", "*").tag(4095), "drop vlan_reserved"),
             ("vm1", frame("A", "*").stag(4095), "drop vlan_reserved"),
             ("eth1", frame("A", "*").stag(4095), "drop bad_tpid"),
-            // Deeper in, it is payload.
+            // VID 4095 in an inner tag is payload.
             ("eth1", frame("A", "*").tag(4095).tag(10), "vm1[4095] vm2[4095]"),
         ],
     );
 }
 
 #[test]
-fn section_1_a_port_of_another_host_is_not_here() {
+fn section_1_ports_of_other_hosts_are_not_compiled() {
     let w = world();
-    assert_eq!(w.machine.compiled.tables.ports.len(), 4);
-    assert!(w.machine.numbering.port_id(&name("far")).is_none());
+    assert_eq!(w.interpreter.compiled.tables.ports.len(), 4);
+    assert!(w.interpreter.numbering.port_id(&name("far")).is_none());
 }

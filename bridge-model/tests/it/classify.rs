@@ -1,4 +1,4 @@
-//! Section 3: which bridge, which tag.
+//! Tests of classification by bridge and tag (forwarding rules section 3).
 
 use crate::admission::SITE;
 use crate::world::{World, check, frame};
@@ -35,7 +35,7 @@ fn section_3_2_a_vid_without_link_or_not_allowed_is_unknown() {
             ("eth1", frame("A", "*").tag(30), "drop vlan_unknown"),
             ("eth1", frame("A", "*").tag(99), "drop vlan_unknown"),
             ("eth1", frame("A", "*").tag(20), "vm3[]"),
-            // VLAN 10 leads nowhere on this trunk.
+            // VLAN 10 is not allowed on the trunk, so it gets no copy.
             ("vm1", frame("B", "*"), "vm2[]"),
         ],
     );
@@ -43,7 +43,7 @@ fn section_3_2_a_vid_without_link_or_not_allowed_is_unknown() {
 }
 
 #[test]
-fn section_3_3_untagged_frames_belong_to_the_native_vlan_if_there_is_one() {
+fn section_3_3_untagged_frames_use_the_native_vlan() {
     let mut w = World::new(SITE, INTERFACES);
     check(&mut w, &[("eth1", frame("A", "*"), "drop untagged_on_trunk")]);
     let mut w = site("interface: eth1}", "interface: eth1, native: 20}");
@@ -52,7 +52,7 @@ fn section_3_3_untagged_frames_belong_to_the_native_vlan_if_there_is_one() {
         &[
             ("eth1", frame("A", "*"), "vm3[]"),
             ("eth1", frame("A", "*").tag(20), "vm3[]"),
-            // What leaves is tagged all the same.
+            // Native VLAN frames still leave tagged.
             ("vm3", frame("B", "A"), "eth1[20]"),
         ],
     );
@@ -61,7 +61,7 @@ fn section_3_3_untagged_frames_belong_to_the_native_vlan_if_there_is_one() {
 }
 
 #[test]
-fn section_3_4_a_foreign_tpid_is_never_classified_by_its_vid() {
+fn section_3_4_wrong_tpid_is_dropped_whatever_the_vid() {
     let mut w = World::new(SITE, INTERFACES);
     check(&mut w, &[("eth1", frame("A", "*").stag(10), "drop bad_tpid")]);
     let mut w = site("interface: eth1}", "interface: eth1, tpid: 0x88a8}");
@@ -77,7 +77,7 @@ fn section_3_4_a_foreign_tpid_is_never_classified_by_its_vid() {
 }
 
 #[test]
-fn section_3_4_a_pair_of_service_and_customer_tag_is_matched_and_both_are_popped() {
+fn section_3_4_qinq_pair_is_matched_and_both_tags_popped() {
     let pairs = "vlanLinks:
 - {gatewayBridge: gw, vid: 30, innerVid: 1, bridge: web}
 - {gatewayBridge: gw, vid: 30, innerVid: 2, bridge: db}";
@@ -98,9 +98,9 @@ fn section_3_4_a_pair_of_service_and_customer_tag_is_matched_and_both_are_popped
             ("eth1", frame("A", "*").stag(30), "drop vlan_unknown"),
             ("eth1", frame("A", "*").tag(9).tag(1).stag(30), "vm1[9] vm2[9]"),
             ("vm1", frame("B", "A"), "eth1[s30.1]"),
-            ("vm1", frame("B", "A").urgent_tag(0), "eth1[s30p5d.1p5d]"),
+            ("vm1", frame("B", "A").tag_with_pcp(0), "eth1[s30p5d.1p5d]"),
             ("vm3", frame("B", "*"), "eth1[s30.2]"),
-            // One MAC in two pairs is two stations.
+            // One MAC in two QinQ pairs has two FDB entries.
             ("eth1", frame("D", "C").tag(1).stag(30), "vm1[] vm2[]"),
             ("eth1", frame("D", "C").tag(2).stag(30), "drop hairpin"),
         ],
@@ -117,14 +117,14 @@ fn section_3_5_an_access_port_takes_untagged_frames_into_its_bridge() {
             ("vm3", frame("A", "*"), "eth1[20]"),
             ("vm1", frame("A", "*").tag(10), "drop tagged_on_access"),
             ("vm1", frame("A", "*").stag(7), "drop tagged_on_access"),
-            // Behind a priority tag the rest is payload.
+            // Tags behind a priority tag are payload.
             ("vm1", frame("A", "*").tag(7).tag(0), "eth1[10.7] vm2[7]"),
         ],
     );
 }
 
 #[test]
-fn section_3_6_a_transparent_bridge_keeps_the_tags_and_learns_by_the_outer_one() {
+fn section_3_6_transparent_bridge_keeps_tags_and_learns_per_outer_vid() {
     let text = "
 hosts: [{name: h}]
 bridges: [{name: raw, transparent: true}]
@@ -144,9 +144,9 @@ accessPorts:
             ("vm3", frame("B", "A").tag(20), "vm2[20]"),
             ("vm3", frame("B", "A"), "vm1[] vm2[]"),
             ("vm1", frame("A", "B").stag(10), "vm3[s10]"),
-            ("vm1", frame("A", "B").tag(5).urgent_tag(20), "vm3[20p5d.5]"),
+            ("vm1", frame("A", "B").tag(5).tag_with_pcp(20), "vm3[20p5d.5]"),
             // A priority tag is payload too; it belongs with untagged frames.
-            ("vm1", frame("C", "B").urgent_tag(0), "vm3[0p5d]"),
+            ("vm1", frame("C", "B").tag_with_pcp(0), "vm3[0p5d]"),
             ("vm3", frame("B", "C"), "vm1[]"),
             ("vm1", frame("A", "*").tag(4095), "drop vlan_reserved"),
             ("vm1", frame("A", "*").tag(4094), "vm2[4094] vm3[4094]"),
@@ -165,9 +165,9 @@ fn section_1_one_interface_carries_a_trunk_and_an_access_port_at_once() {
             ("eth1", frame("A", "*"), "eth1[20]"),
             ("eth1", frame("B", "*").tag(20), "eth1[]"),
             ("eth1", frame("B", "A").tag(20), "eth1[]"),
-            // Behind a priority tag of the trunk's TPID an untagged frame: the access port's.
-            ("eth1", frame("A", "*").urgent_tag(0), "eth1[20p5d]"),
-            // Control frames belong to the link, which is a trunk.
+            // A priority tag with the trunk's TPID counts as untagged, so the access port gets the frame.
+            ("eth1", frame("A", "*").tag_with_pcp(0), "eth1[20p5d]"),
+            // Control frames are handled as on a trunk.
             ("eth1", frame("A", "01:80:c2:00:00:00"), "consume bpdu"),
         ],
     );

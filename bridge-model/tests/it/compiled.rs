@@ -1,19 +1,19 @@
-//! The compiler: limits of a host, numbers that stay, and size at 4094 VLANs.
+//! Tests of the compiler: host limits, stable IDs, and table size at 4094 VLANs.
 
-mod attached;
+mod df_roles;
 mod incremental;
 mod lags;
 mod overlay;
 mod properties;
-mod rights;
 mod transit;
+mod underlay_interfaces;
 
 use bridge_model::compile::{
-    Class, CompileError, Domain, Location, MemberRoute, Numbering, Place, PushTags, Scope,
-    TaggedClasses, compile,
+    BridgePortKey, BridgePortRoute, Class, CompileError, Domain, Location, Numbering, PushTags,
+    Scope, TaggedClasses, compile,
 };
 use bridge_model::topology::Topology;
-use bridge_model::types::{Fid, MemberId, VlanId};
+use bridge_model::types::{BridgePortId, Fid, VlanId};
 
 use crate::admission::SITE;
 use crate::world::{name, topology, view};
@@ -41,7 +41,7 @@ pub(crate) fn many_vlans(count: u16) -> Topology {
 }
 
 #[test]
-fn each_of_4094_vlans_on_one_trunk_has_its_own_fid_with_two_members() {
+fn each_of_4094_vlans_gets_own_fid_with_two_bridge_ports() {
     let topology = many_vlans(4094);
     let names: Vec<String> = (1..=4094).map(|i| format!("vm{i}")).collect();
     let mut interfaces = vec!["eth1"];
@@ -56,25 +56,27 @@ fn each_of_4094_vlans_on_one_trunk_has_its_own_fid_with_two_members() {
     let TaggedClasses::Trunk { classes, .. } = &tables.interfaces[0].tagged else { panic!() };
     let mut seen = std::collections::BTreeSet::new();
     for raw in 1..=4094 {
-        let Class::Forward { fid, member } = classes.get(vid(raw)) else { panic!("{raw}") };
+        let Class::Forward { fid, bridge_port } = classes.get(vid(raw)) else { panic!("{raw}") };
         assert!(seen.insert(*fid), "{fid} is shared");
         let table = &tables.fids[fid.index()];
         assert_eq!(table.owner, Some(name(&format!("b{raw}"))));
         assert_eq!(table.flood.len(), 2);
-        let MemberRoute::Port { vid: on, push, .. } = table.members[member.index()].route else {
+        let BridgePortRoute::Port { vid: on, push, .. } =
+            table.bridge_ports[bridge_port.index()].route
+        else {
             panic!("{raw}")
         };
         assert_eq!(on, Some(vid(raw)));
         assert!(matches!(push, PushTags::One(_, pushed) if pushed == vid(raw)));
     }
-    // A second compile of the same gives the same, and nothing to sweep.
+    // Recompiling the same site gives the same tables and retires nothing.
     let again = compile(&topology, &view, &mut numbering).unwrap();
     assert_eq!(again, compiled);
     assert!(numbering.retired().is_empty() && numbering.retired_fids().is_empty());
 }
 
 #[test]
-fn an_error_leaves_the_numbering_as_it_was() {
+fn failed_compile_leaves_numbering_unchanged() {
     let mut numbering = Numbering::default();
     let good = topology(SITE);
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
@@ -100,7 +102,7 @@ fn an_error_leaves_the_numbering_as_it_was() {
         "{error}"
     );
     assert_eq!(compile(&good, &view, &mut numbering).unwrap(), before);
-    // Seven fit, beside each other and beside the others.
+    // Seven transparent bridges fit alongside the plain ones.
     bad.access_ports.remove("x7");
     bad.bridges.remove("x7");
     let compiled = compile(&bad, &wide, &mut numbering).unwrap();
@@ -110,7 +112,7 @@ fn an_error_leaves_the_numbering_as_it_was() {
 }
 
 #[test]
-fn notes_tell_of_what_waits() {
+fn notes_report_missing_interfaces_and_ineffective_settings() {
     let mut numbering = Numbering::default();
     let notes = |text: &str, interfaces: &[&str], numbering: &mut Numbering| -> Vec<String> {
         let compiled = compile(&topology(text), &view(interfaces), numbering).unwrap();
@@ -138,56 +140,57 @@ fn notes_tell_of_what_waits() {
 }
 
 #[test]
-fn numbers_are_looked_up_both_ways() {
+fn numbering_maps_names_to_ids_and_back() {
     let mut numbering = Numbering::default();
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
     compile(&topology(SITE), &view, &mut numbering).unwrap();
     let web = Domain::Bridge(name("web"));
     let fid = numbering.fid_of_bridge(&name("web"), None).unwrap();
     assert_eq!(numbering.fid_of(&web), Some(fid));
-    let place = Place::Segment { gateway_bridge: name("gw"), vid: vid(10), inner_vid: None };
-    let member = numbering.member_of(&web, &place).unwrap();
+    let port_key =
+        BridgePortKey::Segment { gateway_bridge: name("gw"), vid: vid(10), inner_vid: None };
+    let bridge_port = numbering.bridge_port_id(&web, &port_key).unwrap();
     let location =
         Location { owner: name("web"), port: name("t"), vid: Some(vid(10)), inner_vid: None };
-    assert_eq!(numbering.locate(fid, member), Some(location));
-    assert_eq!(numbering.locate(fid, MemberId(99)), None);
-    assert_eq!(numbering.locate(Fid(99), MemberId(1)), None);
+    assert_eq!(numbering.locate(fid, bridge_port), Some(location));
+    assert_eq!(numbering.locate(fid, BridgePortId(99)), None);
+    assert_eq!(numbering.locate(Fid(99), BridgePortId(1)), None);
     assert_eq!(numbering.fid_of_bridge(&name("nobody"), None), None);
     assert_eq!(numbering.domain_of(fid), Some((&web, None)));
 }
 
 #[test]
-fn a_retired_number_is_not_used_again_before_it_is_released() {
+fn retired_bridge_port_id_is_reused_only_after_release() {
     let mut numbering = Numbering::default();
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
     let site = topology(SITE);
     compile(&site, &view, &mut numbering).unwrap();
     let web = Domain::Bridge(name("web"));
-    let place = Place::Access(name("p1"));
+    let port_key = BridgePortKey::Access(name("p1"));
     let fid = numbering.fid_of(&web).unwrap();
-    let first = numbering.member_of(&web, &place).unwrap();
+    let first = numbering.bridge_port_id(&web, &port_key).unwrap();
     let retired = numbering.retire(&site, &Scope::Port(name("p1")));
     assert_eq!(retired, [(fid, first)]);
     assert_eq!(numbering.retired(), retired);
     assert_eq!(numbering.locate(fid, first), None);
     compile(&site, &view, &mut numbering).unwrap();
-    let second = numbering.member_of(&web, &place).unwrap();
+    let second = numbering.bridge_port_id(&web, &port_key).unwrap();
     assert_ne!(first, second);
     assert!(numbering.retire(&site, &Scope::Port(name("nobody"))).is_empty());
     numbering.retire(&site, &Scope::Port(name("p1")));
     compile(&site, &view, &mut numbering).unwrap();
-    let third = numbering.member_of(&web, &place).unwrap();
+    let third = numbering.bridge_port_id(&web, &port_key).unwrap();
     assert!(third != first && third != second);
-    // Released, the first comes back; a number in use cannot be released.
+    // The first ID is reused once released. Releasing an ID in use has no effect.
     numbering.release(&[(fid, first), (fid, third)], &[fid]);
     numbering.retire(&site, &Scope::Port(name("p1")));
     compile(&site, &view, &mut numbering).unwrap();
-    assert_eq!(numbering.member_of(&web, &place), Some(first));
+    assert_eq!(numbering.bridge_port_id(&web, &port_key), Some(first));
     assert_eq!(numbering.fid_of(&web), Some(fid));
 }
 
 #[test]
-fn a_removed_bridge_gives_its_fid_back_after_release_only() {
+fn removed_bridges_fid_is_reused_only_after_release() {
     let mut numbering = Numbering::default();
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
     let site = topology(SITE);
@@ -210,7 +213,7 @@ fn a_removed_bridge_gives_its_fid_back_after_release_only() {
 }
 
 #[test]
-fn a_bridge_port_keeps_its_number_while_others_come_and_go() {
+fn port_id_is_stable_when_other_ports_change() {
     let mut numbering = Numbering::default();
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
     compile(&topology(SITE), &view, &mut numbering).unwrap();

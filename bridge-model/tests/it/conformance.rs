@@ -74,7 +74,7 @@ fn m22_m24_m31_test_frame_exchange_through_vlan_bridge() {
             ("t1", frame("S", "A").tag(101), "vm1[]"),
             ("vm1", frame("A", "S"), "t1[101]"),
             ("t1", frame("S", "A").tag(101), "vm1[]"),
-            // The same station in the other VLAN is another station.
+            // The same MAC in another VLAN is a separate FDB entry.
             ("t1", frame("S", "A").tag(202), "t2[202] vm2[]"),
         ],
     );
@@ -87,7 +87,7 @@ fn m38_test_frame_with_nested_vlan_tags() {
         &mut w,
         &[
             ("t1", frame("S", "*").tag(666).tag(101), "t2[101.666] vm1[666]"),
-            // From a VM nested tags need a transparent bridge here; MidoNet pushed its own in front.
+            // Nested tags from a VM need a transparent bridge here; MidoNet pushed its own tag in front.
             ("vm1", frame("A", "S").tag(666), "drop tagged_on_access"),
             ("vm1", frame("A", "S").tag(666).tag(0), "t1[101.666]"),
         ],
@@ -96,7 +96,7 @@ fn m38_test_frame_with_nested_vlan_tags() {
 
 #[test]
 fn m25_test_trunk_port_change() {
-    // The station moves from trunk 1 to trunk 2, as after a change in the fabric's spanning tree.
+    // The MAC moves from trunk 1 to trunk 2, as after a spanning tree topology change.
     let mut w = midonet();
     check(
         &mut w,
@@ -105,7 +105,7 @@ fn m25_test_trunk_port_change() {
             ("vm1", frame("A", "S"), "t1[101]"),
             ("t2", frame("S", "*").tag(101), "t1[101] vm1[]"),
             ("vm1", frame("A", "S"), "t2[101]"),
-            // Known on another trunk: tag kept.
+            // Unicast to a MAC on another trunk keeps its tag.
             ("t1", frame("T", "S").tag(101), "t2[101]"),
         ],
     );
@@ -118,7 +118,7 @@ fn m26_test_broadcast_frame_with_vlan_id_from_trunk() {
     check(
         &mut w,
         &[
-            ("t1", frame("S", "*").urgent_tag(101), "t2[101p5d] vm1[]"),
+            ("t1", frame("S", "*").tag_with_pcp(101), "t2[101p5d] vm1[]"),
             ("t1", frame("S", "m").tag(202), "t2[202] vm2[]"),
         ],
     );
@@ -170,9 +170,9 @@ fn m30_m34_m35_test_frame_to_wrong_port() {
         &mut w,
         &[
             ("vm1", frame("A", "*"), "t1[101] t2[101]"),
-            // A lives in VLAN 101: in VLAN 202 nobody knows it, and it is never reached from there.
+            // A is in VLAN 101, so in VLAN 202 it is unknown and unreachable.
             ("t1", frame("S", "A").tag(202), "t2[202] vm2[]"),
-            // Back where it came from: dropped, and only this frame, not five seconds of them.
+            // A hairpin drops only this frame, not the next five seconds of frames.
             ("t1", frame("T", "S").tag(202), "drop hairpin"),
             ("t1", frame("T", "T").tag(202), "drop hairpin"),
             ("t1", frame("T", "A").tag(101), "vm1[]"),
@@ -181,7 +181,7 @@ fn m30_m34_m35_test_frame_to_wrong_port() {
 }
 
 #[test]
-fn m37_first_generation_strict_profile_is_what_transit_off_gives() {
+fn m37_transit_off_matches_midonet_strict_profile() {
     let mut w = two_trunks("mode: stp-transparent");
     check(
         &mut w,

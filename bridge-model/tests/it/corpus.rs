@@ -1,7 +1,7 @@
 //! Captures of real and malformed frames, replayed through oracle and tables: every frame is
 //! forwarded as layer 2 or dropped with one named reason, and nothing is learned from garbage.
 //!
-//! The captures are found by `SLUICE_CORPUS`; a few frames of our own kind are always replayed.
+//! `SLUICE_CORPUS` names the folder of captures. A few built-in frames are always replayed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,8 @@ use oracle::Outcome;
 use crate::bytes::hex;
 use crate::world::World;
 
-/// Frames as they come in real networks, small: a gratuitous ARP, a tagged ping's beginning, double
-/// tags, an MSTP message in a priority tag, a UDLD hello, a pause frame, a router advertisement, and
-/// cut ones.
+/// Small realistic frames: a gratuitous ARP, the start of a tagged ping, double tags, a priority-tagged MSTP BPDU, a
+/// UDLD hello, a pause frame, a router advertisement, and truncated frames.
 const SEEDS: &[&str] = &[
     "ffffffffffff 525400000001 0806 0001080006040001 525400000001 0a000001 000000000000 0a000001",
     "525400000002 525400000001 8100000a 0800 45000054 00004000 4001 0000 0a000001 0a000002",
@@ -27,7 +26,7 @@ const SEEDS: &[&str] = &[
     "5254000000",
 ];
 
-/// A host that takes part in everything: trunk with native VLAN, transit, access, transparent.
+/// A host with every kind of port: a trunk with a native VLAN, transit, access, transparent.
 fn worlds() -> Vec<World> {
     let text = "
 hosts: [{name: h}]
@@ -89,7 +88,7 @@ fn replay(frames: &[Vec<u8>]) -> BTreeMap<String, usize> {
 }
 
 #[test]
-fn frames_of_our_own_are_forwarded_or_dropped_with_one_reason() {
+fn builtin_frames_are_forwarded_or_dropped_with_one_reason() {
     let frames: Vec<Vec<u8>> = SEEDS.iter().map(|seed| hex(seed)).collect();
     let outcomes = replay(&frames);
     for expected in ["sent", "malformed", "bad_source", "bpdu_on_access", "reserved", "bad_tpid"] {

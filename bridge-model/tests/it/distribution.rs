@@ -1,4 +1,4 @@
-//! The table of buckets: it is even, and moves no more than it must.
+//! Tests that the LAG bucket table is balanced and moves as few buckets as possible.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ fn only_the_buckets_of_the_lost_member_move() {
 }
 
 #[test]
-fn a_member_that_returns_gets_its_share_and_nothing_else_moves() {
+fn added_lag_member_takes_only_its_share_of_buckets() {
     let mut table = Distribution::default();
     table.set(&[id(0), id(2)]);
     let before = table.clone();
@@ -46,7 +46,7 @@ fn a_member_that_returns_gets_its_share_and_nothing_else_moves() {
 }
 
 #[test]
-fn without_members_no_flow_has_a_way() {
+fn empty_lag_maps_flows_to_no_member() {
     let mut table = Distribution::default();
     assert_eq!(table.member(7), None);
     table.set(&[id(3)]);
@@ -57,7 +57,7 @@ fn without_members_no_flow_has_a_way() {
 
 proptest! {
     #[test]
-    fn shares_are_even_and_moves_are_as_few_as_can_be(
+    fn buckets_stay_balanced_with_minimal_moves(
         steps in prop::collection::vec(prop::collection::btree_set(0_u16..16, 0..16), 1..20),
     ) {
         let mut table = Distribution::default();
@@ -72,7 +72,7 @@ proptest! {
             let least = new.values().min().copied().unwrap_or_default();
             let most = new.values().max().copied().unwrap_or_default();
             prop_assert!(most - least <= 1, "{:?}", new);
-            // Each bucket that moved left a member that is gone, or one that has too many.
+            // Each moved bucket came from a member that was removed or had too many.
             let lost = members.iter().map(|member| {
                 let (had, has) = (old.get(member).copied().unwrap_or_default(), new[member]);
                 has.saturating_sub(had)

@@ -1,5 +1,5 @@
-//! Section 4: F1 to F7 as far as one host goes, minimum length, MTU, order of tags. (F3, F6 and F8 need
-//! a second host: see `overlay`. F9 is about queues and belongs to the data plane.)
+//! Tests of section 4 on a single host: F1 to F7, minimum length, MTU and tag order. F3, F6 and F8 need a second host
+//! (see `overlay`), and F9 is about data plane queues.
 
 use crate::admission::{SITE, world};
 use crate::world::{World, check, frame, payload};
@@ -27,36 +27,36 @@ accessPorts:
 }
 
 #[test]
-fn f1_a_known_station_on_an_access_port_gets_the_frame_untagged_and_unchanged() {
+fn f1_known_unicast_leaves_access_port_untagged() {
     let mut w = world();
     check(
         &mut w,
         &[
             ("vm1", frame("A", "*"), "eth1[10] vm2[]"),
             ("vm2", frame("B", "A"), "vm1[]"),
-            ("eth1", frame("C", "A").urgent_tag(10), "vm1[]"),
+            ("eth1", frame("C", "A").tag_with_pcp(10), "vm1[]"),
             ("eth1", frame("C", "A").tag(33).tag(10), "vm1[33]"),
-            // The other bridge knows nothing of A.
+            // The other bridge has not learned A.
             ("eth1", frame("C", "A").tag(20), "vm3[]"),
         ],
     );
 }
 
 #[test]
-fn f2_a_known_station_behind_a_trunk_gets_the_tag_with_pcp_and_dei_kept() {
+fn f2_known_unicast_leaves_trunk_tagged_with_pcp_and_dei() {
     let mut w = world();
     check(
         &mut w,
         &[
             ("eth1", frame("S", "*").tag(10), "vm1[] vm2[]"),
             ("vm1", frame("A", "S"), "eth1[10]"),
-            ("vm1", frame("A", "S").urgent_tag(0), "eth1[10p5d]"),
+            ("vm1", frame("A", "S").tag_with_pcp(0), "eth1[10p5d]"),
         ],
     );
 }
 
 #[test]
-fn f4_a_station_behind_the_ingress_port_gets_nothing() {
+fn f4_frame_to_mac_on_ingress_port_is_dropped() {
     let mut w = world();
     check(
         &mut w,
@@ -65,16 +65,16 @@ fn f4_a_station_behind_the_ingress_port_gets_nothing() {
             ("vm1", frame("B", "A"), "drop hairpin"),
             ("eth1", frame("S", "*").tag(10), "vm1[] vm2[]"),
             ("eth1", frame("T", "S").tag(10), "drop hairpin"),
-            // To itself, known or not.
+            // A frame to its own source is a hairpin, whether the MAC is known or not.
             ("vm2", frame("Z", "Z"), "drop hairpin"),
         ],
     );
-    // Learned all the same.
+    // The sources of dropped frames are still learned.
     assert_eq!(w.oracle.learned().len(), 5);
 }
 
 #[test]
-fn f5_what_is_unknown_goes_everywhere_else_once() {
+fn f5_bum_is_flooded_once_to_every_other_port() {
     let mut w = world();
     for destination in ["X", "*", "m", "00:00:00:00:00:00", "33:33:00:00:00:01"] {
         check(
@@ -119,8 +119,8 @@ fn f7_with_transit_the_tag_is_kept_from_trunk_to_trunk() {
     check(
         &mut w,
         &[
-            ("eth1", frame("S", "*").urgent_tag(10), "eth2[s10p5d] eth3[10p5d] vm1[] vm2[]"),
-            ("eth3", frame("T", "S").urgent_tag(10), "eth1[10p5d]"),
+            ("eth1", frame("S", "*").tag_with_pcp(10), "eth2[s10p5d] eth3[10p5d] vm1[] vm2[]"),
+            ("eth3", frame("T", "S").tag_with_pcp(10), "eth1[10p5d]"),
             ("eth2", frame("U", "*").stag(20), "eth1[20]"),
             ("eth1", frame("V", "U").tag(20), "eth2[s20]"),
             ("vm1", frame("A", "S"), "eth1[10]"),
@@ -129,7 +129,7 @@ fn f7_with_transit_the_tag_is_kept_from_trunk_to_trunk() {
 }
 
 #[test]
-fn section_3_2_with_transit_a_vid_without_link_goes_from_trunk_to_trunk_and_is_learned_by_vid() {
+fn section_3_2_transit_forwards_unlinked_vids_and_learns_per_vid() {
     let text = "
 hosts: [{name: h}]
 bridges: [{name: web}]
@@ -146,14 +146,14 @@ accessPorts: [{name: p1, bridge: web, host: h, interface: vm1}]
     check(
         &mut w,
         &[
-            ("eth1", frame("S", "*").urgent_tag(77), "eth2[77p5d] eth3[77p5d]"),
+            ("eth1", frame("S", "*").tag_with_pcp(77), "eth2[77p5d] eth3[77p5d]"),
             ("eth2", frame("T", "S").tag(77), "eth1[77]"),
             ("eth3", frame("T", "S").tag(77), "eth1[77]"),
             ("eth1", frame("S", "T").tag(77), "eth3[77]"),
             ("eth1", frame("S", "*").tag(78), "drop no_destination"),
             ("eth2", frame("S", "*").tag(78), "drop vlan_unknown"),
             ("eth4", frame("S", "*").tag(77), "drop vlan_unknown"),
-            // The learning of one VID is not that of another.
+            // Each VID has its own MAC table.
             ("eth2", frame("T", "S").tag(10), "eth1[10] eth3[10] eth4[10] vm1[]"),
         ],
     );
@@ -173,19 +173,19 @@ fn section_6_in_lease_mode_one_trunk_forwards_a_vid_and_the_others_stand_by() {
         .into();
     assert_eq!(on_10.iter().filter(|s| *s == "vm1[] vm2[]").count(), 1, "{on_10:?}");
     assert_eq!(on_10.iter().filter(|s| *s == "drop trunk_standby").count(), 2, "{on_10:?}");
-    // The overlay's broadcast leaves by that one, once.
+    // A broadcast from a VM leaves once, on the elected trunk.
     let outcome = w.send("vm1", &frame("A", "*"));
     assert_eq!(outcome.copies().len(), 2);
 }
 
 #[test]
-fn section_1_join_makes_two_vids_of_one_segment_one_network() {
+fn section_1_join_bridges_two_vids_of_one_segment() {
     let text = SITE.replace("vid: 20, bridge: db", "vid: 20, bridge: web, join: true");
     let mut w = World::new(&text, &["eth1", "vm1", "vm2", "vm3"]);
     check(
         &mut w,
         &[
-            ("eth1", frame("S", "*").urgent_tag(10), "eth1[20p5d] vm1[] vm2[]"),
+            ("eth1", frame("S", "*").tag_with_pcp(10), "eth1[20p5d] vm1[] vm2[]"),
             ("eth1", frame("T", "S").tag(20), "eth1[10]"),
             ("eth1", frame("S", "T").tag(10), "eth1[20]"),
             ("vm1", frame("A", "*"), "eth1[10] eth1[20] vm2[]"),
@@ -214,22 +214,22 @@ fn section_4_a_bridge_linked_to_two_segments_connects_them() {
 }
 
 #[test]
-fn section_4_a_frame_that_shrinks_below_60_octets_is_padded_with_zeros_to_60() {
+fn section_4_frame_that_shrinks_below_60_bytes_is_zero_padded() {
     let mut w = world();
     let lens = |w: &mut World, interface: &str, f: &crate::world::Frame| {
         let outcome = w.send(interface, f);
         outcome.copies().iter().map(|copy| copy.bytes.len()).collect::<Vec<_>>()
     };
-    // 64 octets with tag are 60 without; less is padded.
+    // A tagged frame of 64 bytes is 60 untagged; shorter ones are padded.
     assert_eq!(lens(&mut w, "eth1", &frame("S", "*").tag(10).cut(64)), [60, 60]);
     assert_eq!(lens(&mut w, "eth1", &frame("S", "*").tag(10).cut(63)), [60, 60]);
     assert_eq!(lens(&mut w, "eth1", &frame("S", "*").tag(10).cut(18)), [60, 60]);
     let outcome = w.send("eth1", &frame("S", "*").tag(10).cut(30));
-    assert!(outcome.copies()[0].bytes[26..].iter().all(|octet| *octet == 0));
-    // A frame that did not lose a tag stays as short as it came.
+    assert!(outcome.copies()[0].bytes[26..].iter().all(|byte| *byte == 0));
+    // A frame that lost no tag is not padded.
     assert_eq!(lens(&mut w, "vm1", &frame("A", "B").cut(20)), [24, 20]);
     assert_eq!(lens(&mut w, "vm1", &payload("A", "B", &[]).cut(14)), [18, 14]);
-    // A priority tag that is replaced leaves the length alone, one that is taken off does not.
+    // Replacing a priority tag keeps the length; removing it causes padding.
     assert_eq!(lens(&mut w, "vm1", &frame("A", "B").tag(0).cut(40)), [40, 60]);
     let mut w = two_trunks("mode: stp-transparent, transit: true");
     assert_eq!(lens(&mut w, "eth1", &frame("S", "*").tag(20).cut(40)), [40]);
@@ -237,7 +237,7 @@ fn section_4_a_frame_that_shrinks_below_60_octets_is_padded_with_zeros_to_60() {
 }
 
 #[test]
-fn section_4_the_mtu_bounds_the_layer_3_packet_of_each_copy_and_nothing_is_cut() {
+fn section_4_mtu_is_checked_per_copy_without_truncation() {
     let mut view = world().view;
     view.interfaces[2].mtu = 1000;
     let mut w = World::with(crate::world::topology(SITE), view);
@@ -249,7 +249,7 @@ fn section_4_the_mtu_bounds_the_layer_3_packet_of_each_copy_and_nothing_is_cut()
             ("vm1", frame("A", "B").grown(14 + 1500), "eth1[10] !vm2:mtu_exceeded"),
             ("vm1", frame("A", "B").grown(14 + 1501), "!eth1:mtu_exceeded !vm2:mtu_exceeded"),
             ("eth1", frame("S", "*").tag(10).grown(18 + 1500), "vm1[] !vm2:mtu_exceeded"),
-            // Tags in front do not count against the packet; two of them at most.
+            // Up to two leading tags do not count against the MTU.
             ("eth1", frame("S", "*").tag(7).tag(10).grown(22 + 1000), "vm1[7] vm2[7]"),
             (
                 "eth1",
@@ -279,7 +279,7 @@ fn section_4_jumbo_frames_pass_where_the_ports_allow_them() {
 }
 
 #[test]
-fn section_4_nothing_above_the_tags_decides() {
+fn section_4_forwarding_ignores_ethertype() {
     let mut w = world();
     for ether_type in [0x0800_u16, 0x86dd, 0x0806, 0x0000, 0x05ff, 0xffff, 0x9100] {
         let mut f = payload("A", "B", &[0xff; 60]);

@@ -1,5 +1,5 @@
-//! Generated sites, frames and changes: the compiled tables agree with the oracle frame by frame, and
-//! what is said of every frame (see `World::check_invariants`) holds.
+//! Property tests with generated sites, frames and changes: the compiled tables must agree with the oracle on every
+//! frame, and keep `World::check_invariants`.
 
 mod frames;
 mod outer;
@@ -18,7 +18,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use wire::ethernet::Header;
 
-use self::frames::{STATION_IPS, bytes};
+use self::frames::{END_HOST_IPS, bytes};
 use self::outer::{Outer, outer};
 pub(crate) use self::overlay::PEER_NAMES;
 use self::overlay::{PEERS, ROUTERS};
@@ -26,7 +26,7 @@ use self::site::vid;
 pub(crate) use self::site::{HOSTS, INTERFACES, site};
 use crate::world::{World, mac, name, view};
 
-/// What arrives on an interface.
+/// A frame or underlay packet that arrives on an interface.
 #[derive(Clone, Debug)]
 enum Arrival {
     Frame(Vec<u8>),
@@ -34,8 +34,7 @@ enum Arrival {
 }
 
 impl Arrival {
-    /// The frame, and the interface that it arrives on: the one with this number, unless the frame
-    /// knows better.
+    /// Builds the frame and picks its ingress interface: `index`, unless the packet targets an underlay link.
     fn build(&self, world: &World, index: usize) -> (InterfaceId, Vec<u8>) {
         match self {
             Self::Frame(bytes) => (number(index), bytes.clone()),
@@ -48,12 +47,12 @@ fn arrival() -> BoxedStrategy<Arrival> {
     prop_oneof![
         6 => bytes().prop_map(Arrival::Frame),
         6 => outer().prop_map(|outer| Arrival::Packet(Box::new(outer))),
-        1 => outer::station().prop_map(Arrival::Frame),
+        1 => outer::arp_request().prop_map(Arrival::Frame),
     ]
     .boxed()
 }
 
-/// What happens between two frames.
+/// One step of a generated scenario.
 #[derive(Clone, Debug)]
 enum Step {
     Arrival(usize, Arrival),
@@ -62,10 +61,10 @@ enum Step {
     Mtu(usize, u16),
     Peer(Name, Link),
     PathMtu(Name, Option<u16>),
-    /// A next hop is resolved, or is so no more.
+    /// Resolves or unresolves a next hop.
     Resolve(&'static str, Option<MacAddr>),
-    /// A station of a bridge has an address, and is a router or not; or it is forgotten.
-    Know(&'static str, &'static str, Option<(MacAddr, bool)>),
+    /// Sets or clears the MAC and router flag of an IP address in a bridge.
+    SetNeighbor(&'static str, &'static str, Option<(MacAddr, bool)>),
     Site(Box<Topology>),
     Flush(Scope),
 }
@@ -86,9 +85,9 @@ fn step() -> BoxedStrategy<Step> {
     let hop = prop_oneof![select(&PEERS[..]), select(&ROUTERS[..])];
     let router = prop::option::weighted(0.8, any::<u8>());
     let router = router.prop_map(|last| last.map(|last| MacAddr::new([8, 0, 0, 0, 1, last])));
-    let station = (select(vec!["A", "B", "C"]).prop_map(mac), any::<bool>());
-    let known = prop::option::weighted(0.8, station);
-    let know = (select(vec!["b0", "b1", "b2"]), select(&STATION_IPS[..]), known);
+    let end_host = (select(vec!["A", "B", "C"]).prop_map(mac), any::<bool>());
+    let known = prop::option::weighted(0.8, end_host);
+    let know = (select(vec!["b0", "b1", "b2"]), select(&END_HOST_IPS[..]), known);
     let peer = || select(&PEER_NAMES[..]).prop_map(name);
     let path_mtu = prop::option::of(select(vec![100_u16, 576, 1280, 1400]));
     prop_oneof![
@@ -99,7 +98,7 @@ fn step() -> BoxedStrategy<Step> {
         1 => (peer(), up()).prop_map(|(peer, link)| Step::Peer(peer, link)),
         1 => (peer(), path_mtu).prop_map(|(peer, mtu)| Step::PathMtu(peer, mtu)),
         3 => (hop, router).prop_map(|(hop, router)| Step::Resolve(hop, router)),
-        3 => know.prop_map(|(bridge, address, known)| Step::Know(bridge, address, known)),
+        3 => know.prop_map(|(bridge, address, known)| Step::SetNeighbor(bridge, address, known)),
         1 => site().prop_map(|site| Step::Site(Box::new(site))),
         1 => scope().prop_map(Step::Flush),
     ]
@@ -121,7 +120,7 @@ fn world(site: Topology) -> World {
     world
 }
 
-fn take(world: &mut World, step: Step) {
+fn apply_step(world: &mut World, step: Step) {
     match step {
         Step::Arrival(index, what) => {
             let (interface, bytes) = what.build(world, index);
@@ -155,7 +154,7 @@ fn take(world: &mut World, step: Step) {
             world.reconfigure(world.topology.clone(), view);
         }
         Step::Resolve(hop, mac) => world.resolve(hop, mac),
-        Step::Know(bridge, address, known) => world.know(bridge, address, known),
+        Step::SetNeighbor(bridge, address, known) => world.set_neighbor(bridge, address, known),
         Step::Site(site) => world.reconfigure(*site, world.view.clone()),
         Step::Flush(scope) => world.flush(&scope),
     }
@@ -163,25 +162,25 @@ fn take(world: &mut World, step: Step) {
 
 proptest! {
     #[test]
-    fn tables_and_oracle_agree_on_every_frame_whatever_changes(
+    fn tables_agree_with_oracle_across_random_changes(
         site in site(),
         steps in prop::collection::vec(step(), 1..60),
     ) {
         let mut world = world(site);
         for step in steps {
-            take(&mut world, step);
+            apply_step(&mut world, step);
         }
     }
 
     #[test]
-    fn a_site_survives_its_own_text(site in site()) {
+    fn generated_site_round_trips_through_yaml(site in site()) {
         let yaml = site_file::to_yaml(&site);
         let read = site_file::parse("x", &yaml);
         prop_assert_eq!(read.map_err(|errors| errors.to_string()), Ok(site), "{}", yaml);
     }
 
     #[test]
-    fn the_difference_of_two_sites_is_empty_exactly_if_they_are_equal(
+    fn site_diff_is_empty_iff_sites_are_equal(
         old in site(),
         new in site(),
     ) {
@@ -191,7 +190,7 @@ proptest! {
     }
 
     #[test]
-    fn a_frame_is_never_changed_but_for_its_tags_padding_and_segment_size(
+    fn forwarding_changes_only_tags_padding_and_mss(
         site in site(),
         arrivals in prop::collection::vec((0..6_usize, arrival()), 1..30),
     ) {
@@ -203,29 +202,29 @@ proptest! {
         for (index, what) in arrivals {
             let (interface, bytes) = what.build(&world, index);
             let outcome = world.send_bytes(interface, &bytes);
-            // The mark of congestion on a tunnel is handed on to what is in it (RFC 6040).
+            // A tunnel's congestion mark is copied to the inner packet (RFC 6040), which changes it.
             if !is_marked(&bytes) {
-                // Shows every copy, which compares what is behind the tags.
+                // Formatting each copy also asserts that its payload is unchanged.
                 let _ = world.shown(interface, &bytes, &outcome);
             }
         }
     }
 }
 
-/// The frame carries an IP packet that met congestion.
+/// Whether the frame carries an IP packet marked ECN CE.
 fn is_marked(frame: &[u8]) -> bool {
     let Ok(header) = Header::parse(frame) else { return false };
     let ip = frame.get(header.payload_offset()..).unwrap_or_default();
     let ecn = match header.type_or_length {
-        0x0800 => ip.get(1).map(|octet| octet & 3),
-        0x86dd => ip.get(1).map(|octet| octet >> 4 & 3),
+        0x0800 => ip.get(1).map(|byte| byte & 3),
+        0x86dd => ip.get(1).map(|byte| byte >> 4 & 3),
         _ => None,
     };
     ecn == Some(3)
 }
 
 #[test]
-fn the_generators_reach_every_outcome_that_the_rules_know() {
+fn generators_cover_every_modelled_drop_and_punt_reason() {
     use DropReason::{
         BpduRateLimit, BufferChained, GuardShut, LagInactive, LoopCut, NoBuffer, PuntFull,
         RxTooLong, Shutdown, TxFull, TxLinkDown, VlanEntering,
@@ -237,7 +236,7 @@ fn the_generators_reach_every_outcome_that_the_rules_know() {
     let mut runner = TestRunner::new(config);
     let mut seen: BTreeMap<DropReason, usize> = BTreeMap::new();
     let mut consumed: BTreeMap<PuntReason, usize> = BTreeMap::new();
-    // Copies that left from a bridge port, in tunnels, and out of them.
+    // Copy counts: bridged locally, encapsulated, and decapsulated.
     let mut sent = [0_usize; 3];
     for round in 0..200 {
         let site = site().new_tree(&mut runner).unwrap().current();
@@ -249,8 +248,8 @@ fn the_generators_reach_every_outcome_that_the_rules_know() {
         }
         world.reconfigure(world.topology.clone(), view);
         for bridge in ["b0", "b1", "b2"] {
-            for (address, station) in STATION_IPS.iter().zip(["A", "B", "A", "C"]) {
-                world.know(bridge, address, Some((mac(station), false)));
+            for (address, end_host) in END_HOST_IPS.iter().zip(["A", "B", "A", "C"]) {
+                world.set_neighbor(bridge, address, Some((mac(end_host), false)));
             }
         }
         for _ in 0..200 {
@@ -273,8 +272,7 @@ fn the_generators_reach_every_outcome_that_the_rules_know() {
             }
         }
     }
-    // These belong to the data plane's queues and buffers, to LACP, and to what a host shuts by itself, all of
-    // which the oracle does not have.
+    // The oracle does not model queues, buffers, LACP or blocked ports, so it never gives these reasons.
     let elsewhere = [
         BufferChained,
         RxTooLong,
@@ -293,7 +291,7 @@ fn the_generators_reach_every_outcome_that_the_rules_know() {
     let missing: Vec<&DropReason> = DropReason::ALL
         .iter()
         .filter(|reason| !seen.contains_key(*reason) && !elsewhere.contains(*reason))
-        // Flood groups and their queries are generated where the oracle meets the pipeline.
+        // Flood groups are covered by the differential tests of the pipeline.
         .filter(|reason| **reason != DropReason::GroupUnknown)
         .collect();
     assert!(missing.is_empty(), "never seen: {missing:?}");

@@ -1,4 +1,4 @@
-//! Section 4: learning, moves, statics, and everything that makes an entry go.
+//! Tests of section 4: learning, MAC moves, static entries, ageing and flushes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::forwarding::two_trunks;
 use crate::world::{World, check, frame, name, topology};
 
 #[test]
-fn section_4_every_frame_that_passed_sections_2_and_3_teaches_even_if_it_is_dropped_later() {
+fn section_4_classified_frame_is_learned_even_if_dropped_later() {
     let mut w = world();
     check(
         &mut w,
@@ -25,7 +25,7 @@ fn section_4_every_frame_that_passed_sections_2_and_3_teaches_even_if_it_is_drop
 }
 
 #[test]
-fn section_4_a_station_that_moves_is_found_at_its_new_place_by_the_next_frame() {
+fn section_4_mac_move_takes_effect_on_next_frame() {
     let mut w = world();
     check(
         &mut w,
@@ -42,10 +42,10 @@ fn section_4_a_station_that_moves_is_found_at_its_new_place_by_the_next_frame() 
 }
 
 #[test]
-fn section_4_both_tables_of_the_walk_know_a_station() {
-    // Item 62 of the two seed texts: Bridge2 (VLAN 10) and Bridge1 both hold Server1's MAC, and the
-    // collapsed table gives the same result. A frame between two stations behind one trunk shows the
-    // first table, one from a VM the second.
+fn section_4_one_mac_table_serves_transit_and_bridge_lookups() {
+    // Item 62 of the two seed texts: Bridge2 (VLAN 10) and Bridge1 both hold Server1's MAC, and the collapsed table
+    // gives the same result. A frame between two end hosts behind one trunk exercises the first table, and one from a
+    // VM the second.
     let mut w = two_trunks("mode: stp-transparent, transit: true");
     check(
         &mut w,
@@ -59,7 +59,7 @@ fn section_4_both_tables_of_the_walk_know_a_station() {
 }
 
 #[test]
-fn section_4_an_entry_goes_when_it_was_idle_for_longer_than_the_ageing_time() {
+fn section_4_idle_entry_expires_after_ageing_time() {
     let text = SITE.replace("{name: web}", "{name: web, ageing: 10s}");
     let mut w = World::new(&text, &["eth1", "vm1", "vm2", "vm3"]);
     check(
@@ -70,7 +70,7 @@ fn section_4_an_entry_goes_when_it_was_idle_for_longer_than_the_ageing_time() {
     check(&mut w, &[("vm2", frame("B", "A"), "vm1[]")]);
     w.wait(Duration::from_nanos(1));
     check(&mut w, &[("vm2", frame("B", "A"), "eth1[10] vm1[]")]);
-    // Being written to keeps nobody alive; writing does.
+    // Only sending refreshes an entry; receiving does not.
     check(&mut w, &[("vm1", frame("A", "X"), "eth1[10] vm2[]")]);
     w.wait(Duration::from_secs(9));
     check(&mut w, &[("vm1", frame("A", "B"), "vm2[]"), ("vm2", frame("B", "A"), "vm1[]")]);
@@ -88,12 +88,12 @@ staticMacs:
 ";
 
 #[test]
-fn section_4_a_static_entry_wins_always() {
+fn section_4_static_mac_overrides_learning() {
     let mut w = World::new(&format!("{SITE}{STATIC}"), &["eth1", "vm1", "vm2", "vm3"]);
     check(
         &mut w,
         &[
-            // Known without having been seen.
+            // Static MACs are known without being learned.
             ("vm2", frame("B", "A"), "vm1[]"),
             ("vm2", frame("B", "S"), "eth1[10]"),
             ("vm2", frame("A", "B"), "drop static_mac_violation"),
@@ -102,13 +102,13 @@ fn section_4_a_static_entry_wins_always() {
             ("vm1", frame("S", "B"), "drop static_mac_violation"),
             ("vm1", frame("A", "B"), "vm2[]"),
             ("eth1", frame("S", "A").tag(10), "vm1[]"),
-            // In the other bridge A is anybody.
+            // A is not static in the other bridge.
             ("vm3", frame("A", "*"), "eth1[20]"),
             ("vm1", frame("C", "A"), "drop hairpin"),
         ],
     );
     assert_eq!(w.learned(), ["db:A@p3", "web:B@p2", "web:C@p1"]);
-    // It does not age, and it wins over what was learned before it came.
+    // A static entry does not age, and replaces an entry learned earlier.
     w.wait(Duration::from_secs(1000));
     check(&mut w, &[("vm2", frame("B", "A"), "vm1[]")]);
     let mut w = world();
@@ -121,12 +121,12 @@ fn section_4_a_static_entry_wins_always() {
 }
 
 #[test]
-fn section_4_a_static_entry_is_in_force_while_its_port_can_be_used() {
+fn section_4_static_mac_is_inactive_while_its_port_is_down() {
     let mut w = World::new(&format!("{SITE}{STATIC}"), &["eth1", "vm1", "vm2", "vm3"]);
     let mut view = w.view.clone();
     view.interfaces[1].link = Link::Down;
     w.reconfigure(w.topology.clone(), view);
-    let notes: Vec<String> = w.machine.compiled.notes.iter().map(ToString::to_string).collect();
+    let notes: Vec<String> = w.interpreter.compiled.notes.iter().map(ToString::to_string).collect();
     assert!(
         notes[0].contains("staticMacs/web/02:00:00:00:00:41 is not in effect: p1"),
         "{notes:?}"
@@ -135,7 +135,7 @@ fn section_4_a_static_entry_is_in_force_while_its_port_can_be_used() {
 }
 
 #[test]
-fn section_4_entries_go_with_the_link_the_port_the_binding_and_the_vlan() {
+fn section_4_macs_are_flushed_on_link_port_binding_or_vlan_loss() {
     let fresh = || {
         let mut w = two_trunks("mode: stp-transparent");
         check(
@@ -200,7 +200,7 @@ fn section_4_entries_go_with_the_link_the_port_the_binding_and_the_vlan() {
     ];
     for (what, old, new, left) in cases {
         let mut w = fresh();
-        // The site of `two_trunks` as text, by way of its own emitter.
+        // Serialise the site of `two_trunks`, to edit it as text.
         let text = bridge_model::site::to_yaml(&w.topology);
         let changed = text.replacen(old, new, 1).replace(", }", "}");
         assert_ne!(changed, text, "{what}: {text}");
@@ -212,7 +212,7 @@ fn section_4_entries_go_with_the_link_the_port_the_binding_and_the_vlan() {
 }
 
 #[test]
-fn section_4_what_is_not_touched_by_a_change_stays_learned() {
+fn section_4_unrelated_change_keeps_learned_macs() {
     let mut w = world();
     check(
         &mut w,
@@ -221,7 +221,7 @@ fn section_4_what_is_not_touched_by_a_change_stays_learned() {
             ("eth1", frame("S", "*").tag(10), "vm1[] vm2[]"),
         ],
     );
-    // Issue 2: a second VLAN is added live with no loss in the first.
+    // Adding a second VLAN at run time loses nothing in the first.
     let more = SITE.replace("vlanLinks:", "vlanLinks:\n- {gatewayBridge: gw, vid: 5, bridge: new}");
     let more = more.replace("{name: db}", "{name: db}, {name: new}");
     w.reconfigure(topology(&more), w.view.clone());
@@ -232,7 +232,7 @@ fn section_4_what_is_not_touched_by_a_change_stays_learned() {
 }
 
 #[test]
-fn section_5_a_flush_forgets_what_its_scope_covers_and_nothing_else() {
+fn section_5_flush_removes_only_macs_in_scope() {
     let vid = |raw| VlanId::new(raw).ok();
     let gw = |vid| Scope::GatewayBridge { name: name("gw"), vid };
     let cases: [(Scope, &[&str]); 8] = [
@@ -272,7 +272,7 @@ fn section_5_a_flush_forgets_what_its_scope_covers_and_nothing_else() {
 }
 
 #[test]
-fn section_6_the_right_to_forward_moves_with_the_link_and_stations_are_found_by_the_other_trunk() {
+fn section_6_link_loss_moves_vlan_and_macs_to_another_trunk() {
     let mut w = two_trunks("mode: lease");
     let up = w.view.clone();
     let forwarder = |w: &mut World| {
@@ -281,13 +281,13 @@ fn section_6_the_right_to_forward_moves_with_the_link_and_stations_are_found_by_
             ("eth2", frame("S", "*").stag(10)),
             ("eth3", frame("S", "*").tag(10)),
         ];
-        let passing: Vec<&str> = steps
+        let forwarding: Vec<&str> = steps
             .iter()
             .filter(|(interface, frame)| !w.send(interface, frame).copies().is_empty())
             .map(|(interface, _)| *interface)
             .collect();
-        assert_eq!(passing.len(), 1, "{passing:?}");
-        passing[0].to_owned()
+        assert_eq!(forwarding.len(), 1, "{forwarding:?}");
+        forwarding[0].to_owned()
     };
     let first = forwarder(&mut w);
     let index = w.interface(&first).index();

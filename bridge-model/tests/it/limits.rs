@@ -52,9 +52,9 @@ fn section_2_6_each_kind_of_flooded_traffic_has_its_own_bucket() {
 }
 
 #[test]
-fn redundancy_5_a_port_takes_no_more_floods_than_may_come_in_there_and_the_others_get_them() {
+fn redundancy_5_egress_storm_limit_affects_only_its_own_port() {
     let mut w = site("vm1", "stormControl: {broadcast: {framesPerSecond: 10, burst: 2}}");
-    // What came in there takes nothing from it.
+    // Ingress floods do not use the port's egress tokens.
     assert_eq!(passed(&mut w, "vm1", &frame("A", "*"), 9), 2);
     check(
         &mut w,
@@ -71,8 +71,7 @@ fn redundancy_5_a_port_takes_no_more_floods_than_may_come_in_there_and_the_other
 }
 
 #[test]
-fn section_2_6_a_frame_that_goes_nowhere_anyway_spends_no_token_and_a_refused_one_teaches_nothing()
-{
+fn section_2_6_early_drops_spend_no_token_and_storm_drops_do_not_learn() {
     let mut w = site("eth1", "stormControl: {broadcast: {framesPerSecond: 1, burst: 1}}");
     check(
         &mut w,
@@ -90,19 +89,19 @@ fn section_2_6_a_frame_that_goes_nowhere_anyway_spends_no_token_and_a_refused_on
 }
 
 #[test]
-fn section_2_6_the_port_and_the_vlan_must_both_have_a_token_and_a_refusal_spends_none() {
+fn section_2_6_flood_needs_both_port_and_vlan_token() {
     let storm = "stormControl: {broadcast: {framesPerSecond: 1, burst: 3}, \
         perVlan: {broadcast: {framesPerSecond: 1, burst: 2}}}";
     let mut w = site("eth1", storm);
     assert_eq!(passed(&mut w, "eth1", &frame("S", "*").tag(10), 5), 2, "VLAN 10 is limited to 2");
     assert_eq!(passed(&mut w, "eth1", &frame("S", "*").tag(20), 5), 1, "and the port to 3");
-    // Refused by the port, VLAN 20 still has its token: after a second the port has one again.
+    // The port's refusal left VLAN 20 its token, and after a second the port has one again.
     w.wait(Duration::from_secs(1));
     assert_eq!(passed(&mut w, "eth1", &frame("S", "*").tag(20), 5), 1);
 }
 
 #[test]
-fn section_2_6_unknown_unicast_is_known_to_be_unknown_only_after_learning() {
+fn section_2_6_unknown_unicast_limit_applies_after_learning() {
     let mut w = site("vm1", "stormControl: {unknownUnicast: {framesPerSecond: 1, burst: 1}}");
     check(
         &mut w,
@@ -115,7 +114,7 @@ fn section_2_6_unknown_unicast_is_known_to_be_unknown_only_after_learning() {
 }
 
 #[test]
-fn section_2_6_over_the_mac_limit_a_frame_is_forwarded_or_dropped_by_policy_and_never_learned() {
+fn section_2_6_mac_over_limit_follows_policy_and_is_not_learned() {
     let mut w = site("vm1", "macLimit: 2");
     check(
         &mut w,
@@ -124,7 +123,7 @@ fn section_2_6_over_the_mac_limit_a_frame_is_forwarded_or_dropped_by_policy_and_
             ("vm1", frame("B", "*"), "eth1[10] vm2[]"),
             ("vm1", frame("C", "*"), "eth1[10] vm2[]"),
             ("vm1", frame("A", "*"), "eth1[10] vm2[]"),
-            // The limit is that of the port alone.
+            // The MAC limit applies only to that port.
             ("vm2", frame("D", "C"), "eth1[10] vm1[]"),
         ],
     );
@@ -136,20 +135,20 @@ fn section_2_6_over_the_mac_limit_a_frame_is_forwarded_or_dropped_by_policy_and_
             ("vm1", frame("A", "*"), "eth1[10] vm2[]"),
             ("vm1", frame("C", "*"), "drop mac_limit"),
             ("vm1", frame("A", "*"), "eth1[10] vm2[]"),
-            // A station that moves here stays where it was.
+            // A MAC cannot move to a port that is at its limit.
             ("vm2", frame("B", "*"), "eth1[10] vm1[]"),
             ("vm1", frame("B", "*"), "drop mac_limit"),
         ],
     );
     assert_eq!(w.learned(), ["web:A@p1", "web:B@p2"]);
-    // When one goes, the next may come.
+    // Once an entry ages out, a new MAC can be learned.
     w.wait(Duration::from_secs(301));
     check(&mut w, &[("vm1", frame("C", "*"), "eth1[10] vm2[]")]);
     assert_eq!(w.learned(), ["web:C@p1"]);
 }
 
 #[test]
-fn section_2_6_the_limit_of_a_bridge_counts_all_its_ports_and_a_move_is_no_new_entry() {
+fn section_2_6_bridge_mac_limit_spans_ports_and_allows_moves() {
     let text = SITE.replace("{name: web}", "{name: web, macLimit: 2, macLimitPolicy: drop}");
     let mut w = World::new(&text, &["eth1", "vm1", "vm2", "vm3"]);
     check(
@@ -166,7 +165,7 @@ fn section_2_6_the_limit_of_a_bridge_counts_all_its_ports_and_a_move_is_no_new_e
 }
 
 #[test]
-fn section_2_6_the_limit_of_a_trunk_counts_all_its_vids_and_static_entries_do_not_count() {
+fn section_2_6_trunk_mac_limit_spans_vids_and_excludes_statics() {
     let statics = "
 staticMacs: [{bridge: web, mac: 02:00:00:00:00:51, port: t, vid: 10}]
 ";
@@ -186,7 +185,7 @@ staticMacs: [{bridge: web, mac: 02:00:00:00:00:51, port: t, vid: 10}]
 }
 
 #[test]
-fn section_2_6_of_two_limits_the_stricter_policy_decides() {
+fn section_2_6_stricter_mac_limit_policy_wins() {
     let text = SITE
         .replace("{name: web}", "{name: web, macLimit: 1, macLimitPolicy: drop}")
         .replace("interface: vm1}", "interface: vm1, macLimit: 1}");
@@ -198,7 +197,7 @@ fn section_2_6_of_two_limits_the_stricter_policy_decides() {
 }
 
 #[test]
-fn section_2_6_a_transparent_bridge_limits_each_vlan_of_its_payload() {
+fn section_2_6_transparent_bridge_mac_limit_is_per_payload_vlan() {
     let text = "
 hosts: [{name: h}]
 bridges: [{name: raw, transparent: true, macLimit: 1}]

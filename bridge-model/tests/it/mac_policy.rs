@@ -38,7 +38,7 @@ fn m1_a_segment_has_the_strictest_policy_of_the_trunks_that_carry_its_vid() {
 }
 
 #[test]
-fn m1_the_keys_of_a_bridge_hold_for_its_tunnels() {
+fn m1_bridge_mac_policy_applies_to_its_tunnels() {
     let from_peer = || vxlan("192.0.2.2", 5001, &frame("Q", "X"));
     for (keys, result, learned) in [
         ("learning: false", "eth1[10] vm1[] vm2[]", 0),
@@ -69,7 +69,7 @@ fn m2_a_port_that_does_not_learn_passes_frames_and_moves_no_mac() {
 }
 
 #[test]
-fn m2_a_port_that_stops_learning_forgets_its_macs_and_no_other_port_does() {
+fn m2_disabling_learning_flushes_only_that_port() {
     for (object, keys, left) in [
         (P1, "learning: false", &["db:C@p3", "web:S@t/10"][..]),
         (P1, "staticMacsOnly: true", &["db:C@p3", "web:S@t/10"][..]),
@@ -95,7 +95,7 @@ fn m2_a_port_that_stops_learning_forgets_its_macs_and_no_other_port_does() {
 }
 
 #[test]
-fn m3_unknown_unicast_spares_a_port_and_all_else_reaches_it() {
+fn m3_disabled_unknown_unicast_flooding_blocks_nothing_else() {
     let mut w = local(&with(SITE, P1, "floodUnknownUnicast: false"));
     check(
         &mut w,
@@ -103,7 +103,7 @@ fn m3_unknown_unicast_spares_a_port_and_all_else_reaches_it() {
             ("vm2", frame("B", "A"), "eth1[10]"),
             ("vm2", frame("B", "*"), "eth1[10] vm1[]"),
             ("vm2", frame("B", "01:00:5e:00:00:12"), "eth1[10] vm1[]"),
-            // What the port itself sends is flooded.
+            // Unknown unicast from the port itself is still flooded.
             ("vm1", frame("A", "X"), "eth1[10] vm2[]"),
             ("vm2", frame("B", "A"), "vm1[]"),
         ],
@@ -117,7 +117,7 @@ fn m3_unknown_unicast_spares_a_port_and_all_else_reaches_it() {
 }
 
 #[test]
-fn m4_a_port_may_use_its_own_static_macs_and_no_other_source() {
+fn m4_static_macs_only_port_drops_other_sources() {
     let site = with(&with(SITE, P1, "staticMacsOnly: true"), TRUNK, "staticMacsOnly: true");
     let mut w = local(&format!("{site}{STATIC}"));
     check(
@@ -130,7 +130,7 @@ fn m4_a_port_may_use_its_own_static_macs_and_no_other_source() {
             ("vm1", frame("S", "B"), "drop static_mac_violation"),
             ("eth1", frame("S", "A").tag(10), "vm1[]"),
             ("eth1", frame("S", "*").tag(20), "drop source_not_static"),
-            // Section 5 comes first.
+            // Reserved destinations (section 5) are handled before the source check.
             ("eth1", frame("T", "01:80:c2:00:00:00"), "consume bpdu"),
         ],
     );

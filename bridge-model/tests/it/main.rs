@@ -1,5 +1,5 @@
-//! The forwarding rules, rule by rule: each test names its rule, and every frame of every test goes
-//! through the oracle and through the compiled tables, which have to agree.
+//! Tests of the forwarding rules. Each test names its rule, and every frame goes through both the oracle and the
+//! compiled tables, which must agree.
 
 #[cfg(test)]
 mod admission;
@@ -21,13 +21,13 @@ mod forwarding;
 #[cfg(test)]
 mod generated;
 #[cfg(test)]
+mod interpreter;
+#[cfg(test)]
 mod learning;
 #[cfg(test)]
 mod limits;
 #[cfg(test)]
 mod mac_policy;
-#[cfg(test)]
-mod machine;
 #[cfg(test)]
 mod overlay;
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The overlay, rule by rule: F3, F5, F6 and F8, the tunnel rows of sections 3 and 5, what a frame of
-//! the underlay may do (U0 to U13), how a frame is wrapped, suppression.
+//! Tests of the overlay: F3, F5, F6 and F8, the tunnel rows of sections 3 and 5, underlay receive (U0 to U13),
+//! encapsulation and suppression.
 //!
-//! Packets are put together here octet by octet, with arithmetic of their own: what the parsers and
-//! builders of the crate have in common with each other they do not have in common with these tests.
+//! Packets are built byte by byte here, with their own checksum code, so the tests share no bugs with the crate's
+//! parsers and builders.
 
 mod captures;
 mod decapsulation;
@@ -10,7 +10,7 @@ mod encapsulation;
 mod fabric;
 mod marks;
 mod membership;
-mod segments;
+mod mss_clamp;
 mod suppression;
 mod tunnels;
 mod underlay;
@@ -23,8 +23,8 @@ use oracle::{Copy, Outcome};
 use crate::bytes::{addr, ones_sum, upper_sum};
 use crate::world::{Frame, World, frame, mac, topology, view};
 
-/// Host `h` with a trunk, access ports and one untagged underlay link on `up0`; `o2` and `o3` on the
-/// same network, a foreign endpoint `leaf` at .9.
+/// Host `h` with a trunk, access ports and one untagged underlay link on `up0`; `o2` and `o3` on the same network, and
+/// an external VTEP `leaf` at .9.
 pub(crate) const SITE: &str = "
 hosts:
 - name: h
@@ -53,12 +53,12 @@ tunnels:
 
 pub(crate) const INTERFACES: [&str; 8] = ["eth1", "vm1", "vm2", "vm3", "vm4", "up0", "up1", "tap0"];
 
-/// The address of a neighbour on the underlay, by the last octet of its IP address.
+/// The MAC of an underlay neighbour, from the last byte of its IP address.
 pub(crate) fn neighbor(last: u8) -> MacAddr {
     MacAddr::new([8, 0, 0, 0, 0, last])
 }
 
-/// The world of a site with every neighbour resolved that a test uses.
+/// Builds a world for a site, with every neighbour that the tests use resolved.
 pub(crate) fn world_of(site: &str) -> World {
     let mut world = World::with(topology(site), view(&INTERFACES));
     for last in [2, 3, 4, 9, 252, 253, 254] {
@@ -72,7 +72,7 @@ pub(crate) fn world() -> World {
     world_of(SITE)
 }
 
-/// An IP packet in a frame, in the making.
+/// A builder for an IP packet in a frame.
 #[derive(Clone, Debug)]
 pub(crate) struct Packet {
     pub(crate) to_mac: MacAddr,
@@ -83,7 +83,7 @@ pub(crate) struct Packet {
 }
 
 impl Packet {
-    /// To `up0` and our tunnel endpoint there.
+    /// A packet addressed to this host's VTEP on `up0`.
     pub(crate) fn new(from: &str, protocol: u8, payload: Vec<u8>) -> Self {
         let from = addr(from);
         let to = addr(if from.is_ipv4() { "192.0.2.1" } else { "2001:db8::1" });
@@ -98,7 +98,7 @@ impl Packet {
         Self { to_mac: mac(address), ..self }
     }
 
-    /// The frame.
+    /// Builds the Ethernet frame.
     pub(crate) fn frame(&self) -> Frame {
         let mut bytes = self.to_mac.octets().to_vec();
         bytes.extend(neighbor(2).octets());
@@ -190,7 +190,7 @@ pub(crate) fn gre(from: &str, key: u32, inner: &Frame) -> Frame {
     Packet::new(from, 47, gre_payload(0x2000, key, inner)).frame()
 }
 
-/// What becomes of a frame, as a short text (see [`World::shown`]).
+/// Sends a frame and describes the outcome (see [`World::shown`]).
 pub(crate) fn shown(world: &mut World, interface: &str, frame: &Frame) -> String {
     let outcome = world.send(interface, frame);
     world.shown(world.interface(interface), &frame.bytes, &outcome)
@@ -212,7 +212,7 @@ pub(crate) fn only_copy(outcome: &Outcome) -> Vec<u8> {
     }
 }
 
-/// Teaches the world that a station is behind a peer.
-pub(crate) fn teach(world: &mut World, from: &str, vni: u32, station: &str) {
-    world.send("up0", &vxlan(from, vni, &frame(station, "*")));
+/// Makes the world learn a MAC behind a peer.
+pub(crate) fn teach(world: &mut World, from: &str, vni: u32, source: &str) {
+    world.send("up0", &vxlan(from, vni, &frame(source, "*")));
 }

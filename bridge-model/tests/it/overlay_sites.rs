@@ -1,6 +1,5 @@
-//! Section 1, the overlay: generated sites of hosts, zones and tunnels, most of them broken somewhere.
-//! What is accepted keeps the limits, said here a second time; and the text of a site is accepted
-//! exactly if the site is.
+//! Property tests of overlay validation (section 1), on generated and mostly invalid sites. An accepted site must meet
+//! the constraints, which are restated here, and a site's YAML must be accepted exactly if the site is.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -24,7 +23,7 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 const INTERFACES: [&str; 3] = ["up0", "up1", "tap0"];
 const BRIDGES: [&str; 2] = ["web", "raw"];
-/// Addresses that several hosts want, and some that are none of a host.
+/// Addresses that collide between hosts, and some that are not valid host addresses.
 const STRAY: [&str; 6] =
     ["192.0.2.1", "198.51.100.2", "203.0.113.1", "224.0.0.1", "2001:db8::1", "fe80::1"];
 
@@ -32,7 +31,7 @@ fn names(of: &[&str]) -> Vec<Name> {
     of.iter().copied().map(name).collect()
 }
 
-/// Mostly an address that only this machine wants, on one of two networks.
+/// An address on one of two networks, usually unique to this machine.
 fn ip(machine: usize) -> impl Strategy<Value = IpAddr> + Clone {
     let own = (any::<bool>(), 0..3_u8).prop_map(move |(first, which)| {
         let last = machine * 3 + usize::from(which) + 10;
@@ -167,7 +166,7 @@ fn bridge(index: usize) -> impl Strategy<Value = Bridge> {
     })
 }
 
-/// An access port or a trunk on an interface that an underlay link may want too.
+/// An access port or a trunk on an interface that an underlay link may also use.
 #[derive(Clone, Debug)]
 enum Port {
     Access(AccessPort),
@@ -194,8 +193,8 @@ fn port() -> impl Strategy<Value = Port> {
     prop_oneof![access, trunk]
 }
 
-/// A site without what breaks a limit.
-fn mended(mut site: Topology) -> Topology {
+/// Removes parts of a site until it is valid.
+fn repaired(mut site: Topology) -> Topology {
     while let Err(errors) = site.check() {
         let error = &errors[0];
         let id = error.object().id.as_str();
@@ -226,9 +225,9 @@ fn mended(mut site: Topology) -> Topology {
     site
 }
 
-/// A site of three hosts, half of them sound.
+/// A site of three hosts, valid about half of the time.
 fn any_site() -> BoxedStrategy<Topology> {
-    prop_oneof![raw_site(), raw_site().prop_map(mended)].boxed()
+    prop_oneof![raw_site(), raw_site().prop_map(repaired)].boxed()
 }
 
 fn raw_site() -> BoxedStrategy<Topology> {
@@ -277,7 +276,7 @@ fn raw_site() -> BoxedStrategy<Topology> {
         .boxed()
 }
 
-/// The limits, as a reader of the documentation would go about them.
+/// Asserts the overlay constraints, implemented independently from the documentation.
 fn assert_limits(site: &Topology) {
     let mut owner: BTreeMap<IpAddr, &Name> = BTreeMap::new();
     for host in site.hosts.values() {
@@ -343,7 +342,7 @@ fn assert_limits(site: &Topology) {
 
 proptest! {
     #[test]
-    fn a_text_is_accepted_exactly_if_the_site_is_and_means_the_same(site in any_site()) {
+    fn yaml_is_accepted_iff_site_is_valid_and_round_trips(site in any_site()) {
         let yaml = site::to_yaml(&site);
         let read = site::parse("x", &yaml);
         match site.check() {
@@ -355,8 +354,8 @@ proptest! {
                 prop_assert!(read.is_err(), "{:?}\n{}", errors, yaml);
                 for error in errors {
                     prop_assert!(!error.help().is_empty() && !error.code().is_empty());
-                    let (host, place) = (site.hosts.get(error.object().id.as_str()), error.item());
-                    if let (Some(host), Some((index, _))) = (host, place) {
+                    let (host, item) = (site.hosts.get(error.object().id.as_str()), error.item());
+                    if let (Some(host), Some((index, _))) = (host, item) {
                         let most = host.underlay.len().max(host.routes.len());
                         prop_assert!(index < most, "{:?}", error);
                     }
@@ -366,13 +365,13 @@ proptest! {
     }
 
     #[test]
-    fn every_place_of_an_error_is_within_the_text(
+    fn error_spans_stay_within_the_text(
         site in any_site(),
         cut in 0..2000_usize,
         len in 0..20_usize,
         text in "[-{}\\[\\]:, \n\"a-z0-9./]{0,20}",
     ) {
-        // All of it is ASCII, so that any octet begins a character.
+        // The text is ASCII, so any byte offset is a character boundary.
         let mut yaml = site::to_yaml(&site);
         let cut = cut.min(yaml.len());
         yaml.replace_range(cut..(cut + len).min(yaml.len()), &text);
@@ -387,7 +386,7 @@ proptest! {
     }
 
     #[test]
-    fn the_difference_of_two_overlays_is_empty_exactly_if_they_are_equal(
+    fn overlay_diff_is_empty_iff_sites_are_equal(
         old in any_site(),
         new in any_site(),
     ) {
@@ -400,7 +399,7 @@ proptest! {
 }
 
 #[test]
-fn the_generator_of_overlays_breaks_every_limit_and_mending_leaves_something() {
+fn overlay_generator_covers_every_error_and_valid_feature() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::{RngSeed, TestRunner};
 
@@ -417,8 +416,8 @@ fn the_generator_of_overlays_breaks_every_limit_and_mending_leaves_something() {
                 }
             }
         }
-        // What the other tests find accepted is not empty either.
-        let site = mended(site);
+        // Check that the repaired sites, which the other tests use, are not trivial.
+        let site = repaired(site);
         let hosts = || site.hosts.values();
         for (what, is_there) in [
             ("with a link", hosts().any(|host| !host.underlay.is_empty())),
@@ -479,7 +478,7 @@ fn examples(page: impl AsRef<Path>) -> Vec<String> {
 }
 
 #[test]
-fn every_example_of_the_manual_is_accepted_but_for_what_it_leaves_out() {
+fn manual_examples_parse_apart_from_missing_references() {
     let pages = std::fs::read_dir(Path::new(ROOT).join("docs/ops")).unwrap();
     let found: Vec<String> = pages.flat_map(|page| examples(page.unwrap().path())).collect();
     assert!(found.len() >= 8, "{}", found.len());

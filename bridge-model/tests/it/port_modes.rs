@@ -33,16 +33,16 @@ fn world(trunk: &str, web: &str) -> World {
 }
 
 #[test]
-fn f11_the_native_vlan_leaves_untagged_and_is_accepted_both_ways() {
+fn f11_native_vlan_leaves_untagged_and_is_accepted_with_or_without_tag() {
     check(
         &mut world(UNTAGGED, ""),
         &[
             ("eth1", frame("S", "*"), "vm1[]"),
             ("eth1", frame("S", "*").tag(10), "vm1[]"),
-            ("eth1", frame("S", "*").urgent_tag(0), "vm1[]"),
+            ("eth1", frame("S", "*").tag_with_pcp(0), "vm1[]"),
             ("vm1", frame("A", "*"), "eth1[]"),
             ("vm1", frame("A", "S"), "eth1[]"),
-            ("vm1", frame("A", "S").urgent_tag(0), "eth1[]"),
+            ("vm1", frame("A", "S").tag_with_pcp(0), "eth1[]"),
             ("vm2", frame("B", "*"), "eth1[20]"),
             ("vm1", frame("A", "S").grown(1514), "eth1[]"),
             ("vm1", frame("A", "S").grown(1515), "drop mtu_exceeded"),
@@ -51,7 +51,7 @@ fn f11_the_native_vlan_leaves_untagged_and_is_accepted_both_ways() {
 }
 
 #[test]
-fn f11_without_the_key_the_native_vlan_leaves_tagged() {
+fn f11_native_vlan_leaves_tagged_by_default() {
     for keys in ["native: 10", "native: 10, nativeEgress: tagged", "nativeEgress: untagged"] {
         check(&mut world(keys, ""), &[("vm1", frame("A", "*"), "eth1[10]")]);
     }
@@ -72,7 +72,7 @@ fn f11_a_tagged_payload_keeps_the_native_tag_in_front() {
 }
 
 #[test]
-fn f11_a_linked_pair_keeps_both_tags_in_the_native_vlan() {
+fn f11_qinq_link_keeps_both_tags_in_native_vlan() {
     let text = site(UNTAGGED, "").replace("vid: 10,", "vid: 10, innerVid: 7,");
     check(&mut World::new(&text, INTERFACES), &[("vm1", frame("A", "*"), "eth1[10.7]")]);
 }
@@ -86,7 +86,7 @@ fn section_3_7_tags_are_payload_both_ways_through_a_vlan_link() {
             ("eth1", frame("S", "*").tag(77).tag(10), "vm1[77]"),
             ("vm1", frame("A", "S").tag(77), "eth1[10.77]"),
             ("vm1", frame("A", "S"), "eth1[10]"),
-            ("vm1", frame("A", "S").urgent_tag(78), "eth1[10p5d.78p5d]"),
+            ("vm1", frame("A", "S").tag_with_pcp(78), "eth1[10p5d.78p5d]"),
             ("vm1", frame("A", "S").tag(0), "eth1[10.0]"),
             ("vm1", frame("A", "S").tag(4094), "eth1[10.4094]"),
             ("vm1", frame("A", "S").tag(4095), "drop vlan_reserved"),
@@ -121,7 +121,7 @@ fn u11_tags_are_payload_across_tunnels_with_dot1q_tunnel() {
 }
 
 #[test]
-fn section_1_a_port_whose_tags_are_payload_shares_no_interface_with_other_tags() {
+fn section_1_dot1q_tunnel_port_cannot_share_interface_with_vlans() {
     let codes = |text: &str| match site::parse("test.yaml", text) {
         Ok(_) => Vec::new(),
         Err(errors) => errors.iter().map(|error| error.code).collect(),
@@ -148,13 +148,13 @@ fn ring(west: &str, east: &str) -> String {
 const CABLE: &str = "allowed: 1-4094, native: 1, nativeEgress: untagged";
 
 #[test]
-fn f12_with_every_vlan_and_an_untagged_native_one_transit_is_a_cable() {
+fn f12_transit_with_all_vlans_passes_frames_unchanged() {
     check(
         &mut World::new(&ring(CABLE, CABLE), INTERFACES),
         &[
             ("eth1", frame("A", "*"), "eth2[]"),
             ("eth2", frame("B", "A"), "eth1[]"),
-            ("eth1", frame("A", "*").urgent_tag(4094), "eth2[4094p5d]"),
+            ("eth1", frame("A", "*").tag_with_pcp(4094), "eth2[4094p5d]"),
             ("eth1", frame("A", "*").tag(77).tag(99), "eth2[99.77]"),
             ("eth1", frame("A", "*").tag(77).tag(1), "eth2[1.77]"),
             ("eth1", frame("A", "*").tag(10), "eth2[10] vm1[]"),
@@ -172,7 +172,7 @@ fn f12_transit_carries_an_untagged_native_vlan_without_a_link_or_a_list() {
     }
 }
 
-/// How transit differs from a cable, in words.
+/// The transit gaps of a site, as the note's text.
 fn gaps(text: &str, view: &HostView) -> String {
     let compiled = compile(&topology(text), view, &mut Numbering::default()).unwrap();
     let gaps = compiled.notes.iter().filter_map(|note| match note {
@@ -222,7 +222,7 @@ fn f12_a_note_names_what_transit_does_not_carry() {
 }
 
 #[test]
-fn a_native_vlan_that_stands_alone_gets_a_hint_and_no_warning() {
+fn native_or_native_egress_alone_gets_hint_but_no_warning() {
     for (keys, hints) in [
         ("", 0),
         ("native: 10", 1),

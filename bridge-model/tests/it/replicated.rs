@@ -1,15 +1,15 @@
-//! The replicated state: what each command does, refuses, and leaves alone.
+//! Tests of the replicated state machine: the effect and the refusals of each command.
 
 mod bulk;
 mod cluster;
+mod commit_confirmed;
 mod drafts;
-mod few;
+mod fast_validation;
 mod incremental;
 mod properties;
-mod trials;
 
 use bridge_model::replicated::{
-    Action, Answer, Author, Change, Changed, Command, Edit, Etag, Guards, Object, Presence,
+    Action, Answer, Author, Change, Changed, Command, Edit, Etag, Object, Preconditions, Presence,
     Refusal, Replicated, RequestId, WallTime,
 };
 use bridge_model::topology::{
@@ -39,7 +39,7 @@ impl Cluster {
         self.state.apply(self.index, &command)
     }
 
-    /// Applies a change that has to be made; its revision.
+    /// Applies a change that must succeed, and returns its revision.
     #[track_caller]
     fn change(&mut self, edits: Vec<Edit>) -> Revision {
         revision(&self.apply(change(edits)))
@@ -78,8 +78,8 @@ fn change(edits: Vec<Edit>) -> Action {
     Action::Change(Change { edits, ..Change::default() })
 }
 
-fn guarded(edits: Vec<Edit>, guards: Guards) -> Action {
-    Action::Change(Change { edits, guards, trial: None })
+fn guarded(edits: Vec<Edit>, preconditions: Preconditions) -> Action {
+    Action::Change(Change { edits, preconditions, confirm_timeout: None })
 }
 
 fn put(object: Object) -> Edit {
@@ -109,7 +109,7 @@ fn link(gateway: &str, vid: u16, bridge: &str) -> Object {
     Object::VlanLink(VlanLink { key, bridge: name(bridge), join: false })
 }
 
-/// With the gateway bridge `gw` and the bridges `web` and `db`.
+/// A cluster with the gateway bridge `gw` and the bridges `web` and `db`.
 fn small() -> Cluster {
     let mut cluster = Cluster::default();
     cluster.change(vec![put(gateway("gw")), put(bridge("web")), put(bridge("db"))]);
@@ -117,7 +117,7 @@ fn small() -> Cluster {
 }
 
 #[test]
-fn an_object_is_found_by_its_text_and_by_no_other() {
+fn object_lookup_accepts_only_canonical_ids() {
     let vid = |raw| VlanId::new(raw).unwrap();
     let mac = MacAddr::new([0x52, 0x54, 0, 0, 0, 0xab]).try_into().unwrap();
     let mut site = Topology::default();
@@ -183,7 +183,7 @@ fn an_object_is_found_by_its_text_and_by_no_other() {
 }
 
 #[test]
-fn a_change_is_made_as_a_whole_and_recorded() {
+fn change_is_applied_atomically_and_recorded() {
     let mut cluster = small();
     cluster.now = 77;
     let answer = cluster.apply(change(vec![
@@ -210,7 +210,7 @@ fn a_change_is_made_as_a_whole_and_recorded() {
 }
 
 #[test]
-fn a_change_that_breaks_a_limit_is_refused_with_every_error() {
+fn invalid_change_is_refused_with_every_error() {
     let mut cluster = small();
     let refusal = cluster.refused(change(vec![
         put(link("gw", 10, "web")),
@@ -228,7 +228,7 @@ fn a_change_that_breaks_a_limit_is_refused_with_every_error() {
 }
 
 #[test]
-fn what_is_there_already_is_no_change() {
+fn no_op_edits_leave_revision_unchanged() {
     let mut cluster = small();
     let before = cluster.state.clone();
     for edits in [
@@ -247,7 +247,7 @@ fn what_is_there_already_is_no_change() {
 }
 
 #[test]
-fn presence_is_that_within_the_change() {
+fn presence_checks_see_earlier_edits_of_same_change() {
     let mut cluster = small();
     let web = || ObjectRef::new(Kind::Bridge, "web");
     let add = |object| Edit::Put(object, Presence::Absent);
@@ -269,11 +269,11 @@ fn presence_is_that_within_the_change() {
 }
 
 #[test]
-fn a_change_that_was_decided_on_an_older_object_is_refused() {
+fn change_with_stale_etag_is_refused() {
     let mut cluster = small();
     let web = || ObjectRef::new(Kind::Bridge, "web");
     let with = |etag, edits| {
-        guarded(edits, Guards { etags: vec![(web(), Etag(Revision(etag)))], revision: None })
+        guarded(edits, Preconditions { etags: vec![(web(), Etag(Revision(etag)))], revision: None })
     };
     assert_eq!(revision(&cluster.apply(with(1, vec![put(transparent("web"))]))), Revision(2));
     let refusal = cluster.refused(with(1, vec![put(bridge("web"))]));
@@ -282,16 +282,17 @@ fn a_change_that_was_decided_on_an_older_object_is_refused() {
     assert_eq!(cluster.apply(with(2, vec![])), Answer::Unchanged(Revision(4)));
     cluster.change(vec![remove(Kind::Bridge, "web")]);
     assert_eq!(cluster.refused(with(2, vec![])), Refusal::Missing(web()));
-    // Made again, it is another object.
+    // A re-created object has a new etag.
     let made = cluster.change(vec![put(transparent("web"))]);
     let refusal = cluster.refused(with(2, vec![]));
     assert_eq!(refusal, Refusal::EtagMismatch { object: web(), actual: Etag(made) });
 }
 
 #[test]
-fn a_change_that_was_decided_on_an_older_site_is_refused() {
+fn change_with_stale_revision_is_refused() {
     let mut cluster = small();
-    let at = |revision| Guards { revision: Some(Revision(revision)), ..Guards::default() };
+    let at =
+        |revision| Preconditions { revision: Some(Revision(revision)), ..Preconditions::default() };
     let actual = cluster.change(vec![put(bridge("x"))]);
     let refusal = cluster.refused(guarded(vec![put(bridge("y"))], at(1)));
     assert_eq!(refusal, Refusal::RevisionMismatch { expected: Revision(1), actual });
@@ -300,7 +301,7 @@ fn a_change_that_was_decided_on_an_older_site_is_refused() {
 }
 
 #[test]
-fn a_copy_of_a_refused_request_that_comes_late_is_not_made() {
+fn late_retry_of_refused_request_stays_refused() {
     let mut cluster = small();
     cluster.change(vec![put(bridge("x"))]);
     let create = || change(vec![Edit::Put(bridge("x"), Presence::Absent)]);
@@ -313,7 +314,7 @@ fn a_copy_of_a_refused_request_that_comes_late_is_not_made() {
 }
 
 #[test]
-fn a_repeated_request_is_answered_again_and_not_made_again() {
+fn retried_request_gets_same_answer_without_reapplying() {
     let mut cluster = small();
     let first = cluster.ask(Some(("r", 7)), change(vec![put(bridge("x"))]));
     let record = &changed(&first).record;
@@ -324,13 +325,13 @@ fn a_repeated_request_is_answered_again_and_not_made_again() {
     assert_eq!(cluster.state, before);
     let refusal = cluster.ask(Some(("r", 8)), change(vec![put(bridge("y"))]));
     assert_eq!(refusal, Answer::Refused(Refusal::RequestIdReused("r".to_owned())));
-    // A day later it is another request.
+    // A day later the request ID is free again.
     cluster.now += 24 * 60 * 60 * 1000;
     revision(&cluster.ask(Some(("r", 8)), change(vec![put(bridge("y"))])));
 }
 
 #[test]
-fn a_repeated_request_that_changed_nothing_is_told_so() {
+fn retried_no_op_request_stays_unchanged() {
     let mut cluster = small();
     let nothing = || change(vec![put(bridge("web"))]);
     assert_eq!(cluster.ask(Some(("r", 1)), nothing()), Answer::Unchanged(Revision(1)));
@@ -339,7 +340,7 @@ fn a_repeated_request_that_changed_nothing_is_told_so() {
 }
 
 #[test]
-fn a_preview_says_what_a_change_would_do_and_does_nothing() {
+fn preview_matches_apply_without_changing_state() {
     let cluster = small();
     let edits = vec![put(link("gw", 10, "web"))];
     let change = Change { edits, ..Change::default() };
@@ -356,7 +357,7 @@ fn a_preview_says_what_a_change_would_do_and_does_nothing() {
 }
 
 #[test]
-fn the_clock_never_goes_back() {
+fn log_clock_ignores_earlier_command_times() {
     let mut cluster = small();
     cluster.now = 1000;
     cluster.change(vec![put(bridge("x"))]);
@@ -369,7 +370,7 @@ fn the_clock_never_goes_back() {
 }
 
 #[test]
-fn a_request_from_the_future_is_remembered_for_a_day_after_the_clock_is_rewound() {
+fn request_id_expires_a_day_after_clock_rewind() {
     const DAY_MS: u64 = 24 * 60 * 60 * 1000;
     let mut cluster = Cluster { now: 400 * DAY_MS, ..Cluster::default() };
     cluster.ask(Some(("r", 1)), change(vec![put(bridge("x"))]));

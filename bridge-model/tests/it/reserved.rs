@@ -6,7 +6,7 @@ use crate::admission::{SITE, world};
 use crate::forwarding::two_trunks;
 use crate::world::{Frame, World, check, frame};
 
-/// A PVST+ frame: length, LLC and SNAP, some octets of the message.
+/// A PVST+ frame: length, LLC and SNAP, and some bytes of the message.
 fn pvst(source: &str) -> Frame {
     let mut f = frame(source, "01:00:0c:cc:cc:cd");
     f.bytes[12..22].copy_from_slice(&[0, 50, 0xaa, 0xaa, 0x03, 0x00, 0x00, 0x0c, 0x01, 0x0b]);
@@ -48,7 +48,7 @@ fn section_5_every_reserved_address_from_an_access_port_is_dropped() {
 }
 
 #[test]
-fn section_5_every_reserved_address_from_a_trunk_of_a_leased_gateway_bridge_ends_here() {
+fn section_5_lease_mode_trunk_never_relays_reserved_addresses() {
     let mut w = two_trunks("mode: lease");
     for address in all_reserved() {
         let (untagged, tagged) = match address.rsplit_once(':').unwrap() {
@@ -75,7 +75,7 @@ fn section_5_every_reserved_address_from_a_trunk_of_a_leased_gateway_bridge_ends
 }
 
 #[test]
-fn section_5_every_reserved_address_from_a_trunk_of_a_transparent_gateway_bridge() {
+fn section_5_stp_transparent_trunk_relays_only_bpdus() {
     let mut w = two_trunks("mode: stp-transparent");
     for address in all_reserved() {
         let (untagged, tagged) = match address.rsplit_once(':').unwrap() {
@@ -95,15 +95,15 @@ fn section_5_every_reserved_address_from_a_trunk_of_a_transparent_gateway_bridge
 }
 
 #[test]
-fn section_5_a_bpdu_passes_byte_for_byte_whatever_its_tag_its_length_and_its_source() {
+fn section_5_bpdu_is_relayed_unchanged() {
     let mut w = two_trunks("mode: stp-transparent");
     for f in [
         frame("S", "01:80:c2:00:00:00"),
         frame("S", "01:80:c2:00:00:00").cut(53),
         frame("S", "01:80:c2:00:00:00").cut(14),
-        frame("S", "01:80:c2:00:00:00").urgent_tag(0),
+        frame("S", "01:80:c2:00:00:00").tag_with_pcp(0),
         pvst("S"),
-        pvst("S").urgent_tag(10),
+        pvst("S").tag_with_pcp(10),
         pvst("S").cut(30),
     ] {
         let outcome = w.send("eth1", &f);
@@ -113,7 +113,7 @@ fn section_5_a_bpdu_passes_byte_for_byte_whatever_its_tag_its_length_and_its_sou
 }
 
 #[test]
-fn section_5_per_vlan_spanning_tree_goes_where_its_vlan_goes_and_never_into_a_bridge() {
+fn section_5_pvst_is_relayed_only_to_trunks_with_its_vlan() {
     let mut w = two_trunks("mode: stp-transparent, transit: true");
     check(
         &mut w,
@@ -133,7 +133,7 @@ fn section_5_per_vlan_spanning_tree_goes_where_its_vlan_goes_and_never_into_a_br
 }
 
 #[test]
-fn section_5_with_no_other_trunk_a_bpdu_goes_nowhere() {
+fn section_5_bpdu_is_dropped_without_another_trunk() {
     let text = SITE.replace("{name: gw}", "{name: gw, mode: stp-transparent}");
     let mut w = World::new(&text, &["eth1", "vm1", "vm2", "vm3"]);
     check(
@@ -179,7 +179,7 @@ fn section_5_trunks_that_are_down_get_no_copy() {
 }
 
 #[test]
-fn section_5_a_probe_for_loops_ends_where_it_arrives() {
+fn section_5_loop_probe_is_consumed_on_arrival() {
     const PROBE: &str = "03:53:4c:50:52:42";
     let mut w = two_trunks("mode: stp-transparent, transit: true");
     check(
@@ -195,7 +195,7 @@ fn section_5_a_probe_for_loops_ends_where_it_arrives() {
     quiet.bytes[12..14].copy_from_slice(&[0x08, 0x00]);
     check(&mut w, &[("vm1", quiet, "consume loop_probe")]);
     assert!(w.learned().is_empty(), "probes teach nothing");
-    // With another type it is a group like any other.
+    // With another Ethernet type the address is an ordinary multicast group.
     let mut other = frame("A", PROBE);
     other.bytes[12..14].copy_from_slice(&[0x88, 0xb6]);
     check(&mut w, &[("vm1", other, "eth1[10] eth2[s10] eth3[10] vm2[]")]);

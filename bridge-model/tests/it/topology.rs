@@ -1,4 +1,4 @@
-//! Section 1: limits that the site file's own tests do not show, differences, merging, references.
+//! Tests of section 1 beyond the site file's own: references, diffs and merging.
 
 use bridge_model::topology::{Change, Kind, ObjectRef, Prune, Topology};
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use crate::admission::SITE;
 use crate::world::topology;
 
 #[test]
-fn section_1_an_object_that_others_name_cannot_go_and_they_are_named() {
+fn section_1_removing_referenced_object_reports_its_referrers() {
     let site = topology(SITE);
     let refs = |kind, id: &str| -> Vec<String> {
         site.referrers(&ObjectRef::new(kind, id)).iter().map(ToString::to_string).collect()
@@ -31,7 +31,7 @@ fn section_1_an_object_that_others_name_cannot_go_and_they_are_named() {
 }
 
 #[test]
-fn a_difference_names_object_field_old_and_new() {
+fn diff_shows_object_field_and_old_and_new_value() {
     let old = topology(SITE);
     let new =
         topology(&SITE.replace("{name: web}", "{name: web, macLimit: 4000, ageing: 10s}").replace(
@@ -66,7 +66,7 @@ fn merging_adds_and_replaces_and_pruning_removes() {
 }
 
 #[test]
-fn section_1_what_names_a_zone_or_a_tunnel_holds_it() {
+fn section_1_references_to_zones_and_tunnels_are_tracked() {
     let site = topology(
         "hosts: [{name: a, vtep: 192.0.2.1}]\nbridges: [{name: web, vni: 7}]\n\
          tunnelZones: [{name: z, kind: gre, hosts: [a]}]\n\
@@ -87,12 +87,12 @@ fn section_1_what_names_a_zone_or_a_tunnel_holds_it() {
 
 proptest! {
     #[test]
-    fn arbitrary_text_panics_in_no_reader(
+    fn parser_never_panics_on_arbitrary_text(
         text in "[-{}\\[\\]:, \n\t\"'#&*!|>a-z0-9.]{0,120}",
         at in 0..600_usize,
     ) {
         let _ = bridge_model::site::parse("x", &text).map_err(|errors| errors.to_string());
-        // A good site with something in the middle of it.
+        // Insert the text into a valid site.
         let mut site = SITE.to_owned();
         site.insert_str(at.min(site.len()), &text);
         if let Err(errors) = bridge_model::site::parse("x", &site) {

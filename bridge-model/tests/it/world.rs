@@ -1,4 +1,4 @@
-//! A small language for tests: sites as site files, frames and outcomes as short texts.
+//! The test harness: sites as YAML, and frames and outcomes as short strings.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,18 +13,18 @@ use wire::ethernet::{self, Header};
 use wire::ip::{Datagram, Packet};
 use wire::tunnel;
 
-use crate::machine::Machine;
+use crate::interpreter::Interpreter;
 
 /// A host with its oracle and its compiled tables.
 pub(crate) struct World {
     pub(crate) topology: Topology,
     pub(crate) view: HostView,
     pub(crate) oracle: Oracle,
-    pub(crate) machine: Machine,
+    pub(crate) interpreter: Interpreter,
     pub(crate) now: Duration,
 }
 
-/// A frame in the making.
+/// A builder for a test frame.
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: Vec<u8>,
@@ -50,7 +50,7 @@ pub(crate) fn view(interfaces: &[&str]) -> HostView {
     HostView::new(name("h"), (0..).zip(interfaces).map(interface).collect())
 }
 
-/// A station by letter (`A`), `*` for broadcast, `m` for a multicast group, or written out.
+/// Parses a MAC: a letter (`A`) for an end host, `*` for broadcast, `m` for a multicast group, or a full address.
 pub(crate) fn mac(text: &str) -> MacAddr {
     match text.as_bytes() {
         b"*" => MacAddr::BROADCAST,
@@ -60,12 +60,12 @@ pub(crate) fn mac(text: &str) -> MacAddr {
     }
 }
 
-/// A frame of 100 octets in front of tags, from `source` to `destination`, untagged so far.
+/// An untagged frame of 100 bytes from `source` to `destination`.
 pub(crate) fn frame(source: &str, destination: &str) -> Frame {
     payload(source, destination, &[0xa5; 86])
 }
 
-/// An untagged frame with this behind its type.
+/// An untagged frame with this payload.
 pub(crate) fn payload(source: &str, destination: &str, payload: &[u8]) -> Frame {
     Frame { bytes: ethernet::build(mac(destination), mac(source), &[], 0x88b5, payload) }
 }
@@ -90,23 +90,23 @@ impl Frame {
     }
 
     /// The frame inside a customer tag with PCP 5 and DEI.
-    pub(crate) fn urgent_tag(self, vid: u16) -> Self {
+    pub(crate) fn tag_with_pcp(self, vid: u16) -> Self {
         let priority = Priority { pcp: Pcp::from_low_bits(5), dei: true };
         self.within(VlanTag { tpid: Tpid::CTag, tci: priority.to_tci() | vid })
     }
 
-    pub(crate) fn cut(mut self, octets: usize) -> Self {
-        self.bytes.truncate(octets);
+    pub(crate) fn cut(mut self, len: usize) -> Self {
+        self.bytes.truncate(len);
         self
     }
 
-    pub(crate) fn grown(mut self, octets: usize) -> Self {
-        self.bytes.resize(octets, 0xa5);
+    pub(crate) fn grown(mut self, len: usize) -> Self {
+        self.bytes.resize(len, 0xa5);
         self
     }
 }
 
-/// The tags in front: `10`, `s10` for a service tag, `10p5` with PCP, `10p5d` with DEI.
+/// Formats the leading tags: `10`, `s10` for a service tag, `10p5` with PCP, `10p5d` with DEI.
 fn tags(header: &Header) -> String {
     let one = |tag: VlanTag| {
         let service = if tag.tpid == Tpid::STag { "s" } else { "" };
@@ -125,15 +125,15 @@ impl World {
     pub(crate) fn with(topology: Topology, view: HostView) -> Self {
         topology.check().unwrap_or_else(|errors| panic!("{errors:?}"));
         let oracle = Oracle::new(topology.clone(), view.clone());
-        let machine = Machine::new(&topology, &view);
-        Self { topology, view, oracle, machine, now: Duration::from_secs(1) }
+        let interpreter = Interpreter::new(&topology, &view);
+        Self { topology, view, oracle, interpreter, now: Duration::from_secs(1) }
     }
 
     pub(crate) fn interface(&self, text: &str) -> InterfaceId {
         self.view.interface_id(&name(text)).unwrap_or(InterfaceId(u16::MAX))
     }
 
-    /// One frame through both, which have to agree on everything that leaves and everything learned.
+    /// Sends a frame through the oracle and the tables, which must agree on all copies and learned MACs.
     pub(crate) fn send(&mut self, interface: &str, frame: &Frame) -> Outcome {
         let id = self.interface(interface);
         self.send_bytes(id, &frame.bytes)
@@ -141,30 +141,35 @@ impl World {
 
     pub(crate) fn send_bytes(&mut self, interface: InterfaceId, bytes: &[u8]) -> Outcome {
         let outcome = self.oracle.frame(self.now, interface, bytes);
-        let compiled = self.machine.frame(self.now, interface, bytes);
+        let compiled = self.interpreter.frame(self.now, interface, bytes);
         assert_eq!(
             compiled,
             outcome,
             "tables (left) and oracle disagree: {interface:?} {bytes:02x?}\n{}",
             site::to_yaml(&self.topology)
         );
-        assert_eq!(self.machine.notices, self.oracle.notices(), "told of {bytes:02x?}");
+        assert_eq!(self.interpreter.notices, self.oracle.notices(), "told of {bytes:02x?}");
         self.assert_learned_alike();
         self.check_invariants(interface, bytes, &outcome);
         outcome
     }
 
-    /// A next hop on the underlay is resolved, or is so no more.
+    /// Resolves or unresolves a next hop on the underlay.
     pub(crate) fn resolve(&mut self, next_hop: &str, mac: Option<MacAddr>) {
         let next_hop: IpAddr = next_hop.parse().unwrap();
-        self.machine.resolve(next_hop, mac);
+        self.interpreter.resolve(next_hop, mac);
         self.oracle.set_neighbor(next_hop, mac);
     }
 
-    /// A station of a bridge was heard to have an address, as a router or not, or is forgotten.
-    pub(crate) fn know(&mut self, bridge: &str, address: &str, known: Option<(MacAddr, bool)>) {
+    /// Sets or clears the MAC and router flag of an IP address in a bridge.
+    pub(crate) fn set_neighbor(
+        &mut self,
+        bridge: &str,
+        address: &str,
+        known: Option<(MacAddr, bool)>,
+    ) {
         let (bridge, address) = (name(bridge), address.parse().unwrap());
-        self.machine.set_known(&bridge, address, known);
+        self.interpreter.set_known(&bridge, address, known);
         match known {
             Some((mac, is_router)) => {
                 self.oracle.set_known_neighbor(&bridge, address, mac, is_router);
@@ -173,17 +178,17 @@ impl World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     pub(crate) fn wait(&mut self, time: Duration) {
         self.now += time;
         self.oracle.tick(self.now);
-        self.machine.tick(self.now);
+        self.interpreter.tick(self.now);
     }
 
-    /// Goes on with another site or other links.
+    /// Switches to a new site or host view.
     pub(crate) fn reconfigure(&mut self, topology: Topology, view: HostView) {
         topology.check().unwrap_or_else(|errors| panic!("{errors:?}"));
-        self.machine.reconfigure(&topology, &view);
+        self.interpreter.reconfigure(&topology, &view);
         self.oracle.reconfigure(topology.clone(), view.clone());
         self.topology = topology;
         self.view = view;
@@ -191,21 +196,21 @@ impl World {
     }
 
     pub(crate) fn flush(&mut self, scope: &Scope) {
-        self.machine.flush(scope);
+        self.interpreter.flush(scope);
         self.oracle.flush(scope);
         self.assert_learned_alike();
     }
 
     fn assert_learned_alike(&self) {
         assert_eq!(
-            self.machine.learned(),
+            self.interpreter.learned(),
             self.oracle.learned(),
             "tables (left) and oracle know different stations:\n{}",
             site::to_yaml(&self.topology)
         );
     }
 
-    /// What is learned, as `web:A@p1` or `web:S@t/10`, in order.
+    /// The learned MACs in order, as `web:A@p1` or `web:S@t/10`.
     pub(crate) fn learned(&self) -> Vec<String> {
         let shown = |l: &Learned| {
             let [.., last] = l.mac.get().octets();
@@ -216,8 +221,7 @@ impl World {
         self.oracle.learned().iter().map(shown).collect()
     }
 
-    /// What an interface received, as a bridge sees it: what is in the tunnel, if it is a tunnel packet
-    /// to that interface.
+    /// The frame as a bridge sees it: the inner frame if it is a tunnel packet for that interface.
     fn arrived(&self, interface: InterfaceId, bytes: &[u8]) -> Vec<u8> {
         let is_ours = self
             .view
@@ -227,14 +231,14 @@ impl World {
         inner.map_or(bytes.to_vec(), |(_, _, inner)| inner)
     }
 
-    /// To whom a copy goes in a tunnel, with its VNI, and what it then holds.
+    /// The peer, VNI and inner frame of a copy, if this host encapsulated it.
     fn encapsulated(&self, copy: &Copy) -> Option<(IpAddr, u32, Vec<u8>)> {
         let own = self.view.interfaces[copy.interface.index()].mac;
         if copy.bytes[6..12] == own.octets() { tunnelled(&copy.bytes) } else { None }
     }
 
-    /// What holds for every frame: at most one copy for each egress interface and tag stack and for
-    /// each peer, never out of the interface and VLAN that it came in by, addresses untouched.
+    /// Asserts the invariants of every frame: at most one copy per peer and per egress interface and tag stack, none
+    /// back on the ingress interface and VLAN, and unchanged addresses.
     fn check_invariants(&self, interface: InterfaceId, bytes: &[u8], outcome: &Outcome) {
         let Outcome::Sent { copies, refused } = outcome else { return };
         assert!(!copies.is_empty() || refused.len() > 1, "an empty `Sent` for {bytes:02x?}");
@@ -260,7 +264,7 @@ impl World {
                 assert_eq!(&inner[..12], &source[..12], "changed, or from tunnel to tunnel");
                 assert!(peers.insert(peer), "two copies to {peer}");
             } else {
-                // Of a tunnel packet the frame inside leaves, whose tags say nothing of that packet's.
+                // A decapsulated copy is the inner frame, whose tags are unrelated to the outer ones.
                 is_another = copy.bytes[..12] != bytes[..12];
                 let is_inner = arrived.get(..12) == Some(&copy.bytes[..12]);
                 assert!(!is_another || is_inner, "the addresses changed");
@@ -286,18 +290,18 @@ impl World {
                 let interface = |id: InterfaceId| self.view.interfaces[id.index()].name.to_string();
                 let copies = copies.iter().map(|copy| {
                     let header = Header::parse(&copy.bytes).unwrap();
-                    let way = format!("{}[{}]", interface(copy.interface), tags(&header));
+                    let egress = format!("{}[{}]", interface(copy.interface), tags(&header));
                     if let Some((peer, vni, inner)) = self.encapsulated(copy) {
                         let is_redirected = is_redirected(&copy.bytes, &inner);
                         let sent = if is_redirected { &self.arrived(ingress, sent) } else { sent };
                         assert!(is_intact(sent, &inner), "the payload changed");
-                        return format!("{way}>{peer}/{vni}");
+                        return format!("{egress}>{peer}/{vni}");
                     }
                     let arrived = self.arrived(ingress, sent);
                     let is_intact =
                         [sent, &arrived].iter().any(|sent| is_intact(sent, &copy.bytes));
                     assert!(is_intact, "the payload changed");
-                    way
+                    egress
                 });
                 let refused = refused.iter().map(|(exit, why)| match exit {
                     Exit::Interface(id) => format!("!{}:{why}", interface(*id)),
@@ -309,7 +313,7 @@ impl World {
     }
 }
 
-/// What a tunnel packet is for and holds: its destination, the VNI and the inner frame.
+/// Parses a tunnel packet into its destination, VNI and inner frame.
 fn tunnelled(bytes: &[u8]) -> Option<(IpAddr, u32, Vec<u8>)> {
     let header = Header::parse(bytes).ok()?;
     let packet = Packet::parse(header.type_or_length, &bytes[header.payload_offset()..])?.ok()?;
@@ -321,26 +325,26 @@ fn tunnelled(bytes: &[u8]) -> Option<(IpAddr, u32, Vec<u8>)> {
     Some((packet.destination, inner.vni, inner.frame.to_vec()))
 }
 
-/// By the mark in front of the inner frame: the last octet of VXLAN, the first of the key of GRE.
+/// Whether the packet has the redirect mark: in the last byte of VXLAN, or the first byte of the GRE key.
 fn is_redirected(outer: &[u8], inner: &[u8]) -> bool {
     let key = &outer[..outer.len() - inner.len()];
     matches!(key, [.., 0x08, 0, 0, 0, _, _, _, 0x7f] | [.., 0x65, 0x58, 0x7f, _, _, _])
 }
 
-/// Whether both frames hold the same behind the tags, but for zeros that one was padded with.
+/// Whether two frames are equal after their tags, ignoring zero padding.
 fn is_intact(sent: &[u8], copy: &[u8]) -> bool {
     let behind_tags = |bytes: &[u8]| {
         let mut rest = &bytes[12..];
         while let [0x81, 0x00, _, _, more @ ..] | [0x88, 0xa8, _, _, more @ ..] = rest {
             rest = more;
         }
-        let end = rest.iter().rposition(|octet| *octet != 0).map_or(0, |last| last + 1);
+        let end = rest.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         rest[..end].to_vec()
     };
     behind_tags(copy) == behind_tags(sent)
 }
 
-/// Sends each frame and compares what becomes of it with the text.
+/// Sends each frame and compares its outcome with the expected text.
 #[track_caller]
 pub(crate) fn check(world: &mut World, steps: &[(&str, Frame, &str)]) {
     for (index, (interface, frame, expected)) in steps.iter().enumerate() {

@@ -1,14 +1,14 @@
-//! From the bytes of a file to its text.
+//! Decodes the bytes of a file as Unicode text.
 
 /// The bytes are not text in a Unicode encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} is not valid {encoding} (at byte {offset}): save the file as UTF-8")]
 pub struct NotText {
-    /// The encoding that the first bytes announce.
+    /// The encoding that the first bytes indicate.
     pub encoding: &'static str,
     /// The line of the first invalid byte, from 1.
     pub line: usize,
-    /// Its offset in the file, from 0.
+    /// The offset of the first invalid byte in the file, from 0.
     pub offset: usize,
 }
 
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_unicode_encoding_gives_the_same_text_with_or_without_a_mark() {
+    fn every_unicode_encoding_decodes_with_or_without_a_byte_order_mark() {
         let text = "# Zürich 🙂\r\nbridges: []\n";
         for written in [text.to_owned(), format!("\u{feff}{text}")] {
             let encoded: [Vec<u8>; 5] = [
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_invalid_byte_is_named_with_its_line() {
+    fn decode_error_gives_line_and_offset_of_the_first_invalid_byte() {
         let table: [(&[u8], _, _, _); 4] = [
             (b"a: 1\n# Z\xfcrich\n", "UTF-8", 2, 8),
             (b"\xff\xfea\0\n\0b", "UTF-16", 2, 6),

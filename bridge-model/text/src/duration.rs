@@ -1,4 +1,4 @@
-//! Durations as people write and read them.
+//! Parses and formats human-readable durations.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use super::{Decimal, Quoted};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The names of each unit, and its nanoseconds.
+/// The names of each unit, and its length in nanoseconds.
 const UNITS: [(&[&str], u64); 7] = [
     (&["us", "µs", "μs", "usec", "microsecond", "microseconds"], 1000),
     (&["ms", "msec", "msecs", "millisecond", "milliseconds"], 1_000_000),
@@ -18,15 +18,15 @@ const UNITS: [(&[&str], u64); 7] = [
     (&["w", "week", "weeks"], 7 * 86_400 * SECOND),
 ];
 
-/// More than any duration needs.
+/// Maximum length of the text in bytes, more than any valid duration needs.
 const BYTES_MAX: usize = 100;
 
-/// What a number without a unit means.
+/// How to interpret a number without a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BareNumber {
-    /// Seconds.
+    /// Interpret it as seconds.
     Seconds,
-    /// Nothing: for timers that other products give in milliseconds.
+    /// Reject it, for timers that other products give in milliseconds.
     Refused,
 }
 
@@ -36,13 +36,13 @@ pub enum InvalidDuration {
     /// A number alone, where [`BareNumber::Refused`] applies.
     #[error("{number} has no unit: write {number}ms or {number}s")]
     NoUnit {
-        /// What was read.
+        /// The number as written.
         number: String,
     },
-    /// Anything else.
+    /// Any other invalid text.
     #[error("{} is not a duration such as 100ms, 30s, 5m or 1h30m", Quoted(.text))]
     Malformed {
-        /// What was read.
+        /// The text as written.
         text: String,
     },
 }
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ambiguous_or_malformed_is_refused() {
+    fn ambiguous_or_malformed_durations_are_rejected() {
         for text in
             ["", "s", "-1s", "1h30", "1s1s", "1,5h", "1y", "P1M", "1.2.3s", "99999999999999d"]
         {

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use super::Escaped;
 
-/// The most characters of a line that are shown.
+/// Maximum number of characters shown of a line.
 const WINDOW_CHARS: usize = 160;
-/// How many of them come before the fault, if the line is longer.
+/// The number of characters shown before the fault when a line is truncated.
 const LEAD_CHARS: usize = 60;
 const CUT: &str = "...";
 
@@ -18,9 +18,9 @@ const CUT: &str = "...";
 pub struct Excerpt<'a> {
     /// The whole text.
     pub text: &'a str,
-    /// The bytes at fault.
+    /// The byte range of the fault.
     pub span: Range<usize>,
-    /// The number of the line in which they begin.
+    /// The number of the line in which the fault begins.
     pub line: usize,
 }
 
@@ -43,7 +43,7 @@ impl fmt::Display for Excerpt<'_> {
         let number = self.line.to_string();
         writeln!(f, "{number} | {opening}{before}{marked}{rest}{closing}")?;
 
-        // Tabs stay tabs, so that the carets are in place whatever their width.
+        // Keep tabs, so that the carets line up at any tab width.
         let blank = |c| if c == '\t' { '\t' } else { ' ' };
         let indent: String = opening.chars().chain(before.chars()).map(blank).collect();
         let carets = "^".repeat(marked.chars().count().max(1));
@@ -51,14 +51,14 @@ impl fmt::Display for Excerpt<'_> {
     }
 }
 
-/// Shortens `chars` to `limit`, and returns the mark that shows it.
+/// Truncates `chars` to `limit`, and returns the ellipsis to show, if any.
 fn cut(chars: &mut Vec<char>, limit: usize) -> &'static str {
     let mark = if chars.len() > limit { CUT } else { "" };
     chars.truncate(limit);
     mark
 }
 
-/// The characters escaped, except tabs.
+/// Escapes the characters, except tabs.
 fn visible(chars: impl Iterator<Item = char>) -> String {
     let text: String = chars.collect();
     text.split('\t').map(|part| Escaped(part).to_string()).collect::<Vec<_>>().join("\t")

@@ -1,14 +1,14 @@
-//! Bytes in hexadecimal, as tools print them.
+//! Parses hexadecimal bytes in the formats that tools print.
 
 use crate::Quoted;
 
-/// The text is no bytes in hexadecimal.
+/// The text is not valid hexadecimal bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidHex {
-    /// It has no digit.
+    /// The text has no digits.
     #[error("there are no bytes: expected hexadecimal such as ffffffffffff 525400000001 0806")]
     Empty,
-    /// A word has another character, or half a byte.
+    /// A word has a non-hexadecimal character, or an odd number of digits.
     #[error("{} is not hexadecimal: expected two digits for each byte", Quoted(.0))]
     Word(String),
 }
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_read_as_tools_print_them() {
+    fn common_hex_dump_formats_are_parsed() {
         for text in [
             "ff0a0806",
             " FF 0A 08 06\n",
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn the_word_that_is_no_whole_bytes_is_named() {
+    fn hex_error_names_the_invalid_word() {
         for word in ["fff", "f:f", "fg", "+f", "ä"] {
             assert_eq!(parse_hex(&format!("00 {word}")), Err(InvalidHex::Word(word.to_owned())));
         }

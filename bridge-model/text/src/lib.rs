@@ -1,5 +1,5 @@
-//! Text that users wrote: decoding it from a file, reading its values in their usual spellings, and showing
-//! it without letting it act on a terminal or a log.
+//! Handling of user-supplied text: decodes it from a file, parses values in their usual spellings, and escapes it for
+//! safe display on a terminal or in a log.
 #![forbid(unsafe_code)]
 
 mod decode;
@@ -16,7 +16,7 @@ pub use excerpt::Excerpt;
 pub use hex::{InvalidHex, parse_hex};
 pub use spelling::{Decimal, is_keyword, parse_bool, parse_number};
 
-/// The most characters of one value that a message repeats. Every valid name fits.
+/// Maximum number of characters of one value that a message quotes. Every valid name fits.
 const QUOTE_CHARS_MAX: usize = 80;
 
 /// Displays text on one line, with control characters, line breaks, direction overrides and invisible
@@ -84,7 +84,7 @@ impl fmt::Display for Shortened<'_> {
 /// `message`, with any overlong input that it repeats cut short.
 #[must_use]
 pub fn cut_long_words(message: &str) -> String {
-    /// More than any name, usual path or excerpt of a line.
+    /// Maximum length of a word, longer than any name, usual path or excerpt of a line.
     const WORD_CHARS_MAX: usize = 512;
 
     let mut shown = String::new();
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_would_act_on_a_terminal_is_escaped_and_the_rest_stays() {
+    fn only_control_and_invisible_characters_are_escaped() {
         let table = [
             ("k\u{1b}[31m\nx", r"k\u{1b}[31m\nx"),
             ("a\r\tb\u{7f}\u{9b}", r"a\r\tb\u{7f}\u{9b}"),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_escapes_all_that_plain_text_does() {
+    fn quoted_escapes_every_character_that_escaped_does() {
         for c in ('\0'..='\u{e007f}').filter(|c| needs_escape(*c)) {
             assert!(Quoted(&format!("a{c}")).to_string().is_ascii(), "{c:?}");
         }

@@ -43,7 +43,7 @@ pub fn parse_number(text: &str) -> Option<u64> {
     number.is_whole_times(scale).then(|| number.times(scale)?.try_into().ok()).flatten()
 }
 
-/// More than 128 bits hold.
+/// Maximum length of a decimal in bytes, more digits than 128 bits can hold.
 const DECIMAL_BYTES_MAX: usize = 64;
 
 /// A decimal number without a sign, held exactly: `1.5`, `.5`, `10_000`.
@@ -54,7 +54,7 @@ pub struct Decimal {
 }
 
 impl Decimal {
-    /// `None` unless `text` is digits with at most one point, and `_` only after a digit.
+    /// Parses a decimal. Returns `None` unless `text` is digits with at most one point, and `_` only after a digit.
     pub fn parse(text: &str) -> Option<Self> {
         let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
         if whole.starts_with('_')
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn booleans_are_read_as_languages_and_switches_print_them() {
+    fn common_boolean_spellings_are_parsed() {
         for (yes, no) in [("True", "FALSE"), ("yes", "No"), ("ON", "off"), ("Enabled", "0")] {
             assert_eq!((parse_bool(yes), parse_bool(no)), (Some(true), Some(false)));
         }

@@ -6,14 +6,14 @@ use super::bytes::{array, u32_at};
 pub const PORT_SINGLE_HOP: u16 = 3784;
 /// UDP destination port of multihop BFD (RFC 5883).
 pub const PORT_MULTIHOP: u16 = 4784;
-/// Bytes of a control packet without authentication.
+/// Length in bytes of a control packet without authentication.
 pub const PACKET_LEN: usize = 24;
 
-/// Follows a control packet between members of a cluster, and names the site that the sender runs. Other receivers
-/// ignore it, because it lies beyond the packet's length field (RFC 5880 section 6.8.6).
+/// Appended to control packets between cluster members, to announce the site revision that the sender runs. Other
+/// receivers ignore it, because it lies beyond the packet's length field (RFC 5880 section 6.8.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trailer {
-    /// The cluster that numbers the revisions.
+    /// ID of the cluster that the revision belongs to.
     pub cluster: [u8; 16],
     /// The revision that all workers of the sender run.
     pub revision: u64,
@@ -37,19 +37,19 @@ impl Trailer {
 /// The state of a session (RFC 5880 section 6.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
-    /// Held down by the administrator.
+    /// The session is administratively down.
     AdminDown,
-    /// Not there.
+    /// The session is down or just created.
     #[default]
     Down,
-    /// The other side has been heard.
+    /// Packets from the peer arrive, but the peer has not confirmed ours yet.
     Init,
-    /// Both sides hear each other.
+    /// The session is established in both directions.
     Up,
 }
 
 impl State {
-    /// The word shown to users.
+    /// The name shown to users.
     pub const fn name(self) -> &'static str {
         match self {
             Self::AdminDown => "admin-down",
@@ -60,18 +60,18 @@ impl State {
     }
 }
 
-/// Why a session is not up (RFC 5880 section 4.1); codes above 8 are kept as they are.
+/// Diagnostic code: the reason why a session is not up (RFC 5880 section 4.1). Codes above 8 are preserved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Diagnostic(pub u8);
 
 impl Diagnostic {
-    /// Nothing to say.
+    /// No diagnostic.
     pub const NONE: Self = Self(0);
-    /// Nothing was heard for the detection time.
+    /// No packet arrived within the detection time.
     pub const TIME_EXPIRED: Self = Self(1);
-    /// The other side says that it is down.
+    /// The peer signalled that the session is down.
     pub const NEIGHBOR_DOWN: Self = Self(3);
-    /// The administrator wants it so.
+    /// The session is administratively down.
     pub const ADMIN_DOWN: Self = Self(7);
 }
 
@@ -79,36 +79,36 @@ impl Diagnostic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "one for each flag of the packet")]
 pub struct Control {
-    /// Why the sender is not up.
+    /// The reason why the sender's session is not up.
     pub diagnostic: Diagnostic,
     /// The sender's state.
     pub state: State,
-    /// Flag P: answer with F.
+    /// Flag P (poll): requests a reply with flag F.
     pub poll: bool,
-    /// Flag F: the answer to P.
+    /// Flag F (final): replies to flag P.
     pub is_final: bool,
     /// Flag C: the sender's BFD does not share the fate of its control plane.
     pub control_plane_independent: bool,
     /// Flag D: the sender is in demand mode.
     pub demand: bool,
-    /// How many packets may be lost in a row, at least 1.
+    /// Number of consecutive lost packets after which the session goes down; at least 1.
     pub detect_multiplier: u8,
     /// The sender's discriminator, not 0.
     pub my_discriminator: u32,
-    /// Ours, or 0 if the sender has not heard us.
+    /// The receiver's discriminator, or 0 if the sender has not learned it.
     pub your_discriminator: u32,
-    /// Between two packets at least, in microseconds.
+    /// The sender's desired minimum transmit interval, in microseconds.
     pub desired_min_tx_us: u32,
-    /// What the sender can take, in microseconds.
+    /// The sender's minimum receive interval, in microseconds.
     pub required_min_rx_us: u32,
-    /// What the sender can take of echo packets, in microseconds; 0 is none.
+    /// The sender's minimum receive interval for echo packets, in microseconds; 0 if it supports none.
     pub required_min_echo_rx_us: u32,
 }
 
 impl Control {
-    /// Reads the payload of a datagram; `None` for what RFC 5880 section 6.8.6 tells to discard before
-    /// a session is looked for: another version, wrong length, multiplier 0, flag M, no discriminator,
-    /// or authentication, which is not in use here.
+    /// Parses a UDP payload. Returns `None` for packets that RFC 5880 section 6.8.6 discards before the session lookup:
+    /// wrong version or length, multiplier 0, flag M, a missing discriminator, or authentication, which is not
+    /// supported.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let head: [u8; 4] = array(bytes, 0)?;
         let length = usize::from(head[3]);
@@ -144,7 +144,7 @@ impl Control {
         (packet.my_discriminator != 0 && !lost).then_some(packet)
     }
 
-    /// The payload of a datagram: 24 bytes.
+    /// Serializes the packet as a 24-byte UDP payload.
     pub fn build(&self) -> Vec<u8> {
         let state = match self.state {
             State::AdminDown => 0,

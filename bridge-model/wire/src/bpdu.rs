@@ -24,7 +24,7 @@ const MST_FIXED_LEN: usize = 102;
 const MST_RECORD_LEN: usize = 16;
 const PVID_TLV_OFFSET: usize = 36;
 
-/// Which spanning tree a frame speaks.
+/// The spanning tree protocol version of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
     /// The original protocol (IEEE 802.1D-1998): configuration and topology change notification.
@@ -46,50 +46,50 @@ impl fmt::Display for BridgeIdentifier {
     }
 }
 
-/// What a configuration message (of any version) says about the tree.
+/// The priority vector of a configuration BPDU of any version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeVector {
-    /// The root as the sender believes it.
+    /// The root bridge according to the sender.
     pub root: BridgeIdentifier,
-    /// The sender's cost to reach it.
+    /// The sender's path cost to the root.
     pub root_path_cost: u32,
-    /// The sender.
+    /// The sending bridge.
     pub bridge: BridgeIdentifier,
-    /// The sender's port.
+    /// The sender's port ID.
     pub port: u16,
 }
 
 /// A spanning tree message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bpdu {
-    /// The protocol.
+    /// The protocol version.
     pub version: Version,
-    /// Whether it is per-VLAN spanning tree (PVST+), and the VLAN it says it is about; a sender may
-    /// leave that out.
+    /// `Some` for per-VLAN spanning tree (PVST+). The inner value is the VLAN named in the BPDU, which a sender may
+    /// omit.
     pub per_vlan: Option<Option<VlanId>>,
     /// Whether it signals a topology change: the TC flag, also of any instance, or a topology change
     /// notification.
     pub topology_change: bool,
-    /// The tree; `None` in a topology change notification.
+    /// The priority vector; `None` in a topology change notification.
     pub tree: Option<TreeVector>,
 }
 
-/// Why bytes to a spanning tree address are no spanning tree message.
+/// Errors from parsing a BPDU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BpduError {
-    /// The destination is none of spanning tree.
+    /// The destination is not a spanning tree address.
     #[error("the destination is not a spanning tree address")]
     Destination,
-    /// The LLC header is missing or another one.
+    /// The LLC header is missing or is not that of spanning tree.
     #[error("no spanning tree LLC or SNAP header after the addresses")]
     Llc,
-    /// It ends too early.
+    /// The message is truncated.
     #[error("the BPDU of {len} bytes is truncated")]
     Truncated {
-        /// Bytes of the message.
+        /// Length of the message in bytes.
         len: usize,
     },
-    /// It is of no known protocol or type.
+    /// The protocol or message type is unknown.
     #[error("unknown protocol {protocol:#06x} or type {kind:#04x}")]
     Unknown {
         /// Protocol identifier.
@@ -100,7 +100,7 @@ pub enum BpduError {
 }
 
 impl Bpdu {
-    /// Reads a frame to a spanning tree address. Padding behind the 802.3 length is ignored.
+    /// Parses a frame sent to a spanning tree address. Padding beyond the 802.3 length is ignored.
     pub fn parse(frame: &[u8], header: &Header) -> Result<Self, BpduError> {
         let class = reserved::classify(frame, header).ok_or(BpduError::Destination)?;
         let after_tags = header.payload_offset();
@@ -124,14 +124,14 @@ impl Bpdu {
         Ok(bpdu)
     }
 
-    /// The VLAN whose tree the message is about, on a trunk with this native VLAN: the frame's tag says it, without
-    /// one the sender, at last the trunk. `None` is all VLANs, or one that cannot be known.
+    /// The VLAN that a PVST+ BPDU applies to: the frame's tag, else the VLAN named in the BPDU, else the trunk's
+    /// `native` VLAN. `None` means all VLANs, or an unknown one.
     pub fn vlan(&self, header: &Header, native: Option<VlanId>) -> Option<VlanId> {
         let named = self.per_vlan?;
         tagged(header).or(named).or(native)
     }
 
-    /// The VLAN that the message was sent in and the one that it arrived in, where they differ.
+    /// The VLAN that a PVST+ BPDU was sent in and the one that it arrived in, if they differ.
     pub fn inconsistency(
         &self,
         header: &Header,
@@ -181,7 +181,7 @@ fn tagged(header: &Header) -> Option<VlanId> {
 
 /// Whether any per-instance record of an MST message has its topology change flag set.
 fn instance_changes(message: &[u8]) -> bool {
-    // The version 3 length counts from the MST configuration on: 64 bytes and the records.
+    // The version 3 length covers the MST configuration onwards: 64 bytes plus the records.
     let length = u16_at(message, 36).map_or(0, usize::from);
     let records = length.saturating_sub(MST_FIXED_LEN - 38);
     let end = (MST_FIXED_LEN + records).min(message.len());
@@ -192,8 +192,8 @@ fn instance_changes(message: &[u8]) -> bool {
         .any(|record| record.first().is_some_and(|flags| flags & TOPOLOGY_CHANGE != 0))
 }
 
-/// The VLAN that a per-VLAN message names in the TLV behind it: type 0, length 2, VID. One byte of
-/// padding stands before it in both versions.
+/// Reads the originating VLAN from the TLV after a PVST+ BPDU: type 0, length 2, VID. In both versions the TLV starts
+/// at offset 36.
 fn pvid(message: &[u8]) -> Option<VlanId> {
     let kind = u16_at(message, PVID_TLV_OFFSET)?;
     let length = u16_at(message, PVID_TLV_OFFSET + 2)?;

@@ -1,4 +1,4 @@
-//! Reads at an offset that may lie outside.
+//! Bounds-checked reads from byte slices.
 
 /// The `N` bytes at `offset`, if the slice is that long.
 pub fn array<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {

@@ -7,10 +7,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 pub struct Sum(u64);
 
 impl Sum {
-    /// Adds bytes; an odd one at the end counts as the upper half of a word, so only the last part
-    /// may have an odd length.
+    /// Adds bytes. A trailing odd byte is the upper half of a word, so only the last part may have an odd length.
     #[must_use]
-    pub fn octets(self, bytes: &[u8]) -> Self {
+    pub fn bytes(self, bytes: &[u8]) -> Self {
         let mut sum = self.0;
         let words = bytes.chunks_exact(4);
         let rest = words.remainder();
@@ -29,25 +28,25 @@ impl Sum {
         Self(self.0 + word as u64)
     }
 
-    /// Adds the pseudo header of an upper-layer packet of `octets` (RFC 9293 section 3.1, RFC 8200
-    /// section 8.1). Two addresses of different families add nothing meaningful.
+    /// Adds the pseudo header of an upper-layer packet of `len` bytes (RFC 9293 section 3.1, RFC 8200 section 8.1).
+    /// Both addresses must be of the same family.
     #[must_use]
-    pub fn pseudo(self, source: IpAddr, destination: IpAddr, protocol: u8, octets: u32) -> Self {
+    pub fn pseudo(self, source: IpAddr, destination: IpAddr, protocol: u8, len: u32) -> Self {
         let address = |sum: Self, address: IpAddr| match address {
-            IpAddr::V4(v4) => sum.octets(&Ipv4Addr::octets(&v4)),
-            IpAddr::V6(v6) => sum.octets(&Ipv6Addr::octets(&v6)),
+            IpAddr::V4(v4) => sum.bytes(&Ipv4Addr::octets(&v4)),
+            IpAddr::V6(v6) => sum.bytes(&Ipv6Addr::octets(&v6)),
         };
         address(address(self, source), destination)
             .word(u16::from(protocol))
-            .octets(&octets.to_be_bytes())
+            .bytes(&len.to_be_bytes())
     }
 
-    /// What goes into a checksum field that was zero in the sum.
+    /// The value for the checksum field, which must have been zero in the sum.
     pub const fn checksum(self) -> u16 {
         !self.folded()
     }
 
-    /// Whether the sum, with the checksum field in it, says that nothing was changed.
+    /// Whether the sum, including the checksum field, is valid.
     pub const fn is_correct(self) -> bool {
         self.folded() == 0xffff
     }
@@ -57,12 +56,12 @@ impl Sum {
         while sum > 0xffff {
             sum = (sum & 0xffff) + (sum >> 16);
         }
-        // Below 2^16.
+        // The folded sum fits into 16 bits.
         (sum & 0xffff) as u16
     }
 }
 
 /// The checksum of `bytes`, in which the checksum field is zero.
 pub fn internet(bytes: &[u8]) -> u16 {
-    Sum::default().octets(bytes).checksum()
+    Sum::default().bytes(bytes).checksum()
 }

@@ -7,28 +7,28 @@
 use super::bytes::{array, u16_at};
 use crate::types::{MacAddr, Tpid, VlanTag};
 
-/// Bytes of an Ethernet header without tags: the shortest frame that is admitted.
+/// Length of an untagged Ethernet header, and of the shortest frame that is admitted.
 pub const HEADER_LEN: usize = 14;
-/// Bytes of a tag.
+/// Length of a VLAN tag in bytes.
 pub const TAG_LEN: usize = 4;
-/// Bytes before the first tag: both addresses.
+/// Length of both MAC addresses, which precede the first tag.
 pub const ADDRESSES_LEN: usize = 12;
-/// Bytes (without frame check sequence) to which a frame is padded after tags were taken off.
+/// Length without FCS to which a frame is padded after tags are removed.
 pub const MIN_FRAME_LEN: usize = 60;
 /// Values of the type field below this are a length (IEEE 802.3).
 pub const MIN_ETHER_TYPE: u16 = 0x0600;
-/// How many tags in front count as tags; further ones are payload.
+/// Number of leading tags that are parsed; further ones count as payload.
 pub const MAX_TAGS: usize = 2;
 
 /// The frame is too short for its header or for a tag that it announces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the frame of {len} bytes is shorter than its Ethernet header and tags")]
 pub struct Truncated {
-    /// Bytes in the frame.
+    /// Length of the frame in bytes.
     pub len: usize,
 }
 
-/// The header of a frame: addresses, the first two tags, and what follows them.
+/// The header of a frame: addresses, the first two tags, and the type or length field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The destination address.
@@ -37,7 +37,7 @@ pub struct Header {
     pub source: MacAddr,
     /// The outer tag, of either TPID.
     pub outer: Option<VlanTag>,
-    /// The tag inside it, of either TPID.
+    /// The inner tag, of either TPID.
     pub inner: Option<VlanTag>,
     /// The type or length field after these tags. It may announce yet another tag.
     pub type_or_length: u16,
@@ -50,8 +50,8 @@ pub fn has_tag_at(frame: &[u8], offset: usize) -> bool {
 }
 
 impl Header {
-    /// Reads the header. Of the tag stack, [`MAX_TAGS`] tags are read and have to be complete, each
-    /// with a type field behind it; what lies deeper is payload and is not looked at.
+    /// Parses the header. Up to [`MAX_TAGS`] tags are read, and each must be complete and followed by a type field.
+    /// Deeper tags count as payload.
     pub fn parse(frame: &[u8]) -> Result<Self, Truncated> {
         let error = Truncated { len: frame.len() };
         let destination = MacAddr::new(array(frame, 0).ok_or(error)?);
@@ -69,24 +69,23 @@ impl Header {
         Ok(Self { destination, source, outer, inner, type_or_length })
     }
 
-    /// How many tags were read: 0 to [`MAX_TAGS`].
+    /// Number of parsed tags: 0 to [`MAX_TAGS`].
     pub fn tag_count(&self) -> usize {
         usize::from(self.outer.is_some()) + usize::from(self.inner.is_some())
     }
 
-    /// The offset of what follows the type or length field.
+    /// The offset of the payload, after the type or length field.
     pub fn payload_offset(&self) -> usize {
         HEADER_LEN + self.tag_count() * TAG_LEN
     }
 
-    /// The VID of the outer tag, unchecked; `None` of an untagged frame.
+    /// The unvalidated VID of the outer tag; `None` for an untagged frame.
     pub fn outer_vid_raw(&self) -> Option<u16> {
         self.outer.map(VlanTag::vid_raw)
     }
 }
 
-/// A frame built from its parts, as tests and generators do it: addresses, tags outside in, type,
-/// payload.
+/// Builds a frame from addresses, tags (outermost first), type and payload.
 pub fn build(
     destination: MacAddr,
     source: MacAddr,

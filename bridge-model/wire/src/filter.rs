@@ -12,9 +12,9 @@ use crate::ethernet::{ADDRESSES_LEN, MAX_TAGS, TAG_LEN, has_tag_at};
 pub struct Instruction {
     /// The class, and the size and mode or the operation.
     pub code: u16,
-    /// Instructions to skip if a condition holds.
+    /// Number of instructions to skip if a jump's condition is true.
     pub if_true: u8,
-    /// Instructions to skip if it does not.
+    /// Number of instructions to skip if a jump's condition is false.
     pub if_false: u8,
     /// The constant operand.
     pub k: u32,
@@ -28,34 +28,34 @@ const STORE_X: u16 = 0x03;
 const ARITHMETIC: u16 = 0x04;
 const JUMP: u16 = 0x05;
 const RETURN: u16 = 0x06;
-/// The operand of an arithmetic instruction or a jump is the index register.
+/// Opcode flag: the operand of an arithmetic instruction or a jump is the index register.
 const BY_X: u16 = 0x08;
-/// The result is the accumulator.
+/// Opcode that returns the accumulator.
 const RETURN_A: u16 = 0x16;
 const COPY_A_TO_X: u16 = 0x07;
 const COPY_X_TO_A: u16 = 0x87;
 
-/// What a filter sees of VLAN tags.
+/// Whether a filter sees VLAN tags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tags {
-    /// They are where they are on the wire.
+    /// The filter sees the frame as on the wire.
     Shown,
-    /// The type field follows the addresses, so that `arp` matches on a trunk, too.
+    /// Tags are skipped, so that `arp` also matches on a trunk.
     Hidden,
 }
 
-/// Why a program is not run.
+/// Reasons for rejecting a BPF program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFilter {
-    /// It would take a worker too long.
+    /// The program has too many instructions to run in a worker.
     #[error("it compiles to {0} instructions, and at most {max} are run: simplify it", max = Filter::MAX_INSTRUCTIONS)]
     TooLong(usize),
-    /// It jumps backwards.
+    /// The program jumps backwards.
     #[error("it needs a loop, which a worker does not run: use `proto` in place of `protochain`")]
     Loop,
 }
 
-/// A program that is known to end.
+/// A validated BPF program, which is guaranteed to terminate.
 #[derive(Clone, Debug)]
 pub struct Filter {
     program: Box<[Instruction]>,
@@ -63,10 +63,10 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// The longest program.
+    /// Maximum program length.
     pub const MAX_INSTRUCTIONS: usize = 4096;
 
-    /// The filter that runs `program`.
+    /// Validates `program` and creates the filter.
     pub fn new(program: Vec<Instruction>, tags: Tags) -> Result<Self, InvalidFilter> {
         if program.len() > Self::MAX_INSTRUCTIONS {
             return Err(InvalidFilter::TooLong(program.len()));
@@ -90,7 +90,7 @@ impl Filter {
 
 struct Machine<'f> {
     frame: &'f [u8],
-    /// Bytes behind the addresses that the program does not see.
+    /// Length of the tags after the addresses that are hidden from the program.
     hidden: usize,
     a: u32,
     x: u32,
@@ -111,7 +111,7 @@ impl Machine<'_> {
                 ARITHMETIC => self.a = calculate(code, self.a, operand)?,
                 JUMP if code == JUMP => program = rest.get(k as usize..)?,
                 JUMP => {
-                    let skip = if holds(code, self.a, operand)? { if_true } else { if_false };
+                    let skip = if compare(code, self.a, operand)? { if_true } else { if_false };
                     program = rest.get(usize::from(skip)..)?;
                 }
                 RETURN => return Some(if code == RETURN_A { self.a } else { k }),
@@ -170,7 +170,7 @@ fn calculate(code: u16, a: u32, operand: u32) -> Option<u32> {
     }
 }
 
-fn holds(code: u16, a: u32, operand: u32) -> Option<bool> {
+fn compare(code: u16, a: u32, operand: u32) -> Option<bool> {
     match code & 0xf0 {
         0x10 => Some(a == operand),
         0x20 => Some(a > operand),

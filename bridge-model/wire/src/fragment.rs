@@ -1,5 +1,5 @@
-//! Fragments of IPv4 (RFC 791 section 3.2) and IPv6 (RFC 8200 section 4.5) packets: reading one, cutting a
-//! packet, and the header of a packet that is whole again. Nothing here allocates.
+//! IPv4 (RFC 791 section 3.2) and IPv6 (RFC 8200 section 4.5) fragments: parsing, fragmentation, and the header of a
+//! reassembled packet. Nothing here allocates.
 
 use super::bytes::{array, u16_at};
 use super::checksum;
@@ -8,14 +8,14 @@ use super::ip::{
     Packet,
 };
 
-/// Bytes of IPv6's fragment header.
+/// Length of the IPv6 fragment header in bytes.
 pub const IPV6_FRAGMENT_HEADER_LEN: usize = 8;
-/// The most fragments of one packet. A jumbo frame over the least MTU that is probed, 576, has 18.
+/// Maximum number of fragments per packet. A jumbo frame needs 18 at the smallest probed MTU, 576.
 pub const MAX_FRAGMENTS: usize = 32;
-/// The longest payload that is cut or reassembled: a jumbo frame with its tags and tunnel headers.
+/// Maximum payload length to fragment or reassemble: a jumbo frame with its tags and tunnel headers.
 pub const MAX_PAYLOAD_LEN: usize = 9728;
 
-/// Offsets count in units of so many bytes.
+/// Unit of fragment offsets, in bytes.
 const UNIT: usize = 8;
 /// The MF flag of IPv4.
 const MORE_FRAGMENTS: u16 = 0x2000;
@@ -25,26 +25,26 @@ const MORE_FRAGMENTS: u16 = 0x2000;
 pub struct Part {
     /// The offset of its first byte, a multiple of 8.
     pub start: usize,
-    /// The offset behind its last byte.
+    /// The offset just past its last byte.
     pub end: usize,
-    /// The payload ends with it.
+    /// Whether this is the last part of the payload.
     pub is_last: bool,
 }
 
-/// One fragment.
+/// A parsed IP fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fragment<'p> {
-    /// Its header, with the protocol of the whole packet, and its part of the payload.
+    /// The fragment's header, with the protocol of the whole packet, and its part of the payload.
     pub packet: Packet<'p>,
-    /// The same in all fragments of one packet; 16 bits over IPv4.
+    /// The ID shared by all fragments of a packet; 16 bits in IPv4.
     pub identification: u32,
-    /// Where its payload belongs.
+    /// The position of the fragment's payload in the whole payload.
     pub part: Part,
 }
 
 impl<'p> Fragment<'p> {
-    /// Reads what follows an Ethernet header with this type. `None` if it is no fragment, or one that
-    /// no packet can be made of: empty, or followed by others although its length is no multiple of 8.
+    /// Parses an Ethernet payload of type `ether_type`. Returns `None` if it is not a fragment, is empty, or is a
+    /// non-final fragment whose length is not a multiple of 8.
     pub fn parse(ether_type: u16, bytes: &'p [u8]) -> Option<Self> {
         let fragment = match ether_type {
             ETHER_TYPE_IPV4 => Self::v4(bytes)?,
@@ -81,8 +81,8 @@ impl<'p> Fragment<'p> {
     }
 }
 
-/// The parts of a payload of `len` bytes, in order, for fragments with `room` for payload. `None` if
-/// that exceeds [`MAX_FRAGMENTS`] or [`MAX_PAYLOAD_LEN`].
+/// Splits a payload of `len` bytes into parts of at most `room` bytes, in order. Returns `None` if that exceeds
+/// [`MAX_FRAGMENTS`] or [`MAX_PAYLOAD_LEN`].
 pub fn parts(len: usize, room: usize) -> Option<impl Iterator<Item = Part> + Clone> {
     let step = room / UNIT * UNIT;
     if step == 0 || len > MAX_PAYLOAD_LEN || len.div_ceil(step) > MAX_FRAGMENTS {
@@ -93,9 +93,9 @@ pub fn parts(len: usize, room: usize) -> Option<impl Iterator<Item = Part> + Clo
     Some((0..len).step_by(step).map(part))
 }
 
-/// Makes a packet's header that of one of its fragments. `header` is an IPv4 header without options,
-/// or an IPv6 header and room for the fragment header; anything else is left as it is. DF is cleared,
-/// so that a router can cut the fragment further.
+/// Rewrites a packet's header for one of its fragments. `header` is an IPv4 header without options, or an IPv6 header
+/// plus room for the fragment header; anything else is left unchanged. DF is cleared, so that a router can fragment
+/// further.
 pub fn write_header(header: &mut [u8], identification: u32, part: Part) {
     let (start, len) = (narrow(part.start), part.end - part.start);
     let identification = identification.to_be_bytes();
@@ -112,20 +112,20 @@ pub fn write_header(header: &mut [u8], identification: u32, part: Part) {
     }
 }
 
-/// What the header of a reassembled packet says, and those of its fragments do not.
+/// The header fields of a reassembled packet that differ from those of its fragments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Whole {
-    /// The protocol.
+pub struct Reassembled {
+    /// The upper-layer protocol.
     pub protocol: u8,
     /// The ECN field, 0 to 3.
     pub ecn: u8,
-    /// Bytes of payload.
+    /// Payload length in bytes.
     pub len: usize,
 }
 
-impl Whole {
-    /// Makes the first 20 bytes of an IPv4 fragment, or the first 40 of an IPv6 fragment, the packet's
-    /// header; any other `header` is left as it is. IPv4 options are left out.
+impl Reassembled {
+    /// Rewrites the first 20 bytes of an IPv4 fragment, or the first 40 of an IPv6 fragment, into the reassembled
+    /// packet's header. Any other `header` is left unchanged. IPv4 options are dropped.
     pub fn write_header(self, header: &mut [u8]) {
         if header.len() == IPV4_HEADER_LEN {
             header[0] = 0x45;
@@ -139,8 +139,8 @@ impl Whole {
     }
 }
 
-/// The ECN field of a packet whose fragments have these two (RFC 3168 section 5.3): the more severe
-/// mark. `None` if only one is ECN-capable, which no sender does.
+/// Combines the ECN fields of two fragments into the more severe mark (RFC 3168 section 5.3). Returns `None` if only
+/// one is ECN-capable, which no valid sender produces.
 pub const fn combined_ecn(one: u8, other: u8) -> Option<u8> {
     match (one, other) {
         (0, 0) => Some(0),

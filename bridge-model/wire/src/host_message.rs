@@ -16,7 +16,7 @@ pub const DEFAULT_PORT: u16 = 4789;
 
 const VXLAN: [u8; 8] = [0x08, 0, 0, 0, 0, 0, 0, 0xff];
 const GRE: [u8; 8] = [0x20, 0, 0x65, 0x58, 0xff, 0, 0, 0];
-/// To the nearest bridge, from the invalid zero address, with the local experimental type.
+/// Ethernet header of a message: nearest-bridge destination, invalid all-zero source, and the local experimental type.
 const ETHERNET: [u8; 14] = [0x01, 0x80, 0xc2, 0, 0, 0x0e, 0, 0, 0, 0, 0, 0, 0x88, 0xb5];
 /// CS6, network control (RFC 4594 section 3.1).
 const DSCP: u8 = 48;
@@ -45,7 +45,7 @@ pub fn parse<'p>(packet: &Packet<'p>) -> Option<(Carrier, &'p [u8])> {
     (payload.len() <= MAX_LEN).then_some((carrier, payload))
 }
 
-/// The IP packet of a message. `None` if the payload exceeds [`MAX_LEN`] or the address families differ.
+/// Builds the IP packet of a message. Returns `None` if the payload exceeds [`MAX_LEN`] or the address families differ.
 pub fn build((from, to): (IpAddr, IpAddr), carrier: Carrier, payload: &[u8]) -> Option<Vec<u8>> {
     if payload.len() > MAX_LEN {
         return None;

@@ -1,5 +1,4 @@
-//! ICMP (RFC 792, RFC 1191) and ICMPv6 (RFC 4443): echo, and telling a sender that its packet was too
-//! big.
+//! ICMP (RFC 792, RFC 1191) and ICMPv6 (RFC 4443): echo and packet-too-big messages.
 
 use std::net::IpAddr;
 
@@ -11,49 +10,49 @@ use super::ip::{self, HOP_LIMIT, PROTOCOL_ICMP, PROTOCOL_ICMPV6, Packet, is_host
 use super::neighbor::{icmpv6_checksum, icmpv6_is_correct};
 use crate::types::MacAddr;
 
-/// The least MTU of IPv6: an ICMPv6 error is never longer.
+/// The minimum MTU of IPv6, and so the maximum length of an ICMPv6 error.
 const IPV6_MIN_MTU: usize = 1280;
-/// Bytes of the offending packet behind its header in an ICMPv4 error: RFC 1812 section 4.3.2.3 wants
-/// as much as fits 576 bytes in all.
+/// Maximum total length of an ICMPv4 error, which quotes as much of the offending packet as fits (RFC 1812 section
+/// 4.3.2.3).
 const ICMPV4_ERROR_MAX: usize = 576;
 
-/// ICMPv6 type of a redirect: like an error, it is never answered by one.
+/// ICMPv6 type of a redirect. Like an error message, it must not trigger an error.
 const ICMPV6_REDIRECT: u8 = 137;
 
-/// What an ICMP message is to a tunnel endpoint.
+/// The ICMP messages that a tunnel endpoint handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message<'p> {
-    /// Somebody pings us.
+    /// An echo request (ping).
     EchoRequest {
         /// Identifier and sequence number.
         id: u32,
-        /// The data.
+        /// The echo payload.
         data: &'p [u8],
     },
-    /// An answer to a ping of ours.
+    /// An echo reply.
     EchoReply {
         /// Identifier and sequence number.
         id: u32,
-        /// The data.
+        /// The echo payload.
         data: &'p [u8],
     },
-    /// A router could not pass on a packet of ours.
+    /// A router could not forward one of our packets, because it exceeded the MTU.
     TooBig {
-        /// The MTU that would have fit; 0 if the router does not say (RFC 1191 section 5).
+        /// The next-hop MTU; 0 if the router does not report it (RFC 1191 section 5).
         mtu: u32,
-        /// The destination of that packet.
+        /// The destination of the oversized packet.
         destination: IpAddr,
     },
 }
 
 impl<'p> Message<'p> {
-    /// Reads an IP packet; `None` if its checksum is wrong or it is anything else.
+    /// Parses an IP packet. Returns `None` for a wrong checksum or any other message.
     pub fn parse(packet: &Packet<'p>) -> Option<Self> {
         let bytes = packet.payload;
         let (kind, code) = (*bytes.first()?, *bytes.get(1)?);
         let (id, data) = (u32_at(bytes, 4)?, bytes.get(8..)?);
         if packet.destination.is_ipv4() {
-            if packet.protocol != PROTOCOL_ICMP || !Sum::default().octets(bytes).is_correct() {
+            if packet.protocol != PROTOCOL_ICMP || !Sum::default().bytes(bytes).is_correct() {
                 return None;
             }
             match (kind, code) {
@@ -102,7 +101,7 @@ pub fn echo(
     finish(source, destination, message)
 }
 
-/// Fills in the checksum and puts the IP header in front.
+/// Fills in the checksum and prepends the IP header.
 fn finish(source: IpAddr, destination: IpAddr, mut message: Vec<u8>) -> Option<Vec<u8>> {
     let (sum, protocol) = if destination.is_ipv4() {
         (checksum::internet(&message), PROTOCOL_ICMP)
@@ -113,14 +112,12 @@ fn finish(source: IpAddr, destination: IpAddr, mut message: Vec<u8>) -> Option<V
     ip::Header::new(source, destination, protocol, HOP_LIMIT).packet(&message)
 }
 
-/// The frame that tells the sender of `frame` that only packets of `mtu` bytes pass: fragmentation
-/// needed (RFC 1191) for IPv4 with DF, packet too big (RFC 4443 section 3.2) for IPv6. It comes from
-/// the packet's destination, as a gateway in a layer 2 network has no address of its own. The frame
-/// has no tags but those that `frame` has.
+/// Builds the frame that notifies the sender of `frame` that the MTU is `mtu`: fragmentation needed (RFC 1191) for IPv4
+/// with DF, packet too big (RFC 4443 section 3.2) for IPv6. Its source is the packet's destination, because a layer-2
+/// gateway has no address of its own. It has the same tags as `frame`.
 ///
-/// `None` if nobody may be told: no IP, IPv4 without DF, a fragment that is not the first, an address
-/// that does not name one host, or itself an ICMP error or redirect (RFC 1122 section 3.2.2, RFC 4443
-/// section 2.4).
+/// Returns `None` if no error may be sent: for a non-IP frame, IPv4 without DF, a non-first fragment, a non-unicast
+/// address, or an ICMP error or redirect (RFC 1122 section 3.2.2, RFC 4443 section 2.4).
 pub fn too_big(frame: &[u8], mtu: u16) -> Option<Vec<u8>> {
     let header = Header::parse(frame).ok()?;
     let inner = InnerIp::of(frame)?;
@@ -164,7 +161,7 @@ fn addresses(packet: &[u8], version: u8) -> Option<(IpAddr, IpAddr)> {
 fn is_icmp_error(packet: &[u8], inner: &InnerIp) -> bool {
     let kind = packet.get(inner.header_len).copied();
     match inner.protocol {
-        // Everything but queries and their answers.
+        // Every type except queries and their replies counts as an error.
         PROTOCOL_ICMP => !matches!(kind, Some(0 | 8..=10 | 13..=18)),
         PROTOCOL_ICMPV6 => kind.is_none_or(|kind| kind < 128 || kind == ICMPV6_REDIRECT),
         _ => false,

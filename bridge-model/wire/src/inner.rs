@@ -1,5 +1,5 @@
-//! A lenient look into the frames that bridges carry, for what is allowed to depend on it: the flow
-//! hash, DSCP, the MTU of packets, TCP's segment size. Whatever cannot be read is payload.
+//! Lenient parsing of bridged frames, for the features that may depend on their contents: flow hash, DSCP, packet MTU
+//! and TCP MSS. Anything unparsable counts as payload.
 
 use super::bytes::{array, u16_at, u32_at};
 use super::checksum::Sum;
@@ -11,39 +11,38 @@ use super::ip::{
 
 /// Protocol number of TCP.
 pub const PROTOCOL_TCP: u8 = 6;
-/// The least source port of a tunnel: the dynamic range (RFC 6335 section 6, RFC 7348 section 5).
+/// The lowest source port of a tunnel: the start of the dynamic range (RFC 6335 section 6, RFC 7348 section 5).
 pub const FIRST_SOURCE_PORT: u16 = 49_152;
 
 /// The type field of MPLS (RFC 5332 section 4).
 const ETHER_TYPE_MPLS: u16 = 0x8847;
-/// The same with a label that was assigned upstream.
+/// The type field of MPLS with an upstream-assigned label.
 const ETHER_TYPE_MPLS_UPSTREAM: u16 = 0x8848;
-/// MPLS labels that a flow hash reads, from the top of the stack.
+/// Maximum number of MPLS labels that the flow hash reads, from the top of the stack.
 const HASHED_LABELS: usize = 8;
 
 /// The IP packet in a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InnerIp {
-    /// Where it begins in the frame.
+    /// Offset of the IP header in the frame.
     pub offset: usize,
-    /// 4 or 6.
+    /// IP version: 4 or 6.
     pub version: u8,
-    /// The DSCP.
     pub dscp: u8,
-    /// The ECN field; 0 is of a transport that does not know it.
+    /// The ECN field; 0 if the transport is not ECN-capable.
     pub ecn: u8,
     /// The protocol (next header).
     pub protocol: u8,
-    /// Bytes of the IP header with its options.
+    /// Length of the IP header in bytes, including options.
     pub header_len: usize,
-    /// DF is set, or it is IPv6.
+    /// Whether DF is set; always true for IPv6.
     pub dont_fragment: bool,
-    /// It is a fragment, so that only the first part has ports; then ports are not looked at.
+    /// Whether the packet is a fragment. Ports are then ignored, because only the first fragment has them.
     pub is_fragment: bool,
 }
 
 impl InnerIp {
-    /// The packet in a frame with up to two tags; `None` if it is not IP or its header is cut off.
+    /// Finds the IP packet in a frame with up to two tags. Returns `None` if it is not IP or its header is truncated.
     pub fn of(frame: &[u8]) -> Option<Self> {
         let header = Header::parse(frame).ok()?;
         let offset = header.payload_offset();
@@ -82,15 +81,14 @@ impl InnerIp {
     }
 }
 
-/// Whether a frame may go on if the packet that it came in met congestion. Not if it is IP of a transport
-/// that does not know such marks: RFC 6040 section 4.2 says to drop it. What is not IP has no marks.
+/// Whether a frame may be forwarded if its outer packet is marked CE. RFC 6040 section 4.2 drops IP packets that are
+/// not ECN-capable; non-IP frames have no ECN field and pass.
 pub fn may_be_congested(frame: &[u8]) -> bool {
     InnerIp::of(frame).is_none_or(|ip| ip.ecn != 0)
 }
 
-/// Hands the ECN field of the `outer` packet on to the packet in a frame (RFC 6040 figure 4): CE to any
-/// that knows ECN, and ECT(1) in place of ECT(0). The checksum of an IPv4 header stays as right as it is
-/// (RFC 1624).
+/// Propagates the `outer` ECN field to the packet in a frame (RFC 6040 figure 4): CE to any ECN-capable packet, and
+/// ECT(1) over ECT(0). An IPv4 header checksum is updated incrementally (RFC 1624).
 pub fn inherit_ecn(frame: &mut [u8], outer: u8) {
     let takes_it = |ip: &InnerIp| match outer {
         ECN_CONGESTED => ip.ecn != 0,
@@ -112,9 +110,9 @@ pub fn inherit_ecn(frame: &mut [u8], outer: u8) {
     }
 }
 
-/// The flow hash of a frame: the same for every frame of a flow, in both tunnel kinds and on every
-/// host. Over both addresses, the type, and, of IP, both IP addresses, the protocol and (TCP and UDP,
-/// not fragmented) both ports, or of MPLS the labels, in pairs of words:
+/// Computes the flow hash of a frame, which is the same for all frames of a flow, in both tunnel kinds and on every
+/// host. It covers both MACs and the type; for IP also both addresses, the protocol and, for unfragmented TCP and UDP,
+/// both ports; for MPLS the labels. They are hashed in pairs of words:
 ///
 /// | word | first | second |
 /// |---|---|---|
@@ -125,15 +123,15 @@ pub fn inherit_ecn(frame: &mut [u8], outer: u8) {
 /// | | 0 | both ports, 0 |
 /// | MPLS, for each label | the label | 0 |
 ///
-/// It picks the source port (`49152 + hash % 16384`), the flow label (the hash's 16 bits) and the next
-/// hop (`hash * n >> 16`).
+/// The hash selects the source port (`49152 + hash % 16384`), the flow label (the hash's 16 bits) and the next hop
+/// (`hash * n >> 16`).
 pub fn flow_hash(frame: &[u8]) -> u16 {
     let mut hash = FlowHash::new();
     let word = |at| word(frame, at, 8);
     let ip = InnerIp::of(frame);
     let ether_type = Header::parse(frame).map_or(0, |header| header.type_or_length);
     let protocol = ip.map_or(0, |ip| ip.protocol);
-    hash.pair(word(0), self::word(frame, 8, 4) | about(ether_type, protocol));
+    hash.pair(word(0), self::word(frame, 8, 4) | protocol_bits(ether_type, protocol));
     if matches!(ether_type, ETHER_TYPE_MPLS | ETHER_TYPE_MPLS_UPSTREAM) {
         hash_labels(frame, &mut hash);
     }
@@ -150,9 +148,9 @@ pub fn flow_hash(frame: &[u8]) -> u16 {
     hash.finish()
 }
 
-/// Mixes in the labels of an MPLS frame, entropy and flow labels among them (RFC 6790, RFC 6391). Traffic
-/// class, TTL and special-purpose labels vary within a flow (RFC 7325 section 2.4.5.1). What follows the
-/// stack is not read: a pseudowire's payload can look like IP (RFC 4928).
+/// Mixes in the labels of an MPLS frame, including entropy and flow labels (RFC 6790, RFC 6391). Traffic class, TTL and
+/// special-purpose labels are skipped, because they vary within a flow (RFC 7325 section 2.4.5.1). The payload is not
+/// read: a pseudowire's can look like IP (RFC 4928).
 fn hash_labels(frame: &[u8], hash: &mut FlowHash) {
     const FIRST_ORDINARY_LABEL: u32 = 16;
     const BOTTOM_OF_STACK: u32 = 0x100;
@@ -169,17 +167,17 @@ fn hash_labels(frame: &[u8], hash: &mut FlowHash) {
     }
 }
 
-/// Up to `octets` bytes from `at` on as the upper ones of a word; those that are not there are 0.
-fn word(frame: &[u8], at: usize, octets: usize) -> u64 {
+/// Reads up to `len` bytes at `at` into the upper bytes of a word. Missing bytes are 0.
+fn word(frame: &[u8], at: usize, len: usize) -> u64 {
     let mut word = [0; 8];
-    let there = frame.get(at..).unwrap_or_default().iter().take(octets);
-    word.iter_mut().zip(there).for_each(|(place, octet)| *place = *octet);
+    let there = frame.get(at..).unwrap_or_default().iter().take(len);
+    word.iter_mut().zip(there).for_each(|(slot, byte)| *slot = *byte);
     u64::from_be_bytes(word)
 }
 
-/// What the second word of a flow says beside the source address.
+/// The type and protocol bits of a flow's second hash word, below the rest of the source MAC.
 #[inline]
-pub const fn about(ether_type: u16, protocol: u8) -> u64 {
+pub const fn protocol_bits(ether_type: u16, protocol: u8) -> u64 {
     (ether_type as u64) << 16 | protocol as u64
 }
 
@@ -188,8 +186,7 @@ pub const fn source_port(hash: u16) -> u16 {
     FIRST_SOURCE_PORT | hash & 0x3fff
 }
 
-/// Mixes pairs of 64-bit words: each pair is multiplied and folded, as wyhash does, without waiting for the one
-/// before.
+/// Hashes pairs of 64-bit words. As in wyhash, each pair is multiplied and folded independently of the previous one.
 #[derive(Clone, Copy, Debug)]
 pub struct FlowHash(u64);
 
@@ -197,7 +194,7 @@ impl FlowHash {
     const FIRST: u64 = 0x9e37_79b9_7f4a_7c15;
     const SECOND: u64 = 0xd6e8_feb8_6659_fd93;
 
-    /// Nothing mixed in yet.
+    /// The initial hash state.
     #[expect(clippy::new_without_default, reason = "a start value, no default of anything")]
     pub const fn new() -> Self {
         Self(0)
@@ -213,15 +210,15 @@ impl FlowHash {
         self.0 = self.0.rotate_left(23) ^ folded;
     }
 
-    /// 16 bits, on which all others have an effect: flows whose ports follow each other spread like any others.
+    /// Returns a 16-bit hash that depends on all state bits, so that flows with consecutive ports spread evenly.
     #[inline]
     pub const fn finish(self) -> u16 {
         (self.0.wrapping_mul(Self::SECOND) >> 48) as u16
     }
 }
 
-/// The offset of the two bytes of the MSS option (RFC 9293 section 3.7.1) in a TCP SYN segment of a
-/// frame, and what they say.
+/// Returns the offset and value of the MSS option's two bytes (RFC 9293 section 3.7.1), if the frame is a TCP SYN with
+/// that option.
 pub fn mss_option(frame: &[u8], ip: &InnerIp) -> Option<(usize, u16)> {
     const SYN: u8 = 2;
     if ip.protocol != PROTOCOL_TCP || ip.is_fragment {

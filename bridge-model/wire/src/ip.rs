@@ -1,5 +1,5 @@
-//! IPv4 (RFC 791) and IPv6 (RFC 8200) as a tunnel endpoint reads and writes them: strictly. Inner
-//! packets, which are only payload, are read leniently in [`super::inner`].
+//! Strict parsing and building of IPv4 (RFC 791) and IPv6 (RFC 8200) for the tunnel endpoint. Inner packets are only
+//! payload, and are parsed leniently in [`super::inner`].
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -10,9 +10,9 @@ use super::checksum::{self, Sum};
 pub const ETHER_TYPE_IPV4: u16 = 0x0800;
 /// The type field of IPv6.
 pub const ETHER_TYPE_IPV6: u16 = 0x86dd;
-/// Bytes of an IPv4 header without options.
+/// Length in bytes of an IPv4 header without options.
 pub const IPV4_HEADER_LEN: usize = 20;
-/// Bytes of the IPv6 header.
+/// Length in bytes of the IPv6 header.
 pub const IPV6_HEADER_LEN: usize = 40;
 /// Protocol number of ICMP.
 pub const PROTOCOL_ICMP: u8 = 1;
@@ -24,17 +24,16 @@ pub const PROTOCOL_GRE: u8 = 47;
 pub const PROTOCOL_ICMPV6: u8 = 58;
 /// The next header of an IPv6 fragment (RFC 8200 section 4.5).
 pub const PROTOCOL_IPV6_FRAGMENT: u8 = 44;
-/// The ECN field of a packet that met congestion (CE, RFC 3168 section 5).
+/// ECN codepoint CE: congestion experienced (RFC 3168 section 5).
 pub const ECN_CONGESTED: u8 = 3;
-/// ECT(1): the transport knows ECN, and a router may set this as a milder mark (RFC 6040 section 4.2).
+/// ECN codepoint ECT(1): ECN-capable transport. A router may set it as a milder congestion mark (RFC 6040 section 4.2).
 pub const ECN_ECT_1: u8 = 1;
-/// ECT(0): the transport knows ECN.
+/// ECN codepoint ECT(0): ECN-capable transport.
 pub const ECN_ECT_0: u8 = 2;
-/// Hop limit (TTL) of what we send, except where a protocol wants 255.
+/// Hop limit (TTL) of packets that we originate, unless a protocol requires 255.
 pub const HOP_LIMIT: u8 = 64;
 
-/// Why an address cannot be that of one machine on a network, as a sentence about it; `None` if it
-/// can.
+/// Returns a sentence that explains why `address` is not a valid unicast host address; `None` if it is valid.
 pub fn why_not_host_address(address: IpAddr) -> Option<&'static str> {
     let first = match address {
         IpAddr::V4(v4) => v4.octets()[0],
@@ -50,29 +49,29 @@ pub fn why_not_host_address(address: IpAddr) -> Option<&'static str> {
     } else if address == IpAddr::V4(Ipv4Addr::BROADCAST) {
         Some("it is the broadcast address")
     } else if first >= 240 {
-        // RFC 1112 section 4.
+        // Class E is reserved (RFC 1112 section 4).
         Some("it is a reserved class E address")
     } else {
         None
     }
 }
 
-/// Whether an address can be that of one machine on a network.
+/// Whether `address` is a valid unicast host address.
 pub fn is_host_address(address: IpAddr) -> bool {
     why_not_host_address(address).is_none()
 }
 
-/// Why bytes are no IP packet that we take.
+/// Errors from parsing an IP packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IpError {
-    /// Too short, wrong version, or a length that cannot be.
+    /// The header is truncated, or has a wrong version or an invalid length.
     #[error("the IP header is malformed")]
     Header,
     /// The checksum of the IPv4 header is wrong.
     #[error("the checksum of the IPv4 header is wrong")]
     Checksum,
-    /// A fragment. (Over IPv6 a fragment header shows as
-    /// [`PROTOCOL_IPV6_FRAGMENT`] in [`Packet::protocol`].)
+    /// The packet is an IPv4 fragment. (An IPv6 fragment parses with [`PROTOCOL_IPV6_FRAGMENT`] in
+    /// [`Packet::protocol`].)
     #[error("the packet is a fragment")]
     Fragment,
 }
@@ -80,9 +79,7 @@ pub enum IpError {
 /// An IP packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet<'p> {
-    /// From.
     pub source: IpAddr,
-    /// To.
     pub destination: IpAddr,
     /// The protocol; over IPv6 the next header, which may be an extension header.
     pub protocol: u8,
@@ -92,12 +89,12 @@ pub struct Packet<'p> {
     pub dscp: u8,
     /// The ECN field (RFC 3168 section 5), 0 to 3.
     pub ecn: u8,
-    /// What the packet carries; what the frame has behind it is padding and left out.
+    /// The payload, without any Ethernet padding.
     pub payload: &'p [u8],
 }
 
 impl<'p> Packet<'p> {
-    /// Reads what follows an Ethernet header with this type. `None` for another type.
+    /// Parses an Ethernet payload. Returns `None` if `ether_type` is neither IPv4 nor IPv6.
     pub fn parse(ether_type: u16, bytes: &'p [u8]) -> Option<Result<Self, IpError>> {
         match ether_type {
             ETHER_TYPE_IPV4 => Some(Self::v4(bytes)),
@@ -108,7 +105,7 @@ impl<'p> Packet<'p> {
 
     fn v4(bytes: &'p [u8]) -> Result<Self, IpError> {
         let packet = Self::v4_or_fragment(bytes)?;
-        // More fragments, or an offset.
+        // A fragment has the MF flag or a non-zero offset.
         let is_fragment = u16_at(bytes, 6).is_some_and(|field| field & 0x3fff != 0);
         if is_fragment { Err(IpError::Fragment) } else { Ok(packet) }
     }
@@ -122,7 +119,7 @@ impl<'p> Packet<'p> {
         }
         let payload = bytes.get(header_len..total).ok_or(IpError::Header)?;
         let header = bytes.get(..header_len).ok_or(IpError::Header)?;
-        if !Sum::default().octets(header).is_correct() {
+        if !Sum::default().bytes(header).is_correct() {
             return Err(IpError::Checksum);
         }
         let address = |at| array(bytes, at).map_or(Ipv4Addr::UNSPECIFIED, Ipv4Addr::from_octets);
@@ -157,14 +154,12 @@ impl<'p> Packet<'p> {
     }
 }
 
-/// What an IP header says beside lengths and checksums.
+/// The fields of an IP header other than lengths and checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// From.
     pub source: IpAddr,
-    /// To, of the same family.
+    /// Destination address, of the same family as `source`.
     pub destination: IpAddr,
-    /// The protocol.
     pub protocol: u8,
     /// TTL or hop limit.
     pub hop_limit: u8,
@@ -172,7 +167,7 @@ pub struct Header {
     pub dscp: u8,
     /// The ECN field, 0 to 3.
     pub ecn: u8,
-    /// The flow label, of IPv6: 20 bits.
+    /// The 20-bit IPv6 flow label.
     pub flow_label: u32,
 }
 
@@ -182,19 +177,18 @@ impl Header {
         Self { source, destination, protocol, hop_limit, dscp: 0, ecn: 0, flow_label: 0 }
     }
 
-    /// The type field of a frame that carries it.
+    /// The `EtherType` of a frame that carries this header.
     pub const fn ether_type(&self) -> u16 {
         if self.destination.is_ipv4() { ETHER_TYPE_IPV4 } else { ETHER_TYPE_IPV6 }
     }
 
-    /// The header in front of `octets` of payload. IPv4: no options, identification 0 and DF set (an
-    /// atomic datagram, RFC 6864), checksum computed. `None` if the families differ or the length does
-    /// not fit its field.
-    pub fn build(&self, octets: usize) -> Option<Vec<u8>> {
+    /// Builds the header for `len` bytes of payload. IPv4: no options, identification 0 and DF set (an atomic datagram,
+    /// RFC 6864), checksum computed. Returns `None` if the families differ or the length does not fit its field.
+    pub fn build(&self, len: usize) -> Option<Vec<u8>> {
         let class = self.dscp << 2 | self.ecn;
         match (self.source, self.destination) {
             (IpAddr::V4(source), IpAddr::V4(destination)) => {
-                let total = u16::try_from(octets + IPV4_HEADER_LEN).ok()?;
+                let total = u16::try_from(len + IPV4_HEADER_LEN).ok()?;
                 let mut header = vec![0x45, class];
                 header.extend(total.to_be_bytes());
                 header.extend([0, 0, 0x40, 0, self.hop_limit, self.protocol, 0, 0]);
@@ -205,7 +199,7 @@ impl Header {
                 Some(header)
             }
             (IpAddr::V6(source), IpAddr::V6(destination)) => {
-                let length = u16::try_from(octets).ok()?;
+                let length = u16::try_from(len).ok()?;
                 let first = 6 << 28 | u32::from(class) << 20 | self.flow_label & 0xf_ffff;
                 let mut header = first.to_be_bytes().to_vec();
                 header.extend(length.to_be_bytes());
@@ -218,7 +212,7 @@ impl Header {
         }
     }
 
-    /// The packet: header and payload.
+    /// Builds the whole packet: header and payload.
     pub fn packet(&self, payload: &[u8]) -> Option<Vec<u8>> {
         let mut packet = self.build(payload.len())?;
         packet.extend(payload);
@@ -229,21 +223,21 @@ impl Header {
 /// A UDP datagram (RFC 768).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Datagram<'p> {
-    /// From.
+    /// Source port.
     pub source: u16,
-    /// To.
+    /// Destination port.
     pub destination: u16,
-    /// Its checksum field; 0 is none.
+    /// The checksum field; 0 means no checksum.
     pub checksum: u16,
-    /// What it carries, as its length field says.
+    /// The payload, as delimited by the length field.
     pub payload: &'p [u8],
 }
 
-/// Bytes of a UDP header.
+/// Length of a UDP header in bytes.
 pub const UDP_HEADER_LEN: usize = 8;
 
 impl<'p> Datagram<'p> {
-    /// Reads the payload of an IP packet; `None` if it is too short or its length field cannot be.
+    /// Parses the payload of an IP packet. Returns `None` if it is truncated or its length field is invalid.
     pub fn parse(bytes: &'p [u8]) -> Option<Self> {
         let length = usize::from(u16_at(bytes, 4)?);
         Some(Self {
@@ -254,18 +248,18 @@ impl<'p> Datagram<'p> {
         })
     }
 
-    /// Whether its checksum is right; one that is 0 is for the caller to judge.
+    /// Whether the UDP checksum of `packet` is correct. The caller must handle a checksum of 0.
     pub fn checksum_is_correct(packet: &Packet<'_>) -> bool {
         let length = u16_at(packet.payload, 4).map_or(0, usize::from);
         let Some(datagram) = packet.payload.get(..length) else { return false };
-        let Ok(octets) = u32::try_from(datagram.len()) else { return false };
+        let Ok(datagram_len) = u32::try_from(datagram.len()) else { return false };
         Sum::default()
-            .pseudo(packet.source, packet.destination, PROTOCOL_UDP, octets)
-            .octets(datagram)
+            .pseudo(packet.source, packet.destination, PROTOCOL_UDP, datagram_len)
+            .bytes(datagram)
             .is_correct()
     }
 
-    /// A datagram between two addresses with a computed checksum, or with none.
+    /// Builds a datagram between two addresses, with or without a checksum.
     pub fn build(
         (source, destination): (IpAddr, IpAddr),
         (from, to): (u16, u16),
@@ -281,9 +275,9 @@ impl<'p> Datagram<'p> {
         if with_checksum {
             let sum = Sum::default()
                 .pseudo(source, destination, PROTOCOL_UDP, u32::from(length))
-                .octets(&datagram)
+                .bytes(&datagram)
                 .checksum();
-            // 0 means none, and 0xffff is the same number.
+            // 0 means no checksum, so send the equivalent 0xffff.
             let sum = if sum == 0 { 0xffff } else { sum };
             datagram[6..8].copy_from_slice(&sum.to_be_bytes());
         }

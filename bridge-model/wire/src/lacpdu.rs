@@ -1,5 +1,5 @@
-//! Slow protocols (IEEE 802.3 annex 57A) that link aggregation speaks: LACP and the marker protocol
-//! (IEEE 802.1AX clauses 6.4 and 6.5).
+//! The slow protocols (IEEE 802.3 annex 57A) of link aggregation: LACP and the marker protocol (IEEE 802.1AX clauses
+//! 6.4 and 6.5).
 //!
 //! ```text
 //! LACPDU, bytes of the payload          marker PDU
@@ -10,9 +10,9 @@
 //!  58 TLV 0, 0: end
 //! ```
 //!
-//! Both are 110 bytes long and never tagged. What is sent is version 1. Of what is received, neither
-//! the version nor the types of the first two TLVs are looked at, and further TLVs are skipped: other
-//! versions only append. Lengths are checked, since everything behind a wrong one would be guesswork.
+//! Both PDUs are 110 bytes long and never tagged. Sent PDUs have version 1. On receipt, the version and the types of
+//! the first two TLVs are ignored, and further TLVs are skipped, because other versions only append. Lengths are
+//! checked, because nothing after a wrong one can be located.
 
 use super::bytes::{array, u16_at, u32_at};
 use super::ethernet::{self, Header};
@@ -21,7 +21,7 @@ use crate::types::MacAddr;
 
 /// The `EtherType` of slow protocols.
 pub const ETHER_TYPE: u16 = 0x8809;
-/// Bytes behind the Ethernet header, in both kinds of PDU.
+/// Payload length in bytes of both kinds of PDU.
 pub const PAYLOAD_LEN: usize = 110;
 /// The version that is sent.
 pub const VERSION: u8 = 1;
@@ -41,49 +41,49 @@ const PARTICIPANT_LEN: u8 = 20;
 const COLLECTOR_LEN: u8 = 16;
 const RETRY_LEN: u8 = 4;
 const MARKER_LEN: u8 = 16;
-/// What some stacks send instead, with the same fields: 0x16.
+/// A wrong marker TLV length that some stacks send, with the same fields: 0x16 instead of 16.
 const MARKER_LEN_MISREAD: u8 = 22;
-/// Where the TLVs after the two participants start.
-const FURTHER: usize = 42;
+/// Offset of the TLVs after the actor and partner TLVs.
+const EXTRA_TLVS_OFFSET: usize = 42;
 
-/// A system as LACP names it. The numerically lower one decides which ports stand by.
+/// An LACP system ID. The system with the lower ID decides which ports are on standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct System {
-    /// Lower is better.
+    /// System priority; lower is better.
     pub priority: u16,
-    /// Its identifier.
+    /// The system's MAC address.
     pub mac: MacAddr,
 }
 
-/// A port as its system names it. The numerically lower one is used first.
+/// An LACP port ID. The port with the lower ID is preferred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Port {
-    /// Lower is better.
+    /// Port priority; lower is better.
     pub priority: u16,
-    /// Not 0 of a port that exists.
+    /// Port number; never 0 for an existing port.
     pub number: u16,
 }
 
-/// The state byte of a participant.
+/// The actor or partner state byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State(pub u8);
 
 impl State {
-    /// It sends without being asked.
+    /// Active mode: the port sends LACPDUs on its own initiative.
     pub const ACTIVITY: Self = Self(0x01);
-    /// It wants to be sent to once a second, and gives up after three.
+    /// Short timeout: the port expects an LACPDU every second, and times out after three.
     pub const TIMEOUT: Self = Self(0x02);
-    /// It can be aggregated with others; else it is an individual link.
+    /// The port can be aggregated; otherwise it is an individual link.
     pub const AGGREGATION: Self = Self(0x04);
-    /// It is in the right LAG: may be used.
+    /// The port is in sync: attached to the right LAG, and usable.
     pub const SYNC: Self = Self(0x08);
-    /// It takes frames.
+    /// The port receives frames.
     pub const COLLECTING: Self = Self(0x10);
-    /// It sends frames.
+    /// The port sends frames.
     pub const DISTRIBUTING: Self = Self(0x20);
-    /// It has given up on its partner and assumes one.
+    /// The port has no partner information and uses defaults.
     pub const DEFAULTED: Self = Self(0x40);
-    /// Its partner has fallen silent.
+    /// The port's partner information has timed out.
     pub const EXPIRED: Self = Self(0x80);
 
     /// Whether all of these bits are set.
@@ -91,35 +91,32 @@ impl State {
         self.0 & bits.0 == bits.0
     }
 
-    /// With these bits set as well.
+    /// Returns the state with `bits` set.
     #[must_use]
     pub const fn with(self, bits: Self) -> Self {
         Self(self.0 | bits.0)
     }
 
-    /// Without these bits.
+    /// Returns the state with `bits` cleared.
     #[must_use]
     pub const fn without(self, bits: Self) -> Self {
         Self(self.0 & !bits.0)
     }
 
-    /// Only these bits.
+    /// Returns the state masked to `bits`.
     #[must_use]
     pub const fn only(self, bits: Self) -> Self {
         Self(self.0 & bits.0)
     }
 }
 
-/// One side of a link.
+/// The actor or partner information of an LACPDU.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Participant {
-    /// The system.
     pub system: System,
-    /// Ports of one system with one key may be aggregated.
+    /// The aggregation key. Ports of one system with the same key may be aggregated.
     pub key: u16,
-    /// The port.
     pub port: Port,
-    /// Its state.
     pub state: State,
 }
 
@@ -155,29 +152,28 @@ impl Participant {
     }
 }
 
-/// How many PDUs may be missed in a row, for a sender that is about to restart: an extension of `SONiC`,
-/// with version [`VERSION_RETRY`]. Its default is 3, as in IEEE 802.1AX clause 6.4.4.
+/// Number of consecutive PDUs that may be missed from a sender that is about to restart: an extension of `SONiC`, with
+/// version [`VERSION_RETRY`]. The default is 3, as in IEEE 802.1AX clause 6.4.4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryCounts {
-    /// Of the sender's PDUs.
+    /// The count for the actor's PDUs.
     pub actor: u8,
-    /// Of those of whom it hears.
+    /// The count for the partner's PDUs.
     pub partner: u8,
 }
 
 /// A link aggregation control PDU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lacpdu {
-    /// As received.
+    /// The PDU's version, as received.
     pub version: u8,
-    /// The sender.
+    /// The sender's information about itself.
     pub actor: Participant,
-    /// Whom it hears.
+    /// The sender's information about its partner.
     pub partner: Participant,
-    /// The longest that the sender holds a frame before it is delivered, in tens of microseconds; 0 if
-    /// it did not say.
+    /// Maximum time for which the sender holds a frame before delivery, in tens of microseconds; 0 if not given.
     pub collector_max_delay: u16,
-    /// If the sender gave them.
+    /// The retry counts, if the PDU has them.
     pub retry: Option<RetryCounts>,
 }
 
@@ -194,13 +190,13 @@ impl Lacpdu {
         };
         let mut pdu = Self::new(participant(2)?, participant(22)?);
         pdu.version = payload.get(1).copied().unwrap_or_default();
-        pdu.read_further(payload)?;
+        pdu.read_extra_tlvs(payload)?;
         Ok(pdu)
     }
 
-    /// The TLVs after the two participants, up to the end or a terminator.
-    fn read_further(&mut self, payload: &[u8]) -> Result<(), SlowError> {
-        let mut offset = FURTHER;
+    /// Parses the TLVs after the actor and partner, up to a terminator or the end.
+    fn read_extra_tlvs(&mut self, payload: &[u8]) -> Result<(), SlowError> {
+        let mut offset = EXTRA_TLVS_OFFSET;
         let (mut actor, mut partner) = (None, None);
         while let Some([kind, len]) = array::<2>(payload, offset) {
             let retries = self.version == VERSION_RETRY;
@@ -220,7 +216,7 @@ impl Lacpdu {
                 }
                 _ => {}
             }
-            // A TLV counts its own type and length, and ends within the PDU.
+            // A TLV's length includes its type and length fields, and must end within the PDU.
             if len < 2 || offset + usize::from(len) > payload.len() {
                 return Err(SlowError::TlvLength { kind, len });
             }
@@ -230,8 +226,8 @@ impl Lacpdu {
         Ok(())
     }
 
-    /// The frame from a port with the address `source`, which is the port's own and never the
-    /// system's: that is how a link that leads back is told apart.
+    /// Builds the frame. `source` must be the port's own MAC, never the system's, so that a looped-back link can be
+    /// recognized.
     pub fn frame(&self, source: MacAddr) -> Vec<u8> {
         let mut payload = Vec::with_capacity(PAYLOAD_LEN);
         payload.extend([SUBTYPE_LACP, self.version]);
@@ -248,12 +244,12 @@ impl Lacpdu {
     }
 }
 
-/// Which of the two marker PDUs.
+/// The type of a marker PDU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MarkerKind {
-    /// Asks for an answer behind all frames that were sent before it.
+    /// Requests a response after all previously sent frames have been delivered.
     Request,
-    /// That answer.
+    /// The response to a marker request.
     Response,
 }
 
@@ -262,11 +258,11 @@ pub enum MarkerKind {
 pub struct Marker {
     /// Request or response.
     pub kind: MarkerKind,
-    /// The port that asks.
+    /// The requester's port number.
     pub port: u16,
-    /// The system that asks.
+    /// The requester's system MAC.
     pub system: MacAddr,
-    /// What tells its questions apart.
+    /// The requester's transaction ID, which matches a response to its request.
     pub transaction: u32,
 }
 
@@ -291,12 +287,12 @@ impl Marker {
         read().ok_or(too_short(payload))
     }
 
-    /// The answer to a request; `None` to a response.
+    /// Returns the response to a request; `None` if this is already a response.
     pub fn response(self) -> Option<Self> {
         (self.kind == MarkerKind::Request).then_some(Self { kind: MarkerKind::Response, ..self })
     }
 
-    /// The frame from a port with the address `source`.
+    /// Builds the frame from a port with the MAC `source`.
     pub fn frame(&self, source: MacAddr) -> Vec<u8> {
         let kind = match self.kind {
             MarkerKind::Request => 1,
@@ -311,54 +307,51 @@ impl Marker {
     }
 }
 
-/// What link aggregation takes from its peer.
+/// A slow-protocol PDU that link aggregation handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowPdu {
-    /// Subtype 1.
+    /// An LACPDU (subtype 1).
     Lacp(Lacpdu),
-    /// Subtype 2.
+    /// A marker PDU (subtype 2).
     Marker(Marker),
 }
 
-/// Why a frame is none that link aggregation takes. What is not [`Self::Unaddressed`] was meant as one, or is
-/// another slow protocol.
+/// Errors from parsing a slow-protocol frame. Except for [`Self::Unaddressed`], the frame is a malformed PDU or another
+/// slow protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SlowError {
-    /// Another destination or `EtherType`, or a tag with a VID.
+    /// The frame has another destination or `EtherType`, or a tag with a VID.
     #[error("not a slow protocol: wrong destination, wrong EtherType, or VLAN-tagged")]
     Unaddressed,
-    /// Ethernet OAM, which is not spoken here.
+    /// Ethernet OAM, which is not supported.
     #[error("Ethernet OAM, which is not in use")]
     Oam,
-    /// Any other subtype.
+    /// Any other unsupported subtype.
     #[error("slow protocol with subtype {subtype}, which is not in use")]
-    Subtype {
-        /// The subtype.
-        subtype: u8,
-    },
-    /// Fewer than [`PAYLOAD_LEN`] bytes.
+    Subtype { subtype: u8 },
+    /// The payload is shorter than [`PAYLOAD_LEN`] bytes.
     #[error("{len} bytes, expected at least {PAYLOAD_LEN}")]
     TooShort {
-        /// Bytes behind the header.
+        /// Payload length in bytes.
         len: usize,
     },
-    /// A TLV with a length other than that of its kind, or that does not fit.
+    /// A TLV has the wrong length for its type, or extends past the PDU.
     #[error("TLV {kind} has the length {len}")]
     TlvLength {
-        /// Its type.
+        /// The TLV's type.
         kind: u8,
-        /// Its length, as it says.
+        /// The TLV's length field.
         len: u8,
     },
-    /// A marker PDU that neither asks nor answers.
+    /// A marker PDU that is neither a request nor a response.
     #[error("marker TLV {kind} is neither a request nor a response")]
     Marker {
-        /// Its type.
+        /// The TLV's type.
         kind: u8,
     },
 }
 
-/// Reads a frame. A tag with VID 0 is no VLAN (forwarding rule 2.5).
+/// Parses a slow-protocol frame. A tag with VID 0 counts as untagged (forwarding rule 2.5).
 pub fn parse(frame: &[u8], header: &Header) -> Result<SlowPdu, SlowError> {
     let tagged = header.outer_vid_raw().is_some_and(|vid| vid != 0) || header.inner.is_some();
     if header.destination != reserved::SLOW_PROTOCOLS
@@ -386,13 +379,13 @@ const fn too_short(payload: &[u8]) -> SlowError {
     SlowError::TooShort { len: payload.len() }
 }
 
-/// The TLV at `offset` has to have the length `expected`.
+/// Checks that the TLV at `offset` has the length `expected`.
 fn expect_len(payload: &[u8], offset: usize, expected: u8) -> Result<(), SlowError> {
     let [kind, len] = array(payload, offset).ok_or(too_short(payload))?;
     if len == expected { Ok(()) } else { Err(SlowError::TlvLength { kind, len }) }
 }
 
-/// The frame around a payload, whose rest, with the terminator, is zero.
+/// Pads the payload with zeros, which include the terminator, and builds the frame.
 fn finish(source: MacAddr, mut payload: Vec<u8>) -> Vec<u8> {
     payload.resize(PAYLOAD_LEN, 0);
     ethernet::build(reserved::SLOW_PROTOCOLS, source, &[], ETHER_TYPE, &payload)

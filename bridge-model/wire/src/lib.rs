@@ -1,7 +1,7 @@
 //! Wire formats, and the address types that appear in them.
 //!
-//! Anybody may have sent the bytes, so every accessor is checked and none panics on any input. The crate
-//! knows nothing of sites or tables, and does no I/O.
+//! Input is untrusted, so every accessor is bounds-checked and none panics. The crate is independent of sites and
+//! tables, and does no I/O.
 #![forbid(unsafe_code)]
 
 pub mod bfd;

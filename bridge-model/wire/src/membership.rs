@@ -1,5 +1,5 @@
-//! What a member of multicast groups reads and writes: IGMP (RFC 1112, RFC 2236, RFC 3376) and MLD
-//! (RFC 2710, RFC 3810). Groups are joined for all sources, so no message here lists any.
+//! The host side of IGMP (RFC 1112, RFC 2236, RFC 3376) and MLD (RFC 2710, RFC 3810): parses queries and builds
+//! reports. Groups are joined for all sources, so no report lists any.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::types::MacAddr;
 
 /// Protocol number of IGMP.
 pub const PROTOCOL_IGMP: u8 = 2;
-/// The next header that means options for each hop (RFC 8200 section 4.3).
+/// The next-header value of IPv6 hop-by-hop options (RFC 8200 section 4.3).
 pub const PROTOCOL_HOP_BY_HOP: u8 = 0;
 
 const IGMP_QUERY: u8 = 0x11;
@@ -24,10 +24,10 @@ const ROUTER_ALERT_V4: [u8; 4] = [0x94, 4, 0, 0];
 const ROUTER_ALERT_V6: [u8; 8] = [PROTOCOL_ICMPV6, 0, 5, 2, 0, 0, 1, 0];
 /// Precedence "internetwork control", which IGMP is sent with (RFC 3376 section 4).
 const IGMP_TOS: u8 = 0xc0;
-/// Bytes of a report in front of its records, and of a record in front of its group.
+/// Length of a report's header before its records, and of a record's header before its group.
 const REPORT_LEN: usize = 8;
 const RECORD_LEN: usize = 4;
-/// The time to answer a query of IGMP version 1, which names none (RFC 2236 section 4).
+/// Maximum response time for an IGMP version 1 query, which does not specify one (RFC 2236 section 4).
 const IGMP_V1_RESPONSE: Duration = Duration::from_secs(10);
 
 /// The MAC that packets for a group are sent to (RFC 1112 section 6.4, RFC 2464 section 7).
@@ -41,41 +41,41 @@ pub fn group_mac(group: IpAddr) -> MacAddr {
     }
 }
 
-/// A generation of the two protocols. An older one compares less.
+/// An IGMP or MLD protocol version, ordered from oldest to newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
-    /// IGMP version 1, which has no message for leaving and no counterpart in MLD.
+    /// IGMP version 1, which has no leave message and no counterpart in MLD.
     IgmpV1,
-    /// IGMP version 2 and MLD version 1: one group to a message.
+    /// IGMP version 2 and MLD version 1: one group per message.
     IgmpV2MldV1,
     /// IGMP version 3 and MLD version 2: a list of records.
     IgmpV3MldV2,
 }
 
-/// A querier's question for the members of one group, or of all.
+/// A membership query for one group or for all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Query {
-    /// What the querier speaks.
+    /// The querier's protocol version.
     pub version: Version,
-    /// `None` in a general query.
+    /// The queried group; `None` in a general query.
     pub group: Option<IpAddr>,
-    /// How long the querier waits for answers.
+    /// Maximum response time.
     pub max_response: Duration,
-    /// How often it wants changes to be reported, 1 to 7; 0 if it does not say.
+    /// The querier's robustness variable: how many times to report a change, 1 to 7; 0 if not given.
     pub robustness: u8,
 }
 
 impl Query {
-    /// Whether the type of a packet is that of a query, be it valid or not.
+    /// Whether a packet has the type of a query, regardless of its validity.
     pub fn is_type_of(packet: &Packet<'_>) -> bool {
         if packet.destination.is_ipv4() {
             packet.protocol == PROTOCOL_IGMP && packet.payload.first() == Some(&IGMP_QUERY)
         } else {
-            behind_options(packet).is_some_and(|(_, message)| message.first() == Some(&MLD_QUERY))
+            split_options(packet).is_some_and(|(_, message)| message.first() == Some(&MLD_QUERY))
         }
     }
 
-    /// `None` if the packet is no query, or one that a member has to ignore.
+    /// Parses a query. Returns `None` for other packets, and for queries that a host must ignore.
     pub fn parse(packet: &Packet<'_>) -> Option<Self> {
         if !Self::is_type_of(packet) || packet.hop_limit != 1 {
             return None;
@@ -88,11 +88,11 @@ impl Query {
         query.group.is_none_or(|group| group.is_multicast()).then_some(query)
     }
 
-    /// The length tells the version (RFC 3376 section 7.1). A router alert is not required: the
-    /// oldest queriers send none.
+    /// Parses an IGMP query, whose length determines the version (RFC 3376 section 7.1). A router alert is not
+    /// required, because the oldest queriers send none.
     fn igmp(message: &[u8]) -> Option<Self> {
         let [_, code, _, _, group @ ..] = array::<8>(message, 0)?;
-        if !Sum::default().octets(message).is_correct() {
+        if !Sum::default().bytes(message).is_correct() {
             return None;
         }
         let group = Some(IpAddr::from(group)).filter(|group| !group.is_unspecified());
@@ -102,35 +102,37 @@ impl Query {
             (8, _) => (Version::IgmpV2MldV1, group, tenths(code.into()), 0),
             _ => {
                 let robustness = robustness(message.get(8..)?, size_of::<Ipv4Addr>())?;
-                (Version::IgmpV3MldV2, group, tenths(floating(code.into(), 4)), robustness)
+                (Version::IgmpV3MldV2, group, tenths(decode_time_code(code.into(), 4)), robustness)
             }
         };
         Some(Self { version, group, max_response, robustness })
     }
 
-    /// The length tells the version (RFC 3810 section 8.1); section 6.2 has the checks.
+    /// Parses an MLD query, whose length determines the version (RFC 3810 section 8.1), with the checks of section 6.2.
     fn mld(packet: &Packet<'_>) -> Option<Self> {
-        let (options, message) = behind_options(packet)?;
+        let (options, message) = split_options(packet)?;
         let len = u32::try_from(message.len()).ok()?;
         let sum = Sum::default().pseudo(packet.source, packet.destination, PROTOCOL_ICMPV6, len);
-        if !has_router_alert(options) || !sum.octets(message).is_correct() {
+        if !has_router_alert(options) || !sum.bytes(message).is_correct() {
             return None;
         }
         let code = u64::from(u16_at(message, 4)?);
         let group = IpAddr::from(array::<16>(message, 8)?);
         let (version, millis, robustness) = match message.get(24..)? {
             [] => (Version::IgmpV2MldV1, code, 0),
-            rest => {
-                (Version::IgmpV3MldV2, floating(code, 12), robustness(rest, size_of::<Ipv6Addr>())?)
-            }
+            rest => (
+                Version::IgmpV3MldV2,
+                decode_time_code(code, 12),
+                robustness(rest, size_of::<Ipv6Addr>())?,
+            ),
         };
         let group = Some(group).filter(|group| !group.is_unspecified());
         Some(Self { version, group, max_response: Duration::from_millis(millis), robustness })
     }
 }
 
-/// The hop-by-hop options of a packet, and the ICMPv6 message behind them.
-fn behind_options<'p>(packet: &Packet<'p>) -> Option<(&'p [u8], &'p [u8])> {
+/// Splits a packet's payload into its hop-by-hop options and the ICMPv6 message after them.
+fn split_options<'p>(packet: &Packet<'p>) -> Option<(&'p [u8], &'p [u8])> {
     let [next, len] = array(packet.payload, 0)?;
     if packet.protocol != PROTOCOL_HOP_BY_HOP || next != PROTOCOL_ICMPV6 {
         return None;
@@ -143,7 +145,7 @@ fn has_router_alert(mut options: &[u8]) -> bool {
     loop {
         options = match options {
             [5, 2, 0, 0, ..] => return true,
-            // One byte of padding, the only option without a length.
+            // Pad1, the only option without a length field.
             [0, rest @ ..] => rest,
             [_, len, rest @ ..] => rest.get(usize::from(*len)..).unwrap_or_default(),
             _ => return false,
@@ -151,17 +153,17 @@ fn has_router_alert(mut options: &[u8]) -> bool {
     }
 }
 
-/// The querier's robustness variable, from what the newest version adds to a query. `None` if that is
-/// shorter than its list of sources.
+/// Reads the robustness variable from the IGMPv3 or MLDv2 part of a query. Returns `None` if that part is too short for
+/// its source list.
 fn robustness(added: &[u8], address_len: usize) -> Option<u8> {
     let [flags, _, high, low] = array(added, 0)?;
     let sources = usize::from(u16::from_be_bytes([high, low]));
     (added.len() >= 4 + sources * address_len).then_some(flags & 7)
 }
 
-/// A code whose top bit says that three bits of exponent and a mantissa follow (RFC 3376 section 4.1.1,
-/// RFC 3810 section 5.1.3).
-const fn floating(code: u64, mantissa_bits: u32) -> u64 {
+/// Decodes a time code. If its top bit is set, it consists of three exponent bits and a mantissa (RFC 3376 section
+/// 4.1.1, RFC 3810 section 5.1.3).
+const fn decode_time_code(code: u64, mantissa_bits: u32) -> u64 {
     let one = 1 << mantissa_bits;
     if code < one << 3 {
         return code;
@@ -169,32 +171,32 @@ const fn floating(code: u64, mantissa_bits: u32) -> u64 {
     ((code & (one - 1)) | one) << (((code >> mantissa_bits) & 7) + 3)
 }
 
-/// What a member says of a group. The numbers are the types of records (RFC 3376 section 4.2.12).
+/// The type of a group record in a report (RFC 3376 section 4.2.12).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// It is a member, as a query has asked: `MODE_IS_EXCLUDE`.
+    /// Current membership, in response to a query: `MODE_IS_EXCLUDE`.
     Member = 2,
-    /// It is no member any more: `CHANGE_TO_INCLUDE_MODE`.
+    /// The host leaves the group: `CHANGE_TO_INCLUDE_MODE`.
     Leave = 3,
-    /// It is a member from now on: `CHANGE_TO_EXCLUDE_MODE`.
+    /// The host joins the group: `CHANGE_TO_EXCLUDE_MODE`.
     Join = 4,
 }
 
-/// Who sends reports on a link.
+/// The parameters for sending membership reports on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reporter {
-    /// The source of the frames.
+    /// The source MAC of the frames.
     pub mac: MacAddr,
     /// The source of the packets, which selects IGMP or MLD. For MLD it has to be link-local.
     pub address: IpAddr,
     /// The largest IP packet, in bytes.
     pub mtu: u16,
-    /// What the querier understands.
+    /// The newest version that the querier understands.
     pub version: Version,
 }
 
 impl Reporter {
-    /// How many records one frame takes.
+    /// Maximum number of records per frame.
     pub fn records_per_frame(&self) -> usize {
         if self.version != Version::IgmpV3MldV2 {
             return 1;
@@ -207,8 +209,8 @@ impl Reporter {
         (room / (RECORD_LEN + address_len)).max(1)
     }
 
-    /// The untagged frame that says `records`, at most [`Self::records_per_frame`] of the reporter's IP
-    /// version. `None` if there is none, or the version has no message for it.
+    /// Builds an untagged report with `records`: at most [`Self::records_per_frame`], of the reporter's IP version.
+    /// Returns `None` if `records` is empty, or the version has no such message.
     pub fn frame(&self, records: &[(IpAddr, Record)]) -> Option<Vec<u8>> {
         let (group, record) = *records.first()?;
         let is_v4 = self.address.is_ipv4();
@@ -235,11 +237,11 @@ impl Reporter {
             message.resize(if is_v4 { 4 } else { 8 }, 0);
             push_address(&mut message, group);
         }
-        self.wrapped(to, message)
+        self.encapsulate(to, message)
     }
 
-    /// The frame around a message whose checksum is still zero: TTL 1, with a router alert.
-    fn wrapped(&self, to: IpAddr, mut message: Vec<u8>) -> Option<Vec<u8>> {
+    /// Fills in the message's checksum and wraps it in a frame, with TTL 1 and a router alert.
+    fn encapsulate(&self, to: IpAddr, mut message: Vec<u8>) -> Option<Vec<u8>> {
         let sum = match to {
             IpAddr::V4(_) => checksum::internet(&message),
             IpAddr::V6(_) => icmpv6_checksum(self.address, to, &message),
@@ -252,7 +254,7 @@ impl Reporter {
         let header = ip::Header::new(self.address, to, protocol, 1);
         let mut packet = header.packet(&[options, &message].concat())?;
         if to.is_ipv4() {
-            // The option becomes a part of the header.
+            // Extend the IPv4 header to include the router alert option.
             let head = packet.get_mut(..IPV4_HEADER_LEN + options.len())?;
             head[..2].copy_from_slice(&[0x46, IGMP_TOS]);
             head[10..12].fill(0);

@@ -23,7 +23,7 @@ pub const NEIGHBOR_ADVERTISEMENT: u8 = 136;
 pub struct Arp {
     /// 1 is a request, 2 a reply.
     pub operation: u16,
-    /// The sender's MAC, as it stands there.
+    /// The sender's MAC from the ARP payload, unvalidated.
     pub sender_mac: MacAddr,
     /// The sender's address; unspecified in a probe.
     pub sender: Ipv4Addr,
@@ -39,7 +39,7 @@ impl Arp {
     /// [`Self::operation`] of a reply.
     pub const REPLY: u16 = 2;
 
-    /// Reads what follows the Ethernet header; `None` if it is not ARP for IPv4 over Ethernet.
+    /// Parses an Ethernet payload. Returns `None` if it is not ARP for IPv4 over Ethernet.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let head: [u8; 6] = array(bytes, 0)?;
         if head != [0, 1, 8, 0, 6, 4] {
@@ -54,7 +54,7 @@ impl Arp {
         })
     }
 
-    /// What follows the Ethernet header: 28 bytes.
+    /// Serializes the message as a 28-byte Ethernet payload.
     pub fn build(&self) -> Vec<u8> {
         let mut bytes = vec![0, 1, 8, 0, 6, 4];
         bytes.extend(self.operation.to_be_bytes());
@@ -65,7 +65,7 @@ impl Arp {
         bytes
     }
 
-    /// The untagged frame that carries it.
+    /// Builds an untagged frame with this message.
     pub fn frame(&self, destination: MacAddr, source: MacAddr) -> Vec<u8> {
         ethernet::build(destination, source, &[], ETHER_TYPE_ARP, &self.build())
     }
@@ -74,13 +74,13 @@ impl Arp {
 /// A neighbour solicitation or advertisement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Discovery {
-    /// It is an advertisement.
+    /// Whether this is an advertisement rather than a solicitation.
     pub is_advertisement: bool,
-    /// From; unspecified in duplicate address detection.
+    /// Source address; unspecified in duplicate address detection.
     pub source: Ipv6Addr,
-    /// To.
+    /// Destination address.
     pub destination: Ipv6Addr,
-    /// Whom it is about.
+    /// The address that is being resolved or advertised.
     pub target: Ipv6Addr,
     /// Flags R, S and O of an advertisement in the upper three bits.
     pub flags: u8,
@@ -89,17 +89,17 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    /// Flag R: from a router.
+    /// Flag R: the sender is a router.
     pub const ROUTER: u8 = 0x80;
-    /// Flag S: an answer.
+    /// Flag S: the advertisement answers a solicitation.
     pub const SOLICITED: u8 = 0x40;
-    /// Flag O: replaces what was known.
+    /// Flag O: the advertisement overrides a cached entry.
     pub const OVERRIDE: u8 = 0x20;
 
-    /// Reads an IPv6 packet; `None` if it is no such message, or one that RFC 4861 sections 7.1.1 and
-    /// 7.1.2 tell to discard: hop limit below 255, wrong checksum or code, options of length 0, a group
-    /// as target, a question from nobody that is not to a solicited-node group or names a sender, a
-    /// solicited advertisement to a group.
+    /// Parses an IPv6 packet. Returns `None` for other messages, and for those that RFC 4861 sections 7.1.1 and 7.1.2
+    /// discard: hop limit below 255, wrong checksum or code, a zero-length option, a multicast target, a solicitation
+    /// from the unspecified address that is not sent to a solicited-node group or has a source link-layer address, or a
+    /// solicited advertisement to a multicast address.
     pub fn parse(packet: &Packet<'_>) -> Option<Self> {
         let (IpAddr::V6(source), IpAddr::V6(destination)) = (packet.source, packet.destination)
         else {
@@ -123,7 +123,7 @@ impl Discovery {
         let is_forbidden = if is_advertisement {
             destination.is_multicast() && flags & Self::SOLICITED != 0
         } else {
-            // The last three bytes tell the groups apart.
+            // Compare only the prefix: solicited-node groups differ in their last three bytes.
             let groups = (destination.octets(), solicited_node(target).octets());
             let to_group = groups.0[..13] == groups.1[..13];
             source.is_unspecified() && (!to_group || link_address.is_some())
@@ -138,7 +138,7 @@ impl Discovery {
         })
     }
 
-    /// The IPv6 packet.
+    /// Builds the IPv6 packet.
     pub fn build(&self) -> Vec<u8> {
         let kind =
             if self.is_advertisement { NEIGHBOR_ADVERTISEMENT } else { NEIGHBOR_SOLICITATION };
@@ -151,20 +151,20 @@ impl Discovery {
         let (source, destination) = (self.source.into(), self.destination.into());
         let sum = icmpv6_checksum(source, destination, &message).to_be_bytes();
         message[2..4].copy_from_slice(&sum);
-        // Two IPv6 addresses and a short message: there is always a packet.
+        // Cannot fail: both addresses are IPv6 and the message is short.
         ip::Header::new(source, destination, PROTOCOL_ICMPV6, 255)
             .packet(&message)
             .unwrap_or_default()
     }
 
-    /// The untagged frame that carries it.
+    /// Builds an untagged frame with this message.
     pub fn frame(&self, destination: MacAddr, source: MacAddr) -> Vec<u8> {
         ethernet::build(destination, source, &[], ip::ETHER_TYPE_IPV6, &self.build())
     }
 }
 
-/// The sender of a router advertisement; `None` for any other packet, and for one that RFC 4861
-/// section 6.1.2 tells to discard.
+/// Returns the sender of a router advertisement; `None` for any other packet, or one that RFC 4861 section 6.1.2
+/// discards.
 pub fn advertising_router(packet: &Packet<'_>) -> Option<Ipv6Addr> {
     let IpAddr::V6(source) = packet.source else { return None };
     let is_valid = packet.protocol == PROTOCOL_ICMPV6
@@ -176,37 +176,37 @@ pub fn advertising_router(packet: &Packet<'_>) -> Option<Ipv6Addr> {
     is_valid.then_some(source)
 }
 
-/// An option of length 0, or one that is cut off.
+/// An option that has length 0 or is truncated.
 struct BadOption;
 
-/// The wanted link-layer address among options, if it is there.
+/// Returns the link-layer address in the first option of type `wanted`, if any.
 fn link_address_option(mut options: &[u8], wanted: u8) -> Result<Option<MacAddr>, BadOption> {
     let mut found = None;
     while let [kind, length, ..] = *options {
-        let octets = usize::from(length) * 8;
-        if octets == 0 || octets > options.len() {
+        let len = usize::from(length) * 8;
+        if len == 0 || len > options.len() {
             return Err(BadOption);
         }
         if kind == wanted && found.is_none() && length == 1 {
             found = array(options, 2).map(MacAddr::new);
         }
-        options = options.get(octets..).ok_or(BadOption)?;
+        options = options.get(len..).ok_or(BadOption)?;
     }
     Ok(found)
 }
 
 /// The checksum of an ICMPv6 message in which the field is zero.
 pub fn icmpv6_checksum(source: IpAddr, destination: IpAddr, message: &[u8]) -> u16 {
-    let octets = u32::try_from(message.len()).unwrap_or(u32::MAX);
-    Sum::default().pseudo(source, destination, PROTOCOL_ICMPV6, octets).octets(message).checksum()
+    let len = u32::try_from(message.len()).unwrap_or(u32::MAX);
+    Sum::default().pseudo(source, destination, PROTOCOL_ICMPV6, len).bytes(message).checksum()
 }
 
 /// Whether the checksum of an ICMPv6 packet is right.
 pub fn icmpv6_is_correct(packet: &Packet<'_>) -> bool {
-    let octets = u32::try_from(packet.payload.len()).unwrap_or(u32::MAX);
+    let len = u32::try_from(packet.payload.len()).unwrap_or(u32::MAX);
     Sum::default()
-        .pseudo(packet.source, packet.destination, PROTOCOL_ICMPV6, octets)
-        .octets(packet.payload)
+        .pseudo(packet.source, packet.destination, PROTOCOL_ICMPV6, len)
+        .bytes(packet.payload)
         .is_correct()
 }
 

@@ -1,4 +1,5 @@
-//! Destinations that are addressed to bridges and not through them (forwarding rules section 5).
+//! Reserved destination MACs, whose frames are for bridges themselves rather than for forwarding (forwarding rules
+//! section 5).
 
 use super::bytes::array;
 use super::ethernet::Header;
@@ -18,15 +19,14 @@ pub const PVST: MacAddr = MacAddr::new([0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcd]);
 /// 01:00:0c:cc:cc:cc: CDP, VTP, DTP, `PAgP`, UDLD.
 pub const CDP: MacAddr = MacAddr::new([0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcc]);
 
-/// 03:53:4c:50:52:42, a group address that nobody can own (IEEE 802 clause 8.4): probes for loops. Bridges
-/// flood it like any other group, which is the point.
+/// 03:53:4c:50:52:42, the destination of loop probes: a locally administered group address (IEEE 802 clause 8.4).
+/// Bridges flood it like any other group, which loop detection relies on.
 pub const PROBE: MacAddr = MacAddr::new([0x03, 0x53, 0x4c, 0x50, 0x52, 0x42]);
-/// The `EtherType` of legacy probes: one that the IEEE leaves to local experiments (IEEE 802 clause 9.2.3).
+/// The `EtherType` of legacy probes, reserved by the IEEE for local experiments (IEEE 802 clause 9.2.3).
 pub const PROBE_ETHER_TYPE: u16 = 0x88b5;
 
-/// Control addresses of vendors that are dropped: other than [`PVST`], with how many low bits of
-/// the address are free. (Addresses as measured and listed in Open vSwitch's
-/// `eth_addr_is_reserved`.)
+/// Vendor control addresses other than [`PVST`] that are dropped, each with its number of wildcard low bits. (Addresses
+/// as measured and listed in Open vSwitch's `eth_addr_is_reserved`.)
 const VENDOR: [(MacAddr, u32); 7] = [
     (MacAddr::new([0x01, 0x00, 0x0c, 0x00, 0x00, 0x00]), 0), // ISL
     (MacAddr::new([0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xc0]), 3), // :c0 to :c7
@@ -41,7 +41,7 @@ const fn link_local(last: u8) -> MacAddr {
     MacAddr::new([0x01, 0x80, 0xc2, 0x00, 0x00, last])
 }
 
-/// Which reserved destination a frame has.
+/// The class of a frame's reserved destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReservedClass {
     /// 01:80:c2:00:00:00 to :0f, by last byte.
@@ -50,14 +50,14 @@ pub enum ReservedClass {
     Registration(u8),
     /// [`PVST`] with SNAP protocol 0x010b.
     Pvst,
-    /// Any other control address of a vendor, and [`PVST`] with anything else inside.
+    /// Any other vendor control address, or [`PVST`] with a different payload.
     Vendor,
     /// [`PROBE`] with the type of either [envelope](crate::probe::Envelope).
     Probe,
 }
 
-/// The class of a destination, before anything else of the frame is looked at: [`PVST`] is
-/// [`ReservedClass::Pvst`] here, whatever it holds, and so with [`PROBE`]. `None` is an ordinary destination.
+/// Classifies a destination by address alone: [`PVST`] is [`ReservedClass::Pvst`] whatever the payload, and likewise
+/// for [`PROBE`]. Returns `None` for an ordinary destination.
 pub fn classify_destination(destination: MacAddr) -> Option<ReservedClass> {
     let word = destination.to_u64();
     let low = (word & 0x0f) as u8;
@@ -82,11 +82,11 @@ pub fn is_pvst_payload(frame: &[u8], header: &Header) -> bool {
             == Some([0xaa, 0xaa, 0x03, 0x00, 0x00, 0x0c, 0x01, 0x0b])
 }
 
-/// The class of a frame. `None` is a frame to an ordinary destination.
+/// Classifies a frame by destination and payload. Returns `None` for an ordinary destination.
 pub fn classify(frame: &[u8], header: &Header) -> Option<ReservedClass> {
     match classify_destination(header.destination)? {
         ReservedClass::Pvst if !is_pvst_payload(frame, header) => Some(ReservedClass::Vendor),
-        // A group like any other.
+        // With any other type, the probe address is an ordinary multicast group.
         ReservedClass::Probe
             if !matches!(header.type_or_length, PROBE_ETHER_TYPE | ETHER_TYPE_IPV4) =>
         {
@@ -96,8 +96,8 @@ pub fn classify(frame: &[u8], header: &Header) -> Option<ReservedClass> {
     }
 }
 
-/// Whether a gateway bridge's policy may pass this address from trunk to trunk: 01:80:c2:00:00:0X
-/// and :2X but for spanning tree, PAUSE, slow protocols and LLDP.
+/// Whether a gateway bridge's policy may pass this address from trunk to trunk: 01:80:c2:00:00:0X and :2X, except
+/// spanning tree, PAUSE, slow protocols and LLDP.
 pub fn is_policy_address(address: MacAddr) -> bool {
     match classify_destination(address) {
         Some(ReservedClass::LinkLocal(low)) => !matches!(low, 0x0 | 0x1 | 0x2 | 0x8 | 0xe),

@@ -1,8 +1,8 @@
-//! A captured frame as one line of text.
+//! Formats a captured frame as one line of text.
 //!
-//! A sample holds only the start of a frame, and the interesting frames are the malformed ones. So
-//! etherparse reads one header at a time, no length field is trusted, and the line ends where the
-//! sample does. LLC, SNAP and BPDUs, which etherparse does not know, are matched here.
+//! A sample holds only the start of a frame, and the interesting frames are the malformed ones. So etherparse reads one
+//! header at a time, no length field is trusted, and the line ends where the sample does. LLC, SNAP and BPDUs, which
+//! etherparse does not support, are decoded here.
 
 mod network;
 
@@ -13,9 +13,9 @@ use etherparse::{EtherType, Ethernet2Header, SingleVlanHeader};
 use crate::ethernet::MIN_ETHER_TYPE;
 use crate::types::MacAddr;
 
-/// How many tags are shown; `...` stands for the rest.
+/// Maximum number of tags shown; `...` stands for the rest.
 const TAGS_MAX: usize = 4;
-/// How many bytes are shown of a frame without an Ethernet header.
+/// Maximum number of bytes shown for a frame without an Ethernet header.
 const RAW_MAX: usize = 16;
 
 /// Describes a frame as `source > destination tags payload`, in one line of printable ASCII.
@@ -38,8 +38,8 @@ fn headless(frame: &[u8]) -> String {
     if !frame.is_empty() {
         line.push(':');
     }
-    for octet in frame.iter().take(RAW_MAX) {
-        _ = write!(line, " {octet:02x}");
+    for byte in frame.iter().take(RAW_MAX) {
+        _ = write!(line, " {byte:02x}");
     }
     line
 }
@@ -81,7 +81,7 @@ fn tags<'f>(
     None
 }
 
-/// What follows a length field: LLC, perhaps with SNAP.
+/// Describes the payload after an 802.3 length field: LLC, possibly with SNAP.
 fn llc(length: u16, bytes: &[u8]) -> String {
     match bytes {
         [0x42, 0x42, _, rest @ ..] => bpdu(rest),
@@ -108,7 +108,7 @@ fn snap(bytes: &[u8]) -> String {
     }
 }
 
-/// The kind of a BPDU and whether it signals a topology change (IEEE 802.1D, 9.3).
+/// Describes a BPDU's kind and whether it signals a topology change (IEEE 802.1D, 9.3).
 fn bpdu(bytes: &[u8]) -> String {
     let [_, _, version, kind, rest @ ..] = bytes else { return "BPDU (cut off)".to_owned() };
     let name = match (version, kind) {

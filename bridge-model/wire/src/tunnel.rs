@@ -1,15 +1,15 @@
 //! The headers between an outer IP header and the inner frame: VXLAN (RFC 7348) and GRE with a key
 //! (RFC 2784, RFC 2890).
 //!
-//! Hosts of one site tell each other beside the VNI where a frame comes from: see [`Mark`].
+//! Hosts of one site signal a frame's origin in a byte next to the VNI: see [`Mark`].
 
 use super::bytes::{array, u16_at};
 use super::checksum::Sum;
 use crate::types::{SegmentId, Vni};
 
-/// Bytes of a VXLAN header.
+/// Length of a VXLAN header in bytes.
 pub const VXLAN_HEADER_LEN: usize = 8;
-/// Bytes of a GRE header with a key and nothing else.
+/// Length in bytes of a GRE header with only a key.
 pub const GRE_HEADER_LEN: usize = 8;
 /// The protocol type of Ethernet in GRE (RFC 7637 section 3.2).
 pub const GRE_ETHERNET: u16 = 0x6558;
@@ -24,55 +24,55 @@ pub const GRE_FLAG_SEQUENCE: u16 = 0x1000;
 /// Bits of GRE that are ignored on receipt: 6 to 12 (RFC 2784 section 2.3).
 const GRE_IGNORED: u16 = 0x03f8;
 
-/// What a host tells other hosts of a frame, in the byte behind the VNI that VXLAN reserves, or in the upper
-/// one of the key of GRE: `flooded:1 | segment:7`. Towards anybody else it is 0.
+/// Per-frame metadata between Sluice hosts, in VXLAN's reserved byte after the VNI or the upper byte of the GRE key:
+/// `flooded:1 | segment:7`. It is 0 towards external VTEPs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark(pub u8);
 
 impl Mark {
-    /// Nothing is said.
+    /// No segment and not flooded.
     pub const NONE: Self = Self(0);
-    /// The frame was sent to a host whose trunk has failed, or to an anycast address, and was passed on. So its source is
-    /// not behind the host that says so. The number is that of no segment.
+    /// The frame was redirected by a host whose trunk has failed, or that received it on an anycast address. So its
+    /// source is not behind the sending host. No segment has this number.
     ///
-    /// Only a frame of which nothing was said is passed on: not twice, not one of which other hosts have a copy, and not one
-    /// from a segment, which could then return to it.
+    /// Only an unmarked frame is redirected: never twice, never one that other hosts have a copy of, and never one from
+    /// a segment, to which it could then return.
     pub const REDIRECTED: Self = Self(Self::SEGMENT);
     const FLOODED: u8 = 0x80;
     const SEGMENT: u8 = 0x7f;
 
-    /// The frame came in from this segment.
+    /// The mark of a frame that arrived from `segment`.
     pub const fn from(segment: SegmentId) -> Self {
         Self(segment.0 & Self::SEGMENT)
     }
 
-    /// The same of a frame of which every host gets a copy.
+    /// Returns this mark with the flooded bit set: every host gets a copy.
     #[must_use]
     pub const fn flooded(self) -> Self {
         Self(self.0 | Self::FLOODED)
     }
 
-    /// The segment that it came in from.
+    /// The segment that the frame arrived from.
     pub const fn segment(self) -> SegmentId {
         SegmentId(self.0 & Self::SEGMENT)
     }
 
-    /// Whether it is [`Self::REDIRECTED`], flooded or not.
+    /// Whether the mark is [`Self::REDIRECTED`], flooded or not.
     pub const fn is_redirected(self) -> bool {
         self.0 & Self::SEGMENT == Self::SEGMENT
     }
 
-    /// Other hosts got a copy, too: whoever speaks for a shared segment sends it on, and nobody else, even
-    /// if its destination is known there.
+    /// Whether other hosts got a copy too. Only the designated forwarder then sends it to a shared segment, even if its
+    /// destination is known there.
     pub const fn is_flooded(self) -> bool {
         self.0 & Self::FLOODED != 0
     }
 }
 
-/// Why a tunnel header is not taken.
+/// Errors from parsing a tunnel header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TunnelError {
-    /// Truncated, a flag that is required is missing, or one is set that is not known.
+    /// The header is truncated, lacks a required flag or has an unknown one.
     #[error("the tunnel header is malformed")]
     Header,
     /// The checksum of GRE is wrong.
@@ -80,20 +80,20 @@ pub enum TunnelError {
     Checksum,
 }
 
-/// A tunnel header with what follows it.
+/// A parsed tunnel header and the inner frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inner<'p> {
-    /// 24 bits; 0 is no VNI of ours.
+    /// The raw 24-bit VNI; 0 belongs to no bridge.
     pub vni: u32,
-    /// The byte beside the VNI. Of an external VTEP, in VXLAN it means nothing, and with GRE the key is no
-    /// VNI unless it is 0.
+    /// The byte next to the VNI. From an external VTEP it is meaningless in VXLAN; in GRE it must be 0 for the key to
+    /// be a VNI.
     pub mark: Mark,
     /// The inner frame.
     pub frame: &'p [u8],
 }
 
 impl Inner<'_> {
-    /// As a VNI.
+    /// The VNI as a validated type; `None` for 0.
     pub fn vni(&self) -> Option<Vni> {
         Vni::new(self.vni).ok()
     }
@@ -112,7 +112,7 @@ pub fn vxlan(bytes: &[u8]) -> Result<Inner<'_>, TunnelError> {
     Ok(Inner { vni, mark: Mark(mark), frame })
 }
 
-/// The VXLAN header.
+/// Builds a VXLAN header.
 pub const fn vxlan_header(vni: Vni, mark: Mark) -> [u8; VXLAN_HEADER_LEN] {
     let [_, high, middle, low] = vni.get().to_be_bytes();
     [VXLAN_FLAG_VNI, 0, 0, 0, high, middle, low, mark.0]
@@ -133,13 +133,13 @@ pub fn gre(bytes: &[u8]) -> Result<Inner<'_>, TunnelError> {
     let vni = u32::from_be_bytes([0, high, middle, low]);
     let sequence = if flags & GRE_FLAG_SEQUENCE == 0 { 0 } else { 4 };
     let frame = bytes.get(key_at + 4 + sequence..).ok_or(TunnelError::Header)?;
-    if flags & GRE_FLAG_CHECKSUM != 0 && !Sum::default().octets(bytes).is_correct() {
+    if flags & GRE_FLAG_CHECKSUM != 0 && !Sum::default().bytes(bytes).is_correct() {
         return Err(TunnelError::Checksum);
     }
     Ok(Inner { vni, mark: Mark(mark), frame })
 }
 
-/// The GRE header: key, no checksum, no sequence number.
+/// Builds a GRE header with a key, and without checksum or sequence number.
 pub const fn gre_header(vni: Vni, mark: Mark) -> [u8; GRE_HEADER_LEN] {
     let [_, b, c, d] = vni.get().to_be_bytes();
     let a = mark.0;

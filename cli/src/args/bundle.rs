@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::time_up_to;
+use super::parse_duration_up_to;
 
 const SINCE_MAX: Duration = Duration::from_secs(365 * 86_400);
 
@@ -26,6 +26,6 @@ pub(crate) struct SupportBundle {
 }
 
 fn since(text: &str) -> Result<Duration, String> {
-    time_up_to(text, SINCE_MAX)
+    parse_duration_up_to(text, SINCE_MAX)
         .ok_or_else(|| "expected a time such as 30m, 24h or 7d, at most 365d".to_owned())
 }

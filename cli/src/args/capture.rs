@@ -8,7 +8,7 @@ use bridge_model::topology::{Direction, VlanSet};
 use clap::Args;
 use proto::limits::CAPTURE_LONGEST;
 
-use super::{drop_reason, time_up_to};
+use super::{drop_reason, parse_duration_up_to};
 
 /// The smallest `--size`: room for the headers of the file and a jumbo frame.
 const SIZE_MIN: u64 = 16 << 10;
@@ -94,11 +94,11 @@ fn count(text: &str) -> Result<u64, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    time_up_to(text, CAPTURE_LONGEST)
+    parse_duration_up_to(text, CAPTURE_LONGEST)
         .ok_or_else(|| "expected a time such as 10s or 5m, at most 24h".to_owned())
 }
 
-/// As for `memory` in the node file, all units are powers of 1024.
+/// Parses a size. All units are powers of 1024, as for `memory` in the node file.
 fn size(text: &str) -> Result<u64, String> {
     let text = text.trim().to_ascii_lowercase();
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_size_is_read_as_people_write_it() {
+    fn size_accepts_common_unit_spellings() {
         for text in ["1.5MiB", "1.5 MB", "1.5m", "1536Ki", "1572864", "1572864B"] {
             assert_eq!(size(text), Ok(3 << 19), "{text}");
         }

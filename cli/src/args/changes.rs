@@ -1,4 +1,4 @@
-//! Arguments of what changes the site, and of what looks at changes.
+//! Arguments of the commands that change the site or show its changes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::objects::{Listed, Target, listed, target};
 use super::timeout;
 use crate::kind::{self, Kind, resource_name};
 
-/// The id of a request.
+/// The `--request-id` option, which makes a change idempotent.
 #[derive(Debug, Args)]
 pub(crate) struct RequestId {
     /// Repeating a request with the same id makes the change only once [default: a new id each time]
@@ -27,7 +27,6 @@ pub(crate) struct Apply {
     /// Remove objects that the document does not name
     #[arg(long)]
     pub(crate) prune: bool,
-    /// How much may be removed without a question.
     #[command(flatten)]
     pub(crate) consent: Consent,
     /// Show the plan; change nothing
@@ -36,7 +35,6 @@ pub(crate) struct Apply {
     /// Refuse if the site is not at this revision
     #[arg(long, value_name = "REVISION")]
     pub(crate) expected_revision: Option<u64>,
-    /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
     /// Commit-confirmed: roll the change back after this time, for example 5m, unless `sluice confirm` is run
@@ -44,7 +42,7 @@ pub(crate) struct Apply {
     pub(crate) confirm: Option<Duration>,
 }
 
-/// What `apply` may do that it otherwise refuses or asks about.
+/// Options that override the safety checks and prompts of `apply`.
 #[derive(Debug, Args)]
 pub(crate) struct Consent {
     /// With --prune: let an empty document remove every object
@@ -83,7 +81,6 @@ pub(crate) struct Delete {
     /// Show the plan; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
 }
@@ -147,7 +144,6 @@ pub(crate) struct Rollback {
     /// Show the plan; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
 }

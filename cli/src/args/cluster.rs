@@ -86,8 +86,8 @@ pub(crate) enum RotationStep {
 }
 
 impl RotationStep {
-    /// In the API.
-    pub(crate) const fn wire(self) -> Step {
+    /// Converts to the API's rotation step.
+    pub(crate) const fn to_api(self) -> Step {
         match self {
             Self::Start => Step::Start,
             Self::Finish => Step::Finish,
@@ -96,7 +96,7 @@ impl RotationStep {
     }
 }
 
-/// What a member is for.
+/// Role of a joining cluster member.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum JoinRole {
     /// A gateway host: votes and forwards
@@ -108,8 +108,8 @@ pub(crate) enum JoinRole {
 }
 
 impl JoinRole {
-    /// In the API.
-    pub(crate) const fn wire(self) -> MemberRole {
+    /// Converts to the API's member role.
+    pub(crate) const fn to_api(self) -> MemberRole {
         match self {
             Self::Gateway => MemberRole::Gateway,
             Self::Witness => MemberRole::Witness,
@@ -118,7 +118,7 @@ impl JoinRole {
     }
 }
 
-/// What a client may do.
+/// Role of an API client.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum ClientRole {
     /// Read everything
@@ -130,8 +130,8 @@ pub(crate) enum ClientRole {
 }
 
 impl ClientRole {
-    /// In the API.
-    pub(crate) const fn wire(self) -> ApiRole {
+    /// Converts to the API's client role.
+    pub(crate) const fn to_api(self) -> ApiRole {
         match self {
             Self::Viewer => ApiRole::Viewer,
             Self::Provisioner => ApiRole::Provisioner,
@@ -140,7 +140,7 @@ impl ClientRole {
     }
 }
 
-/// What a token is for.
+/// Arguments of `cluster token`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("purpose").required(true).args(["join", "api"]))]
 pub(crate) struct ClusterToken {
@@ -158,7 +158,7 @@ pub(crate) struct ClusterToken {
     pub(crate) name: Option<String>,
 }
 
-/// Where to join.
+/// Arguments of `cluster join`.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterJoin {
     /// The token; `-` reads it from stdin
@@ -171,7 +171,7 @@ pub(crate) struct ClusterJoin {
     pub(crate) discard_site: bool,
 }
 
-/// Whose certificate.
+/// Arguments of `cluster certificate`.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterCertificate {
     /// The client's name, as it appears in the history of changes
@@ -193,12 +193,12 @@ pub(crate) struct ClusterCertificate {
 /// The longest lifetime: 3650 days.
 const LIFETIME_MAX: Duration = Duration::from_secs(3650 * 86_400);
 
-/// How long something is good for.
+/// Parses the lifetime of a token or certificate.
 fn lifetime(text: &str) -> Result<Duration, String> {
     if text.ends_with('M') {
         return Err("M could mean minutes or months: write 30m or 180d".to_owned());
     }
-    super::time_up_to(text, LIFETIME_MAX)
+    super::parse_duration_up_to(text, LIFETIME_MAX)
         .ok_or_else(|| "expected a time such as 30m, 24h or 90d, at most 3650d".to_owned())
 }
 
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lifetime_can_be_given_in_days() {
+    fn lifetime_accepts_days() {
         let day = Duration::from_secs(86_400);
         for (text, expected) in
             [("90d", day * 90), ("0.5d", day / 2), ("24h", day), ("48 Hours", day * 2)]

@@ -18,7 +18,6 @@ pub(crate) struct Ports {
     /// Show the LLDP neighbours of the trunks instead
     #[arg(long, conflicts_with_all = ["vlans", "port"])]
     pub(crate) neighbors: bool,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
@@ -28,7 +27,6 @@ pub(crate) struct Ports {
 pub(crate) struct Tunnels {
     /// Only this host or tunnel
     pub(crate) peer: Option<String>,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
@@ -48,7 +46,6 @@ pub(crate) struct Drops {
     /// Show only the frame accounting of each worker; exit code 12 if the difference is not 0
     #[arg(long, conflicts_with_all = ["reason", "port", "all"])]
     pub(crate) accounting: bool,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }

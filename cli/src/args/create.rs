@@ -29,7 +29,6 @@ pub(crate) struct Create {
     /// Show the plan; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
 }

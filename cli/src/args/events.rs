@@ -12,7 +12,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::{Hosts, vid};
 
-/// Which events to show.
+/// Arguments of `events`.
 #[derive(Debug, Args)]
 pub(crate) struct Events {
     /// Only events of this object, such as trunk0, interfaces/eth1, bridges/web, gw-b or a MAC address
@@ -36,20 +36,19 @@ pub(crate) struct Events {
     #[arg(long, visible_alias = "vlan", value_parser = vid)]
     pub(crate) vid: Option<VlanId>,
     /// Only events from this time on: 10m (ago), 03:12 or 2026-11-21T03:12, in UTC
-    #[arg(long, value_parser = moment, value_name = "TIME", allow_hyphen_values = true)]
+    #[arg(long, value_parser = parse_time, value_name = "TIME", allow_hyphen_values = true)]
     pub(crate) since: Option<OffsetDateTime>,
     /// Only events before this time
-    #[arg(long, value_parser = moment, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow")]
+    #[arg(long, value_parser = parse_time, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow")]
     pub(crate) until: Option<OffsetDateTime>,
     /// Show the newest N events [default: 100, of which 20 about MACs; 10 with --follow; all with --since]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u16).range(..=10_000))]
     pub(crate) limit: Option<u16>,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
 
-/// How bad an event is.
+/// Severity of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Severity {
     Info,
@@ -77,14 +76,14 @@ fn expected(text: &str, names: &[&str]) -> String {
 }
 
 #[expect(clippy::disallowed_methods, reason = "\"ten minutes ago\" is by the wall clock")]
-fn moment(text: &str) -> Result<OffsetDateTime, String> {
-    moment_at(text, SystemTime::now().into()).ok_or_else(|| {
+fn parse_time(text: &str) -> Result<OffsetDateTime, String> {
+    parse_time_at(text, SystemTime::now().into()).ok_or_else(|| {
         "expected a time ago such as 10m or 2h, or a time in UTC such as 03:12, 2026-11-21 or 2026-11-21T03:12:30".to_owned()
     })
 }
 
-/// A time of day alone is the last such time before `now`.
-fn moment_at(text: &str, now: OffsetDateTime) -> Option<OffsetDateTime> {
+/// Parses a relative or absolute time. A bare time of day means its latest occurrence before `now`.
+fn parse_time_at(text: &str, now: OffsetDateTime) -> Option<OffsetDateTime> {
     let text = text.trim().to_uppercase();
     let ago = text.strip_suffix("AGO").or(text.strip_prefix('-')).unwrap_or(&text);
     if let Ok(ago) = parse_duration(ago, BareNumber::Seconds) {
@@ -107,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_taken_as_people_write_it() {
+    fn time_accepts_relative_and_absolute_forms() {
         let at = |text: &str| OffsetDateTime::parse(text, &Rfc3339).unwrap();
         let now = at("2026-11-21T04:12:00Z");
         for text in [
@@ -122,17 +121,17 @@ mod tests {
             "2026-11-21t03:12:00z",
             "2026-11-21T04:12:00+01:00",
         ] {
-            assert_eq!(moment_at(text, now), Some(at("2026-11-21T03:12:00Z")), "{text}");
+            assert_eq!(parse_time_at(text, now), Some(at("2026-11-21T03:12:00Z")), "{text}");
         }
-        assert_eq!(moment_at("23:00", now), Some(at("2026-11-20T23:00:00Z")));
-        assert_eq!(moment_at("2026-11-01", now), Some(at("2026-11-01T00:00:00Z")));
+        assert_eq!(parse_time_at("23:00", now), Some(at("2026-11-20T23:00:00Z")));
+        assert_eq!(parse_time_at("2026-11-01", now), Some(at("2026-11-01T00:00:00Z")));
         for text in ["", "ago", "soon", "25:00", "2026-13-01", "99999999999w", "é:"] {
-            assert_eq!(moment_at(text, now), None, "{text}");
+            assert_eq!(parse_time_at(text, now), None, "{text}");
         }
     }
 
     #[test]
-    fn a_kind_may_be_plural_and_the_help_names_each() {
+    fn event_kinds_accept_plurals_and_appear_in_help() {
         let command = Events::augment_args(clap::Command::new("events"));
         let argument = command.get_arguments().find(|argument| argument.get_id() == "kind");
         let help = argument.unwrap().get_help().unwrap().to_string();

@@ -8,15 +8,14 @@ use super::Hosts;
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Fabric {
-    /// What to show in place of the summary.
+    /// Without a subcommand, `fabric` shows the summary.
     #[command(subcommand)]
     pub(crate) command: Option<FabricCommand>,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
 
-/// What `fabric` shows.
+/// Subcommands of `fabric`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum FabricCommand {
     /// List the external VTEPs of each VNI
@@ -24,7 +23,6 @@ pub(crate) enum FabricCommand {
         /// Only this VNI
         #[arg(long)]
         vni: Option<u32>,
-        /// Which hosts.
         #[command(flatten)]
         hosts: Hosts,
     },
@@ -36,7 +34,6 @@ pub(crate) enum FabricCommand {
         /// List the MACs that this host advertises instead
         #[arg(long)]
         local: bool,
-        /// Which hosts.
         #[command(flatten)]
         hosts: Hosts,
     },
@@ -64,7 +61,6 @@ pub(crate) struct Frr {
     /// The neighbours are in other ASes (eBGP)
     #[arg(long)]
     pub(crate) external: bool,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }

@@ -45,12 +45,11 @@ pub(crate) struct FdbShow {
     /// Only learned entries
     #[arg(long)]
     pub(crate) learned: bool,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
 
-/// Whose history to show.
+/// Arguments of `fdb history`.
 #[derive(Debug, Args)]
 pub(crate) struct FdbHistory {
     /// The MAC address
@@ -61,12 +60,11 @@ pub(crate) struct FdbHistory {
     /// Show the newest N events
     #[arg(short = 'n', long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     pub(crate) limit: u16,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
 
-/// A static entry.
+/// Arguments of `fdb add`.
 #[derive(Debug, Args)]
 pub(crate) struct FdbAdd {
     /// The MAC address
@@ -95,12 +93,11 @@ pub(crate) struct FdbAdd {
     /// Check only; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
 }
 
-/// An entry to remove.
+/// Arguments of `fdb del`.
 #[derive(Debug, Args)]
 pub(crate) struct FdbDel {
     /// The MAC address
@@ -114,12 +111,11 @@ pub(crate) struct FdbDel {
     /// Succeed if there is no such entry
     #[arg(long)]
     pub(crate) allow_missing: bool,
-    /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
 }
 
-/// What to forget.
+/// Arguments of `fdb flush`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("scope").required(true).args(["bridge", "port", "gateway_bridge", "all"]))]
 pub(crate) struct FdbFlush {

@@ -1,9 +1,9 @@
-//! Which hosts a command reads.
+//! The `--host` and `--all-hosts` options.
 
 use bridge_model::types::Name;
 use clap::Args;
 
-/// Which hosts a command reads; by default the one that it connects to.
+/// Selects the hosts that a command queries. The default is the host it connects to.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Hosts {
     /// Ask this member of the cluster instead
@@ -14,7 +14,7 @@ pub(crate) struct Hosts {
     pub(crate) all_hosts: bool,
 }
 
-/// A member may be named as other output names it: `hosts/gw-b`, `members/gw-b` or `@gw-b`.
+/// Parses a member name, also in the forms that output uses: `hosts/gw-b`, `members/gw-b` or `@gw-b`.
 pub(super) fn member(given: &str) -> Result<String, String> {
     let bare = ["hosts/", "members/", "@"].iter().find_map(|prefix| given.strip_prefix(prefix));
     let name = bare.unwrap_or(given).parse::<Name>().map_err(|error| error.to_string())?;

@@ -52,12 +52,12 @@ pub(crate) struct InterfaceAdd {
     pub(crate) dry_run: bool,
 }
 
-/// One key of an interface.
+/// One `KEY=VALUE` setting of an interface.
 #[derive(Clone, Debug)]
 pub(crate) struct Setting {
-    /// As in the node file.
+    /// The key, spelled as in the node file.
     pub(crate) key: String,
-    /// Without quotes.
+    /// The value, without quotes.
     pub(crate) value: String,
 }
 

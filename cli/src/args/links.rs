@@ -1,4 +1,4 @@
-//! Arguments of the commands that show what the links lead to.
+//! Arguments of `lags` and `lldp`.
 
 use clap::Args;
 
@@ -9,7 +9,6 @@ use super::Hosts;
 pub(crate) struct Lags {
     /// Only this LAG
     pub(crate) lag: Option<String>,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
@@ -22,7 +21,6 @@ pub(crate) struct Lldp {
     /// Show each neighbour in full
     #[arg(long)]
     pub(crate) detail: bool,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }

@@ -40,13 +40,12 @@ pub(crate) struct Describe {
 /// A kind, with or without the name of one object.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
-    /// The kind.
     pub(crate) kind: Kind,
-    /// What followed the first `/`.
+    /// The object name after the first `/`.
     pub(crate) name: Option<String>,
 }
 
-/// What `get` can show and `create` can make.
+/// The subject of `get` or `create`.
 #[derive(Clone, Debug)]
 pub(crate) enum Listed {
     /// Objects of the site.
@@ -68,7 +67,7 @@ pub(crate) struct Wait {
     pub(crate) objects: Vec<Target>,
 }
 
-/// What can be waited for.
+/// Conditions that `wait --for` accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Condition {
     /// Every worker of every host runs tables that contain the objects

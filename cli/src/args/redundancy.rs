@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use clap::{Args, Subcommand};
 
-/// A host may be named as `sluice status` names it: `hosts/gw-b`.
+/// Parses a host name, with or without the `hosts/` prefix that `sluice status` prints.
 #[expect(clippy::unnecessary_wraps, reason = "the form that clap asks for")]
 fn host(given: &str) -> Result<String, Infallible> {
     Ok(given.strip_prefix("hosts/").unwrap_or(given).to_owned())

@@ -22,7 +22,6 @@ pub(crate) struct Set {
     /// Show the plan; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
 }

@@ -29,12 +29,11 @@ pub(crate) struct SuppressionShow {
     /// Only the addresses of this MAC
     #[arg(long)]
     pub(crate) mac: Option<MacAddr>,
-    /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,
 }
 
-/// What to forget.
+/// Arguments of `suppression flush`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("scope").required(true).multiple(true).args(["bridge", "address", "all"]))]
 pub(crate) struct SuppressionFlush {

@@ -5,12 +5,12 @@ use super::*;
 use crate::kind::Kind;
 
 #[test]
-fn the_command_line_is_consistent_in_itself() {
+fn clap_definition_is_valid() {
     Arguments::command().debug_assert();
 }
 
 #[test]
-fn every_command_and_argument_says_what_it_is() {
+fn every_command_and_argument_has_help() {
     fn visit(command: &clap::Command) {
         assert!(command.get_about().is_some(), "{} has no help", command.get_name());
         for argument in command.get_arguments() {
@@ -22,7 +22,7 @@ fn every_command_and_argument_says_what_it_is() {
 }
 
 #[test]
-fn the_fdb_commands_take_vlan_for_vid() {
+fn fdb_commands_accept_vlan_as_alias_of_vid() {
     for line in [
         "show",
         "add 52:54:00:00:00:01 --bridge web --port t",
@@ -38,7 +38,7 @@ fn the_fdb_commands_take_vlan_for_vid() {
 }
 
 #[test]
-fn a_host_may_be_named_as_the_status_names_it() {
+fn drain_accepts_hosts_prefix() {
     for given in ["gw-b", "hosts/gw-b"] {
         let arguments = Arguments::try_parse_from(["sluice", "drain", given]).unwrap();
         assert!(matches!(arguments.command, Command::Drain(Drain { host, .. }) if host == "gw-b"));
@@ -46,7 +46,7 @@ fn a_host_may_be_named_as_the_status_names_it() {
 }
 
 #[test]
-fn objects_to_delete_are_named_one_by_one_or_within_a_kind() {
+fn delete_accepts_resource_names_or_kind_and_names() {
     let names = |given: &[&str]| {
         let arguments = Arguments::try_parse_from([&["sluice", "delete"], given].concat()).unwrap();
         let Command::Delete(delete) = arguments.command else { panic!("another command") };
@@ -66,8 +66,8 @@ fn objects_to_delete_are_named_one_by_one_or_within_a_kind() {
     }
 }
 
-/// Puts something in the place of the words in capitals that documents leave to the reader.
-fn filled(line: &str) -> Vec<String> {
+/// Splits a documented command into words, replacing placeholders such as `MAC` with sample values.
+fn fill_placeholders(line: &str) -> Vec<String> {
     let word = |word: &str| match word {
         "MAC" => "52:54:00:00:00:01".to_owned(),
         "KIND" => "bridges".to_owned(),
@@ -81,7 +81,7 @@ fn filled(line: &str) -> Vec<String> {
     line.split_whitespace().map(word).filter(|word| !word.is_empty()).collect()
 }
 
-/// The calls of `sluice` in the shell blocks of a page, each between backticks.
+/// Returns the `sluice` commands in a page's shell blocks, each wrapped in backticks.
 fn shell_commands(page: &str) -> Vec<String> {
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let lines = blocks.flat_map(str::lines).filter_map(|line| line.split(['#', '<', '>']).next());
@@ -89,12 +89,12 @@ fn shell_commands(page: &str) -> Vec<String> {
     commands.filter(|text| text.starts_with("sluice ")).map(|text| format!("`{text}`")).collect()
 }
 
-/// The sources of other crates whose messages name commands, in parentheses too and over several lines.
-fn sources(directory: &std::path::Path, texts: &mut Vec<String>) {
+/// Collects the Rust sources under `directory`, with lines joined and each parenthesised `sluice` command extracted.
+fn collect_sources(directory: &std::path::Path, texts: &mut Vec<String>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            sources(&path, texts);
+            collect_sources(&path, texts);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let text = std::fs::read_to_string(path).unwrap();
             let lines: Vec<_> =
@@ -112,7 +112,7 @@ fn sources(directory: &std::path::Path, texts: &mut Vec<String>) {
 }
 
 #[test]
-fn every_command_in_the_documents_and_in_our_own_texts_exists() {
+fn commands_quoted_in_docs_and_messages_parse() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
     let pages = ["README", "docs/README", "docs/concepts", "docs/first-site", "docs/glossary"];
     let read = |page: &str| std::fs::read_to_string(format!("{root}/{page}.md")).unwrap();
@@ -129,7 +129,7 @@ fn every_command_in_the_documents_and_in_our_own_texts_exists() {
         "bridge-model/src/replicated",
         "proto/src",
     ] {
-        sources(std::path::Path::new(&format!("{root}/{directory}")), &mut texts);
+        collect_sources(std::path::Path::new(&format!("{root}/{directory}")), &mut texts);
     }
     for topic in crate::explain::topics() {
         texts.push(format!("{} {}", topic.meaning, topic.remedy.unwrap_or_default()));
@@ -140,10 +140,10 @@ fn every_command_in_the_documents_and_in_our_own_texts_exists() {
             continue;
         };
         seen += 1;
-        let words = ["sluice".to_owned()].into_iter().chain(filled(line));
+        let words = ["sluice".to_owned()].into_iter().chain(fill_placeholders(line));
         if let Err(error) = Arguments::try_parse_from(words) {
             use clap::error::ErrorKind::{DisplayHelp, MissingRequiredArgument};
-            // `sluice apply` and `sluice cluster token` in a sentence name the command.
+            // Prose may name a command, such as `sluice apply`, without its required arguments.
             let is_name = line.split_whitespace().all(|word| word.starts_with(char::is_lowercase));
             let kind = error.kind();
             let is_fine = kind == DisplayHelp || is_name && kind == MissingRequiredArgument;
@@ -163,7 +163,7 @@ fn every_alert_names_one_to_three_commands_that_exist() {
         assert!((1..=3).contains(&commands.len()), "{alert}");
         for command in commands {
             assert_eq!(
-                Arguments::try_parse_from(filled(command)).err().map(|e| e.to_string()),
+                Arguments::try_parse_from(fill_placeholders(command)).err().map(|e| e.to_string()),
                 None
             );
         }
@@ -181,7 +181,7 @@ fn timeouts_have_units_and_limits() {
 }
 
 #[test]
-fn an_object_is_named_with_its_kind_or_after_it() {
+fn target_parses_kind_with_optional_name() {
     let whole = target("vlanLinks/gw/100").unwrap();
     assert_eq!((whole.kind, whole.name.as_deref()), (Kind::VlanLink, Some("gw/100")));
 
@@ -193,7 +193,7 @@ fn an_object_is_named_with_its_kind_or_after_it() {
 }
 
 #[test]
-fn values_are_read_in_their_usual_spellings() {
+fn values_accept_alternative_spellings() {
     let read = |line: &str| format!("{:?}", parse(line.split(' ').map(OsString::from)).unwrap());
     for (typed, clean) in [
         ("sluice -o JSON --timeout 1M30S status", "sluice -o json --timeout 90 status"),
@@ -206,7 +206,7 @@ fn values_are_read_in_their_usual_spellings() {
 }
 
 #[test]
-fn an_error_repeats_only_the_beginning_of_a_long_argument() {
+fn error_truncates_long_argument() {
     for line in ["sluice @", "sluice get --@", "sluice get bridges -l @", "sluice status -o @"] {
         let arguments = line.replace('@', &"x".repeat(40_000));
         let error = parse(arguments.split(' ').map(OsString::from)).unwrap_err().to_string();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::hosts::member;
-use super::time_up_to;
+use super::parse_duration_up_to;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(200);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
@@ -27,7 +27,7 @@ pub(crate) struct Top {
     pub(crate) once: bool,
 }
 
-/// What rows are sorted by.
+/// Sort key of the rows of `top`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Sort {
     /// Bits per second, received and sent together
@@ -44,6 +44,6 @@ pub(crate) enum Sort {
 }
 
 fn interval(text: &str) -> Result<Duration, String> {
-    let time = time_up_to(text, INTERVAL_MAX).filter(|time| *time >= INTERVAL_MIN);
+    let time = parse_duration_up_to(text, INTERVAL_MAX).filter(|time| *time >= INTERVAL_MIN);
     time.ok_or_else(|| "expected a time from 200ms to 1h, such as 500ms or 5s".to_owned())
 }

@@ -8,7 +8,7 @@ use bridge_model::text::{parse_hex, parse_number};
 use bridge_model::types::{MacAddr, Tpid, Vni};
 use clap::Args;
 
-/// What may stand before the `/` of `--in` and is no host.
+/// Prefixes of `--in` that name a resource kind, not a host.
 const KINDS: [&str; 4] = ["trunks", "accessPorts", "lags", "interfaces"];
 
 /// Arguments of `trace`.
@@ -84,7 +84,7 @@ pub(crate) struct FrameFields {
     pub(crate) df: bool,
 }
 
-/// What a packet is.
+/// Protocol of the packet to build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Protocol {
     /// An echo request
@@ -99,7 +99,7 @@ pub(crate) enum Protocol {
     Arp,
 }
 
-/// Where a frame arrives.
+/// The port on which the traced frame arrives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ingress {
     /// The host, if it was named.
@@ -115,9 +115,8 @@ pub(crate) struct HexFrame(pub(crate) Vec<u8>);
 /// A frame of a capture file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Captured {
-    /// The file.
     pub(crate) path: PathBuf,
-    /// From 1, as Wireshark counts.
+    /// Frame number, counted from 1 as in Wireshark.
     pub(crate) number: u64,
 }
 
@@ -152,7 +151,7 @@ fn number(text: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
     number.filter(|number| range.contains(number)).ok_or_else(expected)
 }
 
-/// A frame can carry 0 and 4095, although no VLAN has them.
+/// Parses a tag's VID. Accepts the reserved 0 and 4095, because a frame can carry them.
 fn tag_vid(text: &str) -> Result<u32, String> {
     number(text, 0..=4095)
 }
@@ -174,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_may_stand_before_a_port_or_its_resource_name() {
+    fn ingress_accepts_optional_host_prefix() {
         for (text, host, port) in [
             ("t0", None, "t0"),
             ("trunks/t0", None, "trunks/t0"),
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_a_frame_follows_the_last_hash_sign() {
+    fn pcap_frame_number_follows_last_hash_sign() {
         for (text, path, number) in
             [("a.pcap", "a.pcap", 1), ("a#b.pcap#12", "a#b.pcap", 12), ("a#b", "a#b", 1)]
         {

@@ -13,17 +13,17 @@ use bridge_model::topology::Topology;
 use proto::v1::difference::Kind;
 use proto::v1::{ApplyRequest, ApplyResponse, Difference, ErrorReason, ExportRequest};
 
-use super::check::shown;
-use super::confirm::{confirm, is_attended};
+use super::check::format_errors;
+use super::confirm::{confirm, is_interactive};
 use super::history::deadline_text;
 use super::{Document, request};
 use crate::args::{Apply, Diff};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Tone, span, tell};
+use crate::output::{Colour, Format, Output, Report, Tone, print_note, span};
 
-/// Makes the site what the document says: shows the plan, then carries out exactly that plan.
+/// Runs `sluice apply`: shows the plan, then applies exactly that plan.
 pub(super) async fn apply<W: Write>(
     client: &Client,
     given: &Apply,
@@ -47,7 +47,7 @@ pub(super) async fn apply<W: Write>(
             format!("{}nothing was changed (--dry-run)\n", plan_text(&plan, &document, out.colour));
         out.report(&Report { value: &plan, names: objects(&plan), text })?;
         if let Some(omissions) = omissions {
-            tell(&omissions.warning);
+            print_note(&omissions.warning);
         }
         return Ok(Exit::Ok);
     }
@@ -55,16 +55,16 @@ pub(super) async fn apply<W: Write>(
         out.raw(&plan_text(&plan, &document, out.colour))?;
     }
     if let Some(omissions) = omissions {
-        tell(&omissions.warning);
-        if omissions.unbinds && !given.consent.yes && is_attended() {
+        print_note(&omissions.warning);
+        if omissions.unbinds && !given.consent.yes && is_interactive() {
             confirm("This unbinds a port. Apply it?")?;
         }
     }
     if given.prune && !given.consent.yes {
-        prune::ask_if_much(&plan, &document)?;
+        prune::confirm_large_removal(&plan, &document)?;
     }
     let id = request::id(&given.request, given.dry_run)?;
-    // The plan that was shown is the one that is carried out, or none.
+    // Pin the revision, so that the change fails if the displayed plan is out of date.
     let request = ApplyRequest {
         validate_only: false,
         expected_revision: given.expected_revision.unwrap_or(plan.revision),
@@ -102,7 +102,7 @@ pub(super) async fn diff<W: Write>(
         expected_revision: 0,
         request_id: String::new(),
         confirm_timeout: None,
-        // A comparison destroys nothing.
+        // A diff changes nothing, so an empty document is harmless.
         allow_empty: true,
     };
     let plan = call(client, &document, "compare", request).await?;
@@ -111,9 +111,10 @@ pub(super) async fn diff<W: Write>(
     if !given.prune
         && let Some(omissions) = omissions::find(&plan, &document.text)
     {
-        tell(&omissions.warning);
+        print_note(&omissions.warning);
     }
-    // The daemon refuses a document that is cut off here too, and an empty one only if the site is not.
+    // The daemon rejects a truncated document even for a diff. An empty one passes here, but `apply --prune` rejects it
+    // unless the site is empty too.
     let empty = Truncation::of(&document.text).filter(Truncation::is_empty);
     if let Some(found) = empty.filter(|_| given.prune && !plan.differences.is_empty()) {
         let (name, help) = (Escaped(&document.name), found.help());
@@ -133,7 +134,7 @@ pub(super) async fn export<W: Write>(
     let mut config = client.config();
     let site = client.call("export the site", config.export(ExportRequest {})).await?;
     match out.format {
-        // YAML already, and JSON is what `apply` accepts too.
+        // The export is already YAML. `apply` accepts the JSON form too.
         Format::Table | Format::Wide | Format::Yaml => out.raw(&site.document)?,
         Format::Name => {
             let names = names_in(&site.document)?;
@@ -147,7 +148,8 @@ pub(super) async fn export<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// The daemon bounds the size of an export. The library's own budget ends at 250,000 values.
+/// Converts an export to JSON. Disables the YAML library's limit of 250,000 values, since the daemon already bounds the
+/// size.
 pub(super) fn as_json(export: &str) -> Result<serde_json::Value, Failure> {
     serde_saphyr::from_str_with_options(export, serde_saphyr::options! { budget: None })
         .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })
@@ -155,12 +157,12 @@ pub(super) fn as_json(export: &str) -> Result<serde_json::Value, Failure> {
 
 fn names_in(document: &str) -> Result<Vec<String>, Failure> {
     let topology =
-        site::parse("export", document).map_err(|errors| Failure::Site(shown(&errors)))?;
+        site::parse("export", document).map_err(|errors| Failure::Site(format_errors(&errors)))?;
     Ok(topology.objects().map(|object| object.to_string()).collect())
 }
 
-/// Sends the document. If it has mistakes, they are shown with their places in the document as this
-/// program sees them, since the daemon's answer has room for a few only.
+/// Sends the document. If it is invalid, validates it locally to show all errors with their locations, since the
+/// daemon's response holds only a few.
 async fn call(
     client: &Client,
     document: &Document,
@@ -175,22 +177,22 @@ async fn call(
         Err(failure)
             if failure.reason() == Some(ErrorReason::SiteInvalid) && !is_truncation(&failure) =>
         {
-            Err(mistakes(client, document, prune).await.unwrap_or(failure))
+            Err(validate_locally(client, document, prune).await.unwrap_or(failure))
         }
         other => other,
     }
 }
 
-/// The daemon takes the document for empty or cut off, which explains whatever mistakes it has.
+/// Whether the daemon rejected the document as empty or truncated, which explains any other errors in it.
 fn is_truncation(failure: &Failure) -> bool {
     let Failure::Api { status, .. } = failure else { return false };
     proto::failure::Failure::from_status(status)
         .is_some_and(|failure| failure.metadata.contains_key("truncation"))
 }
 
-/// The mistakes that this program finds in the document, laid over the site of the daemon; nothing if
-/// it finds none, because it is of another version or the site has changed meanwhile.
-async fn mistakes(client: &Client, document: &Document, prune: bool) -> Option<Failure> {
+/// Validates the document locally on top of the daemon's site. Returns `None` if no error is found, as when the
+/// versions differ or the site has changed meanwhile.
+async fn validate_locally(client: &Client, document: &Document, prune: bool) -> Option<Failure> {
     let base = if prune {
         Topology::default()
     } else {
@@ -199,7 +201,7 @@ async fn mistakes(client: &Client, document: &Document, prune: bool) -> Option<F
         site::parse("the site", &site.document).ok()?
     };
     let errors = site::parse_over(&document.name, &document.text, &base).err()?;
-    Some(Failure::Site(shown(&errors)))
+    Some(Failure::Site(format_errors(&errors)))
 }
 
 fn objects(answer: &ApplyResponse) -> Vec<String> {
@@ -224,7 +226,7 @@ fn plan_text(plan: &ApplyResponse, document: &Document, colour: Colour) -> Strin
     text + &differences_text(&plan.differences, &plan.notes, colour)
 }
 
-/// How many differences of a kind the plan has, listed or not.
+/// Counts the plan's differences of one kind, including those omitted from its list.
 fn count(plan: &ApplyResponse, kind: Kind) -> usize {
     let omitted = plan.omitted.as_ref().map_or(0, |omitted| match kind {
         Kind::Added => omitted.added,
@@ -267,7 +269,7 @@ fn difference_text(difference: &Difference, colour: Colour) -> String {
 }
 
 fn applied_text(applied: &ApplyResponse, before: u64) -> String {
-    // Revisions grow: an older one is the answer that a request with the same id got the first time.
+    // Revisions only grow, so an older one is the stored response to an earlier request with the same id.
     if applied.revision < before {
         return format!(
             "nothing was changed: a request with this id was already answered, at revision {}; the \
@@ -287,12 +289,12 @@ fn applied_text(applied: &ApplyResponse, before: u64) -> String {
         }
         _ => "   programmed on this host".to_owned(),
     };
-    let silent = silent_text(&applied.silent_hosts);
+    let silent = unreachable_hosts_text(&applied.silent_hosts);
     format!("{revision}{programmed}\n{silent}{}", deadline_text(applied.confirm_deadline.as_ref()))
 }
 
-/// Who does not run a change yet because nobody hears of them.
-pub(super) fn silent_text(hosts: &[String]) -> String {
+/// Formats a note for each unreachable host that has not applied the change yet.
+pub(super) fn unreachable_hosts_text(hosts: &[String]) -> String {
     hosts.iter().fold(String::new(), |text, host| {
         text + &format!("  note: {host} is unreachable; it applies the change when it is back\n")
     })
@@ -303,7 +305,7 @@ mod tests {
     use super::as_json;
 
     #[test]
-    fn an_export_past_the_default_budget_of_the_yaml_library_becomes_json() {
+    fn export_over_yaml_default_budget_converts_to_json() {
         let export = format!("bridges:\n{}", "  - {name: b}\n".repeat(84_000));
 
         let json = as_json(&export).unwrap();

@@ -1,6 +1,6 @@
 //! `KEY=VALUE` on the command line.
 //!
-//! The values go through the reader of the site file, so they are spelt and checked as there.
+//! Values go through the site file parser, so they have the same syntax and validation.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ use crate::output::escaped_json;
 /// One `KEY=VALUE`.
 #[derive(Clone, Debug)]
 pub(super) struct Assignment {
-    /// The key and those within it: `stormControl`, `broadcast`.
+    /// Path of nested keys, such as `stormControl`, `broadcast`.
     path: Vec<String>,
     /// `None` restores the default.
     value: Option<Value>,
 }
 
 impl Assignment {
-    /// A key with a value that is taken letter for letter.
+    /// Creates an assignment with a literal string value.
     pub(super) fn new(key: &str, value: &str) -> Self {
         Self { path: vec![key.to_owned()], value: Some(value.into()) }
     }
@@ -33,7 +33,7 @@ impl Assignment {
         let (key, value) = text.split_once('=').ok_or_else(|| usage("expected KEY=VALUE"))?;
         let label = key.strip_prefix("labels.");
         let path: Vec<&str> = label.map_or_else(|| key.split('.').collect(), |l| vec!["labels", l]);
-        // Deeper than any key of the site file.
+        // No key of the site file is nested deeper than 8 levels.
         if path.len() > 8 || path.contains(&"") {
             return Err(usage("expected a key such as `admin` or `stormControl.broadcast`"));
         }
@@ -55,17 +55,17 @@ impl Assignment {
         self.path.first().map_or("", String::as_str)
     }
 
-    /// The value, if it is a single one.
+    /// Returns the value if it is a scalar.
     pub(super) fn text(&self) -> Option<&str> {
         self.value.as_ref()?.as_str()
     }
 
-    /// Whether it sets the description or labels.
+    /// Whether the assignment sets the description or labels.
     pub(super) fn is_metadata(&self) -> bool {
         matches!(self.key(), "description" | "labels")
     }
 
-    /// The fields of the API that hold the key.
+    /// Returns the API field mask paths for the key.
     pub(super) fn mask_paths(&self, kind: Kind) -> Vec<String> {
         let key = match self.path.as_slice() {
             [key, label] if key == "labels" => return vec![format!("labels.{label}")],
@@ -80,7 +80,7 @@ impl Assignment {
         }
     }
 
-    /// Makes the change in the object as the site file has it.
+    /// Applies the assignment to an object in site file form.
     fn apply(&self, object: &mut Value) {
         let Some((last, outer)) = self.path.split_last() else { return };
         let parent = outer
@@ -88,13 +88,13 @@ impl Assignment {
             .fold(object, |value, key| mapping(value).entry(key.as_str()).or_insert(Value::Null));
         match &self.value {
             None if outer == ["labels"] => mapping(parent).remove(last),
-            // The reader takes null for the default, and still refuses an unknown key.
+            // The parser reads null as the default, and still rejects an unknown key.
             value => mapping(parent).insert(last.clone(), value.clone().unwrap_or_default()),
         };
     }
 }
 
-/// The name that stands after the kind or as the first of `arguments`, and the other arguments.
+/// Splits off the object name, given either as `KIND/NAME` or as the first of `arguments`.
 pub(super) fn split_name<'a>(
     after_kind: Option<&'a str>,
     arguments: &'a [String],
@@ -105,7 +105,8 @@ pub(super) fn split_name<'a>(
     }
 }
 
-/// The object that `keys` describe once the assignments are made. The limits between objects are left to the daemon.
+/// Applies the assignments to `keys` and parses the resulting object. Constraints between objects are left to the
+/// daemon.
 pub(super) fn object(
     kind: Kind,
     mut keys: Value,
@@ -120,14 +121,14 @@ pub(super) fn object(
     Ok(site.all_objects().pop())
 }
 
-/// What is wrong with the keys of the object that is called `name`.
-pub(super) fn mistakes(name: &str, errors: &SiteErrors) -> Failure {
+/// Converts the validation errors of the object `name` into a failure.
+pub(super) fn validation_failure(name: &str, errors: &SiteErrors) -> Failure {
     let name = Shortened(name);
     let lines = errors.iter().map(|error| format!("{name}: {}\n  {}", error.message, error.help));
     Failure::Site(lines.collect::<Vec<_>>().join("\n"))
 }
 
-/// The list or mapping in `text`. Labels are read as text, or `1.10` would become `1.1`.
+/// Parses a YAML list or mapping. Labels are read as strings, or `1.10` would become `1.1`.
 fn collection(key: &str, text: &str) -> Option<Value> {
     if key != "labels" {
         return serde_saphyr::from_str(text).ok();
@@ -138,7 +139,7 @@ fn collection(key: &str, text: &str) -> Option<Value> {
     Some(Value::Object(labels.collect()))
 }
 
-/// `value` as a mapping, in place of anything else: `bfd.interval` may follow `bfd: off`.
+/// Returns `value` as a mapping, replacing any other type: `bfd.interval` may follow `bfd: off`.
 fn mapping(value: &mut Value) -> &mut Map<String, Value> {
     match value {
         Value::Object(fields) => fields,

@@ -13,20 +13,20 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// Steps that are made all or not at all.
+/// Steps that are applied atomically.
 #[derive(Debug)]
 pub(super) struct Batch<'a> {
-    /// What an error says was tried.
+    /// Description of the operation, for error messages.
     pub(super) task: &'a str,
     pub(super) steps: Vec<Step>,
-    /// What the answer adds to the daemon's notes.
+    /// Notes to print before the daemon's own.
     pub(super) notes: Vec<String>,
     pub(super) request: &'a RequestId,
     pub(super) dry_run: bool,
 }
 
 impl Batch<'_> {
-    /// Makes the change and shows the answer.
+    /// Sends the batch and prints the result.
     pub(super) async fn run<W: Write>(
         self,
         client: &Client,

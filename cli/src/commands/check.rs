@@ -1,4 +1,4 @@
-//! `sluice check`: finds out before anything is changed.
+//! `sluice check`: validates a site document or this host without changing anything.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -18,21 +18,21 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Colour, Output, Report, Tone};
 
-/// Said when something is missing that the rest of the site may have.
+/// Hint printed for a missing reference that the rest of the site may resolve.
 const PART_HINT: &str = "if this is only part of a site, check it against the whole with --base \
     FILE (`sluice export` prints the running site)";
 
-/// What is known about a site document.
+/// Result of checking a site document.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Verdict {
     file: String,
     valid: bool,
-    /// How many objects of each kind.
+    /// Number of objects per kind.
     objects: BTreeMap<&'static str, usize>,
-    errors: Vec<Mistake>,
+    errors: Vec<DocumentError>,
     problems: Vec<Advice>,
-    /// What does not change the exit code.
+    /// Hints, which do not affect the exit code.
     notes: Vec<Advice>,
 }
 
@@ -45,7 +45,7 @@ struct Advice {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Mistake {
+struct DocumentError {
     line: usize,
     column: usize,
     code: &'static str,
@@ -69,26 +69,29 @@ fn check_file<W: Write>(
     let is_whole = base.is_none();
     let base = base.map_or_else(|| Ok(Topology::default()), read_base)?;
     let document = Document::read_site(file)?;
-    // A part of a site removes nothing, wherever it was cut. Mistakes say more than a mere suspicion.
+    // With `--base` the document removes nothing, so only an empty one is rejected. Parse errors take precedence over
+    // suspected truncation.
     let truncation = Truncation::of(&document.text).filter(|found| match found {
         Truncation::NoLastValue { .. } => is_whole && site::parse("", &document.text).is_ok(),
         _ => is_whole || found.is_empty(),
     });
     if let Some(found) = truncation {
         let message = format!("the document {found}");
-        return refuse(document.name, whole_mistake(found.code(), message, found.help()), out);
+        return refuse(document.name, file_level_error(found.code(), message, found.help()), out);
     }
     if let Err(excess) = capacity::check_entries(&base, &document.text) {
         return refuse(document.name, over_limit(&excess), out);
     }
     match site::parse_over(&document.name, &document.text, &base) {
-        // People read mistakes on stderr with the lines they are in; programs get them as data.
+        // Text output prints errors to stderr with their source lines; other formats return them as data.
         Err(errors) if out.format.is_text() => {
             let is_part = base.objects().next().is_none()
                 && errors.iter().any(|error| error.code == "missing_reference");
-            Err(Failure::Site(shown_with(is_part.then_some(PART_HINT), &errors)))
+            Err(Failure::Site(format_errors_with_hint(is_part.then_some(PART_HINT), &errors)))
         }
-        Err(errors) => report_invalid(document.name, errors.iter().map(mistake).collect(), out),
+        Err(errors) => {
+            report_invalid(document.name, errors.iter().map(document_error).collect(), out)
+        }
         Ok(topology) => {
             let merged = base.merge(&topology, Prune::Keep);
             if let Err(excess) = capacity::check(&base, &merged) {
@@ -110,18 +113,22 @@ fn check_file<W: Write>(
     }
 }
 
-/// Reports a mistake that has no place in the document.
-fn refuse<W: Write>(file: String, mistake: Mistake, out: &mut Output<W>) -> Result<Exit, Failure> {
+/// Reports an error that has no location in the document.
+fn refuse<W: Write>(
+    file: String,
+    error: DocumentError,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
     if out.format.is_text() {
-        let Mistake { code, message, help, .. } = mistake;
+        let DocumentError { code, message, help, .. } = error;
         return Err(Failure::Site(format!("{file}: {message} [{code}]\n  help: {help}")));
     }
-    report_invalid(file, vec![mistake], out)
+    report_invalid(file, vec![error], out)
 }
 
 fn report_invalid<W: Write>(
     file: String,
-    errors: Vec<Mistake>,
+    errors: Vec<DocumentError>,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let names = errors.iter().map(|error| error.code.to_owned()).collect();
@@ -137,26 +144,26 @@ fn report_invalid<W: Write>(
     Ok(Exit::Invalid)
 }
 
-fn whole_mistake(code: &'static str, message: String, help: &str) -> Mistake {
-    Mistake { line: 1, column: 1, code, message, help: help.to_owned() }
+fn file_level_error(code: &'static str, message: String, help: &str) -> DocumentError {
+    DocumentError { line: 1, column: 1, code, message, help: help.to_owned() }
 }
 
-fn over_limit(excess: &Excess) -> Mistake {
-    whole_mistake("limit_exceeded", excess.to_string(), "docs/ops/limits.md lists all limits")
+fn over_limit(excess: &Excess) -> DocumentError {
+    file_level_error("limit_exceeded", excess.to_string(), "docs/ops/limits.md lists all limits")
 }
 
 fn read_base(path: &Path) -> Result<Topology, Failure> {
     let base = Document::read_site(path)?;
-    site::parse(&base.name, &base.text).map_err(|errors| Failure::Site(shown(&errors)))
+    site::parse(&base.name, &base.text).map_err(|errors| Failure::Site(format_errors(&errors)))
 }
 
-/// The mistakes as a message: how many, then each with its place.
-pub(super) fn shown(errors: &SiteErrors) -> String {
-    shown_with(None, errors)
+/// Formats the errors: their count, then each with its location.
+pub(super) fn format_errors(errors: &SiteErrors) -> String {
+    format_errors_with_hint(None, errors)
 }
 
-/// The same with a hint that may do away with them, and so comes first.
-fn shown_with(hint: Option<&str>, errors: &SiteErrors) -> String {
+/// Formats the errors after an optional hint, which comes first because it may resolve them all.
+fn format_errors_with_hint(hint: Option<&str>, errors: &SiteErrors) -> String {
     let count = match errors.len() {
         1 => "one mistake".to_owned(),
         several if errors.is_complete() => format!("{several} mistakes"),
@@ -166,8 +173,8 @@ fn shown_with(hint: Option<&str>, errors: &SiteErrors) -> String {
     format!("{} has {count}{hint}\n\n{}", errors.source_name(), errors.to_string().trim_end())
 }
 
-fn mistake(error: &site::SiteError) -> Mistake {
-    Mistake {
+fn document_error(error: &site::SiteError) -> DocumentError {
+    DocumentError {
         line: error.line,
         column: error.column,
         code: error.code,

@@ -1,4 +1,4 @@
-//! `sluice clear counters`, and the line that says since when counters count.
+//! `sluice clear counters`, and the "counters cleared at" note below tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -10,10 +10,10 @@ use crate::args::Clear;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report, moment};
+use crate::output::{Output, Report, utc_time};
 
-/// How many ports a line names.
-const NAMED: usize = 8;
+/// Maximum number of ports listed in one note.
+const LISTED_MAX: usize = 8;
 
 /// Clears the counters of the host that answers.
 pub(super) async fn run<W: Write>(
@@ -25,32 +25,32 @@ pub(super) async fn run<W: Write>(
     let mut counters = client.counters();
     let answer = counters.clear_counters(ClearCountersRequest { names });
     let answer = client.call("clear the counters", answer).await?;
-    let whose = match answer.names.as_slice() {
+    let scope = match answer.names.as_slice() {
         [] => "all counters".to_owned(),
         names => format!("the counters of {}", names.join(", ")),
     };
-    let time = answer.clear_time.as_ref().map(moment).unwrap_or_default();
-    let text = format!("cleared {whose} on {} at {time} UTC\n", answer.host);
+    let time = answer.clear_time.as_ref().map(utc_time).unwrap_or_default();
+    let text = format!("cleared {scope} on {} at {time} UTC\n", answer.host);
     out.report(&Report { value: &answer, names: answer.names.clone(), text })?;
     Ok(Exit::Ok)
 }
 
-/// The lines below a table of counters, from the name and the time of clearing of each row.
+/// Builds the "counters cleared at" notes from each row's name and clear time.
 pub(super) fn notes<'a>(
     rows: impl IntoIterator<Item = (&'a String, Option<Timestamp>)>,
 ) -> Vec<String> {
     let mut by_time: BTreeMap<Option<String>, BTreeSet<&str>> = BTreeMap::new();
     for (name, time) in rows {
-        by_time.entry(time.as_ref().map(moment)).or_default().insert(name);
+        by_time.entry(time.as_ref().map(utc_time)).or_default().insert(name);
     }
     let note = |(time, names): (&Option<String>, &BTreeSet<&str>)| {
-        let named = names.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
-        let whose = match names.len().saturating_sub(NAMED) {
+        let named = names.iter().take(LISTED_MAX).copied().collect::<Vec<_>>().join(", ");
+        let scope = match names.len().saturating_sub(LISTED_MAX) {
             _ if by_time.len() == 1 => String::new(),
             0 => format!(": {named}"),
             rest => format!(": {named} and {rest} more"),
         };
-        Some(format!("counters cleared at {} UTC{whose}", time.as_ref()?))
+        Some(format!("counters cleared at {} UTC{scope}", time.as_ref()?))
     };
     by_time.iter().filter_map(note).collect()
 }
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_named_only_if_their_times_differ() {
+    fn note_names_rows_only_if_clear_times_differ() {
         let (a, b) = ("a".to_owned(), "b".to_owned());
         let at = Some(Timestamp { seconds: 60, nanos: 0 });
         let line = "counters cleared at 1970-01-01 00:01:00 UTC";

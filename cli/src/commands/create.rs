@@ -1,4 +1,4 @@
-//! `sluice create`: new objects from the command line or from a file. Nothing that exists is changed.
+//! `sluice create`: creates objects from the command line or a file. Existing objects are never changed.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -92,7 +92,7 @@ fn vlans(site: &Topology, range: &VlanRange, texts: &[String]) -> Result<Vec<Obj
         of_link.extend(of_bridge.iter().filter(|it| it.is_metadata()).cloned());
         links.push(build(Kind::VlanLink, Some(&range.link(vid).to_string()), &of_link)?);
 
-        // A bridge that exists is used as it is, unless the arguments describe another one.
+        // Reuse an existing bridge, unless the arguments specify different settings.
         let existing = site.object(&ObjectRef::new(Kind::Bridge, &name));
         if existing.is_some() {
             of_bridge.retain(|it| !it.is_metadata());
@@ -129,7 +129,7 @@ fn for_vid(texts: &[String], vid: VlanId) -> Result<Vec<Assignment>, Failure> {
     texts.iter().map(filled).collect()
 }
 
-/// The object of this name with these keys. Without a name, the keys have to identify it.
+/// Builds an object from its name and assignments. Without a name, the assignments must identify it.
 fn build(kind: Kind, name: Option<&str>, assignments: &[Assignment]) -> Result<Object, Failure> {
     let shown = name.map_or_else(|| kind.collection().to_owned(), |name| resource_name(kind, name));
     let mut all = name.map(|name| identity(kind, name)).transpose()?.unwrap_or_default();
@@ -139,11 +139,11 @@ fn build(kind: Kind, name: Option<&str>, assignments: &[Assignment]) -> Result<O
     }
     all.extend_from_slice(assignments);
     let object = assignment::object(kind, json!({}), &all);
-    let object = object.map_err(|errors| assignment::mistakes(&shown, &errors))?;
+    let object = object.map_err(|errors| assignment::validation_failure(&shown, &errors))?;
     object.ok_or_else(|| Failure::Usage(format!("expected: sluice create {shown} KEY=VALUE...")))
 }
 
-/// The keys that a name stands for.
+/// Expands a resource name into the assignments of its identifying keys.
 fn identity(kind: Kind, name: &str) -> Result<Vec<Assignment>, Failure> {
     let expected = |form: &str| {
         Failure::Usage(format!("{} is not the name of a {}: {form}", Quoted(name), kind.noun()))

@@ -8,7 +8,7 @@ use bridge_model::types::Name;
 use proto::v1::DeleteResourceRequest;
 
 use super::batch::{self, Batch};
-use super::confirm::{MANY, confirm, is_attended, listing};
+use super::confirm::{MANY, confirm, is_interactive, listing};
 use super::vlan_range::VlanRange;
 use super::{Document, get};
 use crate::args::Delete;
@@ -17,15 +17,15 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// What is to go.
+/// The objects to delete, and notes for the user.
 #[derive(Debug, Default)]
-struct Doomed {
-    /// Resource names, each with the etag that it has to have; an empty one is not checked.
+struct Deletions {
+    /// Resource names with their expected etags. An empty etag is not checked.
     objects: BTreeMap<String, String>,
     notes: Vec<String>,
 }
 
-impl Doomed {
+impl Deletions {
     fn add(&mut self, name: &impl ToString) {
         self.objects.insert(name.to_string(), String::new());
     }
@@ -37,29 +37,29 @@ pub(super) async fn run<W: Write>(
     given: &Delete,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let mut doomed = Doomed::default();
+    let mut deletions = Deletions::default();
     let mut default_failover = None;
     if let Some(path) = &given.file {
         for object in Document::read_site(path)?.objects()? {
-            doomed.add(&object.reference());
+            deletions.add(&object.reference());
         }
-        // A site does not hold fail-over timers that are at their defaults.
+        // Default fail-over timers are not stored in the site, so they may be missing.
         default_failover = Some(Failover::reference().to_string());
     } else if let Some(lists) = given.vlan_lists() {
-        doomed = vlans(&get::whole_site(client).await?.topology, &lists, given)?;
+        deletions = vlans(&get::whole_site(client).await?.topology, &lists, given)?;
     } else if let Some(selector) = &given.selector {
-        doomed = selected(client, &given.kinds().map_err(Failure::Usage)?, selector).await?;
+        deletions = selected(client, &given.kinds().map_err(Failure::Usage)?, selector).await?;
     } else {
         for name in given.names().map_err(Failure::Usage)? {
-            named(&name, &mut doomed)?;
+            add_named(&name, &mut deletions)?;
         }
     }
-    let Doomed { objects, mut notes } = doomed;
+    let Deletions { objects, mut notes } = deletions;
     if let Some(selector) = given.selector.as_ref().filter(|_| objects.is_empty()) {
         notes.push(format!("no object matches {selector}"));
     }
-    let is_much = objects.len() >= MANY && objects.len() > given.objects.len();
-    if is_much && !given.yes && !given.dry_run && is_attended() {
+    let is_many = objects.len() >= MANY && objects.len() > given.objects.len();
+    if is_many && !given.yes && !given.dry_run && is_interactive() {
         let names = listing(objects.keys().map(String::as_str));
         confirm(&format!("This removes {} objects:\n{names}Remove them?", objects.len()))?;
     }
@@ -74,29 +74,33 @@ pub(super) async fn run<W: Write>(
 }
 
 /// Adds one object, or the VLAN links of a range.
-fn named(name: &str, doomed: &mut Doomed) -> Result<(), Failure> {
+fn add_named(name: &str, deletions: &mut Deletions) -> Result<(), Failure> {
     let Some(range) = name.strip_prefix("vlanLinks/").and_then(VlanRange::of_links).transpose()?
     else {
-        doomed.add(&name);
+        deletions.add(&name);
         return Ok(());
     };
     for vid in range.vids.iter() {
-        doomed.add(&ObjectRef::new(Kind::VlanLink, range.link(vid)));
+        deletions.add(&ObjectRef::new(Kind::VlanLink, range.link(vid)));
     }
     Ok(())
 }
 
-/// The objects that match now. Their etags keep one that is relabelled meanwhile from being removed.
-async fn selected(client: &Client, kinds: &[Kind], selector: &Selector) -> Result<Doomed, Failure> {
-    let mut doomed = Doomed::default();
+/// Selects the matching objects. Their etags prevent deleting one that is relabelled in the meantime.
+async fn selected(
+    client: &Client,
+    kinds: &[Kind],
+    selector: &Selector,
+) -> Result<Deletions, Failure> {
+    let mut deletions = Deletions::default();
     for kind in kinds {
         let found = get::select(client, *kind, selector).await?.resources;
-        doomed.objects.extend(found.into_iter().map(|resource| (resource.name, resource.etag)));
+        deletions.objects.extend(found.into_iter().map(|resource| (resource.name, resource.etag)));
     }
-    Ok(doomed)
+    Ok(deletions)
 }
 
-/// The links of the VLANs that the lists name, or of all without a list.
+/// Returns the links of the listed VLANs, or all links if there is no list.
 fn listed_links<'a>(
     site: &'a Topology,
     lists: &[&str],
@@ -126,16 +130,16 @@ fn listed_links<'a>(
 }
 
 /// The links of the VLANs, and those of their bridges that nothing else uses.
-fn vlans(site: &Topology, lists: &[&str], given: &Delete) -> Result<Doomed, Failure> {
+fn vlans(site: &Topology, lists: &[&str], given: &Delete) -> Result<Deletions, Failure> {
     if lists.is_empty() && given.selector.is_none() {
         return Err(Failure::Usage("expected: sluice delete vlans 100-199".to_owned()));
     }
     let selector = given.selector.clone().unwrap_or_default();
     let mut links = listed_links(site, lists, given)?;
     links.retain(|key, _| selector.selects(site, &ObjectRef::new(Kind::VlanLink, key)));
-    let mut doomed = Doomed::default();
+    let mut deletions = Deletions::default();
     for key in links.keys() {
-        doomed.add(&ObjectRef::new(Kind::VlanLink, key));
+        deletions.add(&ObjectRef::new(Kind::VlanLink, key));
     }
     let bridges: BTreeSet<&Name> = links.values().map(|link| &link.bridge).collect();
     let staying = site.vlan_links.values().filter(|link| !links.contains_key(&link.key));
@@ -148,12 +152,12 @@ fn vlans(site: &Topology, lists: &[&str], given: &Delete) -> Result<Doomed, Fail
     for bridge in bridges {
         let object = ObjectRef::new(Kind::Bridge, bridge);
         if used.contains(bridge) {
-            doomed.notes.push(format!("{object} stays, because other objects refer to it"));
+            deletions.notes.push(format!("{object} stays, because other objects refer to it"));
         } else {
-            doomed.add(&object);
+            deletions.add(&object);
         }
     }
-    Ok(doomed)
+    Ok(deletions)
 }
 
 #[cfg(test)]
@@ -172,13 +176,14 @@ mod tests {
         let site = site::parse_objects("test", site).unwrap();
         let arguments = Arguments::parse_from(format!("sluice delete {arguments}").split(' '));
         let Command::Delete(given) = arguments.command else { panic!("another command") };
-        let doomed = vlans(&site, &given.vlan_lists().unwrap(), &given);
-        let names = |doomed: Doomed| doomed.objects.into_keys().collect::<Vec<_>>().join(" ");
-        doomed.map(names).map_err(|failure| failure.to_string())
+        let deletions = vlans(&site, &given.vlan_lists().unwrap(), &given);
+        let names =
+            |deletions: Deletions| deletions.objects.into_keys().collect::<Vec<_>>().join(" ");
+        deletions.map(names).map_err(|failure| failure.to_string())
     }
 
     #[test]
-    fn a_bridge_goes_with_its_vlan_unless_something_else_uses_it() {
+    fn deleting_vlan_removes_its_bridge_unless_still_used() {
         for (arguments, expected) in [
             ("vlans 10-11", "bridges/a vlanLinks/gw/10 vlanLinks/gw/11"),
             ("vlans -l x", "bridges/a vlanLinks/gw/10"),

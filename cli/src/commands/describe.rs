@@ -16,9 +16,9 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::Kind;
-use crate::output::{Colour, Output, Report, grouped, indented, moment, word};
+use crate::output::{Colour, Output, Report, enum_word, grouped, indented, utc_time};
 
-/// Kinds whose objects refer to others, and the fields that do.
+/// Kinds that refer to other objects, with each referring field and its target kind.
 const REFERENCES: [(Kind, &[(&str, Kind)]); 7] = [
     (Kind::Lag, &[("members", Kind::Host)]),
     (
@@ -44,10 +44,10 @@ const REFERENCES: [(Kind, &[(&str, Kind)]); 7] = [
 #[serde(rename_all = "camelCase")]
 struct Description {
     resource: Resource,
-    /// Of a port that is bound to this host: what it does right now.
+    /// Live state, if the object is a port bound to this host.
     #[serde(skip_serializing_if = "Option::is_none")]
     port: Option<Port>,
-    /// Resource names of the objects that refer to it.
+    /// Resource names of the objects that refer to this one.
     referrers: Vec<String>,
 }
 
@@ -83,7 +83,7 @@ async fn port(client: &Client, kind: Kind, name: &str) -> Result<Option<Port>, F
     let answer = client.call("read the port", state.list_ports(request)).await;
     match answer {
         Ok(answer) => Ok(answer.ports.into_iter().find(|port| port.name == name)),
-        // It is bound to another host, or to none.
+        // The port is unbound, or bound to another host.
         Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
         Err(failure) => Err(failure),
     }
@@ -112,13 +112,13 @@ fn names(value: &Value, name: &str) -> bool {
     match value {
         Value::String(text) => text == name,
         Value::Array(items) => items.iter().any(|item| names(item, name)),
-        // A member of a LAG.
+        // A LAG member refers to its host.
         Value::Object(member) => member.get("host").is_some_and(|host| names(host, name)),
         _ => false,
     }
 }
 
-/// The specification as JSON, without the name of its kind around it.
+/// Returns the resource's spec as JSON, without the enclosing kind key.
 fn spec_value(resource: &Resource) -> Result<Value, Failure> {
     let bare = Resource { spec: resource.spec.clone(), ..Resource::default() };
     let value = serde_json::to_value(bare)
@@ -135,19 +135,19 @@ fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
     if let Some(status) = &resource.status {
         let programmed = format!("{} (revision {})", get::programmed(status), status.revision);
         lines.push(("Programmed".to_owned(), programmed));
-        if let Some(octets) = status.effective_mtu {
-            lines.push(("Effective MTU".to_owned(), octets.to_string()));
+        if let Some(mtu) = status.effective_mtu {
+            lines.push(("Effective MTU".to_owned(), mtu.to_string()));
         }
     }
     if let Some(port) = &description.port {
-        lines.push(("State".to_owned(), word(port.state().as_str_name(), "STATE_")));
+        lines.push(("State".to_owned(), enum_word(port.state().as_str_name(), "STATE_")));
         let counters = port.counters.unwrap_or_default();
         let frames = |count| format!("{} frames", grouped(count));
         lines.push(("Received".to_owned(), frames(counters.rx_packets)));
         lines.push(("Sent".to_owned(), frames(counters.tx_packets)));
         lines.push(("Dropped".to_owned(), frames(port.dropped_packets)));
         if let Some(time) = &port.clear_time {
-            lines.push(("Counters cleared".to_owned(), format!("{} UTC", moment(time))));
+            lines.push(("Counters cleared".to_owned(), format!("{} UTC", utc_time(time))));
         }
         lines.push(("MACs".to_owned(), grouped(port.mac_entries)));
     }

@@ -8,11 +8,11 @@ use bridge_model::replicated::Object;
 use bridge_model::site;
 
 use super::Document;
-use super::check::shown;
+use super::check::format_errors;
 use crate::failure::Failure;
 
 impl Document {
-    /// Reads a site document, or makes one from what `sluice get -o yaml` has printed.
+    /// Reads a site document, or converts the output of `sluice get -o yaml` into one.
     pub(super) fn read_site(path: &Path) -> Result<Self, Failure> {
         let Self { name, text } = Self::read(path)?;
         match resources::to_site(&text) {
@@ -25,10 +25,10 @@ impl Document {
         }
     }
 
-    /// Its objects, of which there is at least one.
+    /// Parses the document's objects. Fails if there are none.
     pub(super) fn objects(&self) -> Result<Vec<Object>, Failure> {
         let site = site::parse_objects(&self.name, &self.text);
-        let objects = site.map_err(|errors| Failure::Site(shown(&errors)))?.all_objects();
+        let objects = site.map_err(|errors| Failure::Site(format_errors(&errors)))?.all_objects();
         if objects.is_empty() {
             return Err(Failure::Site(format!("{} holds no object", self.name)));
         }

@@ -1,4 +1,4 @@
-//! `sluice drill failover`: something fails on purpose, and the hosts that take over say how long it took.
+//! `sluice drill failover`: simulates a failure and reports how long the takeovers took.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -17,31 +17,31 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{OUTCOME, Output, Progress, Report, Table, gap, outage, outcome, vid_ranges};
 
-/// Between two questions.
+/// Interval between polls of the cluster status.
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// What a drill has shown.
+/// Result of a drill.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Shown {
+struct DrillResult {
     /// The host that failed, or whose trunk did.
     host: String,
-    /// Whether every gap is as short as was asked for, and no frame came twice.
+    /// Whether every gap is within `--aim` and no frame was duplicated.
     good: bool,
-    takeovers: Vec<By>,
+    takeovers: Vec<HostTakeover>,
 }
 
 /// A takeover, and the host that reports it.
 #[derive(Debug, Serialize)]
-struct By {
+struct HostTakeover {
     to: String,
     #[serde(flatten)]
     takeover: Takeover,
 }
 
-impl By {
-    /// Whether both are the same takeover, whatever has come of it since.
-    fn is(&self, other: &Self) -> bool {
+impl HostTakeover {
+    /// Whether both describe the same takeover, ignoring its outcome.
+    fn is_same(&self, other: &Self) -> bool {
         (&self.to, self.takeover.time) == (&other.to, other.takeover.time)
     }
 
@@ -50,15 +50,16 @@ impl By {
     }
 }
 
-/// Lets a host or a trunk fail, and waits until others forward all its VLANs and have watched them.
+/// Simulates a host or trunk failure, and waits until all its VLANs are taken over and the takeover monitors have
+/// finished.
 pub(super) async fn failover<W: Write>(
     client: &Client,
     given: Failover,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let at_first = cluster(client).await?;
-    let before = takeovers(&at_first);
-    let timers = at_first.failover.and_then(|timers| proto::resource::failover("", &timers).ok());
+    let initial = cluster(client).await?;
+    let before = takeovers(&initial);
+    let timers = initial.failover.and_then(|timers| proto::resource::failover("", &timers).ok());
     let expected = timers.unwrap_or_default().lease() * 5 / 2;
     let aim = given.aim.unwrap_or(expected);
     let (target, what) = target(given.target.as_deref());
@@ -77,9 +78,10 @@ pub(super) async fn failover<W: Write>(
     let converged = async {
         loop {
             let mut newer = takeovers(&cluster(client).await?);
-            newer
-                .retain(|by| by.takeover.outcome.is_some() && !before.iter().any(|old| old.is(by)));
-            let vlans = newer.iter().filter_map(|by| by.takeover.vlans.clone());
+            newer.retain(|entry| {
+                entry.takeover.outcome.is_some() && !before.iter().any(|old| old.is_same(entry))
+            });
+            let vlans = newer.iter().filter_map(|entry| entry.takeover.vlans.clone());
             let taken = vids(&vlans.collect::<Vec<_>>()).intersection(&wanted).count();
             progress.count(taken, wanted.len() as u64);
             if taken == wanted.len() {
@@ -88,18 +90,18 @@ pub(super) async fn failover<W: Write>(
             tokio::time::sleep(PERIOD).await;
         }
     };
-    let converged = tokio::time::timeout(client.limit() + expected, converged).await;
+    let converged = tokio::time::timeout(client.timeout() + expected, converged).await;
     drop(progress);
-    let takeovers =
-        converged.map_err(|_| client.late("wait until all its VLANs are taken over"))??;
-    let is_good = |by: &By| gap(&by.takeover) <= aim && by.duplicates() == 0;
+    let takeovers = converged
+        .map_err(|_| client.timeout_failure("wait until all its VLANs are taken over"))??;
+    let is_good = |entry: &HostTakeover| gap(&entry.takeover) <= aim && entry.duplicates() == 0;
     let good = !wanted.is_empty() && takeovers.iter().all(is_good);
-    let shown = Shown { host: answer.host, good, takeovers };
+    let result = DrillResult { host: answer.host, good, takeovers };
     let text = match wanted.len() {
-        0 => idle(&shown.host, &at_first),
-        count => text(&shown, count, aim),
+        0 => idle(&result.host, &initial),
+        count => text(&result, count, aim),
     };
-    out.report(&Report { value: &shown, names: vec![shown.host.clone()], text })?;
+    out.report(&Report { value: &result, names: vec![result.host.clone()], text })?;
     Ok(if good { Exit::Ok } else { Exit::Problems })
 }
 
@@ -117,12 +119,13 @@ async fn cluster(client: &Client) -> Result<Cluster, Failure> {
     client.call("read the cluster", service.get_cluster(GetClusterRequest {})).await
 }
 
-/// What members have taken over lately.
-fn takeovers(cluster: &Cluster) -> Vec<By> {
+/// Collects the recent takeovers of all members.
+fn takeovers(cluster: &Cluster) -> Vec<HostTakeover> {
     let of_member = |member: &proto::v1::ClusterMember| {
         let to = member.name.clone();
-        let by = move |takeover: &Takeover| By { to: to.clone(), takeover: takeover.clone() };
-        member.takeovers.iter().map(by).collect::<Vec<_>>()
+        let entry =
+            move |takeover: &Takeover| HostTakeover { to: to.clone(), takeover: takeover.clone() };
+        member.takeovers.iter().map(entry).collect::<Vec<_>>()
     };
     cluster.members.iter().flat_map(of_member).collect()
 }
@@ -136,7 +139,7 @@ fn vids(vlans: &[VlansOfGatewayBridge]) -> BTreeSet<(&str, u32)> {
     named.flat_map(|(name, vids)| vids.into_iter().map(move |vid| (name, vid))).collect()
 }
 
-/// What is said of a host that forwards nothing, and who does.
+/// Formats the message for a host that forwards no VLAN, suggesting one that does.
 fn idle(host: &str, cluster: &Cluster) -> String {
     let mut others = cluster.members.iter().filter(|member| member.name != host);
     let other = others.find(|member| member.forwarded_vlans.is_some_and(|vlans| vlans > 0));
@@ -146,20 +149,21 @@ fn idle(host: &str, cluster: &Cluster) -> String {
     format!("{host} forwards no VLAN: there was nothing to take over\n{hint}")
 }
 
-fn text(shown: &Shown, wanted: usize, aim: Duration) -> String {
-    let host = &shown.host;
+fn text(result: &DrillResult, wanted: usize, aim: Duration) -> String {
+    let host = &result.host;
     let mut table =
         Table::new(&[&["GATEWAY BRIDGE", "VLANS", "FROM", "TO", "GAP"][..], &OUTCOME].concat());
-    for By { to, takeover } in &shown.takeovers {
+    for HostTakeover { to, takeover } in &result.takeovers {
         let vlans = takeover.vlans.clone().unwrap_or_default();
         let (gap, vids) = (outage(gap(takeover)), vid_ranges(&vlans.vids));
         let cells = [vlans.gateway_bridge, vids, takeover.from.clone(), to.clone(), gap];
         table.row(cells.into_iter().chain(outcome(takeover)));
     }
     let noun = if wanted == 1 { "VLAN" } else { "VLANs" };
-    let longest = shown.takeovers.iter().map(|by| gap(&by.takeover)).max().unwrap_or_default();
+    let longest =
+        result.takeovers.iter().map(|entry| gap(&entry.takeover)).max().unwrap_or_default();
     let verdict = if longest <= aim { "within" } else { "LONGER THAN" };
-    let twice = match shown.takeovers.iter().map(By::duplicates).sum::<u64>() {
+    let twice = match result.takeovers.iter().map(HostTakeover::duplicates).sum::<u64>() {
         0 => "no duplicate frames".to_owned(),
         frames => format!("DUPLICATE FRAMES: {frames}"),
     };

@@ -1,4 +1,4 @@
-//! `sluice drops`: why frames were dropped, by example, and where all the others went.
+//! `sluice drops`: drop counts with reasons and sample frames, and the frame accounting.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -15,12 +15,12 @@ use crate::args::Drops;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Table, Tone, grouped, moment, rate};
+use crate::output::{Colour, Format, Output, Table, Tone, grouped, rate, utc_time};
 
 /// The most unknown VLANs of one trunk that `-o table` lists.
 const VLANS_SHOWN: usize = 20;
 
-/// What `drops` shows.
+/// Output of `drops`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Answer {
@@ -91,7 +91,7 @@ fn text(answer: &Answer, wide: bool, colour: Colour) -> String {
         let mut notes = clear::notes(counted.map(|drop| (&drop.port, drop.clear_time)));
         if notes.is_empty() {
             let is_idle = answer.drops.iter().all(|drop| drop.frames == 0);
-            let time = moment(time);
+            let time = utc_time(time);
             notes.push(if is_idle {
                 format!("counters last cleared at {time} UTC")
             } else {
@@ -102,7 +102,7 @@ fn text(answer: &Answer, wide: bool, colour: Colour) -> String {
         }
         _ = writeln!(text, "{}\nthe accounting counts from the start:", notes.join("\n"));
     }
-    text.push_str(&identity(answer.accounting.total.unwrap_or_default(), colour));
+    text.push_str(&equation(answer.accounting.total.unwrap_or_default(), colour));
     text.push('\n');
     text
 }
@@ -165,9 +165,9 @@ fn unknown_vlans(vlans: &[UnknownVlan], most: usize, text: &mut String) {
     }
 }
 
-/// The identity in one line. Copies made for flooding are neither received nor originated, and stand
-/// on their own: they are sent or dropped like every other frame.
-fn identity(line: AccountingLine, colour: Colour) -> String {
+/// Formats the accounting equation. Flood copies are neither received nor originated, so they have their own term; they
+/// are sent or dropped like any other frame.
+fn equation(line: AccountingLine, colour: Colour) -> String {
     let tone = if line.difference == 0 { Tone::Good } else { Tone::Bad };
     let bug = if line.difference == 0 { "" } else { "   this is a bug: please report it" };
     format!(
@@ -213,6 +213,6 @@ fn accounting_text(accounting: &Accounting, colour: Colour) -> String {
         }
         _ = write!(text, "\n{}", consumed.text());
     }
-    _ = writeln!(text, "\n{}", identity(total, colour));
+    _ = writeln!(text, "\n{}", equation(total, colour));
     text
 }

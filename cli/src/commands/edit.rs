@@ -1,6 +1,6 @@
 //! `sluice edit`: one object in the user's editor.
 //!
-//! The file is removed only once the change is made, or if nothing was typed.
+//! The temporary file is removed only once the change is applied, or if it was not edited.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,13 +14,13 @@ use proto::v1::{
     ChangeResponse, CreateResourceRequest, ErrorReason, Resource, UpdateResourceRequest,
 };
 
-use super::confirm::{agrees, is_attended};
+use super::confirm::{confirm_default_yes, is_interactive};
 use super::{Document, get, history, request};
 use crate::args::{Edit, RequestId};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, tell};
+use crate::output::{Output, print_note};
 
 const HEADER: &str = "\
 # Save and quit to apply the change. An empty or unchanged file changes nothing.
@@ -34,12 +34,12 @@ struct Session<'a> {
     given: &'a Edit,
     original: Object,
     etag: String,
-    /// What the file held at first.
+    /// Initial contents of the file.
     text: String,
     path: PathBuf,
 }
 
-/// Lets the user edit the object, and stores the result unless somebody else has changed it meanwhile.
+/// Lets the user edit the object, and stores the result unless it was modified concurrently.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Edit,
@@ -54,25 +54,25 @@ pub(super) async fn run<W: Write>(
     };
     let read = get::fetch_or_default(client, kind, &name).await?;
     let original = get::model(&read)?;
-    let text = format!("{HEADER}{}", site::to_editable(&alone(&original)));
+    let text = format!("{HEADER}{}", site::to_editable(&single_object_site(&original)));
     let path = scratch_file(&text)?;
     let session = Session { client, given, original, etag: read.etag, text, path };
-    let outcome = session.until_accepted().await;
+    let outcome = session.edit_until_accepted().await;
     let path = session.path.display();
-    let is_typed = std::fs::read(&session.path).is_ok_and(|now| now != session.text.as_bytes());
+    let is_edited = std::fs::read(&session.path).is_ok_and(|now| now != session.text.as_bytes());
     match outcome {
-        Err(failure) if is_typed => Err(failure.advise(&format!(
+        Err(failure) if is_edited => Err(failure.advise(&format!(
             "your edit is kept in {path}; see `sluice diff -f {path}`, then `sluice apply -f {path}`"
         ))),
         Ok(Some(plan)) if given.dry_run => {
-            tell(&format!("note: your edit is kept in {path}"));
+            print_note(&format!("note: your edit is kept in {path}"));
             history::finish(&plan, given.dry_run, out)
         }
         outcome => {
-            // At worst a private file stays behind.
+            // If removal fails, only an owner-only temporary file is left.
             _ = std::fs::remove_file(&session.path);
             let Some(answer) = outcome? else {
-                tell("the file is unchanged or empty: nothing was changed");
+                print_note("the file is unchanged or empty: nothing was changed");
                 return Ok(Exit::Ok);
             };
             history::finish(&answer, given.dry_run, out)
@@ -81,14 +81,15 @@ pub(super) async fn run<W: Write>(
 }
 
 impl Session<'_> {
-    /// Opens the editor, and again after each mistake if a person wants that. `None`: nothing is to change.
-    async fn until_accepted(&self) -> Result<Option<ChangeResponse>, Failure> {
+    /// Opens the editor, and offers to reopen it after each validation error. Returns `None` if there is nothing to
+    /// change.
+    async fn edit_until_accepted(&self) -> Result<Option<ChangeResponse>, Failure> {
         loop {
             open_editor(&self.path).await?;
             match self.submit().await {
-                Err(failure) if failure.exit() == Exit::Invalid && is_attended() => {
-                    tell(&format!("error: {failure}"));
-                    if !agrees("Edit again?")? {
+                Err(failure) if failure.exit() == Exit::Invalid && is_interactive() => {
+                    print_note(&format!("error: {failure}"));
+                    if !confirm_default_yes("Edit again?")? {
                         return Err(Failure::Site("nothing was changed".to_owned()));
                     }
                 }
@@ -116,7 +117,7 @@ impl Session<'_> {
         let validate_only = self.given.dry_run;
         let request_id = request::id(&RequestId { request_id: None }, validate_only)?;
         let (mut config, task) = (self.client.config(), format!("change {reference}"));
-        // Default fail-over timers are no resource and have no etag, so a conflict shows as one that exists.
+        // Default fail-over timers are not stored and have no etag, so a conflict appears as `ResourceExists`.
         let answer = if self.etag.is_empty() {
             let request = CreateResourceRequest { resource, request_id, validate_only };
             self.client.call(&task, config.create_resource(request)).await
@@ -134,25 +135,25 @@ impl Session<'_> {
         }
     }
 
-    /// Says what somebody else has changed, which applying the file would undo.
+    /// Adds to `conflict` the concurrent change that applying the file would undo.
     async fn with_other_change(&self, conflict: Failure) -> Failure {
         let reference = self.original.reference();
         let read = get::fetch(self.client, reference.kind, &reference.id).await;
         let Ok(now) = read.and_then(|read| get::model(&read)) else { return conflict };
-        match alone(&self.original).diff(&alone(&now)).first() {
+        match single_object_site(&self.original).diff(&single_object_site(&now)).first() {
             Some(change) => conflict.advise(&format!("changed while you were editing: {change}")),
             None => conflict,
         }
     }
 }
 
-fn alone(object: &Object) -> Topology {
+fn single_object_site(object: &Object) -> Topology {
     let mut site = Topology::default();
     site.put(object.clone());
     site
 }
 
-/// A file that only this user can read, and that outlives this program, however it ends.
+/// Creates a temporary file that only this user can read, and that persists however the program exits.
 fn scratch_file(text: &str) -> Result<PathBuf, Failure> {
     let fail = |source| Failure::Write { path: std::env::temp_dir(), source };
     let file = tempfile::Builder::new().prefix("sluice-edit-").suffix(".yaml").tempfile();
@@ -169,7 +170,7 @@ async fn open_editor(path: &Path) -> Result<(), Failure> {
     // The variable may hold arguments, as in `code --wait`.
     let mut command = Command::new("/bin/sh");
     command.arg("-c").arg(format!("{editor} \"$1\"")).arg("sh").arg(path);
-    // This thread has to keep the connection alive meanwhile.
+    // Wait on a blocking thread, so that the runtime keeps the connection alive.
     let ended = tokio::task::spawn_blocking(move || command.status()).await;
     let reason = match ended.map_err(std::io::Error::other).flatten() {
         Ok(status) if status.success() => return Ok(()),
@@ -184,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_reads_back_and_its_comments_can_be_switched_on() {
+    fn editable_file_round_trips_with_defaults_uncommented() {
         for document in [
             "accessPorts: [{name: p1, bridge: web, host: h, interface: vm1, description: \"a\\n# b\"}]",
             "trunks: [{name: t, gatewayBridge: gw, allowed: [], labels: {a: '1'}}]",

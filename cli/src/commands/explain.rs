@@ -1,11 +1,11 @@
-//! `sluice explain`: what a word means.
+//! `sluice explain`: looks up a drop reason, error, exit code, field or term.
 
 use std::fmt::Write as _;
 use std::io::Write;
 
 use crate::args::{Explain, Page};
 use crate::exit::{self, Exit};
-use crate::explain::{Sort, Topic, conditions, drop_reasons, find, site_keys, topics};
+use crate::explain::{Category, Topic, conditions, drop_reasons, find, site_keys, topics};
 use crate::failure::Failure;
 use crate::output::{Output, Report, Table};
 
@@ -27,7 +27,7 @@ fn list<W: Write>(out: &mut Output<W>) -> Result<(), Failure> {
     let mut table = Table::new(&["NAME", "SORT", "MEANING"]);
     for topic in &topics {
         let name = topic.name.clone();
-        table.row([name, topic.sort.words().to_owned(), topic.meaning.to_owned()]);
+        table.row([name, topic.sort.label().to_owned(), topic.meaning.to_owned()]);
     }
     let names = topics.iter().map(|topic| topic.name.clone()).collect();
     out.report(&Report { value: &topics, names, text: table.text() })
@@ -42,9 +42,9 @@ fn one<W: Write>(name: &str, out: &mut Output<W>) -> Result<(), Failure> {
         Failure::NotFound { message: format!("no topic is named {name:?}\n  {hint}") }
     })?;
     let text = found.iter().map(text).collect::<Vec<_>>().join("\n");
-    // People see a term beside the key of the same name. Scripts get the key alone, as in 0.1.0.
-    if found.iter().any(|topic| topic.sort != Sort::Term) {
-        found.retain(|topic| topic.sort != Sort::Term);
+    // Text output shows a term next to the key of the same name. Structured output has only the key, as in 0.1.0.
+    if found.iter().any(|topic| topic.sort != Category::Term) {
+        found.retain(|topic| topic.sort != Category::Term);
     }
     let names = found.iter().map(|topic| topic.name.clone()).collect();
     // One topic is an object; a key that several kinds of objects have is a list.
@@ -55,7 +55,7 @@ fn one<W: Write>(name: &str, out: &mut Output<W>) -> Result<(), Failure> {
 }
 
 fn text(topic: &Topic) -> String {
-    let mut text = format!("{}   {}\n", topic.name, topic.sort.words());
+    let mut text = format!("{}   {}\n", topic.name, topic.sort.label());
     let exit = topic.exit_code.map(|code| code.to_string());
     let lines = [
         ("stage", topic.stage),

@@ -1,4 +1,4 @@
-//! `sluice fabric`: the zone's control plane, and what comes from it.
+//! `sluice fabric`: the zone's control plane, and the peers, MACs and routes learned from it.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,7 +13,7 @@ use crate::args::{Fabric, FabricCommand};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Table, word};
+use crate::output::{Output, Table, enum_word};
 
 const NONE: &str = "the host is in no tunnel zone with a `controlPlane`\n";
 
@@ -68,7 +68,7 @@ async fn summary(host: &Client) -> Result<View<FabricStatus>, Failure> {
     table.row([
         value.zone.clone(),
         value.source.clone(),
-        word(health.state().as_str_name(), "STATE_"),
+        enum_word(health.state().as_str_name(), "STATE_"),
         if value.synced { "yes" } else { "no" }.to_owned(),
         value.site.as_ref().map(|site| site.vtep.clone()).unwrap_or_default(),
         value.vtep_count.to_string(),

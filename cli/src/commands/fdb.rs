@@ -17,7 +17,7 @@ use crate::args::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbShow};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Progress, Report, Table, grouped, span, yes};
+use crate::output::{Format, Output, Progress, Report, Table, grouped, span, yes_no};
 
 /// Shows or changes the MAC tables.
 pub(super) async fn run<W: Write>(
@@ -159,9 +159,9 @@ async fn add<W: Write>(
         (Some(_), false) => "changed",
         (Some(_), true) => "would change",
     };
-    let (place, revision) = (place(&entry), added.revision);
+    let (location, revision) = (location(&entry), added.revision);
     let mut text = format!(
-        "{verb} {} in bridge {} behind {place}   revision {revision}\n",
+        "{verb} {} in bridge {} behind {location}   revision {revision}\n",
         entry.mac, entry.bridge
     );
     let replaced = added.previous.iter().flat_map(|previous| replaced(previous, &entry));
@@ -172,16 +172,16 @@ async fn add<W: Write>(
     Ok(Exit::Ok)
 }
 
-fn place(entry: &StaticMac) -> String {
+fn location(entry: &StaticMac) -> String {
     let vid = entry.vid.map_or_else(String::new, |vid| format!(" vlan {vid}"));
     format!("{}{vid}", entry.port)
 }
 
-/// What `previous` had that the entry in its place has not.
+/// Returns notes on the settings of `previous` that its replacement loses.
 fn replaced(previous: &StaticMac, entry: &StaticMac) -> Vec<String> {
     let mut notes = Vec::new();
-    if place(previous) != place(entry) {
-        notes.push(format!("it was behind {}", place(previous)));
+    if location(previous) != location(entry) {
+        notes.push(format!("it was behind {}", location(previous)));
     }
     let lost = previous.addresses.iter().filter(|address| !entry.addresses.contains(address));
     let lost: Vec<&str> = lost.map(String::as_str).collect();
@@ -190,7 +190,7 @@ fn replaced(previous: &StaticMac, entry: &StaticMac) -> Vec<String> {
         options.push(format!("--address {}", lost.join(",")));
     }
     if let Some(router) = previous.router.filter(|_| entry.router.is_none()) {
-        options.push(format!("--router {}", yes(router)));
+        options.push(format!("--router {}", yes_no(router)));
     }
     if !options.is_empty() {
         let options = options.join(" ");
@@ -254,7 +254,7 @@ fn scope(given: FdbFlush) -> (Scope, String) {
             let vid = number(vid);
             (Scope::GatewayBridge(GatewayBridgeScope { gateway_bridge, vid }), what)
         }
-        // The argument parser lets nothing else through than `--all`.
+        // The argument group leaves `--all` as the only other case.
         FdbFlush { .. } => (Scope::All(AllScope {}), "every bridge".to_owned()),
     }
 }

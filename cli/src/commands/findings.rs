@@ -1,4 +1,4 @@
-//! Conditions as people read them: one finding for each cause, with its consequences under it.
+//! Groups conditions into findings: one per cause, with its consequences listed under it.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -10,53 +10,53 @@ use proto::v1::condition::Severity;
 
 use crate::output::{Colour, Tone, indented, span};
 
-/// How many objects a line of consequences names.
-const NAMED: usize = 4;
+/// Maximum number of objects listed in a line of consequences.
+const LISTED_MAX: usize = 4;
 
-/// What a host says once for each peer that it cannot reach.
-const OF_PEERS: [Reason; 4] =
+/// Conditions that a host raises once per unreachable peer.
+const PER_PEER_REASONS: [Reason; 4] =
     [Reason::TunnelDown, Reason::TunnelNoRoute, Reason::NeighborUnresolved, Reason::MemberSilent];
 
-/// For each of those reasons that many peers have without a known cause, its first condition.
-fn crowds(conditions: &[Condition]) -> HashMap<&str, usize> {
-    let crowd = |reason: Reason| {
+/// Maps each per-peer reason that occurs many times without a known cause to the index of its first condition.
+fn peer_groups(conditions: &[Condition]) -> HashMap<&str, usize> {
+    let group = |reason: Reason| {
         let all = conditions.iter().enumerate();
         let mut alike = all.filter(|(_, one)| one.cause.is_none() && one.reason == reason.word());
         let (first, _) = alike.next()?;
-        (alike.count() >= NAMED).then_some((reason.word(), first))
+        (alike.count() >= LISTED_MAX).then_some((reason.word(), first))
     };
-    OF_PEERS.into_iter().filter_map(crowd).collect()
+    PER_PEER_REASONS.into_iter().filter_map(group).collect()
 }
 
-/// A condition that no other explains, and those that it explains.
+/// A root-cause condition and its consequences.
 #[derive(Debug)]
 pub(super) struct Finding<'a> {
     cause: &'a Condition,
     consequences: Vec<&'a Condition>,
-    /// Of the worst of them all.
+    /// Highest severity among the cause and its consequences.
     pub(super) severity: Severity,
 }
 
-/// The findings in `conditions`, worst first as they are. Many unreachable peers are one.
+/// Groups `conditions` into findings, keeping their worst-first order. Many unreachable peers form one finding.
 pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
     let listed = conditions.iter().enumerate().rev();
     let listed: HashMap<_, _> = listed.map(|(at, one)| ((&one.reason, &one.object), at)).collect();
     let mut findings: Vec<Finding<'_>> = Vec::new();
-    let crowds = crowds(conditions);
-    let mut places = HashMap::new();
+    let peer_groups = peer_groups(conditions);
+    let mut positions = HashMap::new();
     for (at, condition) in conditions.iter().enumerate() {
-        // A status that is too long may have lost the cause.
+        // The cause may be missing from a truncated status.
         let cause = condition.cause.as_ref();
         let head = cause.and_then(|cause| listed.get(&(&cause.reason, &cause.object)).copied());
         let head = head.unwrap_or(at);
-        let head = crowds.get(&*conditions[head].reason).copied().unwrap_or(head);
-        let place = *places.entry(head).or_insert_with(|| {
+        let head = peer_groups.get(&*conditions[head].reason).copied().unwrap_or(head);
+        let position = *positions.entry(head).or_insert_with(|| {
             let (cause, severity) = (&conditions[head], condition.severity());
             findings.push(Finding { cause, consequences: Vec::new(), severity });
             findings.len() - 1
         });
         if head != at {
-            findings[place].consequences.push(condition);
+            findings[position].consequences.push(condition);
         }
     }
     findings
@@ -68,16 +68,16 @@ impl Finding<'_> {
         let mut text = marked(self.cause, self.severity, colour);
         for alike in self.consequences.chunk_by(|a, b| a.reason == b.reason) {
             let [first, ..] = alike else { continue };
-            let named: Vec<&str> = alike.iter().take(NAMED).map(|one| &*one.object).collect();
+            let named: Vec<&str> = alike.iter().take(LISTED_MAX).map(|one| &*one.object).collect();
             _ = write!(text, "       also    {}", Escaped(&named.join(", ")));
-            if alike.len() > NAMED {
-                _ = write!(text, " and {} more", alike.len() - NAMED);
+            if alike.len() > LISTED_MAX {
+                _ = write!(text, " and {} more", alike.len() - LISTED_MAX);
             }
             if alike.iter().all(|one| one.message == first.message) {
                 _ = write!(text, ": {}", indented(&first.message, 15));
             }
             _ = writeln!(text, "   [{}]", first.reason);
-            // The effect of the cause would understate the matter.
+            // The consequence is more severe than its cause, so show its effect too.
             if first.severity() > self.cause.severity() {
                 _ = writeln!(text, "               {}", first.effect);
             }
@@ -92,7 +92,7 @@ impl Finding<'_> {
     }
 }
 
-/// One condition: what, then its cause, its effect and what to do, each in a line.
+/// Formats one condition: its message, cause, effect and remedy, each on a line.
 pub(super) fn condition_text(condition: &Condition, colour: Colour) -> String {
     marked(condition, condition.severity(), colour)
 }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn many_consequences_of_a_kind_take_one_line() {
+    fn consequences_with_same_reason_share_one_line() {
         let tunnel =
             |n| condition(Severity::Error, "TUNNEL_DOWN", &format!("h{n}"), "LINK_DOWN %up0");
         let link = condition(Severity::Error, "LINK_DOWN", "%up0", "");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_ranks_as_its_worst_consequence_and_states_its_effect() {
+    fn finding_takes_severity_and_effect_of_worst_consequence() {
         let all = [
             condition(Severity::Error, "VLANS_WAITING", "gw", "MEMBER_SILENT b"),
             condition(Severity::Warning, "PORT_WAITING", "p", ""),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consequence_whose_cause_is_not_listed_is_shown_and_names_it() {
+    fn consequence_with_unlisted_cause_is_shown_with_cause_name() {
         let all = [condition(Severity::Error, "VLANS_WAITING", "gw", "MEMBER_SILENT b")];
 
         assert_eq!(

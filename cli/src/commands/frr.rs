@@ -1,4 +1,4 @@
-//! `sluice fabric frr`: the configuration of FRR that goes with a host's part of the site.
+//! `sluice fabric frr`: generates the FRR configuration for one host of the site.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -9,7 +9,7 @@ use bridge_model::text::Quoted;
 use bridge_model::topology::Host;
 use proto::v1::{ExportRequest, GetStatusRequest, ListInterfacesRequest};
 
-use super::check::shown;
+use super::check::format_errors;
 use super::hosts::{self, Body, View};
 use crate::args::Frr;
 use crate::client::Client;
@@ -17,7 +17,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// The kernel's names of a host's taps, by their names in the node file.
+/// Maps a tap's name in the node file to its kernel name.
 type Taps = BTreeMap<String, String>;
 
 /// Prints the configuration.
@@ -45,7 +45,7 @@ async fn read(client: &Client) -> Result<(Host, Taps), Failure> {
     let name = client.call("read the status", state.get_status(GetStatusRequest {})).await?.host;
     let document = client.call("export the site", config.export(ExportRequest {})).await?.document;
     let site = site::parse_objects("the site", &document)
-        .map_err(|errors| Failure::Site(shown(&errors)))?;
+        .map_err(|errors| Failure::Site(format_errors(&errors)))?;
     let host = site.hosts.values().find(|host| host.name.as_str() == name).ok_or_else(|| {
         Failure::NotFound {
             message: format!("the site has no hosts/{name}; add it, with `vtep` and `underlay`"),
@@ -103,7 +103,7 @@ fn configuration(host: &Host, taps: &Taps, given: &Frr) -> Result<String, Failur
         );
     }
     lines.push("ip nht resolve-via-default".to_owned());
-    // Between two leaves, the host must not offer itself as a path.
+    // Advertise only local routes, so that the host does not become a transit path between two leaves.
     lines.push("bgp as-path access-list own seq 5 permit ^$".to_owned());
     let timers = ["receive-interval 100", "transmit-interval 100"].map(str::to_owned);
     lines.extend(section("bfd", section("profile fabric", timers, "exit"), "exit"));

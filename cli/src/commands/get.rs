@@ -17,23 +17,25 @@ use proto::v1::{
 };
 
 use super::apply::as_json;
-use super::check::shown;
+use super::check::format_errors;
 use super::interface;
 use crate::args::{Get, Listed, Target};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::{self, Kind};
-use crate::output::{Format, Output, Progress, Report, Table, exact_span, vid_ranges, word, yes};
+use crate::output::{
+    Format, Output, Progress, Report, Table, enum_word, exact_span, vid_ranges, yes_no,
+};
 
-/// Which objects of a kind are asked for.
+/// The label selector and field filter of `get`.
 #[derive(Debug, Default)]
-struct Wanted {
+struct Criteria {
     selector: Selector,
     filter: Filter,
 }
 
-impl Wanted {
+impl Criteria {
     fn of(kind: Kind, given: &Get) -> Result<Self, Failure> {
         let filter = given.filter.as_ref().map(|text| Filter::parse(kind, text)).transpose();
         let filter = filter.map_err(|why| Failure::Usage(format!("--filter: {why}")))?;
@@ -43,14 +45,14 @@ impl Wanted {
         })
     }
 
-    /// An object of a newer release, which cannot be read here, passes the filter.
+    /// Whether the resource matches. An object from a newer release that cannot be decoded passes the filter.
     fn matches(&self, resource: &Resource) -> bool {
         let passes = || model(resource).ok().is_none_or(|object| self.filter.matches(&object));
         self.selector.matches(&resource.labels) && (self.filter.is_empty() || passes())
     }
 }
 
-/// The hosts in the status of each listed object.
+/// Selects the hosts listed in each object's status: all, or only those that lag behind.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Hosts {
     All,
@@ -91,9 +93,9 @@ pub(super) async fn run<W: Write>(
     if name.is_some() && given.filter.is_some() {
         return Err(Failure::Usage("give a name or --filter, not both".to_owned()));
     }
-    let wanted = Wanted::of(kind, &given)?;
+    let wanted = Criteria::of(kind, &given)?;
     if given.watch {
-        // The API's own spelling, which differs for a MAC.
+        // Normalise the name to the API's spelling, which differs for a static MAC.
         let name = name.map(|name| kind::resource_name(kind, &name));
         let name = name
             .map(|name| proto::resource::object("name", &name).map_or(name, |it| it.to_string()));
@@ -151,7 +153,7 @@ pub(super) async fn whole_site(client: &Client) -> Result<Site, Failure> {
     let mut config = client.config();
     let answer = client.call("read the site", config.export(ExportRequest {})).await?;
     let topology = site::parse_objects("the site", &answer.document).map_err(|errors| {
-        Failure::Site(shown(&errors))
+        Failure::Site(format_errors(&errors))
             .advise("if sluiced is newer, use the `sluice` of that release")
     })?;
     Ok(Site { topology, revision: answer.revision })
@@ -179,7 +181,7 @@ pub(super) async fn fetch(client: &Client, kind: Kind, name: &str) -> Result<Res
     client.call(&task, config.get_resource(GetResourceRequest { name })).await
 }
 
-/// Reads an object that is to be changed. The fail-over setting is no resource while it has its defaults.
+/// Reads an object in order to change it. Returns the default fail-over timers if the site stores none.
 pub(super) async fn fetch_or_default(
     client: &Client,
     kind: Kind,
@@ -194,7 +196,7 @@ pub(super) async fn fetch_or_default(
     }
 }
 
-/// A resource as the model has it, whose fields are those of the site file.
+/// Converts an API resource into a model object, whose fields match the site file.
 pub(super) fn model(resource: &Resource) -> Result<Object, Failure> {
     proto::resource::read("resource", resource).map_err(|bad| {
         let (field, why) = (bad.field, bad.description);
@@ -216,14 +218,14 @@ pub(super) async fn select(
     kind: Kind,
     selector: &Selector,
 ) -> Result<ListResourcesResponse, Failure> {
-    let wanted = Wanted { selector: selector.clone(), ..Wanted::default() };
+    let wanted = Criteria { selector: selector.clone(), ..Criteria::default() };
     pages(client, kind, &wanted, Hosts::Behind).await
 }
 
 async fn pages(
     client: &Client,
     kind: Kind,
-    wanted: &Wanted,
+    wanted: &Criteria,
     hosts: Hosts,
 ) -> Result<ListResourcesResponse, Failure> {
     let task = format!("list {}", kind.collection());
@@ -242,7 +244,7 @@ async fn pages(
         let page = client.call(&task, config.list_resources(request)).await?;
         // Release 0.1.0 ignores the selector and the filter.
         all.resources.extend(page.resources.into_iter().filter(|it| wanted.matches(it)));
-        progress.say(&format!("{task}: {} so far", all.resources.len()));
+        progress.set_message(&format!("{task}: {} so far", all.resources.len()));
         all.revision = page.revision;
         all.next_page_token = page.next_page_token;
         if all.next_page_token.is_empty() {
@@ -283,7 +285,7 @@ fn headings(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-/// The objects in columns, and whether the workers run them.
+/// Builds the table of objects, including whether each is programmed.
 fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
     let mut all = headings(kind).to_vec();
     all.extend(["PROGRAMMED", "CONDITION"]);
@@ -316,11 +318,11 @@ fn metadata_cells(resource: &Resource) -> [String; 2] {
     [resource.description.clone(), labels.collect::<Vec<_>>().join(",")]
 }
 
-/// Whether this host runs the object, unless another one refuses the revision that has it.
+/// Formats the PROGRAMMED cell: this host's state, unless another host refuses the revision.
 pub(super) fn programmed(status: &ResourceStatus) -> String {
     match status.hosts.iter().find(|host| !host.programmed && !host.refusal.is_empty()) {
         Some(refusing) if status.programmed => format!("not on {}", refusing.host),
-        _ => yes(status.programmed).to_owned(),
+        _ => yes_no(status.programmed).to_owned(),
     }
 }
 
@@ -338,14 +340,14 @@ fn cells_of(spec: &Spec, effective_mtu: Option<u32>) -> Vec<String> {
             vid(effective_mtu),
             exact_span(bridge.ageing.as_ref()),
             limit(bridge.mac_limit.as_ref()),
-            yes(bridge.transparent).to_owned(),
-            yes(bridge.neighbor_suppression).to_owned(),
-            yes(bridge.mss_clamp).to_owned(),
+            yes_no(bridge.transparent).to_owned(),
+            yes_no(bridge.neighbor_suppression).to_owned(),
+            yes_no(bridge.mss_clamp).to_owned(),
             admin(bridge.admin()),
         ],
         Spec::GatewayBridge(gateway) => vec![
-            word(gateway.mode().as_str_name(), "MODE_"),
-            yes(gateway.transit).to_owned(),
+            enum_word(gateway.mode().as_str_name(), "MODE_"),
+            yes_no(gateway.transit).to_owned(),
             gateway
                 .reserved
                 .iter()
@@ -360,7 +362,7 @@ fn cells_of(spec: &Spec, effective_mtu: Option<u32>) -> Vec<String> {
             link.vid.to_string(),
             vid(link.inner_vid),
             link.bridge.clone(),
-            yes(link.join).to_owned(),
+            yes_no(link.join).to_owned(),
         ],
         Spec::AccessPort(port) => vec![
             port.bridge.clone(),
@@ -434,17 +436,17 @@ fn zone_cells(zone: &TunnelZone) -> Vec<String> {
     let is_udp = zone.kind() == tunnel_zone::Kind::Vxlan;
     let udp = |text: String| if is_udp { text } else { String::new() };
     vec![
-        word(zone.kind().as_str_name(), "KIND_"),
+        enum_word(zone.kind().as_str_name(), "KIND_"),
         zone.hosts.join(","),
-        word(zone.ip_version().as_str_name(), "IP_VERSION_"),
+        enum_word(zone.ip_version().as_str_name(), "IP_VERSION_"),
         udp(zone.udp_port.to_string()),
-        udp(word(zone.udp_checksum().as_str_name(), "UDP_CHECKSUM_")),
+        udp(enum_word(zone.udp_checksum().as_str_name(), "UDP_CHECKSUM_")),
         zone.dscp.clone(),
         bfd(zone.bfd.as_ref()),
     ]
 }
 
-/// `100ms x 3`, or `off`.
+/// Formats BFD timers as `100ms x 3`, or `off`.
 fn bfd(timers: Option<&BfdTimers>) -> String {
     timers.map_or_else(
         || "off".to_owned(),
@@ -453,7 +455,7 @@ fn bfd(timers: Option<&BfdTimers>) -> String {
 }
 
 fn admin(state: AdminState) -> String {
-    word(state.as_str_name(), "ADMIN_STATE_")
+    enum_word(state.as_str_name(), "ADMIN_STATE_")
 }
 
 fn limit(limit: Option<&MacLimit>) -> String {

@@ -1,4 +1,4 @@
-//! `sluice history`, `rollback` and `confirm`: what was changed, and taking it back.
+//! `sluice history`, `rollback` and `confirm`: list, undo and confirm changes to the site.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -9,13 +9,13 @@ use proto::v1::{
     ChangeResponse, ConfirmRequest, ListRevisionsRequest, RevisionRecord, RollbackRequest,
 };
 
-use super::apply::{differences_text, silent_text};
+use super::apply::{differences_text, unreachable_hosts_text};
 use super::{notes, request};
 use crate::args::{Confirm, History, Rollback};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Report, Table, moment, span};
+use crate::output::{Format, Output, Report, Table, span, utc_time};
 
 /// Lists changes, newest first.
 pub(super) async fn history<W: Write>(
@@ -41,7 +41,7 @@ pub(super) async fn history<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// A change in as many characters as leave room for the other columns.
+/// Truncates a change's text to leave room for the other columns.
 fn shortened(text: &str) -> String {
     const WIDTH: usize = 36;
     if text.chars().count() <= WIDTH {
@@ -64,7 +64,7 @@ fn cells(record: &RevisionRecord, wide: bool) -> Vec<String> {
     let changes = shown.join("; ") + &if rest == 0 { String::new() } else { format!(" +{rest}") };
     vec![
         record.revision.to_string(),
-        record.time.as_ref().map(moment).unwrap_or_default(),
+        record.time.as_ref().map(utc_time).unwrap_or_default(),
         record.author.clone(),
         cause(record),
         changes,
@@ -73,9 +73,9 @@ fn cells(record: &RevisionRecord, wide: bool) -> Vec<String> {
 }
 
 fn cause(record: &RevisionRecord) -> String {
-    let on_trial = record.confirm_deadline.is_some();
+    let awaits_confirmation = record.confirm_deadline.is_some();
     match record.cause() {
-        Cause::Change | Cause::Unspecified if on_trial => {
+        Cause::Change | Cause::Unspecified if awaits_confirmation => {
             "change, awaiting confirmation".to_owned()
         }
         Cause::Change | Cause::Unspecified => "change".to_owned(),
@@ -86,7 +86,7 @@ fn cause(record: &RevisionRecord) -> String {
     }
 }
 
-/// Makes the site what it was, or undoes the change on trial.
+/// Restores an earlier revision, or undoes the change that awaits confirmation.
 pub(super) async fn rollback<W: Write>(
     client: &Client,
     given: &Rollback,
@@ -106,7 +106,7 @@ pub(super) async fn rollback<W: Write>(
     show(&answer, &answer.notes, given.dry_run, out)
 }
 
-/// Shows the answer to a change of named objects.
+/// Prints the response to a change, with the notes about unrelated objects collapsed.
 pub(super) fn finish<W: Write>(
     answer: &ChangeResponse,
     dry_run: bool,
@@ -115,7 +115,7 @@ pub(super) fn finish<W: Write>(
     show(answer, &notes::of_change(&answer.notes, &answer.differences), dry_run, out)
 }
 
-/// Shows the answer to a change; as text, with these notes in place of its own.
+/// Prints the response to a change. Text output shows `notes` instead of the response's own.
 fn show<W: Write>(
     answer: &ChangeResponse,
     notes: &[String],
@@ -133,7 +133,7 @@ fn show<W: Write>(
             _ = write!(text, "   programmed on this host in {}", span(answer.elapsed.as_ref()));
         }
         text.push('\n');
-        text.push_str(&silent_text(&answer.silent_hosts));
+        text.push_str(&unreachable_hosts_text(&answer.silent_hosts));
     }
     let names = answer.differences.iter().map(|found| found.object.clone()).collect();
     out.report(&Report { value: answer, names, text })?;
@@ -144,7 +144,7 @@ fn show<W: Write>(
     }
 }
 
-/// Keeps the change on trial.
+/// Confirms the change that awaits confirmation.
 pub(super) async fn confirm<W: Write>(
     client: &Client,
     given: &Confirm,
@@ -158,12 +158,12 @@ pub(super) async fn confirm<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// When a change on trial ends, as a line for people.
+/// Formats the rollback deadline of a commit-confirmed change.
 pub(super) fn deadline_text(deadline: Option<&Timestamp>) -> String {
     deadline.map_or_else(String::new, |deadline| {
         format!(
             "commit-confirmed: the change is rolled back at {} unless you run `sluice confirm`\n",
-            moment(deadline)
+            utc_time(deadline)
         )
     })
 }

@@ -1,7 +1,6 @@
 //! `sluice check --host`: whether this machine can run the daemon.
 //!
-//! The daemon knows, because it would have to start there; this program runs its check and shows the
-//! findings. So the two cannot come to different results, and this program needs no DPDK.
+//! The CLI runs the daemon's own check and prints the findings, so the two cannot disagree and the CLI needs no DPDK.
 
 use std::env;
 use std::ffi::OsString;
@@ -20,7 +19,7 @@ use crate::output::{Colour, Output, Report, Tone};
 /// The daemon's program name.
 const DAEMON: &str = "sluiced";
 
-/// One line of the daemon's answer.
+/// One result of the daemon's host check.
 #[derive(Debug, Deserialize)]
 pub(super) struct Finding {
     severity: String,
@@ -30,17 +29,17 @@ pub(super) struct Finding {
     fix: Option<String>,
 }
 
-/// What the daemon printed, and how it ended.
-pub(super) struct Answer {
+/// The daemon's JSON output and exit code.
+pub(super) struct DaemonOutput {
     pub(super) value: Value,
     pub(super) code: Option<i32>,
 }
 
-/// The program `sluiced` of this host.
+/// Path of the local `sluiced` executable.
 pub(super) struct Daemon(PathBuf);
 
 impl Daemon {
-    /// The daemon beside this program or in the `sbin` beside it, or else the first one in `PATH`.
+    /// Finds `sluiced` next to this executable, in the sibling `sbin` directory, or in `PATH`.
     pub(super) fn find() -> Result<Self, Failure> {
         let own = env::current_exe().ok();
         let folder = own.as_deref().and_then(Path::parent);
@@ -54,7 +53,7 @@ impl Daemon {
         })
     }
 
-    /// Runs it to its end. What it says on stderr is for the same reader.
+    /// Runs the daemon to completion, passing its stderr through.
     pub(super) fn run(&self, arguments: &[OsString]) -> Result<process::Output, Failure> {
         let mut command = Command::new(&self.0);
         command.args(arguments).stdin(Stdio::null()).stderr(Stdio::inherit());
@@ -64,8 +63,8 @@ impl Daemon {
         })
     }
 
-    /// Runs it for an answer in JSON.
-    pub(super) fn ask(&self, arguments: &[OsString]) -> Result<Answer, Failure> {
+    /// Runs the daemon and parses its stdout as JSON.
+    pub(super) fn run_json(&self, arguments: &[OsString]) -> Result<DaemonOutput, Failure> {
         let output = self.run(arguments)?;
         let code = output.status.code();
         if output.stdout.trim_ascii().is_empty() {
@@ -77,10 +76,10 @@ impl Daemon {
             return Err(Failure::DaemonRefused { daemon: self.0.clone(), code });
         }
         let value = serde_json::from_slice(&output.stdout).map_err(|why| self.unreadable(&why))?;
-        Ok(Answer { value, code })
+        Ok(DaemonOutput { value, code })
     }
 
-    /// Its answer has another form than this program knows.
+    /// Returns the error for daemon output in an unknown format.
     pub(super) fn unreadable(&self, why: &serde_json::Error) -> Failure {
         Failure::HostCheck {
             reason: format!("cannot parse the output of {}: {why}", self.0.display()),
@@ -99,7 +98,7 @@ pub(super) fn check<W: Write>(config: Option<&Path>, out: &mut Output<W>) -> Res
     let daemon = Daemon::find()?;
     let mut arguments = Vec::from(["--check-host", "-o", "json"].map(OsString::from));
     arguments.extend(config_arguments(config));
-    let Answer { value, code } = daemon.ask(&arguments)?;
+    let DaemonOutput { value, code } = daemon.run_json(&arguments)?;
     let findings = findings(&value).map_err(|why| daemon.unreadable(&why))?;
     let names = findings.iter().map(|finding| finding.subject.clone()).collect();
     let text = text(&findings, out.colour);
@@ -109,7 +108,7 @@ pub(super) fn check<W: Write>(config: Option<&Path>, out: &mut Output<W>) -> Res
     Ok(if is_fine { Exit::Ok } else { Exit::Problems })
 }
 
-/// The findings, in a list of their own or in the field `findings`.
+/// Parses the findings from a top-level list or from the field `findings`.
 fn findings(value: &Value) -> Result<Vec<Finding>, serde_json::Error> {
     serde_json::from_value(value.get("findings").unwrap_or(value).clone())
 }

@@ -7,7 +7,7 @@ use std::io::Write;
 use serde::Deserialize;
 
 use super::confirm::confirm;
-use super::host::{self, Answer, Daemon, Finding};
+use super::host::{self, Daemon, DaemonOutput, Finding};
 use crate::args::HostSetup;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -17,18 +17,18 @@ use crate::output::{Colour, Output, Report};
 struct Plan {
     findings: Vec<Finding>,
     steps: Vec<String>,
-    /// The daemon plans again before it applies, and goes on only if this is the same.
+    /// Identifies the plan. The daemon plans again before applying, and proceeds only if the fingerprint matches.
     fingerprint: String,
 }
 
-/// Sets this host up, or takes the setup back.
+/// Sets up this host, or undoes the setup.
 pub(super) fn run<W: Write>(given: &HostSetup, out: &mut Output<W>) -> Result<Exit, Failure> {
     let daemon = Daemon::find()?;
     let mut arguments = vec![OsString::from("--setup-host")];
     arguments.extend(given.undo.then(|| OsString::from("--undo")));
     arguments.extend(given.nic.iter().map(|nic| OsString::from(format!("--nic={nic}"))));
     arguments.extend(host::config_arguments(given.config.as_deref()));
-    let Answer { value, code } = daemon.ask(&arguments)?;
+    let DaemonOutput { value, code } = daemon.run_json(&arguments)?;
     let plan = Plan::deserialize(&value).map_err(|why| daemon.unreadable(&why))?;
 
     let is_refused = code != Some(0);

@@ -1,4 +1,4 @@
-//! `--host` and `--all-hosts`: one command's view of this host, of another one, or of all.
+//! `--host` and `--all-hosts`: runs a read-only command against this host, another host, or all hosts.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -13,29 +13,29 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Colour, Output, Report, Table, Tone};
 
-/// How many hosts are asked at once: half of what a daemon relays at once.
-const AT_ONCE: usize = 16;
+/// Number of hosts queried concurrently: half of a daemon's limit on relayed calls.
+const CONCURRENCY: usize = 16;
 
-/// What stands in the place of a host's result.
+/// Placeholder for the result of a host that did not respond.
 pub(super) const NO_ANSWER: &str = "no answer";
 
-/// What a command has read of one host.
+/// A command's result for one host.
 #[derive(Debug)]
 pub(super) struct View<T> {
-    /// What JSON and YAML show.
+    /// The value for JSON and YAML output.
     pub(super) value: T,
-    /// What `-o name` shows.
+    /// The names for `-o name`.
     pub(super) names: Vec<String>,
-    /// What people read.
+    /// The text output.
     pub(super) body: Body,
-    /// How the command ends for this host.
+    /// The exit code for this host.
     pub(super) exit: Exit,
 }
 
 /// The text of a [`View`].
 #[derive(Debug)]
 pub(super) enum Body {
-    /// The tables of all hosts become one, with the host in the first column.
+    /// Merged across hosts into one table, with the host in the first column.
     Table(Table),
     /// Each host gets a section.
     Text(String),
@@ -50,35 +50,33 @@ impl Body {
     }
 }
 
-/// What became of the question to one host.
+/// The result of querying one host.
 #[derive(Debug)]
-pub(super) struct Answer<T> {
-    /// Its name.
+pub(super) struct HostResult<T> {
     pub(super) host: String,
-    /// What it said, or why it did not.
     pub(super) result: Result<T, Failure>,
 }
 
-/// Reads every host that forwards, several at a time; in the order of their names.
-pub(super) async fn each<T>(
+/// Queries all forwarding hosts concurrently, and returns the results sorted by host name.
+pub(super) async fn query_all<T>(
     client: &Client,
     read: impl AsyncFn(&Client) -> Result<T, Failure>,
-) -> Result<Vec<Answer<T>>, Failure> {
+) -> Result<Vec<HostResult<T>>, Failure> {
     let read = &read;
     let asked = client.hosts().await?.into_iter().map(|host| async move {
-        let result = match client.on(&host) {
+        let result = match client.for_host(&host) {
             Ok(client) => read(&client).await,
             Err(failure) => Err(failure),
         };
-        Answer { host, result }
+        HostResult { host, result }
     });
     let mut answers: Vec<_> =
-        futures_util::stream::iter(asked).buffer_unordered(AT_ONCE).collect().await;
+        futures_util::stream::iter(asked).buffer_unordered(CONCURRENCY).collect().await;
     answers.sort_by(|a, b| a.host.cmp(&b.host));
     Ok(answers)
 }
 
-/// Shows what `read` gives for the hosts that the command line names.
+/// Runs `read` on the hosts selected on the command line, and prints the results.
 pub(super) async fn show<T: Serialize, W: Write>(
     client: &Client,
     hosts: &Hosts,
@@ -86,12 +84,12 @@ pub(super) async fn show<T: Serialize, W: Write>(
     read: impl AsyncFn(&Client) -> Result<View<T>, Failure>,
 ) -> Result<Exit, Failure> {
     if hosts.all_hosts {
-        let answers = concerned(each(client, read).await?)?;
-        let text = together(&answers, out.colour);
+        let answers = skip_not_found(query_all(client, read).await?)?;
+        let text = merge_text(&answers, out.colour);
         return report_all(&answers, text, out);
     }
     let view = match &hosts.host {
-        Some(host) => read(&client.on(host)?).await?,
+        Some(host) => read(&client.for_host(host)?).await?,
         None => read(client).await?,
     };
     let text = view.body.text(out.colour);
@@ -99,8 +97,8 @@ pub(super) async fn show<T: Serialize, W: Write>(
     Ok(view.exit)
 }
 
-/// Leaves out the hosts that lack the port or bridge of a filter. That is an error only if all lack it.
-fn concerned<T>(answers: Vec<Answer<T>>) -> Result<Vec<Answer<T>>, Failure> {
+/// Drops the hosts that lack the port or bridge named by a filter. Fails only if all hosts lack it.
+fn skip_not_found<T>(answers: Vec<HostResult<T>>) -> Result<Vec<HostResult<T>>, Failure> {
     let (lacking, concerned): (Vec<_>, Vec<_>) = answers.into_iter().partition(|answer| {
         answer.result.as_ref().is_err_and(|failure| failure.exit() == Exit::NotFound)
     });
@@ -113,11 +111,11 @@ fn concerned<T>(answers: Vec<Answer<T>>) -> Result<Vec<Answer<T>>, Failure> {
 }
 
 /// One table for all hosts if they have tables, else a section for each.
-fn together<T>(answers: &[Answer<View<T>>], colour: Colour) -> String {
+fn merge_text<T>(answers: &[HostResult<View<T>>], colour: Colour) -> String {
     let bodies =
         || answers.iter().map(|one| (&one.host, one.result.as_ref().ok().map(|view| &view.body)));
     if let Some(Body::Table(first)) = bodies().find_map(|(_, body)| body) {
-        let mut all = first.empty_behind("HOST");
+        let mut all = first.with_leading_column("HOST");
         for (host, body) in bodies() {
             match body {
                 Some(Body::Table(table)) => all.append(host, table),
@@ -136,7 +134,7 @@ fn together<T>(answers: &[Answer<View<T>>], colour: Colour) -> String {
     text
 }
 
-/// What JSON and YAML show for all hosts.
+/// JSON and YAML output of `--all-hosts`.
 #[derive(Debug, Serialize)]
 struct All<'a, T> {
     hosts: Vec<Entry<'a, T>>,
@@ -165,14 +163,13 @@ impl From<&Failure> for Unanswered {
     }
 }
 
-/// Writes the result of all hosts. A host without an answer decides the exit code, because the result is
-/// incomplete.
+/// Prints the results of all hosts. A host that failed determines the exit code, because the output is incomplete.
 pub(super) fn report_all<T: Serialize, W: Write>(
-    answers: &[Answer<View<T>>],
+    answers: &[HostResult<View<T>>],
     text: String,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let entries = answers.iter().map(|Answer { host, result }| Entry {
+    let entries = answers.iter().map(|HostResult { host, result }| Entry {
         host,
         result: result.as_ref().ok().map(|view| &view.value),
         error: result.as_ref().err().map(Unanswered::from),

@@ -58,7 +58,7 @@ async fn add<W: Write>(
     out.report(&Report { value: &answer, names: names(&answer.changes), text })
 }
 
-/// The daemon judges the keys, with the reader of its node file.
+/// Builds the interface spec. The daemon validates the keys with its node file parser.
 fn spec(given: &InterfaceAdd) -> Result<InterfaceSpec, Failure> {
     let options = [("kind", &given.kind), ("socket", &given.socket)];
     let options = options.into_iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
@@ -77,13 +77,13 @@ async fn remove<W: Write>(
     given: InterfaceRemove,
     out: &mut Output<W>,
 ) -> Result<(), Failure> {
-    let InterfaceRemove { names: doomed, force, allow_missing, dry_run } = given;
-    let task = match doomed.as_slice() {
+    let InterfaceRemove { names: targets, force, allow_missing, dry_run } = given;
+    let task = match targets.as_slice() {
         [name] => format!("remove interface {name}"),
-        _ => format!("remove {} interfaces", doomed.len()),
+        _ => format!("remove {} interfaces", targets.len()),
     };
     let request =
-        RemoveInterfacesRequest { names: doomed, allow_missing, force, validate_only: dry_run };
+        RemoveInterfacesRequest { names: targets, allow_missing, force, validate_only: dry_run };
     let answer = client.call(&task, client.interfaces().remove_interfaces(request)).await?;
     let line = |change: &InterfaceChange| match change.action() {
         Action::Unchanged => format!("no interface {}\n", change.name),
@@ -148,7 +148,7 @@ fn line(change: &InterfaceChange, dry_run: bool) -> String {
     text + "\n"
 }
 
-/// Shows the interface called `name`, or all, with where and how they are defined.
+/// Shows one interface or all, with their source and settings.
 pub(super) async fn get<W: Write>(
     client: &Client,
     name: Option<String>,

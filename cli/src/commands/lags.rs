@@ -10,7 +10,7 @@ use crate::args::Lags;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Table, word};
+use crate::output::{Format, Output, Table, enum_word};
 
 /// The letters for a set and an unset bit of the LACP state, from the lowest bit.
 const FLAGS: [(&str, &str); 8] =
@@ -95,7 +95,7 @@ fn members(lags: &[LagStatus], format: Format) -> Table {
     let mut table = Table::new(&headings);
     for (lag, member) in lags.iter().flat_map(|lag| lag.members.iter().map(move |it| (lag, it))) {
         let (actor, partner) = (member.actor.as_ref(), member.partner.as_ref());
-        let state = word(member.state().as_str_name(), "STATE_");
+        let state = enum_word(member.state().as_str_name(), "STATE_");
         let mut cells = vec![short(lag), member.interface.clone(), state, flags(actor)];
         cells.extend(identity(partner));
         cells.push(flags(partner));
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_byte_reads_as_letters() {
+    fn lacp_state_is_formatted_as_flag_letters() {
         for (state, expected) in [(0x3f, "AFGYCD"), (0x00, "PSI"), (0xc5, "ASGdX")] {
             assert_eq!(flags(Some(&LacpPort { state, ..LacpPort::default() })), expected);
         }

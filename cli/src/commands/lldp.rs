@@ -1,4 +1,4 @@
-//! `sluice lldp`: what is at the other end of each link.
+//! `sluice lldp`: the LLDP neighbours of the trunks.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -36,10 +36,11 @@ async fn read(
     if let Some(wanted) = given.port.as_deref() {
         let request = ListInterfacesRequest::default();
         let all = client.call("list the interfaces", state.list_interfaces(request)).await?;
-        let is_it = |it: &&Interface| {
+        let is_wanted = |it: &&Interface| {
             it.name == bare(wanted) || it.ports.iter().any(|port| bare(port) == bare(wanted))
         };
-        let links: Vec<&String> = all.interfaces.iter().filter(is_it).map(|it| &it.name).collect();
+        let links: Vec<&String> =
+            all.interfaces.iter().filter(is_wanted).map(|it| &it.name).collect();
         if links.is_empty() {
             let message = format!(
                 "the host has no port or interface {}\n  `sluice lldp` lists all neighbours",
@@ -64,7 +65,7 @@ fn bare(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
-/// The system name is optional, the chassis ID is not.
+/// Returns the neighbour's system name, or its chassis ID if the optional name is absent.
 fn device(neighbor: &Neighbor) -> &str {
     if neighbor.system_name.is_empty() { &neighbor.chassis_id } else { &neighbor.system_name }
 }

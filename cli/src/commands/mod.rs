@@ -55,10 +55,10 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// The largest document that is read: what the API accepts.
-const DOCUMENT_OCTETS_MAX: u64 = bridge_model::preflight::capacity::DOCUMENT_BYTES as u64;
+/// Maximum size of an input document, equal to the API's limit.
+const DOCUMENT_BYTES_MAX: u64 = bridge_model::preflight::capacity::DOCUMENT_BYTES as u64;
 
-/// Runs the command that was asked for.
+/// Dispatches the parsed command.
 pub(crate) fn run<W: Write>(arguments: Arguments, mut output: Output<W>) -> Result<Exit, Failure> {
     let out = &mut output;
     match arguments.command {
@@ -72,13 +72,13 @@ pub(crate) fn run<W: Write>(arguments: Arguments, mut output: Output<W>) -> Resu
                 .enable_all()
                 .build()
                 .map_err(Failure::Runtime)?;
-            runtime.block_on(talk(online, &arguments.global, out))
+            runtime.block_on(run_online(online, &arguments.global, out))
         }
     }
 }
 
 /// Runs a command that needs a daemon.
-async fn talk<W: Write>(
+async fn run_online<W: Write>(
     command: Command,
     global: &Global,
     out: &mut Output<W>,
@@ -134,7 +134,7 @@ async fn talk<W: Write>(
     }
 }
 
-/// A document and what to call it in messages.
+/// A document's text, and its name for error messages.
 #[derive(Debug)]
 struct Document {
     name: String,
@@ -145,19 +145,19 @@ impl Document {
     /// Reads `path`; `-` is stdin.
     fn read(path: &Path) -> Result<Self, Failure> {
         let fail = |source| Failure::Read { path: path.to_owned(), source };
-        let mut octets = Vec::new();
+        let mut bytes = Vec::new();
         if path == Path::new("-") {
             io::stdin()
                 .lock()
-                .take(DOCUMENT_OCTETS_MAX + 1)
-                .read_to_end(&mut octets)
+                .take(DOCUMENT_BYTES_MAX + 1)
+                .read_to_end(&mut bytes)
                 .map_err(fail)?;
         } else {
             let file = std::fs::File::open(path).map_err(fail)?;
-            file.take(DOCUMENT_OCTETS_MAX + 1).read_to_end(&mut octets).map_err(fail)?;
+            file.take(DOCUMENT_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(fail)?;
         }
-        if octets.len() as u64 > DOCUMENT_OCTETS_MAX {
-            let limit = crate::output::octets(DOCUMENT_OCTETS_MAX);
+        if bytes.len() as u64 > DOCUMENT_BYTES_MAX {
+            let limit = crate::output::byte_size(DOCUMENT_BYTES_MAX);
             let text = format!(
                 "{} is longer than {limit}, the limit for a site document\n  \
                  check that it is the right file, or apply it in parts",
@@ -167,7 +167,7 @@ impl Document {
         }
         let name =
             if path == Path::new("-") { "stdin".to_owned() } else { path.display().to_string() };
-        let text = bridge_model::text::decode(&octets)
+        let text = bridge_model::text::decode(&bytes)
             .map_err(|why| Failure::NotText { path: path.to_owned(), why })?;
         Ok(Self { name, text })
     }

@@ -1,4 +1,4 @@
-//! Which notes of a change are printed. The daemon sends those of the whole site.
+//! Filters the notes printed after a change, since the daemon sends the notes of the whole site.
 
 use std::collections::HashSet;
 
@@ -19,7 +19,7 @@ pub(super) fn of_change(notes: &[String], differences: &[Difference]) -> Vec<Str
         match subject(note) {
             None => is_shown = true,
             Some(Subject::Object { object, kind, name }) => {
-                // A port or link changes the bridge that it names, and a trunk the VLANs it allows.
+                // A port or link affects the bridge that it names, and a trunk affects the VLANs that it allows.
                 is_shown = touched.contains(object)
                     || (kind == Kind::Bridge && words.contains(name))
                     || (kind == Kind::VlanLink && touches_trunk);
@@ -32,7 +32,7 @@ pub(super) fn of_change(notes: &[String], differences: &[Difference]) -> Vec<Str
             folded = folded.saturating_add(count);
         }
     }
-    // A count of one would take as much room as the note.
+    // A summary line for a single note would save no space.
     if folded < 2 {
         return notes.to_vec();
     }
@@ -43,11 +43,11 @@ pub(super) fn of_change(notes: &[String], differences: &[Difference]) -> Vec<Str
     shown
 }
 
-/// What a note is about.
+/// The subject of a note.
 enum Subject<'a> {
-    /// As in `bridges/web: ...`.
+    /// A note on one object, such as `bridges/web: ...`.
     Object { object: &'a str, kind: Kind, name: &'a str },
-    /// As in `bridges: 5 more ...`, which continues the note before it.
+    /// A count such as `bridges: 5 more ...`, which continues the previous note.
     More(usize),
 }
 
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_about_other_objects_are_counted() {
+    fn unrelated_notes_are_collapsed_into_a_count() {
         let lines = shown("~ bridges/a vni none -> 5");
 
         assert_eq!(lines[..2], [NOTES[0], NOTES[4]]);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_that_a_change_may_have_caused_are_kept() {
+    fn notes_related_to_the_change_are_kept() {
         assert_eq!(shown("~ trunks/t allowed 10 -> 20")[0], NOTES[3]);
         assert_eq!(shown("+ accessPorts/p bridge b")[..2], [NOTES[1], NOTES[2]]);
     }

@@ -1,4 +1,4 @@
-//! Completion scripts and manual pages, from the definition of the command line itself.
+//! Generates completion scripts and manual pages from the clap definition.
 
 use std::fs;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! `sluice ports`: ports, the devices below them, and the neighbours beyond.
+//! `sluice ports`: ports, their interfaces, and their LLDP neighbours.
 
 use std::io::Write;
 
@@ -15,7 +15,7 @@ use crate::args::{Hosts, Ports};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Table, rate, span, vid_ranges, word, yes};
+use crate::output::{Format, Output, Table, enum_word, rate, span, vid_ranges, yes_no};
 
 /// Shows ports, interfaces or neighbours.
 pub(super) async fn run<W: Write>(
@@ -89,7 +89,7 @@ async fn read_ports(
     Ok(View { value, names, body, exit: Exit::Ok })
 }
 
-/// A port by its own name; its role is in a column of its own.
+/// Strips the kind prefix from a port name; the role has its own column.
 fn bare(name: &str) -> String {
     name.rsplit('/').next().unwrap_or(name).to_owned()
 }
@@ -103,7 +103,7 @@ const fn role(role: Role) -> &'static str {
 }
 
 fn state(state: State) -> String {
-    word(state.as_str_name(), "STATE_")
+    enum_word(state.as_str_name(), "STATE_")
 }
 
 fn ports(ports: &[Port], wide: bool) -> Table {
@@ -166,7 +166,7 @@ fn vlans(ports: &[Port]) -> Table {
             table.row([
                 bare(&port.name),
                 vlan.vid.to_string(),
-                yes(vlan.forwarding).to_owned(),
+                yes_no(vlan.forwarding).to_owned(),
                 counters.rx_packets.to_string(),
                 counters.tx_packets.to_string(),
                 counters.rx_octets.to_string(),

@@ -11,7 +11,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Output, Report, vid_ranges};
 
-/// Has other hosts forward instead; exit code 7 if some VLAN is still with the host.
+/// Moves a host's VLANs to other hosts; exit code 7 if it still forwards any.
 pub(super) async fn drain<W: Write>(
     client: &Client,
     given: Drain,
@@ -59,8 +59,8 @@ pub(super) async fn undrain<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Lets the host that answers forward without the other members, or takes that back; exit code 7 if some VLAN
-/// is not open yet.
+/// Lets the connected host forward without the other members, or undoes that; exit code 7 if some VLAN is not forwarded
+/// yet.
 pub(super) async fn forward_alone<W: Write>(
     client: &Client,
     undo: bool,

@@ -1,4 +1,4 @@
-//! What goes with a request: the id by which a repeated change is made once, and the size of its answer.
+//! Request metadata: the id that makes a change idempotent, and the maximum response size.
 
 use std::fmt::Write as _;
 use std::io::Read as _;
@@ -10,12 +10,12 @@ use tonic::Request;
 use crate::args::RequestId;
 use crate::failure::Failure;
 
-/// The id that was given, or a new one; none for a plan, which changes nothing.
+/// Returns the given request id or a random one; empty for a dry run, which changes nothing.
 pub(super) fn id(given: &RequestId, dry_run: bool) -> Result<String, Failure> {
     if dry_run { Ok(String::new()) } else { given.request_id.clone().map_or_else(random, Ok) }
 }
 
-/// A request whose answer may list as many differences as this program can receive.
+/// Wraps `message` in a request that allows the largest response this client can receive.
 pub(super) fn with_long_answer<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(ANSWER_BYTES_HEADER, LARGEST_ANSWER_BYTES.into());
@@ -25,14 +25,14 @@ pub(super) fn with_long_answer<T>(message: T) -> Request<T> {
 /// A random UUID (RFC 9562, version 4).
 fn random() -> Result<String, Failure> {
     let path = PathBuf::from("/dev/urandom");
-    let mut octets = [0_u8; 16];
+    let mut bytes = [0_u8; 16];
     std::fs::File::open(&path)
-        .and_then(|mut source| source.read_exact(&mut octets))
+        .and_then(|mut source| source.read_exact(&mut bytes))
         .map_err(|source| Failure::Read { path, source })?;
-    octets[6] = octets[6] & 0x0f | 0x40;
-    octets[8] = octets[8] & 0x3f | 0x80;
-    let digits = octets.iter().fold(String::new(), |mut text, octet| {
-        _ = write!(text, "{octet:02x}");
+    bytes[6] = bytes[6] & 0x0f | 0x40;
+    bytes[8] = bytes[8] & 0x3f | 0x80;
+    let digits = bytes.iter().fold(String::new(), |mut text, byte| {
+        _ = write!(text, "{byte:02x}");
         text
     });
     let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();

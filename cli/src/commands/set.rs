@@ -1,6 +1,6 @@
 //! `sluice set`: changes single fields of an object and leaves the others as they are.
 //!
-//! The request carries an update mask, so what somebody else changes in another field meanwhile stays.
+//! The request carries an update mask, so concurrent changes to other fields are preserved.
 
 use std::io::Write;
 
@@ -20,7 +20,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// Changes the fields.
+/// Runs `sluice set`.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Set,
@@ -36,9 +36,9 @@ pub(super) async fn run<W: Write>(
         texts.iter().map(|text| Assignment::parse(text)).collect::<Result<_, _>>()?;
     let read = get::fetch_or_default(client, kind, name).await?;
     let current = get::model(&read)?;
-    // A list that is made from the present one must not overwrite a newer one.
+    // A list derived from the current one needs the etag, so that it cannot overwrite a concurrent change.
     let etag = if assignments.iter().any(is_relative) { read.etag } else { String::new() };
-    let assignments = absolute(&current, assignments)?;
+    let assignments = resolve_relative(&current, assignments)?;
     let changed = assign(&current, &assignments)?;
     let id = request::id(&given.request, given.dry_run)?;
     let paths = update_mask(&assignments, &current, &changed);
@@ -56,21 +56,24 @@ pub(super) async fn run<W: Write>(
     history::finish(&answer, given.dry_run, out)
 }
 
-/// The fields of the API that the assignments change. Release 0.1.0 refuses a mask with `noLacp`, so
-/// that is named only for a LAG that is or becomes static.
+/// Returns the API fields that the assignments change. Release 0.1.0 rejects `noLacp` in a mask, so it is included only
+/// for a LAG that is or becomes static.
 fn update_mask(assignments: &[Assignment], current: &Object, changed: &Object) -> Vec<String> {
     let is_static = |object: &Object| matches!(object.bare(), Object::Lag(lag) if lag.lacp.mode == Mode::Static);
     let paths = assignments.iter().flat_map(|it| it.mask_paths(current.reference().kind));
     paths.filter(|path| path != "noLacp" || is_static(current) || is_static(changed)).collect()
 }
 
-/// Whether it is `allowed+=LIST` or `allowed-=LIST`.
+/// Whether the assignment is `allowed+=LIST` or `allowed-=LIST`.
 fn is_relative(assignment: &Assignment) -> bool {
     matches!(assignment.key(), "allowed+" | "allowed-")
 }
 
-/// The assignments with `allowed+=` and `allowed-=` replaced by the lists that they lead to.
-fn absolute(current: &Object, assignments: Vec<Assignment>) -> Result<Vec<Assignment>, Failure> {
+/// Replaces `allowed+=` and `allowed-=` with assignments of the resulting lists.
+fn resolve_relative(
+    current: &Object,
+    assignments: Vec<Assignment>,
+) -> Result<Vec<Assignment>, Failure> {
     let mut done = Vec::new();
     for assignment in assignments {
         if !is_relative(&assignment) {
@@ -104,7 +107,7 @@ fn absolute(current: &Object, assignments: Vec<Assignment>) -> Result<Vec<Assign
     Ok(done)
 }
 
-/// The object with the assignments made.
+/// Returns `current` with the assignments applied.
 fn assign(current: &Object, assignments: &[Assignment]) -> Result<Object, Failure> {
     let reference = current.reference();
     let mut alone = Topology::default();
@@ -116,7 +119,7 @@ fn assign(current: &Object, assignments: &[Assignment]) -> Result<Object, Failur
         keys => keys,
     };
     let changed = assignment::object(reference.kind, keys, assignments).map_err(|errors| {
-        let failure = assignment::mistakes(&reference.to_string(), &errors);
+        let failure = assignment::validation_failure(&reference.to_string(), &errors);
         match errors.iter().find_map(|error| clearing_advice(reference.kind, error)) {
             Some(advice) => failure.advise(advice),
             None => failure,
@@ -129,7 +132,7 @@ fn assign(current: &Object, assignments: &[Assignment]) -> Result<Object, Failur
     })
 }
 
-/// How to follow a remedy that was written for a file, where a key can be left out.
+/// Returns advice on clearing a key with `KEY=`, for errors whose remedy assumes editing a file.
 fn clearing_advice(kind: Kind, error: &SiteError) -> Option<&'static str> {
     let is_about_binding = error.message.contains("interface");
     match kind {
@@ -143,7 +146,8 @@ fn clearing_advice(kind: Kind, error: &SiteError) -> Option<&'static str> {
     }
 }
 
-/// `none` is a valid name, so the daemon looks for an object that is called so.
+/// Adds a hint if `none` was given for a reference: it is a valid name, so the daemon looks for an object called
+/// `none`.
 fn explain_none(failure: Failure, assignments: &[Assignment]) -> Failure {
     let is_name = |it: &&Assignment| matches!(it.key(), "host" | "interface" | "lag");
     let nones = assignments.iter().filter(is_name).filter(|it| it.text() == Some("none"));

@@ -1,4 +1,4 @@
-//! `sluice status`: the worst thing first.
+//! `sluice status`: the health of a host, worst condition first.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -9,17 +9,17 @@ use proto::v1::status::Health;
 use proto::v1::{Convergence, GetStatusRequest, PortCount, Status, Worker};
 
 use super::findings::{Finding, findings};
-use super::hosts::{self, Answer, Body, NO_ANSWER, View};
+use super::hosts::{self, Body, HostResult, NO_ANSWER, View};
 use crate::args::Hosts;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{
-    Colour, Format, OUTCOME, Output, Table, Tone, gap, grouped, moment, outage, outcome, rate,
-    span, vid_ranges, word,
+    Colour, Format, OUTCOME, Output, Table, Tone, enum_word, gap, grouped, outage, outcome, rate,
+    span, utc_time, vid_ranges,
 };
 
-/// Shows the state of hosts; what is wrong decides the exit code.
+/// Shows the status of the selected hosts; exit code 12 unless all are healthy.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Hosts,
@@ -37,7 +37,7 @@ pub(super) async fn run<W: Write>(
     if !given.all_hosts {
         return hosts::show(client, given, out, read).await;
     }
-    let answers = hosts::each(client, read).await?;
+    let answers = hosts::query_all(client, read).await?;
     hosts::report_all(&answers, site_text(&answers, colour, wide), out)
 }
 
@@ -50,8 +50,8 @@ fn health(status: &Status) -> (&'static str, Tone) {
     }
 }
 
-/// A row for each host, then the findings of those that have any. Only `wide` shows what merely informs.
-fn site_text(answers: &[Answer<View<Status>>], colour: Colour, wide: bool) -> String {
+/// Formats one row per host, then each host's findings. Informational findings appear only with `wide`.
+fn site_text(answers: &[HostResult<View<Status>>], colour: Colour, wide: bool) -> String {
     let headings = [
         "HOST",
         "HEALTH",
@@ -68,7 +68,7 @@ fn site_text(answers: &[Answer<View<Status>>], colour: Colour, wide: bool) -> St
     ];
     let mut table = Table::new(&headings).right(&[2, 6, 7, 8, 9]).marking(&["FAILED", NO_ANSWER]);
     let mut sections = String::new();
-    for Answer { host, result } in answers {
+    for HostResult { host, result } in answers {
         let Ok(View { value: status, .. }) = result else {
             table.row([host.clone(), NO_ANSWER.to_owned()]);
             continue;
@@ -145,7 +145,7 @@ fn text(status: &Status, colour: Colour, wide: bool) -> String {
 
 fn summary(status: &Status) -> Table {
     let mut headings = vec!["PORTS UP", "BRIDGES HERE", "VLAN LINKS", "MACS", "RX", "TX", "DROPS"];
-    // Underlay links are no ports, so "PORTS UP" alone would look well.
+    // Underlay links do not count as ports, so "PORTS UP" alone would hide a failed link.
     let underlay = status.underlay_links.filter(|links| links.up < links.total);
     headings.extend(underlay.map(|_| "UNDERLAY UP"));
     if status.peers.is_some() {
@@ -169,7 +169,7 @@ fn summary(status: &Status) -> Table {
         cells.push(format!("{} of {}", peers.up, peers.total));
         cells.push(match peers.effective_mtu_min {
             0 => String::new(),
-            octets => octets.to_string(),
+            mtu => mtu.to_string(),
         });
     }
     cells.extend(status.pulse_gap_max.map(|gap| span(Some(&gap))));
@@ -177,7 +177,7 @@ fn summary(status: &Status) -> Table {
     table
 }
 
-/// What this host took over from others, newest first; by default the last ones.
+/// Builds the table of this host's takeovers, newest first; only the last three unless `wide`.
 fn takeovers(convergence: &Convergence, wide: bool) -> Table {
     let headings = [&["TOOK OVER", "FROM", "CAUSE", "GAP AT MOST"][..], &OUTCOME, &["WHEN"]];
     let mut table = Table::new(&headings.concat());
@@ -188,11 +188,11 @@ fn takeovers(convergence: &Convergence, wide: bool) -> Table {
         table.row([
             format!("{}/{}", vlans.gateway_bridge, vid_ranges(&vlans.vids)),
             takeover.from.clone(),
-            word(takeover.cause().as_str_name(), "CAUSE_"),
+            enum_word(takeover.cause().as_str_name(), "CAUSE_"),
             outage(gap(takeover)),
             duplicates,
             reached,
-            takeover.time.as_ref().map_or_else(String::new, moment),
+            takeover.time.as_ref().map_or_else(String::new, utc_time),
         ]);
     }
     table

@@ -16,7 +16,9 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::Kind;
-use crate::output::{Output, Progress, Report, Table, grouped, span, tell, word, yes};
+use crate::output::{
+    Output, Progress, Report, Table, enum_word, grouped, print_note, span, yes_no,
+};
 
 /// Shows or flushes the entries.
 pub(super) async fn run<W: Write>(
@@ -43,7 +45,7 @@ async fn show<W: Write>(
         bridge: text(given.bridge),
         address: text(given.address),
         mac: text(given.mac),
-        // The daemon cuts this to its limit.
+        // The daemon clamps the page size to its own limit.
         page_size: i32::MAX,
         page_token: String::new(),
     };
@@ -55,7 +57,7 @@ async fn show<W: Write>(
     };
     let exit = hosts::show(client, &given.hosts, out, read).await?;
     if !has_entries.get() {
-        tell_if_off(client, &filter.bridge).await;
+        note_if_disabled(client, &filter.bridge).await;
     }
     Ok(exit)
 }
@@ -85,8 +87,9 @@ async fn read(
     Ok(View { value: all, names, body, exit: Exit::Ok })
 }
 
-/// Explains an empty listing of `bridge`, or of all bridges if that is empty. The listing stands without this.
-async fn tell_if_off(client: &Client, bridge: &str) {
+/// Explains an empty listing if suppression is off on `bridge`, or on all bridges if `bridge` is empty. Best effort:
+/// errors are ignored.
+async fn note_if_disabled(client: &Client, bridge: &str) {
     let bridges = match bridge {
         "" => get::list(client, Kind::Bridge).await.map(|list| list.resources),
         name => get::fetch(client, Kind::Bridge, name).await.map(|one| vec![one]),
@@ -94,12 +97,12 @@ async fn tell_if_off(client: &Client, bridge: &str) {
     let is_on =
         |it: &Resource| matches!(&it.spec, Some(Spec::Bridge(it)) if it.neighbor_suppression);
     if bridges.is_ok_and(|bridges| !bridges.iter().any(is_on)) {
-        let (whose, name) = match bridge {
+        let (scope, name) = match bridge {
             "" => ("every bridge".to_owned(), "NAME"),
             name => (format!("bridge {name}"), name),
         };
-        tell(&format!(
-            "note: ARP and ND suppression is off on {whose}; turn it on: \
+        print_note(&format!(
+            "note: ARP and ND suppression is off on {scope}; turn it on: \
              `sluice set bridges/{name} neighborSuppression=true`"
         ));
     }
@@ -113,9 +116,9 @@ fn table(entries: &[SuppressionEntry]) -> Table {
             entry.address.clone(),
             entry.bridge.clone(),
             entry.mac.clone(),
-            word(entry.state().as_str_name(), "STATE_"),
+            enum_word(entry.state().as_str_name(), "STATE_"),
             if entry.seeded { "seeded" } else { "learned" }.to_owned(),
-            text(entry.router.map(yes)),
+            text(entry.router.map(yes_no)),
             text(entry.idle.as_ref().map(|idle| span(Some(idle)))),
             entry.other_mac.clone(),
         ]);

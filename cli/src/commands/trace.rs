@@ -1,7 +1,7 @@
 //! `sluice trace`: where a frame would go and why, from host to host.
 
 mod capture_file;
-mod journey;
+mod hops;
 mod text;
 
 use std::io::Write;
@@ -12,18 +12,18 @@ use proto::v1::frame_fields::Protocol as WireProtocol;
 use proto::v1::trace_copy::Kind;
 use proto::v1::{self, FrameTrace, TraceCopy, TraceFrameRequest};
 
-use self::journey::{Hop, Journey};
+use self::hops::{Hop, TraceOutput};
 use crate::args::{FrameFields, Protocol, Trace};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Format, Output, Report};
 
-/// How many tunnels one trace follows, and how many of them at once.
+/// Maximum number of tunnels that one trace follows, in total and concurrently.
 const FOLLOWED_MAX: usize = 64;
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
-/// Traces a frame, and its copies on the hosts that they go to.
+/// Traces a frame, then its copies on the hosts that they are tunnelled to.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Trace,
@@ -41,15 +41,16 @@ pub(super) async fn run<W: Write>(
                     if has_room { follow(client, from, copy).await } else { too_far(from, copy) }
                 }
             });
-        let next: Vec<Hop> = futures_util::stream::iter(followed).buffered(AT_ONCE).collect().await;
+        let next: Vec<Hop> =
+            futures_util::stream::iter(followed).buffered(CONCURRENCY).collect().await;
         done = hops.len();
         hops.extend(next);
     }
-    let journey = Journey::new(hops);
-    let names = journey.exits().map(|(host, copy)| format!("{host}/{}", copy.port)).collect();
+    let output = TraceOutput::new(hops);
+    let names = output.exits().map(|(host, copy)| format!("{host}/{}", copy.port)).collect();
     let style = text::Style { colour: out.colour, is_wide: out.format == Format::Wide };
-    out.report(&Report { value: &journey, names, text: text::of(&journey, style) })?;
-    Ok(journey.verdict.exit())
+    out.report(&Report { value: &output, names, text: text::render(&output, style) })?;
+    Ok(output.verdict.exit())
 }
 
 /// The host that `--in` or `--host` names.
@@ -105,24 +106,24 @@ fn fields(given: &FrameFields) -> v1::FrameFields {
     }
 }
 
-async fn ask(client: &Client, request: TraceFrameRequest) -> Result<FrameTrace, Failure> {
+async fn trace_on(client: &Client, request: TraceFrameRequest) -> Result<FrameTrace, Failure> {
     client.call("trace the frame", client.trace().trace_frame(request)).await
 }
 
-/// The trace on the host that was named, or else on the one that has the port.
+/// Traces on the named host, or else on the host that has the port.
 async fn begin(
     client: &Client,
     host: Option<&str>,
     request: TraceFrameRequest,
 ) -> Result<FrameTrace, Failure> {
     if let Some(host) = host {
-        return ask(&client.on(host)?, request).await;
+        return trace_on(&client.for_host(host)?, request).await;
     }
-    let answer = ask(client, request.clone()).await;
+    let answer = trace_on(client, request.clone()).await;
     let Err(Failure::Api { status, .. }) = &answer else { return answer };
     let host = ApiFailure::from_status(status).and_then(|mut it| it.metadata.remove("portHost"));
     match host {
-        Some(host) => ask(&client.on(&host)?, request).await,
+        Some(host) => trace_on(&client.for_host(&host)?, request).await,
         None => answer,
     }
 }
@@ -136,7 +137,7 @@ fn tunnels(trace: &FrameTrace) -> impl Iterator<Item = (&str, &TraceCopy)> {
 async fn follow(client: &Client, from: &str, copy: &TraceCopy) -> Hop {
     let port = format!("@{from}");
     let request = TraceFrameRequest { port, frames: copy.frames.clone(), ..Default::default() };
-    let answer = async { ask(&client.on(&copy.peer)?, request).await }.await;
+    let answer = async { trace_on(&client.for_host(&copy.peer)?, request).await }.await;
     Hop::next(from, &copy.peer, answer.map_err(|failure| cause(&failure)))
 }
 
@@ -144,7 +145,7 @@ fn too_far(from: &str, copy: &TraceCopy) -> Hop {
     Hop::next(from, &copy.peer, Err(format!("a trace follows at most {FOLLOWED_MAX} tunnels")))
 }
 
-/// What went wrong, in one line and without the task.
+/// Returns the first line of the error, without the task description.
 fn cause(failure: &Failure) -> String {
     let text = match failure {
         Failure::Api { status, .. } => status.message().to_owned(),

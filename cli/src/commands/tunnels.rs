@@ -12,12 +12,12 @@ use crate::args::Tunnels;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Table, rate, span, word};
+use crate::output::{Format, Output, Table, enum_word, rate, span};
 
 /// The server ends a page earlier if it would exceed 4 MiB.
 const PAGE_SIZE: i32 = 10_000;
 
-/// Shows all of them, or one.
+/// Shows all tunnel peers, or one.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: Tunnels,
@@ -114,11 +114,11 @@ fn cells(peer: &Peer, wide: bool) -> Vec<String> {
 }
 
 fn kind(kind: Kind) -> String {
-    word(kind.as_str_name(), "KIND_")
+    enum_word(kind.as_str_name(), "KIND_")
 }
 
 fn state(state: State) -> String {
-    word(state.as_str_name(), "STATE_")
+    enum_word(state.as_str_name(), "STATE_")
 }
 
 const fn role(role: Role) -> &'static str {
@@ -129,7 +129,7 @@ const fn role(role: Role) -> &'static str {
     }
 }
 
-/// The first way, and how many more there are; all of them with their links if there is room.
+/// Formats the first next hop and the number of others; with `wide`, all next hops with their links.
 fn next_hops(peer: &Peer, wide: bool) -> String {
     if wide {
         let all = peer.next_hops.iter().map(|hop| {

@@ -1,4 +1,4 @@
-//! `sluice underlay`: where this host joins the underlay, and its neighbours there.
+//! `sluice underlay`: this host's underlay links and their neighbours.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -14,9 +14,9 @@ use crate::args::Hosts;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Table, grouped, rate, span, word};
+use crate::output::{Colour, Format, Output, Table, enum_word, grouped, rate, span};
 
-/// Shows links, neighbours, and with `-o wide` how the protocols fare.
+/// Shows links and neighbours, and with `-o wide` the protocol thread's statistics.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Hosts,
@@ -43,9 +43,9 @@ fn text(answer: &ListUnderlayResponse, colour: Colour, wide: bool) -> String {
     let neighbors = neighbors(&answer.links).marking(&["failed"]).painted(colour);
     text.push('\n');
     text.push_str(&neighbors);
-    if wide && let Some(did) = &answer.protocols {
+    if wide && let Some(stats) = &answer.protocols {
         text.push('\n');
-        text.push_str(&protocols(did).text());
+        text.push_str(&protocols(stats).text());
     }
     text
 }
@@ -102,10 +102,10 @@ fn neighbors(links: &[UnderlayLink]) -> Table {
 }
 
 fn state(state: State) -> String {
-    word(state.as_str_name(), "STATE_")
+    enum_word(state.as_str_name(), "STATE_")
 }
 
-fn protocols(did: &ProtocolThread) -> Table {
+fn protocols(stats: &ProtocolThread) -> Table {
     let mut table = Table::new(&[
         "PROTOCOLS RX",
         "TX",
@@ -117,14 +117,14 @@ fn protocols(did: &ProtocolThread) -> Table {
         "SCHEDULING",
     ]);
     table.row([
-        grouped(did.frames_received),
-        grouped(did.frames_sent),
-        grouped(did.frames_lost),
-        grouped(did.too_big_answers),
-        grouped(did.known_neighbors),
-        span(did.lateness_recent.as_ref()),
-        span(did.lateness_max.as_ref()),
-        did.scheduling.clone(),
+        grouped(stats.frames_received),
+        grouped(stats.frames_sent),
+        grouped(stats.frames_lost),
+        grouped(stats.too_big_answers),
+        grouped(stats.known_neighbors),
+        span(stats.lateness_recent.as_ref()),
+        span(stats.lateness_max.as_ref()),
+        stats.scheduling.clone(),
     ]);
     table
 }

@@ -28,17 +28,17 @@ struct ClientVersion {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct DaemonVersion {
-    /// Absent if it does not answer.
+    /// `None` if the daemon is unreachable.
     version: Option<String>,
     host: Option<String>,
     endpoints: String,
-    /// Why it does not answer.
+    /// The error, if the daemon is unreachable.
     error: Option<String>,
 }
 
-/// Shows both versions. A daemon that does not answer is no failure: its absence is the answer.
+/// Shows both versions. An unreachable daemon is reported in the output and does not fail the command.
 pub(super) async fn run<W: Write>(global: &Global, out: &mut Output<W>) -> Result<Exit, Failure> {
-    let asked = ask(global).await;
+    let asked = query_daemon(global).await;
     let version = env!("CARGO_PKG_VERSION");
     let mut daemon = DaemonVersion {
         version: None,
@@ -66,7 +66,7 @@ pub(super) async fn run<W: Write>(global: &Global, out: &mut Output<W>) -> Resul
     Ok(Exit::Ok)
 }
 
-async fn ask(global: &Global) -> Result<(String, String), Failure> {
+async fn query_daemon(global: &Global) -> Result<(String, String), Failure> {
     let client = Client::connect(&global.access, global.timeout).await?;
     let mut state = client.state();
     let status = client.call("read the version", state.get_status(GetStatusRequest {})).await?;

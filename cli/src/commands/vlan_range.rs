@@ -6,7 +6,7 @@ use bridge_model::types::{Name, VlanId};
 
 use crate::failure::Failure;
 
-/// Some VIDs of one gateway bridge.
+/// A set of VIDs on one gateway bridge.
 #[derive(Debug)]
 pub(super) struct VlanRange {
     pub(super) gateway_bridge: Name,
@@ -14,7 +14,7 @@ pub(super) struct VlanRange {
 }
 
 impl VlanRange {
-    /// The gateway bridge may be left out if the site has only one.
+    /// Parses a range. The gateway bridge may be omitted if the site has only one.
     pub(super) fn in_site(text: &str, site: &Topology) -> Result<Self, Failure> {
         if let Some((gateway_bridge, list)) = text.split_once('/') {
             return Ok(Self { gateway_bridge: existing(gateway_bridge, site)?, vids: vids(list)? });
@@ -35,20 +35,20 @@ impl VlanRange {
         }
     }
 
-    /// The range in the name of VLAN links, such as `gw/100-199`; `None` if it is the name of one link.
+    /// Parses a VLAN link name that contains a range, such as `gw/100-199`; `None` if it names a single link.
     pub(super) fn of_links(name: &str) -> Option<Result<Self, Failure>> {
         let (gateway, list) = name.split_once('/').filter(|(_, list)| list.contains([',', '-']))?;
         let gateway = gateway.parse::<Name>().map_err(|why| Failure::Usage(why.to_string()));
         Some(gateway.and_then(|gateway_bridge| Ok(Self { gateway_bridge, vids: vids(list)? })))
     }
 
-    /// The link of one of its VIDs.
+    /// Returns the key of the VLAN link for `vid`.
     pub(super) fn link(&self, vid: VlanId) -> LinkKey {
         LinkKey { gateway_bridge: self.gateway_bridge.clone(), vid, inner_vid: None }
     }
 }
 
-/// The gateway bridge of this name.
+/// Looks up a gateway bridge by name.
 pub(super) fn existing(name: &str, site: &Topology) -> Result<Name, Failure> {
     let found = site.gateway_bridges.get(name).map(|gateway| gateway.name.clone());
     found.ok_or_else(|| Failure::NotFound {

@@ -18,10 +18,10 @@ use crate::failure::Failure;
 use crate::kind::{Kind, resource_name};
 use crate::output::{Output, Progress, Report, span};
 
-/// Between two questions: short against a person's patience, long against what a question costs.
+/// Poll interval: short enough to feel immediate, and long compared with the cost of a request.
 const PERIOD: Duration = Duration::from_millis(50);
 
-/// What was waited for, as it is now.
+/// Output of a successful `wait`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Reached {
@@ -58,7 +58,7 @@ pub(super) async fn run<W: Write>(
     let task = format!("wait until {} is programmed", names.join(", "));
     let progress = Progress::start(&task);
     let mut behind = Vec::new();
-    let reached = tokio::time::timeout(client.limit(), async {
+    let reached = tokio::time::timeout(client.timeout(), async {
         if objects.is_empty() {
             return site(client, &mut behind, &progress).await;
         }
@@ -71,10 +71,10 @@ pub(super) async fn run<W: Write>(
     });
     let revision = match reached.await {
         Ok(revision) => revision?,
-        Err(_) if behind.is_empty() => return Err(client.late(&task)),
+        Err(_) if behind.is_empty() => return Err(client.timeout_failure(&task)),
         Err(_) => {
             let reasons = reasons(&behind);
-            return Err(Failure::NotReached { task, limit: client.limit(), reasons });
+            return Err(Failure::NotReached { task, limit: client.timeout(), reasons });
         }
     };
     drop(progress);
@@ -88,7 +88,7 @@ pub(super) async fn run<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Waits for one object; `behind` holds the hosts that the last answer found lacking.
+/// Waits for one object. `behind` is updated with the hosts that have not programmed it yet.
 async fn object(
     client: &Client,
     kind: Kind,
@@ -101,7 +101,7 @@ async fn object(
             behind.clear();
             return Ok(status.revision);
         }
-        // The host that answers has to run the newest revision, whenever the object changed.
+        // The connected host must run the newest revision, regardless of when the object last changed.
         let lacks = |host: &HostProgress| {
             !host.programmed || !status.programmed && host.applied_revision < status.revision
         };
@@ -122,7 +122,7 @@ async fn site(
         let mut cluster = client.cluster();
         let request = cluster.get_cluster(GetClusterRequest {});
         let cluster = client.call("read the cluster", request).await?;
-        // The status of a host that refuses a revision names the older one that it runs.
+        // A host that refuses a revision reports the older one that it runs, so take the cluster's too.
         let wanted = cluster.revision.max(status.revision);
         *behind = hosts_behind(&status, &cluster.members, wanted);
         if behind.is_empty() {
@@ -132,7 +132,8 @@ async fn site(
         let hosts = hosts.count().max(behind.len());
         let names: Vec<_> = behind.iter().map(|host| host.host.as_str()).collect();
         progress.count(hosts - behind.len(), hosts as u64);
-        progress.say(&format!("hosts run revision {wanted}; waiting for {}", names.join(", ")));
+        progress
+            .set_message(&format!("hosts run revision {wanted}; waiting for {}", names.join(", ")));
         tokio::time::sleep(PERIOD).await;
     }
 }
@@ -158,7 +159,7 @@ fn hosts_behind(here: &Status, members: &[ClusterMember], wanted: u64) -> Vec<Ho
         last_heard: member.last_heard,
         refusal: refusal("MEMBER_REFUSES", &format!("members/{}", member.name)),
     });
-    // A host that leaves out a part of the revision reports its number all the same.
+    // A host that applied only part of a revision still reports that revision's number.
     let is_partial = |host: &HostProgress| {
         host.refusal.contains(&format!("revision {}:", host.applied_revision))
     };
@@ -189,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_that_runs_a_part_of_the_revision_is_not_programmed() {
+    fn partially_applied_revision_does_not_count_as_programmed() {
         let condition = proto::v1::Condition {
             reason: "REVISION_REFUSED".to_owned(),
             object: "host".to_owned(),
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_refuses_the_revision_is_named_with_its_reason_wherever_one_waits() {
+    fn refusing_host_and_reason_are_reported_on_every_host() {
         let member = |name: &str, revision| ClusterMember {
             name: name.to_owned(),
             programmed_revision: Some(revision),

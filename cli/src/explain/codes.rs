@@ -1,9 +1,9 @@
-//! What the reasons of the API's errors mean, and what happens to frames that were consumed.
+//! Explanations of API error reasons and of consumed frames.
 
 use bridge_model::catalog::reason::PuntReason;
 use proto::v1::ErrorReason;
 
-/// What an error means and what to do; nothing for the value that is never sent.
+/// Returns an error's meaning and remedy; `None` for `Unspecified`, which is never sent.
 #[expect(clippy::too_many_lines, reason = "it is a table")]
 pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static str)> {
     Some(match reason {
@@ -176,7 +176,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
     })
 }
 
-/// What becomes of frames that the control plane takes.
+/// Explains what happens to frames that the control plane consumes.
 pub(super) const fn consumed(reason: PuntReason) -> &'static str {
     match reason {
         PuntReason::Bpdu => {

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bridge_model::site::{self, KeyInfo};
 
-use super::{Sort, Topic};
+use super::{Category, Topic};
 
 /// The top-level keys.
 pub(super) static SECTIONS: LazyLock<Vec<KeyInfo>> = LazyLock::new(site::reference);
@@ -20,11 +20,11 @@ pub(super) fn with_paths(keys: &[KeyInfo]) -> Vec<(String, &KeyInfo)> {
     all
 }
 
-/// Every key as a topic.
+/// Returns a topic for each key of the site file.
 pub(super) fn topics() -> impl Iterator<Item = Topic> {
     with_paths(&SECTIONS).into_iter().map(|(path, key)| Topic {
         holds: Some(key.holds),
         default: Some(key.default.as_deref().unwrap_or("required")),
-        ..Topic::new(path, Sort::SiteField, key.meaning)
+        ..Topic::new(path, Category::SiteField, key.meaning)
     })
 }

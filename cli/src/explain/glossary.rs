@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use super::{Sort, Topic, terms};
+use super::{Category, Topic, terms};
 
 const PAGE: &str = include_str!("../../../docs/glossary.md");
 
@@ -25,12 +25,12 @@ fn without_links(mut markdown: &str) -> String {
     text + markdown
 }
 
-/// The entry for `asked`. A row may define several terms.
+/// Looks up a term in the glossary. One row may define several terms.
 pub(super) fn find(asked: &str) -> Option<Topic> {
     ROWS.iter().find_map(|(names, meaning)| {
         let mut names = names.split([',', '(']).map(|name| name.trim_matches([' ', '`', ')']));
         let name = names.find(|name| terms::is_named(name, asked))?;
-        Some(Topic::new(name, Sort::Term, meaning))
+        Some(Topic::new(name, Category::Term, meaning))
     })
 }
 
@@ -39,17 +39,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_terms_of_the_glossary_are_explained() {
+    fn explain_finds_glossary_terms() {
         for (asked, name) in
             [("Peer", "peer"), ("cluster-port", "cluster port"), ("%up0", "%up0"), ("hub", "hub")]
         {
             let found = crate::explain::find(asked).unwrap();
-            assert_eq!((found[0].name.as_str(), found[0].sort), (name, Sort::Term));
+            assert_eq!((found[0].name.as_str(), found[0].sort), (name, Category::Term));
         }
     }
 
     #[test]
-    fn a_link_leaves_its_text() {
+    fn markdown_links_are_replaced_by_their_text() {
         assert_eq!(without_links("a [b c](d.md#e), [f](g) (h)"), "a b c, f (h)");
     }
 }

@@ -1,11 +1,10 @@
-//! Everything the product can say, explained: one catalogue of topics that `sluice explain` searches
-//! and that the pages under `docs/ops` are printed from.
+//! The catalogue of topics that `sluice explain` searches, and from which pages under `docs/ops` are generated.
 
 mod codes;
 mod fields;
 mod glossary;
 mod markdown;
-mod mistakes;
+mod site_errors;
 mod terms;
 
 use bridge_model::catalog::condition::Reason;
@@ -17,21 +16,21 @@ use serde::Serialize;
 pub(crate) use self::markdown::{conditions, drop_reasons, site_keys};
 use crate::exit::Exit;
 
-/// What sort of word a topic explains.
+/// The category of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Sort {
-    /// Why a frame was dropped.
+pub(crate) enum Category {
+    /// A reason for dropping a frame.
     DropReason,
-    /// Which protocol a consumed frame belonged to.
+    /// The protocol of a consumed frame.
     ConsumedProtocol,
-    /// A reason in an error of the API.
+    /// An error reason of the API.
     Error,
-    /// Something that `status` reports.
+    /// A condition that `status` reports.
     Condition,
-    /// The code of a mistake in a site document.
+    /// The code of a validation error in a site document.
     Mistake,
-    /// A number that a command ends with.
+    /// An exit code of the CLI.
     ExitCode,
     /// A key in a site file.
     SiteField,
@@ -39,9 +38,9 @@ pub(crate) enum Sort {
     Term,
 }
 
-impl Sort {
-    /// As people read it.
-    pub(crate) const fn words(self) -> &'static str {
+impl Category {
+    /// Returns the category's name for text output.
+    pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::DropReason => "drop reason",
             Self::ConsumedProtocol => "consumed protocol",
@@ -55,44 +54,41 @@ impl Sort {
     }
 }
 
-/// One word and what there is to know about it.
+/// One entry of `sluice explain`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Topic {
-    /// The word.
     pub(crate) name: String,
-    /// What sort of word it is.
-    pub(crate) sort: Sort,
-    /// Drop reasons: where in the pipeline the frame ended.
+    pub(crate) sort: Category,
+    /// For drop reasons: the pipeline stage that drops the frame.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stage: Option<&'static str>,
-    /// Drop reasons: what it says about the network. Conditions: how bad it is.
+    /// The severity of a drop reason or condition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) severity: Option<&'static str>,
-    /// Fields: what they hold.
+    /// For site file keys: the type of value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) holds: Option<&'static str>,
-    /// Fields: what leaving them out means.
+    /// For site file keys: the default value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) default: Option<&'static str>,
-    /// What it means.
     pub(crate) meaning: &'static str,
-    /// Conditions: what it means for traffic.
+    /// For conditions: the effect on traffic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) effect: Option<&'static str>,
-    /// What to do about it.
+    /// The recommended action.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remedy: Option<&'static str>,
-    /// Conditions: when it is raised and cleared, and further background.
+    /// For conditions: when they are raised and cleared, and further background.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) details: Option<&'static str>,
-    /// Errors: the exit code of a command that meets it.
+    /// For errors: the resulting exit code.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) exit_code: Option<u8>,
 }
 
 impl Topic {
-    fn new(name: impl Into<String>, sort: Sort, meaning: &'static str) -> Self {
+    fn new(name: impl Into<String>, sort: Category, meaning: &'static str) -> Self {
         Self {
             name: name.into(),
             sort,
@@ -109,7 +105,7 @@ impl Topic {
     }
 }
 
-/// What `severity` says about the network.
+/// Explains what a drop severity indicates about the network.
 pub(crate) const fn severity_meaning(
     severity: bridge_model::catalog::reason::Severity,
 ) -> &'static str {
@@ -129,12 +125,12 @@ fn of_drop(reason: DropReason) -> Topic {
         stage: Some(reason.stage().name()),
         severity: Some(reason.severity().name()),
         remedy: Some(reason.remedy()),
-        ..Topic::new(reason.name(), Sort::DropReason, reason.meaning())
+        ..Topic::new(reason.name(), Category::DropReason, reason.meaning())
     }
 }
 
 fn of_punt(reason: PuntReason) -> Topic {
-    Topic::new(reason.name(), Sort::ConsumedProtocol, codes::consumed(reason))
+    Topic::new(reason.name(), Category::ConsumedProtocol, codes::consumed(reason))
 }
 
 fn of_error(reason: ErrorReason) -> Option<Topic> {
@@ -143,7 +139,7 @@ fn of_error(reason: ErrorReason) -> Option<Topic> {
     Some(Topic {
         remedy: Some(remedy),
         exit_code: Some(crate::failure::of_status(&status).code()),
-        ..Topic::new(reason.word(), Sort::Error, meaning)
+        ..Topic::new(reason.word(), Category::Error, meaning)
     })
 }
 
@@ -153,14 +149,14 @@ fn of_condition(reason: Reason) -> Topic {
         effect: Some(reason.effect()),
         remedy: Some(reason.remedy()),
         details: reason.details(),
-        ..Topic::new(reason.word(), Sort::Condition, reason.meaning())
+        ..Topic::new(reason.word(), Category::Condition, reason.meaning())
     }
 }
 
 fn of_exit(exit: Exit) -> Topic {
     Topic {
         remedy: Some(exit.action()),
-        ..Topic::new(exit.code().to_string(), Sort::ExitCode, exit.meaning())
+        ..Topic::new(exit.code().to_string(), Category::ExitCode, exit.meaning())
     }
 }
 
@@ -173,29 +169,29 @@ pub(crate) fn topics() -> Vec<Topic> {
         .chain(PuntReason::ALL.iter().map(|&reason| of_punt(reason)))
         .chain(errors.filter_map(of_error))
         .chain(Reason::ALL.iter().map(|&reason| of_condition(reason)))
-        .chain(mistakes::topics())
+        .chain(site_errors::topics())
         .chain(Exit::ALL.iter().map(|&exit| of_exit(exit)))
         .chain(fields::topics())
         .chain(terms::topics())
         .collect()
 }
 
-/// The topics that `name` may mean: usually one. A field such as `admin` belongs to several kinds of
-/// objects, and a few words are both a condition and an error. The error is the nearest name, if
-/// there is one.
+/// Returns the topics that `name` may mean, usually one. A key such as `admin` belongs to several kinds of objects, and
+/// a few words are both a condition and an error. On failure, returns the most similar name, if any.
 pub(crate) fn find(name: &str) -> Result<Vec<Topic>, Option<String>> {
     let topics = topics();
-    let is_exact = |topic: &&Topic| topic.sort != Sort::Term && topic.name == name;
+    let is_exact = |topic: &&Topic| topic.sort != Category::Term && topic.name == name;
     let exact: Vec<Topic> = topics.iter().filter(is_exact).cloned().collect();
     if !exact.is_empty() {
         return Ok(exact);
     }
     let is_key = |topic: &Topic| {
-        topic.sort == Sort::SiteField
+        topic.sort == Category::SiteField
             && topic.name.rsplit('.').next().is_some_and(|key| key.eq_ignore_ascii_case(name))
     };
-    // A bare key counts unless the name is a code or a whole path. A term such as `vtep` is both.
-    let with_keys = !topics.iter().any(|topic| topic.sort != Sort::Term && matches(topic, name));
+    // Match bare keys only if the name is not a code or a full key path. A term such as `vtep` also matches its key.
+    let with_keys =
+        !topics.iter().any(|topic| topic.sort != Category::Term && matches(topic, name));
     let is_meant = |topic: &&Topic| matches(topic, name) || with_keys && is_key(topic);
     let alike: Vec<Topic> = topics.iter().filter(is_meant).cloned().collect();
     if alike.is_empty() {
@@ -211,19 +207,19 @@ fn matches(topic: &Topic, name: &str) -> bool {
         return true;
     }
     match topic.sort {
-        // `vlan-unknown` is how an option would be spelt.
-        Sort::DropReason
-        | Sort::ConsumedProtocol
-        | Sort::Error
-        | Sort::Condition
-        | Sort::Mistake => topic.name.eq_ignore_ascii_case(&name.replace('-', "_")),
-        Sort::ExitCode => {
+        // Accept hyphens for underscores, as in `vlan-unknown`.
+        Category::DropReason
+        | Category::ConsumedProtocol
+        | Category::Error
+        | Category::Condition
+        | Category::Mistake => topic.name.eq_ignore_ascii_case(&name.replace('-', "_")),
+        Category::ExitCode => {
             let digits = ["exit-", "exit_", "exit "].iter().find_map(|p| name.strip_prefix(p));
             let by_name = Exit::ALL.iter().find(|exit| exit.code().to_string() == topic.name);
             digits == Some(&topic.name) || by_name.is_some_and(|exit| exit.name() == name)
         }
-        Sort::Term => terms::is_named(&topic.name, name),
-        Sort::SiteField => false,
+        Category::Term => terms::is_named(&topic.name, name),
+        Category::SiteField => false,
     }
 }
 

@@ -1,8 +1,8 @@
 //! The terms that messages and documentation use.
 
-use super::{Sort, Topic};
+use super::{Category, Topic};
 
-/// Names have no spaces, so that they need no quotes on a command line.
+/// Terms and their definitions. Names have no spaces, so that they need no quotes on a command line.
 const TERMS: &[(&str, &str)] = &[
     (
         "description",
@@ -150,7 +150,7 @@ const TERMS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Other names under which people look for a term.
+/// Alternative names, each with the term that it stands for.
 const ALIASES: &[(&str, &str)] = &[
     ("DF", "designated-forwarder"),
     ("backup forwarder", "backup"),
@@ -165,7 +165,7 @@ const ALIASES: &[(&str, &str)] = &[
 
 /// Every term as a topic.
 pub(super) fn topics() -> impl Iterator<Item = Topic> {
-    TERMS.iter().map(|(name, meaning)| Topic::new(*name, Sort::Term, meaning))
+    TERMS.iter().map(|(name, meaning)| Topic::new(*name, Category::Term, meaning))
 }
 
 /// Whether `asked` names `term` or an alias of it, in any case and with `-`, `_` or a space between

@@ -3,10 +3,10 @@ use std::collections::BTreeSet;
 use super::*;
 
 #[test]
-fn every_topic_has_a_name_of_its_own_and_a_meaning() {
+fn every_topic_has_a_unique_name_and_a_meaning() {
     let topics = topics();
     let names: BTreeSet<_> =
-        topics.iter().map(|topic| (topic.name.as_str(), topic.sort.words())).collect();
+        topics.iter().map(|topic| (topic.name.as_str(), topic.sort.label())).collect();
 
     assert_eq!(names.len(), topics.len());
     for topic in &topics {
@@ -16,19 +16,19 @@ fn every_topic_has_a_name_of_its_own_and_a_meaning() {
 }
 
 #[test]
-fn the_catalogue_is_complete() {
+fn topics_cover_all_reasons_conditions_and_exit_codes() {
     let count = |sort| topics().iter().filter(|topic| topic.sort == sort).count();
 
-    assert_eq!(count(Sort::DropReason), DropReason::COUNT);
-    assert_eq!(count(Sort::ConsumedProtocol), PuntReason::COUNT);
-    assert_eq!(count(Sort::Condition), Reason::ALL.len());
-    assert_eq!(count(Sort::ExitCode), Exit::ALL.len());
-    assert_eq!(count(Sort::Error), ErrorReason::all().count());
+    assert_eq!(count(Category::DropReason), DropReason::COUNT);
+    assert_eq!(count(Category::ConsumedProtocol), PuntReason::COUNT);
+    assert_eq!(count(Category::Condition), Reason::ALL.len());
+    assert_eq!(count(Category::ExitCode), Exit::ALL.len());
+    assert_eq!(count(Category::Error), ErrorReason::all().count());
     assert!(topics().iter().any(|topic| topic.name == "NO_OTHER_WAY"));
 }
 
 #[test]
-fn a_name_is_found_in_the_spellings_that_people_use() {
+fn topic_lookup_accepts_alternative_spellings() {
     for (spelt, name) in [
         ("VLAN_UNKNOWN", "vlan_unknown"),
         ("vlan-unknown", "vlan_unknown"),
@@ -48,7 +48,7 @@ fn a_name_is_found_in_the_spellings_that_people_use() {
 }
 
 #[test]
-fn a_bare_key_finds_it_in_every_object() {
+fn bare_key_matches_in_every_object_kind() {
     let names: Vec<String> =
         find("macLimit").unwrap().into_iter().map(|topic| topic.name).collect();
 
@@ -56,7 +56,7 @@ fn a_bare_key_finds_it_in_every_object() {
 }
 
 #[test]
-fn a_term_does_not_hide_the_key_of_the_same_name() {
+fn lookup_returns_both_term_and_key_of_same_name() {
     let names = |name: &str| -> Vec<String> {
         find(name).unwrap().into_iter().map(|topic| topic.name).collect()
     };
@@ -66,13 +66,13 @@ fn a_term_does_not_hide_the_key_of_the_same_name() {
 }
 
 #[test]
-fn an_unknown_name_finds_the_nearest() {
+fn unknown_topic_suggests_closest_name() {
     assert_eq!(find("vlan_unkown"), Err(Some("vlan_unknown".to_owned())));
     assert_eq!(find("complete nonsense"), Err(None));
 }
 
 #[test]
-fn every_mistake_that_the_model_names_can_be_explained() {
+fn every_site_error_code_has_a_topic() {
     let sources = [
         include_str!("../../../bridge-model/src/topology/error.rs"),
         include_str!("../../../bridge-model/src/topology/overlay_error.rs"),
@@ -94,9 +94,9 @@ fn every_mistake_that_the_model_names_can_be_explained() {
     }
 
     for code in &codes {
-        assert_eq!(find(code).map(|found| found[0].sort), Ok(Sort::Mistake), "{code}");
+        assert_eq!(find(code).map(|found| found[0].sort), Ok(Category::Mistake), "{code}");
     }
-    let explained = topics().into_iter().filter(|topic| topic.sort == Sort::Mistake);
+    let explained = topics().into_iter().filter(|topic| topic.sort == Category::Mistake);
     let explained: BTreeSet<String> = explained.map(|topic| topic.name).collect();
     assert_eq!(explained, codes.into_iter().map(str::to_owned).collect());
 }

@@ -1,4 +1,4 @@
-//! The last step before a terminal: whatever a user, a neighbour or a file supplied stays text.
+//! Escapes terminal control characters in text that came from a user, a neighbour or a file.
 
 use std::fmt::Write as _;
 
@@ -9,8 +9,7 @@ use super::Colour;
 /// The sequences that [`Colour::paint`] writes.
 const OWN_SEQUENCES: [&str; 4] = ["\u{1b}[0m", "\u{1b}[31m", "\u{1b}[32m", "\u{1b}[33m"];
 
-/// Lines for a terminal. Line breaks, tabs and our own colours stay; everything else that a terminal
-/// would act on is written as an escape.
+/// Escapes control characters, except line breaks, tabs and the CLI's own colour sequences.
 pub(crate) fn lines(text: &str, colour: Colour) -> String {
     let mut safe = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
@@ -25,8 +24,8 @@ pub(crate) fn lines(text: &str, colour: Colour) -> String {
     safe
 }
 
-/// A text that may have several lines, with the later ones indented so that none can pass for a line
-/// of ours.
+/// Escapes multi-line text and indents its continuation lines, so that they cannot be mistaken for the CLI's own
+/// output.
 pub(crate) fn indented(text: &str, columns: usize) -> String {
     let lines: Vec<String> = text.lines().map(|line| Escaped(line).to_string()).collect();
     lines.join(&format!("\n{:columns$}", ""))
@@ -37,7 +36,8 @@ pub(super) fn is_unsafe(document: &str) -> bool {
     document.contains(|c| c != '\n' && needs_escape(c))
 }
 
-/// The same JSON value, with those characters as `\u` escapes. They can occur only inside strings.
+/// Rewrites terminal control characters in JSON as `\u` escapes. They occur only inside strings, so the value is
+/// unchanged.
 pub(crate) fn json(document: &str) -> String {
     let mut safe = String::with_capacity(document.len());
     for c in document.chars() {

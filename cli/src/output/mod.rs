@@ -1,7 +1,7 @@
-//! How results reach stdout: one value, in the format that was asked for.
+//! Writes results to stdout in the requested format.
 //!
-//! Every command builds a [`Report`]: the value itself, which becomes JSON or YAML unchanged, and the
-//! text that a person reads. So no format can say more than another by accident.
+//! Every command builds a [`Report`], which holds the value for JSON or YAML and the text for the terminal. Both come
+//! from the same data, so the formats stay consistent.
 
 mod escape;
 mod progress;
@@ -17,8 +17,8 @@ pub(crate) use self::escape::{indented, json as escaped_json, lines as escaped_l
 pub(crate) use self::progress::Progress;
 pub(crate) use self::table::Table;
 pub(crate) use self::text::{
-    OUTCOME, duration, exact_span, gap, grouped, moment, octets, outage, outcome, rate, span,
-    vid_ranges, word, yes,
+    OUTCOME, byte_size, duration, enum_word, exact_span, gap, grouped, outage, outcome, rate, span,
+    utc_time, vid_ranges, yes_no,
 };
 use crate::failure::Failure;
 
@@ -39,7 +39,7 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// Whether the text for people is asked for.
+    /// Whether this is a human-readable format.
     pub(crate) const fn is_text(self) -> bool {
         matches!(self, Self::Table | Self::Wide)
     }
@@ -54,7 +54,7 @@ pub(crate) enum Colour {
     Off,
 }
 
-/// A meaning that colour may underline; it never carries information of its own.
+/// The meaning of a colour. Colour only emphasises the text, and never carries information by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
     /// All is well, or something was added.
@@ -66,7 +66,7 @@ pub(crate) enum Tone {
 }
 
 impl Colour {
-    /// Decides from the choice on the command line, `NO_COLOR`, and where stdout leads.
+    /// Decides from `--color`, `NO_COLOR`, and whether the output is a terminal.
     pub(crate) fn choose(choice: clap::ColorChoice, no_color: bool, is_terminal: bool) -> Self {
         match choice {
             clap::ColorChoice::Always => Self::On,
@@ -91,19 +91,19 @@ impl Colour {
 /// A result in all its formats.
 #[derive(Debug)]
 pub(crate) struct Report<'a, T> {
-    /// What JSON and YAML show.
+    /// The value for JSON and YAML output.
     pub(crate) value: &'a T,
-    /// What `-o name` shows, one per line.
+    /// The names for `-o name`, printed one per line.
     pub(crate) names: Vec<String>,
-    /// What `-o table` and `-o wide` show, with its final newline.
+    /// The text for `-o table` and `-o wide`, with its final newline.
     pub(crate) text: String,
 }
 
-/// Where results go, and how.
+/// The destination of results, with format and colour settings.
 #[derive(Debug)]
 pub(crate) struct Output<W> {
     writer: W,
-    /// The format that was asked for.
+    /// The format selected with `--output`.
     pub(crate) format: Format,
     /// Whether text may be coloured.
     pub(crate) colour: Colour,
@@ -111,12 +111,11 @@ pub(crate) struct Output<W> {
 }
 
 impl<W: Write> Output<W> {
-    /// Results go to `writer`.
     pub(crate) const fn new(writer: W, format: Format, colour: Colour) -> Self {
         Self { writer, format, colour, is_closed: false }
     }
 
-    /// The reader has left, so a command that would go on for ever can end.
+    /// Whether the reader has closed the pipe, so that a streaming command can stop.
     pub(crate) const fn is_closed(&self) -> bool {
         self.is_closed
     }
@@ -146,16 +145,16 @@ impl<W: Write> Output<W> {
         }
     }
 
-    /// Writes lines of text, with whatever would act on a terminal escaped.
+    /// Writes text with terminal control characters escaped.
     pub(crate) fn raw(&mut self, text: &str) -> Result<(), Failure> {
         self.bytes(escaped_lines(text, self.colour).as_bytes())
     }
 
-    /// Writes `octets` as they are.
-    pub(crate) fn bytes(&mut self, octets: &[u8]) -> Result<(), Failure> {
-        let written = self.writer.write_all(octets).and_then(|()| self.writer.flush());
+    /// Writes `bytes` without escaping.
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        let written = self.writer.write_all(bytes).and_then(|()| self.writer.flush());
         match written {
-            // The reader has seen enough, for example `head`: not an error of ours.
+            // The reader, for example `head`, closed the pipe early. That is not an error.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                 self.is_closed = true;
                 Ok(())
@@ -166,8 +165,8 @@ impl<W: Write> Output<W> {
 }
 
 /// Writes a note or warning to stderr, which keeps it apart from the result.
-pub(crate) fn tell(text: &str) {
-    // Nobody is left to tell if stderr is closed.
+pub(crate) fn print_note(text: &str) {
+    // A closed stderr cannot be reported anywhere.
     _ = writeln!(io::stderr(), "{}", escaped_lines(text, Colour::Off));
 }
 
@@ -185,7 +184,7 @@ fn yaml<T: Serialize>(value: &T) -> Result<String, Failure> {
     let mut text = serde_saphyr::to_string(value)
         .map_err(|error| Failure::Encode { format: "YAML", reason: error.to_string() })?;
     if escape::is_unsafe(&text) {
-        // JSON is YAML too, and there every string can take escapes.
+        // Fall back to JSON, which is valid YAML and allows escapes in every string.
         return json(value);
     }
     if !text.ends_with('\n') {

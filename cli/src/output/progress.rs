@@ -1,5 +1,4 @@
-//! One line on stderr that shows long work going on. It appears only on a terminal, only once the work has
-//! taken a moment, and leaves nothing behind.
+//! A progress line on stderr. It appears only on a terminal and after a short delay, and is erased when the work ends.
 
 use std::io::{self, IsTerminal as _};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +9,7 @@ use std::time::Duration;
 use bridge_model::text::Escaped;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Work that ends sooner shows nothing, so that quick commands do not flicker.
+/// Delay before the line appears, so that quick commands do not flicker.
 const DELAY: Duration = Duration::from_millis(400);
 const TICK: Duration = Duration::from_millis(100);
 
@@ -18,11 +17,10 @@ const SPINNER: &str = "{spinner} {elapsed:>3}  {wide_msg}";
 const ITEMS: &str = "{spinner} {elapsed:>3}  [{bar:20}] {human_pos}/{human_len}  {wide_msg}";
 const BYTES: &str = "{spinner} {elapsed:>3}  [{bar:20}] {bytes}/{total_bytes}  {wide_msg}";
 
-/// Whether some [`Progress`] has the line. The first keeps it, so a command's bar hides the spinners of its
-/// requests.
+/// Whether a [`Progress`] owns the line. The first one keeps it, so a command's bar hides the spinners of its requests.
 static LINE_TAKEN: AtomicBool = AtomicBool::new(false);
 
-/// Work in progress. Drop it before anything else is written to the terminal.
+/// A progress indicator. Drop it before writing anything else to the terminal.
 #[derive(Debug)]
 pub(crate) struct Progress {
     bar: ProgressBar,
@@ -38,36 +36,36 @@ struct Painter {
 }
 
 impl Progress {
-    /// A spinner for `task`. It becomes a bar when it learns a total.
+    /// Starts a spinner for `task`. It becomes a bar once a total is set.
     pub(crate) fn start(task: &str) -> Self {
         let mut progress = Self::silent();
         progress.style(SPINNER);
-        progress.say(task);
+        progress.set_message(task);
         if progress.has_line && io::stderr().is_terminal() {
             progress.painter = Painter::start(progress.bar.clone());
         }
         progress
     }
 
-    /// Shows nothing, and keeps others from showing anything: for a command that owns the screen.
+    /// Takes the line without drawing, which suppresses all other indicators: for full-screen commands.
     pub(crate) fn silent() -> Self {
         let has_line = !LINE_TAKEN.swap(true, Ordering::Relaxed);
         Self { bar: ProgressBar::hidden(), has_line, painter: None }
     }
 
-    /// Says what is being done now.
-    pub(crate) fn say(&self, task: &str) {
+    /// Sets the message beside the indicator.
+    pub(crate) fn set_message(&self, task: &str) {
         self.bar.set_message(Escaped(task).to_string());
     }
 
-    /// `done` of `total` things are done.
+    /// Shows a bar at `done` of `total` items.
     pub(crate) fn count(&self, done: usize, total: u64) {
         self.bar.set_length(total);
         self.bar.set_position(done as u64);
         self.style(ITEMS);
     }
 
-    /// A function to call with the length of each piece of a transfer of `total` bytes.
+    /// Shows a bar for `total` bytes, and returns a callback that advances it by a chunk's length.
     pub(crate) fn transfer(&self, total: usize) -> impl Fn(usize) + Send + use<> {
         self.bar.set_length(total as u64);
         self.style(BYTES);
@@ -119,17 +117,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_template_is_valid() {
+    fn progress_templates_are_valid() {
         for template in [SPINNER, ITEMS, BYTES] {
             assert!(ProgressStyle::with_template(template).is_ok(), "{template}");
         }
     }
 
     #[test]
-    fn a_name_in_the_task_cannot_act_on_the_terminal() {
+    fn progress_message_escapes_control_characters() {
         let progress = Progress::silent();
 
-        progress.say("apply \u{1b}[2J.yaml");
+        progress.set_message("apply \u{1b}[2J.yaml");
 
         assert_eq!(progress.bar.message(), "apply \\u{1b}[2J.yaml");
     }

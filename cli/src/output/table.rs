@@ -1,4 +1,4 @@
-//! Borderless columns, as kubectl prints them: easy on the eye, and on `awk`.
+//! Borderless tables in the style of kubectl, easy to read and to parse with `awk`.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use comfy_table::{Cell, CellAlignment, ContentArrangement};
 
 use super::{Colour, Tone};
 
-/// What an empty cell shows, so that columns stay countable.
+/// Placeholder for an empty cell, so that every row has the same number of fields.
 const EMPTY: &str = "-";
 
 /// A table under construction.
@@ -22,7 +22,6 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// A table with these headings.
     pub(crate) fn new(headings: &[&str]) -> Self {
         let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
         Self {
@@ -34,19 +33,19 @@ impl Table {
         }
     }
 
-    /// Aligns the columns of these headings to the right: for numbers.
+    /// Right-aligns the columns with these indices, for numbers.
     pub(crate) fn right(mut self, columns: &[usize]) -> Self {
         self.right.extend(columns);
         self
     }
 
-    /// Lets [`Table::painted`] mark the rows that have one of these cells.
+    /// Makes [`Table::painted`] highlight the rows that contain one of these cells.
     pub(crate) fn marking(mut self, cells: &[&'static str]) -> Self {
         self.marked.extend(cells);
         self
     }
 
-    /// Puts these lines below the table.
+    /// Adds lines to print below the table.
     pub(crate) fn noting(mut self, notes: Vec<String>) -> Self {
         self.notes.extend(notes);
         self
@@ -57,13 +56,13 @@ impl Table {
     where
         I: IntoIterator<Item = String>,
     {
-        let mut cells: Vec<String> = cells.into_iter().map(|cell| shown(&cell)).collect();
+        let mut cells: Vec<String> = cells.into_iter().map(|cell| escape_cell(&cell)).collect();
         cells.resize(self.headings.len(), EMPTY.to_owned());
         self.rows.push(cells);
     }
 
-    /// A table without rows that has the column `first`, and then the columns of this one.
-    pub(crate) fn empty_behind(&self, first: &str) -> Self {
+    /// Returns an empty table with the same columns, preceded by a new column `first`.
+    pub(crate) fn with_leading_column(&self, first: &str) -> Self {
         Self {
             headings: [&[first.to_owned()][..], &self.headings].concat(),
             right: self.right.iter().map(|column| column + 1).collect(),
@@ -73,10 +72,10 @@ impl Table {
         }
     }
 
-    /// Adds the rows of `other`, each behind the cell `first`.
+    /// Appends the rows of `other`, each prefixed with the cell `first`.
     pub(crate) fn append(&mut self, first: &str, other: &Self) {
         self.notes.extend(other.notes.iter().map(|note| format!("{first}: {note}")));
-        let first = [shown(first)];
+        let first = [escape_cell(first)];
         self.rows.extend(other.rows.iter().map(|row| [&first[..], row].concat()));
     }
 
@@ -85,7 +84,7 @@ impl Table {
         self.painted(Colour::Off)
     }
 
-    /// The same, with the marked rows in the colour of what is broken.
+    /// Renders the table with the marked rows in the error colour.
     pub(crate) fn painted(&self, colour: Colour) -> String {
         let mut table = comfy_table::Table::new();
         table
@@ -115,7 +114,7 @@ impl Table {
     }
 }
 
-/// A cell is one line, whatever the other side sent: a neighbour's name must not move the cursor.
-fn shown(cell: &str) -> String {
+/// Escapes a cell to a single line, so that remote input such as a neighbour's name cannot move the cursor.
+fn escape_cell(cell: &str) -> String {
     if cell.is_empty() { EMPTY.to_owned() } else { Escaped(cell).to_string() }
 }

@@ -5,7 +5,7 @@ use proto::v1::VidRange;
 use super::*;
 
 #[test]
-fn a_table_has_no_border_and_no_blank_at_the_end_of_a_line() {
+fn table_has_no_border_or_trailing_whitespace() {
     let mut table = Table::new(&["NAME", "FRAMES", "NOTE"]).right(&[1]);
 
     table.row(["trunk0".to_owned(), "1204".to_owned()]);
@@ -27,7 +27,7 @@ fn counts_are_grouped_in_thousands() {
 }
 
 #[test]
-fn rates_have_a_unit_that_fits() {
+fn rates_are_scaled_with_si_prefixes() {
     for (value, text) in [
         (0.0, "0/s"),
         (0.5, "0.5/s"),
@@ -43,11 +43,11 @@ fn rates_have_a_unit_that_fits() {
 }
 
 #[test]
-fn octets_have_a_binary_unit() {
+fn byte_sizes_use_binary_units() {
     for (count, text) in
         [(512, "512 B"), (1024, "1.0 KiB"), (1_572_864, "1.5 MiB"), (u64::MAX, "16777215.9 TiB")]
     {
-        assert_eq!(octets(count), text);
+        assert_eq!(byte_size(count), text);
     }
 }
 
@@ -69,7 +69,7 @@ fn durations_show_their_largest_units() {
 }
 
 #[test]
-fn an_outage_keeps_its_fraction_of_a_second() {
+fn outage_duration_keeps_milliseconds() {
     let shown = [32, 1201, 2500, 30_000].map(|millis| outage(Duration::from_millis(millis)));
 
     assert_eq!(shown, ["32ms", "1.201s", "2.5s", "30s"]);
@@ -118,7 +118,7 @@ fn printed(format: Format, colour: Colour) -> String {
 }
 
 #[test]
-fn no_format_passes_terminal_controls_or_direction_overrides() {
+fn all_formats_escape_terminal_controls_and_bidi_overrides() {
     for format in [Format::Table, Format::Wide, Format::Name, Format::Json, Format::Yaml] {
         let text = printed(format, Colour::Off);
         assert!(!escape::is_unsafe(&text) && text.is_ascii(), "{format:?}: {text:?}");
@@ -127,7 +127,7 @@ fn no_format_passes_terminal_controls_or_direction_overrides() {
 }
 
 #[test]
-fn escaping_changes_no_value_of_json_or_yaml() {
+fn escaping_preserves_json_and_yaml_values() {
     let from_json: [String; 1] = serde_json::from_str(&printed(Format::Json, Colour::On)).unwrap();
     let from_yaml: [String; 1] =
         serde_saphyr::from_str(&printed(Format::Yaml, Colour::On)).unwrap();
@@ -136,7 +136,7 @@ fn escaping_changes_no_value_of_json_or_yaml() {
 }
 
 #[test]
-fn our_own_colours_pass_and_later_lines_of_a_message_are_indented() {
+fn escaping_keeps_own_colours_and_indents_continuation_lines() {
     let painted = Colour::On.paint(Tone::Good, "OK");
 
     assert_eq!(escaped_lines(&painted, Colour::On), painted);

@@ -1,11 +1,11 @@
-//! Quantities as people read them.
+//! Human-readable formatting of counts, rates, sizes and times.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use proto::v1::{Takeover, VidRange};
 
-/// A count with thin grouping: `1 204 331`.
+/// Formats a count in groups of three digits: `1 204 331`.
 pub(crate) fn grouped(count: u64) -> String {
     let digits = count.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -32,8 +32,8 @@ pub(crate) fn rate(per_second: f64) -> String {
     }
 }
 
-/// A number of octets in binary units: `512 B`, `1.5 MiB`.
-pub(crate) fn octets(count: u64) -> String {
+/// Formats a byte count in binary units: `512 B`, `1.5 MiB`.
+pub(crate) fn byte_size(count: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     if count < 1024 {
         return format!("{count} B");
@@ -60,13 +60,13 @@ pub(crate) fn duration(span: Duration) -> String {
         0 if span.is_zero() => "0s".to_owned(),
         0 => format!("{}us", span.as_micros()),
         1..60 => format!("{seconds}s"),
-        60..3600 => two((minutes, 'm'), (seconds % 60, 's')),
-        3600..86_400 => two((hours, 'h'), (minutes, 'm')),
-        _ => two((days, 'd'), (hours, 'h')),
+        60..3600 => two_units((minutes, 'm'), (seconds % 60, 's')),
+        3600..86_400 => two_units((hours, 'h'), (minutes, 'm')),
+        _ => two_units((days, 'd'), (hours, 'h')),
     }
 }
 
-/// The same with milliseconds up to a minute, for outages: `1.25s`.
+/// Formats an outage like `duration`, but with milliseconds up to a minute: `1.25s`.
 pub(crate) fn outage(span: Duration) -> String {
     if !(1..60).contains(&span.as_secs()) {
         return duration(span);
@@ -75,8 +75,8 @@ pub(crate) fn outage(span: Duration) -> String {
     format!("{}s", seconds.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Two units, the smaller one only if there is something of it.
-fn two((large, its_unit): (u64, char), (small, unit): (u64, char)) -> String {
+/// Formats two units, omitting the smaller one if it is zero.
+fn two_units((large, its_unit): (u64, char), (small, unit): (u64, char)) -> String {
     if small == 0 {
         return format!("{large}{its_unit}");
     }
@@ -100,29 +100,31 @@ pub(crate) fn vid_ranges(ranges: &[VidRange]) -> String {
 
 /// A time span of the API as text; `-` if there is none.
 pub(crate) fn span(given: Option<&pbjson_types::Duration>) -> String {
-    known(given).map_or_else(|| "-".to_owned(), duration)
+    to_std_duration(given).map_or_else(|| "-".to_owned(), duration)
 }
 
-/// A configured time span without rounding, as the site file takes it: `5m`, `3661s`, `1500ms`.
+/// Formats a configured duration without rounding, in site file syntax: `5m`, `3661s`, `1500ms`.
 pub(crate) fn exact_span(given: Option<&pbjson_types::Duration>) -> String {
-    let Some(millis) = known(given).map(|span| span.as_millis()) else { return "-".to_owned() };
+    let Some(millis) = to_std_duration(given).map(|span| span.as_millis()) else {
+        return "-".to_owned();
+    };
     let units = [(3_600_000, "h"), (60_000, "m"), (1000, "s")];
     let whole = units.into_iter().find(|(unit, _)| millis > 0 && millis.is_multiple_of(*unit));
     let (unit, name) = whole.unwrap_or((1, "ms"));
     format!("{}{name}", millis / unit)
 }
 
-/// How long nobody forwarded, at most: up to the next millisecond, so that what is shown and what is compared
-/// are the same.
+/// Returns a takeover's maximum forwarding gap, rounded up to a millisecond so that the displayed and compared values
+/// agree.
 pub(crate) fn gap(takeover: &Takeover) -> Duration {
-    let gap = known(takeover.gap.as_ref()).unwrap_or_default();
+    let gap = to_std_duration(takeover.gap.as_ref()).unwrap_or_default();
     Duration::from_micros(u64::try_from(gap.as_micros().div_ceil(1000) * 1000).unwrap_or(u64::MAX))
 }
 
 /// The headings of [`outcome`].
 pub(crate) const OUTCOME: [&str; 2] = ["DUPLICATES", "ANNOUNCED MACS REACHED"];
 
-/// What came of a takeover, as two cells.
+/// Formats a takeover's outcome as two cells: duplicate frames, and announced MACs reached.
 pub(crate) fn outcome(takeover: &Takeover) -> [String; 2] {
     let Some(outcome) = &takeover.outcome else { return ["watching"; 2].map(str::to_owned) };
     let duplicates = match outcome.duplicates {
@@ -132,15 +134,15 @@ pub(crate) fn outcome(takeover: &Takeover) -> [String; 2] {
     [duplicates, format!("{} of {}", outcome.reached, outcome.announced)]
 }
 
-fn known(given: Option<&pbjson_types::Duration>) -> Option<Duration> {
+fn to_std_duration(given: Option<&pbjson_types::Duration>) -> Option<Duration> {
     let given = given?;
     let seconds = u64::try_from(given.seconds).ok()?;
     let nanos = u32::try_from(given.nanos).ok().filter(|nanos| *nanos < 1_000_000_000)?;
     Some(Duration::new(seconds, nanos))
 }
 
-/// A moment of the API in UTC, to the second: `2026-11-21 20:48:12`; `-` if there is no such moment.
-pub(crate) fn moment(given: &pbjson_types::Timestamp) -> String {
+/// Formats an API timestamp in UTC, to the second: `2026-11-21 20:48:12`; `-` if it is out of range.
+pub(crate) fn utc_time(given: &pbjson_types::Timestamp) -> String {
     let Ok(moment) = time::OffsetDateTime::from_unix_timestamp(given.seconds) else {
         return "-".to_owned();
     };
@@ -148,12 +150,12 @@ pub(crate) fn moment(given: &pbjson_types::Timestamp) -> String {
     format!("{} {hour:02}:{minute:02}:{second:02}", moment.date())
 }
 
-/// Whether something holds, in a column.
-pub(crate) const fn yes(holds: bool) -> &'static str {
+/// Formats a boolean as `yes` or `no`.
+pub(crate) const fn yes_no(holds: bool) -> &'static str {
     if holds { "yes" } else { "no" }
 }
 
-/// The word of a protobuf enum value without its prefix: `STATE_LINK_DOWN` is `link-down`.
-pub(crate) fn word(name: &str, prefix: &str) -> String {
+/// Formats a protobuf enum value without its prefix: `STATE_LINK_DOWN` becomes `link-down`.
+pub(crate) fn enum_word(name: &str, prefix: &str) -> String {
     name.strip_prefix(prefix).unwrap_or(name).to_ascii_lowercase().replace('_', "-")
 }

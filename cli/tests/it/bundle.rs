@@ -1,4 +1,4 @@
-//! `support-bundle`: what is in it, and what never is.
+//! Tests of the contents and redaction of `support-bundle`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use flate2::read::GzDecoder;
 use tempfile::TempDir;
 
-use crate::server::{Daemon, Mood};
+use crate::server::{Daemon, Mode};
 use crate::sluice::{Outcome, command, finish};
 
-/// Brings a planted word to the length of a token.
+/// Pads a planted marker to the length of a token.
 const PADDING: &str = "0123456789abcdefghijklmnopqrstuvwxy";
 
-/// A host's files, with a secret in every place where one is kept or may have been pasted.
+/// A host's files, with a secret planted wherever one is stored or may have been pasted.
 struct Host {
     folder: TempDir,
     key: String,
@@ -83,8 +83,8 @@ impl Host {
 }
 
 #[test]
-fn a_bundle_has_state_files_and_logs_and_none_of_the_planted_secrets() {
-    let (host, daemon) = (Host::new(), Daemon::start(Mood::Degraded));
+fn bundle_has_state_files_and_logs_but_no_secrets() {
+    let (host, daemon) = (Host::new(), Daemon::start(Mode::Degraded));
 
     let outcome = host.bundle(&daemon.socket(), &["b.tar.gz"]);
 
@@ -109,7 +109,7 @@ fn a_bundle_has_state_files_and_logs_and_none_of_the_planted_secrets() {
 }
 
 #[test]
-fn without_a_daemon_it_has_the_files_and_says_what_is_missing() {
+fn bundle_without_daemon_has_files_and_lists_missing_parts() {
     let host = Host::new();
 
     let outcome = host.bundle(&host.path("nobody.sock"), &["-o", "name"]);
@@ -123,18 +123,18 @@ fn without_a_daemon_it_has_the_files_and_says_what_is_missing() {
 }
 
 #[test]
-fn a_daemon_that_hangs_is_asked_only_a_few_times() {
-    let (host, daemon) = (Host::new(), Daemon::start(Mood::Silent));
+fn bundle_stops_querying_a_hung_daemon() {
+    let (host, daemon) = (Host::new(), Daemon::start(Mode::Silent));
 
     let outcome = host.bundle(&daemon.socket(), &["b.tar.gz", "--timeout", "100ms"]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    assert!(daemon.heard().len() <= 3, "{:?}", daemon.heard());
+    assert!(daemon.requests().len() <= 3, "{:?}", daemon.requests());
     assert!(host.unpack("b.tar.gz").contains_key("files/sluice.toml"));
 }
 
 #[test]
-fn a_file_that_exists_stays_and_a_mistyped_one_is_named() {
+fn bundle_rejects_existing_output_and_missing_log_file() {
     let host = Host::new();
     let socket = host.path("nobody.sock");
 

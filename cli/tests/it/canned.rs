@@ -1,11 +1,11 @@
-//! A gateway at one moment, as the API would tell it.
+//! Canned API responses that describe one gateway.
 
 use pbjson_types::{Duration, Timestamp};
 use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::*;
 
-/// What `export` gives.
+/// The site document that `export` returns.
 pub(crate) const SITE: &str = "\
 hosts:
 - name: gw-a
@@ -61,7 +61,7 @@ fn waiting() -> Condition {
     )
 }
 
-pub(crate) fn sound_status() -> Status {
+pub(crate) fn healthy_status() -> Status {
     Status {
         health: status::Health::Ok.into(),
         host: "gw-a".to_owned(),
@@ -113,7 +113,7 @@ pub(crate) fn degraded_status() -> Status {
         notes: vec!["no hugepages: functional, not a performance result".to_owned()],
         peers: Some(PeerCount { total: 4, up: 1, effective_mtu_min: 1438 }),
         pulse_gap_max: Some(Duration { seconds: 0, nanos: 7_000_000 }),
-        ..sound_status()
+        ..healthy_status()
     }
 }
 
@@ -274,7 +274,7 @@ fn zone() -> TunnelZone {
     }
 }
 
-/// One of the other kind, with other properties.
+/// A GRE zone with non-default properties.
 fn plain_zone() -> TunnelZone {
     TunnelZone {
         kind: tunnel_zone::Kind::Gre.into(),
@@ -492,7 +492,7 @@ pub(crate) fn neighbors() -> Vec<Neighbor> {
         port_id: "Ethernet49".to_owned(),
         port_description: "to gw-a".to_owned(),
         system_name: "sw1".to_owned(),
-        // A neighbour may send what it likes; the terminal must not obey it.
+        // A neighbour can send arbitrary text; its escape sequences must not reach the terminal.
         system_description: "switch\u{1b}[2J of\nmany lines".to_owned(),
         last_seen: Some(span(12)),
         ttl: Some(span(120)),
@@ -503,7 +503,7 @@ pub(crate) fn neighbors() -> Vec<Neighbor> {
     }]
 }
 
-/// The answer to `apply`, before anything is done.
+/// The response to a validate-only `apply`.
 pub(crate) fn plan(is_empty: bool) -> ApplyResponse {
     let difference = |kind: difference::Kind, object: &str, text: &str| Difference {
         kind: kind.into(),

@@ -1,4 +1,4 @@
-//! A cluster at one moment, as the API would tell it.
+//! Canned API responses that describe a cluster.
 
 use pbjson_types::{Duration, Timestamp};
 use proto::v1::*;
@@ -24,7 +24,7 @@ fn member(name: &str, id: &str, role: MemberRole) -> ClusterMember {
     }
 }
 
-pub(crate) fn sound() -> Cluster {
+pub(crate) fn healthy() -> Cluster {
     let gateway = ClusterMember {
         leader: true,
         last_heard: None,
@@ -56,7 +56,7 @@ pub(crate) fn sound() -> Cluster {
 }
 
 pub(crate) fn degraded() -> Cluster {
-    let mut cluster = sound();
+    let mut cluster = healthy();
     cluster.health = cluster::Health::Unavailable.into();
     cluster.leader = String::new();
     cluster.leaderless = Some(Duration { seconds: 41, nanos: 0 });
@@ -83,24 +83,24 @@ fn takeover() -> Takeover {
     }
 }
 
-/// What is to fail, and afterwards who has taken over.
+/// The response to a drill: the failing host and its VLANs.
 pub(crate) fn drill() -> DrillFailoverResponse {
     DrillFailoverResponse { host: "gw-a".to_owned(), vlans: takeover().vlans.into_iter().collect() }
 }
 
 pub(crate) fn after_drill() -> Cluster {
-    let mut cluster = sound();
+    let mut cluster = healthy();
     cluster.members[1].takeovers = vec![takeover()];
     cluster
 }
 
-/// A host that was drained, or still has something to forward.
-pub(crate) fn drained(lasts: bool) -> DrainHostResponse {
+/// The response to a drain. With `is_unfinished`, the host still forwards two VLANs.
+pub(crate) fn drained(is_unfinished: bool) -> DrainHostResponse {
     let since = Some(Timestamp { seconds: 1_700_000_000, nanos: 0 });
     DrainHostResponse {
         name: "gw-b".to_owned(),
         drain: Some(Drain { since, by: "local:root".to_owned(), forced: false }),
-        forwarded_vlans: if lasts { 2 } else { 0 },
+        forwarded_vlans: if is_unfinished { 2 } else { 0 },
         notes: Vec::new(),
     }
 }
@@ -130,12 +130,12 @@ pub(crate) fn revisions() -> ListRevisionsResponse {
         omitted: None,
     };
     let many = ["bridges/a", "bridges/b", "bridges/c"];
-    let trial = RevisionRecord {
+    let unconfirmed = RevisionRecord {
         confirm_deadline: Some(Timestamp { seconds: 1_795_294_392, nanos: 0 }),
         ..record(57, Cause::Change, 0, &many)
     };
     let revisions = vec![
-        trial,
+        unconfirmed,
         record(41, Cause::Rollback, 12, &["bridges/a"]),
         record(40, Cause::Expired, 39, &[]),
         record(38, Cause::Reverted, 37, &[]),
@@ -156,13 +156,13 @@ pub(crate) fn change(validate_only: bool, programmed: bool) -> ChangeResponse {
     }
 }
 
-/// Two pieces and the digest; without it if it is to break off.
-pub(crate) fn snapshot(breaks_off: bool) -> Vec<SnapshotChunk> {
+/// Two data chunks and the digest. With `is_truncated`, the digest is missing.
+pub(crate) fn snapshot(is_truncated: bool) -> Vec<SnapshotChunk> {
     let piece =
         |data: &'static [u8]| SnapshotChunk { data: data.into(), ..SnapshotChunk::default() };
     let last = SnapshotChunk { sha256: vec![7; 32].into(), ..SnapshotChunk::default() };
     let mut chunks = vec![piece(b"the replicated "), piece(b"state"), last];
-    if breaks_off {
+    if is_truncated {
         chunks.pop();
     }
     chunks

@@ -1,4 +1,4 @@
-//! The overlay of the gateway in `canned`.
+//! Canned tunnel and underlay responses for the gateway in `canned`.
 
 use pbjson_types::Duration;
 use proto::v1::*;
@@ -81,7 +81,7 @@ pub(crate) fn peers() -> Vec<Peer> {
         mac_entries: 0,
         ..up()
     };
-    let foreign = Peer {
+    let external = Peer {
         name: "tunnels/far".to_owned(),
         port: "@far".to_owned(),
         role: peer::Role::Foreign.into(),
@@ -113,7 +113,7 @@ pub(crate) fn peers() -> Vec<Peer> {
         rates: None,
         ..up()
     };
-    vec![up(), down, foreign, lost]
+    vec![up(), down, external, lost]
 }
 
 pub(crate) fn underlay() -> ListUnderlayResponse {

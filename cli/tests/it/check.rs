@@ -1,9 +1,9 @@
-//! `check -f`: a site document without a daemon.
+//! Tests of `check -f`, which validates a site document without a daemon.
 
 use crate::golden_files::compare;
 use crate::sluice::{command, finish};
 
-const SOUND: &str = "\
+const VALID: &str = "\
 hosts:
 - name: gw-a
 bridges:
@@ -18,7 +18,7 @@ accessPorts:
 - {name: p1, bridge: web, host: gw-a, interface: vm1}
 ";
 
-/// Checks `document` in each format; mistakes go to stderr as text and to stdout as data.
+/// Checks `document` in each format. Errors go to stderr in text formats, and to stdout in the others.
 #[track_caller]
 fn check(name: &str, document: &str, code: i32) {
     for format in ["table", "wide", "name", "json", "yaml"] {
@@ -32,12 +32,12 @@ fn check(name: &str, document: &str, code: i32) {
 }
 
 #[test]
-fn a_sound_document_is_summed_up() {
-    check("check-sound", SOUND, 0);
+fn valid_document_prints_object_counts() {
+    check("check-sound", VALID, 0);
 }
 
 #[test]
-fn a_document_that_is_empty_or_cut_off_is_not_valid() {
+fn empty_or_truncated_document_is_invalid() {
     check("check-empty", "", 5);
     let cases = [
         ("# to be filled in\n", 5, "is empty except for comments"),
@@ -54,18 +54,18 @@ fn a_document_that_is_empty_or_cut_off_is_not_valid() {
 }
 
 #[test]
-fn a_valid_document_that_carries_no_frame_has_problems() {
-    check("check-problems", &SOUND.replace(", host: gw-a, interface: eth1", ""), 12);
+fn valid_document_with_unbound_trunk_exits_with_12() {
+    check("check-problems", &VALID.replace(", host: gw-a, interface: eth1", ""), 12);
 }
 
 #[test]
-fn a_native_vlan_that_stands_alone_is_noted_and_no_problem() {
-    check("check-notes", &SOUND.replace("eth1}", "eth1, native: 10}"), 0);
+fn native_vlan_hint_does_not_affect_exit_code() {
+    check("check-notes", &VALID.replace("eth1}", "eth1, native: 10}"), 0);
 }
 
 #[test]
-fn mistakes_are_shown_with_their_places_all_at_once() {
-    let document = SOUND
+fn all_validation_errors_are_reported_with_locations() {
+    let document = VALID
         .replace("vid: 10, bridge: web", "vid: 4095, bridge: web")
         .replace("bridge: web, host", "bridge: wbe, host")
         .replace("gatewayBridge: gw, host", "gatewayBridge: gw, hots");
@@ -73,15 +73,15 @@ fn mistakes_are_shown_with_their_places_all_at_once() {
 }
 
 #[test]
-fn text_that_is_no_yaml_is_a_mistake_with_a_place() {
+fn yaml_syntax_error_is_reported_with_location() {
     check("check-syntax", "hosts: [{name: gw-a}\nbridges:\n", 5);
 }
 
 #[test]
-fn a_part_of_a_site_is_checked_over_the_whole() {
+fn partial_document_is_checked_against_base() {
     let directory = tempfile::tempdir().unwrap();
     let base = directory.path().join("site.yaml");
-    std::fs::write(&base, SOUND).unwrap();
+    std::fs::write(&base, VALID).unwrap();
     let check = |part: &str, with_base: bool| {
         let mut command = command();
         command.args(["check", "-f", "-"]);
@@ -108,24 +108,24 @@ fn a_part_of_a_site_is_checked_over_the_whole() {
 }
 
 #[test]
-fn apply_shows_the_places_that_the_daemons_answer_has_no_room_for() {
-    use crate::server::{Daemon, Mood};
+fn apply_validates_rejected_document_locally_to_show_locations() {
+    use crate::server::{Daemon, Mode};
 
-    let daemon = Daemon::start(Mood::Refuse(proto::v1::ErrorReason::SiteInvalid));
+    let daemon = Daemon::start(Mode::Refuse(proto::v1::ErrorReason::SiteInvalid));
     for verb in ["apply", "diff"] {
         let outcome = daemon.run_with(&[verb, "-f", "-"], "hosts: [{nmae: gw-a}]\n");
         assert_eq!(outcome.code, 5);
         assert!(outcome.stderr.contains("stdin:1:"), "{}", outcome.stderr);
 
-        // What the site has already is no mistake of a document that is laid over it.
+        // A reference to an existing object is valid in a document that is merged into the site.
         let part = "accessPorts: [{name: p2, bridge: web, mtu: 9}]\n";
         let outcome = daemon.run_with(&[verb, "-f", "-"], part);
         assert!(outcome.stderr.contains("stdin has one mistake"), "{}", outcome.stderr);
         let outcome = daemon.run_with(&[verb, "-f", "-", "--prune"], part);
         assert!(outcome.stderr.contains("stdin has 2 mistakes"), "{}", outcome.stderr);
 
-        // A document without a mistake of its own collides with the site: the daemon knows with what.
-        let outcome = daemon.run_with(&[verb, "-f", "-"], SOUND);
+        // If the document is valid locally, the daemon's own error is shown.
+        let outcome = daemon.run_with(&[verb, "-f", "-"], VALID);
         assert_eq!(outcome.code, 5);
         for part in ["the daemon says why", "3:7: no such bridge", "sluice explain SITE_INVALID"] {
             assert!(outcome.stderr.contains(part), "{part} in {}", outcome.stderr);

@@ -1,4 +1,4 @@
-//! What the commands of the cluster ask, write and refuse.
+//! Tests of the `cluster` commands: their requests, output files and errors.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -6,11 +6,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use proto::v1::ErrorReason;
 use tonic::Code;
 
-use crate::server::{Daemon, Mood};
+use crate::server::{Daemon, Mode};
 
 #[test]
-fn a_token_for_a_client_has_a_role_a_lifetime_and_a_name() {
-    let daemon = Daemon::start(Mood::Sound);
+fn api_token_request_has_role_lifetime_and_name() {
+    let daemon = Daemon::start(Mode::Healthy);
 
     let outcome = daemon.run(&[
         "cluster",
@@ -24,44 +24,44 @@ fn a_token_for_a_client_has_a_role_a_lifetime_and_a_name() {
     ]);
 
     assert_eq!((outcome.code, outcome.stdout.as_str()), (0, "sluice1.c2VjcmV0\n"));
-    let heard = daemon.heard().concat();
+    let requests = daemon.requests().concat();
     for word in ["Api(Viewer)", "seconds: 90", "grafana"] {
-        assert!(heard.contains(word), "no {word} in {heard}");
+        assert!(requests.contains(word), "no {word} in {requests}");
     }
     assert_eq!(daemon.run(&["cluster", "token"]).code, 2, "for what?");
 }
 
 #[test]
-fn a_token_to_join_is_read_from_stdin_so_that_nobody_sees_it_in_a_list_of_processes() {
-    let daemon = Daemon::start(Mood::Sound);
+fn join_token_can_be_read_from_stdin() {
+    let daemon = Daemon::start(Mode::Healthy);
 
     let outcome = daemon.run_with(&["cluster", "join", "-", "--discard-site"], "  sluice1.abc \n");
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    let heard = daemon.heard().concat();
-    assert!(heard.contains("token: \"sluice1.abc\"") && heard.contains("discard_site: true"));
+    let requests = daemon.requests().concat();
+    assert!(requests.contains("token: \"sluice1.abc\"") && requests.contains("discard_site: true"));
 }
 
 #[test]
-fn a_drill_asks_first_and_ends_with_12_if_the_gap_is_longer_than_the_aim() {
-    let daemon = Daemon::start(Mood::Sound);
+fn drill_needs_confirmation_and_exits_with_12_if_gap_exceeds_aim() {
+    let daemon = Daemon::start(Mode::Healthy);
     let unasked = daemon.run(&["drill", "failover", "trunks/t1"]);
     assert_eq!(unasked.code, 2, "{}", unasked.stderr);
     assert!(unasked.stderr.contains("--yes"), "{}", unasked.stderr);
-    assert!(!daemon.heard().concat().contains("DrillFailoverRequest"));
+    assert!(!daemon.requests().concat().contains("DrillFailoverRequest"));
 
     let slow = daemon.run(&["drill", "failover", "trunks/t1", "--yes", "--aim", "30ms"]);
 
     assert_eq!(slow.code, 12, "{}", slow.stderr);
     assert!(slow.stdout.contains("LONGER THAN 30ms"), "{}", slow.stdout);
-    assert!(daemon.heard().concat().contains("Trunk(\"t1\")"));
+    assert!(daemon.requests().concat().contains("Trunk(\"t1\")"));
 }
 
 #[test]
-fn a_certificate_is_written_and_its_key_is_for_nobody_else() {
-    let daemon = Daemon::start(Mood::Sound);
+fn certificate_is_written_with_owner_only_key() {
+    let daemon = Daemon::start(Mode::Healthy);
     let directory = daemon.socket().parent().unwrap().join("keys");
-    let place = directory.display().to_string();
+    let folder = directory.display().to_string();
 
     let outcome = daemon.run(&[
         "cluster",
@@ -70,7 +70,7 @@ fn a_certificate_is_written_and_its_key_is_for_nobody_else() {
         "--role",
         "provisioner",
         "--directory",
-        &place,
+        &folder,
     ]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
@@ -82,17 +82,17 @@ fn a_certificate_is_written_and_its_key_is_for_nobody_else() {
 }
 
 #[test]
-fn a_key_or_an_authority_that_is_there_is_not_replaced_without_a_word() {
-    let daemon = Daemon::start(Mood::Sound);
+fn existing_key_or_ca_is_overwritten_only_with_replace() {
+    let daemon = Daemon::start(Mode::Healthy);
     let (key, ca) = (daemon.file("me.key", "old"), daemon.socket().with_file_name("ca.crt"));
-    let place = key.parent().unwrap().display().to_string();
-    let ask = ["cluster", "certificate", "me", "--role", "viewer", "--directory", &place];
+    let folder = key.parent().unwrap().display().to_string();
+    let ask = ["cluster", "certificate", "me", "--role", "viewer", "--directory", &folder];
 
     let refused = daemon.run(&ask);
     assert_eq!(refused.code, 4, "{}", refused.stderr);
     assert!(refused.stderr.contains("me.key exists"), "{}", refused.stderr);
     assert_eq!(fs::read_to_string(&key).unwrap(), "old");
-    assert!(daemon.heard().is_empty(), "none is issued in vain");
+    assert!(daemon.requests().is_empty(), "none is issued in vain");
 
     fs::remove_file(&key).unwrap();
     fs::write(&ca, "that of another cluster").unwrap();
@@ -105,9 +105,9 @@ fn a_key_or_an_authority_that_is_there_is_not_replaced_without_a_word() {
 }
 
 #[test]
-fn a_change_that_may_have_been_made_comes_with_the_id_to_repeat_it_by() {
+fn unknown_outcome_prints_request_id_for_retry() {
     for mood in
-        [Mood::Refuse(ErrorReason::OutcomeUnknown), Mood::Fail(Code::Unavailable), Mood::Silent]
+        [Mode::Refuse(ErrorReason::OutcomeUnknown), Mode::Fail(Code::Unavailable), Mode::Silent]
     {
         for change in [&["delete", "bridges/web"][..], &["rollback", "7"]] {
             let daemon = Daemon::start(mood.clone());
@@ -117,20 +117,20 @@ fn a_change_that_may_have_been_made_comes_with_the_id_to_repeat_it_by() {
             let id = outcome.stderr.split("--request-id ").nth(1).unwrap_or_default();
             let id = id.split(':').next().unwrap();
             assert_eq!(id.len(), 36, "{}", outcome.stderr);
-            assert!(daemon.heard().concat().contains(id), "{mood:?}: {}", outcome.stderr);
+            assert!(daemon.requests().concat().contains(id), "{mood:?}: {}", outcome.stderr);
             let again = daemon.run(&[change, &["--timeout", "200ms", "--request-id", id]].concat());
             assert!(again.stderr.contains(id), "{}", again.stderr);
-            assert!(daemon.heard()[1].contains(id));
+            assert!(daemon.requests()[1].contains(id));
         }
     }
-    let daemon = Daemon::start(Mood::Refuse(ErrorReason::SiteInvalid));
+    let daemon = Daemon::start(Mode::Refuse(ErrorReason::SiteInvalid));
     let refused = daemon.run(&["delete", "bridges/web"]);
     assert!(!refused.stderr.contains("--request-id"), "{}", refused.stderr);
 }
 
 #[test]
-fn a_snapshot_comes_back_as_it_was_saved() {
-    let daemon = Daemon::start(Mood::Sound);
+fn saved_snapshot_is_restored_unchanged() {
+    let daemon = Daemon::start(Mode::Healthy);
     let file = daemon.socket().with_file_name("saved");
     let name = file.display().to_string();
 
@@ -141,13 +141,13 @@ fn a_snapshot_comes_back_as_it_was_saved() {
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
     assert!(outcome.stdout.contains("3 objects would change"), "{}", outcome.stdout);
-    let heard = daemon.heard().concat();
-    assert!(heard.contains("the replicated state") && heard.contains("validate_only: true"));
+    let requests = daemon.requests().concat();
+    assert!(requests.contains("the replicated state") && requests.contains("validate_only: true"));
 }
 
 #[test]
-fn a_snapshot_that_breaks_off_is_not_saved_and_what_is_none_is_not_sent() {
-    let daemon = Daemon::start(Mood::Degraded);
+fn truncated_snapshot_is_not_saved_and_invalid_file_is_not_restored() {
+    let daemon = Daemon::start(Mode::Degraded);
     let file = daemon.socket().with_file_name("saved");
     let name = file.display().to_string();
 
@@ -164,22 +164,22 @@ fn a_snapshot_that_breaks_off_is_not_saved_and_what_is_none_is_not_sent() {
 }
 
 #[test]
-fn a_change_can_be_on_trial() {
-    let daemon = Daemon::start(Mood::Sound);
+fn apply_confirm_sends_confirm_timeout() {
+    let daemon = Daemon::start(Mode::Healthy);
     let file = daemon.file("site.yaml", "bridges: [{name: db}]\n").display().to_string();
 
     let outcome = daemon.run(&["apply", "-f", &file, "--confirm", "5m"]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    let heard = daemon.heard();
-    let trial =
+    let requests = daemon.requests();
+    let has_timeout =
         |request: &&String| request.contains("confirm_timeout: Some(Duration { seconds: 300");
-    assert_eq!(heard.iter().filter(trial).count(), 1, "{heard:?}");
+    assert_eq!(requests.iter().filter(has_timeout).count(), 1, "{requests:?}");
 }
 
 #[test]
-fn tls_needs_a_ca_and_certificate_and_key_belong_together() {
-    let daemon = Daemon::start(Mood::Sound);
+fn https_requires_ca_and_cert_requires_key() {
+    let daemon = Daemon::start(Mode::Healthy);
     let pem = daemon.file("x.pem", "nonsense").display().to_string();
 
     let no_ca = daemon.run(&["--endpoints", "https://127.0.0.1:1", "status"]);
@@ -192,22 +192,22 @@ fn tls_needs_a_ca_and_certificate_and_key_belong_together() {
 }
 
 #[test]
-fn who_removes_a_gateway_is_told_of_its_trunks() {
-    let daemon = Daemon::start(Mood::Sound);
+fn removing_a_gateway_lists_its_remaining_trunks() {
+    let daemon = Daemon::start(Mode::Healthy);
 
     let asked = daemon.run(&["cluster", "remove", "gw-a"]);
     assert!(asked.code == 2 && asked.stderr.contains("fewer than 3 arbiters"), "{}", asked.stderr);
     let outcome = daemon.run(&["cluster", "remove", "gw-a", "--yes"]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    let told = "still in the site: trunks/trunk0, trunks/trunk1, hosts/gw-a; ";
-    assert!(outcome.stdout.contains(told), "{}", outcome.stdout);
+    let expected = "still in the site: trunks/trunk0, trunks/trunk1, hosts/gw-a; ";
+    assert!(outcome.stdout.contains(expected), "{}", outcome.stdout);
     assert!(!daemon.run(&["cluster", "remove", "gw-b", "--yes"]).stdout.contains("trunks/"));
 }
 
 #[test]
-fn a_daemon_that_ignores_the_host_is_not_taken_for_that_host() {
-    let daemon = Daemon::start(Mood::Sound);
+fn host_option_fails_if_daemon_ignores_host_header() {
+    let daemon = Daemon::start(Mode::Healthy);
     for command in [&["status"][..], &["ports"], &["drops"], &["fdb", "show"]] {
         let outcome = daemon.run(&[command, &["--host", "hosts/gw-b"]].concat());
 

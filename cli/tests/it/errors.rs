@@ -1,4 +1,4 @@
-//! How failures are told: the message on stderr, nothing on stdout, the exit code.
+//! Tests of error reporting: a message on stderr, nothing on stdout, and the exit code.
 
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proto::v1::ErrorReason;
 use tonic::Code;
 
-use crate::server::{Daemon, Mood};
+use crate::server::{Daemon, Mode};
 use crate::sluice::{finish, run};
 
 /// One command of each kind of request.
@@ -30,7 +30,7 @@ const COMMANDS: [&[&str]; 14] = [
 ];
 
 #[test]
-fn without_a_daemon_every_command_names_the_socket_and_says_how_to_start_one() {
+fn missing_daemon_error_names_socket_and_remedy() {
     let directory = tempfile::tempdir().unwrap();
     let endpoint = format!("unix:{}/none.sock", directory.path().display());
     for arguments in COMMANDS {
@@ -46,7 +46,7 @@ fn without_a_daemon_every_command_names_the_socket_and_says_how_to_start_one() {
 }
 
 #[test]
-fn a_socket_that_nobody_listens_on_is_told_apart_from_a_missing_one() {
+fn stale_socket_is_distinguished_from_missing_socket() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("left.sock");
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
@@ -58,8 +58,8 @@ fn a_socket_that_nobody_listens_on_is_told_apart_from_a_missing_one() {
 }
 
 #[test]
-fn the_first_endpoint_that_answers_is_used() {
-    let daemon = Daemon::start(Mood::Sound);
+fn first_reachable_endpoint_is_used() {
+    let daemon = Daemon::start(Mode::Healthy);
     let endpoints = format!("unix:/nonexistent/a.sock, unix:{}", daemon.socket().display());
 
     let outcome = run(&["status", "--endpoints", &endpoints]);
@@ -68,7 +68,7 @@ fn the_first_endpoint_that_answers_is_used() {
 }
 
 #[test]
-fn an_endpoint_that_makes_no_sense_is_a_usage_error() {
+fn malformed_endpoint_is_a_usage_error() {
     for (endpoint, part) in [
         ("", "it is empty"),
         (",,", "it is empty"),
@@ -87,8 +87,8 @@ fn an_endpoint_that_makes_no_sense_is_a_usage_error() {
     }
 }
 
-/// A certificate of its own making, and a place that shows it to whoever connects, once.
-fn stranger() -> (String, SocketAddr) {
+/// Starts a TLS server with a self-signed certificate, for one connection. Returns the certificate and the address.
+fn self_signed_server() -> (String, SocketAddr) {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let chain = vec![made.cert.der().clone()];
     let key = made.signing_key.serialize_der().try_into().unwrap();
@@ -104,20 +104,20 @@ fn stranger() -> (String, SocketAddr) {
     std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let mut server = rustls::ServerConnection::new(Arc::new(config)).unwrap();
-        // The client breaks it off.
+        // The client aborts the handshake, so an error is expected.
         _ = server.complete_io(&mut stream);
     });
     (made.cert.pem(), address)
 }
 
 #[test]
-fn a_daemon_of_another_authority_is_told_from_one_that_does_not_run() {
+fn untrusted_daemon_is_distinguished_from_stopped_daemon() {
     let directory = tempfile::tempdir().unwrap();
     let ca = directory.path().join("ca.crt");
-    let ((other, _), (_, address)) = (stranger(), stranger());
+    let ((other, _), (_, address)) = (self_signed_server(), self_signed_server());
     std::fs::write(&ca, other).unwrap();
-    // Also without `https://`, which is all there is.
-    for endpoint in [format!("https://{address}"), stranger().1.to_string()] {
+    // Also test a bare `HOST:PORT`, which implies `https://`.
+    for endpoint in [format!("https://{address}"), self_signed_server().1.to_string()] {
         let outcome = run(&["--endpoints", &endpoint, "--ca", ca.to_str().unwrap(), "status"]);
 
         assert_eq!(outcome.code, 8, "{}", outcome.stderr);
@@ -127,11 +127,11 @@ fn a_daemon_of_another_authority_is_told_from_one_that_does_not_run() {
 }
 
 #[test]
-fn a_socket_that_may_not_be_opened_ends_with_8() {
-    let daemon = Daemon::start(Mood::Sound);
+fn socket_permission_error_exits_with_8() {
+    let daemon = Daemon::start(Mode::Healthy);
     let socket = daemon.socket();
     std::fs::set_permissions(&socket, std::fs::Permissions::from_mode(0o000)).unwrap();
-    // Root may open everything, unless it gives up that right.
+    // Root bypasses file permissions unless it drops its capabilities.
     let mut command = Command::new("env");
     if is_root() {
         command.args(["setpriv", "--bounding-set", "-all"]);
@@ -150,9 +150,9 @@ fn is_root() -> bool {
 }
 
 #[test]
-fn a_daemon_that_does_not_answer_is_given_up_after_the_timeout() {
+fn unresponsive_daemon_times_out() {
     for arguments in COMMANDS {
-        let daemon = Daemon::start(Mood::Silent);
+        let daemon = Daemon::start(Mode::Silent);
 
         let outcome = daemon.run(&[arguments, &["--timeout", "50ms"]].concat());
 
@@ -163,22 +163,22 @@ fn a_daemon_that_does_not_answer_is_given_up_after_the_timeout() {
 }
 
 #[test]
-fn waiting_for_workers_that_never_follow_ends_with_7() {
+fn wait_exits_with_7_if_never_programmed() {
     for object in [&["vlanLinks/gw/10"][..], &[]] {
-        let daemon = Daemon::start(Mood::Slow { questions: usize::MAX });
+        let daemon = Daemon::start(Mode::Slow { requests: usize::MAX });
 
         let outcome =
             daemon.run(&[&["wait", "--for=programmed", "--timeout", "1s"], object].concat());
 
         assert_eq!(outcome.code, 7, "{}", outcome.stderr);
         assert!(outcome.stderr.contains("is programmed"), "{}", outcome.stderr);
-        assert!(daemon.heard().len() > 1);
+        assert!(daemon.requests().len() > 1);
     }
 }
 
 #[test]
-fn a_change_that_not_every_worker_runs_is_no_success() {
-    let daemon = Daemon::start(Mood::Slow { questions: usize::MAX });
+fn unprogrammed_change_exits_with_7() {
+    let daemon = Daemon::start(Mode::Slow { requests: usize::MAX });
 
     let outcome = daemon.run_with(&["apply", "-f", "-"], "hosts: []\n");
 
@@ -192,15 +192,15 @@ fn a_change_that_not_every_worker_runs_is_no_success() {
 }
 
 #[test]
-fn each_reason_of_the_api_ends_with_its_exit_code_and_points_to_its_explanation() {
+fn each_api_error_reason_exits_with_code_given_by_explain() {
     let reasons = (1..).map_while(|raw| ErrorReason::try_from(raw).ok());
     for reason in reasons {
-        let daemon = Daemon::start(Mood::Refuse(reason));
+        let daemon = Daemon::start(Mode::Refuse(reason));
         let outcome = daemon.run(&["fdb", "flush", "--bridge", "web"]);
 
         let explained = run(&["explain", reason.word(), "-o", "json"]);
         let topic: serde_json::Value = serde_json::from_str(&explained.stdout).unwrap();
-        // A word that is a condition as well is explained twice.
+        // A reason that is also a condition has two topics; the error comes first.
         let topic = topic.get(0).unwrap_or(&topic);
         assert_eq!(topic["exitCode"], outcome.code, "{reason:?}");
         assert_ne!(outcome.code, 0);
@@ -211,7 +211,7 @@ fn each_reason_of_the_api_ends_with_its_exit_code_and_points_to_its_explanation(
 }
 
 #[test]
-fn a_bare_code_ends_with_its_exit_code() {
+fn grpc_code_without_reason_maps_to_exit_code() {
     for (code, exit) in [
         (Code::NotFound, 3),
         (Code::Aborted, 4),
@@ -221,11 +221,11 @@ fn a_bare_code_ends_with_its_exit_code() {
         (Code::PermissionDenied, 8),
         (Code::Unimplemented, 1),
     ] {
-        let daemon = Daemon::start(Mood::Fail(code));
+        let daemon = Daemon::start(Mode::Fail(code));
         let outcome = daemon.run(&["export"]);
         assert_eq!(outcome.code, exit, "{code:?}: {}", outcome.stderr);
         let why = match code {
-            // Whatever is said with it names a method.
+            // The CLI replaces the message of `Unimplemented`, which would only name a gRPC method.
             Code::Unimplemented => "this member does not support the request\n  a witness",
             _ => "as the test wants it",
         };
@@ -234,8 +234,8 @@ fn a_bare_code_ends_with_its_exit_code() {
 }
 
 #[test]
-fn an_object_that_does_not_exist_ends_with_3_and_is_named() {
-    let daemon = Daemon::start(Mood::Sound);
+fn missing_object_is_named_and_exits_with_3() {
+    let daemon = Daemon::start(Mode::Healthy);
     for (arguments, name) in [
         (&["get", "bridge", "nowhere"][..], "bridges/nowhere"),
         (&["describe", "vl/gw/99"], "vlanLinks/gw/99"),
@@ -250,8 +250,8 @@ fn an_object_that_does_not_exist_ends_with_3_and_is_named() {
 }
 
 #[test]
-fn a_document_that_powershell_wrote_in_utf_16_is_read() {
-    let daemon = Daemon::start(Mood::Sound);
+fn utf_16_document_is_accepted() {
+    let daemon = Daemon::start(Mode::Healthy);
     let file = daemon.file("utf-16.yaml", "");
     let text = "\u{feff}bridges:\r\n- name: web\r\n";
     let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -263,8 +263,8 @@ fn a_document_that_powershell_wrote_in_utf_16_is_read() {
 }
 
 #[test]
-fn a_document_that_cannot_be_read_is_named_with_what_is_wrong() {
-    let daemon = Daemon::start(Mood::Sound);
+fn unreadable_document_error_states_the_cause() {
+    let daemon = Daemon::start(Mode::Healthy);
     let binary = daemon.file("binary.yaml", "");
     std::fs::write(&binary, b"hosts: \xff\xfe").unwrap();
     let binary = binary.display().to_string();

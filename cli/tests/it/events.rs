@@ -10,7 +10,7 @@ use proto::v1::*;
 use tonic::{Request, Response, Status as RpcStatus};
 
 use crate::golden_files::{check, compare};
-use crate::server::{Answer, Api, Daemon, Mood};
+use crate::server::{Answer, Api, Daemon, Mode};
 use crate::sluice::command;
 
 const MAC: &str = "52:54:00:00:00:01";
@@ -60,7 +60,7 @@ impl GatewayEvents for Api {
         futures_util::stream::BoxStream<'static, Result<WatchEventsResponse, RpcStatus>>;
 
     async fn list_events(&self, request: Request<ListEventsRequest>) -> Answer<ListEventsResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let (events, cursor) = (vec![link_down(), moved()], "listed".to_owned());
         Ok(Response::new(ListEventsResponse {
             events,
@@ -71,12 +71,12 @@ impl GatewayEvents for Api {
         }))
     }
 
-    /// A hole, and then events without end.
+    /// Streams a gap, then events without end.
     async fn watch_events(
         &self,
         request: Request<WatchEventsRequest>,
     ) -> Answer<Self::WatchEventsStream> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let next = WatchEventsResponse { events: vec![moved()], ..Default::default() };
         let first = WatchEventsResponse { missed: missed(), restarted: true, ..next.clone() };
         let responses = [first].into_iter().chain(std::iter::repeat(next)).map(Ok);
@@ -87,7 +87,7 @@ impl GatewayEvents for Api {
         &self,
         request: Request<ListMacHistoryRequest>,
     ) -> Answer<ListMacHistoryResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let (bridge, mac, port) = ("web".to_owned(), MAC.to_owned(), "p1".to_owned());
         Ok(Response::new(ListMacHistoryResponse {
             events: vec![moved()],
@@ -100,15 +100,15 @@ impl GatewayEvents for Api {
 }
 
 #[test]
-fn a_list_and_a_history_say_what_they_lack() {
-    check(Mood::Sound, "events", &["events"], 0);
-    check(Mood::Sound, "fdb-history", &["fdb", "history", MAC], 0);
+fn events_and_mac_history_report_omitted_and_missed_events() {
+    check(Mode::Healthy, "events", &["events"], 0);
+    check(Mode::Healthy, "fdb-history", &["fdb", "history", MAC], 0);
 }
 
 #[test]
-fn following_goes_on_where_the_list_ended_shows_holes_and_ends_with_its_reader() {
+fn follow_resumes_at_cursor_shows_gaps_and_stops_on_closed_pipe() {
     for (format, count) in [("table", 6), ("json", 5)] {
-        let daemon = Daemon::start(Mood::Sound);
+        let daemon = Daemon::start(Mode::Healthy);
         let mut command = command();
         command.env("SLUICE_ENDPOINTS", format!("unix:{}", daemon.socket().display()));
         let mut child =
@@ -118,12 +118,12 @@ fn following_goes_on_where_the_list_ended_shows_holes_and_ends_with_its_reader()
 
         assert!(child.wait().unwrap().success());
         compare(&format!("events-follow.{format}"), &(lines.join("\n") + "\n"));
-        assert!(daemon.heard()[1].contains(r#"after: "listed""#), "{:?}", daemon.heard());
+        assert!(daemon.requests()[1].contains(r#"after: "listed""#), "{:?}", daemon.requests());
     }
 }
 
 #[test]
-fn every_option_reaches_the_daemon() {
+fn events_options_are_sent_to_the_daemon() {
     for (line, expected) in [
         ("events", r#"limit: 100, after: "", mac_limit: Some(20)"#),
         ("events -n 5", r#"limit: 5, after: "", mac_limit: None"#),
@@ -137,8 +137,8 @@ fn every_option_reaches_the_daemon() {
         ),
         ("fdb history 5254.0000.0001 --bridge web -n 3", r#"bridge: "web", limit: 3"#),
     ] {
-        let daemon = Daemon::start(Mood::Sound);
+        let daemon = Daemon::start(Mode::Healthy);
         assert_eq!(daemon.run(&line.split(' ').collect::<Vec<_>>()).code, 0, "{line}");
-        assert!(daemon.heard()[0].contains(expected), "{:?}", daemon.heard());
+        assert!(daemon.requests()[0].contains(expected), "{:?}", daemon.requests());
     }
 }

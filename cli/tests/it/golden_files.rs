@@ -4,11 +4,11 @@
 
 use snapbox::{Data, assert_data_eq};
 
-use crate::server::{Daemon, Mood};
+use crate::server::{Daemon, Mode};
 
 /// Runs `arguments` in each format and compares stdout with `golden/NAME.FORMAT`.
 #[track_caller]
-pub(crate) fn check(mood: Mood, name: &str, arguments: &[&str], code: i32) {
+pub(crate) fn check(mood: Mode, name: &str, arguments: &[&str], code: i32) {
     let daemon = Daemon::start(mood);
     let mut values: Vec<serde_json::Value> = Vec::new();
     for format in ["table", "wide", "name", "json", "yaml"] {
@@ -36,13 +36,13 @@ pub(crate) fn compare(file: &str, actual: &str) {
 }
 
 #[test]
-fn status_shows_the_worst_thing_first_and_ends_with_12() {
-    check(Mood::Degraded, "status", &["status"], 12);
+fn degraded_status_lists_worst_condition_first_and_exits_with_12() {
+    check(Mode::Degraded, "status", &["status"], 12);
 }
 
 #[test]
-fn status_of_a_sound_gateway_ends_with_0() {
-    check(Mood::Sound, "status-sound", &["status"], 0);
+fn healthy_status_exits_with_0() {
+    check(Mode::Healthy, "status-sound", &["status"], 0);
 }
 
 #[test]
@@ -59,145 +59,145 @@ fn get_lists_every_kind() {
         "tunnelZones",
         "tunnels",
     ] {
-        check(Mood::Sound, &format!("get-{kind}"), &["get", kind], 0);
+        check(Mode::Healthy, &format!("get-{kind}"), &["get", kind], 0);
     }
 }
 
 #[test]
-fn vlans_and_neighbours_are_listed_as_on_a_switch() {
-    check(Mood::Sound, "get-vlans", &["get", "vlans"], 0);
-    check(Mood::Sound, "lldp-detail", &["lldp", "trunk0", "--detail"], 0);
+fn get_vlans_and_lldp_detail_match_golden_files() {
+    check(Mode::Healthy, "get-vlans", &["get", "vlans"], 0);
+    check(Mode::Healthy, "lldp-detail", &["lldp", "trunk0", "--detail"], 0);
 }
 
 #[test]
 fn get_shows_one_object() {
-    check(Mood::Sound, "get-one", &["get", "trunk", "trunk0"], 0);
+    check(Mode::Healthy, "get-one", &["get", "trunk", "trunk0"], 0);
 }
 
 #[test]
-fn describe_shows_what_refers_to_an_object() {
-    check(Mood::Sound, "describe-bridge", &["describe", "bridges/web"], 0);
-    check(Mood::Sound, "describe-trunk", &["describe", "trunk", "trunk1"], 0);
-    check(Mood::Sound, "describe-port", &["describe", "trunks/trunk0"], 0);
-    check(Mood::Sound, "describe-gateway", &["describe", "gw/gw"], 0);
-    check(Mood::Sound, "describe-host", &["describe", "hosts/gw-a"], 0);
-    check(Mood::Sound, "describe-zone", &["describe", "tunnelZones/fabric"], 0);
-    check(Mood::Sound, "describe-tunnel", &["describe", "tunnels/far"], 0);
+fn describe_lists_referring_objects() {
+    check(Mode::Healthy, "describe-bridge", &["describe", "bridges/web"], 0);
+    check(Mode::Healthy, "describe-trunk", &["describe", "trunk", "trunk1"], 0);
+    check(Mode::Healthy, "describe-port", &["describe", "trunks/trunk0"], 0);
+    check(Mode::Healthy, "describe-gateway", &["describe", "gw/gw"], 0);
+    check(Mode::Healthy, "describe-host", &["describe", "hosts/gw-a"], 0);
+    check(Mode::Healthy, "describe-zone", &["describe", "tunnelZones/fabric"], 0);
+    check(Mode::Healthy, "describe-tunnel", &["describe", "tunnels/far"], 0);
 }
 
 #[test]
-fn fdb_shows_all_pages() {
-    check(Mood::Sound, "fdb-show", &["fdb", "show"], 0);
+fn fdb_show_fetches_all_pages() {
+    check(Mode::Healthy, "fdb-show", &["fdb", "show"], 0);
 }
 
 #[test]
-fn fdb_says_what_it_changed() {
+fn fdb_add_del_and_flush_report_their_changes() {
     let add =
         ["fdb", "add", "52:54:00:00:00:01", "--bridge", "web", "--port", "trunk0", "--vid", "10"];
-    check(Mood::Sound, "fdb-add", &add, 0);
+    check(Mode::Healthy, "fdb-add", &add, 0);
     let del = ["fdb", "del", "52:54:00:00:00:01", "--bridge", "web"];
-    check(Mood::Sound, "fdb-del", &del, 0);
+    check(Mode::Healthy, "fdb-del", &del, 0);
     let missing = ["fdb", "del", "52:54:00:00:00:01", "--bridge", "web", "--allow-missing"];
-    check(Mood::Sound, "fdb-del-missing", &missing, 0);
+    check(Mode::Healthy, "fdb-del-missing", &missing, 0);
     let flush = ["fdb", "flush", "--gateway-bridge", "gw", "--vid", "10"];
-    check(Mood::Sound, "fdb-flush", &flush, 0);
+    check(Mode::Healthy, "fdb-flush", &flush, 0);
 }
 
 #[test]
 fn ports_show_counters() {
-    check(Mood::Sound, "ports", &["ports"], 0);
-    check(Mood::Sound, "ports-vlans", &["ports", "--vlans"], 0);
-    check(Mood::Sound, "ports-interfaces", &["ports", "--interfaces"], 0);
-    check(Mood::Sound, "ports-neighbors", &["ports", "--neighbors"], 0);
+    check(Mode::Healthy, "ports", &["ports"], 0);
+    check(Mode::Healthy, "ports-vlans", &["ports", "--vlans"], 0);
+    check(Mode::Healthy, "ports-interfaces", &["ports", "--interfaces"], 0);
+    check(Mode::Healthy, "ports-neighbors", &["ports", "--neighbors"], 0);
 }
 
 #[test]
-fn tunnels_show_how_each_peer_is_reached_and_that_it_is_not() {
-    check(Mood::Sound, "tunnels", &["tunnels"], 0);
-    check(Mood::Sound, "tunnels-one", &["tunnels", "cn-2"], 0);
+fn tunnels_shows_next_hops_and_state_of_each_peer() {
+    check(Mode::Healthy, "tunnels", &["tunnels"], 0);
+    check(Mode::Healthy, "tunnels-one", &["tunnels", "cn-2"], 0);
 }
 
 #[test]
-fn the_underlay_shows_links_and_neighbours() {
-    check(Mood::Sound, "underlay", &["underlay"], 0);
+fn underlay_shows_links_and_neighbours() {
+    check(Mode::Healthy, "underlay", &["underlay"], 0);
 }
 
 #[test]
-fn drops_are_explained_by_example_and_closed_by_the_accounting_line() {
-    check(Mood::Degraded, "drops", &["drops"], 0);
-    check(Mood::Sound, "drops-none", &["drops"], 0);
-    check(Mood::Sound, "drops-accounting", &["drops", "--accounting"], 0);
+fn drops_shows_sample_frames_and_accounting_line() {
+    check(Mode::Degraded, "drops", &["drops"], 0);
+    check(Mode::Healthy, "drops-none", &["drops"], 0);
+    check(Mode::Healthy, "drops-accounting", &["drops", "--accounting"], 0);
 }
 
 #[test]
-fn accounting_that_does_not_balance_is_a_problem() {
-    check(Mood::Unbalanced, "drops-unbalanced", &["drops", "--accounting"], 12);
+fn unbalanced_accounting_exits_with_12() {
+    check(Mode::Unbalanced, "drops-unbalanced", &["drops", "--accounting"], 12);
 }
 
 #[test]
 fn apply_shows_the_plan_then_the_revision() {
-    check(Mood::Sound, "apply", &["apply", "-f", "-"], 0);
-    check(Mood::Sound, "apply-dry-run", &["apply", "-f", "-", "--dry-run"], 0);
+    check(Mode::Healthy, "apply", &["apply", "-f", "-"], 0);
+    check(Mode::Healthy, "apply-dry-run", &["apply", "-f", "-", "--dry-run"], 0);
 }
 
 #[test]
-fn apply_of_what_is_there_already_changes_nothing() {
-    check(Mood::Sound, "apply-none", &["apply", "-f", "/dev/null"], 0);
+fn apply_without_differences_changes_nothing() {
+    check(Mode::Healthy, "apply-none", &["apply", "-f", "/dev/null"], 0);
 }
 
 #[test]
-fn diff_ends_with_10_when_something_differs() {
-    check(Mood::Sound, "diff", &["diff", "-f", "-"], 10);
-    check(Mood::Sound, "diff-none", &["diff", "-f", "/dev/null"], 0);
+fn diff_exits_with_10_on_differences() {
+    check(Mode::Healthy, "diff", &["diff", "-f", "-"], 10);
+    check(Mode::Healthy, "diff-none", &["diff", "-f", "/dev/null"], 0);
 }
 
 #[test]
-fn export_prints_what_apply_accepts() {
-    check(Mood::Sound, "export", &["export"], 0);
+fn export_prints_the_site_document() {
+    check(Mode::Healthy, "export", &["export"], 0);
 }
 
 #[test]
-fn wait_returns_once_the_workers_run_it() {
-    check(Mood::Sound, "wait-object", &["wait", "--for=programmed", "vlanLinks/gw/10"], 0);
-    check(Mood::Sound, "wait-site", &["wait", "--for", "programmed"], 0);
+fn wait_succeeds_when_programmed() {
+    check(Mode::Healthy, "wait-object", &["wait", "--for=programmed", "vlanLinks/gw/10"], 0);
+    check(Mode::Healthy, "wait-site", &["wait", "--for", "programmed"], 0);
 }
 
 #[test]
-fn version_names_both_programs() {
-    check(Mood::Sound, "version", &["version"], 0);
+fn version_shows_cli_and_daemon_versions() {
+    check(Mode::Healthy, "version", &["version"], 0);
 }
 
 #[test]
-fn the_cluster_is_shown_with_what_is_missing_and_ends_with_12() {
-    check(Mood::Sound, "cluster-status", &["cluster", "status"], 0);
-    check(Mood::Degraded, "cluster-status-degraded", &["cluster", "status"], 12);
+fn cluster_status_shows_missing_members_and_exits_with_12() {
+    check(Mode::Healthy, "cluster-status", &["cluster", "status"], 0);
+    check(Mode::Degraded, "cluster-status-degraded", &["cluster", "status"], 12);
 }
 
 #[test]
-fn members_come_and_go() {
-    check(Mood::Sound, "cluster-init", &["cluster", "init"], 0);
-    check(Mood::Sound, "cluster-token", &["cluster", "token", "--join", "gateway"], 0);
-    check(Mood::Sound, "cluster-join", &["cluster", "join", "sluice1.x"], 0);
-    check(Mood::Sound, "cluster-remove", &["cluster", "remove", "gw-b", "--yes"], 0);
-    check(Mood::Sound, "cluster-transfer", &["cluster", "transfer-leader"], 0);
-    check(Mood::Sound, "drain", &["drain", "gw-b"], 0);
-    check(Mood::Degraded, "drain-unfinished", &["drain", "gw-b"], 7);
-    check(Mood::Sound, "undrain", &["undrain", "gw-b"], 0);
-    check(Mood::Sound, "drill", &["drill", "failover", "gw-a", "--yes"], 0);
-    check(Mood::Sound, "cluster-revoke", &["cluster", "revoke-token", "gw-c"], 0);
+fn membership_drain_and_drill_output_matches_golden_files() {
+    check(Mode::Healthy, "cluster-init", &["cluster", "init"], 0);
+    check(Mode::Healthy, "cluster-token", &["cluster", "token", "--join", "gateway"], 0);
+    check(Mode::Healthy, "cluster-join", &["cluster", "join", "sluice1.x"], 0);
+    check(Mode::Healthy, "cluster-remove", &["cluster", "remove", "gw-b", "--yes"], 0);
+    check(Mode::Healthy, "cluster-transfer", &["cluster", "transfer-leader"], 0);
+    check(Mode::Healthy, "drain", &["drain", "gw-b"], 0);
+    check(Mode::Degraded, "drain-unfinished", &["drain", "gw-b"], 7);
+    check(Mode::Healthy, "undrain", &["undrain", "gw-b"], 0);
+    check(Mode::Healthy, "drill", &["drill", "failover", "gw-a", "--yes"], 0);
+    check(Mode::Healthy, "cluster-revoke", &["cluster", "revoke-token", "gw-c"], 0);
 }
 
 #[test]
-fn members_that_differ_are_a_problem() {
-    check(Mood::Sound, "cluster-hash", &["cluster", "hash"], 0);
-    check(Mood::Degraded, "cluster-hash-different", &["cluster", "hash"], 12);
+fn cluster_hash_mismatch_exits_with_12() {
+    check(Mode::Healthy, "cluster-hash", &["cluster", "hash"], 0);
+    check(Mode::Degraded, "cluster-hash-different", &["cluster", "hash"], 12);
 }
 
 #[test]
-fn changes_are_listed_undone_and_kept() {
-    check(Mood::Sound, "history", &["history"], 0);
-    check(Mood::Sound, "rollback", &["rollback", "41"], 0);
-    check(Mood::Sound, "rollback-dry-run", &["rollback", "41", "--dry-run"], 0);
-    check(Mood::Sound, "confirm", &["confirm"], 0);
-    check(Mood::Sound, "delete", &["delete", "bridges/db"], 0);
+fn history_rollback_confirm_and_delete_match_golden_files() {
+    check(Mode::Healthy, "history", &["history"], 0);
+    check(Mode::Healthy, "rollback", &["rollback", "41"], 0);
+    check(Mode::Healthy, "rollback-dry-run", &["rollback", "41", "--dry-run"], 0);
+    check(Mode::Healthy, "confirm", &["confirm"], 0);
+    check(Mode::Healthy, "delete", &["delete", "bridges/db"], 0);
 }

@@ -1,4 +1,4 @@
-//! `check --host` and `host setup` with a daemon of shell script beside the program.
+//! Tests of `check --host` and `host setup`, with a shell script in place of `sluiced`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -16,28 +16,27 @@ const FINDINGS: &str = r#"{"findings": [
   {"severity": "FAIL", "subject": "interface eth1", "text": "no such device", "fix": "ip link show"}
 ]}"#;
 
-/// The program in a directory of its own, with or without a daemon beside it.
+/// A temporary directory with the `sluice` executable, and optionally a fake daemon.
 ///
-/// Both are links: a program that was just written may be busy for as long as another test is about
-/// to start one.
-struct Place(TempDir);
+/// Both are links, because a freshly written executable can be busy (`ETXTBSY`) while another test forks.
+struct InstallDir(TempDir);
 
-impl Place {
+impl InstallDir {
     fn with_daemon() -> Self {
-        let place = Self::without_daemon();
+        let install = Self::without_daemon();
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/sluiced.sh");
-        symlink(script, place.0.path().join("sluiced")).unwrap();
-        place
+        symlink(script, install.0.path().join("sluiced")).unwrap();
+        install
     }
 
     fn without_daemon() -> Self {
         let program = Path::new(env!("CARGO_BIN_EXE_sluice"));
-        let place = Self(tempfile::tempdir_in(program.parent().unwrap()).unwrap());
-        fs::hard_link(program, place.0.path().join("sluice")).unwrap();
-        place
+        let install = Self(tempfile::tempdir_in(program.parent().unwrap()).unwrap());
+        fs::hard_link(program, install.0.path().join("sluice")).unwrap();
+        install
     }
 
-    /// Runs the check; `daemon` tells the script what to do.
+    /// Runs `check --host`. `daemon` holds environment variables that control the script.
     fn check(&self, arguments: &[&str], daemon: &[(&str, &str)]) -> Outcome {
         self.run(&[&["check", "--host"], arguments].concat(), daemon)
     }
@@ -51,27 +50,27 @@ impl Place {
 }
 
 #[test]
-fn findings_are_shown_one_per_line_with_their_fix() {
-    let place = Place::with_daemon();
+fn host_check_prints_one_finding_per_line_with_its_fix() {
+    let install = InstallDir::with_daemon();
     for format in ["table", "wide", "name", "json", "yaml"] {
-        let outcome = place.check(&["-o", format], &[("ANSWER", FINDINGS), ("CODE", "12")]);
+        let outcome = install.check(&["-o", format], &[("ANSWER", FINDINGS), ("CODE", "12")]);
         assert_eq!(outcome.code, 12, "{}", outcome.stderr);
         compare(&format!("check-host.{format}"), &outcome.stdout);
     }
 }
 
 #[test]
-fn a_host_without_problem_ends_with_0() {
+fn clean_host_check_exits_with_0() {
     let fine = r#"[{"severity": "ok", "subject": "CPU", "text": "2 cores"}]"#;
-    let outcome = Place::with_daemon().check(&[], &[("ANSWER", fine)]);
+    let outcome = InstallDir::with_daemon().check(&[], &[("ANSWER", fine)]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
     assert!(outcome.stdout.ends_with("this host can run the daemon\n"), "{}", outcome.stdout);
 }
 
 #[test]
-fn the_node_file_is_handed_on() {
-    let outcome = Place::with_daemon()
+fn config_option_is_passed_to_the_daemon() {
+    let outcome = InstallDir::with_daemon()
         .check(&["--config", "/etc/other.toml"], &[("SAY_ARGUMENTS", "1"), ("CODE", "5")]);
 
     assert_eq!(outcome.code, 5);
@@ -81,19 +80,19 @@ fn the_node_file_is_handed_on() {
 }
 
 #[test]
-fn a_daemon_that_is_missing_or_talks_nonsense_is_named() {
-    let outcome = Place::without_daemon().check(&[], &[]);
+fn missing_daemon_or_unparsable_output_is_reported() {
+    let outcome = InstallDir::without_daemon().check(&[], &[]);
     assert_eq!(outcome.code, 1);
     assert!(outcome.stderr.contains("neither beside this program nor in PATH"));
 
     for nonsense in ["hello", "{}", "[1]"] {
-        let outcome = Place::with_daemon().check(&[], &[("ANSWER", nonsense)]);
+        let outcome = InstallDir::with_daemon().check(&[], &[("ANSWER", nonsense)]);
         assert_eq!(outcome.code, 1, "{nonsense}");
         assert!(outcome.stderr.contains("sluiced --version"), "{}", outcome.stderr);
         assert_eq!(outcome.stdout, "");
     }
 
-    let outcome = Place::with_daemon().check(&[], &[("SIGNAL", "9")]);
+    let outcome = InstallDir::with_daemon().check(&[], &[("SIGNAL", "9")]);
     assert_eq!(outcome.code, 1);
     assert!(outcome.stderr.contains("on a signal"), "{}", outcome.stderr);
 }
@@ -103,11 +102,11 @@ const PLAN: &str = r#"{"fingerprint": "f1", "steps": ["load vfio-pci", "start sl
 
 fn setup(arguments: &[&str], daemon: &[(&str, &str)]) -> Outcome {
     let daemon = [&[("SAY_ARGUMENTS", "1"), ("ANSWER", PLAN)], daemon].concat();
-    Place::with_daemon().run(&[&["host", "setup"], arguments].concat(), &daemon)
+    InstallDir::with_daemon().run(&[&["host", "setup"], arguments].concat(), &daemon)
 }
 
 #[test]
-fn the_setup_applies_the_plan_that_it_has_shown() {
+fn host_setup_applies_the_displayed_plan() {
     let outcome = setup(&["--yes", "--nic", "ens1", "--nic", "3b:00.1"], &[]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
@@ -119,7 +118,7 @@ fn the_setup_applies_the_plan_that_it_has_shown() {
 }
 
 #[test]
-fn the_setup_changes_nothing_without_consent_or_after_a_refusal() {
+fn host_setup_changes_nothing_without_consent_or_after_failed_check() {
     for (outcome, code) in [
         (setup(&["--dry-run", "--yes"], &[]), 0),
         (setup(&[], &[]), 2),
@@ -132,7 +131,7 @@ fn the_setup_changes_nothing_without_consent_or_after_a_refusal() {
 }
 
 #[test]
-fn a_setup_that_fails_names_the_way_on_and_the_way_back() {
+fn failed_host_setup_suggests_undo() {
     let outcome = setup(&["--yes"], &[("APPLY_CODE", "8")]);
 
     assert_eq!(outcome.code, 8);

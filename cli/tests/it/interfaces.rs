@@ -6,7 +6,7 @@ use proto::v1::*;
 use tonic::{Request, Response};
 
 use crate::golden_files::check;
-use crate::server::{Answer, Api, Daemon, Mood};
+use crate::server::{Answer, Api, Daemon, Mode};
 
 fn change(name: &str, action: Action, ports: &[&str]) -> InterfaceChange {
     InterfaceChange {
@@ -24,7 +24,7 @@ impl GatewayInterfaces for Api {
         &self,
         request: Request<AddInterfacesRequest>,
     ) -> Answer<AddInterfacesResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let absent_reason = "no device 0000:3b:00.1".to_owned();
         let changes = match request.get_ref().interfaces.first() {
             Some(spec) => vec![change(&spec.name, Action::Added, &[])],
@@ -40,7 +40,7 @@ impl GatewayInterfaces for Api {
         &self,
         request: Request<RemoveInterfacesRequest>,
     ) -> Answer<RemoveInterfacesResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let changes = vec![
             change("vm1", Action::Removed, &["accessPorts/p1"]),
             change("vm2", Action::Forgotten, &[]),
@@ -53,7 +53,7 @@ impl GatewayInterfaces for Api {
         &self,
         request: Request<ReloadInterfacesRequest>,
     ) -> Answer<ReloadInterfacesResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let changes = vec![
             change("eth1", Action::Changed, &["trunks/trunk0", "%eth1:40"]),
             change("vm1", Action::Removed, &[]),
@@ -68,7 +68,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 #[test]
-fn each_command_says_what_it_found_or_did() {
+fn interface_commands_match_golden_files() {
     for (name, line) in [
         ("get-interfaces", "get interfaces"),
         ("get-interface", "get interface/up0"),
@@ -77,12 +77,12 @@ fn each_command_says_what_it_found_or_did() {
         ("interface-remove", "interface remove vm1 vm2 vm3 --force --allow-missing"),
         ("interface-reload-dry-run", "interface reload --dry-run"),
     ] {
-        check(Mood::Sound, name, &words(line), 0);
+        check(Mode::Healthy, name, &words(line), 0);
     }
 }
 
 #[test]
-fn every_option_reaches_the_daemon() {
+fn interface_options_are_sent_to_the_daemon() {
     for (line, expected) in [
         (
             "interface add vm1 mtu=9000 --kind memif --socket /m any=a=b",
@@ -99,21 +99,21 @@ fn every_option_reaches_the_daemon() {
         ("interface del a --allow-missing --dry-run", "true, force: false, validate_only: true"),
         ("interface reload --force", "force: true, validate_only: false"),
     ] {
-        let daemon = Daemon::start(Mood::Sound);
+        let daemon = Daemon::start(Mode::Healthy);
         assert_eq!(daemon.run_with(&words(line), "text").code, 0, "{line}");
-        assert!(daemon.heard()[0].contains(expected), "{:?}", daemon.heard());
+        assert!(daemon.requests()[0].contains(expected), "{:?}", daemon.requests());
     }
 }
 
 #[test]
-fn a_mistake_names_the_remedy_and_has_its_exit_code() {
-    let refuse = Mood::Refuse;
+fn interface_errors_have_expected_message_and_exit_code() {
+    let refuse = Mode::Refuse;
     for (mood, line, code, expected) in [
-        (Mood::Sound, "interface add vm1 --kind tap kind=null", 2, "\"kind\" is given twice"),
-        (Mood::Sound, "interface add vm1 tap", 2, "expected KEY=VALUE"),
-        (Mood::Sound, "interface add vm1 -f -", 2, "cannot be used with"),
-        (Mood::Sound, "describe interface vm1", 2, "see `sluice get interfaces`"),
-        (Mood::Sound, "get interface vm9", 3, "this host has no interface \"vm9\""),
+        (Mode::Healthy, "interface add vm1 --kind tap kind=null", 2, "\"kind\" is given twice"),
+        (Mode::Healthy, "interface add vm1 tap", 2, "expected KEY=VALUE"),
+        (Mode::Healthy, "interface add vm1 -f -", 2, "cannot be used with"),
+        (Mode::Healthy, "describe interface vm1", 2, "see `sluice get interfaces`"),
+        (Mode::Healthy, "get interface vm9", 3, "this host has no interface \"vm9\""),
         (refuse(ErrorReason::InterfaceInUse), "interface remove a", 4, "INTERFACE_IN_USE"),
         (refuse(ErrorReason::NodeFileInvalid), "interface reload", 5, "NODE_FILE_INVALID"),
         (refuse(ErrorReason::InterfaceNotAllowed), "interface add a", 8, "INTERFACE_NOT_ALLOWED"),

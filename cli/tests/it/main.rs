@@ -1,4 +1,4 @@
-//! The program from outside: what it prints, where, and how it ends.
+//! Integration tests that run the `sluice` executable and check its stdout, stderr and exit code.
 
 #![allow(
     clippy::unwrap_used,

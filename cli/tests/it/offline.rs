@@ -1,4 +1,4 @@
-//! What works without a daemon.
+//! Tests of the commands and errors that need no daemon.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
@@ -11,7 +11,7 @@ use snapbox::{Data, assert_data_eq};
 use crate::golden_files::compare;
 use crate::sluice::{command, run};
 
-/// A page under `docs/ops` is what the program prints for it. `SNAPSHOTS=overwrite` rewrites it.
+/// Asserts that a page under `docs/ops` matches the generated text. `SNAPSHOTS=overwrite` rewrites the page.
 #[track_caller]
 fn check_page(page: &str) {
     let path = format!("{}/../docs/ops/{page}.md", env!("CARGO_MANIFEST_DIR"));
@@ -23,22 +23,22 @@ fn check_page(page: &str) {
 }
 
 #[test]
-fn the_page_of_conditions_is_current() {
+fn conditions_doc_page_is_up_to_date() {
     check_page("conditions");
 }
 
 #[test]
-fn the_page_of_drop_reasons_is_current() {
+fn drop_reasons_doc_page_is_up_to_date() {
     check_page("drop-reasons");
 }
 
 #[test]
-fn the_page_of_exit_codes_is_current() {
+fn exit_codes_doc_page_is_up_to_date() {
     check_page("exit-codes");
 }
 
 #[test]
-fn the_tables_of_the_site_file_page_are_current() {
+fn site_file_doc_tables_are_up_to_date() {
     const BEGIN: &str = "a test keeps them current.\n";
     const END: &str = "\n## How values are written";
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/ops/site-file.md");
@@ -52,7 +52,7 @@ fn the_tables_of_the_site_file_page_are_current() {
 }
 
 #[test]
-fn explain_shows_each_sort_of_word_in_every_format() {
+fn explain_prints_each_topic_category_in_every_format() {
     for (name, word) in [
         ("drop", "vlan_unknown"),
         ("consumed", "bpdu"),
@@ -74,14 +74,14 @@ fn explain_shows_each_sort_of_word_in_every_format() {
 }
 
 #[test]
-fn a_term_does_not_turn_the_json_of_a_key_into_a_list() {
+fn explain_json_is_one_object_for_key_that_is_also_a_term() {
     assert!(run(&["explain", "vtep"]).stdout.contains("VTEP   term"));
     let json = run(&["explain", "vtep", "-o", "json"]).stdout;
     assert!(json.starts_with('{') && json.contains("hosts.vtep"), "{json}");
 }
 
 #[test]
-fn everything_that_is_listed_can_be_explained() {
+fn listed_topics_can_be_explained() {
     let names = run(&["explain", "--list", "-o", "name"]).stdout;
     assert!(names.lines().count() > 100);
     for name in names.lines().step_by(7) {
@@ -90,7 +90,7 @@ fn everything_that_is_listed_can_be_explained() {
 }
 
 #[test]
-fn an_unknown_word_is_answered_with_the_nearest() {
+fn explain_suggests_closest_topic() {
     let outcome = run(&["explain", "vlan_unkown"]);
 
     assert_eq!(outcome.code, 3);
@@ -98,7 +98,7 @@ fn an_unknown_word_is_answered_with_the_nearest() {
 }
 
 #[test]
-fn an_unknown_command_is_answered_with_the_nearest() {
+fn unknown_command_suggests_closest_command() {
     for (given, meant) in
         [("stauts", "status"), ("drop", "drops"), ("aply", "apply"), ("undo", "rollback")]
     {
@@ -110,7 +110,7 @@ fn an_unknown_command_is_answered_with_the_nearest() {
 }
 
 #[test]
-fn a_wrong_command_line_ends_with_2_and_says_what_is_wrong() {
+fn usage_error_states_the_cause_and_exits_with_2() {
     for (arguments, part) in [
         (&[][..], "Usage"),
         (&["get"], "<KIND>"),
@@ -135,9 +135,8 @@ fn a_wrong_command_line_ends_with_2_and_says_what_is_wrong() {
         (&["explain"], "--list"),
         (&["completion", "tcl"], "possible values"),
     ] {
-        // Parsed first, so that no daemon is needed to learn of the mistake; the two that are found
-        // later need one, and are tested with one.
-        let daemon = crate::server::Daemon::start(crate::server::Mood::Sound);
+        // Most of these errors are found while parsing, but two are found only after connecting, so start a daemon.
+        let daemon = crate::server::Daemon::start(crate::server::Mode::Healthy);
         let outcome = daemon.run(arguments);
         assert_eq!(outcome.code, 2, "{arguments:?}: {}", outcome.stderr);
         assert_eq!(outcome.stdout, "", "{arguments:?}");
@@ -146,7 +145,7 @@ fn a_wrong_command_line_ends_with_2_and_says_what_is_wrong() {
 }
 
 #[test]
-fn arguments_that_are_no_text_are_refused_and_files_may_have_any_name() {
+fn non_utf_8_arguments_are_rejected_except_file_names() {
     let strange = OsStr::from_bytes(b"\xff\xfe");
     let outcome = run(&[OsStr::new("explain"), strange]);
     assert_eq!(outcome.code, 2, "{}", outcome.stderr);
@@ -161,7 +160,7 @@ fn arguments_that_are_no_text_are_refused_and_files_may_have_any_name() {
 }
 
 #[test]
-fn a_reader_that_leaves_early_is_no_error() {
+fn closed_stdout_pipe_is_not_an_error() {
     let mut child = command()
         .args(["explain", "--list"])
         .stdout(Stdio::piped())
@@ -178,7 +177,7 @@ fn a_reader_that_leaves_early_is_no_error() {
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
 
-    // And one that was never there.
+    // Repeat with a pipe that is closed from the start.
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let output = command()
@@ -203,7 +202,7 @@ fn a_full_disk_under_stdout_is_an_error() {
 }
 
 #[test]
-fn help_and_version_are_results() {
+fn help_and_version_print_to_stdout() {
     let help = run(&["--help"]);
     assert_eq!((help.code, help.stderr.as_str()), (0, ""));
     for exit in ["Exit codes:", "  10  diff found differences", "SLUICE_ENDPOINTS", "NO_COLOR"] {
@@ -214,7 +213,7 @@ fn help_and_version_are_results() {
 }
 
 #[test]
-fn version_without_a_daemon_says_so_and_succeeds() {
+fn version_without_daemon_reports_error_and_exits_with_0() {
     let outcome = run(&["version", "--endpoints", "unix:/nonexistent/x.sock", "-o", "json"]);
 
     assert_eq!(outcome.code, 0);
@@ -225,7 +224,7 @@ fn version_without_a_daemon_says_so_and_succeeds() {
 }
 
 #[test]
-fn completion_knows_every_command_in_every_shell() {
+fn completion_lists_commands_in_every_shell() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let outcome = run(&["completion", shell]);
         assert_eq!((outcome.code, outcome.stderr.as_str()), (0, ""));
@@ -245,7 +244,7 @@ fn bash_accepts_the_completion_script() {
 }
 
 #[test]
-fn there_is_a_manual_page_for_every_command() {
+fn man_writes_a_page_per_command() {
     let directory = tempfile::tempdir().unwrap();
     let pages = directory.path().join("man1");
 
@@ -267,8 +266,8 @@ fn there_is_a_manual_page_for_every_command() {
 }
 
 #[test]
-fn colour_is_an_option_and_never_reaches_a_file_by_itself() {
-    let daemon = crate::server::Daemon::start(crate::server::Mood::Degraded);
+fn piped_output_has_no_colour_unless_forced() {
+    let daemon = crate::server::Daemon::start(crate::server::Mode::Degraded);
 
     assert!(!daemon.run(&["status"]).stdout.contains('\u{1b}'));
     assert!(daemon.run(&["status", "--color", "always"]).stdout.contains("\u{1b}[33mDEGRADED"));
@@ -276,7 +275,7 @@ fn colour_is_an_option_and_never_reaches_a_file_by_itself() {
 
 #[test]
 fn a_terminal_gets_colour_unless_no_color_is_set() {
-    let daemon = crate::server::Daemon::start(crate::server::Mood::Degraded);
+    let daemon = crate::server::Daemon::start(crate::server::Mode::Degraded);
     let on_terminal = |no_color: Option<&str>| {
         let mut script = std::process::Command::new("script");
         let line = format!(

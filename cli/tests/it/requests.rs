@@ -1,18 +1,18 @@
-//! What the program asks the daemon for.
+//! Tests of the requests that the CLI sends to the daemon.
 
-use crate::server::{Daemon, MADE_BEFORE, Mood};
+use crate::server::{Daemon, Mode, REPLAYED_ID};
 
 #[track_caller]
-fn asked(arguments: &[&str]) -> String {
-    let daemon = Daemon::start(Mood::Sound);
+fn requests_of(arguments: &[&str]) -> String {
+    let daemon = Daemon::start(Mode::Healthy);
     let outcome = daemon.run_with(arguments, "hosts: []\n");
     assert!(outcome.stderr.is_empty(), "{}", outcome.stderr);
-    daemon.heard().join("\n")
+    daemon.requests().join("\n")
 }
 
 #[test]
 fn every_filter_of_fdb_show_reaches_the_daemon() {
-    let asked = asked(&[
+    let requests = requests_of(&[
         "fdb",
         "show",
         "--bridge",
@@ -27,12 +27,12 @@ fn every_filter_of_fdb_show_reaches_the_daemon() {
     ]);
 
     for part in ["\"web\"", "\"p1\"", "\"52:54:00:aa:00:01\"", "vid: Some(10)", "origin: Static"] {
-        assert!(asked.contains(part), "{part} in {asked}");
+        assert!(requests.contains(part), "{part} in {requests}");
     }
 }
 
 #[test]
-fn a_flush_names_exactly_one_scope() {
+fn fdb_flush_sends_exactly_one_scope() {
     for (arguments, scope) in [
         (vec!["--all"], "All(AllScope)"),
         (vec!["--bridge", "web"], "Bridge(\"web\")"),
@@ -44,38 +44,38 @@ fn a_flush_names_exactly_one_scope() {
         (vec!["--gateway-bridge", "gw", "--vid", "10"], "vid: Some(10)"),
     ] {
         let all: Vec<&str> = ["fdb", "flush"].into_iter().chain(arguments).collect();
-        let asked = asked(&all);
-        assert!(asked.contains(scope), "{scope} in {asked}");
+        let requests = requests_of(&all);
+        assert!(requests.contains(scope), "{scope} in {requests}");
     }
 }
 
 #[test]
-fn apply_carries_out_the_plan_that_it_showed_and_no_other() {
-    let daemon = Daemon::start(Mood::Sound);
+fn apply_pins_the_revision_of_the_displayed_plan() {
+    let daemon = Daemon::start(Mode::Healthy);
 
     let outcome = daemon.run_with(&["apply", "-f", "-", "--prune"], "hosts: []\n");
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    let heard = daemon.heard();
-    assert_eq!(heard.len(), 2);
-    assert!(heard[0].contains("validate_only: true, expected_revision: 0"), "{}", heard[0]);
-    assert!(heard[1].contains("validate_only: false, expected_revision: 57"), "{}", heard[1]);
-    assert!(heard.iter().all(|request| request.contains("prune: true")));
-    assert!(!heard[1].contains("request_id: \"\""), "{}", heard[1]);
+    let requests = daemon.requests();
+    assert_eq!(requests.len(), 2);
+    assert!(requests[0].contains("validate_only: true, expected_revision: 0"), "{}", requests[0]);
+    assert!(requests[1].contains("validate_only: false, expected_revision: 57"), "{}", requests[1]);
+    assert!(requests.iter().all(|request| request.contains("prune: true")));
+    assert!(!requests[1].contains("request_id: \"\""), "{}", requests[1]);
 }
 
 #[test]
-fn a_dry_run_and_a_diff_change_nothing() {
+fn dry_run_and_diff_only_validate() {
     for arguments in [["apply", "-f", "-", "--dry-run"].as_slice(), &["diff", "-f", "-"]] {
-        let asked = asked(arguments);
-        assert_eq!(asked.lines().count(), 1);
-        assert!(asked.contains("validate_only: true"), "{asked}");
+        let requests = requests_of(arguments);
+        assert_eq!(requests.lines().count(), 1);
+        assert!(requests.contains("validate_only: true"), "{requests}");
     }
 }
 
 #[test]
 fn a_diff_warns_of_an_empty_document_that_apply_would_refuse() {
-    let daemon = Daemon::start(Mood::Sound);
+    let daemon = Daemon::start(Mode::Healthy);
     let pruned = ["diff", "-f", "-", "--prune"];
 
     let whole = daemon.run_with(&pruned, "hosts: []\n");
@@ -93,31 +93,35 @@ fn a_diff_warns_of_an_empty_document_that_apply_would_refuse() {
 }
 
 #[test]
-fn what_the_operator_expects_and_calls_a_request_is_sent() {
-    let asked =
-        asked(&["apply", "-f", "-", "--expected-revision", "41", "--request-id", "change-7"]);
+fn apply_sends_expected_revision_and_request_id() {
+    let requests =
+        requests_of(&["apply", "-f", "-", "--expected-revision", "41", "--request-id", "change-7"]);
 
-    assert!(asked.lines().all(|request| request.contains("expected_revision: 41")), "{asked}");
-    assert!(asked.contains("request_id: \"change-7\""), "{asked}");
+    assert!(
+        requests.lines().all(|request| request.contains("expected_revision: 41")),
+        "{requests}"
+    );
+    assert!(requests.contains("request_id: \"change-7\""), "{requests}");
 }
 
 #[test]
-fn a_request_that_was_answered_before_is_not_told_as_if_it_were_done_now() {
-    let daemon = Daemon::start(Mood::Sound);
+fn replayed_request_id_is_reported_as_no_change() {
+    let daemon = Daemon::start(Mode::Healthy);
 
-    let arguments = ["apply", "-f", "-", "--request-id", MADE_BEFORE];
+    let arguments = ["apply", "-f", "-", "--request-id", REPLAYED_ID];
     let outcome = daemon.run_with(&arguments, "hosts: []\n");
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    let told = "nothing was changed: a request with this id was already answered, at revision 34";
-    assert!(outcome.stdout.contains(told), "{}", outcome.stdout);
+    let expected =
+        "nothing was changed: a request with this id was already answered, at revision 34";
+    assert!(outcome.stdout.contains(expected), "{}", outcome.stdout);
 }
 
 #[test]
-fn a_selector_holds_even_if_the_daemon_ignores_it() {
+fn delete_applies_selector_even_if_daemon_ignores_it() {
     let deleted = |selector| {
-        let asked = asked(&["delete", "bridges", "-l", selector]);
-        asked.lines().last().unwrap().to_owned()
+        let requests = requests_of(&["delete", "bridges", "-l", selector]);
+        requests.lines().last().unwrap().to_owned()
     };
 
     let netops = deleted("owner=netops");
@@ -126,10 +130,10 @@ fn a_selector_holds_even_if_the_daemon_ignores_it() {
 }
 
 #[test]
-fn drops_can_be_narrowed() {
-    let asked = asked(&["drops", "vlan_unknown", "--port", "trunk0", "--all"]);
+fn drops_sends_reason_and_port_filters() {
+    let requests = requests_of(&["drops", "vlan_unknown", "--port", "trunk0", "--all"]);
 
-    let first = asked.lines().next().unwrap_or_default();
+    let first = requests.lines().next().unwrap_or_default();
     assert!(
         first.contains("reason: \"vlan_unknown\", port: \"trunk0\", with_zero: true"),
         "{first}"
@@ -137,11 +141,11 @@ fn drops_can_be_narrowed() {
 }
 
 #[test]
-fn wait_asks_again_until_the_workers_run_it() {
-    let daemon = Daemon::start(Mood::Slow { questions: 3 });
+fn wait_polls_until_programmed() {
+    let daemon = Daemon::start(Mode::Slow { requests: 3 });
 
     let outcome = daemon.run(&["wait", "--for=programmed", "vlanLinks/gw/10"]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    assert_eq!(daemon.heard().len(), 4);
+    assert_eq!(daemon.requests().len(), 4);
 }

@@ -1,4 +1,4 @@
-//! A daemon of cardboard: the generated service traits over canned answers, on a socket of its own.
+//! A mock daemon that serves canned gRPC responses on a private Unix socket.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, mpsc};
@@ -22,42 +22,42 @@ use tonic::{Code, Request, Response, Status as RpcStatus};
 use crate::sluice::{Outcome, command, finish};
 use crate::{canned, canned_cluster, canned_overlay};
 
-/// How the daemon behaves.
+/// Behaviour of the mock daemon.
 #[derive(Clone, Debug)]
-pub(crate) enum Mood {
-    /// It has something wrong, and says so.
+pub(crate) enum Mode {
+    /// Reports a degraded gateway and cluster.
     Degraded,
-    /// All is well.
-    Sound,
-    /// Every request fails so.
+    /// Reports a healthy gateway and cluster.
+    Healthy,
+    /// Fails every request with this error reason.
     Refuse(ErrorReason),
-    /// Every request fails with a bare code.
+    /// Fails every request with this gRPC code and no reason.
     Fail(Code),
-    /// It never answers.
+    /// Never responds.
     Silent,
-    /// Workers do not take the tables: never, or only after so many questions.
-    Slow { questions: usize },
-    /// A frame is missing.
+    /// Reports changes as not programmed for this many requests.
+    Slow { requests: usize },
+    /// Reports frame accounting with one frame missing.
     Unbalanced,
 }
 
-/// The id of a request that was answered long ago.
-pub(crate) const MADE_BEFORE: &str = "made-before";
+/// A request id for which the mock replays an old response.
+pub(crate) const REPLAYED_ID: &str = "made-before";
 
 /// A running daemon. It stops when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Daemon {
     directory: TempDir,
-    heard: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Daemon {
-    pub(crate) fn start(mood: Mood) -> Self {
+    pub(crate) fn start(mode: Mode) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let heard = Arc::new(Mutex::new(Vec::new()));
-        let api = Api { mood, heard: Arc::clone(&heard) };
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let api = Api { mode, requests: Arc::clone(&requests) };
         let (stop, stopped) = oneshot::channel::<()>();
         let (ready, is_ready) = mpsc::channel();
         let socket = directory.path().join("sluiced.sock");
@@ -83,21 +83,21 @@ impl Daemon {
             });
         });
         is_ready.recv().unwrap();
-        Self { directory, heard, stop: Some(stop), thread: Some(thread) }
+        Self { directory, requests, stop: Some(stop), thread: Some(thread) }
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
         self.directory.path().join("sluiced.sock")
     }
 
-    /// A place for the files of a test.
+    /// Writes a file into the daemon's temporary directory.
     pub(crate) fn file(&self, name: &str, content: &str) -> PathBuf {
         let path = self.directory.path().join(name);
         std::fs::write(&path, content).unwrap();
         path
     }
 
-    /// Runs the program against this daemon. The directory's name is hidden in what it says.
+    /// Runs the CLI against this daemon. The temporary directory's path is replaced with `DIRECTORY` in the output.
     pub(crate) fn run(&self, arguments: &[&str]) -> Outcome {
         self.run_with(arguments, "")
     }
@@ -115,9 +115,9 @@ impl Daemon {
         }
     }
 
-    /// What it was asked, in order.
-    pub(crate) fn heard(&self) -> Vec<String> {
-        self.heard.lock().unwrap().clone()
+    /// Returns the `Debug` form of the requests received, in order.
+    pub(crate) fn requests(&self) -> Vec<String> {
+        self.requests.lock().unwrap().clone()
     }
 }
 
@@ -132,40 +132,40 @@ impl std::ops::Drop for Daemon {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
-    mood: Mood,
-    heard: Arc<Mutex<Vec<String>>>,
+    mode: Mode,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
 pub(crate) type Answer<T> = Result<Response<T>, RpcStatus>;
 
 impl Api {
-    /// Notes the request, and fails if that is the mood.
-    pub(crate) async fn hear<T: std::fmt::Debug>(
+    /// Records the request and returns the request count, or fails or hangs as the mode requires.
+    pub(crate) async fn record<T: std::fmt::Debug>(
         &self,
         request: &Request<T>,
     ) -> Result<usize, RpcStatus> {
         let count = {
-            let mut heard = self.heard.lock().unwrap();
-            heard.push(format!("{:?}", request.get_ref()));
-            heard.len()
+            let mut requests = self.requests.lock().unwrap();
+            requests.push(format!("{:?}", request.get_ref()));
+            requests.len()
         };
-        match &self.mood {
-            Mood::Refuse(reason) => Err(refusal(*reason)),
-            Mood::Fail(code) => Err(RpcStatus::new(*code, "as the test wants it")),
-            Mood::Silent => std::future::pending().await,
-            Mood::Degraded | Mood::Sound | Mood::Slow { .. } | Mood::Unbalanced => Ok(count),
+        match &self.mode {
+            Mode::Refuse(reason) => Err(refusal(*reason)),
+            Mode::Fail(code) => Err(RpcStatus::new(*code, "as the test wants it")),
+            Mode::Silent => std::future::pending().await,
+            Mode::Degraded | Mode::Healthy | Mode::Slow { .. } | Mode::Unbalanced => Ok(count),
         }
     }
 
-    /// Whether the request before the present one was this.
-    fn has_just_heard(&self, request: &str) -> bool {
-        let heard = self.heard.lock().unwrap();
-        heard.iter().rev().nth(1).is_some_and(|heard| heard.starts_with(request))
+    /// Whether the request before the current one starts with `request`.
+    fn previous_request_is(&self, request: &str) -> bool {
+        let requests = self.requests.lock().unwrap();
+        requests.iter().rev().nth(1).is_some_and(|requests| requests.starts_with(request))
     }
 
     fn is_programmed(&self, count: usize) -> bool {
-        match self.mood {
-            Mood::Slow { questions } => count > questions,
+        match self.mode {
+            Mode::Slow { requests } => count > requests,
             _ => true,
         }
     }
@@ -183,13 +183,13 @@ fn refusal(reason: ErrorReason) -> RpcStatus {
 #[tonic::async_trait]
 impl GatewayConfig for Api {
     async fn apply(&self, request: Request<ApplyRequest>) -> Answer<ApplyResponse> {
-        let count = self.hear(&request).await?;
+        let count = self.record(&request).await?;
         let request = request.get_ref();
         let is_empty = request.document.is_empty();
         let mut answer = canned::plan(is_empty);
         if !request.validate_only && !is_empty {
             answer.revision = match request.request_id.as_str() {
-                MADE_BEFORE => 34,
+                REPLAYED_ID => 34,
                 _ => answer.revision + 1,
             };
             answer.elapsed = Some(pbjson_types::Duration { seconds: 0, nanos: 1_900_000 });
@@ -199,15 +199,15 @@ impl GatewayConfig for Api {
     }
 
     async fn reload(&self, request: Request<ReloadRequest>) -> Answer<ReloadResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(ReloadResponse::default()))
     }
 
-    /// Reading works while changes are refused.
+    /// Export succeeds even in `Mode::Refuse`.
     async fn export(&self, request: Request<ExportRequest>) -> Answer<ExportResponse> {
-        match self.mood {
-            Mood::Refuse(_) => {}
-            _ => _ = self.hear(&request).await?,
+        match self.mode {
+            Mode::Refuse(_) => {}
+            _ => _ = self.record(&request).await?,
         }
         Ok(Response::new(ExportResponse { revision: 57, document: canned::SITE.to_owned() }))
     }
@@ -222,7 +222,7 @@ impl GatewayConfig for Api {
     }
 
     async fn get_resource(&self, request: Request<GetResourceRequest>) -> Answer<Resource> {
-        let count = self.hear(&request).await?;
+        let count = self.record(&request).await?;
         let name = &request.get_ref().name;
         let found = canned::resources().into_iter().find(|resource| resource.name == *name);
         let mut resource = found.ok_or_else(|| {
@@ -235,12 +235,12 @@ impl GatewayConfig for Api {
         Ok(Response::new(resource))
     }
 
-    /// One object to a page, so that paging is exercised.
+    /// Returns one object per page, to exercise paging.
     async fn list_resources(
         &self,
         request: Request<ListResourcesRequest>,
     ) -> Answer<ListResourcesResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let request = request.get_ref();
         let start: usize = request.page_token.parse().unwrap_or(0);
         let kind = request.kind();
@@ -258,7 +258,7 @@ impl GatewayConfig for Api {
         &self,
         request: Request<CreateResourceRequest>,
     ) -> Answer<ChangeResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(ChangeResponse::default()))
     }
 
@@ -266,7 +266,7 @@ impl GatewayConfig for Api {
         &self,
         request: Request<UpdateResourceRequest>,
     ) -> Answer<ChangeResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(ChangeResponse::default()))
     }
 
@@ -274,23 +274,23 @@ impl GatewayConfig for Api {
         &self,
         request: Request<DeleteResourceRequest>,
     ) -> Answer<ChangeResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(ChangeResponse::default()))
     }
 
     async fn batch_change(&self, request: Request<BatchChangeRequest>) -> Answer<ChangeResponse> {
-        let count = self.hear(&request).await?;
+        let count = self.record(&request).await?;
         let validate_only = request.get_ref().validate_only;
         Ok(Response::new(canned_cluster::change(validate_only, self.is_programmed(count))))
     }
 
     async fn confirm(&self, request: Request<ConfirmRequest>) -> Answer<ConfirmResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(ConfirmResponse { revision: 58 }))
     }
 
     async fn rollback(&self, request: Request<RollbackRequest>) -> Answer<ChangeResponse> {
-        let count = self.hear(&request).await?;
+        let count = self.record(&request).await?;
         let validate_only = request.get_ref().validate_only;
         Ok(Response::new(canned_cluster::change(validate_only, self.is_programmed(count))))
     }
@@ -299,14 +299,14 @@ impl GatewayConfig for Api {
         &self,
         request: Request<ListRevisionsRequest>,
     ) -> Answer<ListRevisionsResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(canned_cluster::revisions()))
     }
 
     type WatchStream = tokio_stream::Iter<std::vec::IntoIter<Result<WatchEvent, RpcStatus>>>;
 
     async fn watch(&self, request: Request<WatchRequest>) -> Answer<Self::WatchStream> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(tokio_stream::iter(Vec::new())))
     }
 }
@@ -314,11 +314,11 @@ impl GatewayConfig for Api {
 #[tonic::async_trait]
 impl GatewayCluster for Api {
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Answer<Cluster> {
-        self.hear(&request).await?;
-        Ok(Response::new(match self.mood {
-            Mood::Degraded => canned_cluster::degraded(),
-            _ if self.has_just_heard("DrillFailoverRequest") => canned_cluster::after_drill(),
-            _ => canned_cluster::sound(),
+        self.record(&request).await?;
+        Ok(Response::new(match self.mode {
+            Mode::Degraded => canned_cluster::degraded(),
+            _ if self.previous_request_is("DrillFailoverRequest") => canned_cluster::after_drill(),
+            _ => canned_cluster::healthy(),
         }))
     }
 
@@ -326,7 +326,7 @@ impl GatewayCluster for Api {
         &self,
         request: Request<InitClusterRequest>,
     ) -> Answer<InitClusterResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(InitClusterResponse {
             cluster_id: canned_cluster::ID.to_owned(),
             address: "10.0.0.1:7400".to_owned(),
@@ -338,7 +338,7 @@ impl GatewayCluster for Api {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Answer<CreateTokenResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(CreateTokenResponse {
             token: "sluice1.c2VjcmV0".to_owned(),
             name: "gw-c".to_owned(),
@@ -350,7 +350,7 @@ impl GatewayCluster for Api {
         &self,
         request: Request<RevokeTokenRequest>,
     ) -> Answer<RevokeTokenResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(RevokeTokenResponse {}))
     }
 
@@ -358,7 +358,7 @@ impl GatewayCluster for Api {
         &self,
         request: Request<JoinClusterRequest>,
     ) -> Answer<JoinClusterResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(JoinClusterResponse {
             cluster_id: canned_cluster::ID.to_owned(),
             id: "42".to_owned(),
@@ -371,21 +371,21 @@ impl GatewayCluster for Api {
         &self,
         request: Request<RemoveMemberRequest>,
     ) -> Answer<RemoveMemberResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let notes = vec!["one voter is left".to_owned()];
         Ok(Response::new(RemoveMemberResponse { notes }))
     }
 
     async fn drain_host(&self, request: Request<DrainHostRequest>) -> Answer<DrainHostResponse> {
-        self.hear(&request).await?;
-        Ok(Response::new(canned_cluster::drained(matches!(self.mood, Mood::Degraded))))
+        self.record(&request).await?;
+        Ok(Response::new(canned_cluster::drained(matches!(self.mode, Mode::Degraded))))
     }
 
     async fn undrain_host(
         &self,
         request: Request<UndrainHostRequest>,
     ) -> Answer<UndrainHostResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(UndrainHostResponse { name: "gw-b".to_owned(), already: false }))
     }
 
@@ -393,7 +393,7 @@ impl GatewayCluster for Api {
         &self,
         request: Request<DrillFailoverRequest>,
     ) -> Answer<DrillFailoverResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(canned_cluster::drill()))
     }
 
@@ -401,15 +401,15 @@ impl GatewayCluster for Api {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Answer<TransferLeaderResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(TransferLeaderResponse { leader: "gw-b".to_owned() }))
     }
 
     type SnapshotStream = tokio_stream::Iter<std::vec::IntoIter<Result<SnapshotChunk, RpcStatus>>>;
 
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Answer<Self::SnapshotStream> {
-        self.hear(&request).await?;
-        let chunks = canned_cluster::snapshot(matches!(self.mood, Mood::Degraded));
+        self.record(&request).await?;
+        let chunks = canned_cluster::snapshot(matches!(self.mode, Mode::Degraded));
         let chunks: Vec<_> = chunks.into_iter().map(Ok).collect();
         Ok(Response::new(tokio_stream::iter(chunks)))
     }
@@ -422,20 +422,20 @@ impl GatewayCluster for Api {
         while let Some(chunk) = stream.message().await? {
             chunks.push(chunk);
         }
-        self.hear(&Request::new(chunks)).await?;
+        self.record(&Request::new(chunks)).await?;
         Ok(Response::new(RestoreResponse { revision: 58, differences: 3, notes: Vec::new() }))
     }
 
     async fn hash_state(&self, request: Request<HashStateRequest>) -> Answer<HashStateResponse> {
-        self.hear(&request).await?;
-        Ok(Response::new(canned_cluster::hashes(!matches!(self.mood, Mood::Degraded))))
+        self.record(&request).await?;
+        Ok(Response::new(canned_cluster::hashes(!matches!(self.mode, Mode::Degraded))))
     }
 
     async fn issue_certificate(
         &self,
         request: Request<IssueCertificateRequest>,
     ) -> Answer<IssueCertificateResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let [certificate, key, ca] = ["certificate\n", "key\n", "ca\n"].map(str::to_owned);
         Ok(Response::new(IssueCertificateResponse { certificate, key, ca }))
     }
@@ -444,9 +444,9 @@ impl GatewayCluster for Api {
 #[tonic::async_trait]
 impl GatewayState for Api {
     async fn get_status(&self, request: Request<GetStatusRequest>) -> Answer<Status> {
-        let count = self.hear(&request).await?;
-        let mut status = match self.mood {
-            Mood::Sound => canned::sound_status(),
+        let count = self.record(&request).await?;
+        let mut status = match self.mode {
+            Mode::Healthy => canned::healthy_status(),
             _ => canned::degraded_status(),
         };
         if !self.is_programmed(count) {
@@ -456,7 +456,7 @@ impl GatewayState for Api {
     }
 
     async fn list_ports(&self, request: Request<ListPortsRequest>) -> Answer<ListPortsResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let request = request.get_ref();
         let mut ports = canned::ports();
         ports.retain(|port| request.port.is_empty() || port.name.ends_with(&request.port));
@@ -472,12 +472,12 @@ impl GatewayState for Api {
         &self,
         request: Request<ListInterfacesRequest>,
     ) -> Answer<ListInterfacesResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(ListInterfacesResponse { interfaces: canned::interfaces() }))
     }
 
     async fn list_macs(&self, request: Request<ListMacsRequest>) -> Answer<ListMacsResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let start: usize = request.get_ref().page_token.parse().unwrap_or(0);
         let all = canned::macs();
         let total_size = all.len() as u64;
@@ -488,33 +488,33 @@ impl GatewayState for Api {
     }
 
     async fn add_mac(&self, request: Request<AddMacRequest>) -> Answer<AddMacResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let mac = request.get_ref().mac.clone();
         Ok(Response::new(AddMacResponse { mac, revision: 58, ..Default::default() }))
     }
 
     async fn delete_mac(&self, request: Request<DeleteMacRequest>) -> Answer<DeleteMacResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let removed = u64::from(!request.get_ref().allow_missing);
         Ok(Response::new(DeleteMacResponse { removed, revision: 58 }))
     }
 
     async fn flush_macs(&self, request: Request<FlushMacsRequest>) -> Answer<FlushMacsResponse> {
-        let count = self.hear(&request).await?;
+        let count = self.record(&request).await?;
         let programmed = self.is_programmed(count);
         Ok(Response::new(FlushMacsResponse { flushed: 1204, programmed }))
     }
 
     async fn list_drops(&self, request: Request<ListDropsRequest>) -> Answer<ListDropsResponse> {
-        self.hear(&request).await?;
-        let drops = if matches!(self.mood, Mood::Sound) { Vec::new() } else { canned::drops() };
+        self.record(&request).await?;
+        let drops = if matches!(self.mode, Mode::Healthy) { Vec::new() } else { canned::drops() };
         Ok(Response::new(ListDropsResponse { drops, clear_time: None }))
     }
 
     async fn get_accounting(&self, request: Request<GetAccountingRequest>) -> Answer<Accounting> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let mut accounting = canned::accounting();
-        if matches!(self.mood, Mood::Unbalanced) {
+        if matches!(self.mode, Mode::Unbalanced) {
             for line in accounting.total.iter_mut().chain(&mut accounting.workers) {
                 line.sent -= 1;
                 line.difference += 1;
@@ -527,7 +527,7 @@ impl GatewayState for Api {
         &self,
         request: Request<ListNeighborsRequest>,
     ) -> Answer<ListNeighborsResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(ListNeighborsResponse { neighbors: canned::neighbors() }))
     }
 
@@ -535,7 +535,7 @@ impl GatewayState for Api {
         &self,
         request: Request<ListTunnelsRequest>,
     ) -> Answer<ListTunnelsResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let wanted = &request.get_ref().peer;
         let mut peers = canned_overlay::peers();
         peers.retain(|peer| wanted.is_empty() || peer.name.ends_with(wanted));
@@ -546,7 +546,7 @@ impl GatewayState for Api {
         &self,
         request: Request<ListUnderlayRequest>,
     ) -> Answer<ListUnderlayResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(canned_overlay::underlay()))
     }
 }

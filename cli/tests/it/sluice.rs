@@ -1,10 +1,10 @@
-//! Runs the program and keeps what it said.
+//! Runs the `sluice` executable and captures its output.
 
 use std::ffi::OsStr;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// How a run ended.
+/// Exit code and output of one run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) code: i32,
@@ -12,7 +12,7 @@ pub(crate) struct Outcome {
     pub(crate) stderr: String,
 }
 
-/// The program in an environment that says nothing to it.
+/// Returns a command for `sluice`, without the environment variables that affect it.
 pub(crate) fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sluice"));
     for name in ["SLUICE_ENDPOINTS", "NO_COLOR", "CLICOLOR_FORCE", "COLUMNS"] {
@@ -22,7 +22,7 @@ pub(crate) fn command() -> Command {
     command
 }
 
-/// Runs it with `arguments`.
+/// Runs `sluice` with `arguments`.
 pub(crate) fn run<S: AsRef<OsStr>>(arguments: &[S]) -> Outcome {
     let mut command = command();
     command.args(arguments);
@@ -34,7 +34,7 @@ pub(crate) fn finish(mut command: Command, input: &str) -> Outcome {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
-    // A program that reads no input has closed it perhaps.
+    // The child may have closed stdin without reading it.
     _ = stdin.write_all(input.as_bytes());
     drop(stdin);
     let output = child.wait_with_output().unwrap();

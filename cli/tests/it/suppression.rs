@@ -6,7 +6,7 @@ use proto::v1::*;
 use tonic::{Request, Response};
 
 use crate::golden_files::check;
-use crate::server::{Answer, Api, Daemon, Mood};
+use crate::server::{Answer, Api, Daemon, Mode};
 
 fn entry(address: &str, last: u8, state: State) -> SuppressionEntry {
     SuppressionEntry {
@@ -25,7 +25,7 @@ impl GatewaySuppression for Api {
         &self,
         request: Request<ListSuppressionEntriesRequest>,
     ) -> Answer<ListSuppressionEntriesResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let other_mac = "52:54:00:00:00:09".to_owned();
         let (entries, next) = if request.get_ref().page_token.is_empty() {
             let seeded = entry("10.0.0.1", 1, State::Answered);
@@ -48,19 +48,19 @@ impl GatewaySuppression for Api {
         &self,
         request: Request<FlushSuppressionEntriesRequest>,
     ) -> Answer<FlushSuppressionEntriesResponse> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         Ok(Response::new(FlushSuppressionEntriesResponse { flushed: 2 }))
     }
 }
 
 #[test]
-fn show_prints_every_page_and_flush_counts() {
-    check(Mood::Sound, "suppression-show", &["suppression", "show"], 0);
-    check(Mood::Sound, "suppression-flush", &["suppression", "flush", "--all"], 0);
+fn suppression_show_prints_all_pages_and_flush_prints_count() {
+    check(Mode::Healthy, "suppression-show", &["suppression", "show"], 0);
+    check(Mode::Healthy, "suppression-flush", &["suppression", "flush", "--all"], 0);
 }
 
 #[test]
-fn every_option_reaches_the_daemon() {
+fn suppression_options_are_sent_to_the_daemon() {
     for (line, expected) in [
         (
             "suppression show --bridge web --address FE80::1 --mac 5254.0000.0001",
@@ -75,16 +75,16 @@ fn every_option_reaches_the_daemon() {
             r#"addresses: ["10.0.0.1", "fe80::1"], router: Some(false)"#,
         ),
     ] {
-        let daemon = Daemon::start(Mood::Sound);
+        let daemon = Daemon::start(Mode::Healthy);
         assert_eq!(daemon.run(&line.split(' ').collect::<Vec<_>>()).code, 0, "{line}");
-        assert!(daemon.heard()[0].contains(expected), "{:?}", daemon.heard());
+        assert!(daemon.requests()[0].contains(expected), "{:?}", daemon.requests());
     }
 }
 
 #[test]
-fn a_flush_has_to_say_what() {
-    let daemon = Daemon::start(Mood::Sound);
+fn suppression_flush_requires_a_valid_scope() {
+    let daemon = Daemon::start(Mode::Healthy);
     assert_eq!(daemon.run(&["suppression", "flush"]).code, 2);
     assert_eq!(daemon.run(&["suppression", "flush", "--all", "--bridge", "web"]).code, 2);
-    assert!(daemon.heard().is_empty());
+    assert!(daemon.requests().is_empty());
 }

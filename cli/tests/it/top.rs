@@ -1,12 +1,12 @@
-//! `top` without a terminal. Its screen is tested beside its source.
+//! Tests of `top` without a terminal. The screen has unit tests in `commands/top`.
 
 use serde_json::Value;
 
-use crate::server::{Daemon, Mood};
+use crate::server::{Daemon, Mode};
 
 #[test]
-fn without_a_terminal_one_sample_is_printed_as_plain_tables() {
-    let outcome = Daemon::start(Mood::Degraded).run(&["top", "--interval", "200ms"]);
+fn top_without_terminal_prints_one_sample_as_plain_tables() {
+    let outcome = Daemon::start(Mode::Degraded).run(&["top", "--interval", "200ms"]);
 
     assert_eq!((outcome.code, outcome.stderr.as_str()), (0, ""));
     let first_words: Vec<_> =
@@ -16,10 +16,10 @@ fn without_a_terminal_one_sample_is_printed_as_plain_tables() {
 }
 
 #[test]
-fn json_has_the_ports_in_the_order_that_was_asked_for() {
+fn top_json_lists_ports_in_requested_order() {
     let arguments = ["top", "-d", "200ms", "--sort", "name", "-o", "json"];
 
-    let outcome = Daemon::start(Mood::Degraded).run(&arguments);
+    let outcome = Daemon::start(Mode::Degraded).run(&arguments);
 
     let sample: Value = serde_json::from_str(&outcome.stdout).unwrap();
     let ports = sample["ports"].as_array().unwrap();
@@ -28,7 +28,7 @@ fn json_has_the_ports_in_the_order_that_was_asked_for() {
 }
 
 #[test]
-fn an_interval_that_would_load_the_daemon_is_refused() {
+fn top_rejects_interval_below_200_ms() {
     let outcome = crate::sluice::run(&["top", "--interval", "199ms"]);
 
     assert_eq!(outcome.code, 2);

@@ -9,7 +9,7 @@ use proto::v1::*;
 use tonic::{Request, Response};
 
 use crate::golden_files::check;
-use crate::server::{Answer, Api, Daemon, Mood};
+use crate::server::{Answer, Api, Daemon, Mode};
 
 fn step(stage: &str, text: &str) -> TraceStep {
     TraceStep { stage: stage.to_owned(), text: text.to_owned(), drop_reason: String::new() }
@@ -60,11 +60,11 @@ fn forwarded(host: &str, copies: Vec<TraceCopy>) -> FrameTrace {
     }
 }
 
-/// The name of the port on gw-a says what happens. gw-b delivers the frame `1` and drops others; gw-c is down.
+/// The ingress port's name on gw-a selects the scenario. gw-b delivers the frame `[1]` and drops others; gw-c is down.
 #[tonic::async_trait]
 impl GatewayTrace for Api {
     async fn trace_frame(&self, request: Request<TraceFrameRequest>) -> Answer<FrameTrace> {
-        self.hear(&request).await?;
+        self.record(&request).await?;
         let asked = request.metadata().get(HOST_HEADER).cloned();
         let host = asked.as_ref().map_or("gw-a", |host| host.to_str().unwrap());
         let TraceFrameRequest { port, frames, .. } = request.get_ref();
@@ -107,18 +107,18 @@ impl GatewayTrace for Api {
 }
 
 #[test]
-fn a_dropped_frame_ends_with_why_seen_fix_and_11() {
-    check(Mood::Sound, "trace-dropped", &["trace", "--in", "t0", "--vlan", "300"], 11);
+fn dropped_frame_prints_reason_and_fix_and_exits_with_11() {
+    check(Mode::Healthy, "trace-dropped", &["trace", "--in", "t0", "--vlan", "300"], 11);
 }
 
 #[test]
-fn tunnels_are_followed_to_members_and_the_trace_says_where_it_ends() {
-    check(Mood::Sound, "trace-flooded", &["trace", "--in", "floods"], 0);
+fn trace_follows_tunnels_to_members_and_notes_unfollowed_copies() {
+    check(Mode::Healthy, "trace-flooded", &["trace", "--in", "floods"], 0);
 }
 
 #[test]
-fn the_verdict_is_that_of_the_last_host() {
-    let daemon = Daemon::start(Mood::Sound);
+fn trace_verdict_comes_from_the_last_host() {
+    let daemon = Daemon::start(Mode::Healthy);
     for (line, code, verdict) in [
         ("--in lost-there", 11, "dropped: vlan_unknown on gw-b"),
         ("--in lost-there --no-follow", 0, "forwarded: 1 copy, to host gw-b"),
@@ -134,7 +134,7 @@ fn the_verdict_is_that_of_the_last_host() {
 }
 
 #[test]
-fn every_option_reaches_the_daemon() {
+fn trace_options_are_sent_to_the_daemon() {
     for (line, expected) in [
         (
             "--vlan 0x10 --inner-vlan 7 --tpid 0x88a8 --pcp 5 --ethertype 0x8847 --src 5254.0000.0001",
@@ -146,16 +146,16 @@ fn every_option_reaches_the_daemon() {
         ),
         ("--hex 41:42 --vni 5001", r#"fields: None, frames: [b"AB"], vni: Some(5001)"#),
     ] {
-        let daemon = Daemon::start(Mood::Sound);
+        let daemon = Daemon::start(Mode::Healthy);
         let words = ["trace", "--in", "t0"].into_iter().chain(line.split(' '));
         assert_eq!(daemon.run(&words.collect::<Vec<_>>()).code, 11, "{line}");
-        assert!(daemon.heard()[0].contains(expected), "{:?}", daemon.heard());
+        assert!(daemon.requests()[0].contains(expected), "{:?}", daemon.requests());
     }
 }
 
 #[test]
-fn a_frame_that_cannot_be_read_is_not_traced() {
-    let daemon = Daemon::start(Mood::Sound);
+fn invalid_frame_input_is_rejected_before_any_request() {
+    let daemon = Daemon::start(Mode::Healthy);
     let text = daemon.file("notes.txt", "this is no capture file, although it is long enough");
     for (arguments, code) in [
         (&["--hex", "ff", "--vlan", "1"][..], 2),
@@ -168,5 +168,5 @@ fn a_frame_that_cannot_be_read_is_not_traced() {
         let outcome = daemon.run(&[&["trace", "--in", "t0"], arguments].concat());
         assert_eq!(outcome.code, code, "{arguments:?}: {outcome:?}");
     }
-    assert!(daemon.heard().is_empty());
+    assert!(daemon.requests().is_empty());
 }

@@ -1,8 +1,8 @@
 //! Shares learned MACs between hosts, as versioned announcements outside the Raft log (ADR 20).
 //!
-//! Sans-IO: events and messages go in, messages and effects come out, time is an argument. Each MAC
-//! has one owner, the host that learned it last, and a version `(epoch, sequence, owner)`; the higher one wins,
-//! whatever arrives last. A MAC that moved a thousand times is one entry.
+//! Sans-IO: events and messages go in, messages and effects come out, and time is an argument. Each MAC has one owner,
+//! the host that learned it last, and a version `(epoch, sequence, owner)`. The higher version wins, regardless of
+//! arrival order. A MAC that moved a thousand times is still one entry.
 //!
 //! ```text
 //!   learned, gone, port_gone --> own: a log of changes for each port --> send --> Macs
@@ -14,12 +14,11 @@
 //!
 //! A member gets only the MACs of the bridges that are [shared](Registry::share) with it.
 //!
-//! What every member announces is kept, not only the winner: when the winner's announcement ends, the
-//! next one is at hand, and the set of each member can be compared with its digest.
+//! Every member's announcement is kept, not only the winning one. When the winner is withdrawn the next one takes over
+//! at once, and each member's set can be checked against its digest.
 //!
-//! Messages to one member have numbers, ascending as long as the sender's incarnation lasts, whether or not
-//! they arrive: a receiver ignores what is older than the newest one that it took in, and asks for a full
-//! set when one is missing.
+//! Messages to a member are numbered in ascending order within the sender's incarnation, whether or not they arrive. A
+//! receiver ignores messages older than the newest that it applied, and requests a full set when one is missing.
 #![forbid(unsafe_code)]
 
 mod names;
@@ -48,68 +47,68 @@ use self::send::Outbound;
 /// A learning domain that hosts have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MacDomain {
-    /// The bridge.
+    /// The bridge that the learning domain belongs to.
     pub bridge: Name,
-    /// Of a transparent bridge: the VID of the payload's outer tag, if there is one.
+    /// For a transparent bridge, the VID of the payload's outer tag, if there is one.
     pub payload_vid: Option<VlanId>,
 }
 
-/// A domain by number, on this host.
+/// The host-local ID of a learning domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DomainId(pub u32);
 
-/// A port by number, on this host.
+/// The host-local ID of a port name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PortId(pub u32);
 
-/// What the MAC table should do.
+/// An update to apply to the FDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The MAC is behind this host: newer than anything that was learned here.
+    /// The MAC is behind the host `owner`, and this is newer than anything learned locally.
     Install {
-        /// Where.
+        /// The MAC's learning domain.
         domain: DomainId,
-        /// 48 bits.
+        /// The MAC address, in the low 48 bits.
         mac: u64,
-        /// Behind which host.
+        /// The host that the MAC is behind.
         owner: NodeId,
-        /// Behind which of its ports.
+        /// The owner's port that the MAC is behind.
         port: PortId,
     },
-    /// The MAC is no longer announced by this host.
+    /// The host `owner` has withdrawn the MAC.
     Remove {
-        /// Where.
+        /// The MAC's learning domain.
         domain: DomainId,
-        /// 48 bits.
+        /// The MAC address, in the low 48 bits.
         mac: u64,
-        /// Which host's announcement ended.
+        /// The host whose announcement ended.
         owner: NodeId,
     },
 }
 
-/// How far a receiver is with a sender's changes.
+/// A receiver's acknowledgement of a sender's messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Receipt {
     /// The sender's incarnation.
     pub incarnation: u64,
-    /// The number of its last message that was taken in.
+    /// The number of the sender's last message that was applied.
     pub upto: u64,
-    /// A full set is wanted.
+    /// Whether the receiver requests a full set.
     pub resync: bool,
 }
 
-/// Limits.
+/// Limits on the size and rate of MAC sync.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// MACs in one message.
+    /// Maximum number of MACs in one message.
     pub batch: usize,
-    /// Announcements of one MAC in a second; more wait, and only the last one is sent.
+    /// Maximum announcements of one MAC per second. Further ones are held back, and only the last is sent.
     pub moves_per_second: u32,
-    /// MACs that are taken in from one member.
+    /// Maximum number of MACs accepted from one member.
     pub macs_per_peer: u64,
-    /// MACs that are taken in from all members together.
+    /// Maximum number of MACs accepted from all members together.
     pub macs_of_peers: u64,
-    /// Domains that were not known before, and as many ports, that one member may name.
+    /// Maximum number of new domain names, and likewise of new port names, that one member may introduce.
     pub names_per_peer: u32,
 }
 
@@ -125,19 +124,19 @@ impl Default for Limits {
     }
 }
 
-/// Epochs are log indexes, and this host may not have read the log to its end.
+/// How far an epoch may exceed this host's applied index. Epochs are log indices, and this host may lag behind the log.
 const EPOCHS_AHEAD: u64 = 1_000_000;
 
-/// A member.
+/// A member with which MACs are exchanged.
 #[derive(Debug)]
 struct Peer {
-    /// Its number among the owners.
+    /// The member's index in the owner table.
     owner: u16,
     outbound: Outbound,
     inbound: Inbound,
 }
 
-/// What one host knows of all MACs: its own, and those that others announced.
+/// One host's view of all MACs: its own, and those that other members announce.
 #[derive(Debug)]
 pub struct Registry {
     identity: u64,
@@ -146,18 +145,18 @@ pub struct Registry {
     records: Records,
     own: Own,
     peers: BTreeMap<NodeId, Peer>,
-    /// Messages that were made, for whomever.
+    /// Number of messages built, for all peers together.
     messages: u64,
-    /// Full sets that have become due, and changes of scope.
+    /// Number of full sets that became due, plus changes of scope.
     restarts: u64,
-    /// MACs that were taken in, from all members.
+    /// Number of MACs accepted from all members.
     of_peers: u64,
-    /// The highest epoch that can be; `None`: nobody has said.
+    /// The highest plausible epoch. `None` until the applied index is known.
     last_epoch: Option<u64>,
 }
 
 impl Registry {
-    /// An empty one, of the host with this number.
+    /// Creates an empty registry for the member `node`.
     pub fn new(node: NodeId, limits: Limits) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         Self {
@@ -174,20 +173,19 @@ impl Registry {
         }
     }
 
-    /// The host whose registry it is.
+    /// The member that this registry belongs to.
     pub fn node(&self) -> NodeId {
         self.records.node()
     }
 
-    /// Another one for every registry of this process: with another registry every number that was got
-    /// from the one before is void, and it knows none of the MACs.
+    /// An ID that is unique among the registries of this process. If it changes, all domain and port IDs are invalid,
+    /// and the new registry knows no MACs.
     pub fn identity(&self) -> u64 {
         self.identity
     }
 
-    /// This host has joined another cluster, where this is its number: what others announced is void, and
-    /// versions are not compared with those that it gave before. Its own MACs stay, and so do the
-    /// numbers of domains and ports. To be followed by [`Registry::begin`].
+    /// Sets this host's member ID after it has joined another cluster. Drops other members' announcements and resets
+    /// versions. Keeps the host's own MACs and the IDs of domains and ports. Call [`Registry::begin`] afterwards.
     pub fn set_node(&mut self, node: NodeId) {
         while let Some((_, peer)) = self.peers.pop_first() {
             self.forget_owner(peer.owner);
@@ -197,27 +195,27 @@ impl Registry {
         self.own.start_over((&self.names, &mut self.records));
     }
 
-    /// The number of a domain; the same until the registry ends.
+    /// Returns the ID of a domain, which is stable for the lifetime of the registry.
     pub fn domain(&mut self, domain: &MacDomain) -> DomainId {
         self.names.domain(domain)
     }
 
-    /// The domain with this number.
+    /// Returns the domain with this ID.
     pub fn domain_of(&self, id: DomainId) -> Option<&MacDomain> {
         self.names.domain_of(id)
     }
 
-    /// The number of a port of this host.
+    /// Returns the ID of a local port.
     pub fn port(&mut self, port: &Name) -> PortId {
         self.names.port(port)
     }
 
-    /// The port with this number, on whichever host.
+    /// Returns the name of the port with this ID, which may be on any host.
     pub fn port_of(&self, id: PortId) -> Option<&Name> {
         self.names.port_of(id.0)
     }
 
-    /// From now on this host announces under `incarnation`. What it has announced is announced anew.
+    /// Starts announcing under `incarnation`, and announces all local MACs again.
     pub fn begin(&mut self, incarnation: u64) {
         self.own.begin((&self.names, &mut self.records), incarnation);
         for peer in self.peers.values_mut() {
@@ -226,14 +224,14 @@ impl Registry {
         self.restarts += 1;
     }
 
-    /// This host has applied the log up to here. What others announce under an epoch that is far beyond
-    /// it is not taken in: nobody can have begun there, and nothing would ever be newer.
+    /// Records that this host has applied the log up to `index`. Announcements with an epoch far beyond it are refused:
+    /// no member can have begun there, and no version could ever supersede them.
     pub fn set_applied(&mut self, index: u64) {
         let epoch = index.saturating_add(EPOCHS_AHEAD);
         self.last_epoch = Some(self.last_epoch.map_or(epoch, |last| last.max(epoch)));
     }
 
-    /// Exchanges MACs with a member from now on, and shares these bridges with it.
+    /// Starts exchanging MACs with a member, and shares these bridges with it.
     pub fn add_peer<'a>(&mut self, node: NodeId, bridges: impl IntoIterator<Item = &'a Name>) {
         if node != self.node()
             && !self.peers.contains_key(&node)
@@ -248,15 +246,15 @@ impl Registry {
         }
     }
 
-    /// Ends the exchange with a member. What it has announced is void.
+    /// Stops exchanging MACs with a member, and drops its announcements.
     pub fn remove_peer(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.remove(&node) {
             self.forget_owner(peer.owner);
-            self.bury();
+            self.purge_tombstones();
         }
     }
 
-    /// A peer gets the MACs of a bridge. If there are any already, that takes a full set.
+    /// Starts sending a bridge's MACs to a peer. If the bridge already has MACs, this requires a full set.
     pub fn share(&mut self, peer: NodeId, bridge: &Name) {
         let Some(peer) = self.peers.get_mut(&peer) else { return };
         let bridge = self.names.bridge(bridge);
@@ -266,7 +264,7 @@ impl Registry {
         }
     }
 
-    /// A peer loses the MACs of a bridge, within seconds.
+    /// Stops sending a bridge's MACs to a peer, which loses them within seconds.
     pub fn unshare(&mut self, now: Duration, peer: NodeId, bridge: &Name) {
         let Some(peer) = self.peers.get_mut(&peer) else { return };
         peer.outbound.scope.remove_later(now, self.names.bridge(bridge));
@@ -278,104 +276,102 @@ impl Registry {
         self.own.index + self.restarts
     }
 
-    /// A MAC was learned behind a port of this host, or has moved there.
+    /// Records that a MAC was learned on a local port, or has moved there.
     pub fn learned(&mut self, now: Duration, domain: DomainId, mac: u64, port: PortId) {
         let key = Key::new(domain.0, mac);
         self.own.learned((&self.names, &mut self.records), now, key, port.0);
     }
 
-    /// A MAC is no longer behind a port of this host: it aged, was forgotten, or was seen
-    /// elsewhere.
+    /// Withdraws a local MAC that aged out, was flushed, or was seen elsewhere.
     pub fn gone(&mut self, now: Duration, domain: DomainId, mac: u64) {
         if let Some(record) = self.records.find(Key::new(domain.0, mac)) {
             self.own.gone((&self.names, &mut self.records), now, record);
-            self.bury_if_alone();
+            self.purge_if_no_peers();
         }
     }
 
-    /// Every MAC behind a port of this host is gone.
+    /// Withdraws every MAC behind a local port.
     pub fn port_gone(&mut self, port: PortId) {
         self.own.port_gone((&self.names, &mut self.records), port.0);
-        self.bury_if_alone();
+        self.purge_if_no_peers();
     }
 
-    fn bury_if_alone(&mut self) {
+    fn purge_if_no_peers(&mut self) {
         if self.peers.is_empty() {
-            self.bury();
+            self.purge_tombstones();
         }
     }
 
-    /// A few of the MACs that this host announces, and where to go on: for a comparison with the MAC
-    /// table that keeps nobody waiting. It begins at 0.
+    /// Returns a slice of this host's announced MACs and the cursor to continue from, so that they can be compared with
+    /// the FDB without blocking for long. Start with `from` = 0.
     pub fn own_macs_from(&self, from: u32) -> (Vec<(DomainId, u64)>, Option<u32>) {
         let (ids, next) = self.records.own_slice(from);
         let key = |id: u32| self.records.key_of(self.records.announcement(id));
         (ids.map(key).map(|key| (DomainId(key.domain()), key.mac())).collect(), next)
     }
 
-    /// The MACs that this host announces, all at once.
+    /// Returns all MACs that this host announces.
     pub fn own_macs(&self) -> Vec<(DomainId, u64, PortId)> {
-        let ids = self.records.of_owner(records::OWN, |said| said.has(records::LIVE));
+        let ids = self.records.of_owner(records::OWN, |entry| entry.has(records::LIVE));
         let port = |id: u32| {
-            let said = self.records.announcement(id);
-            let key = self.records.key_of(said);
-            (DomainId(key.domain()), key.mac(), PortId(said.port))
+            let entry = self.records.announcement(id);
+            let key = self.records.key_of(entry);
+            (DomainId(key.domain()), key.mac(), PortId(entry.port))
         };
         ids.into_iter().map(port).collect()
     }
 
-    /// The next message for a member, if anything is due. None while one is in flight: see
+    /// Returns the next message for a member, if one is due. Returns `None` while one is in flight: see
     /// [`Registry::acknowledged`] and [`Registry::failed`].
     pub fn next(&mut self, now: Duration, peer: NodeId) -> Option<Macs> {
         self.next_for(now, peer)
     }
 
-    /// When [`Registry::next`] may have something for this member that it has not now; `None`: after the
-    /// next event.
+    /// The time at which [`Registry::next`] may have a new message for this member. `None` means not before the next
+    /// event.
     pub fn due(&self, peer: NodeId) -> Option<Duration> {
         self.due_for(peer)
     }
 
-    /// A member has taken in the message that was in flight.
+    /// Records that a member has applied the message in flight.
     pub fn acknowledged(&mut self, peer: NodeId, receipt: Receipt) {
-        self.taken_in(peer, receipt);
+        self.handle_receipt(peer, receipt);
     }
 
-    /// The message that was in flight may be lost.
+    /// Records that the message in flight may have been lost.
     pub fn failed(&mut self, peer: NodeId) {
-        self.lost(peer);
+        self.handle_loss(peer);
     }
 
-    /// Takes in a message of a member.
+    /// Applies a message from a member, and returns the acknowledgement.
     pub fn receive(&mut self, now: Duration, from: NodeId, macs: &Macs) -> Receipt {
-        self.take_in(now, from, macs)
+        self.apply_message(now, from, macs)
     }
 
-    /// Whether [`Registry::effects`] has something.
+    /// Whether [`Registry::effects`] has pending work.
     pub fn has_effects(&self) -> bool {
         self.records.has_effects()
     }
 
-    /// What the MAC table should do, in order; at most `limit` at once. It may be nothing although
-    /// there will be more: see [`Registry::has_effects`].
+    /// Returns up to `limit` FDB updates, in order. The result may be empty although more are pending: see
+    /// [`Registry::has_effects`].
     pub fn effects(&mut self, limit: usize) -> Vec<Effect> {
         self.records.effects(limit)
     }
 
-    /// The MAC table has lost what it had in these domains, or can only now have it: effects tell it
-    /// again.
+    /// Repeats the effects for these domains, because the FDB has lost their entries or can only now hold them.
     pub fn replay(&mut self, wanted: BTreeSet<DomainId>) {
         self.records.replay(wanted);
     }
 
-    /// A member was not heard for so long that it may be gone: what it announces does not count, as if
-    /// it had withdrawn it. But it is kept, with its versions, until it is [heard](Registry::heard) again.
+    /// Treats a silent member's announcements as withdrawn. They are kept with their versions until the member is
+    /// [heard](Registry::unsilence) again.
     pub fn silence(&mut self, peer: NodeId) {
         self.hide(peer, true);
     }
 
-    /// A member is there after all: what it announces counts again.
-    pub fn heard(&mut self, peer: NodeId) {
+    /// Restores the announcements of a member that was silenced.
+    pub fn unsilence(&mut self, peer: NodeId) {
         self.hide(peer, false);
     }
 
@@ -385,7 +381,8 @@ impl Registry {
         }
     }
 
-    /// How many MACs a host announces to this one; of this host itself, to anyone.
+    /// Number of MACs that `owner` announces to this host. For this host itself, the number that it announces to any
+    /// member.
     pub fn announced(&self, owner: NodeId) -> u64 {
         if owner == self.node() {
             return self.own.count;
@@ -393,7 +390,7 @@ impl Registry {
         self.peers.get(&owner).map_or(0, |peer| peer.inbound.count)
     }
 
-    /// How many announcements of a member were not taken in: it has too many, or they cannot be.
+    /// Number of a member's announcements that were refused as excessive or implausible.
     pub fn refused(&self, owner: NodeId) -> u64 {
         self.peers.get(&owner).map_or(0, |peer| peer.inbound.refused)
     }

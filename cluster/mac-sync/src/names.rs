@@ -1,4 +1,4 @@
-//! Numbers domains and ports, and gives each a fingerprint that is the same on every host.
+//! Assigns IDs to domains and ports, and gives each a fingerprint that is the same on every host.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +17,24 @@ pub(super) fn fold(left: u64, right: u64) -> u64 {
 const FIRST: u64 = 0x9e37_79b9_7f4a_7c15;
 const SECOND: u64 = 0xd6e8_feb8_6659_fd93;
 
-/// The same on every host: part of a MAC's fingerprint.
+/// Hashes `parts` to a MAC's fingerprint, with the same result on every host.
 pub(super) fn fingerprint(parts: [u64; 4]) -> u64 {
     parts.iter().fold(FIRST, |state, part| fold(state ^ part, SECOND) ^ state.rotate_left(23))
 }
 
 fn fingerprint_of(text: &str, number: u64) -> u64 {
-    let octets = text
+    let hash = text
         .bytes()
-        .fold(number, |state, octet| fold(state ^ u64::from(octet), FIRST) ^ state.rotate_left(23));
-    fold(octets ^ SECOND, FIRST)
+        .fold(number, |state, byte| fold(state ^ u64::from(byte), FIRST) ^ state.rotate_left(23));
+    fold(hash ^ SECOND, FIRST)
 }
 
-/// Domains, bridges and ports by number; numbers are never taken back.
+/// The IDs of domains, bridges and ports. IDs are never released.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     domains: Vec<(MacDomain, u64)>,
     domain_ids: BTreeMap<MacDomain, u32>,
-    /// By domain.
+    /// The bridge ID of each domain, indexed by domain ID.
     bridges: Vec<u32>,
     bridge_ids: BTreeMap<Name, u32>,
     ports: Vec<(Name, u64)>,
@@ -68,7 +68,7 @@ impl Names {
         self.bridges.get(domain as usize).copied().unwrap_or_default()
     }
 
-    /// The number of a domain that has one.
+    /// Returns the ID of a domain without assigning a new one.
     pub(super) fn known_domain(&self, domain: &MacDomain) -> Option<DomainId> {
         self.domain_ids.get(domain).copied().map(DomainId)
     }
@@ -91,7 +91,7 @@ impl Names {
         PortId(id)
     }
 
-    /// The number of a port that has one.
+    /// Returns the ID of a port without assigning a new one.
     pub(super) fn known_port(&self, port: &Name) -> Option<PortId> {
         self.port_ids.get(port).copied().map(PortId)
     }

@@ -1,34 +1,34 @@
-//! What this host announces: a log of changes for each port, with one current entry for each MAC.
+//! This host's own announcements: a change log per port, with one current entry per MAC.
 //!
-//! Each change has a number; the log of a port holds the numbers of the newest change of each MAC
-//! behind it, ascending. An entry whose MAC has changed again is stale and skipped, and goes when
-//! half of the log is stale. Logs are apart so that no port waits for another one's MACs.
+//! Each change has a number. A port's log holds the number of the newest change of each MAC behind it, in ascending
+//! order. An entry whose MAC has changed again is stale: it is skipped, and removed once half of the log is stale. Logs
+//! are per port so that no port waits for another's MACs.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::names::{Names, fingerprint};
 use super::records::{
-    Announcement, HELD, Key, LAST_SEQUENCE, LIVE, MOVED, NONE, OWN, Records, TOLD, Version,
+    Announcement, HELD, Key, LAST_SEQUENCE, LIVE, MOVED, NONE, OWN, Records, SENT, Version,
 };
 
-/// An entry that says that the port's MACs are gone, instead of a MAC.
+/// A log entry, in place of an announcement ID, that withdraws all MACs of the port.
 pub(super) const PORT_GONE: u32 = NONE;
-/// Stale entries that are not worth removing.
+/// Number of stale entries tolerated beyond half of a log before it is compacted.
 const STALE_SLACK: usize = 64;
 
-/// The log of a port.
+/// The change log of one port.
 #[derive(Debug, Default)]
 pub(super) struct PortLog {
-    /// Numbers of changes and announcements.
+    /// Pairs of change number and announcement ID.
     pub(super) entries: VecDeque<(u64, u32)>,
     stale: usize,
-    /// When its MACs were gone: the change that says so.
+    /// The number of the last change that withdrew all MACs of the port.
     gone: u64,
 }
 
 impl PortLog {
-    /// Where what follows on a change begins.
+    /// Returns the position of the first entry after change `index`.
     pub(super) fn after(&self, index: u64) -> usize {
         self.entries.partition_point(|(at, _)| *at <= index)
     }
@@ -45,29 +45,33 @@ pub(super) struct Tally {
     pub(super) digest: u64,
 }
 
-/// What this host announces.
+/// This host's own announcements.
 #[derive(Debug, Default)]
 pub(super) struct Own {
     pub(super) incarnation: u64,
     /// The number of the newest change.
     pub(super) index: u64,
     pub(super) logs: Vec<PortLog>,
-    /// Withdrawals that some member may not know, by change.
+    /// Withdrawals that some member may not have received yet, ordered by change number.
     pub(super) tombstones: VecDeque<(u64, u32)>,
-    /// Announcements that wait for the next second, with the number of the change.
+    /// Rate-limited announcements that wait for the next second: release time, change number and announcement ID.
     pub(super) held: VecDeque<(Duration, u64, u32)>,
     pub(super) count: u64,
-    /// By bridge.
+    /// The tally of each bridge, indexed by bridge ID.
     tallies: Vec<Tally>,
-    /// The highest sequence of this incarnation that was forgotten.
+    /// The highest sequence number in this incarnation among announcements that were removed.
     forgotten: u64,
     moves_per_second: u32,
 }
 
-/// What identifies an announcement, the same on every host.
-pub(super) fn print_of(names: &Names, key: Key, said: &Announcement) -> u64 {
-    let domain = names.domain_fingerprint(key.domain()) ^ names.port_fingerprint(said.port);
-    fingerprint([domain, key.mac(), said.version.epoch, said.version.sequence])
+/// Returns the fingerprint of an announcement, which is the same on every host.
+pub(super) fn announcement_fingerprint(
+    names: &Names,
+    key: Key,
+    announcement: &Announcement,
+) -> u64 {
+    let domain = names.domain_fingerprint(key.domain()) ^ names.port_fingerprint(announcement.port);
+    fingerprint([domain, key.mac(), announcement.version.epoch, announcement.version.sequence])
 }
 
 impl Own {
@@ -75,7 +79,7 @@ impl Own {
         Self { moves_per_second: moves_per_second.max(1), ..Self::default() }
     }
 
-    /// The version of an event that is newer than everything that is known.
+    /// Returns a version that supersedes `known` and every removed announcement.
     fn version_after(&self, known: Option<Version>) -> Version {
         let known = known.unwrap_or_default();
         let epoch = known.epoch.max(self.incarnation);
@@ -97,30 +101,30 @@ impl Own {
         &mut self.logs[at]
     }
 
-    /// Whether an entry is the newest word about its MAC.
+    /// Whether a log entry is the newest change of its MAC.
     pub(super) fn is_current(records: &Records, log: &PortLog, (index, id): (u64, u32)) -> bool {
         if id == PORT_GONE {
             return log.gone == index;
         }
-        let said = records.announcement(id);
-        said.owner == OWN && said.index == index && !said.has(HELD)
+        let announcement = records.announcement(id);
+        announcement.owner == OWN && announcement.index == index && !announcement.has(HELD)
     }
 
     fn count(&mut self, names: &Names, records: &Records, id: u32, is_there: bool) {
-        let said = records.announcement(id);
-        let key = records.key_of(said);
+        let announcement = records.announcement(id);
+        let key = records.key_of(announcement);
         let bridge = names.bridge_of(key.domain()) as usize;
         if self.tallies.len() <= bridge {
             self.tallies.resize(bridge + 1, Tally::default());
         }
         let tally = &mut self.tallies[bridge];
-        tally.digest ^= print_of(names, key, said);
+        tally.digest ^= announcement_fingerprint(names, key, announcement);
         for count in [&mut tally.count, &mut self.count] {
             *count = if is_there { *count + 1 } else { count.saturating_sub(1) };
         }
     }
 
-    /// Of what it announces in these bridges.
+    /// Returns the combined tally of this host's announcements in these bridges.
     pub(super) fn tally(&self, bridges: impl IntoIterator<Item = u32>) -> Tally {
         let tallies = bridges.into_iter().filter_map(|bridge| self.tallies.get(bridge as usize));
         tallies.fold(Tally::default(), |sum, one| Tally {
@@ -139,18 +143,18 @@ impl Own {
         let record = records.find_or_add(key);
         let version = self.version_after(records.newest_version(record));
         let id = if let Some(id) = records.by_owner(record, OWN) {
-            let said = *records.announcement(id);
-            if said.has(LIVE) && said.port == port {
+            let announcement = *records.announcement(id);
+            if announcement.has(LIVE) && announcement.port == port {
                 return;
             }
-            if said.has(LIVE) {
+            if announcement.has(LIVE) {
                 self.count(names, records, id, false);
             }
-            self.unlog(records, id);
-            let said = records.announcement_mut(id);
-            said.set(MOVED, said.has(MOVED) || said.port != port);
-            said.set(LIVE, true);
-            (said.version, said.port) = (version, port);
+            self.mark_stale(records, id);
+            let announcement = records.announcement_mut(id);
+            announcement.set(MOVED, announcement.has(MOVED) || announcement.port != port);
+            announcement.set(LIVE, true);
+            (announcement.version, announcement.port) = (version, port);
             id
         } else {
             records.add((record, OWN), version, (port, 0))
@@ -168,15 +172,15 @@ impl Own {
         record: u32,
     ) {
         let Some(id) = records.by_owner(record, OWN) else { return };
-        let said = *records.announcement(id);
-        if !said.has(LIVE) {
+        let announcement = *records.announcement(id);
+        if !announcement.has(LIVE) {
             return;
         }
         self.count(names, records, id, false);
-        self.unlog(records, id);
+        self.mark_stale(records, id);
         records.announcement_mut(id).set(LIVE, false);
         records.touch(record, false);
-        if said.has(TOLD) {
+        if announcement.has(SENT) {
             self.change(records, now, id);
         } else {
             self.forget(records, id);
@@ -192,12 +196,13 @@ impl Own {
             .map(|(_, id)| *id)
             .collect();
         let waits = |(_, index, id): &(Duration, u64, u32)| {
-            let said = records.announcement(*id);
-            (said.index == *index && said.has(HELD) && said.port == port).then_some(*id)
+            let announcement = records.announcement(*id);
+            (announcement.index == *index && announcement.has(HELD) && announcement.port == port)
+                .then_some(*id)
         };
         ids.extend(self.held.iter().filter_map(waits));
-        let told = log.gone != 0 || ids.iter().any(|id| records.announcement(*id).has(TOLD));
-        if told {
+        let was_sent = log.gone != 0 || ids.iter().any(|id| records.announcement(*id).has(SENT));
+        if was_sent {
             self.index += 1;
             let index = self.index;
             let log = self.log(port);
@@ -205,15 +210,16 @@ impl Own {
             log.entries.push_back((index, PORT_GONE));
         }
         for id in ids {
-            let said = *records.announcement(id);
-            if said.has(LIVE) {
+            let announcement = *records.announcement(id);
+            if announcement.has(LIVE) {
                 self.count(names, records, id, false);
-                records.touch(said.record, false);
+                records.touch(announcement.record, false);
             }
-            // What was behind another port before may be there still, for some members.
-            let said = records.announcement_mut(id);
-            said.set(LIVE | HELD, false);
-            if said.has(MOVED) && said.has(TOLD) {
+            // A MAC that moved here needs its own withdrawal, because some members may still have it behind the
+            // previous port.
+            let announcement = records.announcement_mut(id);
+            announcement.set(LIVE | HELD, false);
+            if announcement.has(MOVED) && announcement.has(SENT) {
                 self.append(records, id);
             } else {
                 self.forget(records, id);
@@ -221,17 +227,17 @@ impl Own {
         }
     }
 
-    /// The MAC is not in the log any more.
-    fn unlog(&mut self, records: &Records, id: u32) {
-        let said = records.announcement(id);
-        if said.has(HELD) || said.index == 0 {
+    /// Counts the MAC's current log entry as stale.
+    fn mark_stale(&mut self, records: &Records, id: u32) {
+        let announcement = records.announcement(id);
+        if announcement.has(HELD) || announcement.index == 0 {
             return;
         }
-        let port = said.port;
+        let port = announcement.port;
         self.log(port).stale += 1;
     }
 
-    /// The newest word about a MAC goes to the log, now or in the next second.
+    /// Appends a MAC's change to the log, or holds it until the next second if the MAC exceeds the rate limit.
     fn change(&mut self, records: &mut Records, now: Duration, id: u32) {
         if records.announcement(id).has(HELD) {
             return;
@@ -251,19 +257,19 @@ impl Own {
             return;
         }
         self.index += 1;
-        let said = records.announcement_mut(id);
-        said.index = self.index;
-        said.set(HELD, true);
+        let announcement = records.announcement_mut(id);
+        announcement.index = self.index;
+        announcement.set(HELD, true);
         self.held.push_back((Duration::from_secs(now.as_secs() + 1), self.index, id));
     }
 
     fn append(&mut self, records: &mut Records, id: u32) {
         self.index += 1;
         let index = self.index;
-        let said = records.announcement_mut(id);
-        said.index = index;
-        said.set(HELD, false);
-        let (is_live, port) = (said.has(LIVE), said.port);
+        let announcement = records.announcement_mut(id);
+        announcement.index = index;
+        announcement.set(HELD, false);
+        let (is_live, port) = (announcement.has(LIVE), announcement.port);
         if !is_live {
             self.tombstones.push_back((index, id));
         }
@@ -282,7 +288,7 @@ impl Own {
         *self.log(port) = log;
     }
 
-    /// Forgets an announcement that nobody knows, or that everybody knows to be withdrawn.
+    /// Removes an announcement that was never sent, or whose withdrawal every member has received.
     fn forget(&mut self, records: &mut Records, id: u32) {
         let version = records.announcement(id).version;
         if version.epoch == self.incarnation {
@@ -291,34 +297,37 @@ impl Own {
         records.remove(id);
     }
 
-    /// Forgets withdrawals up to a change.
-    pub(super) fn bury(&mut self, records: &mut Records, upto: u64) {
+    /// Removes the tombstones up to change `upto`.
+    pub(super) fn purge_tombstones(&mut self, records: &mut Records, upto: u64) {
         while let Some((index, id)) = self.tombstones.front().copied()
             && index <= upto
         {
             self.tombstones.pop_front();
-            let said = records.announcement(id);
-            if said.owner == OWN && said.index == index && !said.has(LIVE | HELD) {
-                self.unlog(records, id);
+            let announcement = records.announcement(id);
+            if announcement.owner == OWN
+                && announcement.index == index
+                && !announcement.has(LIVE | HELD)
+            {
+                self.mark_stale(records, id);
                 self.forget(records, id);
             }
         }
     }
 
-    /// What has waited long enough goes to the log.
+    /// Appends the held announcements whose time has come to the log.
     pub(super) fn release_held(&mut self, records: &mut Records, now: Duration) {
         while let Some((until, index, id)) = self.held.front().copied()
             && until <= now
         {
             self.held.pop_front();
-            let said = records.announcement(id);
-            if said.owner == OWN && said.index == index && said.has(HELD) {
+            let announcement = records.announcement(id);
+            if announcement.owner == OWN && announcement.index == index && announcement.has(HELD) {
                 self.append(records, id);
             }
         }
     }
 
-    /// Forgets every incarnation, for another cluster.
+    /// Resets the incarnation and all versions, for joining another cluster.
     pub(super) fn start_over(&mut self, (names, records): (&Names, &mut Records)) {
         self.incarnation = 0;
         for id in records.of_owner(OWN, |_| true) {
@@ -327,7 +336,8 @@ impl Own {
         self.begin((names, records), 0);
     }
 
-    /// Announces everything anew, under a higher incarnation; withdrawals are void with the old set.
+    /// Announces all MACs again under a higher incarnation. Pending withdrawals are dropped, because the new full set
+    /// replaces the old one.
     pub(super) fn begin(&mut self, (names, records): (&Names, &mut Records), incarnation: u64) {
         self.incarnation = self.incarnation.max(incarnation);
         self.forgotten = 0;
@@ -337,17 +347,17 @@ impl Own {
         self.tombstones.clear();
         self.held.clear();
         for id in records.of_owner(OWN, |_| true) {
-            let said = *records.announcement(id);
-            if !said.has(LIVE) {
+            let announcement = *records.announcement(id);
+            if !announcement.has(LIVE) {
                 self.forget(records, id);
                 continue;
             }
-            if self.incarnation > said.version.epoch {
+            if self.incarnation > announcement.version.epoch {
                 records.announcement_mut(id).version =
                     Version { epoch: self.incarnation, sequence: 1 };
             }
-            let said = records.announcement_mut(id);
-            said.set(MOVED | HELD | TOLD, false);
+            let announcement = records.announcement_mut(id);
+            announcement.set(MOVED | HELD | SENT, false);
             self.count(names, records, id, true);
             self.append(records, id);
         }

@@ -8,33 +8,33 @@ use bridge_model::types::{Name, VlanId};
 use proto::cluster::Macs;
 use proto::cluster::macs::Group;
 
-use super::own::print_of;
+use super::own::announcement_fingerprint;
 use super::records::{Key, LAST_SEQUENCE, LIVE, OWN, Version};
 use super::{MacDomain, Receipt, Registry};
 
-/// What one member announces.
+/// The receive state for one member's announcements.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     incarnation: u64,
-    /// The number of its last message that was taken in.
+    /// The number of the member's last message that was applied.
     have: u64,
-    /// The number of the full set that came last.
+    /// The number of the latest full set.
     mark: u64,
-    /// It is under way.
+    /// Whether a full set is being received.
     filling: bool,
     pub(super) count: u64,
     digest: u64,
-    /// MACs that were not taken in: there were too many, or they cannot be.
+    /// Number of MACs that were refused as excessive or implausible.
     pub(super) refused: u64,
-    /// Domains and ports that nobody had named before.
+    /// Number of new domain names that this member has introduced. `ports` counts new port names.
     domains: u32,
     ports: u32,
-    /// Some are missing, so the digest cannot be right.
+    /// Whether some MACs were refused, so that the digest cannot match.
     incomplete: bool,
 }
 
 impl Inbound {
-    /// No message was taken in yet.
+    /// Whether no message has been applied yet.
     pub(super) fn is_blank(&self) -> bool {
         self.incarnation == 0
     }
@@ -50,24 +50,26 @@ fn is_individual(mac: u64) -> bool {
 }
 
 impl Registry {
-    pub(super) fn take_in(&mut self, now: Duration, from: NodeId, macs: &Macs) -> Receipt {
+    pub(super) fn apply_message(&mut self, now: Duration, from: NodeId, macs: &Macs) -> Receipt {
         let is_credible = self.is_credible(macs);
         let Some(peer) = self.peers.get_mut(&from) else {
             return Receipt { resync: true, ..Receipt::default() };
         };
-        // All of it is said again, later and later: perhaps it is this host that lags behind.
+        // Request a resync, which the sender repeats with growing backoff, because this host may be the one that lags
+        // behind.
         if !is_credible {
             let records = macs.groups.iter().map(|group| group.macs.len() as u64);
             peer.inbound.refused += records.sum::<u64>();
             return peer.inbound.receipt(true);
         }
         let (owner, inbound) = (peer.owner, &mut peer.inbound);
-        // Late, from before its restart.
+        // Ignore a delayed message from before the sender's restart.
         if macs.incarnation < inbound.incarnation || macs.incarnation == 0 {
             return inbound.receipt(false);
         }
         if macs.incarnation > inbound.incarnation {
-            // It has restarted and knows nothing, or has told us for the first time.
+            // The sender has restarted and lost its state, or this is its first message. Either way it needs a full
+            // set.
             peer.outbound.restart();
             self.restarts += 1;
             (inbound.incarnation, inbound.have, inbound.filling) = (macs.incarnation, 0, false);
@@ -76,7 +78,7 @@ impl Registry {
             inbound.have = 0;
             return inbound.receipt(true);
         }
-        // Late, or twice.
+        // Ignore a delayed or duplicate message.
         if macs.upto <= inbound.have {
             return inbound.receipt(false);
         }
@@ -89,14 +91,14 @@ impl Registry {
             (inbound.filling, inbound.incomplete) = (true, false);
         }
         let mut inbound = std::mem::take(inbound);
-        self.take_in_gone_ports(owner, &mut inbound, &macs.gone_ports);
+        self.apply_gone_ports(owner, &mut inbound, &macs.gone_ports);
         for group in &macs.groups {
-            self.take_in_group(now, owner, &mut inbound, group);
+            self.apply_group(now, owner, &mut inbound, group);
         }
         inbound.have = macs.upto;
         if macs.complete && inbound.filling {
             let mark = inbound.mark;
-            self.drop_of(owner, &mut inbound, |_, said_in| said_in != mark);
+            self.drop_matching(owner, &mut inbound, |_, set_number| set_number != mark);
             inbound.filling = false;
         }
         let differs = inbound.count != macs.count || inbound.digest != macs.digest;
@@ -108,11 +110,11 @@ impl Registry {
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.inbound = inbound;
         }
-        self.bury();
+        self.purge_tombstones();
         receipt
     }
 
-    /// Whether its versions are such as members give.
+    /// Whether the message's epochs and sequence numbers are within the range that a member can produce.
     fn is_credible(&self, macs: &Macs) -> bool {
         let last = self.last_epoch.unwrap_or(u64::MAX);
         let versions = |group: &Group| {
@@ -122,33 +124,39 @@ impl Registry {
         macs.incarnation <= last && macs.groups.iter().all(versions)
     }
 
-    fn take_in_gone_ports(&mut self, owner: u16, inbound: &mut Inbound, ports: &[String]) {
+    fn apply_gone_ports(&mut self, owner: u16, inbound: &mut Inbound, ports: &[String]) {
         let ports: BTreeSet<u32> = ports
             .iter()
             .filter_map(|port| self.names.known_port(&port.parse().ok()?).map(|port| port.0))
             .collect();
         if !ports.is_empty() {
-            self.drop_of(owner, inbound, |port, _| ports.contains(&port));
+            self.drop_matching(owner, inbound, |port, _| ports.contains(&port));
         }
     }
 
-    /// Forgets what an owner announces behind ports, or said in full sets, for which `goes` holds.
-    fn drop_of(&mut self, owner: u16, inbound: &mut Inbound, goes: impl Fn(u32, u64) -> bool) {
-        for id in self.records.of_owner(owner, |said| goes(said.port, said.index)) {
+    /// Drops an owner's announcements for which `matches` holds, given their port and full-set number.
+    fn drop_matching(
+        &mut self,
+        owner: u16,
+        inbound: &mut Inbound,
+        matches: impl Fn(u32, u64) -> bool,
+    ) {
+        for id in self.records.of_owner(owner, |entry| matches(entry.port, entry.index)) {
             self.drop(inbound, id);
         }
     }
 
     fn drop(&mut self, inbound: &mut Inbound, id: u32) {
-        let said = *self.records.announcement(id);
-        inbound.digest ^= print_of(&self.names, self.records.key_of(&said), &said);
+        let entry = *self.records.announcement(id);
+        inbound.digest ^=
+            announcement_fingerprint(&self.names, self.records.key_of(&entry), &entry);
         inbound.count = inbound.count.saturating_sub(1);
         self.of_peers = self.of_peers.saturating_sub(1);
-        self.records.touch(said.record, false);
+        self.records.touch(entry.record, false);
         self.records.remove(id);
     }
 
-    fn take_in_group(&mut self, now: Duration, owner: u16, inbound: &mut Inbound, group: &Group) {
+    fn apply_group(&mut self, now: Duration, owner: u16, inbound: &mut Inbound, group: &Group) {
         let (Ok(bridge), Ok(port)) = (group.bridge.parse::<Name>(), group.port.parse::<Name>())
         else {
             return;
@@ -165,13 +173,13 @@ impl Registry {
             }
             return;
         }
-        let Some((domain, port)) = self.number(inbound, &named, &port) else {
+        let Some((domain, port)) = self.intern_names(inbound, &named, &port) else {
             inbound.refused += group.macs.len() as u64;
             inbound.incomplete = true;
             return;
         };
-        let said = group.macs.iter().zip(&group.epochs).zip(&group.sequences);
-        for ((mac, epoch), sequence) in said {
+        let entry = group.macs.iter().zip(&group.epochs).zip(&group.sequences);
+        for ((mac, epoch), sequence) in entry {
             if is_individual(*mac) {
                 let version = Version { epoch: *epoch, sequence: *sequence };
                 self.announce(now, (owner, inbound), Key::new(domain, *mac), (version, port));
@@ -179,9 +187,9 @@ impl Registry {
         }
     }
 
-    /// The numbers of a domain and a port of a member, unless it names too many that nobody knows:
-    /// numbers are never taken back.
-    fn number(
+    /// Returns the IDs of a member's domain and port, or `None` if it has introduced too many new names. The limit
+    /// exists because IDs are never released.
+    fn intern_names(
         &mut self,
         inbound: &mut Inbound,
         domain: &MacDomain,
@@ -204,7 +212,7 @@ impl Registry {
         Some((domain.0, port.0))
     }
 
-    /// A member announces a MAC.
+    /// Applies a member's announcement of one MAC.
     fn announce(
         &mut self,
         now: Duration,
@@ -215,14 +223,14 @@ impl Registry {
         let known = self.records.find(key);
         let known = known.and_then(|record| self.records.by_owner(record, owner));
         let id = if let Some(id) = known {
-            let said = *self.records.announcement(id);
+            let entry = *self.records.announcement(id);
             self.records.announcement_mut(id).index = inbound.mark;
-            if said.version == version && said.port == port {
+            if entry.version == version && entry.port == port {
                 return;
             }
-            inbound.digest ^= print_of(&self.names, key, &said);
-            let said = self.records.announcement_mut(id);
-            (said.version, said.port) = (version, port);
+            inbound.digest ^= announcement_fingerprint(&self.names, key, &entry);
+            let entry = self.records.announcement_mut(id);
+            (entry.version, entry.port) = (version, port);
             id
         } else {
             if inbound.count >= self.limits.macs_per_peer
@@ -237,22 +245,22 @@ impl Registry {
             self.of_peers += 1;
             self.records.add((record, owner), version, (port, inbound.mark))
         };
-        let said = *self.records.announcement(id);
-        inbound.digest ^= print_of(&self.names, key, &said);
-        let own = self.records.by_owner(said.record, OWN);
+        let entry = *self.records.announcement(id);
+        inbound.digest ^= announcement_fingerprint(&self.names, key, &entry);
+        let own = self.records.by_owner(entry.record, OWN);
         let own = own.map(|own| *self.records.announcement(own)).filter(|own| own.has(LIVE));
-        if own.is_some_and(|own| self.records.outranks(&own, &said)) {
+        if own.is_some_and(|own| self.records.outranks(&own, &entry)) {
             return;
         }
         if own.is_some() {
-            self.own.gone((&self.names, &mut self.records), now, said.record);
+            self.own.gone((&self.names, &mut self.records), now, entry.record);
         }
-        self.records.touch(said.record, true);
+        self.records.touch(entry.record, true);
     }
 
-    /// What a former member announced is void.
+    /// Drops all announcements of a former peer.
     pub(super) fn forget_owner(&mut self, owner: u16) {
-        self.drop_of(owner, &mut Inbound::default(), |_, _| true);
+        self.drop_matching(owner, &mut Inbound::default(), |_, _| true);
         self.records.hide(owner, false);
     }
 }

@@ -1,8 +1,7 @@
-//! Every MAC that anyone announces, and who announces it.
+//! The table of all announced MACs and their announcements.
 //!
-//! A MAC is a record of 32 octets, an announcement one of 40; both are found by number, and the
-//! announcements of one MAC are a chain. The hash table is never walked, so that nothing that
-//! leaves the registry depends on its order.
+//! A MAC's record takes 32 bytes and an announcement 40. Both are addressed by index, and the announcements of one MAC
+//! form a linked list. The hash table is never iterated, so no output of the registry depends on its order.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
@@ -12,14 +11,14 @@ use bridge_model::replicated::NodeId;
 use super::names::fold;
 use super::{DomainId, Effect, PortId};
 
-/// No number.
+/// The null index.
 pub(super) const NONE: u32 = u32::MAX;
-/// This host among the owners.
+/// The owner index of this host.
 pub(super) const OWN: u16 = 0;
-/// No owner.
-const NOBODY: u16 = u16::MAX;
+/// The owner index that means no owner.
+const NO_OWNER: u16 = u16::MAX;
 
-/// An address in its learning domain.
+/// A MAC address in its learning domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Key {
     domain: u32,
@@ -48,7 +47,8 @@ impl Hash for Key {
     }
 }
 
-/// End hosts choose their addresses, so the hash has a secret.
+/// The random key of the hash function. End hosts choose their own addresses, so an unkeyed hash could be flooded with
+/// collisions.
 #[derive(Clone, Debug)]
 struct Secret(u64, u64);
 
@@ -74,9 +74,9 @@ struct Folded {
 }
 
 impl Hasher for Folded {
-    fn write(&mut self, octets: &[u8]) {
-        for octet in octets {
-            self.write_u64(u64::from(*octet));
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
         }
     }
 
@@ -89,21 +89,22 @@ impl Hasher for Folded {
     }
 }
 
-/// How new an announcement is. Of two that are equal the higher owner's wins.
+/// The version of an announcement. Between equal versions, the higher owner ID wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Version {
     pub(super) epoch: u64,
     pub(super) sequence: u64,
 }
 
-/// No MAC moves so often within one epoch: the next event after that begins another one.
+/// The highest sequence number of an epoch, which no real MAC reaches. The next event after it starts a new epoch.
 pub(super) const LAST_SEQUENCE: u64 = 1 << 48;
 
-/// What one host says of one MAC.
+/// One host's announcement of one MAC.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Announcement {
     pub(super) version: Version,
-    /// Of this host: the number of its newest change. Of others: the full set that it was said in.
+    /// For this host, the number of the newest change. For other hosts, the number of the full set that last contained
+    /// it.
     pub(super) index: u64,
     pub(super) record: u32,
     next: u32,
@@ -112,14 +113,14 @@ pub(super) struct Announcement {
     pub(super) flags: u16,
 }
 
-/// Not withdrawn.
+/// Flag: the announcement is not withdrawn.
 pub(super) const LIVE: u16 = 1;
-/// It was behind another port of this host before.
+/// Flag: the MAC was behind another port of this host before.
 pub(super) const MOVED: u16 = 2;
-/// It waits for the next second.
+/// Flag: the announcement is rate-limited until the next second.
 pub(super) const HELD: u16 = 4;
-/// It was in a message.
-pub(super) const TOLD: u16 = 8;
+/// Flag: the announcement has been sent in a message.
+pub(super) const SENT: u16 = 8;
 
 impl Announcement {
     pub(super) fn has(&self, flag: u16) -> bool {
@@ -137,34 +138,34 @@ pub(super) struct Record {
     head: u32,
     /// The second in which `moves` were counted.
     pub(super) second: u32,
-    /// Whose announcement the MAC table has.
+    /// The owner whose announcement is installed in the FDB.
     installed: u16,
-    /// Announcements of this host that were replaced after they had been sent.
+    /// Number of this host's announcements that were replaced after they had been sent.
     pub(super) moves: u16,
     dirty: bool,
-    /// The MAC table is told although the owner is the same.
+    /// Whether to update the FDB even if the owner is unchanged.
     again: bool,
-    /// This host's newest announcement was in a message.
+    /// Whether this host's newest announcement has been sent.
     pub(super) sent: bool,
 }
 
-/// Records that one call looks at, at most: who waits for the registry does not wait long.
+/// Maximum number of records that one call visits, which bounds how long the registry stays locked.
 pub(super) const SLICE: u32 = 4096;
 
-/// Records of which the MAC table may have to be told, and which were not looked at yet.
+/// An incremental scan for records whose FDB entry may need an update.
 #[derive(Debug)]
 struct Sweep {
-    what: Swept,
-    /// The next one, and where the sweep ends: what is added later is told anyway.
+    what: SweepTarget,
+    /// The next index to visit. The scan stops at `end`, because later records are marked dirty when they are added.
     at: u32,
     end: u32,
 }
 
 #[derive(Debug)]
-enum Swept {
-    /// MACs of these domains: the MAC table has lost them.
+enum SweepTarget {
+    /// The MACs of these domains, which the FDB has lost.
     Domains(BTreeSet<DomainId>),
-    /// What this owner announces: it is hidden from now on, or is not any more.
+    /// The announcements of this owner, which was hidden or unhidden.
     Owner(u16),
 }
 
@@ -179,7 +180,7 @@ pub(super) struct Records {
     dirty: VecDeque<u32>,
     sweeps: VecDeque<Sweep>,
     owners: Vec<NodeId>,
-    /// Owners whose announcements are kept, but do not count.
+    /// Owners whose announcements are kept but ignored.
     hidden: BTreeSet<u16>,
 }
 
@@ -202,12 +203,12 @@ impl Records {
         }
     }
 
-    /// The number of an owner, which it keeps when it stops being a peer for a while.
+    /// Returns the index of an owner. The index stays the same if the member stops being a peer for a while.
     pub(super) fn add_owner(&mut self, node: NodeId) -> Option<u16> {
         if let Some(known) = self.owners.iter().position(|owner| *owner == node) {
             return u16::try_from(known).ok();
         }
-        let slot = u16::try_from(self.owners.len()).ok().filter(|slot| *slot != NOBODY)?;
+        let slot = u16::try_from(self.owners.len()).ok().filter(|slot| *slot != NO_OWNER)?;
         self.owners.push(node);
         Some(slot)
     }
@@ -228,7 +229,7 @@ impl Records {
         self.ids.get(&key).copied()
     }
 
-    /// The number of a MAC, known or not. One that nobody announces is to be
+    /// Returns the record of a MAC, creating it if needed. A record left without announcements must be
     /// [released](Self::release).
     pub(super) fn find_or_add(&mut self, key: Key) -> u32 {
         if let Some(id) = self.ids.get(&key) {
@@ -238,7 +239,7 @@ impl Records {
             key,
             head: NONE,
             second: 0,
-            installed: NOBODY,
+            installed: NO_OWNER,
             moves: 0,
             dirty: false,
             again: false,
@@ -284,14 +285,14 @@ impl Records {
         })
     }
 
-    /// What an owner says of a MAC.
+    /// Returns an owner's announcement of a MAC.
     pub(super) fn by_owner(&self, record: u32, owner: u16) -> Option<u32> {
-        self.chain(record).find(|(_, said)| said.owner == owner).map(|(id, _)| id)
+        self.chain(record).find(|(_, entry)| entry.owner == owner).map(|(id, _)| id)
     }
 
-    /// The newest version that anyone gave a MAC, withdrawn or not.
+    /// Returns the highest version among a MAC's announcements, including withdrawn ones.
     pub(super) fn newest_version(&self, record: u32) -> Option<Version> {
-        self.chain(record).map(|(_, said)| said.version).max()
+        self.chain(record).map(|(_, entry)| entry.version).max()
     }
 
     /// Whether `left` outranks `right`.
@@ -299,12 +300,12 @@ impl Records {
         (left.version, self.node_of(left.owner)) > (right.version, self.node_of(right.owner))
     }
 
-    /// Whose announcement counts, and the port that it names.
+    /// Returns the owner and port of the winning announcement.
     fn winner(&self, record: u32) -> Option<(u16, PortId)> {
-        let counts = |said: &&Announcement| said.has(LIVE) && !self.hidden.contains(&said.owner);
-        let live = self.chain(record).map(|(_, said)| said).filter(counts);
-        let newest = live.max_by_key(|said| (said.version, self.node_of(said.owner)));
-        newest.map(|said| (said.owner, PortId(said.port)))
+        let counts = |entry: &&Announcement| entry.has(LIVE) && !self.hidden.contains(&entry.owner);
+        let live = self.chain(record).map(|(_, entry)| entry).filter(counts);
+        let newest = live.max_by_key(|entry| (entry.version, self.node_of(entry.owner)));
+        newest.map(|entry| (entry.owner, PortId(entry.port)))
     }
 
     pub(super) fn add(
@@ -326,31 +327,31 @@ impl Records {
         id
     }
 
-    /// Forgets an announcement, and its MAC if nobody else speaks of it.
+    /// Removes an announcement, and its MAC's record if that has no others.
     pub(super) fn remove(&mut self, id: u32) {
         let Announcement { record, next, .. } = *self.announcement(id);
-        let before = self.chain(record).find(|(_, said)| said.next == id).map(|(id, _)| id);
+        let before = self.chain(record).find(|(_, entry)| entry.next == id).map(|(id, _)| id);
         match before {
             Some(before) => self.announcement_mut(before).next = next,
             None => self.record_mut(record).head = next,
         }
         let gone = self.announcement_mut(id);
-        (gone.owner, gone.index, gone.flags) = (NOBODY, 0, 0);
+        (gone.owner, gone.index, gone.flags) = (NO_OWNER, 0, 0);
         self.free_announcements.push(id);
         self.release(record);
     }
 
-    /// Forgets a MAC if nobody speaks of it and the MAC table knows that.
+    /// Frees a record if it has no announcements and is no longer in the FDB.
     pub(super) fn release(&mut self, id: u32) {
         let record = *self.record(id);
-        let unused = record.head == NONE && !record.dirty && record.installed == NOBODY;
+        let unused = record.head == NONE && !record.dirty && record.installed == NO_OWNER;
         if unused && self.ids.get(&record.key) == Some(&id) {
             self.ids.remove(&record.key);
             self.free_records.push(id);
         }
     }
 
-    /// The MAC table may have to change; `again`: it is told even if the owner is the same.
+    /// Marks a record as needing an FDB update. With `again`, the FDB is updated even if the owner is unchanged.
     pub(super) fn touch(&mut self, id: u32, again: bool) {
         let record = &mut self.records[id as usize];
         record.again |= again;
@@ -360,9 +361,9 @@ impl Records {
         }
     }
 
-    /// This host announces a MAC: the MAC table is told if it has it elsewhere.
+    /// Marks a record dirty if the FDB has it as a remote MAC. Called when this host announces the MAC.
     pub(super) fn touch_if_installed(&mut self, id: u32) {
-        if self.record(id).installed != NOBODY {
+        if self.record(id).installed != NO_OWNER {
             self.touch(id, false);
         }
     }
@@ -374,22 +375,22 @@ impl Records {
     pub(super) fn effects(&mut self, limit: usize) -> Vec<Effect> {
         self.sweep();
         let mut effects = Vec::with_capacity(limit.min(self.dirty.len()));
-        let mut looks = limit.max(SLICE as usize);
-        while looks > 0
+        let mut budget = limit.max(SLICE as usize);
+        while budget > 0
             && effects.len() < limit
             && let Some(id) = self.dirty.pop_front()
         {
-            looks -= 1;
+            budget -= 1;
             let winner = self.winner(id).filter(|(owner, _)| *owner != OWN);
-            let (winner, port) = winner.unwrap_or((NOBODY, PortId(NONE)));
+            let (winner, port) = winner.unwrap_or((NO_OWNER, PortId(NONE)));
             let record = &mut self.records[id as usize];
             let (before, again) = (record.installed, record.again);
             (record.installed, record.dirty, record.again) = (winner, false, false);
             let (domain, mac) = (DomainId(record.key.domain()), record.key.mac());
-            if winner != NOBODY && (winner != before || again) {
+            if winner != NO_OWNER && (winner != before || again) {
                 let owner = self.node_of(winner);
                 effects.push(Effect::Install { domain, mac, owner, port });
-            } else if winner == NOBODY && before != NOBODY {
+            } else if winner == NO_OWNER && before != NO_OWNER {
                 effects.push(Effect::Remove { domain, mac, owner: self.node_of(before) });
             }
             self.release(id);
@@ -397,11 +398,11 @@ impl Records {
         effects
     }
 
-    /// The MAC table is told again of every MAC of another host for whose domain `wanted` holds.
+    /// Schedules FDB updates for all remote MACs in the `wanted` domains.
     pub(super) fn replay(&mut self, mut wanted: BTreeSet<DomainId>) {
-        // One that has not begun can take more domains: there are never more than two of them.
+        // Add the domains to a sweep that has not started, so that there are never more than two domain sweeps.
         for sweep in &mut self.sweeps {
-            if let Swept::Domains(domains) = &mut sweep.what
+            if let SweepTarget::Domains(domains) = &mut sweep.what
                 && sweep.at == 0
             {
                 domains.append(&mut wanted);
@@ -410,11 +411,11 @@ impl Records {
         }
         if !wanted.is_empty() {
             let end = number(self.records.len());
-            self.sweeps.push_back(Sweep { what: Swept::Domains(wanted), at: 0, end });
+            self.sweeps.push_back(Sweep { what: SweepTarget::Domains(wanted), at: 0, end });
         }
     }
 
-    /// What an owner announces does not count for the MAC table from now on, or counts again.
+    /// Hides an owner's announcements from the FDB, or unhides them.
     pub(super) fn hide(&mut self, owner: u16, hides: bool) {
         let changes = if hides { self.hidden.insert(owner) } else { self.hidden.remove(&owner) };
         if !changes {
@@ -422,33 +423,33 @@ impl Records {
         }
         let end = number(self.announcements.len());
         let waits = |sweep: &&mut Sweep| {
-            matches!(sweep.what, Swept::Owner(of) if of == owner) && sweep.at == 0
+            matches!(sweep.what, SweepTarget::Owner(of) if of == owner) && sweep.at == 0
         };
         match self.sweeps.iter_mut().find(waits) {
-            // What was announced since would be passed over.
+            // Extend the waiting sweep, or it would miss announcements added since it was queued.
             Some(sweep) => sweep.end = end,
-            None => self.sweeps.push_back(Sweep { what: Swept::Owner(owner), at: 0, end }),
+            None => self.sweeps.push_back(Sweep { what: SweepTarget::Owner(owner), at: 0, end }),
         }
     }
 
-    /// Goes on with the oldest sweep.
+    /// Advances the oldest sweep by one slice.
     fn sweep(&mut self) {
         let Some(mut sweep) = self.sweeps.pop_front() else { return };
         let end = sweep.end.min(sweep.at.saturating_add(SLICE));
         for id in sweep.at..end {
             match &sweep.what {
-                Swept::Domains(domains) => {
+                SweepTarget::Domains(domains) => {
                     let record = self.record(id);
-                    if record.installed != NOBODY
+                    if record.installed != NO_OWNER
                         && domains.contains(&DomainId(record.key.domain()))
                     {
                         self.touch(id, true);
                     }
                 }
-                Swept::Owner(owner) => {
-                    let said = self.announcement(id);
-                    if said.owner == *owner && said.has(LIVE) {
-                        self.touch(said.record, false);
+                SweepTarget::Owner(owner) => {
+                    let entry = self.announcement(id);
+                    if entry.owner == *owner && entry.has(LIVE) {
+                        self.touch(entry.record, false);
                     }
                 }
             }
@@ -459,22 +460,23 @@ impl Records {
         }
     }
 
-    /// What this host announces, among a few announcements from a number on; and the number of the next.
+    /// Returns this host's live announcements in the slice that starts at index `from`, and the start of the next
+    /// slice.
     pub(super) fn own_slice(&self, from: u32) -> (impl Iterator<Item = u32>, Option<u32>) {
         let all = number(self.announcements.len());
         let end = all.min(from.saturating_add(SLICE));
         let is_own = move |id: &u32| {
-            let said = self.announcement(*id);
-            said.owner == OWN && said.has(LIVE)
+            let entry = self.announcement(*id);
+            entry.owner == OWN && entry.has(LIVE)
         };
         ((from..end).filter(is_own), (end < all).then_some(end))
     }
 
-    /// The announcements of an owner for which `wanted` holds, in the order of their numbers.
+    /// Returns the announcements of an owner for which `wanted` holds, in index order.
     pub(super) fn of_owner(&self, owner: u16, wanted: impl Fn(&Announcement) -> bool) -> Vec<u32> {
         let ids = 0..number(self.announcements.len());
         ids.zip(&self.announcements)
-            .filter(|(_, said)| said.owner == owner && wanted(said))
+            .filter(|(_, entry)| entry.owner == owner && wanted(entry))
             .map(|(id, _)| id)
             .collect()
     }

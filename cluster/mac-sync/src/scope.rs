@@ -1,22 +1,22 @@
-//! The bridges whose MACs a member gets.
+//! The set of bridges whose MACs are sent to a member.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// For how long a member still gets the MACs of a bridge that is no longer shared. Often they are withdrawn
-/// or the bridge is back by then, and that saves a full set.
+/// How long a member keeps getting the MACs of a bridge that is no longer shared. By then they are often withdrawn or
+/// the bridge is shared again, which saves a full set.
 pub(super) const LINGER: Duration = Duration::from_secs(5);
 
-/// Bridges by number.
+/// The IDs of the bridges shared with one member.
 #[derive(Debug, Default)]
 pub(super) struct Scope {
-    /// Each with the time at which it leaves, if it does.
+    /// Each bridge with its removal time, if one is scheduled.
     bridges: BTreeMap<u32, Option<Duration>>,
     leaving: VecDeque<(Duration, u32)>,
 }
 
 impl Scope {
-    /// Returns whether it is new.
+    /// Adds a bridge or cancels its removal. Returns whether it is new.
     pub(super) fn add(&mut self, bridge: u32) -> bool {
         self.bridges.insert(bridge, None).is_none()
     }

@@ -8,17 +8,17 @@ use proto::cluster::Macs;
 use proto::cluster::macs::Group;
 
 use super::own::{Own, PORT_GONE, Tally};
-use super::records::{LIVE, Records, TOLD};
+use super::records::{LIVE, Records, SENT};
 use super::scope::Scope;
 use super::{Receipt, Registry};
 
-/// A member that is up to date is asked this often whether it really is.
+/// Interval at which an up-to-date member's set is verified by its digest.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
-/// After a loss; and the first pause of a member that wants full sets again and again.
-const PAUSE: Duration = Duration::from_millis(100);
-/// The longest such pause is `PAUSE` times two to this.
-const PAUSE_DOUBLINGS: u32 = 6;
-/// Withdrawals that are kept for a member that takes nothing in, beyond the number of MACs.
+/// Delay after a lost message, and the initial backoff for a member that keeps requesting full sets.
+const BACKOFF: Duration = Duration::from_millis(100);
+/// Maximum number of times that `BACKOFF` is doubled.
+const MAX_DOUBLINGS: u32 = 6;
+/// Number of tombstones kept for an unresponsive member even if there are fewer live MACs.
 const TOMBSTONES_MIN: u64 = 65_536;
 
 /// The message that is in flight.
@@ -31,26 +31,26 @@ struct Flight {
     settled: bool,
 }
 
-/// How far one member is.
+/// The send state for one member.
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
     pub(super) scope: Scope,
-    /// A bridge has left the scope, perhaps before its last withdrawals arrived. The digest will tell.
+    /// Whether a bridge left the scope, possibly before its last withdrawals arrived. The next digest checks that.
     is_in_doubt: bool,
     pub(super) wants_full: bool,
-    /// A full set is under way: what was withdrawn before this change need not be said.
+    /// Set while a full set is being sent. Withdrawals up to this change are omitted.
     full_from: Option<u64>,
-    /// The number of the last message that was taken in; 0 before the first of a full set.
+    /// The number of the last acknowledged message. 0 before the first message of a full set.
     acknowledged: u64,
     /// The number of the last message.
     number: u64,
-    /// The last change of each port that was taken in.
+    /// The last acknowledged change of each port.
     cursors: Vec<u64>,
-    /// Every change up to here was taken in.
+    /// All changes up to this one are acknowledged.
     floor: u64,
     flight: Option<Flight>,
-    /// The port that comes first.
-    turn: usize,
+    /// The port that the next message starts with.
+    first_port: usize,
     not_before: Duration,
     asked: Duration,
     verified: Option<Duration>,
@@ -76,7 +76,7 @@ impl Outbound {
         }
     }
 
-    /// It wants to hear everything again.
+    /// Schedules a full set for immediate sending.
     pub(super) fn restart(&mut self) {
         self.wants_full = true;
         (self.not_before, self.resyncs) = (Duration::ZERO, 0);
@@ -85,8 +85,8 @@ impl Outbound {
     fn resync(&mut self) {
         self.wants_full = true;
         if self.resyncs > 0 {
-            let doublings = (self.resyncs - 1).min(PAUSE_DOUBLINGS);
-            self.not_before = self.asked + PAUSE * 2_u32.pow(doublings);
+            let doublings = (self.resyncs - 1).min(MAX_DOUBLINGS);
+            self.not_before = self.asked + BACKOFF * 2_u32.pow(doublings);
         }
         self.resyncs = self.resyncs.saturating_add(1);
     }
@@ -103,7 +103,7 @@ impl Outbound {
         held.into_iter().chain(verify).chain(self.scope.due()).min()
     }
 
-    /// The first change that it has to be told, less one.
+    /// Returns the change number up to which this member needs nothing more.
     fn covered(&self, own: &Own, records: &Records) -> u64 {
         if self.wants_full {
             return own.index;
@@ -125,7 +125,7 @@ impl Outbound {
     }
 }
 
-/// A message in the making.
+/// A message under construction.
 #[derive(Debug, Default)]
 struct Draft {
     macs: Macs,
@@ -182,7 +182,7 @@ impl Registry {
         peer.outbound = outbound;
         let is_blank = peer.inbound.is_blank();
         if has_advanced {
-            self.bury();
+            self.purge_tombstones();
         }
         macs.map(|macs| Macs { wants_full: is_blank && macs.after == 0, ..macs })
     }
@@ -203,7 +203,7 @@ impl Registry {
             outbound.cursors.clear();
         }
         let is_old = outbound.verified.is_some_and(|at| now >= at + VERIFY_INTERVAL);
-        // No digest can be given while announcements are held back.
+        // A digest cannot be computed while announcements are rate-limited.
         let verify = (is_old || outbound.is_in_doubt) && self.own.held.is_empty();
         let begins = outbound.acknowledged == 0;
         if outbound.floor == self.own.index && outbound.full_from.is_none() && !verify {
@@ -217,7 +217,7 @@ impl Registry {
             outbound.floor = self.own.index;
             return None;
         }
-        // Not a number of this member's own: one that was taken out and comes back has heard others.
+        // Use the registry-wide counter: a peer that was removed and added again still remembers the earlier numbers.
         self.messages += 1;
         outbound.number = self.messages;
         let settled = rest.is_none() && self.own.held.is_empty();
@@ -241,14 +241,14 @@ impl Registry {
         Some(macs)
     }
 
-    /// Fills a message, ports in turn; the least change that found no room.
+    /// Fills a message from the ports in round-robin order. Returns the lowest change number that did not fit.
     fn gather(&mut self, outbound: &mut Outbound, draft: &mut Draft) -> Option<u64> {
         let ports = self.own.logs.len();
         let mut waiting: Vec<usize> = (0..ports)
-            .map(|step| (outbound.turn + step) % ports)
+            .map(|step| (outbound.first_port + step) % ports)
             .filter(|port| self.own.logs[*port].last() > outbound.cursor(*port))
             .collect();
-        outbound.turn = waiting.first().map_or(0, |port| port + 1);
+        outbound.first_port = waiting.first().map_or(0, |port| port + 1);
         let mut room = self.limits.batch.max(1);
         while room > 0 && !waiting.is_empty() {
             let share = (room / waiting.len()).max(1);
@@ -269,7 +269,7 @@ impl Registry {
         waiting.iter().filter_map(next).min()
     }
 
-    /// Adds up to `quota` changes of one port; how many, and whether there are no more.
+    /// Adds up to `quota` changes of one port. Returns their number, and whether the port has no more.
     fn gather_port(
         &mut self,
         outbound: &Outbound,
@@ -302,24 +302,24 @@ impl Registry {
                 }
                 continue;
             }
-            let said = *self.records.announcement(id);
-            if !said.has(LIVE) && index <= silent_upto {
+            let entry = *self.records.announcement(id);
+            if !entry.has(LIVE) && index <= silent_upto {
                 continue;
             }
-            let key = self.records.key_of(&said);
-            // What is passed over counts too, which bounds the time for which the registry is locked.
+            let key = self.records.key_of(&entry);
+            // Count skipped MACs too, to bound the time for which the registry is locked.
             taken += 1;
             if !outbound.scope.contains(self.names.bridge_of(key.domain())) {
                 continue;
             }
-            let group = draft.group(self, (key.domain(), said.port, !said.has(LIVE)));
+            let group = draft.group(self, (key.domain(), entry.port, !entry.has(LIVE)));
             group.macs.push(key.mac());
-            if said.has(LIVE) {
-                group.epochs.push(said.version.epoch);
+            if entry.has(LIVE) {
+                group.epochs.push(entry.version.epoch);
             }
-            group.sequences.push(said.version.sequence);
-            self.records.announcement_mut(id).set(TOLD, true);
-            self.records.record_mut(said.record).sent = true;
+            group.sequences.push(entry.version.sequence);
+            self.records.announcement_mut(id).set(SENT, true);
+            self.records.record_mut(entry.record).sent = true;
         }
         self.own.logs[port] = log;
         draft.cursors.insert(number, at);
@@ -331,7 +331,7 @@ impl Registry {
         self.peers.get(&peer)?.outbound.due(held)
     }
 
-    pub(super) fn taken_in(&mut self, peer: NodeId, receipt: Receipt) {
+    pub(super) fn handle_receipt(&mut self, peer: NodeId, receipt: Receipt) {
         let Some(peer) = self.peers.get_mut(&peer) else { return };
         let outbound = &mut peer.outbound;
         let Some(flight) = outbound.flight.take() else { return };
@@ -353,20 +353,20 @@ impl Registry {
             (outbound.resyncs, outbound.is_in_doubt) = (0, false);
         }
         outbound.floor = outbound.covered(&self.own, &self.records);
-        self.bury();
+        self.purge_tombstones();
     }
 
-    pub(super) fn lost(&mut self, peer: NodeId) {
+    pub(super) fn handle_loss(&mut self, peer: NodeId) {
         let Some(peer) = self.peers.get_mut(&peer) else { return };
         let outbound = &mut peer.outbound;
         if outbound.flight.take().is_some() {
-            outbound.not_before = outbound.not_before.max(outbound.asked + PAUSE);
+            outbound.not_before = outbound.not_before.max(outbound.asked + BACKOFF);
         }
     }
 
-    /// Forgets the withdrawals that every member knows. A member that takes nothing in for so long that
-    /// they are more than the MACs gets a full set when it comes back.
-    pub(super) fn bury(&mut self) {
+    /// Removes the tombstones that every member has acknowledged. If an unresponsive member holds back more tombstones
+    /// than there are MACs, it gets a full set when it returns.
+    pub(super) fn purge_tombstones(&mut self) {
         while !self.own.tombstones.is_empty() {
             let floor = |outbound: &Outbound| {
                 if outbound.wants_full { u64::MAX } else { outbound.floor }
@@ -374,7 +374,7 @@ impl Registry {
             let behind = self.peers.values_mut().map(|peer| &mut peer.outbound);
             let behind = behind.min_by_key(|outbound| floor(outbound));
             let upto = behind.as_ref().map_or(u64::MAX, |outbound| floor(outbound));
-            self.own.bury(&mut self.records, upto);
+            self.own.purge_tombstones(&mut self.records, upto);
             let kept = self.own.tombstones.len() as u64;
             match behind {
                 Some(outbound) if upto != u64::MAX && kept > TOMBSTONES_MIN.max(self.own.count) => {
@@ -385,7 +385,7 @@ impl Registry {
         }
     }
 
-    /// Announcements of this host, for tests.
+    /// Number of this host's announcements, including withdrawn ones. For tests.
     #[cfg(test)]
     pub(super) fn own_announcements(&self) -> usize {
         self.records.of_owner(super::records::OWN, |_| true).len()

@@ -1,7 +1,7 @@
-//! What hosts that share MACs must agree on, whatever the network does.
+//! Tests that hosts converge on the same MACs under any network behaviour.
 
+mod convergence;
 mod scopes;
-mod shuffle;
 mod single;
 mod speed;
 
@@ -25,7 +25,7 @@ fn name(text: &str) -> bridge_model::types::Name {
     text.parse().unwrap()
 }
 
-/// They share the bridge `blue`.
+/// Adds peers that share the bridge `blue`.
 fn add_peers(registry: &mut Registry, peers: impl IntoIterator<Item = u64>) {
     for peer in peers {
         registry.add_peer(NodeId(peer), [&name("blue")]);
@@ -39,15 +39,15 @@ fn registry(node: u64, peers: &[u64], limits: Limits) -> Registry {
     registry
 }
 
-/// Brings one message over; false if there was none.
-fn carry(now: Duration, from: &mut Registry, to: &mut Registry) -> bool {
+/// Delivers one message and its acknowledgement. Returns false if none was due.
+fn deliver(now: Duration, from: &mut Registry, to: &mut Registry) -> bool {
     let Some(macs) = from.next(now, to.node()) else { return false };
     let receipt = to.receive(now, from.node(), &macs);
     from.acknowledged(to.node(), receipt);
     true
 }
 
-/// A MAC table as far as the registry decides: what it was told.
+/// A model of the FDB, built only from the registry's effects.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Table(BTreeMap<(String, u64), NodeId>);
 
@@ -71,6 +71,6 @@ impl Table {
     }
 }
 
-fn told(macs: &Macs, gone: bool) -> usize {
+fn count_macs(macs: &Macs, gone: bool) -> usize {
     macs.groups.iter().filter(|group| group.gone == gone).map(|group| group.macs.len()).sum()
 }

@@ -1,5 +1,5 @@
-//! Connections to the two listeners: the handshake, and who is at the other end. A service finds it as
-//! [`Origin`] in the extensions of a request.
+//! Accepts connections on the member and API listeners: performs the TLS handshake and identifies the peer. A service
+//! finds the result as [`Origin`] in a request's extensions.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,47 +24,47 @@ use super::connection::Connection;
 use super::identity::{Certified, ClientIdentity, MemberIdentity};
 use super::tls;
 
-/// How long a handshake may take.
+/// Timeout of a TLS handshake.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How many handshakes may be under way.
+/// Maximum number of concurrent handshakes.
 const HANDSHAKES: usize = 128;
 
-/// How long to wait when no connection can be accepted, for example because there are no more files.
+/// Delay after `accept` fails, for example because file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// At most one refusal is logged in this time.
+/// Minimum interval between two logged refusals.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Who is at the other end of a connection.
+/// The identity of a connection's peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Somebody on this host, let in by the file system; their user id.
+    /// A process on the local socket, with its user ID.
     Local(u32),
-    /// Somebody who showed no certificate.
-    Stranger(SocketAddr),
-    /// A member.
+    /// A remote peer that presented no certificate.
+    Anonymous(SocketAddr),
+    /// A cluster member, with its certificate.
     Member(SocketAddr, Certified<MemberIdentity>),
-    /// A client of the API.
+    /// An API client, with its certificate.
     Client(SocketAddr, Certified<ClientIdentity>),
 }
 
 impl Origin {
-    /// Where they are.
+    /// The peer's address, or `None` on the local socket.
     pub fn remote(&self) -> Option<SocketAddr> {
         match self {
             Self::Local(_) => None,
-            Self::Stranger(remote) | Self::Member(remote, _) | Self::Client(remote, _) => {
+            Self::Anonymous(remote) | Self::Member(remote, _) | Self::Client(remote, _) => {
                 Some(*remote)
             }
         }
     }
 
-    /// The member at the other end, of `cluster`; for the service `Peer`. That it is still a member, and
-    /// with this key, is for the caller to check.
+    /// Returns the peer's member certificate if it is for `cluster`. Used by the `Peer` service. The caller must check
+    /// that the member and its key are still in the member list.
     ///
     /// # Errors
-    /// It is no member of that cluster.
+    /// Fails if the peer has no member certificate of that cluster.
     pub fn member(&self, cluster: ClusterId) -> Result<&Certified<MemberIdentity>, Failure> {
         let refused = |message: String| Failure::new(ErrorReason::Unauthenticated, message);
         let Self::Member(_, certified) = self else {
@@ -83,10 +83,10 @@ impl Origin {
     }
 }
 
-/// That a message between members is by whom it says, and for this member.
+/// Checks that a message between members comes from the sender that it names, and is addressed to this member.
 ///
 /// # Errors
-/// It is not.
+/// Fails if the cluster, the sender or the recipient does not match.
 pub fn check_sender(
     certified: &Certified<MemberIdentity>,
     cluster_id: &[u8],
@@ -113,12 +113,12 @@ pub fn check_sender(
     Ok(())
 }
 
-/// Whose certificates a listener knows.
+/// The kind of certificate that a listener accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Those of members.
+    /// Member certificates.
     Peers,
-    /// Those of clients.
+    /// API client certificates.
     Api,
 }
 
@@ -132,7 +132,7 @@ impl Kind {
     }
 }
 
-/// How many connections were refused, and why the last one was.
+/// The number of refused connections, and the reason for the last refusal.
 #[derive(Debug, Default)]
 pub struct Refusals {
     count: AtomicU64,
@@ -140,17 +140,17 @@ pub struct Refusals {
 }
 
 impl Refusals {
-    /// How many.
+    /// Number of refused connections.
     pub fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Why the last one was.
+    /// The address and reason of the last refusal.
     pub fn last(&self) -> Option<String> {
         self.last.lock().as_ref().map(|(why, _)| why.clone())
     }
 
-    /// Counts one that was refused after its handshake.
+    /// Records a connection that was refused after its handshake.
     pub fn note_for(&self, kind: Kind, origin: &Origin, why: &str) {
         if let Some(remote) = origin.remote() {
             self.note(kind, remote, why);
@@ -174,8 +174,8 @@ impl Refusals {
 /// A connection after its handshake.
 pub type SecureStream = Connection<TlsStream<TcpStream>, Origin>;
 
-/// Connections to a listener, for `Server::serve_with_incoming`. Handshakes do not wait for each other,
-/// and one that fails is noted in `refusals` and ends nothing else. Dropping the stream closes the listener.
+/// Returns the stream of accepted connections, for `Server::serve_with_incoming`. Handshakes run concurrently, and a
+/// failed one is only recorded in `refusals`. Dropping the stream closes the listener.
 pub fn incoming(
     listener: TcpListener,
     kind: Kind,
@@ -213,7 +213,7 @@ async fn accept(
         let (acceptor, refusals, ready) = (acceptor.clone(), Arc::clone(refusals), ready.clone());
         tokio::spawn(async move {
             match timeout(HANDSHAKE_LIMIT, handshake(stream, remote, kind, &acceptor)).await {
-                // Nobody to hand it to: the server is stopping.
+                // Sending fails only if the server is stopping.
                 Ok(Ok(stream)) => drop(ready.send(Ok(stream)).await),
                 Ok(Err(why)) => refusals.note(kind, remote, &why),
                 Err(_) => refusals.note(kind, remote, "the handshake took too long"),
@@ -229,16 +229,16 @@ async fn handshake(
     kind: Kind,
     acceptor: &TlsAcceptor,
 ) -> Result<SecureStream, String> {
-    // Messages are small and urgent. Not to have it is slow and nothing else.
+    // Messages are small and urgent. Failing to set `TCP_NODELAY` only adds latency.
     let _ = stream.set_nodelay(true);
     let stream = acceptor.accept(stream).await.map_err(|error| {
         let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-        of_tls.map_or_else(|| error.to_string(), tls::explained)
+        of_tls.map_or_else(|| error.to_string(), tls::explain)
     })?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let odd = |error| format!("its certificate is from the right CA but invalid: {error}");
     let origin = match (chain.split_first(), kind) {
-        (None, _) => Origin::Stranger(remote),
+        (None, _) => Origin::Anonymous(remote),
         (Some((der, rest)), Kind::Peers) => Origin::Member(
             remote,
             MemberIdentity::from_certificate(der).map_err(odd)?.with_chain(rest),

@@ -1,12 +1,12 @@
-//! The audit log: one JSON line for each request that changes something, in files that only grow.
+//! The audit log: one JSON line per mutating request, in append-only files.
 //!
-//! Each line holds the SHA-256 of the line before it, so that none can be altered, removed or put in
-//! between without [`verify()`] naming the place. What a chain alone cannot show is that its end was cut
-//! off; [`Audit::head`] is there to be kept elsewhere and compared.
+//! Each line holds the SHA-256 of the previous one, so [`verify()`] finds any line that was altered, removed or
+//! inserted. The chain alone cannot reveal that its end was cut off; for that, store [`Audit::head`] elsewhere and
+//! compare.
 //!
-//! Requests never wait for it: a thread of its own writes, and what it cannot take or write is counted, and
-//! the count stands in the next line that can be written. It holds no secrets: of a request's arguments it
-//! has a digest, and the names of what they act on.
+//! Requests never wait for the log. A dedicated thread writes it; entries that cannot be queued or written are counted,
+//! and the count appears in the next line written. The log holds no secrets, only a digest of a request's arguments and
+//! the names of the affected objects.
 
 mod objects;
 mod verify;
@@ -32,26 +32,26 @@ pub use objects::Audited;
 pub use verify::{Broken, Verified, verify};
 
 use super::token::{API_PREFIX, JOIN_PREFIX};
-use super::{Caller, hexadecimal, written};
+use super::{Caller, format_time, hexadecimal};
 use crate::Wall;
 
-/// How many lines may wait to be written.
-const WAITING: usize = 1024;
+/// Maximum number of entries queued for writing.
+const QUEUE_LEN: usize = 1024;
 
-/// What stands for the line before the first one.
-const NOTHING: &str = "";
+/// The `previous` digest of the first line.
+const NO_DIGEST: &str = "";
 
-/// The longest text from a request that is written, in octets.
+/// Maximum length of a logged text from a request, in bytes.
 const TEXT_LIMIT: usize = 256;
 
-/// The most names in one line; the others are counted. With [`TEXT_LIMIT`] it keeps a line within
-/// [`LINE_LIMIT`], even if JSON needs six bytes for each one.
+/// Maximum number of object names in one line; the rest are counted. With [`TEXT_LIMIT`], this keeps a line within
+/// [`LINE_LIMIT`] even if JSON escapes every byte as six.
 const OBJECT_LIMIT: usize = 32;
 
-/// The longest line that is read, in octets.
+/// Maximum length of a line that is read, in bytes.
 const LINE_LIMIT: u64 = 64 * 1024;
 
-/// A request that is to be written down.
+/// An audit record of one request.
 #[derive(Clone, Debug)]
 pub struct Entry {
     who: String,
@@ -68,7 +68,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// A request of `caller` for the method with this path, and what became of it: `OK` or the word of an
+    /// Creates an entry for a call of `method` by `caller`. `result` is `OK` or the name of a
     /// [`proto::v1::ErrorReason`].
     pub fn new(caller: &Caller, method: &str, result: &str) -> Self {
         Self {
@@ -86,14 +86,14 @@ impl Entry {
         }
     }
 
-    /// The same with its request id.
+    /// Adds the request ID.
     #[must_use]
     pub fn request_id(mut self, id: &str) -> Self {
         self.request_id = bounded(id);
         self
     }
 
-    /// The same with what the request acted on. It has no `result` if it failed.
+    /// Adds the names of the affected objects. `result` is `None` if the request failed.
     #[must_use]
     pub fn objects(mut self, request: &impl Audited, result: Option<&impl Audited>) -> Self {
         let mut names = BTreeSet::from_iter(request.objects());
@@ -104,15 +104,15 @@ impl Entry {
         self
     }
 
-    /// The same with the encoded request, of which a digest is written. Not for requests with a secret that
-    /// can be guessed; tokens cannot.
+    /// Adds a digest of the encoded request. Must not be used for requests with a guessable secret; tokens are not
+    /// guessable.
     #[must_use]
     pub fn arguments(mut self, encoded: &[u8]) -> Self {
         self.arguments = Some(Sha256::digest(encoded).into());
         self
     }
 
-    /// The same with the revisions of the site before and after it.
+    /// Adds the site's revisions before and after the request.
     #[must_use]
     pub fn revisions(mut self, before: u64, after: u64) -> Self {
         (self.before, self.after) = (Some(before), Some(after));
@@ -120,7 +120,7 @@ impl Entry {
     }
 }
 
-/// A text from a request, cut to the limit, and before a token that was given in place of a name.
+/// Truncates a text from a request to the limit, and redacts a token that was given in place of a name.
 fn bounded(text: &str) -> String {
     let text = &text[..text.floor_char_boundary(TEXT_LIMIT)];
     match [API_PREFIX, JOIN_PREFIX].iter().filter_map(|prefix| text.find(prefix)).min() {
@@ -129,7 +129,7 @@ fn bounded(text: &str) -> String {
     }
 }
 
-/// A line as it stands in the file.
+/// The JSON form of one line in the file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Line {
     sequence: u64,
@@ -157,7 +157,7 @@ struct Line {
     revision_before: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     revision_after: Option<u64>,
-    /// Requests before this one that could not be written down.
+    /// Number of earlier requests that could not be logged.
     #[serde(default, skip_serializing_if = "is_zero")]
     lost: u64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -169,27 +169,27 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// How large the log may become.
+/// The size limits of the log.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// When a file has this many octets, the next one is begun.
-    pub file_octets: u64,
-    /// How many full files are kept beside the current one.
+    /// File size at which the log is rotated, in bytes.
+    pub file_bytes: u64,
+    /// Number of rotated files kept besides the current one.
     pub full_files: u32,
 }
 
 impl Default for Bounds {
     fn default() -> Self {
-        Self { file_octets: 16 * 1024 * 1024, full_files: 7 }
+        Self { file_bytes: 16 * 1024 * 1024, full_files: 7 }
     }
 }
 
-/// The last line: what continues the chain.
+/// Identifies the last line, to which the next one is chained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// Its number, from 1; 0: there is none.
+    /// The line's sequence number, starting at 1. 0 if the log is empty.
     pub sequence: u64,
-    /// SHA-256 of it, hexadecimal; empty: there is none.
+    /// The line's SHA-256 in hexadecimal. Empty if the log is empty.
     pub digest: String,
 }
 
@@ -201,10 +201,10 @@ enum Job {
 struct Shared {
     lost: AtomicU64,
     head: Mutex<Head>,
-    trouble: Mutex<Option<String>>,
+    write_error: Mutex<Option<String>>,
 }
 
-/// The log. A clone is another handle to the same one; when the last one is dropped, what waits is written.
+/// A handle to the audit log. Queued entries are still written after the last clone is dropped.
 #[derive(Clone)]
 pub struct Audit {
     jobs: SyncSender<Job>,
@@ -219,7 +219,7 @@ impl std::fmt::Debug for Audit {
 }
 
 impl Audit {
-    /// Continues the log at `path`, or begins it.
+    /// Opens the log at `path` for appending, creating it if needed.
     ///
     /// # Errors
     /// The file cannot be opened or read.
@@ -228,9 +228,9 @@ impl Audit {
         let shared = Arc::new(Shared {
             lost: AtomicU64::new(0),
             head: Mutex::new(log.head.clone()),
-            trouble: Mutex::new(None),
+            write_error: Mutex::new(None),
         });
-        let (jobs, waiting) = sync_channel(WAITING);
+        let (jobs, waiting) = sync_channel(QUEUE_LEN);
         let of_thread = Arc::clone(&shared);
         thread::Builder::new()
             .name("audit".to_owned())
@@ -238,7 +238,7 @@ impl Audit {
         Ok(Self { jobs, shared, wall })
     }
 
-    /// Writes a request down, soon. Never waits.
+    /// Queues an entry for writing. Never blocks.
     pub fn record(&self, entry: Entry) {
         let job = Job::Write(Box::new(entry), (self.wall)());
         if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) = self.jobs.try_send(job)
@@ -247,14 +247,14 @@ impl Audit {
         }
     }
 
-    /// How many requests could not be written down, of those that no line tells of yet.
+    /// Number of requests that could not be logged and that no line has reported yet.
     pub fn lost(&self) -> u64 {
         self.shared.lost.load(Ordering::Relaxed)
     }
 
-    /// Why nothing can be written, while that lasts.
-    pub fn trouble(&self) -> Option<String> {
-        self.shared.trouble.lock().clone()
+    /// The error that currently prevents writing, if any.
+    pub fn write_error(&self) -> Option<String> {
+        self.shared.write_error.lock().clone()
     }
 
     /// The last line that was written.
@@ -262,8 +262,7 @@ impl Audit {
         self.shared.head.lock().clone()
     }
 
-    /// Waits until everything before is written, at most `limit`; false when it is not. For the end of the
-    /// program and for tests.
+    /// Waits up to `limit` until all queued entries are written, and returns false on timeout. For shutdown and tests.
     pub fn flush(&self, limit: Duration) -> bool {
         let (done, wait) = channel();
         self.jobs.send(Job::Flush(done)).is_ok() && wait.recv_timeout(limit).is_ok()
@@ -274,7 +273,7 @@ fn work(mut log: Log, jobs: &Receiver<Job>, shared: &Shared) {
     while let Ok(job) = jobs.recv() {
         let mut next = Some(job);
         let mut flushes = Vec::new();
-        // All that waits, and then the disk once.
+        // Write all queued entries, then sync once.
         while let Some(job) = next {
             match job {
                 Job::Write(entry, at) => write(&mut log, &entry, at, shared),
@@ -283,9 +282,9 @@ fn work(mut log: Log, jobs: &Receiver<Job>, shared: &Shared) {
             next = jobs.try_recv().ok();
         }
         if let Err(error) = log.file.sync_data() {
-            trouble(shared, &error);
+            record_error(shared, &error);
         }
-        // Whoever does not wait any longer does not mind.
+        // Ignore callers that have stopped waiting.
         for done in flushes {
             let _ = done.send(());
         }
@@ -298,32 +297,32 @@ fn write(log: &mut Log, entry: &Entry, at: WallTime, shared: &Shared) {
         Ok(()) => {
             shared.lost.fetch_sub(lost, Ordering::Relaxed);
             *shared.head.lock() = log.head.clone();
-            if shared.trouble.lock().take().is_some() {
+            if shared.write_error.lock().take().is_some() {
                 tracing::warn!(lost, "the audit log can be written again");
             }
         }
         Err(error) => {
             shared.lost.fetch_add(1, Ordering::Relaxed);
-            trouble(shared, &error);
+            record_error(shared, &error);
         }
     }
 }
 
-fn trouble(shared: &Shared, error: &io::Error) {
-    let before = shared.trouble.lock().replace(error.to_string());
+fn record_error(shared: &Shared, error: &io::Error) {
+    let before = shared.write_error.lock().replace(error.to_string());
     if before.is_none() {
         tracing::error!(%error, "the audit log cannot be written; requests are still served, and counted");
     }
 }
 
-/// The current file.
+/// The writer of the current log file.
 struct Log {
     path: PathBuf,
     bounds: Bounds,
     file: File,
     size: u64,
     head: Head,
-    /// Of a line that could not be written, a part may be there.
+    /// Whether a failed write may have left a partial line in the file.
     torn: bool,
 }
 
@@ -332,19 +331,19 @@ impl Log {
         let file = open(&path)?;
         let mut head = last_line(&path)?;
         if head.is_none() {
-            // The power may have failed just after a file was full and before the next one had a line.
+            // The power may have failed right after a rotation, before the new file had a line.
             head = last_line(&numbered(&path, 1)).or_else(absent)?;
         }
-        let head = head.unwrap_or(Head { sequence: 0, digest: NOTHING.to_owned() });
+        let head = head.unwrap_or(Head { sequence: 0, digest: NO_DIGEST.to_owned() });
         let size = file.metadata()?.len();
         let mut log = Self { path, bounds, file, size, head, torn: false };
         log.repair(now)?;
         Ok(log)
     }
 
-    /// Removes a line that was not finished, and says so.
+    /// Removes an incomplete last line, and logs a note about it.
     fn repair(&mut self, now: WallTime) -> io::Result<()> {
-        let incomplete = incomplete_octets(&self.path)?;
+        let incomplete = incomplete_bytes(&self.path)?;
         if incomplete == 0 {
             return Ok(());
         }
@@ -360,7 +359,7 @@ impl Log {
         Line {
             sequence: self.head.sequence.saturating_add(1),
             previous: self.head.digest.clone(),
-            time: written(at),
+            time: format_time(at),
             who: String::new(),
             remote: None,
             method: String::new(),
@@ -378,7 +377,7 @@ impl Log {
     }
 
     fn append(&mut self, entry: &Entry, at: WallTime, lost: u64) -> io::Result<()> {
-        if self.size >= self.bounds.file_octets {
+        if self.size >= self.bounds.file_bytes {
             self.rotate()?;
         }
         let line = Line {
@@ -404,7 +403,7 @@ impl Log {
         let digest = digest(&text);
         text.push(b'\n');
         if self.torn {
-            // What got there of a line that failed would make this one unreadable.
+            // Truncate the remains of the failed write, which would make this line unreadable.
             self.file.set_len(self.size)?;
         }
         self.torn = true;
@@ -415,7 +414,7 @@ impl Log {
         Ok(())
     }
 
-    /// Begins the next file. Whatever step fails, no number is left out and the next try goes on there.
+    /// Rotates the log. If any step fails, no file number is skipped and the next attempt resumes there.
     fn rotate(&mut self) -> io::Result<()> {
         self.file.sync_data()?;
         let mut next = self.path.as_os_str().to_owned();
@@ -447,27 +446,28 @@ fn digest(line: &[u8]) -> String {
     hexadecimal(&Sha256::digest(line))
 }
 
-/// Where a full file is; 1 is the youngest.
+/// Returns the path of a rotated file, where 1 is the newest.
 fn numbered(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{number}"));
     name.into()
 }
 
-/// How many octets follow the last end of a line.
-fn incomplete_octets(path: &Path) -> io::Result<u64> {
+/// Number of bytes after the last newline.
+fn incomplete_bytes(path: &Path) -> io::Result<u64> {
     let tail = tail(path)?;
-    let complete = tail.iter().rposition(|octet| *octet == b'\n').map_or(0, |place| place + 1);
+    let complete = tail.iter().rposition(|byte| *byte == b'\n').map_or(0, |position| position + 1);
     Ok(u64::try_from(tail.len() - complete).unwrap_or_default())
 }
 
 /// The last complete line of a file.
 fn last_line(path: &Path) -> io::Result<Option<Head>> {
     let tail = tail(path)?;
-    let Some(end) = tail.iter().rposition(|octet| *octet == b'\n') else { return Ok(None) };
-    let begin = tail[..end].iter().rposition(|octet| *octet == b'\n').map_or(0, |place| place + 1);
+    let Some(end) = tail.iter().rposition(|byte| *byte == b'\n') else { return Ok(None) };
+    let begin =
+        tail[..end].iter().rposition(|byte| *byte == b'\n').map_or(0, |position| position + 1);
     let line = &tail[begin..end];
-    // Of a line that cannot be read the chain goes on all the same: it is for `verify` to name it.
+    // Continue the chain even after an unreadable line. Reporting that line is up to `verify`.
     let sequence = serde_json::from_slice::<Line>(line).map_or(0, |line| line.sequence);
     Ok(Some(Head { sequence, digest: digest(line) }))
 }

@@ -1,5 +1,5 @@
-//! From a connection and the headers of a request to a [`Caller`], or to a refusal that says what is
-//! missing. As a layer it stands before every service of the API: what it lets through carries a caller.
+//! Derives a [`Caller`] from a request's connection and headers, or refuses the request with the reason. As a layer it
+//! runs before every API service, so each request that reaches one carries a caller.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -30,30 +30,30 @@ use crate::Wall;
 /// Reads the replicated state.
 pub type ReadState = Arc<dyn Fn() -> Arc<Replicated> + Send + Sync>;
 
-/// What a caller has shown. It can be checked again for as long as a response streams.
+/// The credential that a caller presented. It can be rechecked for as long as a response streams.
 #[derive(Clone, Debug)]
 enum Credential {
-    /// The user id of somebody on the local socket.
+    /// The user ID of a process on the local socket.
     Local(u32),
     Certificate(Certified<ClientIdentity>),
     Token(TokenDigest),
 }
 
 impl Credential {
-    /// A certificate counts before a token.
-    fn shown(origin: &Origin, headers: &HeaderMap) -> Result<Self, Failure> {
+    /// Extracts the credential of a request. A certificate takes precedence over a token.
+    fn presented(origin: &Origin, headers: &HeaderMap) -> Result<Self, Failure> {
         match origin {
             Origin::Local(uid) => Ok(Self::Local(*uid)),
             Origin::Client(_, certified) => Ok(Self::Certificate(certified.clone())),
-            Origin::Stranger(_) => bearer(headers).map(Self::Token),
-            Origin::Member(..) => Err(unknown(
+            Origin::Anonymous(_) => bearer(headers).map(Self::Token),
+            Origin::Member(..) => Err(unauthenticated(
                 "a member certificate cannot be used as a client certificate: `sluice cluster certificate` issues one",
             )),
         }
     }
 }
 
-/// Tells who sent a request.
+/// Identifies the caller of a request.
 #[derive(Clone)]
 pub struct Authenticator {
     state: ReadState,
@@ -69,29 +69,29 @@ impl fmt::Debug for Authenticator {
 }
 
 impl Authenticator {
-    /// With the state that has the tokens, and the clock by which they end. Known callers whose role does
-    /// not allow what they ask for are written to `audit`; strangers are only counted, so that they
-    /// cannot push out what is in it.
+    /// Creates an authenticator. `state` provides the tokens, and `wall` is the clock for their expiry. Authenticated
+    /// callers that lack the required role are recorded in `audit`. Unauthenticated ones are only counted, so that they
+    /// cannot flood the log.
     pub fn new(state: ReadState, wall: Wall, audit: Option<Audit>) -> Self {
         Self { state, wall, audit, refused: Arc::default() }
     }
 
-    /// As a layer before services.
+    /// Returns a Tower layer that authenticates requests.
     pub fn layer(&self) -> AuthenticateLayer {
         AuthenticateLayer { authenticator: self.clone() }
     }
 
-    /// How many requests were refused.
+    /// Number of refused requests.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// Who sent a request. A certificate counts before a token.
+    /// Identifies the caller of a request. A certificate takes precedence over a token.
     ///
     /// # Errors
-    /// Nobody that is known; the message says why.
+    /// Fails with the reason if the caller cannot be authenticated.
     pub fn caller(&self, origin: &Origin, headers: &HeaderMap) -> Result<Caller, Failure> {
-        self.identify(&Credential::shown(origin, headers)?, origin.remote())
+        self.identify(&Credential::presented(origin, headers)?, origin.remote())
     }
 
     fn identify(
@@ -110,18 +110,22 @@ impl Authenticator {
         Ok(Caller { name, role, remote })
     }
 
-    /// Checked with each request: a connection can outlive the certificate that it began with.
+    /// Validates a client certificate and returns its role. Runs for each request, because a connection can outlive its
+    /// certificate.
     fn certified_role(&self, certified: &Certified<ClientIdentity>) -> Result<ApiRole, Failure> {
         let identity = &certified.identity;
         if certified.not_after < (self.wall)() {
-            let end = super::written(certified.not_after);
-            return Err(unknown(format!("the certificate of {} expired on {end}", identity.name)));
+            let end = super::format_time(certified.not_after);
+            return Err(unauthenticated(format!(
+                "the certificate of {} expired on {end}",
+                identity.name
+            )));
         }
         let state = (self.state)();
-        certified.check_issuers(&state.authorities.retired)?;
+        certified.check_issuers(&state.ca_state.retired)?;
         let cluster = state.cluster;
         if identity.cluster != cluster {
-            return Err(unknown(format!(
+            return Err(unauthenticated(format!(
                 "the certificate of {} is for cluster {}, and this is cluster {cluster}",
                 identity.name, identity.cluster
             )));
@@ -132,18 +136,18 @@ impl Authenticator {
     fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole), Failure> {
         let (now, state) = ((self.wall)(), (self.state)());
         match state.tokens.api_role(digest, now) {
-            // Such a caller would be taken for somebody on the local socket in the history.
-            Ok((name, _)) if name.starts_with("local:") => Err(unknown(format!(
+            // In the history, such a caller would be mistaken for a user of the local socket.
+            Ok((name, _)) if name.starts_with("local:") => Err(unauthenticated(format!(
                 "the token has the name {}, which no token may have",
                 Quoted(name)
             ))),
             Ok((name, role)) => Ok((name.to_owned(), role)),
             Err(error) => {
                 let known = state.tokens.iter().find(|token| token.digest == digest);
-                Err(unknown(known.filter(|token| token.expires <= now).map_or_else(
+                Err(unauthenticated(known.filter(|token| token.expires <= now).map_or_else(
                     || format!("the token is invalid: {error}"),
                     |token| {
-                        let end = super::written(token.expires);
+                        let end = super::format_time(token.expires);
                         format!("the token {} expired on {end}", token.name)
                     },
                 )))
@@ -151,19 +155,19 @@ impl Authenticator {
         }
     }
 
-    /// Lets a request through or says why not.
+    /// Authenticates and authorises a request.
     fn admit<B>(&self, request: &Request<B>) -> Result<(Caller, Credential), Failure> {
         let origin = origin(request.extensions())
-            .ok_or_else(|| unknown("the origin of the request is unknown"))?;
-        let credential = Credential::shown(&origin, request.headers())?;
+            .ok_or_else(|| unauthenticated("the origin of the request is unknown"))?;
+        let credential = Credential::presented(&origin, request.headers())?;
         let caller = self.identify(&credential, origin.remote())?;
-        if is_sent_for_another_site(request) && !matches!(credential, Credential::Token(_)) {
-            return Err(unknown(
+        if is_cross_site_write(request) && !matches!(credential, Credential::Token(_)) {
+            return Err(unauthenticated(
                 "a page of another site made a browser send this request: only a token counts for it",
             ));
         }
         let path = request.uri().path();
-        let allowed = if roles::needed(path).is_some() {
+        let allowed = if roles::required_role(path).is_some() {
             roles::authorise(path, &caller)
         } else if is_grpc(request.headers()) {
             let message = format!(
@@ -174,7 +178,7 @@ impl Authenticator {
         } else {
             let reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
             let needed = if reads { ApiRole::Viewer } else { ApiRole::Provisioner };
-            roles::demand(&format!("{} {path}", request.method()), needed, &caller)
+            roles::require_role(&format!("{} {path}", request.method()), needed, &caller)
         };
         if let (Err(failure), Some(audit)) = (&allowed, &self.audit) {
             audit.record(Entry::new(&caller, path, failure.reason.word()));
@@ -182,8 +186,8 @@ impl Authenticator {
         allowed.map(|()| (caller, credential))
     }
 
-    /// What a streaming response to `request` must keep checking. A unary gRPC response is never cut: its
-    /// work is done, even if that was to revoke the caller's own token.
+    /// Returns the check that a streaming response to `request` must repeat. A unary gRPC response is never cut off,
+    /// because its work is done, even if that was to revoke the caller's own token.
     fn recheck<B>(&self, request: &Request<B>, credential: Credential) -> Option<stream::Check> {
         if stream::is_unary(request.uri().path()) || matches!(credential, Credential::Local(_)) {
             return None;
@@ -193,7 +197,7 @@ impl Authenticator {
     }
 }
 
-/// Where a request comes from, as the listener said.
+/// Returns the origin that the listener stored in a request's extensions.
 fn origin(extensions: &Extensions) -> Option<Origin> {
     if let Some(origin) = extensions.get::<Origin>() {
         return Some(origin.clone());
@@ -202,25 +206,27 @@ fn origin(extensions: &Extensions) -> Option<Origin> {
     Some(Origin::Local(local.peer_cred?.uid()))
 }
 
-fn unknown(message: impl Into<String>) -> Failure {
+fn unauthenticated(message: impl Into<String>) -> Failure {
     Failure::new(ErrorReason::Unauthenticated, message)
 }
 
-/// The digest of the token in the headers.
+/// Returns the digest of the bearer token in the headers.
 fn bearer(headers: &HeaderMap) -> Result<TokenDigest, Failure> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else {
-        return Err(unknown(
+        return Err(unauthenticated(
             "no client certificate and no token: present a certificate, or send `authorization: Bearer <token>`",
         ));
     };
     if values.next().is_some() {
-        return Err(unknown("there are several `authorization` headers"));
+        return Err(unauthenticated("there are several `authorization` headers"));
     }
-    let text = bearer_text(value)
-        .ok_or_else(|| unknown("the `authorization` header is not of the form `Bearer <token>`"))?;
-    let token = ApiToken::from_text(text)
-        .map_err(|error: TokenError| unknown(format!("the token cannot be used: {error}")))?;
+    let text = bearer_text(value).ok_or_else(|| {
+        unauthenticated("the `authorization` header is not of the form `Bearer <token>`")
+    })?;
+    let token = ApiToken::from_text(text).map_err(|error: TokenError| {
+        unauthenticated(format!("the token cannot be used: {error}"))
+    })?;
     Ok(token.secret.digest())
 }
 
@@ -229,9 +235,10 @@ fn bearer_text(value: &HeaderValue) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// A browser presents its certificate whichever page makes it send a request (cross-site request
-/// forgery). That page cannot read the answer, so only requests that may change something matter.
-fn is_sent_for_another_site<B>(request: &Request<B>) -> bool {
+/// Whether a browser sent this mutating request on behalf of another site. A browser presents its certificate for any
+/// page (cross-site request forgery). That page cannot read the response, so only requests that may change something
+/// matter.
+fn is_cross_site_write<B>(request: &Request<B>) -> bool {
     let site = request.headers().get("sec-fetch-site");
     !request.method().is_safe()
         && site.is_some_and(|site| site == "cross-site" || site == "same-site")
@@ -242,7 +249,7 @@ fn is_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.starts_with("application/grpc"))
 }
 
-/// The refusal as the client understands it: a gRPC status, or JSON as REST answers errors.
+/// Formats a refusal for the client: a gRPC status, or a REST error in JSON.
 fn refusal(failure: Failure, grpc: bool) -> Response<Body> {
     if grpc {
         return Status::from(failure).into_http();
@@ -250,21 +257,21 @@ fn refusal(failure: Failure, grpc: bool) -> Response<Body> {
     crate::json::error(&failure.into())
 }
 
-/// Reads what is left of a request that nobody wants, for a moment: with HTTP/2, an answer that overtakes the request
-/// resets its stream, and clients (curl, for one) then report that instead of the answer.
+/// Briefly drains the body of a refused request. With HTTP/2, a response that overtakes the request resets the stream,
+/// and clients such as curl then report the reset instead of the response.
 pub async fn read_to_end<B: HttpBody>(body: B) {
-    const PATIENCE: Duration = Duration::from_secs(1);
+    const TIMEOUT: Duration = Duration::from_secs(1);
     let mut body = std::pin::pin!(body);
     let read = async {
         while let Some(Ok(_)) =
             std::future::poll_fn(|context| body.as_mut().poll_frame(context)).await
         {}
     };
-    // Whoever sends for longer gets the reset.
-    let _ = tokio::time::timeout(PATIENCE, read).await;
+    // A client that sends for longer gets the reset.
+    let _ = tokio::time::timeout(TIMEOUT, read).await;
 }
 
-/// Puts [`Authenticate`] before services.
+/// A Tower layer that wraps services in [`Authenticate`].
 #[derive(Clone, Debug)]
 pub struct AuthenticateLayer {
     authenticator: Authenticator,
@@ -278,9 +285,9 @@ impl<S> Layer<S> for AuthenticateLayer {
     }
 }
 
-/// A service that only authenticated requests reach, with a [`Caller`] in their extensions. gRPC requests
-/// are held against the table of roles; others need the role viewer to read and provisioner for the
-/// rest, and their handlers ask [`roles::authorise`] with the method that they stand for.
+/// A service wrapper that passes on only authenticated requests, with a [`Caller`] in their extensions. gRPC requests
+/// are checked against the role table. Other requests need the viewer role to read and provisioner for the rest, and
+/// their handlers call [`roles::authorise`] with the equivalent method.
 #[derive(Clone, Debug)]
 pub struct Authenticate<S> {
     inner: S,
@@ -305,13 +312,13 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        // Whatever is there was not put there by us.
+        // Do not trust a `Caller` that this layer did not insert.
         request.extensions_mut().remove::<Caller>();
         match self.authenticator.admit(&request) {
             Ok((caller, credential)) => {
                 let check = self.authenticator.recheck(&request, credential);
                 request.extensions_mut().insert(caller);
-                // What is no longer needed should not end up in somebody's log.
+                // Remove the token, so that it cannot end up in a log.
                 request.headers_mut().remove(AUTHORIZATION);
                 let answer = self.inner.call(request);
                 Box::pin(async {

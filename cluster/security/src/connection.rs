@@ -1,4 +1,4 @@
-//! An accepted connection: its stream, who is at the other end, and the limits that it is under.
+//! An accepted connection: its stream, its peer's identity, and its limits.
 
 use std::io;
 use std::pin::Pin;
@@ -25,7 +25,7 @@ impl<S, O> Connection<S, O> {
         Self { stream, origin, slot: None, deadline: None }
     }
 
-    /// Who is at the other end.
+    /// The identity of the peer.
     pub fn origin(&self) -> &O {
         &self.origin
     }

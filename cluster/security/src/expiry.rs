@@ -1,4 +1,4 @@
-//! Decides when the end of a certificate is worth a warning, and what the operator should do about it.
+//! Decides when to warn about a certificate's expiry, and which remedy to suggest.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use bridge_model::replicated::WallTime;
 use bridge_model::text::Quoted;
 use bridge_model::types::Name;
 
-use super::{identity, pki, written};
+use super::{format_time, identity, pki};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// No warning comes earlier than this.
+/// The earliest that a warning appears before the expiry.
 const LONGEST_NOTICE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// What a certificate is for on this host.
+/// The purpose of a certificate on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
     /// Identifies this host to other members.
@@ -24,12 +24,12 @@ pub enum Usage {
     PeerCa,
     /// The cluster's CA for API clients and servers.
     ClientCa,
-    /// A server certificate, one of its chain, or a trusted CA that the operator has installed.
+    /// A server certificate, a certificate of its chain, or a trusted CA that the operator has installed.
     Operator,
 }
 
 impl Usage {
-    /// Its name in conditions and lists.
+    /// The usage's name in conditions and lists.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Member => "member",
@@ -44,28 +44,26 @@ impl Usage {
 /// A certificate that this host presents or trusts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InUse {
-    /// What it is for.
     pub usage: Usage,
-    /// Its subject name.
     pub subject: String,
     /// SHA-256 of the certificate.
     pub fingerprint: [u8; 32],
-    /// The start of its validity.
+    /// The start of the validity period.
     pub not_before: WallTime,
-    /// The end of its validity.
+    /// The end of the validity period.
     pub not_after: WallTime,
 }
 
 impl InUse {
-    /// `None` if `der` is no certificate.
+    /// Parses a DER certificate. Returns `None` if it is malformed.
     pub fn read(usage: Usage, der: &[u8]) -> Option<Self> {
         let (not_before, not_after) = identity::validity(der).ok()?;
         let subject = x509_parser::parse_x509_certificate(der).ok()?.1.subject().to_string();
         Some(Self { usage, subject, fingerprint: pki::fingerprint(der), not_before, not_after })
     }
 
-    /// Warns in the last quarter of its life. Renewal, ours and ACME's, is due with a third left, so it has
-    /// been failing for a while by then.
+    /// Returns when warnings start: in the last quarter of the lifetime. Renewal, by Sluice or ACME, is due with a
+    /// third left, so by then it has been failing for a while.
     fn warns_from(&self) -> WallTime {
         let quarter = Duration::from_millis(self.not_after.0.saturating_sub(self.not_before.0) / 4);
         let notice = u64::try_from(quarter.min(LONGEST_NOTICE).as_millis()).unwrap_or_default();
@@ -73,29 +71,28 @@ impl InUse {
     }
 }
 
-/// Where a member gets its next certificate.
+/// The source of a member's renewed certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// It holds the CA keys.
+    /// The member holds the CA keys and issues its own certificate.
     Itself,
-    /// From a gateway or witness.
+    /// A gateway or witness issues the certificate.
     ByOthers,
 }
 
 /// A certificate that has expired or soon will.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
-    /// What it is for.
     pub usage: Usage,
-    /// Its end is in the past.
+    /// Whether the certificate has already expired.
     pub is_expired: bool,
-    /// Which certificate, when it ends, and what to do.
+    /// A message that names the certificate, its expiry date and the remedy.
     pub message: String,
 }
 
 /// The warnings for the certificates of the member `host`.
 pub fn warnings(all: &[InUse], host: &Name, renewal: Renewal, now: WallTime) -> Vec<Expiry> {
-    // No certificate outlives its CA. Renewing one that ends with it gains nothing, so only the CA is named.
+    // No certificate outlives its CA. Renewing one that expires with its CA gains nothing, so only the CA is reported.
     let ends_with_ca = |leaf: &InUse| {
         let ca = match leaf.usage {
             Usage::Member => Usage::PeerCa,
@@ -117,7 +114,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
         Usage::ClientCa => "the CA for API clients".to_owned(),
         Usage::Operator => format!("your certificate {}", Quoted(&held.subject)),
     };
-    let end = written(held.not_after);
+    let end = format_time(held.not_after);
     let date = end.split_once('T').map_or(end.as_str(), |(date, _)| date);
     let when = if is_expired {
         format!("expired on {date}")
@@ -145,7 +142,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
 mod tests {
     use super::*;
 
-    fn lasting(usage: Usage, days: u64) -> InUse {
+    fn valid_for_days(usage: Usage, days: u64) -> InUse {
         let (not_before, not_after) = (WallTime(0), WallTime(days * DAY_MS));
         InUse { usage, subject: "CN=a\nb".into(), fingerprint: [0; 32], not_before, not_after }
     }
@@ -155,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_warning_begins_in_the_last_quarter_and_at_most_a_year_ahead() {
+    fn expiry_warning_starts_in_last_quarter_and_at_most_a_year_ahead() {
         for (usage, days, notice) in [
             (Usage::Member, 364, 91),
             (Usage::Server, 364, 91),
@@ -163,7 +160,7 @@ mod tests {
             (Usage::PeerCa, 3650, 365),
             (Usage::ClientCa, 3650, 365),
         ] {
-            let (held, end) = ([lasting(usage, days)], days * DAY_MS);
+            let (held, end) = ([valid_for_days(usage, days)], days * DAY_MS);
             let first = end - notice * DAY_MS;
 
             assert_eq!(at(&held, first - 1), [], "{usage:?}");
@@ -174,15 +171,16 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_ends_with_its_ca_is_blamed_on_the_ca() {
-        let found = at(&[lasting(Usage::Member, 9), lasting(Usage::PeerCa, 9)], 10 * DAY_MS);
+    fn only_the_ca_is_reported_when_a_certificate_expires_with_it() {
+        let found =
+            at(&[valid_for_days(Usage::Member, 9), valid_for_days(Usage::PeerCa, 9)], 10 * DAY_MS);
 
         assert_eq!(found.iter().map(|expiry| expiry.usage).collect::<Vec<_>>(), [Usage::PeerCa]);
     }
 
     #[test]
-    fn the_subject_of_a_foreign_certificate_stays_on_one_line() {
-        let found = at(&[lasting(Usage::Operator, 1)], 2 * DAY_MS);
+    fn operator_certificate_subject_is_escaped_in_warnings() {
+        let found = at(&[valid_for_days(Usage::Operator, 1)], 2 * DAY_MS);
 
         assert!(
             found[0].message.starts_with(r#"your certificate "CN=a\nb" expired on 1970-01-02"#)

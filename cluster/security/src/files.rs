@@ -1,5 +1,5 @@
-//! The directory with keys and certificates, `<state>/tls`. Private keys are readable by their owner
-//! only, and refused when they are not; every file is replaced as a whole or not at all.
+//! The directory of keys and certificates, `<state>/tls`. A private key is refused unless only its owner can read it.
+//! Every file is replaced atomically.
 //!
 //! A key is written once, before its first certificate, and a renewal replaces only the certificate. So no
 //! crash can leave a pair that does not match. Callers serialise their writes.
@@ -18,48 +18,37 @@ use zeroize::Zeroizing;
 
 use super::pki::{self, Ca, PkiError, PrivateKey, Root};
 
-/// The largest file that is read, in octets.
+/// Maximum size of a file that is read, in bytes.
 const SIZE_LIMIT: u64 = 256 * 1024;
 
-/// Why a file with a key or certificate cannot be used.
+/// An error in reading or writing a key or certificate file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The file system refuses.
+    /// A file system operation failed.
     #[error("cannot {what} {path}: {error}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// With which file.
         path: PathBuf,
-        /// Why not.
         error: io::Error,
     },
-    /// Others may read a private key.
+    /// A private key is accessible to other users.
     #[error(
         "the private key {path} has mode {mode:04o}: others can read or change it; if it has not \
          been exposed, run `chmod 600 {path}`"
     )]
     TooOpen {
-        /// Which file.
         path: PathBuf,
-        /// Its permission.
+        /// The file's permission bits.
         mode: u32,
     },
-    /// It is no regular file, or too large.
+    /// The path is not a regular file, or the file is too large.
     #[error("{path} is not a file of at most {SIZE_LIMIT} bytes")]
-    NoFile {
-        /// Which.
-        path: PathBuf,
-    },
-    /// Its content is wrong.
+    NoFile { path: PathBuf },
+    /// The file's content is invalid.
     #[error("{path}: {error}")]
-    Content {
-        /// Which file.
-        path: PathBuf,
-        /// What is wrong with it.
-        error: PkiError,
-    },
-    /// Both CAs are the same one.
+    Content { path: PathBuf, error: PkiError },
+    /// The member CA and the client CA are the same.
     #[error("{0} and {1} are the same CA: every trusted client would count as a member")]
     SameCa(PathBuf, PathBuf),
 }
@@ -80,18 +69,18 @@ impl FileError {
     }
 }
 
-/// A certificate that somebody shows, its key, and the CAs that they trust.
+/// The files of one TLS endpoint: its certificate, its key, and the CAs that it trusts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Paths {
-    /// The certificate and those between it and the CA, PEM.
+    /// The certificate and its intermediates, as PEM.
     pub certificate: PathBuf,
-    /// Its private key, PEM.
+    /// The private key, as PEM.
     pub key: PathBuf,
-    /// The CAs by which others are known, PEM.
+    /// The CAs that verify peers, as PEM.
     pub cas: PathBuf,
 }
 
-/// The directory.
+/// A host's directory of keys and certificates.
 #[derive(Clone, Debug)]
 pub struct KeyDirectory {
     path: PathBuf,
@@ -103,7 +92,6 @@ impl KeyDirectory {
         Self { path: path.into() }
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -141,7 +129,7 @@ impl KeyDirectory {
         [paths.certificate, paths.key, paths.cas].iter().all(|path| path.exists())
     }
 
-    /// Keeps a CA with its key.
+    /// Saves a CA's certificate and key.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -150,7 +138,7 @@ impl KeyDirectory {
         self.save_ca_certificate(ca.root(), ca.certificate())
     }
 
-    /// Keeps the certificate of a CA whose key this host does not have.
+    /// Saves the certificate of a CA whose key this host does not have.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -162,10 +150,10 @@ impl KeyDirectory {
         self.save_trusted(root, std::slice::from_ref(certificate))
     }
 
-    /// The certificate of the issuing CA; `None`: there is no file.
+    /// Loads the certificate of the issuing CA. Returns `None` if there is no file.
     ///
     /// # Errors
-    /// It cannot be used.
+    /// The file cannot be read or parsed.
     pub fn load_ca_certificate(
         &self,
         root: Root,
@@ -176,7 +164,7 @@ impl KeyDirectory {
     /// Checks that members and clients have different CAs.
     ///
     /// # Errors
-    /// They are one, by certificate or by key.
+    /// The two CAs share a certificate or a key.
     pub fn check_distinct(&self) -> Result<(), FileError> {
         let paths = (self.ca_path(Root::Peer), self.ca_path(Root::Client));
         let keys = |path: &Path| -> Result<Vec<[u8; 32]>, FileError> {
@@ -196,18 +184,18 @@ impl KeyDirectory {
         Ok(())
     }
 
-    /// The key of this host as a member, or a new one. It stays when the certificate is renewed.
+    /// Loads this host's member key, creating it if needed. The key is kept when the certificate is renewed.
     ///
     /// # Errors
-    /// It can be neither read nor written.
+    /// The key cannot be read or created.
     pub fn member_key(&self) -> Result<PrivateKey, FileError> {
         self.key_at(&self.member_paths().key)
     }
 
-    /// The key of this host as an API server, or a new one. It stays when the certificate is renewed.
+    /// Loads this host's API server key, creating it if needed. The key is kept when the certificate is renewed.
     ///
     /// # Errors
-    /// It can be neither read nor written.
+    /// The key cannot be read or created.
     pub fn server_key(&self) -> Result<PrivateKey, FileError> {
         self.key_at(&self.server_paths().key)
     }
@@ -221,8 +209,7 @@ impl KeyDirectory {
         Ok(key)
     }
 
-    /// Keeps the certificate for [`Self::member_key`], with that of its CA, which hosts that join
-    /// need to see.
+    /// Saves the certificate for [`Self::member_key`], followed by its CA's, which joining hosts need to see.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -239,7 +226,7 @@ impl KeyDirectory {
         self.save_public(&paths.certificate, &chain)
     }
 
-    /// Keeps the certificate for [`Self::server_key`].
+    /// Saves the certificate for [`Self::server_key`].
     ///
     /// # Errors
     /// A file cannot be written.
@@ -247,10 +234,10 @@ impl KeyDirectory {
         self.save_public(&self.server_paths().certificate, &pki::certificate_pem(certificate))
     }
 
-    /// The certificate of this host as a member; `None`: there is none.
+    /// Loads this host's member certificate. Returns `None` if there is none.
     ///
     /// # Errors
-    /// It cannot be used.
+    /// The file cannot be read or parsed.
     pub fn load_member_certificate(&self) -> Result<Option<CertificateDer<'static>>, FileError> {
         let path = self.member_paths().certificate;
         if !path.exists() {
@@ -260,38 +247,38 @@ impl KeyDirectory {
     }
 
     fn save_secret(&self, path: &Path, text: &str) -> Result<(), FileError> {
-        self.make()?;
+        self.create_dir()?;
         write(path, text.as_bytes(), 0o600)
     }
 
     fn save_public(&self, path: &Path, text: &str) -> Result<(), FileError> {
-        self.make()?;
+        self.create_dir()?;
         write(path, text.as_bytes(), 0o644)
     }
 
-    fn make(&self) -> Result<(), FileError> {
+    fn create_dir(&self) -> Result<(), FileError> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.path);
         made.map_err(FileError::io("make", &self.path))
     }
 }
 
-/// The certificates in a file; at least one.
+/// Reads the certificates in a PEM file, which must hold at least one.
 ///
 /// # Errors
-/// It cannot be used.
+/// The file cannot be read or parsed.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let file = File::open(path).map_err(FileError::io("open", path))?;
     let content = read(file, path)?;
     pki::certificates_from_pem(&content).map_err(FileError::content(path))
 }
 
-/// The private key in a file.
+/// Reads the private key in a PEM file.
 ///
 /// # Errors
-/// It cannot be used, or others can read it.
+/// The file cannot be read or parsed, or other users can access it.
 pub fn read_key(path: &Path) -> Result<PrivateKey, FileError> {
     let file = File::open(path).map_err(FileError::io("open", path))?;
-    // Of the file that is open: what the name means may change.
+    // Check the mode of the open file, because the path could be replaced in between.
     let mode = file.metadata().map_err(FileError::io("look at", path))?.mode() & 0o7777;
     if mode & 0o077 != 0 {
         return Err(FileError::TooOpen { path: path.to_owned(), mode });
@@ -313,11 +300,11 @@ fn read(file: File, path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     Ok(content)
 }
 
-/// Replaces a file: afterwards there is the old content or the new one, whatever happens.
+/// Replaces a file atomically: even after a crash it has either the old or the new content.
 fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
     let temporary = path
         .with_extension(format!("{}.new", path.extension().unwrap_or_default().to_string_lossy()));
-    // Left over from a crash. It is made anew so that it has the permission asked for from the start.
+    // Remove a temporary file left by a crash, so that the new one has the requested mode from the start.
     match fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(FileError::io("remove", &temporary)(error));
@@ -333,7 +320,7 @@ fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
         path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
     };
     written().map_err(|error| {
-        // The error matters more than what is left over.
+        // Report the write error, not a failure to clean up.
         let _ = fs::remove_file(&temporary);
         FileError::io("write", path)(error)
     })

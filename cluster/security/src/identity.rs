@@ -1,5 +1,5 @@
-//! What a certificate says about who holds it, and back. Anything odd is refused with a reason: a name
-//! that can be read in two ways is a name that somebody can choose.
+//! Encodes identities in certificates and parses them back. Anything non-canonical is refused with a reason, because an
+//! attacker could exploit an ambiguous name.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,50 +14,45 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::x509::X509Name;
 
-/// The DNS name in the certificate of every member: what a host that does not know their numbers yet
-/// asks for.
+/// The DNS name in every member certificate. A joining host, which knows no member IDs yet, verifies this name.
 pub const MEMBER_DNS_NAME: &str = "sluice-member";
 
-/// The longest name of a client, in octets.
+/// Maximum length of a client name, in bytes.
 const CLIENT_NAME_LIMIT: usize = 63;
 
-/// A member of a cluster, as its certificate says.
+/// The identity in a member certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct MemberIdentity {
-    /// Which cluster.
     pub cluster: ClusterId,
-    /// Which member.
     pub node: NodeId,
 }
 
-/// A client of the API, as its certificate says.
+/// The identity in an API client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientIdentity {
-    /// Whose client.
+    /// The cluster that issued the certificate.
     pub cluster: ClusterId,
-    /// Its name.
     pub name: String,
-    /// What it may do.
+    /// The role that the certificate grants.
     pub role: ApiRole,
 }
 
-/// What was read from a certificate.
+/// An identity together with the other data read from its certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certified<T> {
-    /// Whose it is.
     pub identity: T,
-    /// SHA-256 of its public key (the `SubjectPublicKeyInfo`).
+    /// SHA-256 of the certificate's public key (the `SubjectPublicKeyInfo`).
     pub key: [u8; 32],
-    /// From when on it is good.
+    /// The start of the validity period.
     pub not_before: WallTime,
-    /// Until when it is good.
+    /// The end of the validity period.
     pub not_after: WallTime,
-    /// The CAs that its chain names as issuers.
+    /// The CAs that the certificate's chain names as issuers.
     pub issuers: Vec<CaId>,
 }
 
 impl<T> Certified<T> {
-    /// Adds the issuers of the certificates that came with it, so that no intermediate CA can hide the root.
+    /// Adds the issuers of the accompanying chain, so that an intermediate CA cannot hide the root.
     #[must_use]
     pub fn with_chain(mut self, chain: &[impl AsRef<[u8]>]) -> Self {
         let links = chain.iter().map(AsRef::as_ref).filter(|link| issuer_id(link) != ca_id(link));
@@ -65,10 +60,11 @@ impl<T> Certified<T> {
         self
     }
 
-    /// Checked with each request: a connection can outlive the CA that its handshake trusted.
+    /// Checks that no issuer is retired. Runs for each request, because a connection can outlive the CA that its
+    /// handshake trusted.
     ///
     /// # Errors
-    /// It comes from one of the `retired` CAs.
+    /// The certificate comes from one of the `retired` CAs.
     pub fn check_issuers(&self, retired: &BTreeSet<CaId>) -> Result<(), Failure> {
         if !self.issuers.iter().any(|issuer| retired.contains(issuer)) {
             return Ok(());
@@ -78,7 +74,7 @@ impl<T> Certified<T> {
     }
 }
 
-/// Why a certificate names nobody.
+/// The reason why a certificate holds no valid identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "each says it in its message")]
 pub enum BadIdentity {
@@ -121,14 +117,14 @@ impl fmt::Display for ClientIdentity {
     }
 }
 
-/// Whether a client may have this name: it stands in URIs, logs and the history, and can be mistaken
-/// neither for another nor for somebody on the local socket.
+/// Validates a client name. The name appears in URIs, logs and the history, so it must not be mistakable for another
+/// client or for a user of the local socket.
 ///
 /// # Errors
-/// It may not.
+/// The name is empty, too long, or has a forbidden character.
 pub fn check_client_name(name: &str) -> Result<(), BadIdentity> {
     let fits = (1..=CLIENT_NAME_LIMIT).contains(&name.len());
-    let plain = |octet: u8| octet.is_ascii_alphanumeric() || b"._@-".contains(&octet);
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte);
     if fits && name.bytes().all(plain) {
         Ok(())
     } else {
@@ -137,26 +133,26 @@ pub fn check_client_name(name: &str) -> Result<(), BadIdentity> {
 }
 
 impl MemberIdentity {
-    /// From its URI.
+    /// Parses the identity from its URI.
     ///
     /// # Errors
-    /// It is not of that form, or not written as this program writes it.
+    /// The URI is malformed or not in canonical form.
     pub fn from_uri(uri: &str) -> Result<Self, BadIdentity> {
         let bad = || BadIdentity::BadUri(uri.to_owned(), MEMBER_FORM);
         let (cluster, rest) = split_cluster(uri).ok_or_else(bad)?;
         let node = rest.strip_prefix("member/").ok_or_else(bad)?;
         let node = node.parse().map(NodeId).map_err(|_| bad())?;
         let identity = Self { cluster, node };
-        // Leading zeros, signs and capitals: whoever wrote it was not this program.
+        // Refuse non-canonical forms: leading zeros, signs and capitals.
         if identity.to_string() == uri { Ok(identity) } else { Err(bad()) }
     }
 
-    /// From a certificate, whose chain has been verified.
+    /// Reads the identity from a certificate whose chain has already been verified.
     ///
     /// # Errors
-    /// It names no member.
+    /// The certificate holds no valid member identity.
     pub fn from_certificate(der: &[u8]) -> Result<Certified<Self>, BadIdentity> {
-        let certificate = parsed(der)?;
+        let certificate = parse_leaf(der)?;
         let names = Names::of(&certificate)?;
         if names.dns != [MEMBER_DNS_NAME] {
             return Err(names
@@ -170,10 +166,10 @@ impl MemberIdentity {
 }
 
 impl ClientIdentity {
-    /// From its URI.
+    /// Parses the identity from its URI.
     ///
     /// # Errors
-    /// It is not of that form, or not written as this program writes it.
+    /// The URI is malformed or not in canonical form.
     pub fn from_uri(uri: &str) -> Result<Self, BadIdentity> {
         let bad = || BadIdentity::BadUri(uri.to_owned(), CLIENT_FORM);
         let (cluster, rest) = split_cluster(uri).ok_or_else(bad)?;
@@ -188,12 +184,12 @@ impl ClientIdentity {
         if identity.to_string() == uri { Ok(identity) } else { Err(bad()) }
     }
 
-    /// From a certificate, whose chain has been verified.
+    /// Reads the identity from a certificate whose chain has already been verified.
     ///
     /// # Errors
-    /// It names no client.
+    /// The certificate holds no valid client identity.
     pub fn from_certificate(der: &[u8]) -> Result<Certified<Self>, BadIdentity> {
-        let certificate = parsed(der)?;
+        let certificate = parse_leaf(der)?;
         let names = Names::of(&certificate)?;
         if let Some(extra) = names.dns.first() {
             return Err(BadIdentity::ExtraName((*extra).to_owned()));
@@ -202,12 +198,12 @@ impl ClientIdentity {
     }
 }
 
-/// When a certificate begins and ceases to be good.
+/// Returns the start and end of a certificate's validity period.
 ///
 /// # Errors
-/// It is no certificate, or its times cannot be represented.
+/// The certificate is malformed, or its times cannot be represented.
 pub fn validity(der: &[u8]) -> Result<(WallTime, WallTime), BadIdentity> {
-    let certificate = parsed_any(der)?;
+    let certificate = parse_any(der)?;
     let validity = certificate.validity();
     Ok((wall(validity.not_before.timestamp())?, wall(validity.not_after.timestamp())?))
 }
@@ -215,19 +211,19 @@ pub fn validity(der: &[u8]) -> Result<(WallTime, WallTime), BadIdentity> {
 /// SHA-256 of the public key (the `SubjectPublicKeyInfo`) in a certificate.
 ///
 /// # Errors
-/// It is no certificate.
+/// The certificate is malformed.
 pub fn key_digest(der: &[u8]) -> Result<[u8; 32], BadIdentity> {
-    Ok(Sha256::digest(parsed_any(der)?.public_key().raw).into())
+    Ok(Sha256::digest(parse_any(der)?.public_key().raw).into())
 }
 
-/// The identity of the CA with this certificate; all zero if it is no certificate.
+/// Returns the ID of the CA with this certificate, or all zeros if it is malformed.
 pub fn ca_id(der: &[u8]) -> CaId {
-    parsed_any(der).map_or(CaId([0; 32]), |certificate| name_id(certificate.subject()))
+    parse_any(der).map_or(CaId([0; 32]), |certificate| name_id(certificate.subject()))
 }
 
-/// The identity of the CA that a certificate names as its issuer; all zero if it is no certificate.
+/// Returns the ID of the CA that a certificate names as its issuer, or all zeros if it is malformed.
 pub fn issuer_id(der: &[u8]) -> CaId {
-    parsed_any(der).map_or(CaId([0; 32]), |certificate| name_id(certificate.issuer()))
+    parse_any(der).map_or(CaId([0; 32]), |certificate| name_id(certificate.issuer()))
 }
 
 fn name_id(name: &X509Name<'_>) -> CaId {
@@ -236,7 +232,7 @@ fn name_id(name: &X509Name<'_>) -> CaId {
 
 /// The DNS names and IP addresses in the certificate of a server.
 pub fn server_names(der: &[u8]) -> Vec<String> {
-    let Ok(certificate) = parsed_any(der) else { return Vec::new() };
+    let Ok(certificate) = parse_any(der) else { return Vec::new() };
     let Ok(Some(names)) = certificate.subject_alternative_name() else { return Vec::new() };
     let text = |name: &GeneralName<'_>| match *name {
         GeneralName::DNSName(name) => Some(name.to_owned()),
@@ -275,7 +271,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// The cluster in a URI, and what follows it.
+/// Splits a URI into its cluster ID and the rest.
 fn split_cluster(uri: &str) -> Option<(ClusterId, &str)> {
     let (cluster, rest) = uri.strip_prefix("sluice://")?.split_once('/')?;
     if cluster.len() != 32 || !cluster.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -285,15 +281,15 @@ fn split_cluster(uri: &str) -> Option<(ClusterId, &str)> {
     Some((ClusterId(number.to_be_bytes()), rest))
 }
 
-fn parsed_any(der: &[u8]) -> Result<X509Certificate<'_>, BadIdentity> {
+fn parse_any(der: &[u8]) -> Result<X509Certificate<'_>, BadIdentity> {
     let (rest, certificate) =
         x509_parser::parse_x509_certificate(der).map_err(|_| BadIdentity::NoCertificate)?;
     if rest.is_empty() { Ok(certificate) } else { Err(BadIdentity::Trailing) }
 }
 
-/// A certificate that may be somebody's: not one of a CA.
-fn parsed(der: &[u8]) -> Result<X509Certificate<'_>, BadIdentity> {
-    let certificate = parsed_any(der)?;
+/// Parses an end-entity certificate, and refuses a CA certificate.
+fn parse_leaf(der: &[u8]) -> Result<X509Certificate<'_>, BadIdentity> {
+    let certificate = parse_any(der)?;
     if certificate.is_ca() { Err(BadIdentity::Ca) } else { Ok(certificate) }
 }
 
@@ -323,7 +319,7 @@ mod tests {
     const CLUSTER: &str = "000102030405060708090a0b0c0d0e0f";
 
     #[test]
-    fn identities_survive_being_written_as_uris() {
+    fn identities_round_trip_through_uris() {
         let cluster = ClusterId([7; 16]);
         let member = MemberIdentity { cluster, node: NodeId(u64::MAX) };
         let client =
@@ -334,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn uris_that_this_program_would_not_write_name_no_member() {
+    fn non_canonical_member_uris_are_refused() {
         for odd in [
             format!("sluice://{CLUSTER}/member/"),
             format!("sluice://{CLUSTER}/member/01"),
@@ -355,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn uris_that_this_program_would_not_write_name_no_client() {
+    fn non_canonical_client_uris_are_refused() {
         for odd in [
             format!("sluice://{CLUSTER}/client/a"),
             format!("sluice://{CLUSTER}/client/?role=viewer"),
@@ -372,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_names_nobody() {
+    fn malformed_certificate_yields_no_identity() {
         assert_eq!(MemberIdentity::from_certificate(b"x"), Err(BadIdentity::NoCertificate));
         assert_eq!(ClientIdentity::from_certificate(b""), Err(BadIdentity::NoCertificate));
     }

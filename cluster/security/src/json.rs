@@ -1,4 +1,4 @@
-//! Errors as REST reports them. Authentication refuses requests in the same form.
+//! The JSON error format of the REST API, also used when authentication refuses a request.
 
 use std::time::Duration;
 
@@ -14,20 +14,20 @@ use serde_json::{Value, json as value};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// An answer whose body is JSON.
+/// Builds a response with a JSON body.
 pub fn response(code: StatusCode, text: Vec<u8>) -> Response {
     let mut response = Response::new(Body::from(text));
     *response.status_mut() = code;
     let kind = HeaderValue::from_static("application/json");
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, kind);
-    // For browsers: users' text in it is no page, and state is not kept on their disks.
+    // Keep browsers from interpreting user text as a page, and from caching state on disk.
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
 
-/// An error as the answer.
+/// Builds the REST response for an error.
 pub fn error(status: &Status) -> Response {
     let code = http_code(status);
     let mut response = response(code, error_body(status).to_string().into_bytes());
@@ -43,12 +43,12 @@ pub fn error(status: &Status) -> Response {
     response
 }
 
-/// How long to wait before the next attempt, if one may succeed.
+/// Returns the delay before a retry, if a retry may succeed.
 fn retry_delay(status: &Status) -> Option<Duration> {
     status.get_error_details().retry_info().and_then(|retry| retry.retry_delay)
 }
 
-/// An error as JSON.
+/// Converts an error to its JSON body.
 pub fn error_body(status: &Status) -> Value {
     let details = status.get_error_details();
     let mut listed = Vec::new();
@@ -73,13 +73,13 @@ pub fn error_body(status: &Status) -> Value {
     }
     value!({ "error": {
         "code": http_code(status).as_u16(),
-        "status": word(status.code()),
+        "status": code_name(status.code()),
         "message": status.message(),
         "details": listed,
     }})
 }
 
-/// The code of HTTP for an error, as google.rpc.Code has it.
+/// Returns the HTTP status for an error, following the mapping of `google.rpc.Code`.
 fn http_code(status: &Status) -> StatusCode {
     let failure = Failure::from_status(status);
     if failure.is_some_and(|failure| failure.reason == ErrorReason::StorageFull) {
@@ -104,8 +104,8 @@ fn http_code(status: &Status) -> StatusCode {
     }
 }
 
-/// The name of a code.
-fn word(code: Code) -> &'static str {
+/// Returns the canonical name of a gRPC code.
+fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
         Code::Cancelled => "CANCELLED",

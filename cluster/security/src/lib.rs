@@ -1,4 +1,4 @@
-//! Who may talk to whom, and who may ask for what: certificates, tokens, roles, and the audit log.
+//! Authentication and authorisation: certificates, tokens, roles, and the audit log.
 //!
 //! ```text
 //!   pki -----> files -----> reload -----> tls -----> accept -----> authenticate -----> a service
@@ -9,9 +9,8 @@
 //!   connection: a stream and its limits    json: errors as REST reports them
 //! ```
 //!
-//! Two roots of trust that are never mixed (ADR 21): one for members, one for clients of the API.
-//! Nothing here knows how a cluster agrees; whether a token is good and who is a member is asked of the
-//! replicated state.
+//! There are two roots of trust that are never mixed (ADR 21): one for members and one for API clients. This crate does
+//! not depend on Raft. It reads valid tokens and members from the replicated state.
 #![forbid(unsafe_code)]
 
 pub mod accept;
@@ -41,32 +40,31 @@ use time::OffsetDateTime;
 /// Reads the wall clock.
 pub type Wall = Arc<dyn Fn() -> WallTime + Send + Sync>;
 
-/// Who sent a request, after authentication. It is an extension of every request that reaches a
-/// service.
+/// The authenticated sender of a request. Stored as an extension of every request that reaches a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// Name in the certificate or of the token, or `local:<user>`.
     pub name: String,
-    /// What they may do.
+    /// The caller's API role.
     pub role: ApiRole,
-    /// Where they are; `None` on the local socket.
+    /// The caller's address, or `None` on the local socket.
     pub remote: Option<SocketAddr>,
 }
 
 impl Caller {
-    /// Somebody on the local socket: whom the file system lets in is an administrator.
+    /// Returns a caller on the local socket. Any user that the file permissions admit is an administrator.
     pub fn local(user: &str) -> Self {
         Self { name: format!("local:{user}"), role: ApiRole::Admin, remote: None }
     }
 
-    /// Whether it is root on the local socket.
+    /// Whether the caller is root on the local socket.
     pub fn is_local_root(&self) -> bool {
         *self == Self::local("root")
     }
 }
 
-/// `time` as people write it: `2026-11-21T21:50:00.000Z`.
-pub fn written(time: WallTime) -> String {
+/// Formats `time` like `2026-11-21T21:50:00.000Z`.
+pub fn format_time(time: WallTime) -> String {
     let milliseconds = time.0 % 1000;
     let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
     OffsetDateTime::from_unix_timestamp(seconds).map_or_else(
@@ -81,13 +79,13 @@ pub fn written(time: WallTime) -> String {
     )
 }
 
-/// `octets` in hexadecimal digits.
-pub fn hexadecimal(octets: &[u8]) -> String {
+/// Formats `bytes` as hexadecimal digits.
+pub fn hexadecimal(bytes: &[u8]) -> String {
     use std::fmt::Write as _;
 
-    octets.iter().fold(String::with_capacity(octets.len() * 2), |mut text, octet| {
+    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
         // Writing to a String does not fail.
-        let _ = write!(text, "{octet:02x}");
+        let _ = write!(text, "{byte:02x}");
         text
     })
 }

@@ -1,10 +1,9 @@
 //! The two CAs of a cluster, and the certificates that they issue.
 //!
-//! What a certificate says is decided here, never by whoever asks for it: of a signing request only the
-//! public key is used, and only after its holder has proved to have the private one. One CA
-//! issues for members, the other for clients of the API and for the servers that clients talk to; neither
-//! can issue for the other, and what each certificate may be used for is written in it, so that a client
-//! cannot pose as a server.
+//! The issuer decides a certificate's content, never the requester. Only the public key of a signing request is used,
+//! and only after the signature has proved possession of the private key. One CA issues for members, the other for API
+//! clients and API servers, and neither can issue for the other. Each certificate states its key usage, so that a
+//! client cannot pose as a server.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -29,22 +28,22 @@ use zeroize::Zeroizing;
 
 use super::identity::{self, BadIdentity, ClientIdentity, MEMBER_DNS_NAME, MemberIdentity};
 
-/// How long a CA lasts.
+/// The lifetime of a CA.
 pub const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
-/// How long the certificates of members and API servers last. They are renewed when two thirds are over.
+/// The lifetime of member and API server certificates. They are renewed after two thirds of it.
 pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// How far a certificate reaches back, for hosts whose clocks are behind.
+/// How far a certificate is backdated, for hosts whose clocks are behind.
 const BACKDATE: Duration = Duration::from_secs(60 * 60);
 
-/// 2026-01-01, before this code was written. A clock that shows less is known to be wrong.
+/// 2026-01-01, before this code was written. A clock that shows an earlier time is known to be wrong.
 const EARLIEST: WallTime = WallTime(1_767_225_600_000);
 
-/// The longest signing request that is read, in octets.
+/// Maximum size of a signing request, in bytes.
 const REQUEST_LIMIT: usize = 8 * 1024;
 
-/// Whom a CA issues certificates to.
+/// The two kinds of CA, by whom they issue certificates to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Root {
     /// Members of the cluster.
@@ -54,10 +53,10 @@ pub enum Root {
 }
 
 impl Root {
-    /// Both of them.
+    /// Both kinds of CA.
     pub const BOTH: [Self; 2] = [Self::Peer, Self::Client];
 
-    /// What a rotation does to this CA.
+    /// Returns the part of a rotation that replaces this CA.
     pub const fn replacement(self, rotation: &Rotation) -> &Replacement {
         match self {
             Self::Peer => &rotation.peer,
@@ -65,12 +64,12 @@ impl Root {
         }
     }
 
-    /// How the names of the CAs that we generate begin.
+    /// The prefix of the common name of CAs that Sluice generates.
     fn title(self) -> String {
         format!("Sluice {self} authority")
     }
 
-    /// Whether `certificate` is such a CA, as opposed to one that the operator has added.
+    /// Whether `certificate` is a CA of this kind that Sluice generated, as opposed to one that the operator has added.
     pub fn has_generated(self, certificate: &[u8]) -> bool {
         x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, parsed)| {
             let mut names = parsed.subject().iter_common_name();
@@ -88,7 +87,7 @@ impl fmt::Display for Root {
     }
 }
 
-/// Why there is no certificate.
+/// An error in creating or parsing a key or certificate.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "each says it in its message")]
 pub enum PkiError {
@@ -126,7 +125,7 @@ impl From<PkiError> for Failure {
     }
 }
 
-/// A private key, PKCS #8. It is wiped when dropped, and never shown.
+/// A PKCS #8 private key. It is zeroed when dropped, and omitted from `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrivateKey(Zeroizing<Vec<u8>>);
 
@@ -137,7 +136,7 @@ impl fmt::Debug for PrivateKey {
 }
 
 impl PrivateKey {
-    /// A new one, P-256.
+    /// Generates a P-256 key.
     ///
     /// # Errors
     /// The random number generator fails.
@@ -145,37 +144,37 @@ impl PrivateKey {
         Ok(Self(Zeroizing::new(KeyPair::generate()?.serialize_der())))
     }
 
-    /// From PKCS #8 DER.
+    /// Parses a key from PKCS #8 DER.
     ///
     /// # Errors
-    /// It is none.
+    /// The data is not a supported PKCS #8 key.
     pub fn from_pkcs8(der: &[u8]) -> Result<Self, PkiError> {
         let key = Self(Zeroizing::new(der.to_vec()));
         key.pair()?;
         Ok(key)
     }
 
-    /// From PEM.
+    /// Parses a key from PEM.
     ///
     /// # Errors
-    /// There is no PKCS #8 key in it.
+    /// The text holds no PKCS #8 key.
     pub fn from_pem(pem: &str) -> Result<Self, PkiError> {
         let key = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes());
         let key = key.map_err(|error| PkiError::BadKey(error.to_string()))?;
         Self::from_pkcs8(key.secret_pkcs8_der())
     }
 
-    /// As PKCS #8 DER.
+    /// The key as PKCS #8 DER.
     pub fn pkcs8(&self) -> &[u8] {
         &self.0
     }
 
-    /// As PEM.
+    /// The key as PEM.
     pub fn pem(&self) -> Zeroizing<String> {
         Zeroizing::new(pem_text("PRIVATE KEY", &self.0))
     }
 
-    /// For rustls.
+    /// The key in the type that rustls expects.
     pub(super) fn der(&self) -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from(self.0.to_vec()).into()
     }
@@ -193,7 +192,7 @@ impl PrivateKey {
         self.pair().is_ok_and(|pair| pair.public_key_raw() == public)
     }
 
-    /// A signing request for this key, DER. It asks for no name: those who sign decide.
+    /// Creates a DER signing request for this key. It requests no name, because the issuer decides that.
     ///
     /// # Errors
     /// The key cannot sign.
@@ -207,9 +206,7 @@ impl PrivateKey {
 /// A certificate with its key.
 #[derive(Clone, Debug)]
 pub struct Issued {
-    /// The certificate.
     pub certificate: CertificateDer<'static>,
-    /// Its private key.
     pub key: PrivateKey,
 }
 
@@ -222,31 +219,31 @@ pub struct Ca {
 }
 
 impl Ca {
-    /// A new one for a cluster.
+    /// Generates a CA for a cluster.
     ///
     /// # Errors
     /// The random number generator fails, or `now` is beyond the year 9999.
     pub fn generate(root: Root, cluster: ClusterId, now: WallTime) -> Result<Self, PkiError> {
         let key = PrivateKey::generate()?;
         let mut params = CertificateParams::default();
-        // A name is how certificates and rotations refer to a CA, so each one has its own.
+        // Certificates and rotations refer to a CA by name, so add a random tag to make it unique.
         let tag = super::hexadecimal(&rand::random::<[u8; 4]>());
         params.distinguished_name = named(&format!("{} of {cluster}", root.title()));
         params.distinguished_name.push(DnType::OrganizationalUnitName, tag);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.serial_number = Some(serial());
-        // Nothing renews a CA, so it has to be valid even if `now` turns out to be wrong.
+        // A CA is never renewed, so it must be valid even if `now` turns out to be wrong.
         params.not_before = OffsetDateTime::UNIX_EPOCH;
         (_, params.not_after) = period(now.max(EARLIEST), CA_LIFETIME)?;
         let certificate = params.self_signed(&key.pair()?)?.der().clone();
         Ok(Self { root, certificate, key })
     }
 
-    /// Of its parts.
+    /// Assembles a CA from its certificate and key.
     ///
     /// # Errors
-    /// They do not belong together.
+    /// The certificate is not a CA's, or does not match the key.
     pub fn from_parts(
         root: Root,
         certificate: CertificateDer<'static>,
@@ -263,22 +260,22 @@ impl Ca {
         Ok(Self { root, certificate, key })
     }
 
-    /// Whom it issues certificates to.
+    /// The kind of this CA.
     pub fn root(&self) -> Root {
         self.root
     }
 
-    /// Its certificate.
+    /// The CA's own certificate.
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// Its key, for members that issue as well.
+    /// The CA's private key, to be shared with other members that issue certificates.
     pub fn key(&self) -> &PrivateKey {
         &self.key
     }
 
-    /// A certificate for a member, for the key of its signing request.
+    /// Issues a member certificate for the key of a signing request.
     ///
     /// # Errors
     /// The request is malformed, or its signature is not by its key.
@@ -288,7 +285,7 @@ impl Ca {
         identity: MemberIdentity,
         now: WallTime,
     ) -> Result<CertificateDer<'static>, PkiError> {
-        self.demand(Root::Peer, "members")?;
+        self.require_root(Root::Peer, "members")?;
         if request.len() > REQUEST_LIMIT {
             return Err(PkiError::RequestTooLong(request.len()));
         }
@@ -299,22 +296,22 @@ impl Ca {
             vec![uri(&identity)?, SanType::DnsName(MEMBER_DNS_NAME.try_into()?)];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        // Everything but the key is ours: what the request asks for is dropped.
+        // Keep only the request's key, and discard everything else that it asks for.
         request.params = params;
         Ok(request.signed_by(&self.issuer()?)?.der().clone())
     }
 
-    /// A certificate for a client of the API, with a new key.
+    /// Issues an API client certificate with a new key.
     ///
     /// # Errors
-    /// The client cannot have that name.
+    /// The client's name is invalid.
     pub fn issue_client(
         &self,
         identity: &ClientIdentity,
         lifetime: Duration,
         now: WallTime,
     ) -> Result<Issued, PkiError> {
-        self.demand(Root::Client, "clients")?;
+        self.require_root(Root::Client, "clients")?;
         identity::check_client_name(&identity.name)?;
         let mut params = self.params(&identity.name, lifetime, now)?;
         params.subject_alt_names = vec![uri(identity)?];
@@ -323,17 +320,17 @@ impl Ca {
         Ok(Issued { certificate: self.certify(&params, &key)?, key })
     }
 
-    /// A certificate for the API server of a host, for `key`. `hosts`: its names and addresses.
+    /// Issues an API server certificate for `key`. `hosts` are the server's names and addresses.
     ///
     /// # Errors
-    /// One of `hosts` is neither, or there is none.
+    /// `hosts` is empty, or an entry is neither a DNS name nor an IP address.
     pub fn issue_server(
         &self,
         key: &PrivateKey,
         hosts: &[String],
         now: WallTime,
     ) -> Result<CertificateDer<'static>, PkiError> {
-        self.demand(Root::Client, "servers")?;
+        self.require_root(Root::Client, "servers")?;
         let first = hosts.first().ok_or(PkiError::NoHost)?;
         let mut params = self.params(first, LIFETIME, now)?;
         params.subject_alt_names = hosts.iter().map(|host| name(host)).collect::<Result<_, _>>()?;
@@ -349,7 +346,7 @@ impl Ca {
         Ok(params.signed_by(&key.pair()?, &self.issuer()?)?.der().clone())
     }
 
-    fn demand(&self, root: Root, whom: &'static str) -> Result<(), PkiError> {
+    fn require_root(&self, root: Root, whom: &'static str) -> Result<(), PkiError> {
         if self.root == root { Ok(()) } else { Err(PkiError::WrongRoot(self.root, whom)) }
     }
 
@@ -357,7 +354,7 @@ impl Ca {
         Ok(Issuer::from_ca_cert_der(&self.certificate, self.key.pair()?)?)
     }
 
-    /// What all certificates have in common. None outlives its CA.
+    /// Returns the parameters common to all certificates. The validity is capped at the CA's.
     fn params(
         &self,
         common_name: &str,
@@ -366,7 +363,7 @@ impl Ca {
     ) -> Result<CertificateParams, PkiError> {
         let (_, end) = identity::validity(&self.certificate)?;
         if end <= now {
-            return Err(PkiError::CaEnded(self.root, super::written(end)));
+            return Err(PkiError::CaEnded(self.root, super::format_time(end)));
         }
         let mut params = CertificateParams::default();
         params.distinguished_name = named(common_name);
@@ -381,19 +378,18 @@ impl Ca {
     }
 }
 
-/// Whether a certificate should be renewed: two thirds of its time are over, or a clock that was ahead has dated
+/// Whether a certificate should be renewed: two thirds of its lifetime have passed, or a clock that was ahead has dated
 /// it in the future.
 ///
 /// # Errors
-/// It is no certificate.
+/// The certificate is malformed.
 pub fn renewal_due(certificate: &[u8], now: WallTime) -> Result<bool, BadIdentity> {
     let (begin, end) = identity::validity(certificate)?;
     Ok((EARLIEST..begin).contains(&now)
         || now.0 >= begin.0 + (end.0.saturating_sub(begin.0)) / 3 * 2)
 }
 
-/// Whether a certificate names this CA as the one that issued it. That it is so is for TLS to
-/// verify.
+/// Whether a certificate names this CA as its issuer. Verifying the signature is left to TLS.
 pub fn names_issuer(certificate: &[u8], ca: &[u8]) -> bool {
     let parsed = |der| x509_parser::parse_x509_certificate(der).ok();
     let (Some((_, issued)), Some((_, issuer))) = (parsed(certificate), parsed(ca)) else {
@@ -402,7 +398,7 @@ pub fn names_issuer(certificate: &[u8], ca: &[u8]) -> bool {
     issued.issuer() == issuer.subject()
 }
 
-/// SHA-256 of a certificate: what join tokens pin.
+/// Returns the SHA-256 of a certificate, which join tokens pin.
 pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
     Sha256::digest(certificate).into()
 }
@@ -417,10 +413,10 @@ pub fn bundle_pem(certificates: &[CertificateDer<'_>]) -> String {
     certificates.iter().map(|certificate| certificate_pem(certificate)).collect()
 }
 
-/// The certificates in a PEM text; at least one.
+/// Parses the certificates in a PEM text, which must hold at least one.
 ///
 /// # Errors
-/// There is none, or one is malformed.
+/// The text holds no certificate, or a malformed one.
 pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PkiError> {
     let certificates = CertificateDer::pem_slice_iter(pem)
         .collect::<Result<Vec<_>, _>>()
@@ -433,7 +429,7 @@ pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
 
 fn pem_text(label: &str, der: &[u8]) -> String {
     let encoded = Zeroizing::new(STANDARD.encode(der));
-    // Reserved at once, so that growing leaves no copies of a key behind.
+    // Allocate once, so that reallocation leaves no copies of a key in memory.
     let mut text = String::with_capacity(encoded.len() * 2 + 64);
     text.push_str("-----BEGIN ");
     text.push_str(label);
@@ -470,12 +466,13 @@ fn name(host: &str) -> Result<SanType, PkiError> {
     Ok(SanType::DnsName(valid.as_ref().try_into().map_err(|_| bad())?))
 }
 
-/// 16 random octets. The first is neither negative nor zero, so that the number has one form.
+/// Returns a serial number of 16 random bytes. The first byte is neither negative nor zero, so that the DER encoding is
+/// canonical.
 fn serial() -> SerialNumber {
-    let mut octets = [0; 16];
-    rand::rng().fill_bytes(&mut octets);
-    octets[0] = octets[0] & 0x7f | 0x40;
-    SerialNumber::from(octets.to_vec())
+    let mut bytes = [0; 16];
+    rand::rng().fill_bytes(&mut bytes);
+    bytes[0] = bytes[0] & 0x7f | 0x40;
+    SerialNumber::from(bytes.to_vec())
 }
 
 fn period(now: WallTime, lifetime: Duration) -> Result<(OffsetDateTime, OffsetDateTime), PkiError> {

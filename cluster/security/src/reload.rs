@@ -1,6 +1,5 @@
-//! Keys, certificates and CAs that are read again when their files change, without a restart:
-//! the next handshake has the new ones, and connections that exist go on. What cannot be used is logged,
-//! and the old ones stay in use.
+//! Reloads keys, certificates and CAs when their files change, without a restart. New handshakes use the new files, and
+//! existing connections continue. Unusable files are logged, and the old ones stay in use.
 
 use std::fs;
 use std::io;
@@ -24,12 +23,12 @@ use tokio::time::Instant;
 
 use super::files::{self, FileError, Paths};
 
-/// How often files are looked at, at most.
+/// Minimum interval between two checks of the files.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a handshake waits for that. A hung disk costs this once, and the old keys stay in use.
-const PATIENCE: Duration = Duration::from_millis(20);
+/// How long a handshake waits for a check of the files. A hung disk costs this once, and the old keys stay in use.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Why keys and certificates cannot be used.
+/// An error in loading keys and certificates.
 #[derive(Debug, thiserror::Error)]
 pub enum MaterialError {
     /// A file cannot be used.
@@ -46,7 +45,7 @@ pub enum MaterialError {
     MalformedCa(String, rustls::Error),
 }
 
-/// What is in use.
+/// The loaded certificate, key and verifiers.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) own: Arc<CertifiedKey>,
@@ -55,7 +54,7 @@ pub(super) struct Loaded {
     pub(super) servers: Arc<WebPkiServerVerifier>,
 }
 
-/// What tells that a file was replaced or written.
+/// File metadata that changes when the file is replaced or written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Stamp {
     device: u64,
@@ -73,7 +72,7 @@ impl Stamp {
             inode: metadata.ino(),
             size: metadata.size(),
             mode: metadata.mode(),
-            // Not of the content only: a permission that was put right is a change as well.
+            // Use ctime, not mtime, so that a corrected file mode also counts as a change.
             changed: (metadata.ctime(), metadata.ctime_nsec()),
         })
     }
@@ -83,15 +82,15 @@ type Stamps = [Result<Stamp, io::ErrorKind>; 3];
 
 #[derive(Debug)]
 struct State {
-    looked: Instant,
+    checked: Instant,
     stamps: Stamps,
     current: Arc<Loaded>,
-    trouble: Option<String>,
-    /// The result of a look that has not finished.
+    load_error: Option<String>,
+    /// Receives the result of a check that is still running.
     pending: Option<mpsc::Receiver<Changed>>,
 }
 
-/// Files that differ from those in use.
+/// The stamps and load result of files that differ from those in use.
 type Changed = (Stamps, Result<Loaded, MaterialError>);
 
 /// Keys, certificates and CAs in files.
@@ -107,13 +106,14 @@ impl Material {
     /// Reads the files.
     ///
     /// # Errors
-    /// They cannot be used.
+    /// The files are unusable.
     pub fn load(paths: Paths) -> Result<Arc<Self>, MaterialError> {
         let provider = super::tls::provider();
-        // Looked at before they are read: a change in between is noticed the next time.
+        // Take the stamps before reading, so that a change in between is noticed by the next check.
         let stamps = stamps(&paths);
         let current = Arc::new(read(&paths, &provider)?);
-        let state = State { looked: Instant::now(), stamps, current, trouble: None, pending: None };
+        let state =
+            State { checked: Instant::now(), stamps, current, load_error: None, pending: None };
         Ok(Arc::new(Self {
             paths,
             provider,
@@ -122,23 +122,23 @@ impl Material {
         }))
     }
 
-    /// Where the files are.
+    /// The paths of the files.
     pub fn paths(&self) -> &Paths {
         &self.paths
     }
 
-    /// Why the files as they are now are not in use.
-    pub fn trouble(&self) -> Option<String> {
+    /// The reason why the current files are not in use, if they are not.
+    pub fn load_error(&self) -> Option<String> {
         self.current();
-        self.state.lock().trouble.clone()
+        self.state.lock().load_error.clone()
     }
 
-    /// The own certificate that is in use.
+    /// This host's certificate that is in use.
     pub fn certificate(&self) -> Option<CertificateDer<'static>> {
         self.current().own.cert.first().cloned()
     }
 
-    /// The own certificate that is in use, and those sent with it.
+    /// This host's certificate that is in use, followed by its chain.
     pub fn chain(&self) -> Vec<CertificateDer<'static>> {
         self.current().own.cert.clone()
     }
@@ -148,40 +148,40 @@ impl Material {
         self.current().cas.clone()
     }
 
-    /// How often other files were taken into use. It touches no file.
+    /// Number of times that new files were loaded. Does not access the disk.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Relaxed)
     }
 
-    /// Reads the files at once, for whoever has just written them.
+    /// Reloads the files at once, for a caller that has just written them.
     ///
     /// # Errors
-    /// They cannot be used; the old ones stay in use.
+    /// The files are unusable. The old ones stay in use.
     pub fn reload(&self) -> Result<(), Failure> {
         let known = self.state.lock().stamps.clone();
         let found = changed(&self.paths, &self.provider, &known);
         let mut state = self.state.lock();
-        // It may have read the files before they were written.
+        // Discard a pending check, which may have read the files before they were written.
         state.pending = None;
         if let Some(found) = found {
-            self.take(&mut state, found);
+            self.install(&mut state, found);
         }
-        let trouble = state.trouble.clone();
-        trouble.map_or(Ok(()), |why| Err(Failure::new(ErrorReason::StorageFailed, why)))
+        let load_error = state.load_error.clone();
+        load_error.map_or(Ok(()), |why| Err(Failure::new(ErrorReason::StorageFailed, why)))
     }
 
-    /// What is in use now.
+    /// Returns the material in use, after checking the files if that is due.
     pub(super) fn current(&self) -> Arc<Loaded> {
         let mut state = self.state.lock();
         let now = Instant::now();
-        let mut patience = Duration::ZERO;
-        if state.pending.is_none() && now.duration_since(state.looked) >= INTERVAL {
-            (state.looked, patience) = (now, PATIENCE);
-            state.pending = Some(self.look(state.stamps.clone()));
+        let mut timeout = Duration::ZERO;
+        if state.pending.is_none() && now.duration_since(state.checked) >= INTERVAL {
+            (state.checked, timeout) = (now, CHECK_TIMEOUT);
+            state.pending = Some(self.spawn_check(state.stamps.clone()));
         }
         if let Some(pending) = state.pending.take() {
-            match pending.recv_timeout(patience) {
-                Ok(found) => self.take(&mut state, found),
+            match pending.recv_timeout(timeout) {
+                Ok(found) => self.install(&mut state, found),
                 Err(mpsc::RecvTimeoutError::Timeout) => state.pending = Some(pending),
                 Err(mpsc::RecvTimeoutError::Disconnected) => {}
             }
@@ -189,32 +189,32 @@ impl Material {
         Arc::clone(&state.current)
     }
 
-    /// Looks at the files on another thread, because Raft and the coordinator share the caller's.
-    fn look(&self, known: Stamps) -> mpsc::Receiver<Changed> {
+    /// Checks the files on another thread, because the caller's thread is shared with Raft and the coordinator.
+    fn spawn_check(&self, known: Stamps) -> mpsc::Receiver<Changed> {
         let (paths, provider) = (self.paths.clone(), Arc::clone(&self.provider));
         let (sender, receiver) = mpsc::channel();
-        let look =
+        let check =
             move || changed(&paths, &provider, &known).map(|found| sender.send(found).is_ok());
-        // Without a thread, the next look finds the change.
-        drop(std::thread::Builder::new().name("sluice-keys".to_owned()).spawn(look));
+        // If the thread cannot be spawned, the next check finds the change.
+        drop(std::thread::Builder::new().name("sluice-keys".to_owned()).spawn(check));
         receiver
     }
 
-    fn take(&self, state: &mut State, (stamps, loaded): Changed) {
+    fn install(&self, state: &mut State, (stamps, loaded): Changed) {
         match loaded {
             Ok(loaded) => {
                 tracing::info!(certificate = %self.paths.certificate.display(), "reloaded keys and certificates");
                 state.current = Arc::new(loaded);
-                state.trouble = None;
+                state.load_error = None;
                 self.generation.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
-                let trouble = error.to_string();
+                let load_error = error.to_string();
                 tracing::error!(%error, "the changed keys and certificates cannot be used; the old ones stay in use");
-                state.trouble = Some(trouble);
+                state.load_error = Some(load_error);
             }
         }
-        // Of the bad ones too: as long as they stay as they are, there is nothing new to say.
+        // Remember the stamps of unusable files too, so that the error is logged only once per change.
         state.stamps = stamps;
     }
 }
@@ -242,7 +242,7 @@ fn read(paths: &Paths, provider: &Arc<CryptoProvider>) -> Result<Loaded, Materia
     let unusable = |error| MaterialError::UnusableCas(shown(&paths.cas), error);
     let clients =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider))
-            // Whoever has no certificate gets an answer that says so, in place of a broken handshake.
+            // Allow clients without a certificate, so that they get an explanatory error instead of a failed handshake.
             .allow_unauthenticated()
             .build()
             .map_err(unusable)?;

@@ -1,4 +1,4 @@
-//! Which role each method of the API needs. What is not in the table is refused.
+//! The role that each API method requires. Methods that are not in the table are refused.
 
 use bridge_model::replicated::ApiRole::{self, Admin, Provisioner, Viewer};
 use proto::failure::Failure;
@@ -6,10 +6,10 @@ use proto::v1::ErrorReason;
 
 use super::Caller;
 
-/// The least role for each method, by the path of its gRPC request.
+/// The minimum role for each method, by gRPC path.
 const TABLE: &[(&str, ApiRole)] = &[
     ("/sluice.v1.GatewayConfig/Apply", Provisioner),
-    // It takes over a file of the host, as only its administrators can have written it.
+    // `Reload` applies a file on the host, which only the host's administrators can have written.
     ("/sluice.v1.GatewayConfig/Reload", Admin),
     ("/sluice.v1.GatewayConfig/Export", Viewer),
     ("/sluice.v1.GatewayConfig/ExportStream", Viewer),
@@ -51,7 +51,7 @@ const TABLE: &[(&str, ApiRole)] = &[
     ("/sluice.v1.GatewayInterfaces/AddInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/RemoveInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/ReloadInterfaces", Admin),
-    // Frames are the data of those who send them.
+    // Captured frames contain their senders' data.
     ("/sluice.v1.GatewayCapture/Capture", Admin),
     ("/sluice.v1.GatewayCluster/GetCluster", Viewer),
     ("/sluice.v1.GatewayCluster/InitCluster", Admin),
@@ -75,35 +75,35 @@ const TABLE: &[(&str, ApiRole)] = &[
     ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Viewer),
 ];
 
-/// The least role for the method with this path; `None`: there is no such method.
-pub fn needed(path: &str) -> Option<ApiRole> {
+/// Returns the minimum role for the method with this path, or `None` if there is no such method.
+pub fn required_role(path: &str) -> Option<ApiRole> {
     TABLE.iter().find(|(known, _)| *known == path).map(|(_, role)| *role)
 }
 
-/// Whether a method belongs into the audit log: it changes something, or takes everything away.
+/// Whether a method is audited: it changes something, or exports data that only an administrator may see.
 pub fn is_audited(path: &str) -> bool {
-    needed(path).is_none_or(|role| role > Viewer)
+    required_role(path).is_none_or(|role| role > Viewer)
 }
 
-/// Lets `caller` call the method with this path, for example `/sluice.v1.GatewayConfig/Apply`.
+/// Checks that `caller` may call the method with this path, for example `/sluice.v1.GatewayConfig/Apply`.
 ///
 /// # Errors
-/// Their role does not allow it, or no role allows it.
+/// The caller's role is insufficient, or the method is unknown.
 pub fn authorise(path: &str, caller: &Caller) -> Result<(), Failure> {
-    let Some(needed) = needed(path) else {
+    let Some(needed) = required_role(path) else {
         let message = format!("no role of this API may call {path}: it knows no such method");
         return Err(Failure::new(ErrorReason::RoleInsufficient, message)
             .with("role", &caller.role)
             .with("needed", &"none"));
     };
-    demand(path, needed, caller)
+    require_role(path, needed, caller)
 }
 
-/// Demands a role for what has no path in the table, such as a request over REST.
+/// Checks the caller's role for an operation that is not in the table, such as a REST request.
 ///
 /// # Errors
-/// Their role is lower.
-pub fn demand(what: &str, needed: ApiRole, caller: &Caller) -> Result<(), Failure> {
+/// The caller's role is lower than `needed`.
+pub fn require_role(what: &str, needed: ApiRole, caller: &Caller) -> Result<(), Failure> {
     if caller.role >= needed {
         return Ok(());
     }
@@ -130,7 +130,7 @@ mod tests {
         Caller { name: "somebody".into(), role, remote: None }
     }
 
-    /// Paths of all methods in a descriptor set, of packages that clients may call.
+    /// Returns the paths of all methods in a descriptor set.
     fn methods(encoded: &[u8]) -> BTreeSet<String> {
         let mut paths = BTreeSet::new();
         for file in FileDescriptorSet::decode(encoded).unwrap().file {
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn every_method_has_one_row_and_every_row_a_method() {
+    fn role_table_has_exactly_one_row_per_method() {
         let rows: BTreeSet<_> = TABLE.iter().map(|(path, _)| (*path).to_owned()).collect();
 
         assert_eq!(rows.len(), TABLE.len(), "a method has two rows");
@@ -162,29 +162,29 @@ mod tests {
     }
 
     #[test]
-    fn each_role_may_call_what_it_and_lower_ones_may_and_nothing_else() {
+    fn role_may_call_exactly_the_methods_at_or_below_its_level() {
         for path in public_methods() {
             for role in [Viewer, Provisioner, Admin] {
                 let allowed = authorise(&path, &caller(role));
 
-                assert_eq!(allowed.is_ok(), role >= needed(&path).unwrap(), "{role} {path}");
+                assert_eq!(allowed.is_ok(), role >= required_role(&path).unwrap(), "{role} {path}");
             }
         }
     }
 
     #[test]
-    fn methods_whose_name_says_that_they_read_are_for_viewers_and_no_others_are() {
+    fn viewers_may_call_exactly_the_read_only_methods() {
         for path in public_methods().iter().filter(|path| path.starts_with("/sluice.v1.")) {
             let method = path.rsplit('/').next().unwrap();
             let reads = ["Get", "List", "Export", "Watch", "HashState", "Trace"];
             let reads = reads.iter().any(|verb| method.starts_with(verb));
 
-            assert_eq!(needed(path) == Some(Viewer), reads, "{path}");
+            assert_eq!(required_role(path) == Some(Viewer), reads, "{path}");
         }
     }
 
     #[test]
-    fn nobody_may_call_what_members_say_to_each_other() {
+    fn no_api_role_may_call_member_to_member_methods() {
         let mut internal = methods(proto::DESCRIPTORS);
         internal.retain(|path| path.starts_with("/sluice.cluster.v1."));
         assert!(internal.len() >= 2);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_who_what_and_the_role_that_is_needed() {
+    fn role_refusal_names_caller_method_and_required_role() {
         let refused = authorise("/sluice.v1.GatewayConfig/Apply", &caller(Viewer)).unwrap_err();
 
         assert_eq!(refused.reason, ErrorReason::RoleInsufficient);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_audit_log_gets_what_changes_something_and_what_nobody_knows() {
+    fn mutating_and_unknown_methods_are_audited() {
         assert!(is_audited("/sluice.v1.GatewayConfig/Apply"));
         assert!(is_audited("/sluice.v1.GatewayCluster/CreateToken"));
         assert!(is_audited("/sluice.v1.Unheard/Of"));

@@ -21,13 +21,13 @@ use proto::failure::Failure;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::Status;
 
-/// How often the credential of an idle stream is checked.
+/// Interval at which the credential of an idle stream is checked.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Says whether a credential is still valid.
+/// Checks whether a credential is still valid.
 pub(super) type Check = Box<dyn Fn() -> Result<(), Failure> + Send>;
 
-/// Whether `path` is that of a gRPC method of ours with a single answer.
+/// Whether `path` names a Sluice gRPC method with a single response.
 pub(super) fn is_unary(path: &str) -> bool {
     static UNARY: LazyLock<HashSet<String>> = LazyLock::new(|| {
         let mut paths = HashSet::new();
@@ -43,7 +43,7 @@ pub(super) fn is_unary(path: &str) -> bool {
     UNARY.contains(path)
 }
 
-/// How a stream carries its final error.
+/// The format in which a stream carries its final error.
 #[derive(Clone, Copy, Debug)]
 enum Framing {
     Grpc,
@@ -63,7 +63,7 @@ impl Framing {
     }
 }
 
-/// Makes `response` end as soon as `check` fails. A response that is no stream is left as it is.
+/// Makes a streaming `response` end as soon as `check` fails. Other responses are returned unchanged.
 pub(super) fn while_valid(response: Response<Body>, check: Check) -> Response<Body> {
     let Some(framing) = Framing::of(response.headers()) else { return response };
     let mut timer = interval(INTERVAL);
@@ -73,15 +73,15 @@ pub(super) fn while_valid(response: Response<Body>, check: Check) -> Response<Bo
 
 struct Checked {
     body: Body,
-    /// `None` once it has failed: `body` is then the rest of the error.
+    /// `None` once the check has failed. `body` then holds the rest of the error message.
     check: Option<Check>,
     timer: Interval,
     framing: Framing,
 }
 
 impl Checked {
-    /// Drops the service's stream and starts the error. Each frame of ours holds whole messages or lines,
-    /// so this never cuts one.
+    /// Drops the service's stream and starts sending the error. Each of Sluice's frames holds whole messages or lines,
+    /// so none is cut in half.
     fn end(&mut self, status: &Status) -> Result<Frame<Bytes>, axum::Error> {
         self.check = None;
         let (before, after) = match self.framing {
@@ -110,7 +110,7 @@ impl HttpBody for Checked {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         while self.timer.poll_tick(context).is_ready() {}
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        // After the frame is taken: it may be from a state in which the credential is already revoked.
+        // Check after taking the frame, which may come from a state in which the credential is already revoked.
         match self.check.as_ref().map(|check| check()) {
             Some(Err(failure)) => Poll::Ready(Some(self.end(&failure.into()))),
             _ => frame,

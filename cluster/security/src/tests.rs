@@ -1,4 +1,4 @@
-//! Real handshakes between real files: who gets in, who does not, and what they are told.
+//! Tests with real TLS handshakes and key files: which peers are accepted, and which errors the others get.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -46,7 +46,7 @@ fn long_ago() -> WallTime {
     WallTime(now().0 - 2 * u64::try_from(YEAR.as_millis()).unwrap())
 }
 
-/// A cluster with its CAs, and directories of its hosts.
+/// A test cluster's CAs and its hosts' key directories.
 struct Site {
     directory: TempDir,
     cluster: ClusterId,
@@ -73,7 +73,7 @@ impl Site {
         KeyDirectory::new(self.directory.path().join(format!("{node}/tls")))
     }
 
-    /// Gives a host a certificate as a member, from `at` on.
+    /// Gives a host a member certificate that is issued at time `at`.
     fn admit(&self, node: u64, at: WallTime) -> KeyDirectory {
         let keys = self.keys(node);
         let key = keys.member_key().unwrap();
@@ -88,7 +88,7 @@ impl Site {
         Material::load(self.admit(node, now()).member_paths()).unwrap()
     }
 
-    /// The TLS of the API of a host.
+    /// Creates the TLS material of a host's API server.
     fn api(&self, node: u64) -> Arc<Material> {
         let keys = self.keys(node);
         keys.save_ca_certificate(Root::Client, self.client.certificate()).unwrap();
@@ -103,7 +103,7 @@ impl Site {
         self.client.issue_client(&identity, YEAR, at).unwrap()
     }
 
-    /// How a client with this certificate connects to the API.
+    /// Returns the TLS configuration of an API client with this certificate.
     fn connector(&self, own: Option<&Issued>) -> Arc<ClientConfig> {
         connector(&self.client, own)
     }
@@ -125,7 +125,7 @@ fn connector(trusted: &Ca, own: Option<&Issued>) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// A listener, and what becomes of connections to it.
+/// A listener with its accepted and refused connections.
 struct Server {
     address: SocketAddr,
     streams:
@@ -146,7 +146,7 @@ impl Server {
         Self { address, streams, refusals }
     }
 
-    /// The next connection, or why it was refused.
+    /// Waits for the next connection, and returns it or the reason why it was refused.
     async fn next(&mut self) -> Result<SecureStream, String> {
         let before = self.refusals.count();
         self.outcome(before).await
@@ -167,8 +167,8 @@ impl Server {
         waited.await.expect("the connection is neither accepted nor refused")
     }
 
-    /// Lets a client connect. What the server says of it, and what the client sees.
-    async fn meet(
+    /// Connects a client, and returns the outcome on the server side and on the client side.
+    async fn handshake(
         &mut self,
         client: Arc<ClientConfig>,
         name: ServerName<'static>,
@@ -188,7 +188,7 @@ async fn connect(
     let stream = TcpStream::connect(address).await.unwrap();
     TlsConnector::from(config).connect(name, stream).await.map_err(|error| {
         let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-        of_tls.map_or_else(|| error.to_string(), tls::explained)
+        of_tls.map_or_else(|| error.to_string(), tls::explain)
     })
 }
 
@@ -200,7 +200,7 @@ fn host_name() -> ServerName<'static> {
     ServerName::try_from("localhost").unwrap()
 }
 
-/// What the server said, which must be a refusal.
+/// Returns the server's reason for refusing a connection, and panics if it was accepted.
 fn refusal(outcome: Result<SecureStream, String>) -> String {
     match outcome {
         Ok(stream) => panic!("let in: {:?}", stream.origin()),

@@ -1,8 +1,8 @@
-//! TLS between members, and between clients and the API. Version 1.3 only, without resumption and early
-//! data: every connection proves who is at its ends, and nothing can be replayed.
+//! TLS between members, and between clients and the API. Only TLS 1.3, without resumption or early data, so every
+//! connection authenticates its ends and nothing can be replayed.
 //!
-//! A client certificate is optional at this level. Whoever shows one must show a good one; whoever shows
-//! none reaches the services, which say what they need.
+//! A client certificate is optional at this level. If one is presented, it must be valid. A client without one reaches
+//! the services, which apply their own requirements.
 //!
 //! Members ignore the dates in each other's certificates, so that no wall clock can split a cluster (ADR 61).
 //! The member list decides whether a key is still accepted.
@@ -29,35 +29,35 @@ use super::identity::{self, BadIdentity, MEMBER_DNS_NAME, MemberIdentity};
 use super::pki;
 use super::reload::{Material, roots};
 
-/// The protocol that gRPC needs, and the one for REST besides.
+/// The ALPN name of HTTP/2, which gRPC needs. REST also accepts `HTTP1`.
 const HTTP2: &[u8] = b"h2";
 const HTTP1: &[u8] = b"http/1.1";
 
-/// How [`explained`] ends if a certificate was refused for its dates.
+/// The suffix of [`explain`] for a certificate that was refused for its dates.
 pub const COMPARE_CLOCKS: &str = "compare the clocks of both hosts";
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// Why the server is not who it should be.
+/// The reason why the server's identity was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum WrongServer {
-    /// It is another member.
+    /// The server is a different member than the one called.
     #[error("it is {found}, but {expected} was expected")]
     OtherMember {
-        /// Who it is.
+        /// The identity in the server's certificate.
         found: MemberIdentity,
-        /// Who was called.
+        /// The member that was called.
         expected: MemberIdentity,
     },
-    /// It is no member.
+    /// The server's certificate holds no member identity.
     #[error("its certificate names no member: {0}")]
     NoMember(#[from] BadIdentity),
-    /// It is of another cluster than the one that this host belongs to.
+    /// The server belongs to a different cluster than this host.
     #[error("it is a member of another cluster, {0}")]
     OtherCluster(ClusterId),
-    /// It does not know the cluster that made the token.
+    /// The server does not present the CA that the join token pins.
     #[error(
         "none of its certificates matches the CA in the token: it belongs to another cluster, or \
          the connection is being intercepted; or the CAs were rotated, and a new token is needed"
@@ -65,7 +65,7 @@ pub enum WrongServer {
     OtherCa,
 }
 
-/// For the listener of members.
+/// Returns the TLS configuration of the listener for members.
 ///
 /// # Errors
 /// TLS 1.3 is not available.
@@ -73,7 +73,7 @@ pub fn peer_server(material: &Arc<Material>) -> Result<Arc<ServerConfig>, Error>
     server(material, Dates::Ignored, &[HTTP2])
 }
 
-/// For the listener of the API.
+/// Returns the TLS configuration of the API listener.
 ///
 /// # Errors
 /// TLS 1.3 is not available.
@@ -92,14 +92,14 @@ fn server(
         .with_client_cert_verifier(Arc::<FromFiles>::clone(&files))
         .with_cert_resolver(files);
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
-    // A resumed session would go on with a certificate that has ended since.
+    // A resumed session could continue with a certificate that has since expired.
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     Ok(Arc::new(config))
 }
 
-/// For a member that calls another: it must be `callee`. The server name to use is
-/// [`member_server_name`].
+/// Returns the TLS configuration for calling the member `callee`, which verifies its identity. Use
+/// [`member_server_name`] as the server name.
 ///
 /// # Errors
 /// TLS 1.3 is not available.
@@ -116,8 +116,8 @@ pub fn peer_client(
     Ok(finished(config))
 }
 
-/// For a host that joins: whoever answers must be a member that the CA with this SHA-256 has
-/// certified. The server name to use is [`member_server_name`].
+/// Returns the TLS configuration of a joining host. The server must be a member certified by the CA with this SHA-256.
+/// Use [`member_server_name`] as the server name.
 ///
 /// # Errors
 /// TLS 1.3 is not available.
@@ -149,7 +149,7 @@ fn finished(mut config: ClientConfig) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// The server name with which members are called, whatever their address is.
+/// The TLS server name for calls to any member, regardless of its address.
 ///
 /// # Errors
 /// Never: the name is a constant.
@@ -158,8 +158,8 @@ pub fn member_server_name() -> Result<ServerName<'static>, Error> {
         .map_err(|_| Error::General("the server name for members is not a DNS name".to_owned()))
 }
 
-/// What to say to an operator about a handshake that failed.
-pub fn explained(error: &Error) -> String {
+/// Explains a failed handshake to an operator.
+pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidMessage(_) => {
             "it does not speak TLS: is one side configured without it?".to_owned()
@@ -167,7 +167,7 @@ pub fn explained(error: &Error) -> String {
         Error::PeerIncompatible(_) => {
             "it does not support TLS 1.3, which is required, or shares no cipher suite, key exchange or signature scheme with this side".to_owned()
         }
-        Error::InvalidCertificate(why) => explained_certificate(why),
+        Error::InvalidCertificate(why) => explain_certificate(why),
         Error::AlertReceived(alert) => format!(
             "the other side closed the connection with the TLS alert {}: its log says why; \
              usually it does not accept this side's certificate",
@@ -177,21 +177,21 @@ pub fn explained(error: &Error) -> String {
     }
 }
 
-fn explained_certificate(error: &CertificateError) -> String {
+fn explain_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => {
             "its certificate is from an untrusted CA: that of another cluster, of another listener, or an unknown one".to_owned()
         }
         CertificateError::ExpiredContext { not_after, .. } => {
             let end = WallTime(not_after.as_secs().saturating_mul(1000));
-            format!("its certificate expired on {}: if that is not in the past, {COMPARE_CLOCKS}", super::written(end))
+            format!("its certificate expired on {}: if that is not in the past, {COMPARE_CLOCKS}", super::format_time(end))
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
             let begin =
                 WallTime(not_before.as_secs().saturating_mul(1000));
             format!(
                 "its certificate is not valid before {}: {COMPARE_CLOCKS}",
-                super::written(begin)
+                super::format_time(begin)
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
@@ -221,7 +221,7 @@ impl Dates {
     }
 }
 
-/// Keys and CAs as they are in the files.
+/// Resolves certificates and verifies clients with the current key and CA files.
 struct FromFiles(Arc<Material>, Dates);
 
 impl fmt::Debug for FromFiles {
@@ -252,7 +252,7 @@ impl ClientCertVerifier for FromFiles {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // They may change, and clients have one certificate for us.
+        // Send no CA hints: the CAs may change, and a client has only one certificate for this server.
         &[]
     }
 
@@ -289,7 +289,7 @@ impl ClientCertVerifier for FromFiles {
     }
 }
 
-/// Lets a member talk to the member that it called, and to no other one.
+/// Verifies that the server is exactly the member that was called.
 #[derive(Debug)]
 struct MemberVerifier {
     material: Arc<Material>,
@@ -342,7 +342,7 @@ impl ServerCertVerifier for MemberVerifier {
     }
 }
 
-/// Lets a host that joins talk to members of the cluster that made its token, and to nobody else.
+/// Verifies, for a joining host, that the server is a member of the cluster that issued its token.
 #[derive(Debug)]
 struct PinnedVerifier {
     ca: [u8; 32],
@@ -363,8 +363,7 @@ impl ServerCertVerifier for PinnedVerifier {
             .iter()
             .find(|certificate| pki::fingerprint(certificate) == self.ca)
             .ok_or_else(|| wrong(WrongServer::OtherCa))?;
-        // The pinned certificate says who may be trusted; whether it has certified the server is verified
-        // as always.
+        // Use the pinned certificate as the only trust root, and verify the server's certificate against it as usual.
         WebPkiServerVerifier::builder_with_provider(
             roots([pinned.clone().into_owned()])?,
             Arc::clone(&self.provider),

@@ -1,9 +1,8 @@
-//! The texts that operators copy: join tokens and API tokens. Only digests of their secrets are kept.
+//! The text forms of join tokens and API tokens. Only digests of their secrets are stored.
 //!
-//! A secret is 32 random octets, so its digest needs no salt and no slow hash: nobody can guess it. For the
-//! same reason looking up a digest in an ordered map gives nothing away by the time it takes: who can
-//! choose digests cannot choose them to approach a given one without knowing its secret, because that
-//! would be to find preimages of SHA-256. Comparison in constant time is for secrets, not for these.
+//! A secret is 32 random bytes and cannot be guessed, so its digest needs neither a salt nor a slow hash. For the same
+//! reason, the time to look up a digest in an ordered map leaks nothing: to approach a given digest, an attacker would
+//! have to find preimages of SHA-256. Digests therefore need no constant-time comparison.
 
 use std::fmt;
 
@@ -15,25 +14,25 @@ use rand::RngCore as _;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-/// What join tokens begin with.
+/// The prefix of join tokens.
 pub const JOIN_PREFIX: &str = "sluice1.";
 
-/// What API tokens begin with.
+/// The prefix of API tokens.
 pub const API_PREFIX: &str = "sluice-api1.";
 
-/// The version of the content of join tokens.
+/// The format version of join tokens.
 const VERSION: u8 = 1;
 
-/// How many octets of checksum there are.
+/// Length of the checksum, in bytes.
 const CHECKSUM: usize = 4;
 
-/// How many addresses a join token can have.
+/// Maximum number of addresses in a join token.
 pub const ADDRESS_LIMIT: usize = 16;
 
-/// The longest join token that is read, in octets.
+/// Maximum length of a token's text, in bytes.
 const TEXT_LIMIT: usize = 8 * 1024;
 
-/// Why a text is no token.
+/// The reason why a text is not a valid token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "each says it in its message")]
 pub enum TokenError {
@@ -55,7 +54,7 @@ pub enum TokenError {
     Address(String),
 }
 
-/// The secret of a token. It is wiped when dropped, and never shown by accident.
+/// The secret of a token. It is zeroed when dropped, and omitted from `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<[u8; 32]>);
 
@@ -66,36 +65,36 @@ impl fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// A new one.
+    /// Generates a random secret.
     pub fn generate() -> Self {
-        let mut octets = Zeroizing::new([0; 32]);
-        rand::rng().fill_bytes(octets.as_mut());
-        Self(octets)
+        let mut bytes = Zeroizing::new([0; 32]);
+        rand::rng().fill_bytes(bytes.as_mut());
+        Self(bytes)
     }
 
-    /// What is kept of it.
+    /// The SHA-256 digest, which is stored in place of the secret.
     pub fn digest(&self) -> TokenDigest {
         TokenDigest(Sha256::digest(*self.0).into())
     }
 
-    /// As it stands in `JoinRequest.secret`.
+    /// The text form used in `JoinRequest.secret`.
     pub fn text(&self) -> Zeroizing<String> {
         Zeroizing::new(URL_SAFE_NO_PAD.encode(*self.0))
     }
 
-    /// From that text.
+    /// Parses the text form of a secret.
     ///
     /// # Errors
-    /// It is none.
+    /// The text does not encode exactly 32 bytes.
     pub fn from_text(text: &str) -> Result<Self, TokenError> {
         if text.len() > TEXT_LIMIT {
             return Err(TokenError::TooLong);
         }
-        let octets = Zeroizing::new(decoded(text, 0)?);
-        match octets.len() {
+        let bytes = Zeroizing::new(decoded(text, 0)?);
+        match bytes.len() {
             32 => {
                 let mut secret = Zeroizing::new([0; 32]);
-                secret.copy_from_slice(&octets);
+                secret.copy_from_slice(&bytes);
                 Ok(Self(secret))
             }
             fewer if fewer < 32 => Err(TokenError::Truncated),
@@ -107,12 +106,11 @@ impl Secret {
 /// The token of an API client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiToken {
-    /// Its secret.
     pub secret: Secret,
 }
 
 impl ApiToken {
-    /// A new one.
+    /// Generates a token with a random secret.
     pub fn generate() -> Self {
         Self { secret: Secret::generate() }
     }
@@ -122,32 +120,31 @@ impl ApiToken {
         Zeroizing::new(format!("{API_PREFIX}{}", *self.secret.text()))
     }
 
-    /// From that text.
+    /// Parses the text form of an API token.
     ///
     /// # Errors
-    /// It is none.
+    /// The text is not a valid API token.
     pub fn from_text(text: &str) -> Result<Self, TokenError> {
         let rest = text.trim().strip_prefix(API_PREFIX).ok_or(TokenError::Prefix(API_PREFIX))?;
         Ok(Self { secret: Secret::from_text(rest)? })
     }
 }
 
-/// The token of a host that joins.
+/// The token with which a host joins a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Where members listen, `host:port`.
+    /// The addresses of members that can admit the host, each as `host:port`.
     pub addresses: Vec<String>,
-    /// SHA-256 of the certificate of the CA for members: whoever answers must be of it.
+    /// SHA-256 of the member CA's certificate. The server must be certified by this CA.
     pub ca: [u8; 32],
-    /// Its secret.
     pub secret: Secret,
 }
 
 impl JoinToken {
-    /// A new one.
+    /// Generates a join token with a random secret.
     ///
     /// # Errors
-    /// An address cannot stand in it.
+    /// An address is malformed, or there are too few or too many.
     pub fn generate(addresses: Vec<String>, ca: [u8; 32]) -> Result<Self, TokenError> {
         if !(1..=ADDRESS_LIMIT).contains(&addresses.len()) {
             return Err(TokenError::AddressCount(addresses.len()));
@@ -159,42 +156,42 @@ impl JoinToken {
     /// The text for the operator, shown once.
     pub fn text(&self) -> Zeroizing<String> {
         let length = self.addresses.iter().map(|address| address.len() + 1).sum::<usize>();
-        // Reserved at once, so that growing leaves no copies of the secret behind.
-        let mut octets = Zeroizing::new(Vec::with_capacity(2 + length + 64 + CHECKSUM));
-        octets.push(VERSION);
-        octets.push(u8::try_from(self.addresses.len()).unwrap_or(u8::MAX));
+        // Allocate once, so that reallocation leaves no copies of the secret in memory.
+        let mut bytes = Zeroizing::new(Vec::with_capacity(2 + length + 64 + CHECKSUM));
+        bytes.push(VERSION);
+        bytes.push(u8::try_from(self.addresses.len()).unwrap_or(u8::MAX));
         for address in &self.addresses {
-            octets.push(u8::try_from(address.len()).unwrap_or(u8::MAX));
-            octets.extend_from_slice(address.as_bytes());
+            bytes.push(u8::try_from(address.len()).unwrap_or(u8::MAX));
+            bytes.extend_from_slice(address.as_bytes());
         }
-        octets.extend_from_slice(&self.ca);
-        octets.extend_from_slice(&*self.secret.0);
-        let checksum = checksum(&octets);
-        octets.extend_from_slice(&checksum);
-        let encoded = Zeroizing::new(URL_SAFE_NO_PAD.encode(&*octets));
+        bytes.extend_from_slice(&self.ca);
+        bytes.extend_from_slice(&*self.secret.0);
+        let checksum = checksum(&bytes);
+        bytes.extend_from_slice(&checksum);
+        let encoded = Zeroizing::new(URL_SAFE_NO_PAD.encode(&*bytes));
         Zeroizing::new(format!("{JOIN_PREFIX}{}", *encoded))
     }
 
-    /// From that text.
+    /// Parses the text form of a join token.
     ///
     /// # Errors
-    /// It is none.
+    /// The text is not a valid join token.
     pub fn from_text(text: &str) -> Result<Self, TokenError> {
         let rest = text.trim().strip_prefix(JOIN_PREFIX).ok_or(TokenError::Prefix(JOIN_PREFIX))?;
         if rest.len() > TEXT_LIMIT {
             return Err(TokenError::TooLong);
         }
-        let octets = Zeroizing::new(decoded(rest, JOIN_PREFIX.len())?);
-        let end = octets.len().checked_sub(CHECKSUM).ok_or(TokenError::Truncated)?;
-        let (content, sum) = octets.split_at(end);
-        // Of another version, the checksum may be another one too: say what matters.
+        let bytes = Zeroizing::new(decoded(rest, JOIN_PREFIX.len())?);
+        let end = bytes.len().checked_sub(CHECKSUM).ok_or(TokenError::Truncated)?;
+        let (content, sum) = bytes.split_at(end);
+        // Check the version first, because another version may use a different checksum.
         match content.first() {
             None => return Err(TokenError::Truncated),
             Some(&VERSION) => {}
             Some(&other) => return Err(TokenError::Version(other)),
         }
         if sum != checksum(content) {
-            // A token that was cut off mostly ends in the middle of what it announced.
+            // A truncated token usually ends in the middle of a field.
             let complete = Content(content).read().is_ok();
             return Err(if complete { TokenError::Altered } else { TokenError::Truncated });
         }
@@ -202,7 +199,7 @@ impl JoinToken {
     }
 }
 
-/// What is left to read of the content of a join token.
+/// The unread rest of a join token's content.
 struct Content<'a>(&'a [u8]);
 
 impl<'a> Content<'a> {
@@ -248,20 +245,20 @@ fn checksum(content: &[u8]) -> [u8; CHECKSUM] {
 
 fn check_address(address: &str) -> Result<(), TokenError> {
     let good = u8::try_from(address.len()).is_ok()
-        && address.bytes().all(|octet| octet.is_ascii_graphic())
+        && address.bytes().all(|byte| byte.is_ascii_graphic())
         && address
             .rsplit_once(':')
             .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
     if good { Ok(()) } else { Err(TokenError::Address(address.to_owned())) }
 }
 
-/// `offset`: how many characters stood before `text`.
+/// Decodes URL-safe Base64. `offset` is the number of characters before `text`, for error positions.
 fn decoded(text: &str, offset: usize) -> Result<Vec<u8>, TokenError> {
     let odd = |character: char| !(character.is_ascii_alphanumeric() || "-_".contains(character));
-    if let Some(place) = text.chars().position(odd) {
-        return Err(TokenError::Characters(offset + place + 1));
+    if let Some(position) = text.chars().position(odd) {
+        return Err(TokenError::Characters(offset + position + 1));
     }
-    // Only the length or the last character can be wrong now: a character is missing.
+    // At this point only the length or the last character can be wrong, which means that the text is truncated.
     URL_SAFE_NO_PAD.decode(text).map_err(|_| TokenError::Truncated)
 }
 
@@ -275,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_survive_being_written_with_blanks_around_them() {
+    fn tokens_round_trip_through_text_with_surrounding_whitespace() {
         let (join, api) = (token(), ApiToken::generate());
 
         assert_eq!(JoinToken::from_text(&format!(" {}\n", *join.text())), Ok(join));
@@ -283,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_token_cut_off_anywhere_is_called_incomplete() {
+    fn join_token_truncated_anywhere_is_reported_as_incomplete() {
         let text = token().text();
 
         for length in JOIN_PREFIX.len()..text.len() {
@@ -297,12 +294,12 @@ mod tests {
     fn a_join_token_with_any_one_character_changed_is_refused() {
         let text = token().text();
 
-        for place in JOIN_PREFIX.len()..text.len() {
+        for position in JOIN_PREFIX.len()..text.len() {
             let mut altered = text.as_bytes().to_vec();
-            altered[place] = if altered[place] == b'A' { b'B' } else { b'A' };
+            altered[position] = if altered[position] == b'A' { b'B' } else { b'A' };
             let altered = String::from_utf8(altered).unwrap();
 
-            assert!(JoinToken::from_text(&altered).is_err(), "character {place}");
+            assert!(JoinToken::from_text(&altered).is_err(), "character {position}");
         }
     }
 
@@ -318,8 +315,8 @@ mod tests {
         assert_eq!(JoinToken::from_text(&newer), Err(TokenError::Version(2)));
         let cut = &api[..api.len() - 4];
         assert_eq!(ApiToken::from_text(cut), Err(TokenError::Truncated));
-        let nobody = JoinToken::generate(vec!["gw1".into()], [0; 32]);
-        assert_eq!(nobody, Err(TokenError::Address("gw1".into())));
+        let without_port = JoinToken::generate(vec!["gw1".into()], [0; 32]);
+        assert_eq!(without_port, Err(TokenError::Address("gw1".into())));
         assert_eq!(JoinToken::generate(vec![], [0; 32]), Err(TokenError::AddressCount(0)));
     }
 
@@ -335,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_survives_the_journey_in_a_join_request() {
+    fn secret_round_trips_through_its_join_request_text() {
         let secret = Secret::generate();
 
         let arrived = Secret::from_text(&secret.text()).unwrap();

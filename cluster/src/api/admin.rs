@@ -1,4 +1,4 @@
-//! The service `GatewayCluster`.
+//! The `GatewayCluster` gRPC service.
 
 mod member_errors;
 mod overview;
@@ -16,10 +16,10 @@ use proto::v1::gateway_cluster_server::GatewayCluster;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::caller::{self, Door};
+use super::caller::{self, AccessControl};
 use super::{Backend, LocalHost};
 
-/// The methods, as the table of roles and the audit log name them.
+/// Method paths, as used by the role table and the audit log.
 mod path {
     pub(super) const GET: &str = "/sluice.v1.GatewayCluster/GetCluster";
     pub(super) const INIT: &str = "/sluice.v1.GatewayCluster/InitCluster";
@@ -42,14 +42,14 @@ mod path {
 pub struct ClusterService {
     backend: Arc<dyn Backend>,
     host: Arc<dyn LocalHost>,
-    door: Door,
+    access: AccessControl,
 }
 
 impl ClusterService {
-    /// The service of the member `backend` on `host`, which writes changes down in `audit`.
+    /// Creates the service for the member `backend` on `host`. Changes are recorded in `audit`.
     pub fn new(backend: Arc<dyn Backend>, host: Arc<dyn LocalHost>, audit: Option<Audit>) -> Self {
-        let door = Door { backend: Arc::clone(&backend), audit };
-        Self { backend, host, door }
+        let access = AccessControl { backend: Arc::clone(&backend), audit };
+        Self { backend, host, access }
     }
 
     /// The conditions of this host.
@@ -66,7 +66,7 @@ impl GatewayCluster for ClusterService {
         &self,
         request: Request<v1::GetClusterRequest>,
     ) -> Result<Response<v1::Cluster>, Status> {
-        caller::may_read(request.extensions(), path::GET)?;
+        caller::authorise_read(request.extensions(), path::GET)?;
         Ok(Response::new(overview::cluster(&*self.backend, self.host.applied())))
     }
 
@@ -76,7 +76,7 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::InitClusterResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |_| self.backend.init().await;
-        self.door.perform(&extensions, path::INIT, ("", &request), work).await.map(Response::new)
+        self.access.perform(&extensions, path::INIT, ("", &request), work).await.map(Response::new)
     }
 
     async fn create_token(
@@ -85,7 +85,7 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |author| self.backend.create_token(author, request.clone()).await;
-        self.door
+        self.access
             .perform(&extensions, path::CREATE_TOKEN, ("", &request), work)
             .await
             .map(Response::new)
@@ -100,7 +100,7 @@ impl GatewayCluster for ClusterService {
             self.backend.propose(Action::Revoke(request.name.clone()), author, None).await?;
             Ok(v1::RevokeTokenResponse {})
         };
-        self.door
+        self.access
             .perform(&extensions, path::REVOKE_TOKEN, ("", &request), work)
             .await
             .map(Response::new)
@@ -112,7 +112,7 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::JoinClusterResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |_| self.backend.join(request.clone()).await;
-        self.door.perform(&extensions, path::JOIN, ("", &request), work).await.map(Response::new)
+        self.access.perform(&extensions, path::JOIN, ("", &request), work).await.map(Response::new)
     }
 
     async fn remove_member(
@@ -124,7 +124,10 @@ impl GatewayCluster for ClusterService {
             let name = field::name("name", &request.name)?;
             self.backend.remove(author, &name).await
         };
-        self.door.perform(&extensions, path::REMOVE, ("", &request), work).await.map(Response::new)
+        self.access
+            .perform(&extensions, path::REMOVE, ("", &request), work)
+            .await
+            .map(Response::new)
     }
 
     async fn transfer_leader(
@@ -137,7 +140,7 @@ impl GatewayCluster for ClusterService {
             let leader = self.backend.transfer(to.as_ref()).await?.to_string();
             Ok(v1::TransferLeaderResponse { leader })
         };
-        self.door
+        self.access
             .perform(&extensions, path::TRANSFER, ("", &request), work)
             .await
             .map(Response::new)
@@ -149,7 +152,7 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::DrainHostResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |author| redundancy::drain(&*self.backend, author, &request).await;
-        self.door.perform(&extensions, path::DRAIN, ("", &request), work).await.map(Response::new)
+        self.access.perform(&extensions, path::DRAIN, ("", &request), work).await.map(Response::new)
     }
 
     async fn undrain_host(
@@ -158,7 +161,10 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::UndrainHostResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |author| redundancy::undrain(&*self.backend, author, &request).await;
-        self.door.perform(&extensions, path::UNDRAIN, ("", &request), work).await.map(Response::new)
+        self.access
+            .perform(&extensions, path::UNDRAIN, ("", &request), work)
+            .await
+            .map(Response::new)
     }
 
     async fn drill_failover(
@@ -167,7 +173,7 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::DrillFailoverResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |author| redundancy::drill(&*self.backend, author, &request).await;
-        self.door.perform(&extensions, path::DRILL, ("", &request), work).await.map(Response::new)
+        self.access.perform(&extensions, path::DRILL, ("", &request), work).await.map(Response::new)
     }
 
     async fn snapshot(
@@ -176,13 +182,13 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |_| {
-            // A cluster that has lost its majority is one to save what is left of.
+            // Fall back to the local state, so that a cluster that has lost its majority can still be backed up.
             let state = self.backend.read().await;
             let state = state.unwrap_or_else(|_| self.backend.state());
-            Ok(snapshot::pieces(&state))
+            Ok(snapshot::stream_chunks(&state))
         };
-        let pieces = self.door.perform(&extensions, path::SNAPSHOT, ("", &request), work).await?;
-        Ok(Response::new(pieces))
+        let chunks = self.access.perform(&extensions, path::SNAPSHOT, ("", &request), work).await?;
+        Ok(Response::new(chunks))
     }
 
     async fn restore(
@@ -194,16 +200,19 @@ impl GatewayCluster for ClusterService {
             let collected = snapshot::collect(&mut chunks).await?;
             snapshot::restore(&*self.backend, &*self.host, author, collected).await
         };
-        // The request is a stream, so there is nothing to take a digest of before it has ended.
-        let nothing = v1::SnapshotRequest {};
-        self.door.perform(&extensions, path::RESTORE, ("", &nothing), work).await.map(Response::new)
+        // The request is a stream, so there is no message to digest for the audit log until it has ended.
+        let empty_request = v1::SnapshotRequest {};
+        self.access
+            .perform(&extensions, path::RESTORE, ("", &empty_request), work)
+            .await
+            .map(Response::new)
     }
 
     async fn hash_state(
         &self,
         request: Request<v1::HashStateRequest>,
     ) -> Result<Response<v1::HashStateResponse>, Status> {
-        caller::may_read(request.extensions(), path::HASH)?;
+        caller::authorise_read(request.extensions(), path::HASH)?;
         let hashes: Result<_, Failure> = self.backend.hash().await;
         Ok(Response::new(hashes?))
     }
@@ -214,6 +223,6 @@ impl GatewayCluster for ClusterService {
     ) -> Result<Response<v1::IssueCertificateResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let work = async |_| self.backend.issue_certificate(request.clone()).await;
-        self.door.perform(&extensions, path::ISSUE, ("", &request), work).await.map(Response::new)
+        self.access.perform(&extensions, path::ISSUE, ("", &request), work).await.map(Response::new)
     }
 }

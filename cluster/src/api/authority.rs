@@ -39,21 +39,21 @@ impl<R: AsyncRead + Unpin> AsyncRead for Filtered<R> {
     }
 }
 
-/// Follows the bytes that a client sends. It keeps none, and leaves it to `h2` to refuse malformed ones.
+/// Parses the bytes that a client sends, without buffering them. Rejecting malformed input is left to `h2`.
 #[derive(Debug)]
 pub struct AuthorityFilter {
-    place: Place,
+    position: Position,
     field: Field,
 }
 
 impl Default for AuthorityFilter {
     fn default() -> Self {
-        Self { place: Place::Preface { matched: 0 }, field: Field::Start }
+        Self { position: Position::Preface { matched: 0 }, field: Field::Start }
     }
 }
 
 impl AuthorityFilter {
-    /// Rewrites the next bytes of the connection, which may be cut anywhere.
+    /// Rewrites the next bytes of the connection, which may be split at any position.
     pub fn rewrite(&mut self, mut bytes: &mut [u8]) {
         while let Some(&first) = bytes.first() {
             let used = self.advance(first, bytes);
@@ -61,31 +61,33 @@ impl AuthorityFilter {
         }
     }
 
-    /// Takes as many of `bytes` as belong to the present place, and returns their number.
+    /// Consumes the leading `bytes` that belong to the current position, and returns their number.
     fn advance(&mut self, first: u8, bytes: &mut [u8]) -> usize {
         let mut used = 1;
-        self.place = match self.place {
-            Place::Preface { matched } if PREFACE.get(matched) != Some(&first) => Place::Http1,
-            Place::Preface { matched } if matched + 1 == PREFACE.len() => Place::NEXT_FRAME,
-            Place::Preface { matched } => Place::Preface { matched: matched + 1 },
-            Place::Http1 => return bytes.len(),
-            Place::Header { mut header, len } => {
+        self.position = match self.position {
+            Position::Preface { matched } if PREFACE.get(matched) != Some(&first) => {
+                Position::Http1
+            }
+            Position::Preface { matched } if matched + 1 == PREFACE.len() => Position::NEXT_FRAME,
+            Position::Preface { matched } => Position::Preface { matched: matched + 1 },
+            Position::Http1 => return bytes.len(),
+            Position::Header { mut header, len } => {
                 header[len] = first;
                 if len + 1 < header.len() {
-                    Place::Header { header, len: len + 1 }
+                    Position::Header { header, len: len + 1 }
                 } else {
-                    Place::behind(header)
+                    Position::after_header(header)
                 }
             }
-            Place::PadLength(Payload { before, fields, .. }) => {
+            Position::PadLength(Payload { before, fields, .. }) => {
                 let after = usize::from(first).min(fields);
-                Place::Payload(Payload { before, fields: fields - after, after })
+                Position::Payload(Payload { before, fields: fields - after, after })
             }
-            Place::Payload(Payload { before: 0, fields: 0, after: 0 }) => {
+            Position::Payload(Payload { before: 0, fields: 0, after: 0 }) => {
                 used = 0;
-                Place::NEXT_FRAME
+                Position::NEXT_FRAME
             }
-            Place::Payload(mut left) => {
+            Position::Payload(mut left) => {
                 if left.before > 0 {
                     used = left.before.min(bytes.len());
                     left.before -= used;
@@ -95,16 +97,16 @@ impl AuthorityFilter {
                 } else {
                     left.after -= 1;
                 }
-                Place::Payload(left)
+                Position::Payload(left)
             }
         };
         used
     }
 }
 
-/// Where the next byte belongs in the connection (RFC 9113 sections 3.4, 4.1 and 6.2).
+/// The parser's position in the connection (RFC 9113 sections 3.4, 4.1 and 6.2).
 #[derive(Clone, Copy, Debug)]
-enum Place {
+enum Position {
     Preface { matched: usize },
     Http1,
     Header { header: [u8; 9], len: usize },
@@ -112,7 +114,7 @@ enum Place {
     Payload(Payload),
 }
 
-/// The bytes that are left of a frame: of its header fields, and of what is before and after those.
+/// Remaining bytes of a frame: before, within and after its header block.
 #[derive(Clone, Copy, Debug)]
 struct Payload {
     before: usize,
@@ -120,10 +122,10 @@ struct Payload {
     after: usize,
 }
 
-impl Place {
+impl Position {
     const NEXT_FRAME: Self = Self::Header { header: [0; 9], len: 0 };
 
-    fn behind([high, middle, low, kind, flags, ..]: [u8; 9]) -> Self {
+    fn after_header([high, middle, low, kind, flags, ..]: [u8; 9]) -> Self {
         const HEADERS: u8 = 0x1;
         const CONTINUATION: u8 = 0x9;
         const PADDED: u8 = 0x8;
@@ -143,13 +145,13 @@ impl Place {
     }
 }
 
-/// Where the next byte belongs in a header field (RFC 7541 sections 5 and 6).
+/// The parser's position in an HPACK header field (RFC 7541 sections 5 and 6).
 #[derive(Clone, Copy, Debug)]
 enum Field {
     Start,
-    /// The rest of an index or table size, with which the field ends.
+    /// The remaining bytes of an index or table size, which ends the field.
     Number,
-    /// The rest of the index of a name, which a value follows.
+    /// The remaining bytes of a name index, which is followed by a value.
     NameIndex,
     Literal(Part),
     Length {
@@ -163,14 +165,14 @@ enum Field {
     },
 }
 
-/// What a string literal is.
+/// The role of an HPACK string literal.
 #[derive(Clone, Copy, Debug)]
 enum Part {
     Name,
-    /// A name that has been `:authority` so far.
+    /// A header name that matches `:authority` so far.
     AuthorityName,
     Value,
-    /// The value to rewrite. One in Huffman code is left alone: the C core sends none.
+    /// The value to rewrite. A Huffman-coded value is left alone, because gRPC's C core sends none.
     Authority,
 }
 
@@ -182,7 +184,7 @@ impl Field {
                 0xff | 0x3f => Self::Number,
                 0x80.. | 0x20..=0x3e => Self::Start,
                 0x00 | 0x10 | 0x40 => Self::Literal(Part::Name),
-                // The first entry of the static table.
+                // `:authority` is the first entry of the HPACK static table.
                 0x01 | 0x11 | 0x41 => Self::Literal(Part::Authority),
                 0x0f | 0x1f | 0x7f => Self::NameIndex,
                 _ => Self::Literal(Part::Value),
@@ -222,7 +224,7 @@ impl Field {
         }
     }
 
-    /// The place with `left` bytes of a literal to come.
+    /// Returns the state in which `left` bytes of a literal remain.
     const fn text(part: Part, left: usize) -> Self {
         match part {
             _ if left > 0 => Self::Text { part, left },
@@ -257,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_authority_is_rewritten_however_it_is_named_framed_or_cut() {
+    fn authority_is_rewritten_for_any_encoding_framing_or_split() {
         check(&[frame(4, 0, &[]), frame(1, 4, &[b"\x83\x40\x0a:authority\x05a~2Fb\x86"])]);
         check(&[frame(1, 4, &[b"\x3f\xe1\x1f\xff\x01\x41\x03a~b"]), frame(1, 4, &[b"\x01\x01~"])]);
         check(&[
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn other_fields_data_and_huffman_code_stay_as_they_are() {
+    fn other_headers_data_frames_and_huffman_values_are_unchanged() {
         check(&[frame(
             1,
             4,
@@ -278,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn http_1_stays_as_it_is() {
+    fn http_1_requests_are_unchanged() {
         let sent =
             [b"POST / HTTP/1.1\r\nx: 12\r\n".to_vec(), frame(1, 4, &[b"\x41\x01%"])].concat();
         let mut bytes = sent.clone();

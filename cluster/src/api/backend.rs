@@ -1,4 +1,4 @@
-//! What the services ask of the member that they speak for.
+//! The interface through which the API services use the local cluster member.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -15,78 +15,77 @@ use proto::v1::rotate_ca_request::Step;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::host::{Answerer, Call, ClockSkew, Cluster, Heard, Options, Report};
+use crate::host::{Answerer, Call, ClockSkew, Cluster, Options, ReceivedReport, Report};
 
-/// A member of a cluster, as the services see it: [`Cluster`], and a stand-in for tests. The methods
-/// are those of [`Cluster`].
+/// A cluster member as the services see it. Implemented by [`Cluster`], whose methods it mirrors, and by a test double.
 #[tonic::async_trait]
 pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
-    /// What the host brought.
+    /// The options that the member was started with.
     fn options(&self) -> &Options;
-    /// The state that it has applied.
+    /// The replicated state that this member has applied.
     fn state(&self) -> Arc<Replicated>;
-    /// The state, each time it has changed.
+    /// Subscribes to changes of the replicated state.
     fn follow(&self) -> watch::Receiver<Arc<Replicated>>;
-    /// The state with everything that was acknowledged before the call.
+    /// Linearizable read: the state includes every change acknowledged before the call.
     async fn read(&self) -> Result<Arc<Replicated>, Failure>;
-    /// Brings a command to the leader and waits until it is applied there, and here.
+    /// Sends a command to the leader and waits until it is applied both there and locally.
     async fn propose(
         &self,
         action: Action,
         author: Author,
         request: Option<RequestId>,
     ) -> Result<Proposed, Failure>;
-    /// How the node is.
+    /// The status of the Raft node.
     fn status(&self) -> NodeStatus;
-    /// Why the store cannot be used, while that lasts.
-    fn trouble(&self) -> Option<String>;
+    /// The reason why this member is out of service, if it is: its store is unusable, or it was removed.
+    fn outage_reason(&self) -> Option<String>;
     /// The certificates of this host that have expired or soon will.
     fn expiring(&self) -> Vec<Expiry>;
     /// The skew of the members' clocks, as far as it is known.
     fn clock_skews(&self) -> Vec<ClockSkew>;
-    /// What other hosts said, by name.
-    fn reports(&self) -> BTreeMap<Name, Heard>;
-    /// What this host says of itself.
+    /// The latest status reports of the other hosts, by name.
+    fn reports(&self) -> BTreeMap<Name, ReceivedReport>;
+    /// This host's own status report.
     fn own_report(&self) -> Report;
-    /// Its verdict on the linked VLANs.
+    /// This member's view of which linked VLANs are forwarded.
     fn coverage(&self) -> Arc<Coverage>;
-    /// How many stations a member has announced to this one.
+    /// Number of MACs that the member `owner` has announced to this one.
     fn announced(&self, owner: NodeId) -> u64;
-    /// Has another member answer a call.
+    /// Relays an API call to another member and returns its response.
     async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status>;
-    /// Lets `answerer` answer what other members relay.
+    /// Registers `answerer` as the handler of calls that other members relay.
     fn answer_relayed(&self, answerer: Weak<dyn Answerer>);
-    /// See the method of `GatewayCluster`.
+    /// Implements `GatewayCluster.InitCluster`.
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure>;
-    /// See the method of `GatewayCluster`.
+    /// Implements `GatewayCluster.CreateToken`.
     async fn create_token(
         &self,
         author: Author,
         request: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, Failure>;
-    /// See the method of `GatewayCluster`.
+    /// Implements `GatewayCluster.JoinCluster`.
     async fn join(
         &self,
         request: v1::JoinClusterRequest,
     ) -> Result<v1::JoinClusterResponse, Failure>;
-    /// See the method of `GatewayCluster`.
+    /// Implements `GatewayCluster.RemoveMember`.
     async fn remove(
         &self,
         author: Author,
         name: &Name,
     ) -> Result<v1::RemoveMemberResponse, Failure>;
-    /// See the method of `GatewayCluster`.
+    /// Implements `GatewayCluster.TransferLeader`.
     async fn transfer(&self, to: Option<&Name>) -> Result<Name, Failure>;
-    /// See the method of `GatewayCluster`.
+    /// Implements `GatewayCluster.HashState`.
     async fn hash(&self) -> Result<v1::HashStateResponse, Failure>;
-    /// See the method of `GatewayCluster`.
+    /// Implements `GatewayCluster.IssueCertificate`.
     async fn issue_certificate(
         &self,
         request: v1::IssueCertificateRequest,
     ) -> Result<v1::IssueCertificateResponse, Failure>;
-    /// See the method of `GatewayCredentials`.
+    /// Implements `GatewayCredentials.GetCredentials`.
     fn credentials(&self) -> v1::GetCredentialsResponse;
-    /// See the method of `GatewayCredentials`.
+    /// Implements `GatewayCredentials.RotateCa`.
     async fn rotate_ca(&self, author: Author, step: Step) -> Result<v1::RotateCaResponse, Failure>;
 }
 
@@ -115,8 +114,8 @@ impl Backend for Cluster {
     fn status(&self) -> NodeStatus {
         Cluster::status(self)
     }
-    fn trouble(&self) -> Option<String> {
-        Cluster::trouble(self)
+    fn outage_reason(&self) -> Option<String> {
+        Cluster::outage_reason(self)
     }
     fn expiring(&self) -> Vec<Expiry> {
         Cluster::expiring(self)
@@ -124,7 +123,7 @@ impl Backend for Cluster {
     fn clock_skews(&self) -> Vec<ClockSkew> {
         Cluster::clock_skews(self)
     }
-    fn reports(&self) -> BTreeMap<Name, Heard> {
+    fn reports(&self) -> BTreeMap<Name, ReceivedReport> {
         Cluster::reports(self)
     }
     fn coverage(&self) -> Arc<Coverage> {

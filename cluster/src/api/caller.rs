@@ -1,4 +1,4 @@
-//! Who asks, whether they may, and what is written down of it.
+//! Identifies the caller of an API request, authorises it, and writes the audit record.
 
 use std::sync::Arc;
 
@@ -13,21 +13,22 @@ use tonic::{Extensions, Status};
 
 use super::Backend;
 
-/// The door of a service. REST comes through it like gRPC, so roles are asked here once more.
+/// Authorises and audits the calls of a service. REST requests pass through it as gRPC requests do, so roles are
+/// checked here again.
 #[derive(Clone, Debug)]
-pub(super) struct Door {
+pub(super) struct AccessControl {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) audit: Option<Audit>,
 }
 
-/// Who sent the request: whoever lets it in says so.
+/// Returns the caller that the authenticating layer stored in the request's extensions.
 pub(super) fn caller(extensions: &Extensions) -> Result<Caller, Failure> {
     let unknown = || Failure::new(ErrorReason::Unauthenticated, "the caller is not authenticated");
     extensions.get().cloned().ok_or_else(unknown)
 }
 
-/// Lets a request in that only reads.
-pub(super) fn may_read(extensions: &Extensions, method: &str) -> Result<(), Failure> {
+/// Authorises a read-only request.
+pub(super) fn authorise_read(extensions: &Extensions, method: &str) -> Result<(), Failure> {
     roles::authorise(method, &caller(extensions)?)
 }
 
@@ -36,7 +37,7 @@ pub(super) fn remote_role(extensions: &Extensions) -> Option<ApiRole> {
     caller(extensions).ok().filter(|caller| caller.remote.is_some()).map(|caller| caller.role)
 }
 
-/// How the history names the caller of a request that came in at `member`.
+/// Returns the author that the history records for a request received by `member`.
 fn author(caller: &Caller, member: &Name) -> Author {
     let origin = match caller.remote {
         Some(remote) => format!("{member} {remote}"),
@@ -45,8 +46,8 @@ fn author(caller: &Caller, member: &Name) -> Author {
     Author { name: caller.name.clone(), origin }
 }
 
-impl Door {
-    /// Does `work` for whom the role allows it, and writes down what became of it.
+impl AccessControl {
+    /// Runs `work` if the caller's role allows `method`, and records the result in the audit log.
     pub(super) async fn perform<T: Audited, F>(
         &self,
         extensions: &Extensions,
@@ -79,13 +80,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_in_particular_may_do_nothing() {
-        let refused = may_read(&Extensions::default(), "/sluice.v1.GatewayConfig/GetSite");
+    fn request_without_a_caller_is_unauthenticated() {
+        let refused = authorise_read(&Extensions::default(), "/sluice.v1.GatewayConfig/GetSite");
         assert_eq!(refused.unwrap_err().reason, ErrorReason::Unauthenticated);
     }
 
     #[test]
-    fn the_history_says_who_asked_and_where() {
+    fn author_includes_caller_name_and_origin() {
         let member = "gw-a".parse().unwrap();
         let mut caller = Caller::local("root");
         assert_eq!(author(&caller, &member).origin, "gw-a");

@@ -1,4 +1,4 @@
-//! The service `GatewayCredentials`.
+//! The `GatewayCredentials` gRPC service.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use proto::v1::gateway_credentials_server::GatewayCredentials;
 use tonic::{Request, Response, Status};
 
 use super::Backend;
-use super::caller::{self, Door};
+use super::caller::{self, AccessControl};
 
 const GET: &str = "/sluice.v1.GatewayCredentials/GetCredentials";
 const ROTATE: &str = "/sluice.v1.GatewayCredentials/RotateCa";
@@ -16,12 +16,12 @@ const ROTATE: &str = "/sluice.v1.GatewayCredentials/RotateCa";
 /// Shows certificates and rotates the CAs.
 #[derive(Debug)]
 pub(super) struct CredentialsService {
-    door: Door,
+    access: AccessControl,
 }
 
 impl CredentialsService {
     pub(super) fn new(backend: Arc<dyn Backend>, audit: Option<Audit>) -> Self {
-        Self { door: Door { backend, audit } }
+        Self { access: AccessControl { backend, audit } }
     }
 }
 
@@ -31,8 +31,8 @@ impl GatewayCredentials for CredentialsService {
         &self,
         request: Request<v1::GetCredentialsRequest>,
     ) -> Result<Response<v1::GetCredentialsResponse>, Status> {
-        caller::may_read(request.extensions(), GET)?;
-        Ok(Response::new(self.door.backend.credentials()))
+        caller::authorise_read(request.extensions(), GET)?;
+        Ok(Response::new(self.access.backend.credentials()))
     }
 
     async fn rotate_ca(
@@ -40,7 +40,7 @@ impl GatewayCredentials for CredentialsService {
         request: Request<v1::RotateCaRequest>,
     ) -> Result<Response<v1::RotateCaResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let work = async |author| self.door.backend.rotate_ca(author, request.step()).await;
-        self.door.perform(&extensions, ROTATE, ("", &request), work).await.map(Response::new)
+        let work = async |author| self.access.backend.rotate_ca(author, request.step()).await;
+        self.access.perform(&extensions, ROTATE, ("", &request), work).await.map(Response::new)
     }
 }

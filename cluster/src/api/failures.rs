@@ -1,4 +1,4 @@
-//! Errors of the model as the API says them.
+//! Converts errors of the site model to API failures.
 
 use bridge_model::site::{SiteError, SiteErrors};
 use bridge_model::text::cut_long_words;
@@ -6,7 +6,7 @@ use bridge_model::types::Revision;
 use proto::failure::{BadField, Failure, MESSAGE_LIMIT, VIOLATION_LIMIT};
 use proto::v1::ErrorReason;
 
-/// The document has mistakes. The message shows as many as fit into an error, and counts the rest.
+/// Returns the failure for an invalid site document. The message shows as many errors as fit, and counts the rest.
 pub fn site(errors: &SiteErrors) -> Failure {
     let field = |error: &SiteError| BadField {
         field: format!("{}:{}", error.line, error.column),
@@ -20,7 +20,7 @@ pub fn site(errors: &SiteErrors) -> Failure {
         .with_fields(errors.iter().take(VIOLATION_LIMIT).map(field))
 }
 
-/// There is no such object.
+/// Returns the failure for an object that does not exist.
 pub fn not_found(object: &str) -> Failure {
     Failure::new(
         ErrorReason::ResourceNotFound,
@@ -29,8 +29,8 @@ pub fn not_found(object: &str) -> Failure {
     .with("object", &object)
 }
 
-/// The site file is an edit of revision `began`, and the site has changed since.
-pub(super) fn older_file(began: Revision) -> Failure {
+/// Returns the failure for a site file that was edited from revision `began`, when the site has changed since.
+pub(super) fn stale_site_file(began: Revision) -> Failure {
     Failure::new(
         ErrorReason::RevisionMismatch,
         format!(
@@ -42,8 +42,8 @@ pub(super) fn older_file(began: Revision) -> Failure {
     )
 }
 
-/// Nothing is on trial, so that `remedy` is what may be meant.
-pub(super) fn nothing_on_trial(remedy: &str) -> Failure {
+/// Returns the failure for when no change is pending confirmation. `remedy` suggests what to do instead.
+pub(super) fn nothing_to_confirm(remedy: &str) -> Failure {
     Failure::new(
         ErrorReason::NothingToConfirm,
         format!(
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_overlong_name_leaves_room_for_the_cause() {
+    fn overlong_name_is_shortened_so_the_error_keeps_its_cause() {
         let status = tonic::Status::from(not_found(&"x".repeat(100_000)));
         assert!(status.message().ends_with("(100000 bytes) does not exist"), "{status}");
     }

@@ -1,4 +1,4 @@
-//! The health of a host and of other members, for every place that reports it.
+//! Derives the health of this host and of other members, shared by all APIs that report it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use proto::v1::Condition;
 use proto::v1::condition::Severity;
 use proto::v1::status::Health;
 
-use crate::host::{Heard, SILENCE};
+use crate::host::{ReceivedReport, SILENCE};
 
 /// The health of a host with these conditions.
 pub fn health(conditions: &[Condition]) -> Health {
@@ -21,7 +21,7 @@ pub fn health(conditions: &[Condition]) -> Health {
     }
 }
 
-/// The answer to `GET /healthz`: 200 exactly when `sluice status` exits with 0.
+/// Returns the response to `GET /healthz`, which is 200 exactly when `sluice status` exits with 0.
 pub(super) fn probe(conditions: &[Condition]) -> (StatusCode, String) {
     let word = match health(conditions) {
         Health::Ok => return (StatusCode::OK, "ok\n".to_owned()),
@@ -37,18 +37,16 @@ pub(super) fn probe(conditions: &[Condition]) -> (StatusCode, String) {
 /// A member that cannot run a revision in full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRefusal {
-    /// The member.
     pub member: Name,
-    /// The revision that it refuses.
+    /// The revision that the member refuses.
     pub revision: Revision,
-    /// Its reason.
+    /// The reason for the refusal.
     pub why: String,
 }
 
 impl MemberRefusal {
-    /// The refusals in the current reports of other members. The last report of a silent member says
-    /// nothing about the present.
-    pub fn of_others(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> Vec<Self> {
+    /// Returns the refusals in the recent reports of other members. Reports of silent members are ignored as stale.
+    pub fn of_others(state: &Replicated, reports: &BTreeMap<Name, ReceivedReport>) -> Vec<Self> {
         let refusals = state.members.iter().filter_map(|member| {
             let heard = reports.get(&member.name).filter(|heard| heard.age < SILENCE)?;
             let (revision, why) = heard.report.refused.clone()?;
@@ -70,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_probe_succeeds_only_without_warnings_and_errors_and_names_their_reasons() {
+    fn healthz_fails_on_warnings_or_errors_and_lists_their_reasons() {
         let condition = |severity: Severity, reason: &str| Condition {
             severity: severity.into(),
             reason: reason.to_owned(),

@@ -1,5 +1,5 @@
-//! The API: `GatewayConfig` and `GatewayCluster` over gRPC, the same as REST and JSON, health and
-//! reflection; on the local socket, and with TLS on a remote address.
+//! The API: `GatewayConfig` and `GatewayCluster` over gRPC and as REST with JSON, plus health and reflection. Served on
+//! the local socket, and with TLS on a remote address.
 //!
 //! ```text
 //!   gRPC --------------+
@@ -7,13 +7,12 @@
 //!   REST and JSON -----+
 //! ```
 //!
-//! No rule of the site is decided here: a document or a resource becomes edits, the state machine says
-//! what becomes of them. Reads answer from the state that this member has applied, which may lag behind
-//! the leader; whoever writes through a member reads what it wrote from that member. Before a write is
-//! refused, the state is read with everything that was acknowledged before: an old state refuses
-//! nothing, and a refused write does not burden the log.
+//! This module decides no rule of the site: it turns a document or a resource into edits, and the state machine accepts
+//! or refuses them. Reads use the state that this member has applied, which may lag behind the leader, but a client
+//! reads its own writes from the member that it wrote through. A write is refused locally only after a linearizable
+//! read, so stale state causes no refusal and a refused write does not burden the log.
 //!
-//! It must not know workers, frames or how commands are ordered.
+//! This module must not depend on workers, frames or how commands are ordered.
 
 mod admin;
 mod authority;
@@ -46,60 +45,61 @@ pub use config::{ConfigService, StreamPermit, exceeded, read_whole, truncated};
 pub use failures::{not_found, site as site_mistakes};
 pub use health::{MemberRefusal, health};
 pub use page::page;
-pub use relay::{Reading, Relay};
+pub use relay::{ReadTarget, Relay};
 pub use server::{Api, ApiServer, Listener};
 pub use vlan_faults::{VlanFault, still_waiting};
 
-/// A digest of a request, to tell a repetition from another request with the same id. Members of other
-/// versions compare it, so it depends on nothing but the octets.
-pub fn digest(octets: &[u8]) -> u64 {
+/// Returns a digest of a request, which distinguishes a retry from a different request with the same ID. Members of
+/// other versions compare it, so it must depend only on the bytes.
+pub fn digest(bytes: &[u8]) -> u64 {
     use sha2::Digest as _;
-    let octets: [u8; 32] = sha2::Sha256::digest(octets).into();
-    octets.iter().take(8).fold(0, |sum, octet| sum << 8 | u64::from(*octet))
+    let bytes: [u8; 32] = sha2::Sha256::digest(bytes).into();
+    bytes.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
-/// What the services ask of the host that they run on.
+/// The interface through which the API services use the host that they run on.
 #[tonic::async_trait]
 pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
-    /// Whether this host can run a site; the compiler's notes. Called before a change is proposed, with
-    /// the site as it would be.
+    /// Checks that this host can run `site`, and returns the compiler's notes. Called with the resulting site before a
+    /// change is proposed.
     ///
-    /// `overwrites` is false when the site is only laid over; then an edited site file that nobody has loaded is a
-    /// reason to refuse (`SITE_FILE_CHANGED`).
+    /// `overwrites` is false when the change is merged into the current site. An edited site file that has not been
+    /// loaded then causes a refusal (`SITE_FILE_CHANGED`).
     async fn check(&self, site: Arc<Topology>, overwrites: bool) -> Result<Vec<String>, Failure>;
 
-    /// Whether this host can run the site of a snapshot as it is now. A backup is not held to checks that came later.
+    /// Checks that this host can run the site of a snapshot. A backup is exempt from checks that were introduced after
+    /// it was taken.
     async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {
         self.check(site, true).await.map(drop)
     }
 
-    /// The text that a site was written as: it becomes the site file, with its comments, if the site in
-    /// force turns out to be this one.
+    /// Offers the source text of `site`. If that site takes effect, the text becomes the site file, including its
+    /// comments.
     fn offer_text(&self, site: &Topology, text: String);
 
-    /// Waits until all workers of this host run `revision` or a newer one; false when `limit` is over.
+    /// Waits until all workers of this host run `revision` or a newer one. Returns false if `limit` expires first.
     async fn programmed(&self, revision: Revision, limit: Duration) -> bool;
 
-    /// The site file, read and parsed now, and its text. It is refused if it looks like an accident that
-    /// would destroy part of `current`.
+    /// Reads and parses the site file, and returns the site and its text. Refuses a file that looks accidentally
+    /// damaged and would destroy part of `current`.
     async fn site_file(&self, current: Arc<Topology>) -> Result<(Topology, String), Failure>;
 
-    /// The site file could be read, but its site was refused.
+    /// Reports that the site file was readable, but its site was refused.
     fn site_file_refused(&self, _why: &Failure) {}
 
-    /// The document that `text` could be a cut-off copy of. May block on the disk.
+    /// Returns the earlier document of which `text` could be a truncated copy. May block on the disk.
     fn document_before(&self, _text: &str) -> Option<String> {
         None
     }
 
-    /// What the author of a change should know about the site file, which becomes `text` or, without one,
-    /// an export.
+    /// Returns a note for the author of a change about the site file, which is replaced by `text` or, if that is
+    /// `None`, by an export.
     async fn site_file_note(&self, _text: Option<&str>) -> Option<String> {
         None
     }
 
-    /// The revision that this text of the site file began with, if that is known: loading an edit must not undo
-    /// what others have changed since.
+    /// Returns the revision from which this text of the site file was edited, if known. Loading an edit must not undo
+    /// later changes by others.
     fn site_file_revision(&self, _text: &str) -> Option<Revision> {
         None
     }
@@ -107,10 +107,10 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// The revision that all workers of this host run.
     fn applied(&self) -> Revision;
 
-    /// What is wrong with objects of the site on this host, and with the host, worst first.
+    /// The conditions of this host and of the site's objects on it, most severe first.
     fn conditions(&self) -> Vec<v1::Condition>;
 
-    /// At least the conditions of these objects, with none of them folded into a count.
+    /// Returns at least the conditions of these objects, with none of them summarised as a count.
     fn conditions_of(&self, _objects: &[ObjectRef]) -> Vec<v1::Condition> {
         self.conditions()
     }

@@ -1,14 +1,14 @@
-//! Pages of a listing: the token of a page is the key of the last entry before it.
+//! Pagination of listings. A page token contains the key of the last entry of the previous page.
 
 use proto::failure::BadField;
 use proto::field::bad;
 
-/// The token was not given by this listing.
-fn foreign_token() -> BadField {
+/// Returns the error for a token that another listing issued.
+fn wrong_listing_token() -> BadField {
     bad("page_token", &"it belongs to another listing: repeat the request that returned it")
 }
 
-/// What stands before the key in a token, so that a token of another listing is refused.
+/// Returns the token prefix that identifies the listing, so that tokens of other listings are refused.
 fn prefix(listing: &str) -> String {
     format!("{listing}:")
 }
@@ -17,7 +17,7 @@ fn prefix(listing: &str) -> String {
 pub(super) fn key_before<'t>(listing: &str, token: &'t str) -> Result<Option<&'t str>, BadField> {
     match token {
         "" => Ok(None),
-        token => token.strip_prefix(&prefix(listing)).map(Some).ok_or_else(foreign_token),
+        token => token.strip_prefix(&prefix(listing)).map(Some).ok_or_else(wrong_listing_token),
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_together_are_the_whole_and_the_last_one_says_so() {
+    fn pages_cover_all_entries_and_last_page_has_no_token() {
         let (first, token) = numbers("", 2).unwrap();
         let (second, token) = numbers(&token, 2).unwrap();
         let (third, end) = numbers(&token, 2).unwrap();
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_went_away_between_two_pages_is_no_obstacle() {
+    fn paging_continues_after_the_token_entry_is_deleted() {
         assert_eq!(numbers("numbers:115", 9).unwrap().0, [12, 13, 14]);
     }
 

@@ -4,9 +4,8 @@
 //!   client --sluice-host: gw-b--> Relay of gw-a --members' TLS--> Local of gw-b --> its services
 //! ```
 //!
-//! The member that is asked authenticates the client and vouches for its name and role; both members
-//! check the method and the role. Messages stay encoded on the way, so a method needs nothing but a row
-//! in `methods`.
+//! The member that receives the request authenticates the client and passes on its name and role. Both members check
+//! the method and the role. Messages stay encoded in transit, so relaying a new method needs only a row in `methods`.
 
 mod local;
 mod methods;
@@ -40,18 +39,17 @@ use self::opaque::Opaque;
 use super::{Backend, caller};
 use crate::host::Call;
 
-/// How many calls this host has under way to other members at once.
+/// Maximum number of concurrent calls that this host relays to other members.
 const ASKING: usize = 32;
 
-/// How many of them to one member: those who keep asking a dead one must not use up all.
+/// Maximum number of concurrent calls relayed to one member, so that requests to a dead member cannot use up all slots.
 const ASKING_ONE: usize = 4;
 
-/// Who reads what on which host.
+/// The caller, target host and method of a read.
 #[derive(Clone, Copy, Debug)]
-pub struct Reading<'a> {
-    /// Who asks.
+pub struct ReadTarget<'a> {
     pub caller: &'a Caller,
-    /// The name of a member; empty for this one.
+    /// The name of the member to read from. Empty means the local one.
     pub host: &'a str,
     /// The path of a unary method, for example `/sluice.v1.GatewayState/ListPorts`.
     pub method: &'a str,
@@ -63,13 +61,13 @@ pub struct Relay {
     backend: Arc<dyn Backend>,
     local: Arc<Local>,
     slots: Arc<Semaphore>,
-    /// The slots of each member, for as long as a call holds one or waits.
+    /// One semaphore per member, kept while a call holds a permit or waits for one.
     member_slots: Arc<Mutex<HashMap<NodeId, Weak<Semaphore>>>>,
 }
 
 impl Relay {
-    /// Answers other members from `routes` for as long as a handle lives. Call it within the runtime of
-    /// the API.
+    /// Creates a relay that serves other members' calls from `routes` while any handle lives. Must be called within the
+    /// API's runtime.
     pub(super) fn new(backend: Arc<dyn Backend>, routes: Routes) -> Self {
         let local = Arc::new(Local::new(routes, backend.options()));
         let answerer = Arc::downgrade(&local);
@@ -78,16 +76,16 @@ impl Relay {
         Self { backend, local, slots, member_slots: Arc::default() }
     }
 
-    /// The answer of a method.
+    /// Calls the method on the target host and returns its response.
     ///
     /// # Errors
-    /// Those of the method; the role does not allow it; the host is no member or does not answer.
+    /// Fails if the role does not allow the method, the host is not a member or does not respond, or the method fails.
     pub async fn read<A: Message + Default>(
         &self,
-        reading: Reading<'_>,
+        target: ReadTarget<'_>,
         request: &impl Message,
     ) -> Result<A, Status> {
-        let Reading { caller, host, method } = reading;
+        let ReadTarget { caller, host, method } = target;
         let request = request.encode_to_vec().into();
         let call = Call { caller: caller.clone(), method: method.to_owned(), request };
         let response = if self.is_here(host) {
@@ -116,10 +114,11 @@ impl Relay {
             return Err(Failure::new(ErrorReason::LimitExceeded, message).into());
         }
         let member = self.member(host)?;
-        // With the call itself, this stays below the time for which `sluice` waits.
+        // This wait plus the call itself stays below the timeout of the `sluice` client.
         let deadline = Instant::now() + RELAY_TIME / 2;
-        let turn = timeout_at(deadline, self.slots_of(member.id).acquire_owned()).await;
-        let _turn = turn.ok().and_then(Result::ok).ok_or_else(|| backlog(&member.name))?;
+        let member_slot = timeout_at(deadline, self.slots_of(member.id).acquire_owned()).await;
+        let _member_slot =
+            member_slot.ok().and_then(Result::ok).ok_or_else(|| backlog(&member.name))?;
         let slot = timeout_at(deadline, self.slots.acquire()).await.ok().and_then(Result::ok);
         let _slot = slot.ok_or_else(|| overloaded(&self.backend.options().name))?;
         self.backend.relay(&member, call).await
@@ -149,7 +148,7 @@ impl Relay {
         Err(Failure::new(ErrorReason::ResourceNotFound, message).with("member", &host))
     }
 
-    /// Answers a gRPC request from another member.
+    /// Serves a gRPC request by relaying it to the member `host`.
     async fn serve(self, host: String, request: HttpRequest) -> Response {
         let method = request.uri().path().to_owned();
         let service = tower::service_fn(move |request: Request<Bytes>| {
@@ -165,9 +164,9 @@ impl Relay {
     }
 }
 
-/// Stands before the gRPC services, and takes the requests that name another host. The answer repeats
-/// the name: release 0.1.0 ignores it and answers for itself, and a client has to be able to tell.
-pub(super) async fn by_host(
+/// Middleware in front of the gRPC services that relays requests addressed to another host. The response echoes the
+/// host header, so that a client can detect release 0.1.0, which ignores the header and answers for itself.
+pub(super) async fn route_by_host(
     State(relay): State<Relay>,
     request: HttpRequest,
     next: Next,
@@ -215,7 +214,7 @@ mod tests {
     use crate::api::testing::{FakeMember, failure, member};
 
     #[tokio::test(start_paused = true)]
-    async fn those_who_keep_asking_a_dead_member_leave_room_for_the_others() {
+    async fn calls_to_a_dead_member_do_not_starve_calls_to_others() {
         let backend = FakeMember::new();
         let others = [member(2, "dead", MemberRole::Witness), member(3, "gw-b", MemberRole::Host)];
         backend.replace(|state| state.members = Members::new(others, []));
@@ -223,7 +222,7 @@ mod tests {
         let (caller, request) = (Caller::local("root"), v1::GetStatusRequest {});
         let method = "/sluice.v1.GatewayState/GetStatus";
         let ask =
-            |host| relay.read::<v1::Status>(Reading { caller: &caller, host, method }, &request);
+            |host| relay.read::<v1::Status>(ReadTarget { caller: &caller, host, method }, &request);
         let mut dead: FuturesUnordered<_> = (0..2 * ASKING).map(|_| ask("dead")).collect();
 
         let refused = dead.next().await.unwrap().unwrap_err();

@@ -1,5 +1,5 @@
-//! The same over REST: paths and queries become the requests of the services, whose answers go out as
-//! proto3 JSON. No rule of the site or of access is here.
+//! The REST API: converts paths and queries to service requests, and returns the responses as proto3 JSON. Site
+//! validation and access control are left to the services.
 
 mod body;
 mod bounded;
@@ -37,10 +37,10 @@ use tonic::{Request, Status};
 use self::body::body;
 use self::query::Query;
 use super::caller::caller;
-use super::config::Room;
-use super::{ClusterService, ConfigService, Reading, Relay};
+use super::config::SizeBudget;
+use super::{ClusterService, ConfigService, ReadTarget, Relay};
 
-/// What the handlers work with.
+/// The state shared by the REST handlers.
 #[derive(Clone, Debug)]
 struct Services {
     config: ConfigService,
@@ -48,25 +48,25 @@ struct Services {
     relay: Relay,
 }
 
-/// What a handler answers.
-type Answer = Result<Response, Refusal>;
+/// The result of a REST handler.
+type HandlerResult = Result<Response, RestError>;
 
-/// An error that goes out as JSON.
-struct Refusal(Status);
+/// An error that is returned as JSON.
+struct RestError(Status);
 
-impl<E: Into<Status>> From<E> for Refusal {
+impl<E: Into<Status>> From<E> for RestError {
     fn from(error: E) -> Self {
         Self(error.into())
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for RestError {
     fn into_response(self) -> Response {
         error(&self.0)
     }
 }
 
-/// The routes.
+/// Builds the router for all REST routes.
 pub(super) fn router(config: ConfigService, cluster: ClusterService, relay: Relay) -> Router {
     let routes = routes::all().into_iter();
     routes
@@ -81,7 +81,7 @@ pub(super) fn route_count() -> usize {
     routes::all().len()
 }
 
-/// The answer to what nobody has: as gRPC to a gRPC client, as JSON to others.
+/// Responds to an unknown path, with a gRPC status for gRPC clients and with JSON for others.
 pub(super) async fn unknown(request: HttpRequest) -> Response {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let path = request.uri().path();
@@ -93,7 +93,7 @@ pub(super) async fn unknown(request: HttpRequest) -> Response {
     error(&Status::not_found(message))
 }
 
-/// Without this, axum would refuse such a path in plain text.
+/// Refuses a path that is not UTF-8 with a JSON error. Without this, axum would refuse it in plain text.
 async fn require_utf8_path(
     parameters: Result<RawPathParams, RawPathParamsRejection>,
     request: HttpRequest,
@@ -106,7 +106,7 @@ async fn require_utf8_path(
     error(&bad("path", &"its percent-encoded bytes are not UTF-8").into())
 }
 
-/// The answer to a method that a known path does not have.
+/// Responds to an HTTP method that a known path does not support.
 pub(super) async fn wrong_method(request: HttpRequest) -> Response {
     let message = format!("{} is not allowed on {}", request.method(), request.uri().path());
     read_to_end(request.into_body()).await;
@@ -115,41 +115,41 @@ pub(super) async fn wrong_method(request: HttpRequest) -> Response {
     response
 }
 
-/// A request of a service from one over HTTP, with the caller that the listener found.
-fn asked<T>(parts: &Parts, message: T) -> Request<T> {
+/// Builds a service request from an HTTP request, keeping the caller that the listener authenticated.
+fn service_request<T>(parts: &Parts, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.extensions_mut().insert(Room::UNLIMITED);
+    request.extensions_mut().insert(SizeBudget::UNLIMITED);
     if let Some(caller) = parts.extensions.get::<cluster_security::Caller>() {
         request.extensions_mut().insert(caller.clone());
     }
     request
 }
 
-/// A message as the answer.
-fn json(code: StatusCode, message: &impl Serialize) -> Answer {
+/// Serialises a message as a JSON response.
+fn json(code: StatusCode, message: &impl Serialize) -> HandlerResult {
     let text = serde_json::to_vec(message)
         .map_err(|error| Failure::new(v1::ErrorReason::Internal, error.to_string()))?;
     Ok(response(code, text))
 }
 
-/// What a service answered.
-fn message(answer: &tonic::Response<impl Serialize>) -> Answer {
+/// Converts a service's response to a JSON response with status 200.
+fn message(answer: &tonic::Response<impl Serialize>) -> HandlerResult {
     json(StatusCode::OK, answer.get_ref())
 }
 
-/// Takes a request over HTTP apart.
-async fn parts(request: HttpRequest, body_limit: usize) -> Result<(Parts, Bytes), Status> {
+/// Splits an HTTP request into its head and its body of at most `body_limit` bytes.
+async fn split_request(request: HttpRequest, body_limit: usize) -> Result<(Parts, Bytes), Status> {
     let (parts, body) = request.into_parts();
     Ok((parts, bounded::read(body, body_limit).await?))
 }
 
-/// Answers a request whose message is its body.
-async fn posted<T: DeserializeOwned + Name, A: Serialize>(
+/// Handles a request whose body is the request message.
+async fn handle_post<T: DeserializeOwned + Name, A: Serialize>(
     request: HttpRequest,
     method: impl AsyncFnOnce(Request<T>) -> Result<tonic::Response<A>, Status>,
-) -> Answer {
-    let (parts, octets) = parts(request, REQUEST_BYTES).await?;
-    message(&method(asked(&parts, body(&octets)?)).await?)
+) -> HandlerResult {
+    let (parts, bytes) = split_request(request, REQUEST_BYTES).await?;
+    message(&method(service_request(&parts, body(&bytes)?)).await?)
 }
 
 async fn healthz(State(services): State<Services>) -> (StatusCode, String) {
@@ -161,8 +161,8 @@ async fn description() -> Response {
     response(StatusCode::OK, TEXT.clone().into_bytes())
 }
 
-/// Answers `method`, which reads the state of this host or of the one that the query names.
-async fn host_state<Q, A>(services: Services, method: &'static str, parts: Parts) -> Answer
+/// Handles `method`, which reads the state of this host or of the host named in the query.
+async fn host_state<Q, A>(services: Services, method: &'static str, parts: Parts) -> HandlerResult
 where
     Q: Name + DeserializeOwned,
     A: Message + Default + Serialize,
@@ -171,19 +171,19 @@ where
     let (host, request) = (query.text(query::HOST), query.message::<Q>()?);
     query.end()?;
     let (caller, method) = (caller(&parts.extensions)?, routes::grpc_path(method));
-    let reading = Reading { caller: &caller, host: &host, method: &method };
-    let answer: A = services.relay.read(reading, &request).await?;
+    let target = ReadTarget { caller: &caller, host: &host, method: &method };
+    let answer: A = services.relay.read(target, &request).await?;
     json(StatusCode::OK, &answer)
 }
 
-async fn apply(State(services): State<Services>, request: HttpRequest) -> Answer {
-    let (parts, octets) = parts(request, APPLY_REQUEST_BYTES).await?;
+async fn apply(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
+    let (parts, bytes) = split_request(request, APPLY_REQUEST_BYTES).await?;
     let query = Query::new(&parts)?;
     let is_yaml = |kind: &HeaderValue| kind.to_str().is_ok_and(|kind| kind.contains("yaml"));
     let request = if parts.headers.get(CONTENT_TYPE).is_some_and(is_yaml) {
-        // The document as it is, for `curl --data-binary @site.yaml`.
+        // The body is the raw document, as sent by `curl --data-binary @site.yaml`.
         v1::ApplyRequest {
-            document: body::text(&octets)?,
+            document: body::text(&bytes)?,
             source_name: query.text("sourceName"),
             prune: query.flag("prune")?,
             validate_only: query.flag("validateOnly")?,
@@ -193,34 +193,34 @@ async fn apply(State(services): State<Services>, request: HttpRequest) -> Answer
             allow_empty: query.flag("allowEmpty")?,
         }
     } else {
-        body(&octets)?
+        body(&bytes)?
     };
     query.end()?;
-    message(&services.config.apply(asked(&parts, request)).await?)
+    message(&services.config.apply(service_request(&parts, request)).await?)
 }
 
-async fn reload(State(services): State<Services>, request: HttpRequest) -> Answer {
-    posted(request, async |request| services.config.reload(request).await).await
+async fn reload(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
+    handle_post(request, async |request| services.config.reload(request).await).await
 }
 
-async fn batch(State(services): State<Services>, request: HttpRequest) -> Answer {
-    posted(request, async |request| services.config.batch_change(request).await).await
+async fn batch(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
+    handle_post(request, async |request| services.config.batch_change(request).await).await
 }
 
-async fn confirm(State(services): State<Services>, request: HttpRequest) -> Answer {
-    posted(request, async |request| services.config.confirm(request).await).await
+async fn confirm(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
+    handle_post(request, async |request| services.config.confirm(request).await).await
 }
 
-async fn rollback(State(services): State<Services>, request: HttpRequest) -> Answer {
-    posted(request, async |request| services.config.rollback(request).await).await
+async fn rollback(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
+    handle_post(request, async |request| services.config.rollback(request).await).await
 }
 
-async fn export(State(services): State<Services>, parts: Parts) -> Answer {
+async fn export(State(services): State<Services>, parts: Parts) -> HandlerResult {
     Query::new(&parts)?.end()?;
-    message(&services.config.export(asked(&parts, v1::ExportRequest {})).await?)
+    message(&services.config.export(service_request(&parts, v1::ExportRequest {})).await?)
 }
 
-async fn revisions(State(services): State<Services>, parts: Parts) -> Answer {
+async fn revisions(State(services): State<Services>, parts: Parts) -> HandlerResult {
     let query = Query::new(&parts)?;
     let request = v1::ListRevisionsRequest {
         page_size: query.number("pageSize")?,
@@ -228,15 +228,15 @@ async fn revisions(State(services): State<Services>, parts: Parts) -> Answer {
         object: query.text("object"),
     };
     query.end()?;
-    message(&services.config.list_revisions(asked(&parts, request)).await?)
+    message(&services.config.list_revisions(service_request(&parts, request)).await?)
 }
 
-async fn cluster_overview(State(services): State<Services>, parts: Parts) -> Answer {
+async fn cluster_overview(State(services): State<Services>, parts: Parts) -> HandlerResult {
     Query::new(&parts)?.end()?;
-    message(&services.cluster.get_cluster(asked(&parts, v1::GetClusterRequest {})).await?)
+    message(&services.cluster.get_cluster(service_request(&parts, v1::GetClusterRequest {})).await?)
 }
 
-/// The kind of a collection, as the contract numbers it.
+/// Returns the protobuf `ResourceKind` number of a collection.
 fn kind(collection: &str) -> Result<i32, Status> {
     use v1::ResourceKind as R;
     let kind = Kind::from_collection(collection).ok_or_else(|| {
@@ -266,7 +266,7 @@ async fn list(
     State(services): State<Services>,
     Path(collection): Path<String>,
     parts: Parts,
-) -> Answer {
+) -> HandlerResult {
     let query = Query::new(&parts)?;
     let request = v1::ListResourcesRequest {
         kind: kind(&collection)?,
@@ -277,29 +277,29 @@ async fn list(
         brief_status: query.flag("briefStatus")?,
     };
     query.end()?;
-    message(&services.config.list_resources(asked(&parts, request)).await?)
+    message(&services.config.list_resources(service_request(&parts, request)).await?)
 }
 
 async fn fetch(
     State(services): State<Services>,
     Path((collection, id)): Path<(String, String)>,
     parts: Parts,
-) -> Answer {
+) -> HandlerResult {
     Query::new(&parts)?.end()?;
     let request = v1::GetResourceRequest { name: format!("{collection}/{id}") };
-    let resource = services.config.get_resource(asked(&parts, request)).await?;
+    let resource = services.config.get_resource(service_request(&parts, request)).await?;
     with_etag(resource.get_ref())
 }
 
-/// An object, with its etag as HTTP has it.
-fn with_etag(resource: &v1::Resource) -> Answer {
+/// Returns an object as JSON, with its etag in the `ETag` header.
+fn with_etag(resource: &v1::Resource) -> HandlerResult {
     let etag = HeaderValue::from_str(&format!("\"{}\"", resource.etag)).ok();
     let mut response = json(StatusCode::OK, resource)?;
     response.headers_mut().extend(etag.map(|etag| (ETAG, etag)));
     Ok(response)
 }
 
-/// The etag that a request insists on, as HTTP has it.
+/// Returns the etag of the `If-Match` header, or an empty string without one.
 fn if_match(headers: &HeaderMap) -> Result<String, Status> {
     let Some(value) = headers.get(IF_MATCH) else { return Ok(String::new()) };
     let text = value.to_str().unwrap_or_default().trim();
@@ -311,11 +311,11 @@ async fn create(
     State(services): State<Services>,
     Path(collection): Path<String>,
     request: HttpRequest,
-) -> Answer {
+) -> HandlerResult {
     kind(&collection)?;
-    let (parts, octets) = parts(request, REQUEST_BYTES).await?;
+    let (parts, bytes) = split_request(request, REQUEST_BYTES).await?;
     let query = Query::new(&parts)?;
-    let resource: v1::Resource = body(&octets)?;
+    let resource: v1::Resource = body(&bytes)?;
     let is_elsewhere = !resource.name.is_empty()
         && resource.name.split_once('/').is_none_or(|(found, _)| found != collection);
     if is_elsewhere {
@@ -329,7 +329,8 @@ async fn create(
     };
     query.end()?;
     let is_done = !request.validate_only;
-    let answer = services.config.create_resource(asked(&parts, request)).await?.into_inner();
+    let answer =
+        services.config.create_resource(service_request(&parts, request)).await?.into_inner();
     json(if is_done { StatusCode::CREATED } else { StatusCode::OK }, &answer)
 }
 
@@ -337,10 +338,10 @@ async fn update(
     State(services): State<Services>,
     Path((collection, id)): Path<(String, String)>,
     request: HttpRequest,
-) -> Answer {
-    let (parts, octets) = parts(request, REQUEST_BYTES).await?;
+) -> HandlerResult {
+    let (parts, bytes) = split_request(request, REQUEST_BYTES).await?;
     let query = Query::new(&parts)?;
-    let mut resource: v1::Resource = body(&octets)?;
+    let mut resource: v1::Resource = body(&bytes)?;
     let name = format!("{collection}/{id}");
     if !resource.name.is_empty() && resource.name != name {
         let why = format!("{}, but the path says {name}", Quoted(&resource.name));
@@ -361,14 +362,14 @@ async fn update(
         validate_only: query.flag("validateOnly")?,
     };
     query.end()?;
-    message(&services.config.update_resource(asked(&parts, request)).await?)
+    message(&services.config.update_resource(service_request(&parts, request)).await?)
 }
 
 async fn remove(
     State(services): State<Services>,
     Path((collection, id)): Path<(String, String)>,
     parts: Parts,
-) -> Answer {
+) -> HandlerResult {
     let query = Query::new(&parts)?;
     let etag = query.text("etag");
     let request = v1::DeleteResourceRequest {
@@ -379,12 +380,12 @@ async fn remove(
         validate_only: query.flag("validateOnly")?,
     };
     query.end()?;
-    message(&services.config.delete_resource(asked(&parts, request)).await?)
+    message(&services.config.delete_resource(service_request(&parts, request)).await?)
 }
 
-/// Events as lines of JSON, or as server-sent events if the client accepts those. An error that ends
-/// the stream is its last line.
-async fn watch(State(services): State<Services>, parts: Parts) -> Answer {
+/// Streams events as JSON lines, or as server-sent events if the client accepts those. An error that ends the stream is
+/// sent as the last line.
+async fn watch(State(services): State<Services>, parts: Parts) -> HandlerResult {
     let query = Query::new(&parts)?;
     let kinds = query.texts("kinds");
     let request = v1::WatchRequest {
@@ -395,7 +396,7 @@ async fn watch(State(services): State<Services>, parts: Parts) -> Answer {
     query.end()?;
     let accept = parts.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
     let is_sse = accept.is_some_and(|accept| accept.contains("text/event-stream"));
-    let events = services.config.watch(asked(&parts, request)).await?.into_inner();
+    let events = services.config.watch(service_request(&parts, request)).await?.into_inner();
     let lines = events.map(move |event| {
         let line = match &event {
             Ok(event) => serde_json::to_string(event)?,

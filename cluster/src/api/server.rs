@@ -1,5 +1,5 @@
-//! Serves the API on a listener: our services, those that the caller adds, health, reflection, the
-//! same over REST, and the web page.
+//! Serves the API on a listener: the built-in and caller-supplied gRPC services, health, reflection, REST, and the web
+//! page.
 
 use std::io;
 use std::os::unix::net::UnixListener;
@@ -37,18 +37,19 @@ use super::{
     Backend, ClusterService, ConfigService, LocalHost, Relay, authority, relay, rest, web,
 };
 
-/// Streams that a client opened and reset before they were taken: more are an attack (CVE-2023-44487).
+/// Maximum number of streams that a client may reset before they are accepted. More count as a rapid-reset attack
+/// (CVE-2023-44487).
 const PENDING_RESETS: usize = 64;
-/// The longest headers of a request, in octets.
+/// Maximum size of a request's headers, in bytes.
 const HEADERS: u32 = 16 * 1024;
-/// How often a silent connection is asked whether it is alive ...
+/// Interval between HTTP/2 keepalive pings.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// ... and how long it has for the answer.
+/// Timeout for the reply to a keepalive ping.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long an answer may take to begin.
+/// Maximum time until a response begins.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The services, and what stands before them. One for a process: each listener is served with it.
+/// The services and their middleware. A process has one instance, shared by all listeners.
 #[derive(Clone, Debug)]
 pub struct Api {
     config: ConfigService,
@@ -61,14 +62,13 @@ pub struct Api {
     relay: Relay,
 }
 
-/// Where the API is served.
+/// A socket on which the API is served.
 #[derive(Debug)]
 pub enum Listener {
-    /// The local socket: whom the file system lets in is an administrator.
+    /// The local Unix socket. Any client that the file permissions admit is an administrator.
     Local(UnixListener),
-    /// An address, with TLS: clients show a certificate or a token.
+    /// A TCP socket with TLS. Clients present a certificate or a token.
     Remote {
-        /// The address.
         listener: std::net::TcpListener,
         /// See [`cluster_security::tls::api_server`].
         tls: Arc<rustls::ServerConfig>,
@@ -77,7 +77,7 @@ pub enum Listener {
     },
 }
 
-/// The API while it is served on one listener.
+/// A running API server on one listener.
 #[derive(Debug)]
 pub struct ApiServer {
     api: Api,
@@ -89,8 +89,8 @@ fn invalid(error: tonic_reflection::server::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-/// What reflection shows: the contract without what members say to each other, which is not served here.
-fn described() -> io::Result<Vec<u8>> {
+/// Returns the descriptors for reflection, without the member-to-member protocol, which is not served here.
+fn reflection_descriptors() -> io::Result<Vec<u8>> {
     let mut set = FileDescriptorSet::decode(proto::DESCRIPTORS)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     set.file.retain(|file| file.package() != "sluice.cluster.v1");
@@ -98,12 +98,12 @@ fn described() -> io::Result<Vec<u8>> {
 }
 
 impl Api {
-    /// The services of the member `backend` on `host`. What changes something is written to `audit`; `extra`
-    /// makes further services, which change things through ours; `extra_names` are their full names, for
-    /// health.
+    /// Creates the services of the member `backend` on `host`. Changes are recorded in `audit`. `extra` builds further
+    /// services, which make their changes through the config service; `extra_names` are their full names, for health
+    /// checks.
     ///
     /// # Errors
-    /// The descriptors cannot be used.
+    /// Fails if the protobuf descriptors are invalid.
     pub async fn new(
         backend: Arc<dyn Backend>,
         host: Arc<dyn LocalHost>,
@@ -131,12 +131,12 @@ impl Api {
         for name in names.iter() {
             health.set_service_status(name, ServingStatus::Serving).await;
         }
-        let described = described()?;
+        let descriptors = reflection_descriptors()?;
         let reflection = || {
             tonic_reflection::server::Builder::configure()
-                .register_encoded_file_descriptor_set(&described)
+                .register_encoded_file_descriptor_set(&descriptors)
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-                // The details of errors.
+                // The message types of error details.
                 .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
         };
         let config_server = |request_bytes| {
@@ -153,7 +153,7 @@ impl Api {
             .add_service(health_service)
             .add_service(reflection().build_v1().map_err(invalid)?)
             .add_service(reflection().build_v1alpha().map_err(invalid)?);
-        // Only a document may be this large: other messages grow many times over when they are decoded.
+        // Only `Apply` may be this large, because other messages expand many times when decoded.
         let apply = config_server(APPLY_REQUEST_BYTES);
         let routes =
             routes.into_axum_router().route_service("/sluice.v1.GatewayConfig/Apply", apply);
@@ -163,26 +163,25 @@ impl Api {
         Ok(Self { config, cluster, authenticator, health, stopping, names, routes, relay })
     }
 
-    /// How many requests were refused because it was not known whom they are from, or their role does not
-    /// allow them.
+    /// Number of requests refused because the caller was unauthenticated or its role did not allow them.
     pub fn refused(&self) -> u64 {
         self.authenticator.refused()
     }
 
-    /// The service of the site, for whoever asks on this host without a connection.
+    /// The config service, for in-process callers.
     pub fn config(&self) -> &ConfigService {
         &self.config
     }
 
-    /// Reads the state of this host or of another member, without a connection to the API.
+    /// The relay, through which in-process callers read the state of this host or of another member.
     pub fn relay(&self) -> &Relay {
         &self.relay
     }
 
-    /// Serves on `listener`. Call it within the runtime.
+    /// Serves on `listener`. Must be called within the Tokio runtime.
     ///
     /// # Errors
-    /// The listener cannot be used.
+    /// Fails if the listener cannot be made non-blocking or registered with the runtime.
     pub fn serve(&self, listener: Listener) -> io::Result<ApiServer> {
         match listener {
             Listener::Local(listener) => {
@@ -208,16 +207,16 @@ impl Api {
         O: Clone + Unpin + Send + Sync + 'static,
     {
         let rest = rest::router(self.config.clone(), self.cluster.clone(), self.relay.clone());
-        // What neither has is answered by gRPC or REST, as the request is one of the two.
+        // An unknown path gets a gRPC or a REST error, depending on the request.
         let routes = self.routes.clone().into_axum_router().fallback(rest::unknown);
         let routes =
-            routes.layer(from_fn_with_state(self.relay.clone(), relay::by_host)).merge(rest);
+            routes.layer(from_fn_with_state(self.relay.clone(), relay::route_by_host)).merge(rest);
         // Only the files of the web page need no credential.
-        let guarded = self.authenticator.layer().layer(routes.with_state::<()>(()));
-        let routes = web::router().fallback_service(guarded);
+        let authenticated = self.authenticator.layer().layer(routes.with_state::<()>(()));
+        let routes = web::router().fallback_service(authenticated);
         let (stop, mut stopped) = watch::channel(false);
         let slots = Arc::new(Semaphore::new(CONNECTIONS));
-        // Who comes when all are taken waits in the system's queue.
+        // When all slots are taken, new connections wait in the kernel's listen backlog.
         let incoming = incoming.and_then(move |mut connection| {
             let slot = Arc::clone(&slots).acquire_owned();
             async move {
@@ -235,7 +234,7 @@ impl Api {
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
             .add_routes(Routes::from(routes));
         let task = tokio::spawn(router.serve_with_incoming_shutdown(incoming, async move {
-            // That the other end is gone means the same as a signal.
+            // A dropped sender also means stop.
             let _ = stopped.wait_for(|stop| *stop).await;
         }));
         ApiServer { api: self.clone(), stop, task }
@@ -243,19 +242,19 @@ impl Api {
 }
 
 impl ApiServer {
-    /// Until it has ended by itself.
+    /// Waits until the server ends by itself.
     pub async fn ended(self) {
         if let Ok(Err(error)) = self.task.await {
             tracing::error!(%error, "the API ended with an error");
         }
     }
 
-    /// Stops taking requests, and lets those in progress end for as long as `limit`.
+    /// Stops accepting requests, and waits up to `limit` for those in progress.
     pub async fn stop(self, limit: Duration) {
         for name in self.api.names.iter() {
             self.api.health.set_service_status(name, ServingStatus::NotServing).await;
         }
-        // Whoever watches is told, and comes back.
+        // End all watches, so that their clients reconnect.
         self.api.stopping.send_replace(true);
         self.stop.send_replace(true);
         let abort = self.task.abort_handle();
@@ -263,7 +262,7 @@ impl ApiServer {
             Ok(Ok(Ok(()))) => {}
             Ok(Ok(Err(error))) => tracing::warn!(%error, "the API ended with an error"),
             Ok(Err(error)) => tracing::error!(%error, "the API ended in a panic"),
-            // A client that watches health or holds a stream open is no reason to wait.
+            // Do not wait for clients that watch health or keep a stream open.
             Err(_) => abort.abort(),
         }
     }

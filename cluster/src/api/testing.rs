@@ -1,5 +1,4 @@
-//! A member without consensus and a host without workers, served on a socket: what the tests of the API
-//! stand on.
+//! Fixtures for API tests: a member without Raft and a host without workers, served on a socket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -27,19 +26,19 @@ use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint};
 
 use super::{Api, ApiServer, Backend, Listener, LocalHost};
-use crate::host::{Answerer, Call, Heard, Options, Report};
+use crate::host::{Answerer, Call, Options, ReceivedReport, Report};
 
-/// A member that decides alone.
+/// A member that applies commands directly, without Raft.
 #[derive(Debug)]
 pub(super) struct FakeMember {
     options: Options,
     clock: Arc<AtomicU64>,
     index: Mutex<u64>,
     states: watch::Sender<Arc<Replicated>>,
-    pub(super) reports: Mutex<BTreeMap<Name, Heard>>,
+    pub(super) reports: Mutex<BTreeMap<Name, ReceivedReport>>,
     pub(super) report: Mutex<Report>,
     pub(super) voters: Mutex<BTreeSet<NodeId>>,
-    /// Why it cannot reach a leader.
+    /// Whether the member is cut off from the leader.
     pub(super) cut_off: Mutex<bool>,
 }
 
@@ -91,12 +90,12 @@ impl FakeMember {
         fake
     }
 
-    pub(super) fn pass(&self, time: Duration) {
+    pub(super) fn advance_time(&self, time: Duration) {
         let ms = u64::try_from(time.as_millis()).unwrap();
         self.clock.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// Changes the state as another cluster would have it, or after many changes.
+    /// Modifies the state directly, to simulate another cluster or a long history.
     pub(super) fn replace(&self, change: impl FnOnce(&mut Replicated)) {
         self.states.send_modify(|state| change(Arc::make_mut(state)));
     }
@@ -124,7 +123,7 @@ impl FakeMember {
     }
 }
 
-fn not_here<T>() -> Result<T, Failure> {
+fn unsupported<T>() -> Result<T, Failure> {
     Err(Failure::new(ErrorReason::NoPeerAddress, "not in this test"))
 }
 
@@ -182,10 +181,10 @@ impl Backend for FakeMember {
     ) -> Result<v1::RotateCaResponse, Failure> {
         Err(Failure::new(ErrorReason::NotInitialised, "there are no CAs"))
     }
-    fn trouble(&self) -> Option<String> {
+    fn outage_reason(&self) -> Option<String> {
         None
     }
-    fn reports(&self) -> BTreeMap<Name, Heard> {
+    fn reports(&self) -> BTreeMap<Name, ReceivedReport> {
         self.reports.lock().clone()
     }
     fn coverage(&self) -> Arc<failover::coverage::Coverage> {
@@ -197,7 +196,7 @@ impl Backend for FakeMember {
     fn announced(&self, _: NodeId) -> u64 {
         0
     }
-    /// A witness never answers, and every other member with an empty message.
+    /// A witness never responds. Every other member responds with an empty message.
     async fn relay(&self, to: &Member, _: Call) -> Result<prost::bytes::Bytes, tonic::Status> {
         if to.role == MemberRole::Witness {
             std::future::pending::<()>().await;
@@ -206,43 +205,43 @@ impl Backend for FakeMember {
     }
     fn answer_relayed(&self, _: std::sync::Weak<dyn Answerer>) {}
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure> {
-        not_here()
+        unsupported()
     }
     async fn create_token(
         &self,
         _: Author,
         _: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, Failure> {
-        not_here()
+        unsupported()
     }
     async fn join(&self, _: v1::JoinClusterRequest) -> Result<v1::JoinClusterResponse, Failure> {
-        not_here()
+        unsupported()
     }
     async fn remove(&self, _: Author, _: &Name) -> Result<v1::RemoveMemberResponse, Failure> {
-        not_here()
+        unsupported()
     }
     async fn transfer(&self, to: Option<&Name>) -> Result<Name, Failure> {
         Ok(to.unwrap_or(&self.options.name).clone())
     }
     async fn hash(&self) -> Result<v1::HashStateResponse, Failure> {
-        not_here()
+        unsupported()
     }
     async fn issue_certificate(
         &self,
         _: v1::IssueCertificateRequest,
     ) -> Result<v1::IssueCertificateResponse, Failure> {
-        not_here()
+        unsupported()
     }
 }
 
-/// A host whose workers run everything at once.
+/// A host whose workers apply every revision immediately.
 #[derive(Debug, Default)]
 pub(super) struct FakeHost {
     applied: AtomicU64,
     pub(super) offered: Mutex<Option<String>>,
     pub(super) file: Mutex<Option<(Topology, String)>>,
     pub(super) file_revision: Mutex<Option<Revision>>,
-    /// The site file was edited.
+    /// Whether the site file was edited.
     pub(super) edited: Mutex<bool>,
 }
 
@@ -283,8 +282,8 @@ impl LocalHost for FakeHost {
     }
 }
 
-/// The API on a socket.
-pub(super) struct Served {
+/// A running API server on a socket, with its fakes and clients.
+pub(super) struct TestServer {
     pub(super) member: Arc<FakeMember>,
     pub(super) host: Arc<FakeHost>,
     pub(super) config: GatewayConfigClient<Channel>,
@@ -295,7 +294,7 @@ pub(super) struct Served {
     _directory: tempfile::TempDir,
 }
 
-pub(super) async fn serve() -> Served {
+pub(super) async fn serve() -> TestServer {
     let (member, host) = (Arc::new(FakeMember::new()), Arc::new(FakeHost::default()));
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("api.sock");
@@ -310,7 +309,7 @@ pub(super) async fn serve() -> Served {
     });
     let endpoint = Endpoint::from_static("http://local");
     let channel = endpoint.connect_with_connector(connector).await.unwrap();
-    Served {
+    TestServer {
         member,
         host,
         config: GatewayConfigClient::new(channel.clone()),
@@ -322,8 +321,8 @@ pub(super) async fn serve() -> Served {
     }
 }
 
-impl Served {
-    /// A request over HTTP/1.1: its code, headers and body.
+impl TestServer {
+    /// Sends an HTTP/1.1 request and returns the status code, headers and body of the response.
     pub(super) async fn http(&self, head: &str, body: &str) -> (u16, String, serde_json::Value) {
         let mut stream = self.http_stream(head, body).await;
         let mut text = String::new();
@@ -334,16 +333,17 @@ impl Served {
         (code, headers.to_owned(), json)
     }
 
-    /// The same while the answer still comes. `head` is method, target, and headers of further lines.
+    /// Sends an HTTP/1.1 request and returns the stream from which to read the response. `head` has the method and
+    /// target on its first line, and headers on further lines.
     pub(super) async fn http_stream(&self, head: &str, body: &str) -> UnixStream {
         let mut stream = UnixStream::connect(&self.socket).await.unwrap();
         let mut lines = head.lines();
         let first = lines.next().unwrap();
         let more: Vec<_> = lines.map(|line| format!("{}\r\n", line.trim())).collect();
         let more = more.concat();
-        let octets = body.len();
+        let len = body.len();
         let request = format!(
-            "{first} HTTP/1.1\r\nhost: local\r\nconnection: close\r\ncontent-length: {octets}\r\n{more}\r\n{body}"
+            "{first} HTTP/1.1\r\nhost: local\r\nconnection: close\r\ncontent-length: {len}\r\n{more}\r\n{body}"
         );
         stream.write_all(request.as_bytes()).await.unwrap();
         stream

@@ -1,4 +1,4 @@
-//! The API over a real socket: gRPC by the generated clients, REST by hand.
+//! Tests of the API over a real socket: gRPC with the generated clients, REST with raw HTTP.
 
 mod admin;
 mod documents;

@@ -1,4 +1,4 @@
-//! Puts a member's verdict on the linked VLANs into words.
+//! Describes linked VLANs that have no forwarder or more than one, as conditions and notes.
 
 use std::fmt;
 
@@ -12,16 +12,14 @@ use proto::v1;
 /// VLANs of one gateway bridge that have no forwarder, or several.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VlanFault {
-    /// The gateway bridge.
     pub gateway: Name,
-    /// The VLANs.
     pub vids: VlanSet,
-    /// The hosts that forward them.
+    /// The hosts that forward the VLANs. Empty if there is no forwarder.
     pub forwarders: Vec<Name>,
 }
 
 impl VlanFault {
-    /// The faults of a verdict.
+    /// Returns all faults in `coverage`.
     pub fn all(coverage: &Coverage) -> Vec<Self> {
         let faults =
             coverage.unforwarded.iter().chain(&coverage.duplicated).map(|(gateway, vids)| {
@@ -31,12 +29,12 @@ impl VlanFault {
         faults.collect()
     }
 
-    /// The code of its condition.
+    /// The reason code of the fault's condition.
     pub const fn reason(&self) -> Reason {
         if self.forwarders.is_empty() { Reason::VlansDown } else { Reason::VlansDuplicated }
     }
 
-    /// The object of its condition.
+    /// The name of the object that the fault's condition refers to.
     pub fn object(&self) -> String {
         format!("gatewayBridges/{}", self.gateway)
     }
@@ -68,7 +66,8 @@ impl From<VlanFault> for v1::Condition {
     }
 }
 
-/// Removes the VLANs that some host forwards, although by the assignment they are `waiting`.
+/// Removes from `waiting` the VLANs that a host is seen to forward, although the assignment has them waiting for a
+/// forwarder.
 pub fn still_waiting(mut waiting: Vec<Waiting>, coverage: &Coverage) -> Vec<Waiting> {
     waiting.retain_mut(|one| {
         one.vids = coverage.without_forwarded(&one.gateway, &one.vids);

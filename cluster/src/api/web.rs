@@ -1,5 +1,5 @@
-//! The files of the web page. They hold no data, so anybody gets them: a browser needs them to ask its
-//! user for a token. The page then reads everything over REST, under that user's role.
+//! Serves the static files of the web page. They hold no data and need no credential, because a browser needs them to
+//! ask the user for a token. The page then reads everything over REST, with that user's role.
 
 use axum::Router;
 use axum::http::header::{
@@ -9,7 +9,8 @@ use axum::routing::get;
 
 use super::rest;
 
-/// Only our own files, and no string may become markup or script (Trusted Types).
+/// The content security policy: load only Sluice's own files, and let no string become markup or script (Trusted
+/// Types).
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -52,7 +53,7 @@ const FILES: &[File] = &[
     embed!("widgets.js"),
 ];
 
-/// A route for each file.
+/// Builds a router with one route per file.
 pub(super) fn router() -> Router {
     let router = FILES.iter().fold(Router::new(), |router, file| {
         let headers = [

@@ -1,4 +1,4 @@
-//! Values of the model as the API writes them, where no other crate needs the same.
+//! Conversions between model values and API messages that only this crate needs.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bridge_model::types::Revision;
 use proto::failure::BadField;
 use proto::field::bad;
 
-/// A duration on the wire.
+/// Converts a duration to its protobuf form.
 pub(super) fn duration(value: Duration) -> pbjson_types::Duration {
     pbjson_types::Duration {
         seconds: i64::try_from(value.as_secs()).unwrap_or(i64::MAX),
@@ -14,8 +14,11 @@ pub(super) fn duration(value: Duration) -> pbjson_types::Duration {
     }
 }
 
-/// A duration of a request.
-pub(super) fn span(path: &str, value: &pbjson_types::Duration) -> Result<Duration, BadField> {
+/// Converts a protobuf duration from a request. `path` names the field in errors.
+pub(super) fn parse_duration(
+    path: &str,
+    value: &pbjson_types::Duration,
+) -> Result<Duration, BadField> {
     let whole = u64::try_from(value.seconds);
     let (Ok(seconds), Ok(nanos)) = (whole, u32::try_from(value.nanos)) else {
         return Err(bad(path, &"a negative duration"));
@@ -25,7 +28,7 @@ pub(super) fn span(path: &str, value: &pbjson_types::Duration) -> Result<Duratio
         .ok_or_else(|| bad(path, &"too long"))
 }
 
-/// A revision of a request; 0 is none.
+/// Converts a revision number from a request, where 0 means none.
 pub(super) fn revision(raw: u64) -> Option<Revision> {
     Some(Revision(raw)).filter(|revision| revision.0 != 0)
 }

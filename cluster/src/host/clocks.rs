@@ -1,7 +1,7 @@
 //! Cluster time: the median of this member's wall clock and those of the gateways and witnesses (ADR 61).
 //!
-//! The log, tokens, certificates and the audit log go by it, so one wrong clock among three changes none of them.
-//! The caller reads the clocks; `now` is always monotonic time.
+//! The log, tokens, certificates and the audit log use cluster time, so one wrong clock among three affects none of
+//! them. The caller reads the clocks; `now` is always monotonic time.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,13 +13,13 @@ use bridge_model::types::Name;
 
 use super::report::SILENCE;
 
-/// Clocks that differ by no more than this agree.
+/// Maximum difference between two clocks that count as synchronised.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
 /// A reading is wrong by up to half of its round trip, so slower ones are discarded.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
 
-/// A wall clock at one moment.
+/// A wall clock value and the monotonic time at which it was read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     pub(crate) wall: WallTime,
@@ -27,7 +27,7 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    /// What the clock shows at `now`, unless it was set.
+    /// Returns the clock's value at `now`, assuming that it was not stepped.
     fn extrapolated(self, now: Duration) -> WallTime {
         let age = u64::try_from(now.saturating_sub(self.at).as_millis()).unwrap_or(u64::MAX);
         WallTime(self.wall.0.saturating_add(age))
@@ -37,7 +37,7 @@ impl Reading {
         (now < self.at + SILENCE).then(|| self.extrapolated(now))
     }
 
-    /// Whether the clock was set between an `earlier` reading and this one.
+    /// Whether the clock was stepped between an `earlier` reading and this one.
     pub(crate) fn has_stepped_since(self, earlier: Self) -> bool {
         distance(self.wall, earlier.extrapolated(self.at)) > TOLERANCE
     }
@@ -51,13 +51,13 @@ fn distance(a: WallTime, b: WallTime) -> Duration {
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     voters: BTreeMap<NodeId, Reading>,
-    /// Members of role `host` are many and less trusted, so they have no say in the median.
+    /// Readings of compute hosts, which are numerous and less trusted, so they do not count towards the median.
     hosts: BTreeMap<NodeId, Reading>,
 }
 
 impl Clocks {
-    /// Notes what the clock of a member showed during `call`.
-    pub(crate) fn hear(
+    /// Records the clock value that a member returned during `call`.
+    pub(crate) fn record(
         &mut self,
         member: NodeId,
         role: MemberRole,
@@ -71,12 +71,12 @@ impl Clocks {
         }
     }
 
-    /// What the clock of another member shows, if it was read lately.
+    /// Returns another member's extrapolated clock, if it was read recently.
     pub(crate) fn of(&self, member: NodeId, now: Duration) -> Option<WallTime> {
         self.voters.get(&member).or_else(|| self.hosts.get(&member))?.if_recent(now)
     }
 
-    /// Of two middle values, the one nearer to this member's `own` clock counts.
+    /// Returns the median of `own` and the voters' clocks. With an even count, picks the middle value nearer to `own`.
     pub(crate) fn median(&self, own: Reading) -> WallTime {
         let others = self.voters.values().filter_map(|reading| reading.if_recent(own.at));
         let mut all: Vec<_> = others.chain([own.wall]).collect();
@@ -84,29 +84,29 @@ impl Clocks {
         own.wall.clamp(all[(all.len() - 1) / 2], all[all.len() / 2])
     }
 
-    /// The time to go by. The own clock is preferred while it agrees, because it has no network jitter.
+    /// Returns the cluster time. Prefers the local clock while it agrees with the median, because it has no network
+    /// jitter.
     pub(crate) fn time(&self, own: Reading) -> WallTime {
         let median = self.median(own);
         if distance(own.wall, median) > TOLERANCE { median } else { own.wall }
     }
 }
 
-/// A member's wall clock beside the cluster time.
+/// A member's wall clock compared with the cluster time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClockSkew {
-    /// Whose clock it is.
     pub member: Name,
     pub(crate) shown: WallTime,
     pub(crate) cluster_time: WallTime,
 }
 
 impl ClockSkew {
-    /// The difference, in either direction.
+    /// The absolute difference from the cluster time.
     pub fn amount(&self) -> Duration {
         distance(self.shown, self.cluster_time)
     }
 
-    /// Whether an operator should correct it.
+    /// Whether the skew is large enough that an operator should correct it.
     pub fn is_excessive(&self) -> bool {
         self.amount() > TOLERANCE
     }
@@ -127,8 +127,8 @@ impl fmt::Display for ClockSkew {
     }
 }
 
-/// When this process started, since 1970: as `recorded` then, unless the wall clock has been set since.
-/// A step counts in whole seconds, because clients take any change of the result for a restart.
+/// Returns the start time of this process since 1970: `recorded`, unless the wall clock has been stepped since. A
+/// corrected time is rounded down to whole seconds, because clients treat any change of the result as a restart.
 pub fn start_time(recorded: Duration, wall: WallTime, uptime: Duration) -> Duration {
     let implied = Duration::from_millis(wall.0).saturating_sub(uptime);
     if implied.abs_diff(recorded) > TOLERANCE {
@@ -144,10 +144,10 @@ mod tests {
 
     const START: Duration = Duration::ZERO;
 
-    fn heard(role: MemberRole, others: &[u64], round_trip: Duration) -> Clocks {
+    fn clocks_with(role: MemberRole, others: &[u64], round_trip: Duration) -> Clocks {
         let mut clocks = Clocks::default();
         for (id, seconds) in (1..).zip(others) {
-            clocks.hear(NodeId(id), role, WallTime(seconds * 1000), START..round_trip);
+            clocks.record(NodeId(id), role, WallTime(seconds * 1000), START..round_trip);
         }
         clocks
     }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_overrules_the_own_clock() {
+    fn only_a_majority_overrides_the_local_clock() {
         for (own, others, expected) in [
             (900, &[][..], 900),
             (900, &[100], 900),
@@ -168,17 +168,17 @@ mod tests {
             (105, &[100, 100], 105),
             (106, &[100, 100], 100),
         ] {
-            let clocks = heard(MemberRole::Gateway, others, START);
+            let clocks = clocks_with(MemberRole::Gateway, others, START);
             assert_eq!(time(&clocks, own, START), expected, "{own} beside {others:?}");
         }
     }
 
     #[test]
-    fn hosts_and_slow_or_old_readings_have_no_say() {
+    fn median_ignores_compute_hosts_and_slow_or_old_readings() {
         let (others, tick) = ([100, 100], Duration::from_millis(1));
-        let witnesses = |round_trip| heard(MemberRole::Witness, &others, round_trip);
+        let witnesses = |round_trip| clocks_with(MemberRole::Witness, &others, round_trip);
 
-        assert_eq!(time(&heard(MemberRole::Host, &others, START), 900, START), 900);
+        assert_eq!(time(&clocks_with(MemberRole::Host, &others, START), 900, START), 900);
         assert_eq!(time(&witnesses(MAX_ROUND_TRIP), 900, MAX_ROUND_TRIP), 101);
         assert_eq!(time(&witnesses(MAX_ROUND_TRIP + tick), 900, MAX_ROUND_TRIP + tick), 900);
         assert_eq!(time(&witnesses(START), 900, SILENCE.saturating_sub(tick)), 104);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_start_time_follows_a_step_and_no_jitter() {
+    fn start_time_follows_clock_steps_but_ignores_jitter() {
         let (recorded, uptime) = (Duration::from_millis(900_123), Duration::from_secs(10));
 
         assert_eq!(start_time(recorded, WallTime(910_125), uptime), recorded);

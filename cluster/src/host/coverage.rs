@@ -12,7 +12,7 @@ use failover::coverage::{Evidence, FRESH, Monitor, Sightings, trunk_hosts};
 use super::Report;
 use super::state::Shared;
 
-/// Time between two verdicts.
+/// Interval between two evaluations of VLAN coverage.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Keeps [`Shared::coverage`] up to date.
@@ -21,7 +21,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let state = shared.state();
-        let coverage = monitor.judge(shared.now(), &state.topology, evidence(&shared, &state));
+        let coverage = monitor.evaluate(shared.now(), &state.topology, evidence(&shared, &state));
         *shared.coverage.lock() = Arc::new(coverage);
     }
 }
@@ -36,7 +36,7 @@ fn evidence(shared: &Shared, state: &Replicated) -> Evidence {
     });
     let mut reports: BTreeMap<Name, Sightings> = fresh.collect();
     reports.insert(shared.options.name.clone(), shared.sightings.lock().clone());
-    let may_be_cut_off = shared.trouble().is_some() || may_be_cut_off(state, &reports);
+    let may_be_cut_off = shared.outage_reason().is_some() || may_be_cut_off(state, &reports);
     Evidence::gather(&state.topology, &reports, may_be_cut_off)
 }
 
@@ -47,8 +47,8 @@ fn sightings(host: &Name, report: Report) -> Sightings {
     sightings
 }
 
-/// Whether this member hears fewer than half of the gateways and witnesses. A standalone host hears no report of the
-/// hosts that run its site beside it.
+/// Whether this member has reports from fewer than half of the gateways and witnesses. Always true for a standalone
+/// host, which gets no reports from other hosts that run the same site.
 fn may_be_cut_off(state: &Replicated, reports: &BTreeMap<Name, Sightings>) -> bool {
     let hubs = || state.members.iter().filter(|member| member.role.may_vote());
     let heard = hubs().filter(|member| reports.contains_key(&member.name)).count();

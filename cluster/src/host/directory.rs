@@ -1,5 +1,4 @@
-//! Where a host keeps its part of a cluster, and how it changes from one cluster to another in a
-//! single step.
+//! The layout of a host's cluster directory, and the atomic switch from one cluster to another.
 //!
 //! ```text
 //! directory/
@@ -11,8 +10,8 @@
 //!   store.old-<cluster>-<time>/, tls.old-..., site.old-....yaml
 //! ```
 //!
-//! The rename of `joining` to `joined` decides. Before it the old store is whole and in place; after it
-//! the new one is, wherever the moves were interrupted, because [`Directory::prepare`] ends them.
+//! Renaming `joining` to `joined` commits the switch. Before the rename the old store is intact and in place. After it
+//! the new store takes effect, even if the moves are interrupted, because [`Directory::prepare`] completes them.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -24,16 +23,16 @@ use cluster_security::files::KeyDirectory;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
-/// Only the daemon reads it: the store holds digests of tokens, `tls` holds keys.
+/// Only the daemon may read the directories: the store holds token digests, and `tls` holds keys.
 const DIRECTORY_MODE: u32 = 0o700;
 
 /// The private key of a member, in `tls`.
 const KEY: &str = "member.key";
 
-/// The parts that a join replaces.
+/// The subdirectories that a join replaces.
 const PARTS: [&str; 2] = ["store", "tls"];
 
-/// A step on the file system failed.
+/// A file system operation failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: cannot {step}: {source}", path = path.display())]
 pub(crate) struct LayoutError {
@@ -47,7 +46,7 @@ fn failed(path: &Path, step: &'static str) -> impl FnOnce(io::Error) -> LayoutEr
     move |source| LayoutError { path, step, source }
 }
 
-/// Whether a host that keeps its part of a cluster in `directory` has a store there: it knows the site.
+/// Whether the cluster directory has a store, and therefore a site.
 pub fn has_store(directory: &Path) -> bool {
     let directory = Directory::new(directory);
     directory.store().exists() || directory.joined().exists()
@@ -66,7 +65,7 @@ pub(crate) struct KeysLock {
     _directory: File,
 }
 
-/// The directory of a host.
+/// A host's cluster directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory(PathBuf);
 
@@ -87,15 +86,16 @@ impl Directory {
         self.0.join("tls")
     }
 
-    /// Waits until nobody else writes keys or certificates, or moves their directory.
+    /// Takes the exclusive lock for writing keys and certificates or moving their directory. Blocks until it is free.
     pub(crate) fn lock_keys(&self) -> Result<KeysLock, LayoutError> {
-        // On this directory, because `tls` is renamed. It needs no room on a full disk.
+        // Lock the parent directory, because `tls` gets renamed. Unlike a lock file, this needs no space on a full
+        // disk.
         let directory = File::open(&self.0).map_err(failed(&self.0, "open it"))?;
         directory.lock().map_err(failed(&self.0, "lock it"))?;
         Ok(KeysLock { files: KeyDirectory::new(self.tls()), _directory: directory })
     }
 
-    /// Where a join collects what it is given.
+    /// The staging directory in which a join collects its files.
     pub(crate) fn joining(&self) -> Staging {
         Staging(self.0.join("joining"))
     }
@@ -104,15 +104,15 @@ impl Directory {
         self.0.join("joined")
     }
 
-    /// Makes the directories, and ends a switch that was decided and interrupted.
+    /// Creates the directories, and completes a committed switch that was interrupted.
     pub(crate) fn prepare(&self) -> Result<(), LayoutError> {
-        make(&self.0)?;
+        create_dir(&self.0)?;
         self.finish()?;
-        make(&self.0.join("store"))
+        create_dir(&self.0.join("store"))
     }
 
-    /// Decides for what is staged, and puts it in place. What was there before is kept under a name
-    /// that says whose it was and until when. After an error, [`Directory::prepare`] ends it.
+    /// Commits the staged files and moves them into place. The previous ones are kept under a name with the old
+    /// cluster's ID and the time. After an error, [`Directory::prepare`] completes the switch.
     pub(crate) fn switch(&self, old: ClusterId, now: WallTime) -> Result<(), LayoutError> {
         let Staging(staged) = self.joining();
         let joined = self.joined();
@@ -130,8 +130,8 @@ impl Directory {
             return Ok(());
         }
         let _keys = self.lock_keys()?;
-        // Those that are not there were moved before an interruption. If that was while the rest was
-        // removed, the name for what was there before may be gone, and nothing needs it.
+        // Missing parts were moved before an interruption. If the interruption hit the final clean-up, the `aside` file
+        // may be gone too, but is then no longer needed.
         let left: Vec<_> = PARTS.into_iter().filter(|part| joined.join(part).exists()).collect();
         let aside = joined.join("aside");
         let mark = match fs::read_to_string(&aside) {
@@ -141,19 +141,19 @@ impl Directory {
             mark => mark.map_err(failed(&aside, "read"))?,
         };
         for part in left {
-            let (new, place) = (joined.join(part), self.0.join(part));
-            if place.exists() {
+            let (new, target) = (joined.join(part), self.0.join(part));
+            if target.exists() {
                 let kept = self.0.join(format!("{part}.{mark}"));
-                fs::rename(&place, &kept).map_err(failed(&place, "move it aside"))?;
+                fs::rename(&target, &kept).map_err(failed(&target, "move it aside"))?;
             }
-            fs::rename(&new, &place).map_err(failed(&new, "move it into place"))?;
+            fs::rename(&new, &target).map_err(failed(&new, "move it into place"))?;
             sync(&self.0)?;
         }
         fs::remove_dir_all(&joined).map_err(failed(&joined, "remove"))?;
         sync(&self.0)
     }
 
-    /// Moves keys aside that belong to no store.
+    /// Moves aside keys that belong to no store.
     pub(crate) fn retire_keys(&self, now: WallTime) -> Result<(), LayoutError> {
         let _keys = self.lock_keys()?;
         let tls = self.tls();
@@ -162,7 +162,7 @@ impl Directory {
         sync(&self.0)
     }
 
-    /// Keeps the text of a site that a join replaces.
+    /// Saves the text of a site that a join replaces.
     pub(crate) fn keep_site(
         &self,
         text: &str,
@@ -176,17 +176,17 @@ impl Directory {
     }
 }
 
-/// What a join has collected, not in force yet.
+/// The staging directory of a join, whose files are not in effect yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Staging(PathBuf);
 
 impl Staging {
-    /// Makes it. Of what an interrupted join left, only the key stays, so that a member that has
-    /// admitted this host already knows it again.
+    /// Creates the staging directory. Keeps only the key from an interrupted join, so that a member that has already
+    /// admitted this host recognises it.
     pub(crate) fn open(&self) -> Result<(), LayoutError> {
-        make(&self.0)?;
+        create_dir(&self.0)?;
         let tls = self.tls();
-        make(&tls)?;
+        create_dir(&tls)?;
         let left = fs::read_dir(&tls).map_err(failed(&tls, "look into it"))?;
         for file in left.flatten().filter(|file| file.file_name() != KEY) {
             let path = file.path();
@@ -199,32 +199,32 @@ impl Staging {
         self.0.join("tls")
     }
 
-    /// The file of a new store: an unfinished one is removed.
+    /// Returns the path for a new store, after removing an unfinished one.
     pub(crate) fn fresh_store(&self) -> Result<PathBuf, LayoutError> {
         let directory = self.0.join("store");
         if directory.exists() {
             fs::remove_dir_all(&directory).map_err(failed(&directory, "remove"))?;
         }
-        make(&directory)?;
+        create_dir(&directory)?;
         Ok(directory.join("cluster.redb"))
     }
 
-    /// Forces the names to disk; the contents have been.
+    /// Syncs the directory entries to disk. The file contents are already synced.
     pub(crate) fn sync(&self) -> Result<(), LayoutError> {
         sync(&self.0.join("store"))?;
         sync(&self.tls())?;
         sync(&self.0)
     }
 
-    /// Gives it up.
+    /// Removes the staging directory.
     pub(crate) fn discard(&self) {
-        // What cannot be removed is not in force, and the next join uses it or fails on it by name.
+        // Leftovers are not in effect. The next join reuses them or fails with their path.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-/// Writes a file that is on disk afterwards, readable by whom `mode` says.
-pub(crate) fn write(path: &Path, octets: &[u8], mode: u32) -> Result<(), LayoutError> {
+/// Writes a file with permissions `mode` and syncs it to disk.
+pub(crate) fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), LayoutError> {
     let mut options = OpenOptions::new();
     let written = options
         .write(true)
@@ -232,11 +232,11 @@ pub(crate) fn write(path: &Path, octets: &[u8], mode: u32) -> Result<(), LayoutE
         .truncate(true)
         .mode(mode)
         .open(path)
-        .and_then(|mut file| file.write_all(octets).and_then(|()| file.sync_all()));
+        .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()));
     written.map_err(failed(path, "write"))
 }
 
-fn make(path: &Path) -> Result<(), LayoutError> {
+fn create_dir(path: &Path) -> Result<(), LayoutError> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(DIRECTORY_MODE).create(path).map_err(failed(path, "make it"))
 }
@@ -258,7 +258,7 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let directory = Directory::new(temporary.path());
         directory.prepare().unwrap();
-        make(&directory.tls()).unwrap();
+        create_dir(&directory.tls()).unwrap();
         write(&directory.store(), b"old store", 0o600).unwrap();
         write(&directory.tls().join("key"), b"old key", 0o600).unwrap();
         let staging = directory.joining();
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_staged_is_not_in_force() {
+    fn staged_files_do_not_replace_the_current_ones() {
         let (_temporary, directory) = staged();
 
         directory.prepare().unwrap();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_puts_the_new_parts_in_place_and_keeps_the_old_ones() {
+    fn cluster_switch_installs_new_files_and_keeps_old_ones() {
         let (_temporary, directory) = staged();
 
         directory.switch(OLD, NOW).unwrap();
@@ -295,10 +295,9 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_that_was_interrupted_anywhere_is_ended_at_the_next_start() {
-        // Moves that were made before the interruption: of the store aside, of the new one into its
-        // place, and the same for the keys.
-        // 5: then the name for what was there before was removed.
+    fn interrupted_cluster_switch_completes_at_next_start() {
+        // `made` counts the moves before the interruption: old store aside, new store into place, then the same for the
+        // keys. At 5, the `aside` file was removed as well.
         for made in 0..=5 {
             let (_temporary, directory) = staged();
             let Staging(joining) = directory.joining();
@@ -306,9 +305,9 @@ mod tests {
             fs::rename(&joining, directory.joined()).unwrap();
             let root = directory.path();
             let moves = PARTS.iter().flat_map(|part| {
-                let place = root.join(part);
-                let aside = (place.clone(), root.join(format!("{part}.old-x-7")));
-                [aside, (root.join("joined").join(part), place)]
+                let target = root.join(part);
+                let aside = (target.clone(), root.join(format!("{part}.old-x-7")));
+                [aside, (root.join("joined").join(part), target)]
             });
             for (from, to) in moves.take(made) {
                 fs::rename(from, to).unwrap();
@@ -327,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_may_enter_the_directories() {
+    fn directories_are_accessible_only_to_the_owner() {
         use std::os::unix::fs::PermissionsExt as _;
         let (_temporary, directory) = staged();
 

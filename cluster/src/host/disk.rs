@@ -13,13 +13,13 @@ use super::storage_fault::{FaultKind, StorageFault};
 
 const MIB: u64 = 1024 * 1024;
 
-/// What is left for assignments, elections, snapshots and removals when changes are refused.
+/// Free space below which changes are refused. Reserved for assignments, elections, snapshots and removals.
 const RESERVE_BYTES: u64 = 16 * MIB;
 /// The interval between two readings of the free space.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// One reading in this many comes with a write, because an idle store would not notice a hung disk.
+/// Every Nth reading includes a test write, because an idle store would not notice a hung disk.
 const WRITE_STRIDE: u64 = 5;
-/// A disk that takes this long counts as hung.
+/// A disk operation that takes this long counts as hung.
 const HUNG: Duration = Duration::from_secs(5);
 
 /// The size and the free space of a file system, in bytes.
@@ -30,7 +30,7 @@ struct Space {
 }
 
 impl Space {
-    /// A directory that cannot be asked fails where it is used, with its own reason.
+    /// Returns `None` if `statvfs` fails. Such a directory causes a more specific error where it is used.
     fn at(directory: &Path) -> Option<Self> {
         let stat = statvfs(directory).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
@@ -46,7 +46,7 @@ impl Space {
     }
 }
 
-/// What is missing where `directory` is, in words, if less than the reserve is free there.
+/// Returns a description of the shortage if less than the reserve is free at `directory`.
 pub(crate) fn shortage(directory: &Path) -> Option<String> {
     let space = Space::at(directory).filter(|space| space.free < RESERVE_BYTES)?;
     Some(format!("{}, and {} MiB are needed", space.describe(directory), RESERVE_BYTES / MIB))
@@ -63,7 +63,7 @@ pub(crate) struct Disk {
 struct Readings {
     space: Option<Space>,
     write_error: Option<io::Error>,
-    /// When the reading in progress began.
+    /// The start time of the disk reading in progress.
     pending_since: Option<Instant>,
 }
 
@@ -72,13 +72,13 @@ impl Disk {
         Self { directory: directory.to_owned(), readings: Mutex::default() }
     }
 
-    /// Takes readings until it is dropped.
+    /// Takes readings until the future is dropped.
     pub(crate) async fn watch(&self) {
-        for turn in 1_u64.. {
+        for iteration in 1_u64.. {
             self.readings.lock().pending_since = Some(Instant::now());
             let directory = self.directory.clone();
             let reading = tokio::task::spawn_blocking(move || {
-                let written = turn.is_multiple_of(WRITE_STRIDE).then(|| probe(&directory));
+                let written = iteration.is_multiple_of(WRITE_STRIDE).then(|| probe(&directory));
                 (Space::at(&directory), written)
             });
             let Ok((space, written)) = reading.await else { return };
@@ -86,7 +86,7 @@ impl Disk {
                 let mut readings = self.readings.lock();
                 (readings.space, readings.pending_since) = (space, None);
                 if let Some(written) = written {
-                    // Low space has a condition of its own.
+                    // Low space is reported as its own condition, not as a write error.
                     let is_low = |error: &io::Error| {
                         error.kind() == ErrorKind::StorageFull && space.is_some_and(Space::is_low)
                     };
@@ -101,7 +101,7 @@ impl Disk {
         self.readings.lock().space.map(|space| space.free)
     }
 
-    /// What is wrong with the disk, given the age of the store's write in progress.
+    /// Returns the disk's fault, if any. `write_age` is the age of the store's write in progress.
     pub(crate) fn fault(&self, write_age: Duration) -> Option<StorageFault> {
         let (readings, path) = (self.readings.lock(), self.directory.display());
         let probe_age = readings.pending_since.map_or(Duration::ZERO, |since| since.elapsed());
@@ -129,13 +129,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_asked_is_not_called_full() {
+    fn missing_directory_is_not_reported_as_full() {
         assert_eq!(shortage(Path::new("/nonexistent")), None);
     }
 
     #[test]
     fn a_file_system_without_blocks_is_nearly_full() {
-        // It has neither blocks nor free ones, whatever is in it.
+        // procfs always reports zero total and free blocks.
         let expected = "0 MiB are free at /proc/self, and 16 MiB are needed";
         assert_eq!(shortage(Path::new("/proc/self")).as_deref(), Some(expected));
     }

@@ -1,4 +1,4 @@
-//! A drained member does not lead: whoever works on its host may stop it at any moment.
+//! Transfers Raft leadership away from a drained member, because an operator may stop its host at any moment.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::time::Instant;
 
 use crate::leases::Leases;
 
-/// How often a drained member looks whether it leads.
-const LOOK: Duration = Duration::from_secs(1);
+/// Interval at which a drained member checks whether it is the leader.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Hands over the leadership once nothing is forwarded here, for as long as this node runs.
+/// Transfers leadership whenever this member is drained and forwards nothing. Runs for as long as the node does.
 pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
     let mut states = node.follow();
     let mut quiet_since: Option<Instant> = None;
@@ -25,22 +25,22 @@ pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
         let leads = is_drained && node.status().leader == Some(me.node);
         let is_quiet = leads && is_quiet(&state, me.node);
         quiet_since = is_quiet.then(|| quiet_since.unwrap_or_else(Instant::now));
-        // Others hear from the leader that they are to forward now, and must not have to wait for the next one.
+        // The new DFs learn of their role from the leader, and must not have to wait for an election.
         let is_done = || leases.as_ref().is_none_or(|one| is_in_effect(&state, &one.overview()));
-        let patience = Timing::of(state.topology.failover_timers()).leader_patience();
-        let may_go = |since: Instant| since.elapsed() >= patience || is_done();
+        let timeout = Timing::of(state.topology.failover_timers()).leader_transfer_timeout();
+        let may_go = |since: Instant| since.elapsed() >= timeout || is_done();
         let goes = quiet_since.is_some_and(may_go);
         if goes {
-            // Nobody may be there to take it, and then it is good that this one has it.
+            // If no other member can take over, it is right to remain the leader.
             match node.transfer(None).await {
                 Ok(leader) => tracing::info!(%leader, "this drained member is no longer leader"),
                 Err(error) => tracing::debug!(%error, "this drained member remains the leader"),
             }
         }
-        let look = if is_quiet && !goes { Timing::REVIEW } else { LOOK };
+        let wait = if is_quiet && !goes { Timing::REVIEW } else { CHECK_INTERVAL };
         let changed = states.changed();
         let is_over = if is_drained {
-            tokio::time::timeout(look, changed).await.is_ok_and(|changed| changed.is_err())
+            tokio::time::timeout(wait, changed).await.is_ok_and(|changed| changed.is_err())
         } else {
             changed.await.is_err()
         };
@@ -50,7 +50,7 @@ pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
     }
 }
 
-/// Whether a member has nothing to forward by the assignments in force.
+/// Whether the current assignment gives the member nothing to forward.
 fn is_quiet(state: &Replicated, member: NodeId) -> bool {
     !state
         .assignments

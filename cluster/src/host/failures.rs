@@ -4,7 +4,7 @@ use bridge_model::replicated::{MemberRole, Replicated};
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
-/// The token is not good, and what to do.
+/// Returns the failure for an unusable token, with a remedy.
 pub(crate) fn token_invalid(why: &str) -> Failure {
     let message = format!(
         "the token cannot be used: {why}. Create a new one on a member (sluice cluster token)"
@@ -12,7 +12,7 @@ pub(crate) fn token_invalid(why: &str) -> Failure {
     Failure::new(ErrorReason::TokenInvalid, message)
 }
 
-/// There are no keys.
+/// Returns the failure for a cluster that has no keys yet.
 pub(crate) fn not_initialised() -> Failure {
     Failure::new(
         ErrorReason::NotInitialised,
@@ -20,8 +20,8 @@ pub(crate) fn not_initialised() -> Failure {
     )
 }
 
-/// The keys are elsewhere: who has them.
-pub(crate) fn elsewhere(state: &Replicated, what: &str) -> Failure {
+/// Returns the failure for a host without the CA keys, naming the members that hold them.
+pub(crate) fn no_ca_keys(state: &Replicated, what: &str) -> Failure {
     let holders = state.members.iter().filter(|member| member.role != MemberRole::Host);
     let holders: Vec<_> =
         holders.map(|member| format!("{} ({})", member.name, member.address)).collect();
@@ -30,7 +30,7 @@ pub(crate) fn elsewhere(state: &Replicated, what: &str) -> Failure {
     Failure::new(ErrorReason::NotInitialised, message)
 }
 
-/// Work with files and keys: seconds on a bad day, so not on a thread that heartbeats need.
+/// Runs file and key operations on a blocking thread. They can take seconds, and must not delay heartbeats.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {

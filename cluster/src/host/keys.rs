@@ -1,4 +1,4 @@
-//! The keys and certificates of a member, as they are in use.
+//! The keys and certificates that a member has in use.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,25 +25,25 @@ use super::failures::not_initialised;
 use crate::transport::addresses::AddressBook;
 use crate::transport::client::GrpcTransport;
 
-/// The key of heartbeats and loop probes. Everyone that may hold a lease or be an arbiter has the key of
-/// the CA for members, from which it is derived, and nobody else does.
+/// The key that authenticates heartbeats and loop probes. It is derived from the member CA's key, which only members
+/// that may hold a lease or be an arbiter have.
 #[derive(Clone, Debug)]
 pub struct HeartbeatKey {
-    /// Whose it is.
+    /// The cluster that the key belongs to.
     pub cluster: ClusterId,
-    /// Differs whenever `key` does.
+    /// An identifier that changes whenever `key` does.
     pub id: [u8; 32],
-    /// Signs for the issuing CA; during a rotation it accepts the other one too.
+    /// Signs with the key derived from the issuing CA. During a rotation it also accepts the other CA's key.
     pub key: ClusterKey,
 }
 
-/// Keys and certificates.
+/// A member's loaded keys, certificates and trusted CAs.
 pub(crate) struct Trust {
     files: KeyDirectory,
     material: Arc<Material>,
     own: Certified<MemberIdentity>,
     client_cas: Mutex<Vec<CertificateDer<'static>>>,
-    /// Read when it is first needed, and again by a rotation.
+    /// Loaded on first use, and reloaded by a CA rotation.
     heartbeat_key: Mutex<Option<HeartbeatKey>>,
     renewal: Renewal,
     wall: Wall,
@@ -58,7 +58,7 @@ impl std::fmt::Debug for Trust {
 }
 
 impl Trust {
-    /// Of a directory; `None`: this host has none yet.
+    /// Loads the keys from `directory`. Returns `None` if this host has none yet.
     pub(crate) fn load(
         directory: &Path,
         wall: &Wall,
@@ -94,7 +94,7 @@ impl Trust {
         }))
     }
 
-    /// Whose keys they are.
+    /// The member identity in this host's certificate.
     pub(crate) fn identity(&self) -> MemberIdentity {
         self.own.identity
     }
@@ -128,7 +128,7 @@ impl Trust {
         pki::bundle_pem(&trusted)
     }
 
-    /// Takes the files into use that a rotation has written. `rekey` gets the heartbeat key, if there is one.
+    /// Reloads the files that a rotation has written. Calls `rekey` with the heartbeat key, if there is one.
     pub(crate) fn reload(&self, rekey: impl FnOnce(&ClusterKey)) -> Result<(), Failure> {
         self.material.reload()?;
         *self.client_cas.lock() = self.files.trusted(Root::Client)?;
@@ -140,12 +140,13 @@ impl Trust {
         Ok(())
     }
 
-    /// A CA with its key; `None`: this host does not hold it.
+    /// Loads a CA with its key. Returns `None` if this host does not hold the key.
     pub(crate) fn ca(&self, root: Root) -> Result<Option<Ca>, Failure> {
         Ok(self.files.load_ca(root)?)
     }
 
-    /// `None`: this host does not have it. No rotation changes it while the guard is held.
+    /// Returns the heartbeat key, or `None` if this host cannot derive it. A rotation cannot change it while the lock
+    /// is held.
     pub(crate) fn heartbeat_key(&self) -> MutexGuard<'_, Option<HeartbeatKey>> {
         let mut current = self.heartbeat_key.lock();
         if current.is_none() {
@@ -169,12 +170,12 @@ impl Trust {
         Ok(key.map(|key| HeartbeatKey { cluster, id, key }))
     }
 
-    /// The way to other members.
+    /// Creates a transport to other members.
     pub(crate) fn transport(&self) -> Arc<dyn Transport> {
         Arc::new(GrpcTransport::new(self.material.clone(), self.own.identity, self.book.clone()))
     }
 
-    /// The way for relayed reads, which share no connection with Raft or gossip.
+    /// The transport for relayed reads, which shares no connection with Raft or gossip.
     pub(crate) fn relays(&self) -> &GrpcTransport {
         &self.relays
     }
@@ -185,41 +186,41 @@ impl Trust {
         certificate.is_some_and(|own| pki::renewal_due(&own, (self.wall)()).unwrap_or(false))
     }
 
-    /// A signing request for the key that this member has.
+    /// Creates a signing request for this member's key.
     pub(crate) fn signing_request(&self) -> Result<Vec<u8>, Failure> {
         let key = self.files.member_key()?;
         Ok(key.signing_request()?)
     }
 
-    /// Takes a renewed certificate into use: connections that are made from now on have it.
+    /// Validates and installs a renewed certificate. New connections use it.
     pub(crate) fn renew(&self, keys: &KeysLock, certificate: Vec<u8>) -> Result<(), Failure> {
-        let foreign = |why: &str| {
+        let invalid = |why: &str| {
             Failure::new(ErrorReason::Internal, format!("the renewed certificate is {why}"))
         };
         let certified = MemberIdentity::from_certificate(&certificate)
-            .map_err(|error| foreign(&format!("not a member certificate: {error}")))?;
+            .map_err(|error| invalid(&format!("not a member certificate: {error}")))?;
         if certified.identity != self.own.identity || certified.key != self.own.key {
-            return Err(foreign("for another member, or for another key"));
+            return Err(invalid("for another member, or for another key"));
         }
-        // The host may have joined another cluster since it asked.
+        // The host may have joined another cluster since it requested the certificate.
         if !keys.files.member_key()?.matches(&certificate) {
-            return Err(foreign("for a key that this host no longer has"));
+            return Err(invalid("for a key that this host no longer has"));
         }
         let trusted = keys.files.trusted(Root::Peer)?;
         let issuer = trusted.iter().find(|ca| pki::names_issuer(&certificate, ca));
         let issuer =
-            issuer.ok_or_else(|| foreign("from a CA that this host does not trust yet"))?;
-        // During a rotation, a member that is a phase behind must not move this one back.
+            issuer.ok_or_else(|| invalid("from a CA that this host does not trust yet"))?;
+        // During a rotation, an issuer that is a phase behind must not move this member back to the old CA.
         let moved = self.material.certificate().zip(trusted.first());
         if moved.is_some_and(|(own, issuing)| pki::names_issuer(&own, issuing) && issuer != issuing)
         {
-            return Err(foreign("from another CA than the issuing one"));
+            return Err(invalid("from another CA than the issuing one"));
         }
         keys.files.save_member(&certificate.into(), issuer)?;
         self.material.reload()
     }
 
-    /// A certificate for a member that asks for it.
+    /// Issues a member certificate for a signing request.
     pub(crate) fn sign(
         &self,
         ca: &Ca,
@@ -229,14 +230,17 @@ impl Trust {
     ) -> Result<Vec<u8>, Failure> {
         let identity = MemberIdentity { cluster, node };
         let certificate = ca.issue_member(request, identity, (self.wall)());
-        certificate.map(|der| der.to_vec()).map_err(of_request)
+        certificate.map(|der| der.to_vec()).map_err(csr_failure)
     }
 }
 
-/// Makes the CAs of a cluster and the certificate of its first member. What an interrupted
-/// attempt left is used again; the certificate of the member, by which a directory counts as complete,
-/// comes last.
-pub(crate) fn found(keys: &KeysLock, identity: MemberIdentity, wall: &Wall) -> Result<(), Failure> {
+/// Creates the CAs of a cluster and the certificate of its first member. Reuses files from an interrupted attempt. The
+/// member certificate is written last, because it marks the directory as complete.
+pub(crate) fn bootstrap(
+    keys: &KeysLock,
+    identity: MemberIdentity,
+    wall: &Wall,
+) -> Result<(), Failure> {
     let files = &keys.files;
     if files.is_initialised() {
         return Ok(());
@@ -258,16 +262,17 @@ pub(crate) fn found(keys: &KeysLock, identity: MemberIdentity, wall: &Wall) -> R
     Ok(files.save_member(&certificate, peers.certificate())?)
 }
 
-/// The CAs of one kind, as a host that joins gets them.
-pub(crate) struct Handed {
-    /// The old one during a rotation: the log tells the host when to move on.
+/// The CAs of one kind, as handed to a joining host.
+pub(crate) struct JoinCas {
+    /// The current CA. During a rotation this is the old one, and the log directs the host when to switch.
     pub(crate) established: FurtherCa,
     pub(crate) further: Vec<FurtherCa>,
 }
 
-impl Handed {
-    /// What a member of this `role` gets: whoever may vote may admit others, and gets the keys.
-    pub(crate) fn to(role: MemberRole, keys: &KeysLock, root: Root) -> Result<Self, Failure> {
+impl JoinCas {
+    /// Returns the CAs for a member with this `role`. Roles that may vote may also admit others, so they get the
+    /// private keys.
+    pub(crate) fn for_role(role: MemberRole, keys: &KeysLock, root: Root) -> Result<Self, Failure> {
         let mut further = keys.files.trusted(root)?;
         let held = keys.files.established_ca(root)?.map(|ca| ca.certificate().clone());
         let established = held.or_else(|| further.first().cloned()).ok_or_else(not_initialised)?;
@@ -281,7 +286,7 @@ impl Handed {
         Ok(Self { established: handed(&established)?, further })
     }
 
-    fn keep(&self, files: &KeyDirectory, root: Root) -> Result<(), Failure> {
+    fn save(&self, files: &KeyDirectory, root: Root) -> Result<(), Failure> {
         let mut trusted = Vec::new();
         for ca in [&self.established].into_iter().chain(&self.further) {
             let certificate = CertificateDer::from(ca.certificate.to_vec());
@@ -300,13 +305,13 @@ impl Handed {
     }
 }
 
-/// Keeps what a host that joins was given, in a directory that is not in force yet.
-pub(crate) fn keep(directory: &Path, given: JoinResponse) -> Result<(), Failure> {
+/// Saves the certificates and keys that a joining host received, in the staging directory.
+pub(crate) fn save(directory: &Path, given: JoinResponse) -> Result<(), Failure> {
     let files = KeyDirectory::new(directory);
     let established = FurtherCa { certificate: given.peer_ca, key: given.peer_ca_key };
-    Handed { established, further: given.further_peer_cas }.keep(&files, Root::Peer)?;
+    JoinCas { established, further: given.further_peer_cas }.save(&files, Root::Peer)?;
     let established = FurtherCa { certificate: given.client_ca, key: given.client_ca_key };
-    Handed { established, further: given.further_client_cas }.keep(&files, Root::Client)?;
+    JoinCas { established, further: given.further_client_cas }.save(&files, Root::Client)?;
     let (certificate, trusted) = (given.certificate.to_vec(), files.trusted(Root::Peer)?);
     let issuer = trusted.iter().find(|ca| pki::names_issuer(&certificate, ca));
     let is_ours = files.member_key()?.matches(&certificate);
@@ -318,7 +323,7 @@ pub(crate) fn keep(directory: &Path, given: JoinResponse) -> Result<(), Failure>
     Ok(files.check_distinct()?)
 }
 
-fn of_request(error: PkiError) -> Failure {
+fn csr_failure(error: PkiError) -> Failure {
     match error {
         PkiError::RequestTooLong(_) | PkiError::BadRequest(_) => {
             BadField { field: "csr".to_owned(), description: error.to_string() }.into()

@@ -1,5 +1,5 @@
-//! A host's part in a cluster, for as long as the process runs: the node, which changes when the host
-//! joins another cluster or its store had to be opened again, and what is beside the log.
+//! A host's cluster membership for the lifetime of the process: the Raft node, which is replaced when the host joins
+//! another cluster or reopens its store, and the services outside the log.
 //!
 //! ```text
 //!   Cluster       the handle; it sends orders to the supervisor
@@ -11,8 +11,7 @@
 //!   time, clocks  the cluster time, from the members' wall clocks
 //! ```
 //!
-//! Each part uses only those below it. All of it runs on threads of its own, so that a busy API cannot
-//! cause elections.
+//! Each part uses only those listed below it. All run on dedicated threads, so that a busy API cannot cause elections.
 
 mod certificates;
 mod clocks;
@@ -25,8 +24,8 @@ mod failures;
 mod gossip;
 mod keys;
 mod membership;
-mod order;
 mod report;
+mod request;
 mod resolver;
 mod runtime;
 mod state;
@@ -59,36 +58,36 @@ pub use self::clocks::{ClockSkew, start_time};
 pub use self::directory::has_store;
 pub use self::keys::HeartbeatKey;
 use self::membership::{admin, join};
-use self::order::Order;
-pub use self::report::{Heard, Report, SILENCE, stranded};
+pub use self::report::{ReceivedReport, Report, SILENCE, trunks_down};
+use self::request::SupervisorRequest;
 use self::runtime::supervisor;
 use self::state::Shared;
 pub use self::storage_fault::{FaultKind, StorageFault};
 use crate::leases::Leases;
 pub use crate::transport::relay::{Answerer, Call};
 
-/// What a host brings.
+/// The settings with which a host starts its cluster member.
 #[derive(Clone)]
 pub struct Options {
-    /// Its name in the site.
+    /// The host's name in the site.
     pub name: Name,
-    /// What it is for when it founds a cluster.
+    /// The host's role if it founds a cluster.
     pub role: MemberRole,
     /// The version of the program.
     pub version: String,
-    /// Where the store, keys and certificates are.
+    /// The directory of the store, keys and certificates.
     pub directory: PathBuf,
-    /// Where it listens for members; empty if it is alone.
+    /// The addresses on which to listen for members. Empty for a standalone host.
     pub listen: Vec<SocketAddr>,
-    /// Where members reach it, each `host:port`; if empty, at `listen`.
+    /// The addresses at which members reach this host, each as `host:port`. If empty, `listen` is used.
     pub advertise: Vec<String>,
-    /// The site that it begins with if it founds a cluster.
+    /// The initial site if this host founds a cluster.
     pub first_site: Arc<Topology>,
     /// The wall clock. In [`Cluster::options`] it is the cluster time, which other members can correct.
     pub wall: Wall,
-    /// A random number.
+    /// The seed for random choices.
     pub seed: u64,
-    /// How long things take.
+    /// The Raft timers and timeouts.
     pub timing: Timing,
 }
 
@@ -98,50 +97,44 @@ impl std::fmt::Debug for Options {
     }
 }
 
-/// A host cannot take part in a cluster: what an operator must put right before it starts.
+/// An error that prevents a host from starting its cluster member, and that an operator must fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
-    /// The address cannot be listened at.
+    /// The cluster address cannot be bound.
     #[error(
         "cannot listen for members at {address}: {why}: `cluster.listen` in the node file (of a \
          witness, `--listen`) must be an address of this host with a port that no other program \
          uses: see `ss -ltnp`"
     )]
-    Listen {
-        /// Where.
-        address: SocketAddr,
-        /// Why not.
-        why: String,
-    },
+    Listen { address: SocketAddr, why: String },
     /// Keys and certificates cannot be used.
     #[error("the keys of this member cannot be used: {0}")]
     Keys(String),
-    /// There are no threads to run on.
+    /// The cluster's threads cannot be started.
     #[error("cannot start the threads of the cluster: {0}")]
     Threads(String),
 }
 
-/// A host's part in a cluster. A clone is another handle to the same one; when the last one is dropped,
-/// it ends, and nobody waits for it.
+/// A handle to a host's cluster member. Dropping the last clone stops the member, without waiting for it.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     shared: Arc<Shared>,
-    /// Nobody gives orders any more when the last of these is gone.
-    orders: mpsc::Sender<Order>,
+    /// Requests to the supervisor, which stops when the last sender is dropped.
+    requests: mpsc::Sender<SupervisorRequest>,
     runtime: Handle,
 }
 
 impl Cluster {
     /// Opens the store and starts the node; founds a cluster of one if the store is empty.
     ///
-    /// A store that cannot be used is no error here: the host goes on with the site it has, [`Cluster::trouble`]
-    /// says why, and opening is tried again and again.
+    /// An unusable store is not an error here. The host continues with the site that it has, [`Cluster::outage_reason`]
+    /// gives the reason, and opening is retried indefinitely.
     ///
     /// # Errors
-    /// The address cannot be listened at, or keys and certificates cannot be used.
+    /// Fails if the cluster address cannot be bound, or if the keys and certificates are unusable.
     pub async fn start(options: Options) -> Result<Self, StartError> {
         let shared = Arc::new(Shared::new(options));
-        let (orders, taken) = mpsc::channel(4);
+        let (requests, taken) = mpsc::channel(4);
         let (ready, started) = oneshot::channel();
         let threads = |why: &dyn std::fmt::Display| StartError::Threads(why.to_string());
         let listen = shared.options.listen.clone();
@@ -149,7 +142,7 @@ impl Cluster {
             let began = Instant::now();
             let is_witness = shared.options.role == MemberRole::Witness;
             let leases = Leases::start(listen, Arc::new(move || began.elapsed()), is_witness);
-            // Set here and nowhere else.
+            // Cannot fail, because this is the only place that sets it.
             let _ = shared.leases.set(leases.map_err(|error| threads(&error))?);
         }
         let its = shared.clone();
@@ -159,7 +152,7 @@ impl Cluster {
             .map_err(|error| threads(&error))?;
         let runtime = started.await.map_err(|error| threads(&error))??;
         runtime.spawn(coverage::run(shared.clone()));
-        Ok(Self { shared, orders, runtime })
+        Ok(Self { shared, requests, runtime })
     }
 
     /// The replicated state that this host has. Empty until the first command is applied.
@@ -167,15 +160,15 @@ impl Cluster {
         self.shared.state()
     }
 
-    /// The state, each time it has changed, whatever node it comes from.
+    /// Subscribes to changes of the replicated state, across restarts of the Raft node.
     pub fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.shared.follow()
     }
 
-    /// As [`cluster_raft::node::Node::propose`].
+    /// Proposes a command. See [`cluster_raft::node::Node::propose`].
     ///
     /// # Errors
-    /// As there.
+    /// Fails if the store is unavailable, or if the node's `propose` fails.
     pub async fn propose(
         &self,
         action: Action,
@@ -183,26 +176,26 @@ impl Cluster {
         request: Option<RequestId>,
     ) -> Result<Proposed, Failure> {
         let node = self.shared.node()?;
-        self.inside(async move { node.propose(action, author, request).await }).await
+        self.run_on_runtime(async move { node.propose(action, author, request).await }).await
     }
 
-    /// As [`cluster_raft::node::Node::read`].
+    /// Performs a linearizable read. See [`cluster_raft::node::Node::read`].
     ///
     /// # Errors
-    /// As there.
+    /// Fails if the store is unavailable, or if the node's `read` fails.
     pub async fn read(&self) -> Result<Arc<Replicated>, Failure> {
         let node = self.shared.node()?;
-        self.inside(async move { node.read().await }).await
+        self.run_on_runtime(async move { node.read().await }).await
     }
 
-    /// How the node is.
+    /// The status of the Raft node.
     pub fn status(&self) -> NodeStatus {
         self.shared.status()
     }
 
-    /// Why the store cannot be used, or that this host was removed, while that lasts.
-    pub fn trouble(&self) -> Option<String> {
-        self.shared.trouble()
+    /// The reason why this member is out of service, if it is: its store is unusable, or it was removed.
+    pub fn outage_reason(&self) -> Option<String> {
+        self.shared.outage_reason()
     }
 
     /// The worst problem with this member's disk or store.
@@ -210,7 +203,7 @@ impl Cluster {
         self.shared.storage_fault()
     }
 
-    /// What is wrong with the disk itself.
+    /// The fault of the disk itself, ignoring the state of the store.
     pub(crate) fn disk_fault(&self) -> Option<FaultKind> {
         self.shared.disk_fault().map(|fault| fault.kind)
     }
@@ -220,17 +213,17 @@ impl Cluster {
         self.shared.disk.free_bytes()
     }
 
-    /// Its options.
+    /// The options that this member was started with.
     pub fn options(&self) -> &Options {
         &self.shared.options
     }
 
-    /// Certificates exist, and members can join.
+    /// Whether certificates exist, so that members can join.
     pub fn is_initialised(&self) -> bool {
         self.shared.trust().is_some()
     }
 
-    /// What this host says of itself from now on.
+    /// Sets the status report that this host sends to other members.
     pub fn report(&self, report: Report) {
         self.shared.set_report(report);
     }
@@ -240,35 +233,36 @@ impl Cluster {
         *self.shared.sightings.lock() = sightings;
     }
 
-    /// This member's newest verdict on the linked VLANs.
+    /// This member's latest evaluation of which linked VLANs are forwarded.
     pub fn coverage(&self) -> Arc<Coverage> {
         self.shared.coverage.lock().clone()
     }
 
-    /// The thread of the leases: the data plane obeys it. `None` on a host that nobody reaches.
+    /// The handle to the heartbeat thread, whose leases control the data plane. `None` on a host without a cluster
+    /// address.
     pub fn leases(&self) -> Option<&Leases> {
         self.shared.leases.get()
     }
 
-    /// The key of heartbeats and loop probes. `None`: this host does not have it, or not yet, or its id is
-    /// the `known` one.
-    pub fn pulse_key(&self, known: Option<[u8; 32]>) -> Option<HeartbeatKey> {
+    /// Returns the key for heartbeats and loop probes. Returns `None` if this host does not have it, or if its ID
+    /// equals `known`.
+    pub fn heartbeat_key(&self, known: Option<[u8; 32]>) -> Option<HeartbeatKey> {
         self.shared.trust()?.heartbeat_key().clone().filter(|key| known != Some(key.id))
     }
 
-    /// What other hosts said, by name.
-    pub fn reports(&self) -> BTreeMap<Name, Heard> {
+    /// The latest status reports of the other hosts, by name.
+    pub fn reports(&self) -> BTreeMap<Name, ReceivedReport> {
         let state = self.state();
         let named = |member: &Member| Some((member.name.clone(), self.report_of(member)?));
         state.members.iter().filter_map(named).collect()
     }
 
-    /// What one other member said, to this one or to a gateway or witness.
-    pub fn report_of(&self, member: &Member) -> Option<Heard> {
+    /// The latest status report of another member, received directly or through a gateway or witness.
+    pub fn report_of(&self, member: &Member) -> Option<ReceivedReport> {
         self.shared.report_of(member)
     }
 
-    /// The skew of this member's clock, and of those that it has read lately.
+    /// The skew of this member's clock and of the clocks that it has read recently.
     pub fn clock_skews(&self) -> Vec<ClockSkew> {
         self.shared.time.skews(&self.options().name, &self.state().members)
     }
@@ -278,119 +272,121 @@ impl Cluster {
         self.shared.gossip.lock().unrelated_hosts()
     }
 
-    /// What this host says of itself.
+    /// This host's own status report.
     pub fn own_report(&self) -> Report {
         self.shared.own_report()
     }
 
-    /// Changes each time a report came in.
-    pub fn heard(&self) -> watch::Receiver<u64> {
-        self.shared.heard.subscribe()
+    /// Subscribes to a counter that changes whenever a report arrives.
+    pub fn report_updates(&self) -> watch::Receiver<u64> {
+        self.shared.report_updates.subscribe()
     }
 
-    /// Works on the stations; then what is due is sent. For the bridge to the MAC table.
+    /// Runs `work` on the MAC registry, then sends any updates that are due. Used by the code that connects the
+    /// registry to the FDB.
     pub fn with_macs<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
         self.shared.with_macs(work)
     }
 
-    /// The time that the stations' registry knows: what its methods expect as `now`.
+    /// The monotonic time that the MAC registry's methods expect as `now`.
     pub fn now(&self) -> Duration {
         self.shared.now()
     }
 
-    /// Changes each time there are effects for the MAC table.
+    /// Subscribes to a counter that changes whenever there are updates for the FDB.
     pub fn mac_effects(&self) -> watch::Receiver<u64> {
         self.shared.mac_effects.subscribe()
     }
 
-    /// Administration: see the methods of `GatewayCluster` with these names.
+    /// Implements `GatewayCluster.InitCluster`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCluster.InitCluster`.
     pub async fn init(&self) -> Result<v1::InitClusterResponse, Failure> {
-        let (shared, orders) = (self.shared.clone(), self.orders.clone());
-        self.inside(async move { admin::init(&shared, &orders).await }).await
+        let (shared, requests) = (self.shared.clone(), self.requests.clone());
+        self.run_on_runtime(async move { admin::init(&shared, &requests).await }).await
     }
 
-    /// See [`Cluster::init`].
+    /// Implements `GatewayCluster.CreateToken`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCluster.CreateToken`.
     pub async fn create_token(
         &self,
         author: Author,
         request: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, Failure> {
         let shared = self.shared.clone();
-        self.inside(async move { admin::create_token(&shared, author, request).await }).await
+        self.run_on_runtime(async move { admin::create_token(&shared, author, request).await })
+            .await
     }
 
-    /// See [`Cluster::init`].
+    /// Implements `GatewayCluster.JoinCluster`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCluster.JoinCluster`.
     pub async fn join(
         &self,
         request: v1::JoinClusterRequest,
     ) -> Result<v1::JoinClusterResponse, Failure> {
-        let (shared, orders) = (self.shared.clone(), self.orders.clone());
-        self.inside(async move { join::join(&shared, &orders, request).await }).await
+        let (shared, requests) = (self.shared.clone(), self.requests.clone());
+        self.run_on_runtime(async move { join::join(&shared, &requests, request).await }).await
     }
 
-    /// See [`Cluster::init`].
+    /// Implements `GatewayCluster.RemoveMember`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCluster.RemoveMember`.
     pub async fn remove(
         &self,
         author: Author,
         name: &Name,
     ) -> Result<v1::RemoveMemberResponse, Failure> {
         let (shared, name) = (self.shared.clone(), name.clone());
-        self.inside(async move { admin::remove(&shared, author, &name).await }).await
+        self.run_on_runtime(async move { admin::remove(&shared, author, &name).await }).await
     }
 
-    /// See [`Cluster::init`].
+    /// Implements `GatewayCluster.TransferLeader`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCluster.TransferLeader`.
     pub async fn transfer(&self, to: Option<&Name>) -> Result<Name, Failure> {
         let (shared, to) = (self.shared.clone(), to.cloned());
-        self.inside(async move { admin::transfer(&shared, to.as_ref()).await }).await
+        self.run_on_runtime(async move { admin::transfer(&shared, to.as_ref()).await }).await
     }
 
-    /// See [`Cluster::init`].
+    /// Implements `GatewayCluster.HashState`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCluster.HashState`.
     pub async fn hash(&self) -> Result<v1::HashStateResponse, Failure> {
         let shared = self.shared.clone();
-        self.inside(async move { admin::hash(&shared).await }).await
+        self.run_on_runtime(async move { admin::hash(&shared).await }).await
     }
 
-    /// See [`Cluster::init`].
+    /// Implements `GatewayCluster.IssueCertificate`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCluster.IssueCertificate`.
     pub async fn issue_certificate(
         &self,
         request: v1::IssueCertificateRequest,
     ) -> Result<v1::IssueCertificateResponse, Failure> {
         let shared = self.shared.clone();
-        self.inside(async move { admin::issue_certificate(&shared, request).await }).await
+        self.run_on_runtime(async move { admin::issue_certificate(&shared, request).await }).await
     }
 
-    /// Stops it; what was acknowledged is on disk.
+    /// Stops the member. Every acknowledged change is on disk.
     pub async fn stop(&self) {
         let (reply, stopped) = oneshot::channel();
-        // It has stopped before.
-        if self.orders.send(Order::Stop(reply)).await.is_ok() {
+        // Sending fails if the supervisor has already stopped.
+        if self.requests.send(SupervisorRequest::Stop(reply)).await.is_ok() {
             let _ = stopped.await;
         }
     }
 
-    /// Runs on the cluster's own threads: connections that are made on the way belong there.
-    async fn inside<T: Send + 'static>(
+    /// Runs `work` on the cluster's runtime, which must own any connections that it opens.
+    async fn run_on_runtime<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Failure>> + Send + 'static,
     ) -> Result<T, Failure> {

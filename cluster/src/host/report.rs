@@ -1,4 +1,4 @@
-//! What members tell each other about themselves by gossip.
+//! The status reports that members exchange by gossip.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,41 +15,43 @@ use proto::{cluster, v1};
 
 use super::StorageFault;
 
-/// A member that says nothing for so long may be gone: its stations are looked for everywhere again.
+/// A member without a report for this long counts as silent. Its MACs are withdrawn, so frames to them are flooded
+/// again.
 pub const SILENCE: Duration = Duration::from_secs(5);
 
-/// What a host says of itself, heard by gossip.
+/// A host's status report, exchanged by gossip.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
-    /// Its version.
+    /// The host's release version.
     pub version: String,
-    /// The newest log version that it supports. The cluster fills this in.
+    /// The newest log version that the host supports. Filled in by this crate.
     pub log_version: LogVersion,
-    /// What is wrong with its disk or store. The cluster fills this in.
+    /// The fault of the host's disk or store. Filled in by this crate.
     pub storage: Option<StorageFault>,
-    /// The revision that all its workers run.
+    /// The revision that all of the host's workers run.
     pub programmed: Revision,
-    /// The newest revision that it could not compile, and why.
+    /// The newest revision that the host could not compile, and the reason.
     pub refused: Option<(Revision, String)>,
-    /// The newest log index that it had applied when it looked at what it says here.
+    /// The last log index that the host had applied when it built this report.
     pub applied: u64,
-    /// The epoch of the rights to forward, and what has failed in it.
+    /// The generation of the DF assignment, and the members and trunks that have failed in it.
     pub failed: (Generation, Failed),
-    /// The key of its failure notices, if it is a gateway. The cluster fills this in.
+    /// The key that authenticates the host's failure notices, if it is a gateway. Filled in by this crate.
     pub notice_secret: Option<Secret>,
-    /// How many VLAN links it forwards of those that another host could; `None`: it forwards nothing ever.
+    /// Number of VLAN links that the host forwards, counting only those that another host could take over. `None` if it
+    /// never forwards.
     pub forwarded: Option<u32>,
-    /// What it has taken over lately, newest first.
+    /// The host's recent takeovers, newest first.
     pub takeovers: Vec<v1::Takeover>,
-    /// Its worst findings; `None` from a witness and from release 0.1.0.
+    /// The host's worst findings. `None` from a witness and from release 0.1.0.
     pub findings: Option<Vec<v1::Condition>>,
-    /// It watches tunnels by BFD, and all of them are down.
+    /// Whether the host monitors tunnels with BFD and all of them are down.
     pub has_lost_tunnels: bool,
-    /// The hosts with a trunk that it knows to be running. The cluster fills this in.
+    /// The hosts with a trunk that this host knows to be running. Filled in by this crate.
     pub sightings: Sightings,
-    /// What it has `refused` concerns none of its trunks and linked VLANs.
+    /// Whether the `refused` revision affects none of the host's trunks and linked VLANs.
     pub runs_all_vlans: bool,
-    /// The gateway bridges on which it would take no VLAN over.
+    /// The gateway bridges on which the host would not take over any VLAN.
     pub resigned: BTreeSet<Name>,
 }
 
@@ -60,20 +62,25 @@ impl Report {
     }
 }
 
-/// A report of another host, and how long ago it came.
+/// Another host's report and its age.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Heard {
-    /// The report.
+pub struct ReceivedReport {
     pub report: Report,
-    /// How long ago.
+    /// Time since the report arrived.
     pub age: Duration,
 }
 
-/// The members that have no working trunk of a segment, by its place in the term of `state`, as those say that are heard.
-pub fn stranded(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> BTreeSet<(NodeId, u16)> {
-    let Some(rights) = &state.assignments else { return BTreeSet::new() };
+/// Returns the members whose trunks are down, according to recent reports. Each comes with the index of the affected
+/// segment in the current assignment.
+pub fn trunks_down(
+    state: &Replicated,
+    reports: &BTreeMap<Name, ReceivedReport>,
+) -> BTreeSet<(NodeId, u16)> {
+    let Some(assignments) = &state.assignments else { return BTreeSet::new() };
     let heard = reports.values().filter(|heard| heard.age < SILENCE);
-    Failed::default().as_told(rights.generation(), heard.map(|heard| &heard.report.failed)).trunks
+    Failed::default()
+        .merge_reports(assignments.generation(), heard.map(|heard| &heard.report.failed))
+        .trunks
 }
 
 impl From<Report> for cluster::Report {
@@ -113,12 +120,12 @@ fn lost_to_wire((member, segment): &(NodeId, u16)) -> cluster::LostTrunk {
 fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
     // Forwarders are picked by hash, so ranges would be far longer than a bitmap.
     let bitmap = |vids: &VlanSet| {
-        let mut octets = Vec::new();
+        let mut bytes = Vec::new();
         for vid in vids.iter().map(|vid| usize::from(vid.get())) {
-            octets.resize(vid / 8 + 1, 0_u8);
-            octets[vid / 8] |= 1 << (vid % 8);
+            bytes.resize(vid / 8 + 1, 0_u8);
+            bytes[vid / 8] |= 1 << (vid % 8);
         }
-        octets.into()
+        bytes.into()
     };
     let forwarded =
         vids.iter().flatten().map(|(gateway, vids)| (gateway.to_string(), bitmap(vids)));
@@ -130,8 +137,8 @@ fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
 }
 
 fn sighting_from_wire(sighting: &cluster::Sighting) -> Option<(Name, Option<Vids>)> {
-    let forwarded = sighting.forwarded.iter().filter_map(|(gateway, octets)| {
-        let bits = octets.iter().flat_map(|octet| (0..8).map(move |bit| octet & (1 << bit) != 0));
+    let forwarded = sighting.forwarded.iter().filter_map(|(gateway, bytes)| {
+        let bits = bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte & (1 << bit) != 0));
         let vids =
             VlanId::all().zip(bits.skip(1)).filter_map(|(vid, is_set)| is_set.then_some(vid));
         Some((gateway.parse().ok()?, vids.collect()))
@@ -142,11 +149,11 @@ fn sighting_from_wire(sighting: &cluster::Sighting) -> Option<(Name, Option<Vids
 impl From<cluster::Report> for Report {
     fn from(report: cluster::Report) -> Self {
         let refused = (report.refused != 0).then_some((Revision(report.refused), report.refusal));
-        let place =
+        let lost_trunk =
             |lost: &cluster::LostTrunk| Some((NodeId(lost.member), lost.segment.try_into().ok()?));
         let failed = Failed {
             members: report.fallen.into_iter().map(NodeId).collect(),
-            trunks: report.lost_trunks.iter().filter_map(place).collect(),
+            trunks: report.lost_trunks.iter().filter_map(lost_trunk).collect(),
         };
         Self {
             version: report.version,
@@ -173,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_survives_the_journey() {
+    fn report_round_trips_through_protobuf() {
         let report = Report {
             version: "1.2".into(),
             log_version: LogVersion::V2,

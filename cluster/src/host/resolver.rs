@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// How often a host name is resolved again.
+/// Interval at which a host name is resolved again.
 const REFRESH: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    /// What `address` last resolved to. Starts a lookup if one is due, and does not wait for it.
+    /// Returns the last result for `address`. Starts a lookup if one is due, without waiting for it.
     pub(super) fn get(&mut self, address: &str) -> Option<SocketAddr> {
         if let Ok(literal) = address.parse() {
             return Some(literal);
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_name_is_resolved_in_the_background_and_outlasts_a_failed_lookup() {
+    async fn names_resolve_in_the_background_and_survive_a_failed_lookup() {
         let (mut resolver, known) = (Resolver::default(), "127.0.0.1:7400".parse().unwrap());
         resolver.answers.insert("no-port".to_owned(), known);
         assert_eq!(resolver.get("127.0.0.1:7400"), Some(known));

@@ -1,5 +1,4 @@
-//! What the tasks of a host's part in a cluster have in common: it lives as long as the process, while
-//! nodes come and go.
+//! State shared by the tasks of a cluster member. It lives as long as the process, across restarts of the Raft node.
 
 mod storage;
 
@@ -31,26 +30,26 @@ use super::disk::{self, Disk};
 use super::gossip::Gossip;
 use super::keys::Trust;
 use super::time::Time;
-use super::{FaultKind, Heard, Options, Report};
+use super::{FaultKind, Options, ReceivedReport, Report};
 use crate::leases::Leases;
 use crate::transport::relay::Answerer;
 
-/// The listener for remote clients, as far as it exists.
+/// The state of the API listener for remote clients.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemoteApi {
-    /// Where it is to listen.
+    /// The listen address, once it is known.
     pub(crate) address: Option<SocketAddr>,
-    /// Its certificate and the CAs that it trusts, once it has them.
+    /// The listener's certificate and trusted CAs, once they are loaded.
     pub(crate) material: Option<Arc<Material>>,
 }
 
-/// What the tasks share.
+/// The state shared by all tasks of this member.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) options: Options,
     pub(crate) directory: Directory,
     pub(crate) disk: Disk,
-    /// The latest state from the node or, while that cannot store, from other members.
+    /// The latest state, from the Raft node or, while its store is unusable, from other members.
     newest: Mutex<StateAt>,
     /// Held while `newest` is replaced and published.
     advancing: Mutex<()>,
@@ -59,21 +58,21 @@ pub(crate) struct Shared {
     state: watch::Sender<Arc<Replicated>>,
     /// Keys and certificates, as soon as there are any.
     trust: Mutex<Option<Arc<Trust>>>,
-    /// Held by a join: all of them stage their keys in the same directory.
+    /// Serialises joins, because they all stage their keys in the same directory.
     pub(crate) joining: tokio::sync::Mutex<()>,
     pub(crate) remote_api: Mutex<RemoteApi>,
-    /// Who answers relayed reads. It holds the cluster, so it is not held here.
+    /// The handler of relayed reads. The reference is weak, because the handler holds the cluster.
     pub(crate) answerer: Mutex<Option<Weak<dyn Answerer>>>,
-    /// The thread of the leases, if this host can be reached.
+    /// The handle to the heartbeat thread, if this host has a cluster address.
     pub(crate) leases: OnceLock<Leases>,
     registry: Mutex<Registry>,
-    /// Locked after the registry, where both are.
+    /// Lock order: `registry` first, then `gossip`.
     pub(crate) gossip: Mutex<Gossip>,
     /// Changes when a call to some contact may be due.
     pub(crate) calls_due: watch::Sender<()>,
-    /// Changes with the contacts.
+    /// Notified when the set of gossip contacts changes.
     pub(crate) contacts: watch::Sender<()>,
-    /// Changes when there may be effects for the MAC table.
+    /// Notified when there may be updates for the FDB.
     pub(crate) mac_effects: watch::Sender<u64>,
     report: Mutex<Report>,
     /// See [`Report::sightings`].
@@ -83,29 +82,29 @@ pub(crate) struct Shared {
     failed: Mutex<(Generation, Failed)>,
     /// See [`Report::notice_secret`]. Set when this member first acts as a gateway.
     pub(crate) notice_secret: OnceLock<Secret>,
-    /// Changes with each report.
-    pub(crate) heard: watch::Sender<u64>,
+    /// Notified whenever a report arrives.
+    pub(crate) report_updates: watch::Sender<u64>,
 }
 
-/// The node of the moment.
+/// The current Raft node and its identity.
 #[derive(Debug, Default)]
 struct Current {
     node: Option<Node>,
     identity: Option<Identity>,
-    /// As the last node was; what `status` says while there is none.
+    /// The status of the previous node, which `status` returns while no node runs.
     last: NodeStatus,
-    trouble: Option<(String, Instant)>,
-    /// Members that refuse this one as a stranger, and since when.
+    store_error: Option<(String, Instant)>,
+    /// The members that refuse this one as a non-member, and since when.
     refusals: BTreeMap<NodeId, Instant>,
-    /// The first site was refused: what there is goes out without it.
+    /// Whether the initial site was refused. The state is then published without it.
     first_site_refused: bool,
-    /// As whom this process has begun to announce stations, and with which entry of the log.
+    /// The identity under which this process began to announce MACs, and the log index of its `Begin` command.
     begun: Option<(Identity, u64)>,
 }
 
-/// How long peers may refuse a member before it believes that it was removed: one that lags behind
-/// has not heard of a new member yet.
-const DISBELIEF: Duration = Duration::from_secs(3);
+/// How long peers must refuse this member before it concludes that it was removed. A lagging peer also refuses a new
+/// member for a while.
+const REMOVAL_GRACE: Duration = Duration::from_secs(3);
 
 impl Shared {
     pub(crate) fn new(mut options: Options) -> Self {
@@ -135,17 +134,17 @@ impl Shared {
             sightings: Mutex::default(),
             coverage: Mutex::default(),
             report: Mutex::new(Report { version: options.version.clone(), ..Report::default() }),
-            heard: watch::Sender::new(0),
+            report_updates: watch::Sender::new(0),
             options,
         }
     }
 
-    /// The time that the stations' registry knows.
+    /// The monotonic time that the MAC registry uses.
     pub(crate) fn now(&self) -> Duration {
         self.time.uptime()
     }
 
-    /// The addresses that others are told.
+    /// The cluster addresses advertised to other members.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let Options { listen, advertise, .. } = &self.options;
         if advertise.is_empty() {
@@ -155,12 +154,12 @@ impl Shared {
         }
     }
 
-    /// The first of them, which is in the member list.
+    /// The first cluster address, which is the one in the member list.
     pub(crate) fn address(&self) -> Option<String> {
         self.addresses().into_iter().next()
     }
 
-    /// Why changes must be refused so that housekeeping has room, if so.
+    /// Returns a check for whether the disk is so full that changes must be refused, to leave room for housekeeping.
     pub(crate) fn nearly_full(&self) -> NearlyFull {
         let directory = self.directory.clone();
         Arc::new(move || disk::shortage(directory.path()))
@@ -168,21 +167,23 @@ impl Shared {
 
     // ---- the node ----
 
-    /// Returns whether this host has another identity than before.
+    /// Installs a running node. Returns whether this host's identity has changed.
     pub(crate) fn set_node(&self, node: Node, identity: Identity) -> bool {
         let mut current = self.current.lock();
         current.node = Some(node);
-        current.trouble = None;
+        current.store_error = None;
         current.refusals.clear();
         current.identity.replace(identity) != Some(identity)
     }
 
-    /// The entry of the log with which this process has begun. A state that has it is none of the past.
+    /// The log index of this process's `Begin` command. A state that includes it is current, not a replay of old
+    /// entries.
     pub(crate) fn begun(&self, me: Identity) -> Option<u64> {
         self.current.lock().begun.filter(|(who, _)| *who == me).map(|(_, index)| index)
     }
 
-    /// Only the first call for an identity counts: a process has one incarnation.
+    /// Records the index of the `Begin` command. Only the first call per identity counts, because a process has one
+    /// incarnation.
     pub(crate) fn set_begun(&self, me: Identity, index: u64) {
         let mut current = self.current.lock();
         if current.begun.is_none_or(|(who, _)| who != me) {
@@ -192,7 +193,7 @@ impl Shared {
         }
     }
 
-    /// Gives up the node: from here on nobody else holds it for longer than a request.
+    /// Removes the node from the shared state. Afterwards others hold it only for the duration of a request.
     pub(crate) fn take_node(&self) -> Option<Node> {
         let mut current = self.current.lock();
         let node = current.node.take();
@@ -207,7 +208,7 @@ impl Shared {
         if let Some(reason) = self.removal(&current) {
             return Err(Failure::new(ErrorReason::NoLeader, reason));
         }
-        current.node.clone().ok_or_else(|| match &current.trouble {
+        current.node.clone().ok_or_else(|| match &current.store_error {
             Some((why, since)) => Failure::new(
                 ErrorReason::StoreUnavailable,
                 format!(
@@ -239,43 +240,43 @@ impl Shared {
         if let Some(node) = &current.node {
             return node.status();
         }
-        let trouble = current.trouble.as_ref();
+        let store_error = current.store_error.as_ref();
         NodeStatus {
             leader: None,
-            leaderless: trouble.map(|(_, since)| since.elapsed()),
-            stopped: trouble.map(|(why, _)| why.clone()),
+            leaderless: store_error.map(|(_, since)| since.elapsed()),
+            stopped: store_error.map(|(why, _)| why.clone()),
             ..current.last.clone()
         }
     }
 
-    /// Whether a host with a certificate of this cluster, and this key if it is known, is no member of it.
+    /// Whether a host with a certificate of this cluster, and with `key` if known, is not a member.
     ///
-    /// A certificate is void as soon as the list does not have its number, or has another key with it. But
-    /// numbers are places in the log: one that is beyond what this member has applied belongs to
-    /// somebody whom it has not heard of yet, and who may well lead by now.
-    pub(crate) fn is_stranger(&self, id: NodeId, key: Option<[u8; 32]>) -> bool {
+    /// A certificate is invalid once the member list lacks its ID, or has a different key for it. But member IDs are
+    /// log indices, so an ID beyond the applied index belongs to a member that this one does not know yet, and that may
+    /// already be the leader.
+    pub(crate) fn is_non_member(&self, id: NodeId, key: Option<[u8; 32]>) -> bool {
         let node = self.current.lock().node.clone();
         let Some(node) = node else { return false };
-        // In this order: what is applied by now is in the state that is read afterwards.
+        // Read the applied index first, so that the state read next includes everything up to it.
         let applied = node.applied_index();
-        judge_stranger(&node.state(), applied, id, key)
+        is_non_member_in(&node.state(), applied, id, key)
     }
 
-    // ---- trouble ----
+    // ---- store errors and removal ----
 
-    pub(crate) fn set_trouble(&self, why: String) {
+    pub(crate) fn set_store_error(&self, why: String) {
         let mut current = self.current.lock();
-        let since = current.trouble.as_ref().map_or_else(Instant::now, |(_, since)| *since);
-        current.trouble = Some((why, since));
+        let since = current.store_error.as_ref().map_or_else(Instant::now, |(_, since)| *since);
+        current.store_error = Some((why, since));
     }
 
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn outage_reason(&self) -> Option<String> {
         let current = self.current.lock();
-        self.removal(&current).or_else(|| current.trouble.as_ref().map(|(why, _)| why.clone()))
+        self.removal(&current).or_else(|| current.store_error.as_ref().map(|(why, _)| why.clone()))
     }
 
-    /// A member said that this one is a stranger, or (`refused` is false) that it is not.
-    pub(crate) fn judged(&self, by: NodeId, refused: bool) {
+    /// Records whether the member `by` refused this one as a non-member. One acceptance clears all refusals.
+    pub(crate) fn record_refusal(&self, by: NodeId, refused: bool) {
         let mut current = self.current.lock();
         if refused {
             current.refusals.entry(by).or_insert_with(Instant::now);
@@ -284,7 +285,7 @@ impl Shared {
         }
     }
 
-    /// This host is no member any more.
+    /// Whether this host has been removed from the cluster.
     pub(crate) fn is_removed(&self) -> bool {
         self.removal(&self.current.lock()).is_some()
     }
@@ -294,7 +295,7 @@ impl Shared {
         let state = self.state.borrow();
         let expelled =
             state.cluster == me.cluster && state.members.expelled().any(|id| id == me.node);
-        let refused = current.refusals.values().any(|since| since.elapsed() >= DISBELIEF);
+        let refused = current.refusals.values().any(|since| since.elapsed() >= REMOVAL_GRACE);
         (expelled || refused).then(|| {
             format!(
                 "this host was removed from the cluster {}: it forwards no VLAN that needs a \
@@ -315,7 +316,8 @@ impl Shared {
         self.state.subscribe()
     }
 
-    /// Shows a state of this host's node, if it is one to go by.
+    /// Publishes a state of this host's node, unless it is older than the published one or still lacks the initial
+    /// site.
     pub(crate) fn publish(&self, state: &Arc<Replicated>, me: Identity) {
         let awaits_first_site = self.awaits_first_site(state, me);
         let is_shown = self.state.send_if_modified(|shown| {
@@ -325,15 +327,15 @@ impl Shared {
             *shown = state.clone();
             true
         });
-        // The past, which is not shown, may lack members whose stations are known.
+        // An unpublished, older state may lack members whose MACs are known, so gossip must not follow it.
         if !is_shown {
             return;
         }
         self.with_gossip(|gossip, macs| gossip.follow(self.now(), state, macs));
     }
 
-    /// The cluster is this host's own, and has not taken over its site yet. What there is until then
-    /// would be an empty site, and forwarding would stop for it.
+    /// Whether this host founded the cluster and has not imported its site yet. Publishing the empty site in the
+    /// meantime would stop forwarding.
     pub(crate) fn awaits_first_site(&self, state: &Replicated, me: Identity) -> bool {
         *self.options.first_site != Topology::default()
             && state.revision == Revision(0)
@@ -356,7 +358,7 @@ impl Shared {
         *self.trust.lock() = trust;
     }
 
-    // ---- stations ----
+    // ---- MACs ----
 
     pub(crate) fn with_macs<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
         let mut registry = self.registry.lock();
@@ -389,11 +391,13 @@ impl Shared {
 
     pub(crate) fn set_report(&self, report: Report) {
         let before = std::mem::replace(&mut *self.report.lock(), report.clone());
-        // Somebody may wait for these.
+        // A drain or drill may be waiting for these fields, so report at once.
         if (before.forwarded, before.takeovers) != (report.forwarded, report.takeovers) {
             self.announce();
         }
-        if before.programmed != report.programmed && self.gossip.lock().hurry(self.now()) {
+        if before.programmed != report.programmed
+            && self.gossip.lock().start_fast_reports(self.now())
+        {
             self.calls_due.send_replace(());
         }
     }
@@ -407,7 +411,7 @@ impl Shared {
         let applied = self.applied_index();
         let mut report = self.report.lock().clone();
         if report.forwarded.is_none() {
-            // Nobody looks at anything on a witness.
+            // A witness builds no reports of its own, so use the node's applied index.
             report.applied = applied.unwrap_or(report.applied);
         }
         report.failed = self.failed.lock().clone();
@@ -416,46 +420,50 @@ impl Shared {
         report.log_version = LogVersion::NEWEST;
         report.storage = self.storage_fault();
         if report.storage.as_ref().is_some_and(|fault| fault.kind == FaultKind::Diverged) {
-            // These numbers mean something else in the cluster's history.
+            // After a divergence, these numbers refer to different entries in the cluster's log.
             (report.programmed, report.applied, report.failed) = Default::default();
         }
         report
     }
 
-    /// This has failed in this epoch, as this member knows from pulses.
-    pub(crate) fn tell_failed(&self, epoch: Generation, failed: &Failed) {
-        let now = (epoch, failed.clone());
+    /// Records the failures in this generation, as detected by heartbeats.
+    pub(crate) fn set_failed(&self, generation: Generation, failed: &Failed) {
+        let now = (generation, failed.clone());
         let before = std::mem::replace(&mut *self.failed.lock(), now.clone());
-        // A new epoch everybody gets from the log.
+        // A new generation alone needs no announcement, because every member gets it from the log.
         if before != now && *failed != Failed::default() {
             self.announce();
         }
     }
 
-    /// The same as any other member says, to one that has `known` so much.
-    pub(crate) fn failed_by_others(&self, epoch: Generation, known: &Failed) -> Failed {
-        known.as_told(epoch, self.gossip.lock().direct_reports().map(|report| &report.failed))
+    /// Returns the failures in `generation` according to other members' reports, given those already `known`.
+    pub(crate) fn failed_by_others(&self, generation: Generation, known: &Failed) -> Failed {
+        known.merge_reports(
+            generation,
+            self.gossip.lock().direct_reports().map(|report| &report.failed),
+        )
     }
 
-    pub(crate) fn hear(&self, from: NodeId, report: Report, roster: Option<Roster>) {
-        // News of a failure does not wait for the registry.
-        let was_silenced = self.gossip.lock().hear(self.now(), from, report, roster);
+    pub(crate) fn record_report(&self, from: NodeId, report: Report, summary: Option<Roster>) {
+        // Do not lock the MAC registry here, so that it cannot delay news of a failure.
+        let was_silenced = self.gossip.lock().record_report(self.now(), from, report, summary);
         if was_silenced {
             self.with_gossip(|gossip, macs| gossip.revive(from, macs));
         }
-        self.heard.send_modify(|count| *count += 1);
+        self.report_updates.send_modify(|count| *count += 1);
     }
 
-    /// The stations of these members do not count until they are heard again.
+    /// Withdraws the MACs of these members until they report again.
     pub(crate) fn silence(&self, members: &BTreeSet<NodeId>) {
         self.with_gossip(|gossip, macs| members.iter().for_each(|id| gossip.silence(*id, macs)));
     }
 
-    pub(crate) fn report_of(&self, member: &Member) -> Option<Heard> {
+    pub(crate) fn report_of(&self, member: &Member) -> Option<ReceivedReport> {
         self.gossip.lock().report_of(self.now(), member)
     }
 
-    /// This host has another number: those of the members mean other hosts now.
+    /// Resets gossip after this host's member ID has changed, because the old IDs refer to different hosts in the new
+    /// cluster.
     pub(crate) fn renumber(&self, node: NodeId) {
         *self.newest.lock() = StateAt::default();
         self.with_gossip(|gossip, macs| {
@@ -465,20 +473,20 @@ impl Shared {
     }
 }
 
-fn judge_stranger(state: &Replicated, applied: u64, id: NodeId, key: Option<[u8; 32]>) -> bool {
+fn is_non_member_in(state: &Replicated, applied: u64, id: NodeId, key: Option<[u8; 32]>) -> bool {
     match state.members.get(id) {
         Some(member) => key.is_some_and(|key| key != member.key),
         None => id.0 <= applied || state.members.expelled().any(|gone| gone == id),
     }
 }
 
-/// Everyone but this member.
+/// Returns all members except `me`.
 pub(crate) fn others(state: &Replicated, me: NodeId) -> impl Iterator<Item = &Member> {
     state.members.iter().filter(move |member| member.id != me)
 }
 
-/// Whether a state of this host's node should be shown in place of what is. A node that begins to read
-/// its log again, or that has just joined, is behind at first; its past is not shown.
+/// Whether `state` should replace the published state. A node that replays its log or has just joined lags at first,
+/// and those older states are not published.
 fn replaces(state: &Replicated, shown: &Replicated, me: Identity) -> bool {
     let knows_me =
         state.members.get(me.node).is_some() || state.members.expelled().any(|id| id == me.node);
@@ -517,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_joins_shows_its_old_site_until_it_has_caught_up() {
+    fn joining_host_keeps_its_old_site_until_it_has_caught_up() {
         let before = state(9, 1000, &[1], &[]);
 
         assert!(!replaces(&state(0, 0, &[], &[]), &before, ME));
@@ -526,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_is_read_again_does_not_show_the_past() {
+    fn log_replay_does_not_publish_older_states() {
         let shown = state(1, 50, &[1, 5], &[]);
 
         assert!(!replaces(&state(1, 49, &[1, 5], &[]), &shown, ME));
@@ -548,22 +556,22 @@ mod tests {
         })
     }
 
-    /// A message about one station.
-    fn station_of(owner: &mut Registry) -> proto::cluster::Macs {
+    /// Returns a MAC sync message that announces one MAC.
+    fn one_mac_message(owner: &mut Registry) -> proto::cluster::Macs {
         let bridge =
             cluster_mac_sync::MacDomain { bridge: "blue".parse().unwrap(), payload_vid: None };
-        let (space, place) = (owner.domain(&bridge), owner.port(&"p1".parse().unwrap()));
+        let (domain, port) = (owner.domain(&bridge), owner.port(&"p1".parse().unwrap()));
         owner.add_peer(ME.node, [&bridge.bridge]);
         owner.begin(1);
-        owner.learned(Duration::ZERO, space, 0x0200_0000_0001, place);
+        owner.learned(Duration::ZERO, domain, 0x0200_0000_0001, port);
         owner.next(Duration::ZERO, ME.node).unwrap()
     }
 
     #[test]
-    fn the_past_takes_no_member_and_its_stations_away() {
+    fn replayed_older_state_does_not_withdraw_a_members_macs() {
         let shared = shared();
         shared.publish(&Arc::new(state(1, 50, &[1, 5], &[])), ME);
-        let macs = station_of(&mut Registry::new(NodeId(1), Limits::default()));
+        let macs = one_mac_message(&mut Registry::new(NodeId(1), Limits::default()));
         shared.with_macs(|registry| registry.receive(Duration::ZERO, NodeId(1), &macs));
         assert_eq!(shared.with_macs(|registry| registry.announced(NodeId(1))), 1);
 
@@ -575,19 +583,19 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_lags_behind_takes_the_unknown_for_new_and_the_removed_for_strangers() {
+    fn lagging_member_accepts_newer_ids_and_refuses_removed_ones() {
         let state = state(1, 60, &[1, 5], &[3, 9]);
 
-        assert!(!judge_stranger(&state, 6, NodeId(7), Some([8; 32])), "admitted since");
-        assert!(judge_stranger(&state, 7, NodeId(7), Some([8; 32])), "never admitted");
-        assert!(judge_stranger(&state, 8, NodeId(9), None), "expelled");
-        assert!(judge_stranger(&state, 8, NodeId(3), None), "expelled");
-        assert!(judge_stranger(&state, 8, NodeId(1), Some([8; 32])), "another key");
-        assert!(!judge_stranger(&state, 8, NodeId(1), Some([0; 32])));
+        assert!(!is_non_member_in(&state, 6, NodeId(7), Some([8; 32])), "admitted since");
+        assert!(is_non_member_in(&state, 7, NodeId(7), Some([8; 32])), "never admitted");
+        assert!(is_non_member_in(&state, 8, NodeId(9), None), "expelled");
+        assert!(is_non_member_in(&state, 8, NodeId(3), None), "expelled");
+        assert!(is_non_member_in(&state, 8, NodeId(1), Some([8; 32])), "another key");
+        assert!(!is_non_member_in(&state, 8, NodeId(1), Some([0; 32])));
     }
 
     #[test]
-    fn a_removed_host_is_shown_its_removal() {
+    fn state_that_removes_this_host_is_published() {
         assert!(replaces(&state(1, 60, &[1], &[5]), &state(1, 50, &[1, 5], &[]), ME));
     }
 }

@@ -1,4 +1,4 @@
-//! What is wrong with a member's disk or store, as it tells the others.
+//! Faults of a member's disk or store, as reported to the other members.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bridge_model::replicated::Replicated;
 use bridge_model::types::Name;
 use proto::cluster::{self, storage_fault::Kind};
 
-use super::{Heard, SILENCE};
+use super::{ReceivedReport, SILENCE};
 
 /// The kinds of [`StorageFault`], the mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,15 +24,17 @@ pub enum FaultKind {
 /// The worst problem with a member's disk or store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageFault {
-    /// Which problem.
     pub kind: FaultKind,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
 }
 
 impl StorageFault {
     /// The faults in the current reports of gateways and witnesses, on whose disks every member depends.
-    pub fn of_voters(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> Vec<(Name, Self)> {
+    pub fn of_voters(
+        state: &Replicated,
+        reports: &BTreeMap<Name, ReceivedReport>,
+    ) -> Vec<(Name, Self)> {
         let voters = state.members.iter().filter(|member| member.role.may_vote());
         let faults = voters.filter_map(|member| {
             let heard = reports.get(&member.name).filter(|heard| heard.age < SILENCE)?;

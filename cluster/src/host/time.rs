@@ -12,19 +12,19 @@ use tokio::time::Instant;
 
 use super::clocks::{ClockSkew, Clocks, Reading};
 
-/// How often a sleeper checks whether the time has stepped.
+/// Interval at which a waiting task checks whether the time has stepped.
 const STEP_CHECK: Duration = Duration::from_millis(250);
 
 /// The clocks of a member.
 pub(crate) struct Time {
     started: Instant,
     wall: Wall,
-    /// Locked before `clocks`.
+    /// Lock order: `last` first, then `clocks`.
     last: Mutex<Last>,
     clocks: Mutex<Clocks>,
 }
 
-/// The last reading of the cluster time, and the steps up to it.
+/// The last reading of the cluster time, and the number of steps so far.
 #[derive(Clone, Copy)]
 struct Last {
     reading: Reading,
@@ -52,7 +52,8 @@ impl Time {
         Reading { wall: (self.wall)(), at: self.uptime() }
     }
 
-    /// Reads the cluster time. Every reader counts steps, so that none is missed during which something was dated.
+    /// Reads the cluster time. Every read also detects steps, so that no step during which a timestamp was taken goes
+    /// unnoticed.
     fn read(&self) -> Last {
         let (mut last, own) = (self.last.lock(), self.own());
         let reading = Reading { wall: self.clocks.lock().time(own), ..own };
@@ -61,14 +62,14 @@ impl Time {
         *last
     }
 
-    /// The cluster time in place of a wall clock.
+    /// Returns a `Wall` clock that reads the cluster time.
     pub(crate) fn cluster_time(self: Arc<Self>) -> Wall {
         Arc::new(move || self.read().reading.wall)
     }
 
-    /// Notes the time in a member's answer to a call that began at the uptime `called`.
-    pub(crate) fn hear(&self, member: &Member, wall: WallTime, called: Duration) {
-        self.clocks.lock().hear(member.id, member.role, wall, called..self.uptime());
+    /// Records the clock value in a member's response to a call that began at uptime `called`.
+    pub(crate) fn record(&self, member: &Member, wall: WallTime, called: Duration) {
+        self.clocks.lock().record(member.id, member.role, wall, called..self.uptime());
     }
 
     /// The skew of each of the `members` whose clock is known.
@@ -82,12 +83,12 @@ impl Time {
         members.iter().filter_map(skew).collect()
     }
 
-    /// How often the cluster time has stepped.
+    /// Number of times that the cluster time has stepped.
     pub(crate) fn steps(&self) -> u64 {
         self.read().steps
     }
 
-    /// Waits until there are more than `steps`.
+    /// Waits until the step count exceeds `steps`.
     pub(crate) async fn stepped_since(&self, steps: u64) {
         while self.steps() == steps {
             tokio::time::sleep(STEP_CHECK).await;

@@ -1,4 +1,4 @@
-//! Tells the heartbeat thread which gateways it reaches over the underlay, and carries failure notices.
+//! Gives the heartbeat thread the gateways that it can reach over the underlay, and sends and receives failure notices.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,9 +12,9 @@ use failover::paths::notice::{Notices, Notifier, Secret};
 use failover::paths::underlay_address;
 
 use super::state::Shared;
-use crate::leases::{Leases, Order};
+use crate::leases::{Command, Leases};
 
-/// How often the addresses and releases of the members are compared.
+/// Interval at which the members' addresses and releases are rechecked.
 const REVIEW: Duration = Duration::from_millis(250);
 
 pub(super) struct Underlay {
@@ -22,7 +22,7 @@ pub(super) struct Underlay {
     leases: Leases,
     me: NodeId,
     next_review: Duration,
-    /// What the heartbeat thread was told.
+    /// The gateway addresses last sent to the heartbeat thread.
     gateways: Option<BTreeMap<NodeId, IpAddr>>,
     hosts: Vec<IpAddr>,
     notifier: Notifier,
@@ -49,7 +49,7 @@ impl Underlay {
     pub(super) fn follow(&mut self, state: &Replicated) {
         for notice in self.leases.take_notices() {
             let secret = |id| self.shared.report_of(state.members.get(id)?)?.report.notice_secret;
-            self.notices.hear(&notice, secret);
+            self.notices.receive(&notice, secret);
         }
         let now = self.shared.now();
         if now < self.next_review {
@@ -63,7 +63,7 @@ impl Underlay {
         let gateways = self.addresses(state, MemberRole::Gateway);
         if self.gateways.as_ref() != Some(&gateways) {
             self.gateways = Some(gateways.clone());
-            self.leases.tell(Order::UnderlayAddresses(gateways));
+            self.leases.send(Command::UnderlayAddresses(gateways));
         }
     }
 
@@ -72,8 +72,8 @@ impl Underlay {
         state.members.get(self.me).filter(|me| me.role == MemberRole::Gateway)
     }
 
-    /// The members of a role that this one sends to. Older releases would count host messages as drops. A silent member
-    /// counts with the release that it reported last.
+    /// Returns the underlay addresses of the members with `role` that this one sends to. Skips older releases, which
+    /// would count host messages as drops. A silent member counts with its last reported release.
     fn addresses(&self, state: &Replicated, role: MemberRole) -> BTreeMap<NodeId, IpAddr> {
         let me = self.gateway(state);
         let address = |member: &Member| {
@@ -87,15 +87,15 @@ impl Underlay {
     /// Sends the notices that are due.
     pub(super) fn notify(&mut self, overview: &Overview) {
         let failed = (overview.committed, overview.failed.clone());
-        let (notice, hosts) = self.notifier.turn(self.shared.now(), failed, &self.hosts);
+        let (notice, hosts) = self.notifier.poll(self.shared.now(), failed, &self.hosts);
         if let Some(secret) = self.shared.notice_secret.get().filter(|_| !hosts.is_empty()) {
-            self.leases.tell(Order::Notify(hosts, notice.seal(*secret)));
+            self.leases.send(Command::Notify(hosts, notice.seal(*secret)));
         }
     }
 
-    /// What has failed in `generation` by reports and notices together, on a host that has `known` so much.
+    /// Returns the failures in `generation` according to both reports and notices, given those already `known`.
     pub(super) fn failed_by_others(&self, generation: Generation, known: &Failed) -> Failed {
         let reported = (generation, self.shared.failed_by_others(generation, known));
-        known.as_told(generation, self.notices.told().chain([&reported]))
+        known.merge_reports(generation, self.notices.reports().chain([&reported]))
     }
 }

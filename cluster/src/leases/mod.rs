@@ -1,11 +1,11 @@
 //! The heartbeat thread: drives [`failover::member::Member`] with UDP sockets, the underlay and a clock.
 //!
-//! It must wait for nothing but the socket and the time: not for the store, the data plane, or a lock that is held for
+//! The thread must block only on its sockets and timer: never on the store, the data plane, or a lock that is held for
 //! long.
 
-mod bell;
 mod sockets;
 mod thread;
+mod waker;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -24,8 +24,8 @@ use failover::switchover::digest::FrameDigest;
 use parking_lot::Mutex;
 
 use crate::inbox::Inbox;
-use bell::Bell;
-pub(crate) use bell::Ear;
+pub(crate) use waker::WakeListener;
+use waker::Waker;
 
 /// Maximum number of host messages that wait for a reader.
 const MAX_WAITING: usize = 512;
@@ -33,80 +33,80 @@ const MAX_WAITING: usize = 512;
 /// Time since the process started, by the monotonic clock.
 pub type Monotonic = Arc<dyn Fn() -> Duration + Send + Sync>;
 
-/// The side of a host that forwards by leases. It is called on the heartbeat thread, so nothing here may wait.
+/// The data plane of a host that forwards under leases. Called on the heartbeat thread, so no method may block.
 pub trait DataPlane: Send {
     /// Reads the workers' clock. Reports until the next call are relative to that time.
     fn read_clock(&mut self);
 
-    /// Takes a report for the gateway.
+    /// Passes a lease report to the gateway.
     fn report(&mut self, report: Report);
 
-    /// Takes the digests of frames that an old forwarder has left.
+    /// Passes on the digests of frames that the previous DF has left over.
     fn deliver(&mut self, frames: Vec<FrameDigest>);
 
-    /// Takes another gateway's claim.
+    /// Passes on another gateway's claim.
     fn deliver_claim(&mut self, claim: Received);
 
-    /// Takes what a trunk of another host says of the trunk probes.
+    /// Passes on another host's report of trunk probes.
     fn deliver_trunk_report(&mut self, report: probing::Report);
 
     /// Sends a host message over the underlay.
     fn send_underlay(&mut self, to: IpAddr, payload: Vec<u8>);
 }
 
-/// What the thread is told.
-pub enum Order {
-    /// Report to this data plane from now on.
+/// A command for the heartbeat thread.
+pub enum Command {
+    /// Sets the data plane to report to.
     Attach(Box<dyn DataPlane>),
-    /// Take part in leases.
+    /// Starts taking part in leases.
     Begin {
-        /// As this member.
+        /// This member's ID.
         me: NodeId,
-        /// In this run.
+        /// This process's incarnation.
         incarnation: Incarnation,
-        /// With this key.
+        /// The key that authenticates heartbeats.
         key: Box<ClusterKey>,
     },
-    /// The key from now on, during a CA rotation. Leases are kept.
+    /// Replaces the key during a CA rotation. Leases are kept.
     Rekey(Box<ClusterKey>),
-    /// Where the other members are.
+    /// Sets the cluster addresses of the other members.
     Addresses(BTreeMap<NodeId, Vec<SocketAddr>>),
-    /// The gateways that are also reached over the underlay.
+    /// Sets the underlay addresses of the gateways that are also reachable over the underlay.
     UnderlayAddresses(BTreeMap<NodeId, IpAddr>),
-    /// Send these hosts a sealed failure notice over the underlay.
+    /// Sends these hosts a sealed failure notice over the underlay.
     Notify(Vec<IpAddr>, Vec<u8>),
-    /// The newest heartbeat format that every member reads.
+    /// Sets the heartbeat format to the newest that every member can read.
     Format(Format),
-    /// Send this member a report of trunk probes.
+    /// Sends this member a report of trunk probes.
     TrunkReport(NodeId, Box<probing::Report>),
-    /// Send this member a sealed claim.
+    /// Sends this member a sealed claim.
     Claim(NodeId, Vec<u8>),
-    /// An order for the machine itself.
+    /// A command for the lease state machine.
     Member(member::Order),
 }
 
-impl std::fmt::Debug for Order {
+impl std::fmt::Debug for Command {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Order").finish_non_exhaustive()
     }
 }
 
-/// The thread, as others see it. It ends when the last of these is dropped.
+/// A handle to the heartbeat thread. The thread ends when the last handle is dropped.
 #[derive(Clone)]
-pub struct Leases(Arc<Desk>);
+pub struct Leases(Arc<Shared>);
 
-/// What is between the thread and the others.
-struct Desk {
-    orders: Inbox<Order>,
+/// The state shared between the heartbeat thread and its handles.
+struct Shared {
+    commands: Inbox<Command>,
     /// Host messages for the thread.
     messages: Inbox<Vec<u8>>,
     /// Failure notices for the coordinator.
     notices: Inbox<Vec<u8>>,
-    /// Rung for each order and message.
-    ordered: Bell,
+    /// Signalled for each command and message.
+    input_ready: Waker,
     overview: Mutex<Arc<Overview>>,
-    /// Rung when the overview tells of other failures than before, and for each notice.
-    failed: Bell,
+    /// Signalled when the failures in the overview change, and for each notice.
+    failed: Waker,
 }
 
 impl std::fmt::Debug for Leases {
@@ -116,42 +116,43 @@ impl std::fmt::Debug for Leases {
 }
 
 impl Leases {
-    /// Starts the thread. It says nothing before it has a key, and forwards nothing before it has
-    /// a [`DataPlane`]; a `witness` never does, and is ready for every generation at once.
+    /// Starts the heartbeat thread. It sends nothing until it has a key, and enables no forwarding until it has a
+    /// [`DataPlane`]. A `witness` never forwards, and is ready for every generation at once.
     ///
     /// # Errors
-    /// The system has no thread or no descriptor left.
+    /// Fails if no thread or file descriptor is available.
     pub fn start(
         listen: Vec<SocketAddr>,
         clock: Monotonic,
         witness: bool,
     ) -> std::io::Result<Self> {
-        let (ordered, failed) = (Bell::new()?, Bell::new()?);
-        let (orders, overview) = (Inbox::default(), Mutex::default());
+        let (input_ready, failed) = (Waker::new()?, Waker::new()?);
+        let (commands, overview) = (Inbox::default(), Mutex::default());
         let (messages, notices) = (Inbox::default(), Inbox::default());
-        let desk = Arc::new(Desk { orders, messages, notices, ordered, overview, failed });
+        let shared =
+            Arc::new(Shared { commands, messages, notices, input_ready, overview, failed });
         let member = if witness { Member::witness() } else { Member::default() };
-        let thread = thread::Thread::new(member, listen, clock, Arc::clone(&desk));
+        let thread = thread::Thread::new(member, listen, clock, Arc::clone(&shared));
         std::thread::Builder::new().name("sluice-lease".to_owned()).spawn(move || thread.run())?;
-        Ok(Self(desk))
+        Ok(Self(shared))
     }
 
-    /// Tells it something. Does not wait.
-    pub fn tell(&self, order: Order) {
-        self.0.orders.put(order);
-        self.0.ordered.ring();
+    /// Queues a command for the heartbeat thread, without blocking.
+    pub fn send(&self, command: Command) {
+        self.0.commands.put(command);
+        self.0.input_ready.wake();
     }
 
-    /// Takes a host message from the underlay. Does not wait.
+    /// Queues a host message received from the underlay, without blocking.
     pub fn receive_underlay(&self, payload: &[u8]) {
-        let Desk { messages, ordered, notices, failed, .. } = &*self.0;
-        let (inbox, bell) = if payload.starts_with(&notice::HEAD) {
+        let Shared { messages, input_ready, notices, failed, .. } = &*self.0;
+        let (inbox, waker) = if payload.starts_with(&notice::HEAD) {
             (notices, failed)
         } else {
-            (messages, ordered)
+            (messages, input_ready)
         };
         inbox.offer(payload.to_vec(), MAX_WAITING);
-        bell.ring();
+        waker.wake();
     }
 
     /// The unverified failure notices that have arrived since the last call.
@@ -159,15 +160,15 @@ impl Leases {
         self.0.notices.take()
     }
 
-    /// Hears when other members or trunks have failed than before, or are back. There is one listener, on a runtime.
+    /// Returns a listener that wakes when members or trunks fail or recover. Supports one listener, on a Tokio runtime.
     ///
     /// # Errors
-    /// The system has no descriptor left.
-    pub(crate) fn failures(&self) -> std::io::Result<Ear> {
+    /// Fails if no file descriptor is available.
+    pub(crate) fn failures(&self) -> std::io::Result<WakeListener> {
         self.0.failed.listen()
     }
 
-    /// How things look.
+    /// The heartbeat thread's latest published overview.
     pub fn overview(&self) -> Arc<Overview> {
         Arc::clone(&self.0.overview.lock())
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt};
 
-/// How often missing sockets are opened and routes are looked up again.
+/// Interval at which missing sockets are opened and routes are looked up again.
 const REFRESH: Duration = Duration::from_secs(1);
 
 /// Packets that wait for ARP on a dead network count against the send buffer, about 200 KiB for each neighbour.
@@ -22,22 +22,22 @@ pub(super) struct Sockets {
     /// The source address of the kernel's route to each destination.
     sources: BTreeMap<SocketAddr, Option<IpAddr>>,
     /// The socket to read next, so that a flood on one cannot starve the others.
-    turn: usize,
+    next_socket: usize,
 }
 
 impl Sockets {
-    /// Opens none yet.
+    /// Creates the set without opening any socket yet.
     pub(super) fn new(listen: Vec<SocketAddr>) -> Self {
         Self {
             open: Vec::new(),
             missing: listen,
             next_refresh: None,
             sources: BTreeMap::new(),
-            turn: 0,
+            next_socket: 0,
         }
     }
 
-    /// Follows the host's addresses and routes, if that is due.
+    /// Opens missing sockets and clears the route cache, if a refresh is due.
     pub(super) fn refresh(&mut self, now: Duration) {
         if self.next_refresh.is_some_and(|due| now < due) {
             return;
@@ -61,18 +61,19 @@ impl Sockets {
         self.open.iter().map(|(_, socket)| socket.as_fd())
     }
 
-    /// The length and source of a packet that was waiting.
+    /// Reads one waiting packet into `buffer`, and returns its length and source.
     pub(super) fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
         let (len, mut from) = (0..self.open.len()).find_map(|_| {
-            self.turn = (self.turn + 1) % self.open.len();
-            self.open[self.turn].1.recv_from(buffer).ok()
+            self.next_socket = (self.next_socket + 1) % self.open.len();
+            self.open[self.next_socket].1.recv_from(buffer).ok()
         })?;
         // A socket at `[::]` reports IPv4 sources as mapped addresses.
         from.set_ip(from.ip().to_canonical());
         Some((len, from))
     }
 
-    /// Sends from this member's address on the network that leads to `to`: the receiver tells paths apart by it.
+    /// Sends from this member's address on the network that leads to `to`, because the receiver identifies the path by
+    /// the source address.
     pub(super) fn send(&mut self, message: &[u8], to: SocketAddr) {
         let source = match self.open.len() {
             0 | 1 => None,
@@ -80,7 +81,7 @@ impl Sockets {
         };
         let mismatch = |own: &SocketAddr| (Some(own.ip()) != source, own.is_ipv4() != to.is_ipv4());
         if let Some((_, socket)) = self.open.iter().min_by_key(|(own, _)| mismatch(own)) {
-            // These protocols are made for lost packets.
+            // Ignore errors, because the heartbeat protocols tolerate packet loss.
             let _ = socket.send_to(message, to);
         }
     }
@@ -95,7 +96,8 @@ fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// Connecting a UDP socket looks the route up and sends nothing.
+/// Returns the source address of the route to `to`. Connecting a UDP socket looks up the route without sending
+/// anything.
 fn route_source(to: SocketAddr) -> io::Result<IpAddr> {
     let any: IpAddr =
         if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

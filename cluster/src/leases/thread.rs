@@ -1,4 +1,4 @@
-//! The loop of the heartbeat thread: packets, orders, time.
+//! The main loop of the heartbeat thread, which handles packets, commands and timers.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -22,17 +22,17 @@ use thread_priority::{
 };
 
 use super::sockets::Sockets;
-use super::{DataPlane, Desk, Monotonic, Order};
+use super::{Command, DataPlane, Monotonic, Shared};
 
-/// The longest sleep.
+/// Maximum time that the thread sleeps.
 const IDLE: Duration = Duration::from_millis(20);
-/// Packets taken in before the clock is read again.
+/// Maximum number of packets received before the clock is read again.
 const BATCH: usize = 64;
 
 pub(super) struct Thread {
     member: Member,
     clock: Monotonic,
-    desk: Arc<Desk>,
+    shared: Arc<Shared>,
     sockets: Sockets,
     data_plane: Option<Box<dyn DataPlane>>,
     key: Option<ClusterKey>,
@@ -41,16 +41,16 @@ pub(super) struct Thread {
     duplicates: Duplicates,
     /// The source of each member's newest heartbeat by UDP.
     last_sources: BTreeMap<NodeId, SocketAddr>,
-    /// The newest that every member reads.
+    /// The newest heartbeat format that every member can read.
     format: Format,
-    /// It was logged that this format cannot carry everything.
+    /// Whether the warning that this format cannot carry everything was logged.
     has_warned: bool,
     /// An overview that is not published yet, because a reader held the lock.
     overview: Option<Arc<Overview>>,
 }
 
-/// Runs the calling thread as soon as it wakes. An arbiter that answers late costs others their leases.
-fn run_promptly() {
+/// Gives the calling thread real-time priority. An arbiter that answers late makes other hosts lose their leases.
+fn set_realtime_priority() {
     let policy = ThreadSchedulePolicy::Realtime(RealtimeThreadSchedulePolicy::Fifo);
     if let Err(error) =
         set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, policy)
@@ -67,12 +67,12 @@ impl Thread {
         member: Member,
         listen: Vec<SocketAddr>,
         clock: Monotonic,
-        desk: Arc<Desk>,
+        shared: Arc<Shared>,
     ) -> Self {
         Self {
             member,
             clock,
-            desk,
+            shared,
             sockets: Sockets::new(listen),
             data_plane: None,
             key: None,
@@ -86,28 +86,28 @@ impl Thread {
         }
     }
 
-    /// Until nobody is left to give orders.
+    /// Runs until the last `Leases` handle is dropped.
     pub(super) fn run(mut self) {
-        run_promptly();
+        set_realtime_priority();
         loop {
             self.wait();
             let mut now = self.read_clocks();
             let heartbeats = self.take_packets(now);
-            self.handle(now, Event::Turn(heartbeats));
-            // Read first, so that the orders of the last handle are still taken.
-            let is_alone = Arc::strong_count(&self.desk) == 1;
-            for order in self.desk.orders.take() {
-                self.follow(&mut now, order);
+            self.handle(now, Event::BeginIteration(heartbeats));
+            // Check before draining the queue, so that the last handle's commands are still executed.
+            let is_alone = Arc::strong_count(&self.shared) == 1;
+            for command in self.shared.commands.take() {
+                self.execute(&mut now, command);
             }
             if is_alone {
                 break;
             }
-            self.handle(now, Event::TurnEnded);
+            self.handle(now, Event::EndIteration);
             self.publish_overview();
         }
     }
 
-    /// The data plane reads its clock first, so that a lease is never too long by it.
+    /// Reads both clocks. The data plane's clock is read first, so that a lease is never too long when measured by it.
     fn read_clocks(&mut self) -> Duration {
         if let Some(data_plane) = &mut self.data_plane {
             data_plane.read_clock();
@@ -115,24 +115,25 @@ impl Thread {
         (self.clock)()
     }
 
-    /// Until a packet or an order is there, or the member is due.
+    /// Blocks until a packet or command arrives, or the lease state machine's deadline passes.
     fn wait(&mut self) {
         let now = (self.clock)();
         if self.key.is_some() {
             self.sockets.refresh(now);
         }
         let left = self.member.deadline().map_or(IDLE, |due| due.saturating_sub(now).min(IDLE));
-        let sources = [self.desk.ordered.as_fd()].into_iter().chain(self.sockets.descriptors());
+        let sources =
+            [self.shared.input_ready.as_fd()].into_iter().chain(self.sockets.descriptors());
         let mut sources: Vec<PollFd<'_>> =
             sources.map(|source| PollFd::new(source, PollFlags::POLLIN)).collect();
-        // Interrupted or not, everything is checked afterwards.
+        // Ignore errors such as EINTR, because all sources are checked afterwards.
         let _ = ppoll(&mut sources, Some(TimeSpec::from_duration(left)), None);
-        if sources.first().is_some_and(|bell| bell.any() != Some(false)) {
-            self.desk.ordered.hush();
+        if sources.first().is_some_and(|waker| waker.any() != Some(false)) {
+            self.shared.input_ready.clear();
         }
     }
 
-    /// Returns the heartbeats that wait, and handles switchover messages and reports of trunk probes.
+    /// Returns the waiting heartbeats, and handles switchover messages and reports of trunk probes.
     fn take_packets(&mut self, now: Duration) -> Vec<Heartbeat> {
         let mut heartbeats = Vec::new();
         let mut buffer = [0; MAX_LEN];
@@ -141,13 +142,14 @@ impl Thread {
             let bytes = buffer.get(..len).unwrap_or_default();
             heartbeats.extend(self.take_packet(now, Path::Cluster(from), bytes));
         }
-        for message in self.desk.messages.take() {
+        for message in self.shared.messages.take() {
             heartbeats.extend(self.take_packet(now, Path::Underlay, &message));
         }
         heartbeats
     }
 
-    /// The lease machine discards copies of heartbeats itself, by their sequence numbers.
+    /// Handles one packet, and returns it if it is a heartbeat. Duplicate heartbeats are left to the lease state
+    /// machine, which discards them by sequence number.
     fn take_packet(&mut self, now: Duration, path: Path, bytes: &[u8]) -> Option<Heartbeat> {
         let key = self.key.as_ref()?;
         if let Some(frames) = digest::open(bytes, key) {
@@ -176,7 +178,7 @@ impl Thread {
         Some(heartbeat)
     }
 
-    fn tell_paths(&mut self, now: Duration) {
+    fn update_paths(&mut self, now: Duration) {
         let cluster = self
             .addresses
             .iter()
@@ -185,42 +187,42 @@ impl Thread {
         self.handle(now, Event::Paths(cluster.chain(underlay).collect()));
     }
 
-    fn follow(&mut self, now: &mut Duration, order: Order) {
-        match order {
-            Order::Attach(data_plane) => {
+    fn execute(&mut self, now: &mut Duration, command: Command) {
+        match command {
+            Command::Attach(data_plane) => {
                 self.data_plane = Some(data_plane);
                 *now = self.read_clocks();
                 self.handle(*now, Event::Attached);
             }
-            Order::Begin { me, incarnation, key } => {
+            Command::Begin { me, incarnation, key } => {
                 self.key = Some(*key);
                 self.handle(*now, Event::Begin(me, incarnation));
             }
-            Order::Rekey(key) => self.key = self.key.is_some().then_some(*key),
-            Order::Addresses(addresses) => {
+            Command::Rekey(key) => self.key = self.key.is_some().then_some(*key),
+            Command::Addresses(addresses) => {
                 self.addresses = addresses;
                 self.handle(*now, Event::Contacts(self.addresses.keys().copied().collect()));
-                self.tell_paths(*now);
+                self.update_paths(*now);
             }
-            Order::UnderlayAddresses(addresses) => {
+            Command::UnderlayAddresses(addresses) => {
                 self.underlay = addresses;
-                self.tell_paths(*now);
+                self.update_paths(*now);
             }
-            Order::Notify(hosts, notice) => {
+            Command::Notify(hosts, notice) => {
                 let Some(data_plane) = &mut self.data_plane else { return };
                 for host in hosts {
                     data_plane.send_underlay(host, notice.clone());
                 }
             }
-            Order::Format(format) => (self.format, self.has_warned) = (format, false),
-            Order::TrunkReport(to, report) => self.send([to], |key| report.seal(key)),
-            Order::Claim(to, payload) => self.send_udp(to, &payload),
-            Order::Member(order) => {
-                if let member::Order::Drill(gateway) = &order {
+            Command::Format(format) => (self.format, self.has_warned) = (format, false),
+            Command::TrunkReport(to, report) => self.send([to], |key| report.seal(key)),
+            Command::Claim(to, payload) => self.send_udp(to, &payload),
+            Command::Member(command) => {
+                if let member::Order::Drill(gateway) = &command {
                     let gateway = gateway.as_ref().map(tracing::field::display);
                     tracing::warn!(gateway, "this host fails on purpose");
                 }
-                self.handle(*now, Event::Order(order));
+                self.handle(*now, Event::Order(command));
             }
         }
     }
@@ -256,8 +258,8 @@ impl Thread {
         self.send_underlay(to, message);
     }
 
-    /// Sends a message that must count only once. It goes over the underlay and to one cluster address, because
-    /// [`Duplicates`] pairs off two copies.
+    /// Sends a message that must be processed only once. It goes over the underlay and to just one cluster address,
+    /// because [`Duplicates`] matches copies in pairs.
     fn send(
         &mut self,
         to: impl IntoIterator<Item = NodeId>,
@@ -288,14 +290,14 @@ impl Thread {
 
     fn publish_overview(&mut self) {
         if self.overview.is_some()
-            && let Some(mut shown) = self.desk.overview.try_lock()
+            && let Some(mut shown) = self.shared.overview.try_lock()
             && let Some(overview) = self.overview.take()
         {
             let has_changed = shown.failed != overview.failed;
             *shown = overview;
             drop(shown);
             if has_changed {
-                self.desk.failed.ring();
+                self.shared.failed.wake();
             }
         }
     }

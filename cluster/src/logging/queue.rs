@@ -1,6 +1,7 @@
 //! A bounded queue between the threads that log and a destination that may be full or hung.
 //!
-//! It is no channel, because real-time threads log too, and must not spin on an ordinary one (see [`crate::inbox`]).
+//! This is not a channel, because real-time threads log too and must not spin waiting for an ordinary thread (see
+//! [`crate::inbox`]).
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use parking_lot::{Condvar, Mutex};
 
 /// Lines are dropped while this many bytes wait.
 const CAPACITY: usize = 1 << 20;
-/// How long an ending process waits for its last lines.
+/// How long an exiting process waits for its last lines to be written.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -33,7 +34,7 @@ impl Queue {
     pub(super) fn start(out: impl Write + Send + 'static) -> Arc<Self> {
         let queue = Arc::new(Self::default());
         let own = Arc::clone(&queue);
-        // A process that gets no thread here fails at its next one, and says so.
+        // Ignore failure: the process then fails to spawn its next thread too, and reports that.
         drop(std::thread::Builder::new().name("sluice-log".to_owned()).spawn(move || own.run(out)));
         queue
     }
@@ -47,7 +48,8 @@ impl Queue {
             let writing = Backlog { is_writing: true, ..Backlog::default() };
             let Backlog { text, dropped_lines, .. } = std::mem::replace(&mut *backlog, writing);
             drop(backlog);
-            // This thread starts before the workers have their CPUs, which the main thread then leaves.
+            // Copy the main thread's CPU affinity, because this thread starts before the workers' CPUs are removed from
+            // it.
             let _ = sched_getaffinity(Pid::this())
                 .and_then(|cpus| sched_setaffinity(Pid::from_raw(0), &cpus));
             // There is nowhere else to report a failure.
@@ -65,7 +67,7 @@ impl Queue {
     }
 }
 
-/// Each call takes one whole line.
+/// Each `write` call must contain one whole line.
 impl Write for &Queue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut backlog = self.backlog.lock();
@@ -91,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_blocked_destination_blocks_no_caller_and_gets_the_oldest_lines_later() {
+    fn blocked_log_output_blocks_no_writer_and_keeps_the_oldest_lines() {
         let (reader, writer) = io::pipe().unwrap();
         let queue = Queue::start(writer);
         let line = |number: usize| format!("{number:01023}");

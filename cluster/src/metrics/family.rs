@@ -17,9 +17,9 @@ use prometheus_client::registry::Registry;
 /// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows. Its name ends in `_total`.
+    /// A value that only increases. Its name ends in `_total`.
     Counter,
-    /// It grows and shrinks.
+    /// A value that can increase and decrease.
     Gauge,
     /// Observations in buckets.
     Histogram,
@@ -35,16 +35,15 @@ impl From<Kind> for MetricType {
     }
 }
 
-/// What a user has to know of a family.
+/// The user-facing description of a metric family.
 #[derive(Clone, Copy, Debug)]
 pub struct Description {
-    /// The name as queries have it.
+    /// The metric name, as used in queries.
     pub name: &'static str,
-    /// Its type.
     pub kind: Kind,
-    /// Its labels, besides `host`.
+    /// The label names, besides `host`.
     pub labels: &'static [&'static str],
-    /// What it measures.
+    /// The help text.
     pub help: &'static str,
 }
 
@@ -54,7 +53,6 @@ type Read<S> = fn(&S, &mut Series<'_>) -> fmt::Result;
 /// A family whose series are read from a sample `S`.
 #[derive(Debug)]
 pub struct Family<S> {
-    /// What it is.
     pub description: Description,
     read: Read<S>,
 }
@@ -91,7 +89,7 @@ impl<S> Family<S> {
     }
 }
 
-/// Takes the series of one family. Each method gets the values of the family's labels, in their order.
+/// Writes the series of one family. Each method takes the values of the family's labels, in order.
 #[derive(Debug)]
 pub struct Series<'e> {
     description: Description,
@@ -99,7 +97,7 @@ pub struct Series<'e> {
 }
 
 impl Series<'_> {
-    /// A number.
+    /// Writes a counter or gauge value.
     pub fn put<N>(&mut self, values: &[&str], number: N) -> fmt::Result
     where
         N: EncodeCounterValue + EncodeGaugeValue + Copy,
@@ -113,17 +111,17 @@ impl Series<'_> {
         }
     }
 
-    /// 1 or 0.
+    /// Writes a boolean as 1 or 0.
     pub fn flag(&mut self, values: &[&str], holds: bool) -> fmt::Result {
         self.put(values, u64::from(holds))
     }
 
-    /// A time, in seconds.
+    /// Writes a duration in seconds.
     pub fn seconds(&mut self, values: &[&str], time: Duration) -> fmt::Result {
         self.put(values, time.as_secs_f64())
     }
 
-    /// The buckets, the sum and the count of a histogram.
+    /// Writes the buckets, sum and count of a histogram.
     pub fn histogram(&mut self, values: &[&str], histogram: &Histogram) -> fmt::Result {
         let labels = Labels { names: self.description.labels, values };
         histogram.encode(self.encoder.encode_family(&labels)?)
@@ -153,7 +151,7 @@ struct Sampled<S: 'static> {
 impl<S: fmt::Debug + Send + Sync + 'static> Collector for Sampled<S> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         for Family { description, read } in self.families {
-            // The encoder adds the suffix of counters.
+            // The encoder appends `_total` to counter names itself.
             let name = description.name.trim_end_matches("_total");
             let family =
                 encoder.encode_descriptor(name, description.help, None, description.kind.into())?;
@@ -168,7 +166,7 @@ impl<S: fmt::Debug + Send + Sync + 'static> Collector for Sampled<S> {
 pub struct Scrape(Registry);
 
 impl Scrape {
-    /// An empty one. Every series gets the label `host`.
+    /// Creates an empty scrape, in which every series gets the label `host`.
     pub fn new(host: &Name) -> Self {
         let label = (Cow::Borrowed("host"), Cow::Owned(host.to_string()));
         Self(Registry::with_labels([label].into_iter()))
@@ -182,7 +180,7 @@ impl Scrape {
         self.0.register_collector(Box::new(Sampled { families, sample }));
     }
 
-    /// Everything, in the text format of Prometheus.
+    /// Encodes all series in the Prometheus text format.
     pub fn text(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         prometheus_text::encode(&mut text, &self.0)?;
@@ -195,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_counter_has_its_suffix_once_and_a_label_stays_text() {
+    fn counter_suffix_appears_once_and_label_values_are_escaped() {
         const FAMILIES: &[Family<String>] = &[Family::<String>::counter(
             "sluice_things_total",
             &["thing"],

@@ -1,4 +1,4 @@
-//! The metrics of every member, a witness included: quorum, the other members, certificates.
+//! The metrics that every member has, including a witness: quorum, other members and certificates.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,11 +18,11 @@ use crate::host::{Cluster, FaultKind, SILENCE, start_time};
 
 type Family = super::Family<Sample>;
 
-/// Begins each scrape of a member.
+/// Produces the part of a scrape that is common to all members.
 #[derive(Debug)]
 pub struct MemberMetrics {
     cluster: Cluster,
-    /// Since 1970.
+    /// The process start time, since 1970.
     started: Duration,
 }
 
@@ -49,7 +49,7 @@ impl MemberMetrics {
             role: own.map_or(cluster.options().role, |member| member.role),
             started: start_time(self.started, (cluster.options().wall)(), cluster.now()),
             revision: state.revision.0,
-            is_store_usable: cluster.trouble().is_none()
+            is_store_usable: cluster.outage_reason().is_none()
                 && status.stopped.is_none()
                 && cluster.storage_fault().is_none_or(|fault| fault.kind != FaultKind::Diverged),
             disk_fault: cluster.disk_fault(),
@@ -85,7 +85,7 @@ struct Sample {
     coverage: Arc<Coverage>,
     heartbeat_gap_max: Option<Duration>,
     heartbeat_paths: Vec<(Name, Path, Health)>,
-    /// By usage.
+    /// The certificates, keyed by usage.
     certificates: BTreeMap<String, Certificate>,
 }
 
@@ -118,13 +118,13 @@ struct MemberSample {
 /// The certificates of one usage.
 #[derive(Debug)]
 struct Certificate {
-    /// When the first of them expires, since 1970.
+    /// The earliest expiry among these certificates, since 1970.
     expiry: Duration,
     is_expiring: bool,
 }
 
-/// A member that does not vote lists only the voters and itself, or the series of a site would grow with the
-/// square of its hosts.
+/// Samples the members. A non-voter lists only the voters and itself, or the number of series would grow with the
+/// square of the hosts.
 fn members(cluster: &Cluster, state: &Replicated, status: &NodeStatus) -> Vec<MemberSample> {
     let reports = cluster.reports();
     let skews = cluster.clock_skews();

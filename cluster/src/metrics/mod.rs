@@ -1,8 +1,7 @@
 //! Metrics for Prometheus: how a family is declared, the families of every member, and the listener.
 //!
-//! Nothing is counted here. A scrape copies what it needs into plain values, and a table of [`Family`] turns
-//! these into series, so no lock of the daemon is held while the answer is written. The same tables make
-//! `docs/ops/metrics.md`.
+//! This module counts nothing itself. A scrape copies plain values, and a table of [`Family`] turns them into series,
+//! so no daemon lock is held while the response is written. `docs/ops/metrics.md` is generated from the same tables.
 
 mod family;
 mod member;

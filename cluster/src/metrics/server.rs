@@ -1,4 +1,5 @@
-//! The listener for `/metrics`: plain HTTP without authentication, so whatever a client can hold is bounded.
+//! The listener for `/metrics`. It serves plain HTTP without authentication, so every resource that a client can hold
+//! is bounded.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,17 +25,17 @@ use tokio::time::{sleep, timeout};
 
 use super::Scrape;
 
-/// Connections at once. Further ones wait in the system's queue.
+/// Maximum number of concurrent connections. Further ones wait in the listen backlog.
 const CONNECTIONS: usize = 32;
-/// Answers that are being made or sent at once: a bound on both CPU and memory.
+/// Maximum number of responses being built or sent at once, which bounds both CPU and memory.
 const ANSWERS: usize = 2;
-/// The longest request, in bytes.
+/// Maximum request size, in bytes.
 const REQUEST_BYTES: usize = 16 * 1024;
-/// How long a client has for its request.
+/// Timeout for a client to send its request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
-/// How long a connection may last. It carries one request.
+/// Maximum lifetime of a connection, which carries one request.
 const CONNECTION_LIMIT: Duration = Duration::from_secs(30);
-/// The pause after a failure to listen or to accept.
+/// Delay after a failure to listen or to accept.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// The program whose metrics are served.
@@ -42,13 +43,13 @@ pub trait Source: Send + Sync + 'static {
     /// Takes the samples of one scrape, with series for each of `vlans`. It may block.
     fn scrape(&self, vlans: &VlanSet) -> Scrape;
 
-    /// Hears each new reason why the address cannot be listened on, and `None` once it is.
+    /// Called with each new reason why the address cannot be bound, and with `None` once it is bound.
     fn note_unserved(&self, why: Option<String>);
 }
 
-/// Serves `/metrics` at `address` until it is dropped.
+/// Serves `/metrics` at `address` until the future is dropped.
 ///
-/// An address that is taken, or not configured yet, is tried again: no member stays down for want of metrics.
+/// Binding is retried if the address is in use or not configured yet, so that metrics never keep a member down.
 pub async fn serve(address: SocketAddr, source: Arc<dyn Source>) {
     let listener = listen(address, &*source).await;
     tracing::info!(%address, "metrics are served");
@@ -70,15 +71,15 @@ pub async fn serve(address: SocketAddr, source: Arc<dyn Source>) {
 }
 
 async fn listen(address: SocketAddr, source: &dyn Source) -> TcpListener {
-    let mut told = None;
+    let mut reported = None;
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => {
                 source.note_unserved(None);
                 return listener;
             }
-            Err(error) if told != Some(error.kind()) => {
-                told = Some(error.kind());
+            Err(error) if reported != Some(error.kind()) => {
+                reported = Some(error.kind());
                 source.note_unserved(Some(format!("cannot listen at {address}: {error}")));
             }
             Err(_) => {}
@@ -94,7 +95,7 @@ async fn answer(stream: TcpStream, router: Router, _slot: OwnedSemaphorePermit) 
         .timer(TokioTimer::new())
         .header_read_timeout(REQUEST_LIMIT)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
-    // A scrape that fails is reported by the scraper.
+    // Ignore errors, because Prometheus reports a failed scrape itself.
     let _ = timeout(CONNECTION_LIMIT, connection).await;
 }
 
@@ -116,7 +117,7 @@ impl Scraper {
     }
 }
 
-/// The text of an answer, which keeps its slot until it is sent or given up.
+/// The text of a response, which holds its slot until it is sent or dropped.
 struct Answer {
     text: String,
     _slot: OwnedSemaphorePermit,
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn vlans_are_requested_as_switches_list_them_and_a_mistake_is_named() {
+    fn vlans_parameter_accepts_lists_and_ranges_and_reports_errors() {
         assert_eq!(requested(&[]), Ok(0));
         assert_eq!(requested(&[("vlans", "All")]), Ok(4094));
         assert_eq!(requested(&[("vlans", "10,20-29"), ("vlans", "29 30")]), Ok(12));

@@ -1,8 +1,8 @@
 //! Chooses among the cluster addresses of a member.
 //!
-//! Each call to a member with several addresses is preceded by a probe, and the probes race as connections do in
-//! RFC 8305. That costs a round trip. In exchange a silent network delays one call by [`HEAD_START`] instead of
-//! its time-out, which would start an election, and no message is ever sent twice.
+//! Each call to a member with several addresses is preceded by probes, which race like connections in RFC 8305. That
+//! costs a round trip. In exchange, a dead network delays a call by [`HEAD_START`] instead of a timeout that would
+//! start an election, and no message is ever sent twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl AddressBook {
         Self(watch::channel(Arc::default()).1)
     }
 
-    /// `to` itself, and the same callee at each further address.
+    /// Returns `to`, followed by the same callee at each of its further addresses.
     pub(super) fn routes(&self, to: &Callee) -> Vec<Callee> {
         let state = self.0.borrow();
         let addresses = std::iter::once(&to.address).chain(state.further_addresses_of(to.node));
@@ -37,7 +37,7 @@ impl AddressBook {
     }
 }
 
-/// The first of `routes` whose probe succeeds, or the last error. There must be at least one.
+/// Returns the first of `routes` whose probe succeeds, or the last error. `routes` must not be empty.
 pub(super) async fn race<'a, T: PartialEq, E, F: Future<Output = Result<(), E>>>(
     routes: &'a [T],
     preferred: &T,
@@ -62,7 +62,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_preferred_route_wins_unless_it_fails_or_loses_its_head_start() {
-        // A route is the delay of its probe in milliseconds, and the result.
+        // Each route is a pair: the delay of its probe in milliseconds, and the probe's result.
         let (other, broken) = ((10, Ok(())), (10, Err(())));
         for (routes, expected) in [
             ([other, (59, Ok(()))], Ok(59)),

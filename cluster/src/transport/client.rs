@@ -1,7 +1,7 @@
 //! Calls members over gRPC with mutual TLS.
 //!
-//! Each member has two connections, so that heartbeats never wait behind a hundred thousand stations.
-//! They are made when they are first needed, and again when they broke.
+//! Each member gets two connections, so that Raft heartbeats never queue behind a hundred thousand MACs. Connections
+//! are opened on first use, and reopened when they break.
 
 use std::collections::HashMap;
 use std::io;
@@ -30,18 +30,19 @@ use tonic::transport::{Channel, Endpoint};
 use super::addresses::{AddressBook, race};
 use super::relay::ENVELOPE_BYTES;
 
-/// How long a connection may take to be made.
-const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+/// Timeout for establishing a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often a connection without traffic is tried, and how long an answer may take.
+/// The keepalive interval of an idle connection, and the timeout for its reply.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(5));
 
-/// Channels kept at most: more than members and lanes; those of former addresses go with it.
+/// Maximum number of cached channels, more than members times lanes. Reaching it clears the cache, which drops channels
+/// to former addresses.
 const CHANNEL_LIMIT: usize = 8192;
 
-/// A channel to a member's listener; it connects when it is used.
+/// Creates a channel to a member's listener that connects on first use.
 pub(crate) fn channel(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
-    // The scheme is for HTTP; whether it is TLS is decided by the connector.
+    // The scheme is `http` because the connector, not tonic, adds TLS.
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|_| format!("{} is not of the form host:port", Quoted(address)))?
         .http2_keep_alive_interval(KEEP_ALIVE.0)
@@ -62,15 +63,15 @@ async fn connect(
         let name = tls::member_server_name().map_err(io::Error::other)?;
         TlsConnector::from(config).connect(name, stream).await.map_err(|error| {
             let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-            let why = of_tls.map_or_else(|| error.to_string(), tls::explained);
+            let why = of_tls.map_or_else(|| error.to_string(), tls::explain);
             io::Error::new(io::ErrorKind::InvalidData, why)
         })
     };
-    let stream = tokio::time::timeout(CONNECT_LIMIT, made).await;
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, made).await;
     stream.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?.map(TokioIo::new)
 }
 
-/// The innermost reason of an error: what the connector said.
+/// Returns the innermost cause of an error, which is the connector's message.
 pub(crate) fn reason(status: &tonic::Status) -> String {
     let mut error: &dyn std::error::Error = status;
     while let Some(source) = error.source() {
@@ -82,7 +83,7 @@ pub(crate) fn reason(status: &tonic::Status) -> String {
     error.to_string()
 }
 
-/// The way to other members.
+/// The gRPC transport to other members.
 #[derive(Debug)]
 pub(crate) struct GrpcTransport {
     material: Arc<Material>,
@@ -90,12 +91,12 @@ pub(crate) struct GrpcTransport {
     book: AddressBook,
     /// The route that answered last, for callees with several addresses.
     preferred: Mutex<HashMap<Callee, Callee>>,
-    /// Each with the generation of `material` that it was made in.
+    /// The cached channels, each with the generation of `material` that it was created with.
     channels: Mutex<HashMap<Callee, (Channel, u64)>>,
 }
 
 impl GrpcTransport {
-    /// Of the member `me` with these keys. Connects to nobody yet.
+    /// Creates the transport of the member `me`. Opens no connection yet.
     pub(crate) fn new(material: Arc<Material>, me: MemberIdentity, book: AddressBook) -> Self {
         Self { material, me, book, preferred: Mutex::default(), channels: Mutex::default() }
     }
@@ -119,7 +120,7 @@ impl GrpcTransport {
         Ok(channel)
     }
 
-    /// `to` at an address that works.
+    /// Returns `to` with an address that works.
     async fn route(&self, to: &Callee) -> Result<Callee, CallError> {
         let routes = self.book.routes(to);
         if routes.len() == 1 {
@@ -130,7 +131,8 @@ impl GrpcTransport {
         if *winner != preferred {
             tracing::debug!(member = %to.node, address = winner.address, "switching to another cluster address");
             self.preferred.lock().insert(to.clone(), winner.clone());
-            // When its network returns, a new connection is faster than one in retransmission back-off.
+            // Drop the failed address's connection: once its network returns, a new one is faster than one in
+            // retransmission backoff.
             self.channels.lock().remove(&preferred);
         }
         Ok(winner.clone())
@@ -145,12 +147,12 @@ impl GrpcTransport {
             to: to.node.0,
             message: Some(peer_request::Message::Version(VersionRequest {})),
         };
-        // In a task, so that a probe which loses its race does not leave a handshake half done.
-        let call = tokio::time::timeout(CONNECT_LIMIT, async move { client.call(request).await });
+        // Run the probe in its own task, so that losing the race does not abandon a handshake halfway.
+        let call = tokio::time::timeout(CONNECT_TIMEOUT, async move { client.call(request).await });
         let why = match tokio::spawn(call).await {
             Ok(Ok(Err(status))) if !is_refusal(&status) => reason(&status),
             Ok(Ok(_)) => return Ok(()),
-            Ok(Err(_)) | Err(_) => no_answer(CONNECT_LIMIT),
+            Ok(Err(_)) | Err(_) => no_answer(CONNECT_TIMEOUT),
         };
         Err(CallError::Unreachable { callee: to.clone(), why })
     }
@@ -162,8 +164,8 @@ impl GrpcTransport {
             .max_encoding_message_size(MESSAGE_OCTETS);
         client.call(request).await.map(tonic::Response::into_inner).map_err(|status| {
             if is_refusal(&status) {
-                // The connection may be older than this member's certificate: the next one is made with the
-                // certificate of then.
+                // The connection may predate this member's current certificate. Drop it, so that the next one uses the
+                // current certificate.
                 self.channels.lock().remove(&callee);
                 return CallError::Refused { callee, why: status.message().to_owned() };
             }
@@ -171,7 +173,7 @@ impl GrpcTransport {
         })
     }
 
-    /// Relays the call of a client, without a time limit.
+    /// Relays a client's call, without a timeout.
     pub(crate) async fn relay(
         &self,
         to: &Callee,
@@ -182,7 +184,7 @@ impl GrpcTransport {
         let mut client = RelayClient::new(self.channel(to).map_err(unavailable)?)
             .max_decoding_message_size(RELAYED_ANSWER_BYTES + ENVELOPE_BYTES);
         client.read(request).await.map(tonic::Response::into_inner).inspect_err(|_| {
-            // The next attempt does not wait on a connection that may be dead.
+            // Drop the channel, so that the next attempt does not wait on a dead connection.
             self.channels.lock().remove(to);
         })
     }

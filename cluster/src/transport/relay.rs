@@ -1,4 +1,4 @@
-//! Reads that one member does for the client of another, as they travel.
+//! The wire format of reads that one member performs for another member's client.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use proto::limits::RELAYED_REQUEST_BYTES;
 use proto::replicated::api_role_number;
 use tonic::{Code, Status};
 
-/// What a message between members holds beside the relayed one: names, or an error.
+/// Allowance for what a relay message holds besides the relayed payload: names, or an error.
 pub(crate) const ENVELOPE_BYTES: usize = 16 << 10;
 
 /// The largest [`RelayRequest`].
@@ -18,7 +18,6 @@ pub(crate) const REQUEST_BYTES: usize = RELAYED_REQUEST_BYTES + ENVELOPE_BYTES;
 /// A call of a unary method of the API.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// Who asks.
     pub caller: Caller,
     /// The path of the method.
     pub method: String,
@@ -29,7 +28,7 @@ pub struct Call {
 /// The API of this host, for the calls that other members relay to it.
 #[tonic::async_trait]
 pub trait Answerer: fmt::Debug + Send + Sync + 'static {
-    /// The encoded response. It is awaited on the cluster's threads, so the work must happen elsewhere.
+    /// Returns the encoded response. Awaited on the cluster's threads, so the work must run elsewhere.
     async fn answer(&self, call: Call) -> Result<Bytes, Status>;
 }
 
@@ -39,7 +38,7 @@ impl From<Call> for RelayRequest {
     }
 }
 
-/// The answer of a method, for the member that asked.
+/// Encodes a method's result for the relaying member.
 pub(crate) fn packed(answer: Result<Bytes, Status>) -> RelayResponse {
     match answer {
         Ok(response) => RelayResponse { response, ..RelayResponse::default() },

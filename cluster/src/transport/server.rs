@@ -1,4 +1,4 @@
-//! The service that members call: whoever calls must be who the message says it is by.
+//! The gRPC server for members. Checks that the caller's certificate matches the sender named in each message.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,22 +21,23 @@ use tonic::{Request, Response, Status};
 
 use super::slots::Slots;
 
-/// Messages of one connection that are worked on at once.
-const AT_ONCE: u32 = 256;
+/// Maximum number of concurrent requests per connection.
+const MAX_STREAMS: u32 = 256;
 
-/// Streams that a caller opened and reset before they were taken: more are an attack (CVE-2023-44487).
+/// Maximum number of streams that a caller may reset before they are accepted. More count as a rapid-reset attack
+/// (CVE-2023-44487).
 const PENDING_RESETS: usize = 32;
 
-/// How often a silent connection is tried, and how long it may stay silent then.
+/// The keepalive interval, and also the timeout for its reply.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// Whether a member with this number and public key (SHA-256) belongs to the cluster.
-pub(crate) type Acquaintance = Arc<dyn Fn(NodeId, [u8; 32]) -> bool + Send + Sync>;
+/// Checks whether a member with this ID and public key (SHA-256) belongs to the cluster.
+pub(crate) type MembershipCheck = Arc<dyn Fn(NodeId, [u8; 32]) -> bool + Send + Sync>;
 
-/// A handler that also decides who may send what.
+/// A handler that also authorises each message.
 #[tonic::async_trait]
 pub(crate) trait PeerHandler: Handler {
-    /// Whether the holder of this certificate may send this message. Asked before [`Handler::handle`].
+    /// Checks that the holder of this certificate may send this message. Called before [`Handler::handle`].
     async fn authorise(
         &self,
         _sender: &Certified<MemberIdentity>,
@@ -46,21 +47,20 @@ pub(crate) trait PeerHandler: Handler {
     }
 }
 
-/// Refuses whoever shows no certificate of a member before anything of a message is read: messages of
-/// members may be large.
+/// Refuses callers without a member certificate before their message is read, because members' messages may be large.
 #[derive(Clone, Debug)]
-pub(crate) struct Gate {
+pub(crate) struct MemberInterceptor {
     cluster: ClusterId,
 }
 
-impl Gate {
-    /// For the members of `cluster`.
+impl MemberInterceptor {
+    /// Creates an interceptor that admits the members of `cluster`.
     pub(crate) fn new(cluster: ClusterId) -> Self {
         Self { cluster }
     }
 }
 
-impl Interceptor for Gate {
+impl Interceptor for MemberInterceptor {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let origin = request.extensions().get::<Origin>();
         let origin =
@@ -70,11 +70,11 @@ impl Interceptor for Gate {
     }
 }
 
-/// The service `Peer`.
+/// The `Peer` gRPC service.
 pub(crate) struct PeerService {
     cluster: ClusterId,
     node: NodeId,
-    knows: Acquaintance,
+    is_member: MembershipCheck,
     handler: Arc<dyn PeerHandler>,
 }
 
@@ -85,17 +85,17 @@ impl fmt::Debug for PeerService {
 }
 
 impl PeerService {
-    /// Of this member; what members that it knows ask, `handler` answers.
+    /// Creates the server of this member. Requests of callers that pass `is_member` go to `handler`.
     pub(crate) fn server(
         (cluster, node): (ClusterId, NodeId),
-        knows: Acquaintance,
+        is_member: MembershipCheck,
         handler: Arc<dyn PeerHandler>,
-    ) -> InterceptedService<PeerServer<Self>, Gate> {
-        let gate = Gate::new(cluster);
-        let server = PeerServer::new(Self { cluster, node, knows, handler })
+    ) -> InterceptedService<PeerServer<Self>, MemberInterceptor> {
+        let interceptor = MemberInterceptor::new(cluster);
+        let server = PeerServer::new(Self { cluster, node, is_member, handler })
             .max_decoding_message_size(MESSAGE_OCTETS)
             .max_encoding_message_size(MESSAGE_OCTETS);
-        InterceptedService::new(server, gate)
+        InterceptedService::new(server, interceptor)
     }
 }
 
@@ -108,7 +108,7 @@ impl Peer for PeerService {
         let certified = origin.member(self.cluster)?.clone();
         let request = request.into_inner();
         check_sender(&certified, &request.cluster_id, request.from, request.to, self.node)?;
-        if !(self.knows)(certified.identity.node, certified.key) {
+        if !(self.is_member)(certified.identity.node, certified.key) {
             let message = format!(
                 "{} is not a member of this cluster, or is listed with another key",
                 certified.identity
@@ -123,13 +123,13 @@ impl Peer for PeerService {
     }
 }
 
-/// A listener that is served. When it is dropped, its connections end after their last answers.
+/// A running listener. When it is dropped, its connections close after their last responses.
 #[derive(Debug)]
 pub(crate) struct Serving {
     _stop: oneshot::Sender<()>,
 }
 
-/// Serves `routes` to members and to hosts that want to be.
+/// Serves `routes` to members and joining hosts.
 pub(crate) fn serve(
     listener: TcpListener,
     config: Arc<rustls::ServerConfig>,
@@ -142,12 +142,12 @@ pub(crate) fn serve(
         .filter_map(move |stream| stream.map(|stream| slots.take(stream, &noted)).transpose());
     let (stop, stopped) = oneshot::channel::<()>();
     let server = Server::builder()
-        .max_concurrent_streams(AT_ONCE)
+        .max_concurrent_streams(MAX_STREAMS)
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS))
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .add_routes(routes)
-        // That the other end is gone is the signal.
+        // Shut down when the sender is dropped.
         .serve_with_incoming_shutdown(connections, async { drop(stopped.await) });
     tokio::spawn(async move {
         if let Err(error) = server.await {

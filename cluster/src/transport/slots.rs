@@ -1,5 +1,5 @@
-//! Bounds how many connections there are. Strangers are let in to join, which takes one short call: they
-//! have few slots, none of those of members, and not for long.
+//! Limits the number of connections. Non-members are admitted only to join, which takes one short call, so they get a
+//! few separate slots for a limited time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,33 +7,33 @@ use std::time::Duration;
 use cluster_security::accept::{Kind, Origin, Refusals, SecureStream};
 use tokio::sync::Semaphore;
 
-/// Connections of members: as many as a member keeps to others.
+/// Maximum number of connections from members, equal to the number that a member keeps to others.
 const MEMBERS: usize = 8192;
 
-/// Connections of strangers.
-const STRANGERS: usize = 16;
+/// Maximum number of connections from non-members.
+const NON_MEMBERS: usize = 16;
 
-/// How long a stranger may stay: longer than an admission takes.
-const STAY: Duration = Duration::from_secs(30);
+/// Maximum lifetime of a non-member's connection, longer than an admission takes.
+const NON_MEMBER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The slots of a listener.
+/// The connection slots of a listener.
 #[derive(Debug)]
 pub(super) struct Slots {
     members: Arc<Semaphore>,
-    strangers: Arc<Semaphore>,
+    non_members: Arc<Semaphore>,
 }
 
 impl Default for Slots {
     fn default() -> Self {
         Self {
             members: Arc::new(Semaphore::new(MEMBERS)),
-            strangers: Arc::new(Semaphore::new(STRANGERS)),
+            non_members: Arc::new(Semaphore::new(NON_MEMBERS)),
         }
     }
 }
 
 impl Slots {
-    /// Gives a connection a slot; `None`: there is none, which is noted.
+    /// Assigns the connection a slot. If none is free, records the refusal and returns `None`.
     pub(super) fn take(
         &self,
         mut stream: SecureStream,
@@ -43,7 +43,7 @@ impl Slots {
         let (slots, why) = if is_member {
             (&self.members, "there are too many connections from members")
         } else {
-            (&self.strangers, "there are too many connections from hosts that are not members")
+            (&self.non_members, "there are too many connections from hosts that are not members")
         };
         let Ok(slot) = Arc::clone(slots).try_acquire_owned() else {
             refusals.note_for(Kind::Peers, stream.origin(), why);
@@ -51,7 +51,7 @@ impl Slots {
         };
         stream.hold(slot);
         if !is_member {
-            stream.end_after(STAY);
+            stream.end_after(NON_MEMBER_TIMEOUT);
         }
         Some(stream)
     }

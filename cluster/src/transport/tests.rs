@@ -1,4 +1,4 @@
-//! Members that reach each other over TCP and TLS.
+//! Tests of connections between members over TCP and TLS.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -81,7 +81,7 @@ async fn call(
 }
 
 #[tokio::test]
-async fn members_reach_each_other_again_after_one_was_gone_and_strangers_and_liars_do_not() {
+async fn members_reconnect_and_false_identities_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let ca = Ca::generate(Root::Peer, CLUSTER, now()).unwrap();
     let one = material(directory.path(), &ca, 1);
@@ -130,7 +130,7 @@ async fn members_reach_each_other_again_after_one_was_gone_and_strangers_and_lia
 }
 
 #[tokio::test]
-async fn a_stranger_is_refused_before_its_message_is_read_and_has_few_places() {
+async fn non_member_is_refused_before_reading_and_has_few_slots() {
     let directory = tempfile::tempdir().unwrap();
     let ca = Ca::generate(Root::Peer, CLUSTER, now()).unwrap();
     let two = material(directory.path(), &ca, 2);
@@ -139,7 +139,7 @@ async fn a_stranger_is_refused_before_its_message_is_read_and_has_few_places() {
     let config = tls::joiner(pin).unwrap();
     let stranger =
         || PeerClient::new(client::channel(&address.to_string(), config.clone()).unwrap());
-    // Too large as well, which only somebody can say who reads it.
+    // The message is also oversized, which the server would only notice if it read it.
     let cluster_id = vec![0; MESSAGE_OCTETS + 1].into();
     let large = PeerRequest { cluster_id, ..PeerRequest::default() };
     let refused = stranger().call(large).await.unwrap_err();
@@ -153,7 +153,7 @@ async fn a_stranger_is_refused_before_its_message_is_read_and_has_few_places() {
         answered += usize::from(answer.code() == Code::Unauthenticated);
         held.push(client);
     }
-    // The first one may have gone by then, or not.
+    // The first connection may or may not have released its slot by then.
     assert!((15..=16).contains(&answered), "{answered} of 20 strangers at once were let in");
     let one = material(directory.path(), &ca, 1);
     assert_eq!(call(&caller(&one), address, 1, 2).await, Ok(PeerResponse::default()));

@@ -1,5 +1,5 @@
-//! Store files that are torn, or whose bits have flipped, while their member did not run: found and
-//! refused with a message that says what to do, which is then done; or harmless.
+//! Truncates or corrupts the store of a stopped member. The damage must be harmless, or be refused with a remedy that
+//! the test then follows.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -9,31 +9,31 @@ use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
 use rand::Rng as _;
 
-use crate::fabric::{Trio, join, until};
 use crate::figures;
+use crate::trio::{Trio, join, until};
 
 /// A name that is easy to find in a file.
 const MARKER: &str = "marker-of-the-damage-test";
 
-/// Who is damaged: not the member that tokens are asked of.
+/// The index of the member to damage. Not member 0, which issues the tokens.
 const VICTIM: usize = 2;
 
 fn bridge(name: &str) -> String {
     format!("bridges: [{{name: {name}}}]\n")
 }
 
-/// What became of a member with a damaged store.
+/// The outcome for a member with a damaged store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
-    /// It said so and took no part until it had joined again.
+enum Outcome {
+    /// The member reported the damage and stayed out until it had rejoined.
     Refused,
-    /// What was damaged was not in use, or was repaired: it goes on.
+    /// The damaged part was unused or was repaired, and the member continues.
     Harmless,
 }
 
-/// Damages the store of a member that does not run; starts it, does as it says, and returns when it is a
-/// whole member again.
-async fn survive(trio: &mut Trio, what: &str, damage: impl FnOnce(&Path)) -> Ending {
+/// Stops a member, damages its store, restarts it, and follows any remedy that it reports. Returns when it is a full
+/// member again.
+async fn damage_and_recover(trio: &mut Trio, what: &str, damage: impl FnOnce(&Path)) -> Outcome {
     let name = trio.members[VICTIM].name.clone();
     trio.members[VICTIM].kill();
     damage(&trio.members[VICTIM].store());
@@ -45,9 +45,9 @@ async fn survive(trio: &mut Trio, what: &str, damage: impl FnOnce(&Path)) -> End
         notes.contains("store") || (!status.leader.is_empty() && status.applied_index > 0)
     })
     .await;
-    let mut ending = Ending::Harmless;
+    let mut outcome = Outcome::Harmless;
     if notes.contains("store") {
-        ending = Ending::Refused;
+        outcome = Outcome::Refused;
         for needed in ["cluster.redb", "damaged", "sluice cluster remove", "sluice cluster join"] {
             assert!(notes.contains(needed), "{what}: {needed:?} is missing in {notes:?}");
         }
@@ -63,68 +63,68 @@ async fn survive(trio: &mut Trio, what: &str, damage: impl FnOnce(&Path)) -> End
     }
     trio.members[VICTIM].must_run();
     trio.settled().await;
-    trio.agrees().await;
-    ending
+    trio.assert_same_state().await;
+    outcome
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_or_torn_store_is_refused_with_what_to_do_and_doing_it_helps() {
+async fn corrupt_or_truncated_store_is_refused_with_a_working_remedy() {
     let mut trio = Trio::of_witnesses().await;
     trio.apply(&bridge(MARKER)).await;
     trio.settled().await;
 
-    let flipped = survive(&mut trio, "a flipped bit in an entry", |store| {
-        let octets = fs::read(store).unwrap();
+    let flipped = damage_and_recover(&mut trio, "a flipped bit in an entry", |store| {
+        let bytes = fs::read(store).unwrap();
         let mut at = 0;
         let file = OpenOptions::new().write(true).open(store).unwrap();
         let found = |window: &[u8]| window == MARKER.as_bytes();
-        while let Some(next) = octets[at..].windows(MARKER.len()).position(found) {
+        while let Some(next) = bytes[at..].windows(MARKER.len()).position(found) {
             at += next;
-            file.write_all_at(&[octets[at] ^ 4], at as u64).unwrap();
+            file.write_all_at(&[bytes[at] ^ 4], at as u64).unwrap();
             at += 1;
         }
         assert!(at > 0, "the entry is in the file");
     })
     .await;
-    let torn = survive(&mut trio, "a file cut to its half", |store| {
+    let torn = damage_and_recover(&mut trio, "a file cut to its half", |store| {
         let file = OpenOptions::new().write(true).open(store).unwrap();
         file.set_len(file.metadata().unwrap().len() / 2).unwrap();
     })
     .await;
 
-    assert_eq!((flipped, torn), (Ending::Refused, Ending::Refused));
+    assert_eq!((flipped, torn), (Outcome::Refused, Outcome::Refused));
     trio.apply(&bridge("afterwards")).await;
     trio.settled().await;
-    trio.agrees().await;
+    trio.assert_same_state().await;
 }
 
-/// `./scripts/soak cluster [MINUTES]`: bits that flip anywhere, and tails that are torn anywhere.
+/// Flips random bits and truncates at random offsets. Run with `./scripts/soak cluster [MINUTES]`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes; ./scripts/soak cluster"]
 async fn soak_damage() {
     println!("{}", figures::machine());
     let mut trio = Trio::of_witnesses().await;
     let mut counts = [[0_u32; 2]; 2];
-    for turn in 0..20 {
-        let site: Vec<_> = (0..20).map(|at| format!("{{name: d{turn}-{at}}}")).collect();
+    for round in 0..20 {
+        let site: Vec<_> = (0..20).map(|at| format!("{{name: d{round}-{at}}}")).collect();
         trio.apply(&format!("bridges: [{}]\n", site.join(", "))).await;
         trio.settled().await;
-        let is_torn = turn % 2 == 1;
-        let ending = survive(&mut trio, "random damage", |store| {
+        let is_torn = round % 2 == 1;
+        let outcome = damage_and_recover(&mut trio, "random damage", |store| {
             let file = OpenOptions::new().read(true).write(true).open(store).unwrap();
             let length = file.metadata().unwrap().len();
             let at = rand::rng().random_range(0..length);
             if is_torn {
                 file.set_len(at).unwrap();
             } else {
-                let mut octet = [0];
-                file.read_exact_at(&mut octet, at).unwrap();
-                octet[0] ^= 1 << rand::rng().random_range(0..8);
-                file.write_all_at(&octet, at).unwrap();
+                let mut byte = [0];
+                file.read_exact_at(&mut byte, at).unwrap();
+                byte[0] ^= 1 << rand::rng().random_range(0..8);
+                file.write_all_at(&byte, at).unwrap();
             }
         })
         .await;
-        counts[usize::from(is_torn)][usize::from(ending == Ending::Refused)] += 1;
+        counts[usize::from(is_torn)][usize::from(outcome == Outcome::Refused)] += 1;
     }
     let [[unused, flipped], [spare, torn]] = counts;
     println!(

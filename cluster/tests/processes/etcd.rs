@@ -1,4 +1,4 @@
-//! Three members of etcd, as a measure of what replicated writes cost on this disk and these CPUs.
+//! A three-member etcd cluster, as a baseline for the cost of replicated writes on this machine.
 
 use std::fs::File;
 use std::process::{Child, Command, Stdio};
@@ -9,8 +9,8 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
-use crate::fabric::until;
 use crate::member::loopback_address;
+use crate::trio::until;
 
 /// The fields of `etcdserverpb.PutRequest` that are used here.
 #[derive(Clone, prost::Message)]
@@ -21,14 +21,14 @@ struct Put {
     value: Vec<u8>,
 }
 
-/// Runs until it is dropped.
+/// An etcd cluster that runs until it is dropped.
 pub(crate) struct Etcd {
     members: Vec<(Child, Channel)>,
     _folder: TempDir,
 }
 
 impl Etcd {
-    /// With etcd's defaults, and TLS between members, as Sluice has it.
+    /// Starts etcd with its defaults, plus TLS between members as in Sluice.
     pub(crate) async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let addresses = [(); 3].map(|()| loopback_address());
@@ -64,7 +64,7 @@ impl Etcd {
         let mut client = Grpc::new(self.members[member].1.clone());
         client.ready().await.map_err(|error| tonic::Status::unavailable(error.to_string()))?;
         let mut request = tonic::Request::new(Put { key, value });
-        request.set_timeout(crate::member::PATIENCE);
+        request.set_timeout(crate::member::TIMEOUT);
         let method = PathAndQuery::from_static("/etcdserverpb.KV/Put");
         client.unary(request, method, ProstCodec::<Put, ()>::default()).await.map(drop)
     }
@@ -73,7 +73,7 @@ impl Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for (child, _) in &mut self.members {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }

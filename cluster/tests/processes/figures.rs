@@ -1,10 +1,10 @@
-//! Figures and the machine that they are of.
+//! Statistics for measurements, and a description of the machine that they ran on.
 
 use std::fmt;
 use std::fs;
 use std::time::Duration;
 
-/// Durations in order.
+/// Sorted duration samples.
 #[derive(Clone, Debug)]
 pub(crate) struct Spread(Vec<Duration>);
 
@@ -15,13 +15,13 @@ impl Spread {
         Self(samples)
     }
 
-    /// The least sample that this part of a thousand of them does not exceed.
+    /// Returns the sample at the given rank in thousandths: 500 is the median.
     pub(crate) fn at(&self, per_mille: usize) -> Duration {
         let rank = (self.0.len() * per_mille).div_ceil(1000).max(1) - 1;
         self.0.get(rank).copied().unwrap_or_default()
     }
 
-    /// In milliseconds, for [`note`].
+    /// The samples in milliseconds, for [`note`].
     pub(crate) fn samples(&self) -> Vec<f64> {
         self.0.iter().map(|sample| sample.as_secs_f64() * 1000.0).collect()
     }
@@ -38,16 +38,16 @@ impl fmt::Display for Spread {
     }
 }
 
-/// Milliseconds, for people.
+/// Formats a duration as milliseconds.
 pub(crate) fn ms(time: Duration) -> String {
     format!("{:.1}", time.as_secs_f64() * 1000.0)
 }
 
-/// Appends a figure to the file that `SLUICE_FIGURES` names, as `./scripts/bench all` reads it. `place` is the
-/// row, the series and the conditions; the unit is that of `perf`'s figures.
-pub(crate) fn note(place: [&str; 3], unit: &str, samples: &[f64], target: Option<f64>) {
+/// Appends a figure to the file named by `SLUICE_FIGURES`, in the format that `./scripts/bench all` reads. `key` is the
+/// row, the series and the conditions; `unit` is one of `perf`'s units.
+pub(crate) fn note(key: [&str; 3], unit: &str, samples: &[f64], target: Option<f64>) {
     let Some(file) = std::env::var_os("SLUICE_FIGURES") else { return };
-    let [row, series, at] = place;
+    let [row, series, at] = key;
     let line = serde_json::json!({
         "row": row, "series": series, "at": at, "unit": unit, "samples": samples, "target": target,
     });
@@ -55,7 +55,7 @@ pub(crate) fn note(place: [&str; 3], unit: &str, samples: &[f64], target: Option
     std::io::Write::write_all(&mut file, format!("{line}\n").as_bytes()).unwrap();
 }
 
-/// Prints a ratio of two figures of one run, beside the most that it should be.
+/// Prints the ratio of two figures of one run, and whether it meets the `target` maximum.
 pub(crate) fn print_ratio(what: &str, ratio: f64, target: f64) {
     let verdict = match ratio {
         _ if !ratio.is_normal() => "NOT MEASURED",
@@ -70,7 +70,7 @@ pub(crate) fn cpu_time(process: nix::unistd::Pid) -> Duration {
     nix::time::clock_getcpuclockid(process).unwrap().now().unwrap().into()
 }
 
-/// Whether an impression is enough.
+/// Whether `SLUICE_BENCH_SIZE` asks for a shortened run.
 pub(crate) fn is_quick() -> bool {
     std::env::var("SLUICE_BENCH_SIZE").is_ok_and(|size| size != "full")
 }
@@ -81,7 +81,7 @@ pub(crate) fn load() -> String {
     text.split_whitespace().take(3).collect::<Vec<_>>().join(" ")
 }
 
-/// What every report begins with.
+/// Describes the machine, for the first line of every report.
 pub(crate) fn machine() -> String {
     let info = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = info.lines().find_map(|line| line.strip_prefix("model name")?.split(": ").nth(1));
@@ -118,7 +118,7 @@ fn disk_of(folder: &std::path::Path) -> String {
 }
 
 #[test]
-fn a_percentile_is_a_sample() {
+fn percentiles_use_the_nearest_rank() {
     let spread = Spread::of((1..=100).rev().map(Duration::from_millis));
     assert_eq!([500, 990, 1000].map(|at| spread.at(at).as_millis()), [50, 99, 100]);
     assert_eq!(Spread::of([]).at(500), Duration::ZERO);

@@ -1,5 +1,5 @@
-//! What one daemon spends on a change, a site and a listing as the site grows. The other hosts are
-//! entries of the site, and do not run.
+//! Measures one daemon's cost of a change, a site and a listing as the site grows. The other hosts exist only as
+//! entries in the site.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -8,17 +8,17 @@ use proto::v1;
 use proto::v1::resource::Spec;
 use serde_json::{Value, json};
 
-use crate::fabric::until;
 use crate::figures::{self, ms, print_ratio};
 use crate::load::create_link;
 use crate::member::{Member, Program, daemon};
 use crate::programmed::{INTERFACES, programmed};
+use crate::trio::until;
 
 const PORTS_PER_HOST: u32 = 100;
 const HOSTS_PER_BRIDGE: u32 = 10;
-/// Changes are made until there are this many, or for this long.
+/// The number of changes to make, and the time limit for making them.
 const CHANGES: (u32, Duration) = (2000, Duration::from_secs(10));
-/// Long enough for what the daemon puts off, such as writing the site file, to begin.
+/// Long enough for deferred work, such as writing the site file, to begin.
 const WINDOW: Duration = Duration::from_millis(1500);
 
 /// A gateway `gw` with `links` VLAN links, and `hosts` other hosts with their ports. Bridge `spare` is on
@@ -49,7 +49,7 @@ fn site(links: u32, hosts: u32) -> String {
     let link = |(bridge, vid)| json!({"gatewayBridge": "gw", "vid": vid, "bridge": bridge});
     json!({
         "hosts": names.iter().zip(0..).map(host).collect::<Value>(),
-        // BFD would take the hosts, which do not answer, out of the tables.
+        // BFD is off, because it would remove the non-existent hosts from the tables.
         "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": names, "bfd": "off"}],
         "gatewayBridges": [{"name": "gw"}],
         "trunks": [{"name": "t", "gatewayBridge": "gw", "host": "gw", "interface": "eth1"}],
@@ -63,11 +63,11 @@ fn site(links: u32, hosts: u32) -> String {
 /// A daemon that runs a site.
 struct Loaded {
     member: Member,
-    /// From the request until the workers ran the site.
+    /// Time from the request until the workers ran the site.
     apply: Duration,
     /// Resident bytes beyond those with an empty site.
     memory: u64,
-    /// The share of a CPU that it uses when nobody asks.
+    /// The share of a CPU that the daemon uses when idle.
     idle: f64,
 }
 
@@ -83,11 +83,11 @@ impl Loaded {
         let revision = member.config().apply(request).await.unwrap().into_inner().revision;
         let apply = programmed(&member, revision).await - begin;
         tokio::time::sleep(WINDOW).await;
-        let idle = come_to_rest(&member).await;
+        let idle = wait_until_idle(&member).await;
         Self { apply, memory: member.resident_bytes().saturating_sub(empty), idle, member }
     }
 
-    /// The CPU time of all threads for one of the repetitions that `work` counts, less the idle use.
+    /// Returns the daemon's CPU time per repetition, minus its idle use. `work` returns the number of repetitions.
     async fn cpu_each(&self, work: impl Future<Output = u32>) -> Duration {
         let (before, begin) = (self.member.cpu_time(), Instant::now());
         let count = work.await;
@@ -95,7 +95,7 @@ impl Loaded {
         (self.member.cpu_time() - before).saturating_sub(idle) / count
     }
 
-    /// Creates and deletes an object in turn, each time after the answer to the change before.
+    /// Returns the CPU time per change when an object is alternately created and deleted, one request at a time.
     async fn change_cost(&self, create: &v1::CreateResourceRequest) -> Duration {
         let name = create.resource.as_ref().unwrap().name.clone();
         let delete = v1::DeleteResourceRequest { name, ..Default::default() };
@@ -106,13 +106,13 @@ impl Loaded {
                 config.delete_resource(delete.clone()).await.unwrap();
                 count += 2;
             }
-            come_to_rest(&self.member).await;
+            wait_until_idle(&self.member).await;
             count
         })
         .await
     }
 
-    /// Lists all access ports, in pages of the default size.
+    /// Returns the CPU time to list all access ports, in pages of the default size.
     async fn listing_cost(&self, ports: u32) -> Duration {
         let (mut config, begin, mut count) = (self.member.config(), Instant::now(), 0);
         let kind = v1::ResourceKind::AccessPort.into();
@@ -136,7 +136,7 @@ impl Loaded {
 }
 
 /// Waits until the daemon's share of a CPU stops falling, and returns it.
-async fn come_to_rest(member: &Member) -> f64 {
+async fn wait_until_idle(member: &Member) -> f64 {
     let mut least = f64::INFINITY;
     loop {
         let (before, begin) = (member.cpu_time(), Instant::now());
@@ -149,7 +149,7 @@ async fn come_to_rest(member: &Member) -> f64 {
     }
 }
 
-/// The hosts of the largest site.
+/// Number of hosts in the largest site.
 fn most_hosts() -> u32 {
     std::env::var("SLUICE_HOSTS").map_or(1000, |text| text.parse().unwrap())
 }

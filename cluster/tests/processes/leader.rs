@@ -1,22 +1,21 @@
-//! What the loss of the leader costs writers, and a planned hand-over.
+//! Measures how long writes pause when the leader is killed or transfers leadership.
 
 use std::time::{Duration, Instant};
 
 use proto::v1;
 
-use crate::fabric::Trio;
 use crate::figures::{self, Spread};
 use crate::ledger::Ledger;
 use crate::load::Load;
+use crate::trio::Trio;
 
-/// How often the leader is killed, and how often it hands over.
+/// Number of leader kills, and also of leadership transfers.
 const TIMES: usize = 20;
 
-/// Within this time after an event the pause that it caused has begun.
+/// A pause caused by an event begins within this time after it.
 const WINDOW: Duration = Duration::from_millis(1500);
 
-/// The longest time without an acknowledgement that begins within [`WINDOW`] after an event, or goes on
-/// when it happens.
+/// Returns the longest gap between acknowledgements that spans the event or begins within [`WINDOW`] after it.
 fn pause(acknowledged: &[Duration], event: Duration) -> Duration {
     let pairs = acknowledged.windows(2).map(|pair| (pair[0], pair[1]));
     let near = pairs.filter(|(from, to)| *to > event && *from < event + WINDOW);
@@ -30,7 +29,7 @@ fn times(ledgers: &[Ledger]) -> Vec<Duration> {
     times
 }
 
-/// `./scripts/bench cluster`
+/// Run with `./scripts/bench cluster`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement; ./scripts/bench cluster"]
 async fn bench_leader_change() {
@@ -82,7 +81,7 @@ async fn bench_leader_change() {
 }
 
 #[test]
-fn the_pause_is_the_longest_one_that_an_event_can_have_caused() {
+fn pause_is_the_longest_ack_gap_near_the_event() {
     let at = |ms: &[u64]| ms.iter().map(|ms| Duration::from_millis(*ms)).collect::<Vec<_>>();
     let times = at(&[0, 900, 1000, 1010, 1400, 1410, 9000]);
     assert_eq!(pause(&times, Duration::from_millis(1005)), Duration::from_millis(7590));

@@ -1,4 +1,4 @@
-//! What clients were told: the other half of every comparison with what the cluster has.
+//! Records the responses that clients received, for comparison with the cluster's history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,39 +6,39 @@ use std::time::Duration;
 /// A write whose success was acknowledged.
 #[derive(Clone, Debug)]
 pub(crate) struct Acknowledged {
-    /// Its request id.
     pub(crate) request: String,
-    /// The revision that it was answered with.
+    /// The revision in the response.
     pub(crate) revision: u64,
-    /// Since the load began.
+    /// Time of the acknowledgement, since the load began.
     pub(crate) at: Duration,
-    /// From the first attempt to the answer.
+    /// Time from the first attempt to the response.
     pub(crate) took: Duration,
-    /// How often it was sent.
+    /// Number of times that the request was sent.
     pub(crate) attempts: u32,
 }
 
-/// What one writer was told. Nobody else touches its VLANs, so it knows what there must be.
+/// The responses that one writer received. Only this writer changes its VLANs, so it knows their expected state.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     pub(crate) writes: Vec<Acknowledged>,
     /// VIDs that are linked.
     pub(crate) linked: BTreeSet<u16>,
-    /// Requests that were repeated after they had been acknowledged.
+    /// Number of requests that were repeated after they had been acknowledged.
     pub(crate) repeated: u64,
-    /// What must never be seen, in words.
+    /// Descriptions of consistency violations.
     pub(crate) violations: Vec<String>,
 }
 
-/// What the cluster says that it did: request ids by revision.
+/// The cluster's history of changes.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// By revision.
+    /// The request ID of each revision.
     pub(crate) records: BTreeMap<u64, String>,
 }
 
 impl History {
-    /// Compares with what clients were told. What is wrong, in words: (lost, doubled).
+    /// Compares the history with the acknowledged writes. Returns descriptions of the lost and of the duplicated
+    /// writes.
     pub(crate) fn compare(&self, ledgers: &[Ledger]) -> (Vec<String>, Vec<String>) {
         let mut by_request: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for (revision, request) in &self.records {
@@ -61,7 +61,7 @@ impl History {
 }
 
 #[test]
-fn what_is_lost_or_doubled_is_found() {
+fn compare_detects_lost_and_duplicated_writes() {
     let write = |request: &str, revision| Acknowledged {
         request: request.to_owned(),
         revision,

@@ -1,5 +1,5 @@
-//! Writers that make and remove VLAN links through random members, each write with a request id, repeated
-//! until its outcome is known: as an orchestrator does.
+//! Writers that create and delete VLAN links through random members. Like an orchestrator, each retries a write with
+//! the same request ID until its outcome is known.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,27 +15,27 @@ use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::fabric::Trio;
 use crate::ledger::{Acknowledged, History, Ledger};
-use crate::member::{Member, PATIENCE};
+use crate::member::{Member, TIMEOUT};
+use crate::trio::Trio;
 
-/// VLANs of each writer.
+/// Number of VLANs per writer.
 const VLANS: u16 = 40;
-/// How long an attempt may take until the next one, elsewhere.
+/// Timeout of one attempt, after which another member is tried.
 const ATTEMPT: Duration = Duration::from_millis(2500);
-/// For how long a member that did not answer is asked last.
-const SUSPICION: Duration = Duration::from_millis(1000);
-/// Between two looks at the history: it keeps 10000 records, which is many times what can happen in it.
-const LOOK: Duration = Duration::from_millis(500);
+/// How long a member that did not respond is avoided.
+const AVOID_FOR: Duration = Duration::from_millis(1000);
+/// Interval between two reads of the history, which keeps 10000 records: many times the writes of one interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The way to all members.
+/// The API clients of all members.
 #[derive(Debug)]
 pub(crate) struct Clients {
     config: Vec<GatewayConfigClient<Channel>>,
     begin: Instant,
-    /// Until when, in milliseconds since `begin`, each one is asked last.
+    /// For each member, until when it is avoided, in milliseconds since `begin`.
     suspect: Vec<AtomicU64>,
-    /// What attempts ended with.
+    /// Number of attempts per outcome.
     outcomes: parking_lot::Mutex<BTreeMap<String, u64>>,
 }
 
@@ -49,7 +49,7 @@ impl Clients {
         })
     }
 
-    /// Since the load began.
+    /// Time since the load began.
     pub(crate) fn elapsed(&self) -> Duration {
         self.begin.elapsed()
     }
@@ -58,7 +58,7 @@ impl Clients {
         u64::try_from(self.begin.elapsed().as_millis()).unwrap()
     }
 
-    /// A member by chance, of those that answered lately if there are any.
+    /// Picks a random member, preferring those that responded recently.
     fn choose(&self) -> usize {
         let start = usize::from(rand::random::<u16>());
         let mut order = (0..self.config.len()).map(|step| (start + step) % self.config.len());
@@ -66,7 +66,7 @@ impl Clients {
         order.clone().find(trusted).or_else(|| order.next()).unwrap()
     }
 
-    /// One attempt at some member.
+    /// Sends the write once, to a random member.
     async fn attempt(&self, write: &Write) -> Result<v1::ChangeResponse, Option<Failure>> {
         let at = self.choose();
         let mut config = self.config[at].clone();
@@ -93,7 +93,7 @@ impl Clients {
                 let word =
                     if status.message().is_empty() { "no answer in time" } else { "no connection" };
                 self.count(word);
-                let until = self.now() + SUSPICION.as_millis() as u64;
+                let until = self.now() + AVOID_FOR.as_millis() as u64;
                 self.suspect[at].store(until, Ordering::Relaxed);
                 Err(None)
             }
@@ -104,7 +104,7 @@ impl Clients {
         *self.outcomes.lock().entry(outcome.to_owned()).or_default() += 1;
     }
 
-    /// Attempts by what they ended with.
+    /// Formats the number of attempts per outcome.
     pub(crate) fn outcomes(&self) -> String {
         let outcomes = self.outcomes.lock();
         let each: Vec<_> = outcomes.iter().map(|(word, count)| format!("{count} {word}")).collect();
@@ -112,7 +112,7 @@ impl Clients {
     }
 }
 
-/// A write.
+/// A request that creates or deletes a VLAN link.
 #[derive(Clone, Debug)]
 enum Write {
     Create(v1::CreateResourceRequest),
@@ -173,7 +173,7 @@ impl Writer {
         self.ledger
     }
 
-    /// Sends a write until its outcome is known. It is not given up: what nobody knows proves nothing.
+    /// Retries a write until its outcome is known. It is never abandoned, because an unknown outcome cannot be checked.
     async fn write(&mut self, vid: u16, write: &Write) {
         let begin = Instant::now();
         let request = match write {
@@ -188,14 +188,14 @@ impl Writer {
                 Err(Some(failure)) if !may_be_repeated(failure.reason) => {
                     let what = format!("{request} (attempt {attempts}): {failure}");
                     self.ledger.violations.push(what);
-                    // What it has done is not known, so this writer knows nothing any more.
+                    // The effect of this write is unknown, so the ledger cannot be trusted any more.
                     self.stop.store(true, Ordering::Relaxed);
                     return;
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
-            if begin.elapsed() > PATIENCE {
-                self.ledger.violations.push(format!("{request}: no outcome in {PATIENCE:?}"));
+            if begin.elapsed() > TIMEOUT {
+                self.ledger.violations.push(format!("{request}: no outcome in {TIMEOUT:?}"));
                 self.stop.store(true, Ordering::Relaxed);
                 return;
             }
@@ -216,7 +216,7 @@ impl Writer {
         }
     }
 
-    /// Sends a write again that was acknowledged: it must be answered as it was.
+    /// Repeats an acknowledged write, which must get the same response.
     async fn repeat(&mut self, write: &Write, request: &str, revision: u64) {
         match self.clients.attempt(write).await {
             Ok(again) => {
@@ -243,7 +243,7 @@ pub(crate) fn may_be_repeated(reason: ErrorReason) -> bool {
     )
 }
 
-/// Writers at work.
+/// A running set of writers.
 #[derive(Debug)]
 pub(crate) struct Load {
     pub(crate) clients: Arc<Clients>,
@@ -253,12 +253,12 @@ pub(crate) struct Load {
     stop_following: Arc<AtomicBool>,
 }
 
-/// What came of a load.
+/// The results of a load run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) ledgers: Vec<Ledger>,
     pub(crate) history: History,
-    /// From the first write to the last.
+    /// Time from the first write to the last.
     pub(crate) lasted: Duration,
 }
 
@@ -284,12 +284,12 @@ impl Load {
         }
     }
 
-    /// A writer has seen what must not be, and all have stopped.
+    /// Whether a writer has seen a violation, which stops all writers.
     pub(crate) fn is_over(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 
-    /// Ends it: every write has its outcome, and the history is read to its end.
+    /// Stops the load, waits for the outcome of every write, and reads the rest of the history.
     pub(crate) async fn end(self) -> Outcome {
         self.stop.store(true, Ordering::Relaxed);
         let mut ledgers = Vec::new();
@@ -303,26 +303,25 @@ impl Load {
     }
 }
 
-/// Reads the history while it is made: it forgets what is old. After it is told to stop it reads it once
-/// more.
+/// Collects the history continuously, because the cluster discards old records. Reads once more after `stop` is set.
 async fn follow(clients: Arc<Clients>, stop: Arc<AtomicBool>) -> History {
     let mut history = History::default();
     loop {
         let last = stop.load(Ordering::Relaxed);
         let begin = Instant::now();
-        while !read_news(&clients, &mut history).await {
-            assert!(!last || begin.elapsed() < PATIENCE, "the history cannot be read");
+        while !read_new_records(&clients, &mut history).await {
+            assert!(!last || begin.elapsed() < TIMEOUT, "the history cannot be read");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         if last {
             return history;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Reads the history back to what is known. False: it could not be read.
-async fn read_news(clients: &Clients, history: &mut History) -> bool {
+/// Adds the records that are newer than those in `history`. Returns false if they could not be read.
+async fn read_new_records(clients: &Clients, history: &mut History) -> bool {
     let known = history.records.last_key_value().map_or(0, |(revision, _)| *revision);
     let mut config = clients.config[clients.choose()].clone();
     let (mut page_token, mut news) = (String::new(), BTreeMap::new());

@@ -1,5 +1,5 @@
-//! Real processes, real disks, real sockets: a cluster as an operator starts it, asked through its real
-//! API, and killed, stopped and damaged as machines are.
+//! Tests with real processes, disks and sockets. A cluster is started as an operator would, used through its API, and
+//! its members are killed, paused and corrupted.
 //!
 //! The ordinary tests are short. The long runs and the measurements are ignored tests, started by
 //! `./scripts/soak cluster` and `./scripts/bench cluster`.
@@ -19,7 +19,6 @@
 
 mod damage;
 mod etcd;
-mod fabric;
 mod figures;
 mod growth;
 mod killer;
@@ -30,3 +29,4 @@ mod member;
 mod programmed;
 mod soak;
 mod stations;
+mod trio;

@@ -1,4 +1,4 @@
-//! One member: its folder, its process, and the way to its API.
+//! One member under test: its directory, its process and its API clients.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -17,40 +17,40 @@ use tempfile::TempDir;
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 
-/// Longer than anything takes that works, on a machine that has a lot else to do.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for any wait, generous enough for a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The port of every member: each has an address of its own on the loopback, where no connection of
-/// somebody else can take it while a member is down.
+/// The cluster port of every member. Each has its own loopback address, so no other connection can take the port while
+/// the member is down.
 const PORT: u16 = 7601;
 
-/// What runs.
+/// The program that a member runs.
 #[derive(Clone, Debug)]
 pub(crate) enum Program {
     /// The witness: consensus, store and API, no forwarder.
     Witness,
     /// The daemon, with these tables of its node file.
     Daemon {
-        /// The program.
+        /// The path of the executable.
         path: PathBuf,
-        /// `[interfaces]` and whatever else.
+        /// The `[interfaces]` table and any further text for the node file.
         node: String,
     },
 }
 
-/// The daemon that a measurement is to use.
+/// The path of the daemon to measure, from `SLUICED`.
 pub(crate) fn daemon() -> PathBuf {
     let path = std::env::var_os("SLUICED").expect("SLUICED names the daemon: use ./scripts/bench");
     PathBuf::from(path)
 }
 
-/// An address of the loopback that nobody else is likely to use.
+/// Returns a random loopback address that is unlikely to be in use.
 pub(crate) fn loopback_address() -> IpAddr {
     let [a, b] = rand::random::<[u8; 2]>();
     IpAddr::V4(Ipv4Addr::new(127, a, b, 1 + rand::random::<u8>() % 250))
 }
 
-/// A member.
+/// A member process under test.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) name: String,
@@ -58,12 +58,12 @@ pub(crate) struct Member {
     folder: TempDir,
     address: SocketAddr,
     child: Option<Child>,
-    /// Connects when it is used, and again after the process was started again.
+    /// Connects on first use, and reconnects after the process restarts.
     channel: Channel,
 }
 
 impl Member {
-    /// A member that does not run yet. Its folder is on the disk that `TMPDIR` is on.
+    /// Creates a member without starting it. Its directory is under `TMPDIR`.
     pub(crate) fn new(name: &str, program: Program) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("sluice.sock");
@@ -85,8 +85,8 @@ impl Member {
         let (name, address) = (&self.name, self.address);
         let (site, state, socket) = (at("conf/site.yaml"), at("state"), at("sluice.sock"));
         fs::create_dir_all(self.path("conf")).unwrap();
-        // Several hosts share this machine. One that kept a CPU for its workers would have to do the rest on the
-        // others, and so would all the others, on the same ones.
+        // Give every daemon all CPUs. If each reserved a CPU for its workers, the remaining work of all daemons on this
+        // machine would crowd onto the same other CPUs.
         let last = std::thread::available_parallelism().unwrap().get() - 1;
         let text = format!(
             "name = \"{name}\"\ncores = \"0-{last}\"\nsite = \"{site}\"\nstate = \"{state}\"\n{node}\n[control]\nsocket = \"{socket}\"\n\
@@ -95,7 +95,7 @@ impl Member {
         fs::write(self.path("sluice.toml"), text).unwrap();
     }
 
-    /// What it is for.
+    /// The member's role, which follows from its program.
     pub(crate) fn role(&self) -> v1::MemberRole {
         match self.program {
             Program::Witness => v1::MemberRole::Witness,
@@ -107,7 +107,7 @@ impl Member {
         self.folder.path().join(name)
     }
 
-    /// The file of its store.
+    /// The path of the member's store file.
     pub(crate) fn store(&self) -> PathBuf {
         let folder = self.path("state");
         let found = [folder.join("store"), folder.join("cluster").join("store")];
@@ -142,15 +142,15 @@ impl Member {
         self.child = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
     }
 
-    /// Starts it and waits until it answers.
+    /// Starts the process and waits until its API responds.
     pub(crate) async fn start(&mut self) {
         self.spawn();
-        self.answers().await;
+        self.wait_until_ready().await;
     }
 
-    /// Waits until it answers.
-    pub(crate) async fn answers(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
+    /// Waits until the member's API responds.
+    pub(crate) async fn wait_until_ready(&mut self) {
+        let deadline = Instant::now() + TIMEOUT;
         while self.status().await.is_none() {
             self.must_run();
             assert!(Instant::now() < deadline, "{} does not answer:\n{}", self.name, self.log());
@@ -158,7 +158,7 @@ impl Member {
         }
     }
 
-    /// Fails if the process ended by itself.
+    /// Panics if the process has exited by itself.
     pub(crate) fn must_run(&mut self) {
         if let Some(ended) = self.child.as_mut().and_then(|child| child.try_wait().unwrap()) {
             panic!("{} ended by itself with {ended}:\n{}", self.name, self.log());
@@ -177,27 +177,27 @@ impl Member {
         crate::figures::cpu_time(self.pid())
     }
 
-    /// Without the pages of the program and its libraries.
+    /// The resident anonymous memory, which excludes the program and its libraries.
     pub(crate) fn resident_bytes(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"));
         kib.unwrap().trim().parse::<u64>().unwrap() << 10
     }
 
-    /// kill -9.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         let mut child = self.child.take().expect("a process");
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// SIGTERM, and the end of it.
+    /// Sends SIGTERM and waits for the process to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.signal(Signal::SIGTERM);
         self.child.take().unwrap().wait().unwrap()
     }
 
-    /// Everything that it has said.
+    /// The process's output so far.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
@@ -214,7 +214,7 @@ impl Member {
         GatewayStateClient::new(self.channel.clone())
     }
 
-    /// The cluster as it sees it; `None`: it does not answer.
+    /// Returns the cluster status as this member sees it, or `None` if it does not respond.
     pub(crate) async fn status(&self) -> Option<v1::Cluster> {
         let mut client = self.cluster();
         let asked = client.get_cluster(v1::GetClusterRequest {});
@@ -226,7 +226,7 @@ impl Member {
 impl Drop for Member {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Of a process that is stopped as well.
+            // SIGKILL also ends a process that is paused.
             let _ = child.kill();
             let _ = child.wait();
         }

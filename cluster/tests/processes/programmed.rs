@@ -1,4 +1,4 @@
-//! P12: from the request until every host runs it. Three daemons with devices that swallow everything.
+//! P12: measures the time from a request until every host runs the change. Uses three daemons with null devices.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -9,15 +9,15 @@ use prost::Message as _;
 use proto::v1;
 
 use crate::etcd::Etcd;
-use crate::fabric::{Trio, repeated};
 use crate::figures::{self, Spread, ms};
 use crate::load::create_link;
 use crate::member::{Member, Program, daemon};
+use crate::trio::{Trio, repeated};
 
-/// Clients that make links one by one, at the same time.
+/// Number of concurrent clients that create links one at a time.
 const CLIENTS: usize = 16;
-/// How often a host is asked whether it runs a revision: it answers on the CPUs that are measured.
-const LOOK: Duration = Duration::from_millis(10);
+/// Interval at which a host is polled for its revision. Not shorter, because polling uses the CPUs being measured.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) const INTERFACES: &str = "\
 [interfaces.up]
@@ -72,18 +72,18 @@ fn links(count: u16) -> String {
     format!("vlanLinks:\n{}", each.concat())
 }
 
-/// Waits until a host says that its workers run a revision; when it did.
+/// Waits until a host reports that its workers run `revision`, and returns that time.
 pub(crate) async fn programmed(member: &Member, revision: u64) -> Instant {
     loop {
         let status = member.state().get_status(v1::GetStatusRequest {}).await.unwrap().into_inner();
         if status.applied_revision >= revision {
             return Instant::now();
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// When the last host runs a revision.
+/// Waits until all hosts run `revision`, and returns the time at which the last one did.
 pub(crate) async fn everywhere(trio: &Trio, revision: u64) -> Instant {
     let [a, b, c] = [0, 1, 2].map(|at| programmed(&trio.members[at], revision));
     let (a, b, c) = tokio::join!(a, b, c);
@@ -98,7 +98,7 @@ async fn apply(trio: &Trio, document: String) -> (Duration, Duration) {
     (answered, everywhere(trio, done.revision).await - begin)
 }
 
-/// `./scripts/bench cluster`
+/// Run with `./scripts/bench cluster`.
 #[tokio::test]
 #[ignore = "a measurement; ./scripts/bench cluster"]
 async fn bench_programmed() {
@@ -142,8 +142,8 @@ fn row(count: u16, how: &str, answered: Option<Duration>, all: Duration, each: &
     );
 }
 
-/// Has [`CLIENTS`] clients call `write` with a member and a request, for `count` links. Describes the
-/// latencies, and what the clients themselves have cost.
+/// Runs [`CLIENTS`] clients that call `write` with a member index and a request, for `count` links. Returns a
+/// description of the latencies and of the clients' own CPU use.
 async fn with_clients(count: u16, write: impl AsyncFn(usize, v1::CreateResourceRequest)) -> String {
     let (last, run) = (Cell::new(0), rand::random::<u32>());
     let client = async |number: usize| {
@@ -162,7 +162,7 @@ async fn with_clients(count: u16, write: impl AsyncFn(usize, v1::CreateResourceR
     format!("{}; clients use {:.0} % of a CPU", Spread::of(took.concat()), busy * 100.0)
 }
 
-/// Makes links with many clients; the time until all are programmed.
+/// Creates links with concurrent clients, and returns the time until all are programmed.
 async fn one_by_one(trio: &Trio, count: u16) -> Duration {
     let (newest, begin) = (Cell::new(0), Instant::now());
     let each = with_clients(count, async |member, request| {
@@ -177,7 +177,7 @@ async fn one_by_one(trio: &Trio, count: u16) -> Duration {
     all
 }
 
-/// Stores the same requests in etcd; the time until the last is answered.
+/// Stores the same requests in etcd, and returns the time until the last is acknowledged.
 async fn into_etcd(count: u16) -> Duration {
     let etcd = Etcd::start().await;
     let begin = Instant::now();

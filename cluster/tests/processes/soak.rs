@@ -1,34 +1,35 @@
-//! Writes while members die: every acknowledged write is there afterwards, once, on every member.
+//! Writes while members are killed, and checks that every acknowledged write ends up exactly once on every member.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use proto::v1;
 
-use crate::fabric::Trio;
 use crate::figures::{self, Spread};
 use crate::killer;
 use crate::load::{Load, Outcome};
+use crate::trio::Trio;
 
-/// Writers of the long run: enough for 200 writes a second in the time that is left between elections.
+/// Number of writers in the long run: enough for 200 writes per second in the time between elections.
 const WRITERS: u16 = 24;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_acknowledged_write_is_there_once_after_members_were_killed_and_stopped() {
+async fn acknowledged_writes_apply_exactly_once_despite_kills_and_pauses() {
     let mut trio = Trio::of_witnesses().await;
-    let (outcome, _) = survive(&mut trio, 8, Duration::from_secs(12)).await;
+    let (outcome, _) = run_with_faults(&mut trio, 8, Duration::from_secs(12)).await;
     let writes: usize = outcome.ledgers.iter().map(|ledger| ledger.writes.len()).sum();
     assert!(writes >= 50, "only {writes} writes in 12 s: that proves little");
 }
 
-/// `./scripts/soak cluster [MINUTES]`
+/// Run with `./scripts/soak cluster [MINUTES]`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes; ./scripts/soak cluster"]
 async fn soak() {
     let minutes = std::env::var("SLUICE_MINUTES").map_or(5, |text| text.parse().unwrap());
     println!("{}", figures::machine());
     let mut trio = Trio::of_witnesses().await;
-    let (outcome, report) = survive(&mut trio, WRITERS, Duration::from_secs(minutes * 60)).await;
+    let (outcome, report) =
+        run_with_faults(&mut trio, WRITERS, Duration::from_secs(minutes * 60)).await;
     println!("{report}");
     println!("load at the end {}", figures::load());
     let writes: usize = outcome.ledgers.iter().map(|ledger| ledger.writes.len()).sum();
@@ -38,14 +39,14 @@ async fn soak() {
     }
 }
 
-/// Writes and kills for so long, then compares. Fails at what must not be; returns what came of it, and a
-/// report.
-async fn survive(trio: &mut Trio, writers: u16, time: Duration) -> (Outcome, String) {
+/// Runs writers and injects faults for `time`, then checks the result. Panics on a violation; otherwise returns the
+/// outcome and a report.
+async fn run_with_faults(trio: &mut Trio, writers: u16, time: Duration) -> (Outcome, String) {
     let load = Load::start(trio, writers).await;
-    let deeds = killer::run(trio, &load, Instant::now() + time).await;
+    let faults = killer::run(trio, &load, Instant::now() + time).await;
     let attempts = load.clients.clone();
     let outcome = load.end().await;
-    let report = told(&outcome, &format!("{deeds}\nattempts: {}", attempts.outcomes()));
+    let report = format_report(&outcome, &format!("{faults}\nattempts: {}", attempts.outcomes()));
 
     let violations: Vec<_> = outcome.ledgers.iter().flat_map(|ledger| &ledger.violations).collect();
     assert!(violations.is_empty(), "{violations:#?}\n{report}");
@@ -65,11 +66,11 @@ async fn survive(trio: &mut Trio, writers: u16, time: Duration) -> (Outcome, Str
             member.name
         );
     }
-    let hash = trio.agrees().await;
+    let hash = trio.assert_same_state().await;
     (outcome, format!("{report}\nlost 0, doubled 0, all members at state {}", &hash[..16]))
 }
 
-/// The VIDs that a member has links for, of its own export.
+/// Returns the VIDs of the links in a member's own export.
 async fn links(
     mut config: v1::gateway_config_client::GatewayConfigClient<tonic::transport::Channel>,
 ) -> BTreeSet<u16> {
@@ -82,7 +83,7 @@ fn vid(name: &str) -> u16 {
     name.rsplit('/').next().unwrap().parse().unwrap()
 }
 
-fn told(outcome: &Outcome, deeds: &str) -> String {
+fn format_report(outcome: &Outcome, faults: &str) -> String {
     let writes = || outcome.ledgers.iter().flat_map(|ledger| &ledger.writes);
     let count = writes().count();
     let retried = writes().filter(|write| write.attempts > 1).count();
@@ -90,7 +91,7 @@ fn told(outcome: &Outcome, deeds: &str) -> String {
     let took = Spread::of(writes().map(|write| write.took));
     format!(
         "{count} writes acknowledged in {:.0} s ({:.0}/s), {retried} of them after more than one attempt, \
-         {repeated} repeated after success and answered alike\n{deeds}\nfrom request to answer: {took}",
+         {repeated} repeated after success and answered alike\n{faults}\nfrom request to answer: {took}",
         outcome.lasted.as_secs_f64(),
         count as f64 / outcome.lasted.as_secs_f64(),
     )

@@ -1,5 +1,5 @@
-//! P9: from a station that one host learns until another one can use it. Three daemons; frames come to
-//! the first one through a packet socket. Needs root, for a network namespace of its own.
+//! P9: measures the time from one host learning a MAC until another can use it. Three daemons; frames reach the first
+//! through a packet socket. Needs root, for its own network namespace.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::process::Command;
@@ -17,10 +17,10 @@ use nix::sys::socket::{
 };
 use proto::v1;
 
-use crate::fabric::Trio;
 use crate::figures::{self, Spread, ms};
-use crate::member::{Member, PATIENCE};
+use crate::member::{Member, TIMEOUT};
 use crate::programmed::{everywhere, three_daemons};
+use crate::trio::Trio;
 
 const SITE: &str = "\
 hosts:
@@ -35,21 +35,21 @@ accessPorts:
 tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a, gw-b, gw-c]}]
 ";
 
-/// Trials of a single station, unless `SLUICE_TRIALS` says otherwise.
+/// Number of single-MAC trials, unless `SLUICE_TRIALS` overrides it.
 const TRIALS: u64 = 300;
 
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-/// Our end of a cable to the first host.
+/// The test's end of a veth pair to the first host.
 struct Wire(OwnedFd);
 
 impl Wire {
     fn new() -> Self {
         ip("link add vm1 type veth peer name us");
         for end in ["vm1", "us"] {
-            // The kernel's own frames would be learned from as well.
+            // Disable IPv6, or the daemon would also learn from the kernel's own frames.
             std::fs::write(format!("/proc/sys/net/ipv6/conf/{end}/disable_ipv6"), "1").unwrap();
             ip(&format!("link set {end} up"));
         }
@@ -62,11 +62,11 @@ impl Wire {
         Self(socket)
     }
 
-    /// A frame from the station with this number, to nobody who is known.
-    fn send(&self, station: u64) {
+    /// Sends a frame from the MAC with this number to an unknown destination.
+    fn send(&self, mac: u64) {
         let mut frame = [0; 60];
         frame[..6].copy_from_slice(&[2, 0xff, 0, 0, 0, 1]);
-        frame[6..12].copy_from_slice(&octets(station));
+        frame[6..12].copy_from_slice(&mac_bytes(mac));
         frame[12..14].copy_from_slice(&[0x88, 0xb5]);
         while let Err(error) = send(self.0.as_raw_fd(), &frame, MsgFlags::empty()) {
             assert_eq!(error, Errno::ENOBUFS);
@@ -75,8 +75,8 @@ impl Wire {
     }
 }
 
-fn octets(station: u64) -> [u8; 6] {
-    let [_, _, _, b, c, d, e, f] = station.to_be_bytes();
+fn mac_bytes(mac: u64) -> [u8; 6] {
+    let [_, _, _, b, c, d, e, f] = mac.to_be_bytes();
     [2, b, c, d, e, f]
 }
 
@@ -85,14 +85,14 @@ fn ip(words: &str) {
     assert!(output.status.success(), "ip {words}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// How many stations a host's MAC table has.
+/// Number of entries in a host's FDB.
 async fn entries(member: &Member) -> u64 {
     let status = member.state().get_status(v1::GetStatusRequest {}).await.unwrap().into_inner();
     status.mac_table.unwrap().entries
 }
 
-/// When a host has so many stations, and how the number grew: time and number.
-async fn fills(member: &Member, count: u64, begin: Instant) -> Vec<(Duration, u64)> {
+/// Waits until a host's FDB has `count` entries, and returns the sampled times and counts.
+async fn wait_for_entries(member: &Member, count: u64, begin: Instant) -> Vec<(Duration, u64)> {
     let mut growth = Vec::new();
     loop {
         let now = entries(member).await;
@@ -100,19 +100,19 @@ async fn fills(member: &Member, count: u64, begin: Instant) -> Vec<(Duration, u6
         if now >= count {
             return growth;
         }
-        assert!(begin.elapsed() < PATIENCE, "{} has {now} of {count} stations", member.name);
+        assert!(begin.elapsed() < TIMEOUT, "{} has {now} of {count} stations", member.name);
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
-/// Stations per second between a tenth and nine tenths of them.
+/// Returns the MACs learned per second between 10 % and 90 % of the total.
 fn slope(growth: &[(Duration, u64)], from: u64, to: u64) -> f64 {
     let at = |part: u64| growth.iter().find(|(_, count)| *count >= from + (to - from) * part / 10);
     let ((begin, few), (end, many)) = (at(1).unwrap(), at(9).unwrap());
     (many - few) as f64 / (*end - *begin).as_secs_f64().max(0.001)
 }
 
-/// `./scripts/bench cluster`
+/// Run with `./scripts/bench cluster`.
 #[test]
 #[ignore = "a measurement, as root; ./scripts/bench cluster"]
 fn bench_stations() {
@@ -148,8 +148,10 @@ async fn measure(wire: Arc<Wire>) {
     let begin = Instant::now();
     let done = Arc::new(AtomicBool::new(false));
     let feeder = feed(Arc::clone(&wire), (1 << 32, count), Arc::clone(&done));
-    let (there, here) =
-        tokio::join!(fills(a, base + count, begin), fills(b, before + count, begin));
+    let (there, here) = tokio::join!(
+        wait_for_entries(a, base + count, begin),
+        wait_for_entries(b, before + count, begin)
+    );
     done.store(true, Ordering::Relaxed);
     let passes = feeder.join().unwrap();
     println!(
@@ -162,17 +164,17 @@ async fn measure(wire: Arc<Wire>) {
         figures::load()
     );
 
-    // Without the packet socket: the second host stands still while the first one learns.
+    // Take the packet socket out of the measurement by pausing the second host while the first learns.
     let (base, before) = (base + count, before + count);
     b.signal(Signal::SIGSTOP);
     let done = Arc::new(AtomicBool::new(false));
     let feeder = feed(Arc::clone(&wire), (2 << 32, count), Arc::clone(&done));
-    fills(a, base + count, Instant::now()).await;
+    wait_for_entries(a, base + count, Instant::now()).await;
     done.store(true, Ordering::Relaxed);
     feeder.join().unwrap();
     b.signal(Signal::SIGCONT);
     let begin = Instant::now();
-    let here = fills(b, before + count, begin).await;
+    let here = wait_for_entries(b, before + count, begin).await;
     let rate = slope(&here, before, before + count);
     let at = format!("{count} stations that a host has missed");
     let unit = "thousand_stations_per_second";
@@ -184,10 +186,10 @@ async fn measure(wire: Arc<Wire>) {
         rate,
         figures::load()
     );
-    check(&trio).await;
+    print_table_sizes(&trio).await;
 }
 
-/// Sends a frame of each station, over and over, until told that all are known; how many passes it took.
+/// Repeatedly sends a frame from each MAC until `done` is set. The thread returns the number of passes.
 fn feed(
     wire: Arc<Wire>,
     (first, count): (u64, u64),
@@ -197,9 +199,9 @@ fn feed(
         let mut passes = 0;
         while !done.load(Ordering::Relaxed) {
             passes += 1;
-            for station in first..first + count {
-                wire.send(station);
-                if station % 4096 == 0 && done.load(Ordering::Relaxed) {
+            for mac in first..first + count {
+                wire.send(mac);
+                if mac % 4096 == 0 && done.load(Ordering::Relaxed) {
                     break;
                 }
             }
@@ -211,21 +213,21 @@ fn feed(
 async fn one_at_a_time(wire: &Wire, member: &Member, what: &str) {
     let (mut took, mut asked) = (Vec::new(), Vec::new());
     let first = rand::random::<u64>() & 0xff_0000_0000 | 0x80_0000_0000;
-    for station in first..first + number("SLUICE_TRIALS", TRIALS) {
+    for mac in first..first + number("SLUICE_TRIALS", TRIALS) {
         let pause = 2000 + u64::from(rand::random::<u16>()) % 10_000;
         tokio::time::sleep(Duration::from_micros(pause)).await;
-        // Asking for one address would search the whole table: the number of entries is at hand.
+        // Poll the entry count, because querying one address would scan the whole table.
         let before = entries(member).await;
         let begin = Instant::now();
-        wire.send(station);
+        wire.send(mac);
         loop {
-            let question = Instant::now();
+            let poll_start = Instant::now();
             let known = entries(member).await > before;
-            asked.push(question.elapsed());
+            asked.push(poll_start.elapsed());
             if known {
                 break;
             }
-            assert!(begin.elapsed() < PATIENCE, "{} does not know {station:x}", member.name);
+            assert!(begin.elapsed() < TIMEOUT, "{} does not know {mac:x}", member.name);
         }
         took.push(begin.elapsed());
     }
@@ -246,8 +248,8 @@ async fn one_at_a_time(wire: &Wire, member: &Member, what: &str) {
     );
 }
 
-/// Everybody knows the same number in the end.
-async fn check(trio: &Trio) {
+/// Prints the final FDB size of each host.
+async fn print_table_sizes(trio: &Trio) {
     let mut counts = Vec::new();
     for member in &trio.members {
         counts.push(entries(member).await);

@@ -1,4 +1,4 @@
-//! What a change means for the site as a whole, and so for other hosts.
+//! Site-wide checks of a change: limits and warnings, including those of other hosts.
 
 use bridge_model::preflight::lint::{Line, Lint, Warning};
 use bridge_model::topology::Topology;
@@ -7,8 +7,8 @@ use proto::v1::ErrorReason;
 
 use crate::state::Shared;
 
-/// The notes in the answer to a change that leads to `site`: those of this host's compiler, the
-/// warnings and hints of `sluice check`, and the members that do not follow changes at present.
+/// Returns the notes for the response to a change that results in `site`: this host's compiler notes, the warnings and
+/// hints of `sluice check`, and the members that are not following changes.
 ///
 /// # Errors
 /// The change takes a host over a limit.
@@ -18,7 +18,7 @@ pub(super) fn notes(
     mut notes: Vec<String>,
 ) -> Result<Vec<String>, Failure> {
     let (before, after) = shared.lint.of_change(&shared.site().topology, site);
-    // Also for this host: its compiler does not count the ports that wait for an interface.
+    // Check this host too: its compiler does not count ports that wait for an interface.
     refuse_any(&after.worsened(&before))?;
     // A note of the compiler begins with the name of its object.
     let noted = notes.iter().filter_map(|note| note.split(' ').next());

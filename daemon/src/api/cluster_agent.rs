@@ -1,23 +1,24 @@
-//! Between the cluster and the control thread: each revision that the cluster agrees on is installed,
-//! and the cluster hears how far this host is.
+//! Connects the cluster to the control thread: installs each committed revision and reports this host's progress.
 //!
-//! Revisions that come faster than they can be compiled are passed over: only the newest counts. When
-//! the cluster says nothing (no leader, no store, a full disk), the workers go on with what they have.
+//! If revisions arrive faster than they compile, only the newest is installed. While the cluster delivers none (no
+//! leader, no store, a full disk), the workers keep their current tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, Line};
+use bridge_model::assignment::{Assignments, DfPair};
 use bridge_model::compile::LagTable;
 use bridge_model::preflight::capacity;
 use bridge_model::replicated::{
-    Action, Author, Change, Edit, Guards, LogVersion, Replicated, WallTime,
+    Action, Author, Change, Edit, LogVersion, Preconditions, Replicated, WallTime,
 };
 use bridge_model::topology::RedundancyMode;
 use bridge_model::types::{Name, Revision};
 use cluster::api::{MemberRefusal, still_waiting};
-use cluster::host::{Cluster, FaultKind, Heard, HeartbeatKey, Report, SILENCE, stranded};
+use cluster::host::{
+    Cluster, FaultKind, HeartbeatKey, ReceivedReport, Report, SILENCE, trunks_down,
+};
 use failover::Vids;
 use failover::claims::Setting;
 use failover::gateway::Event;
@@ -34,55 +35,53 @@ use crate::api::change_notes::check_offline_edit;
 use crate::api::forwarding;
 use crate::api::local_host::{Local, read_site};
 use crate::control::{ControlHandle, ReportedRevision};
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::state::{ClusterView, Shared};
 
-/// How often the view of the cluster is brought up to date.
-const LOOK: Duration = Duration::from_millis(500);
-/// How many looks pass before a revision that cannot run here is tried again: what it lacked may have
-/// come meanwhile.
-const RETRY_LOOKS: u32 = 10;
+/// Interval at which the cluster view is refreshed.
+const TICK: Duration = Duration::from_millis(500);
+/// Ticks to wait before retrying a revision that failed to install, in case its cause has been fixed.
+const RETRY_TICKS: u32 = 10;
 
-/// A member is silent by its reports after [`SILENCE`], and after this if its pulses are missing, too.
-const MISSED: Duration = Duration::from_secs(2);
+/// Report age at which a member counts as silent if its heartbeats are missing too. With heartbeats, the limit is
+/// [`SILENCE`].
+const HEARTBEAT_SILENCE: Duration = Duration::from_secs(2);
 
-/// What the agent is made of.
+/// The task that installs committed revisions and reports this host's state to the cluster.
 #[derive(Debug)]
 pub struct Agent {
-    /// Where revisions come from.
+    /// Source of revisions.
     pub cluster: Cluster,
-    /// Who installs them.
+    /// The control thread, which installs revisions.
     pub control: ControlHandle,
-    /// Where readers look.
     pub shared: Arc<Shared>,
-    /// What the API knows of this host.
     pub local: Arc<Local>,
-    /// Who has to know the members by name.
-    pub leases: Arc<Keeper>,
-    /// The site file holds nothing that the cluster does not know.
+    /// The fail-over state machine, which needs the member names and assignments.
+    pub leases: Arc<LeaseKeeper>,
+    /// Whether the site file has been checked for offline edits unknown to the cluster.
     pub file_is_copy: bool,
-    /// After how many looks the newest revision is tried again; `None`: it is in force.
+    /// Ticks until the newest revision is retried; `None` if it is in force.
     pub retry_in: Option<u32>,
-    /// Since when this host has had no lease although it needs one.
-    pub unleased: Option<Duration>,
-    /// The id of the key that the control thread has.
-    pub keyed: Option<[u8; 32]>,
-    /// Since when a member has been one, for the time until it is heard first.
+    /// Time since which this host has needed a lease and had none.
+    pub unleased_since: Option<Duration>,
+    /// ID of the probe key last sent to the control thread.
+    pub probe_key_id: Option<[u8; 32]>,
+    /// Time at which each other member was first seen, used as its report age until it reports.
     pub members: BTreeMap<Name, Duration>,
-    /// What a single failure would break.
+    /// Finds single points of failure.
     pub weakness: Finder,
-    /// For how many looks nothing has been forwarded here while somebody wants it so.
-    pub quiet: u32,
-    /// Partners of aggregations that hosts share were told to send by the others.
+    /// Consecutive ticks for which this host has been drained and has forwarded nothing.
+    pub idle_ticks: u32,
+    /// Whether this host's MLAG links are held out of use for a drain.
     pub is_held: bool,
 }
 
 /// Gateway bridges with trunks on several hosts, while no host could take over from one that crashes.
-fn unguarded(state: &Replicated) -> Vec<Name> {
+fn bridges_without_failover(state: &Replicated) -> Vec<Name> {
     let arbitrated = state.assignments.as_deref().filter(|all| all.current().has_arbiters());
     // The first assignment with arbiters has no backups, and the second waits for every gateway.
     let has_leases = |all: &Assignments| {
-        all.gates().iter().all(|gate| gate.line.is_alone() || all.needs_lease(gate.line))
+        all.vlan_groups().iter().all(|group| group.pair.is_alone() || all.needs_lease(group.pair))
     };
     if arbitrated.is_some_and(has_leases) {
         return Vec::new();
@@ -105,7 +104,7 @@ fn unguarded(state: &Replicated) -> Vec<Name> {
     several.map(|(name, _)| name.clone()).collect()
 }
 
-/// Whether BFD watches tunnels of this host, and all of them are down.
+/// Whether this host has BFD-monitored tunnels and all of them are down.
 fn has_lost_tunnels(shared: &Shared) -> bool {
     let site = shared.site();
     let down = &site.view.peers_down;
@@ -118,14 +117,14 @@ fn has_lost_tunnels(shared: &Shared) -> bool {
 fn needs_lease(state: &Replicated, vlans: &Vids) -> bool {
     let Some(assignments) = &state.assignments else { return false };
     vlans.iter().any(|(gateway, vids)| {
-        assignments.gates_of(gateway).any(|(_, gate, of_gate)| {
-            assignments.needs_lease(gate.line) && !of_gate.intersection(vids).is_empty()
+        assignments.vlan_groups_of(gateway).any(|(_, group, group_vids)| {
+            assignments.needs_lease(group.pair) && !group_vids.intersection(vids).is_empty()
         })
     })
 }
 
-/// How many VLAN links lead to aggregations that this host shares with others and still takes frames from.
-fn shared_still(shared: &Shared) -> u32 {
+/// Returns the number of VLAN links on MLAGs from which this host still accepts frames.
+fn open_mlag_link_count(shared: &Shared) -> u32 {
     let (site, protocols) = (shared.site(), shared.protocols.get());
     let is_open = |lag: &&LagTable| {
         let mut views =
@@ -140,9 +139,9 @@ fn shared_still(shared: &Shared) -> u32 {
     u32::try_from(links.count()).unwrap_or(u32::MAX)
 }
 
-/// The legacy envelope while a host runs release 0.1.0, by what it reported last. A host that has
-/// not reported is most likely down, and is no reason to disturb end hosts.
-fn probe_envelope(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> Envelope {
+/// Selects the legacy probe envelope while any host last reported release 0.1.0. A host that has not reported is
+/// probably down and is ignored, because the legacy envelope disturbs end hosts.
+fn probe_envelope(state: &Replicated, reports: &BTreeMap<Name, ReceivedReport>) -> Envelope {
     let mut hosts = state.topology.hosts.keys().filter_map(|host| reports.get(host));
     let has_old = hosts.any(|heard| heard.report.log_version < LogVersion::V2);
     if has_old { Envelope::Legacy } else { Envelope::Quiet }
@@ -159,7 +158,7 @@ fn lost_paths(state: &Replicated, paths: &PathView) -> Vec<(Name, Vec<Path>)> {
     lost.into_iter().collect()
 }
 
-/// Who is kept from forwarding, by whom, and for how long so far.
+/// Returns each drained host, the user who drained it, and the age of the drain.
 fn drained(state: &Replicated, now: WallTime) -> Vec<(Name, String, Duration)> {
     let drained = state.drained.iter().filter_map(|(id, drain)| {
         let age = Duration::from_millis(now.0.saturating_sub(drain.since.0));
@@ -169,15 +168,15 @@ fn drained(state: &Replicated, now: WallTime) -> Vec<(Name, String, Duration)> {
 }
 
 impl Agent {
-    /// Follows the cluster until it is dropped. `first` is told when the first revision is installed.
+    /// Follows the cluster until dropped. Signals `first` once the first revision is installed.
     pub async fn run(mut self, first: oneshot::Sender<()>) {
         let mut first = Some(first);
         let mut state = self.cluster.follow();
-        // What is there already counts as news.
+        // Process the current state as if it had just changed.
         state.mark_changed();
         let mut programmed = self.shared.programmed();
-        let mut look = interval(LOOK);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = interval(TICK);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 changed = state.changed() => {
@@ -188,7 +187,7 @@ impl Agent {
                     if self.follow(&newest).await
                         && let Some(first) = first.take()
                     {
-                        // That nobody waits for it any more is no matter.
+                        // The receiver may already be gone, which is harmless.
                         let _ = first.send(());
                     }
                     self.report(&programmed);
@@ -200,10 +199,10 @@ impl Agent {
                     programmed.mark_unchanged();
                     self.report(&programmed);
                 }
-                _ = look.tick() => {
-                    self.look();
+                _ = ticker.tick() => {
+                    self.tick();
                     self.report(&programmed);
-                    if self.is_due_again() {
+                    if self.is_retry_due() {
                         let newest = Arc::clone(&state.borrow());
                         self.follow(&newest).await;
                     }
@@ -212,7 +211,7 @@ impl Agent {
         }
     }
 
-    /// Installs what the cluster agreed on last. False while it has not agreed on anything.
+    /// Installs the latest committed state. Returns false if the cluster has none yet.
     async fn follow(&mut self, state: &Arc<Replicated>) -> bool {
         if state.members.iter().next().is_none() {
             return false;
@@ -220,16 +219,16 @@ impl Agent {
         let names = state.members.iter().map(|member| (member.id, member.name.clone()));
         self.leases.handle(Event::Site(names.collect(), state.assignments.clone()));
         self.resign_if_unfit(state);
-        // After a sudden end the store does not know at once that its last entries are decided. Until a
-        // leader says so, what was decided last is what the site file is a copy of.
+        // After a crash the store does not know that its last entries are committed. Until a leader confirms them, keep
+        // running the site file, which is a copy of the last committed revision.
         if state.revision < self.shared.site().revision && !self.is_up_to_date() {
             self.retry_in = Some(0);
             return true;
         }
         if !self.file_is_copy {
             self.file_is_copy = true;
-            if self.offer_file(state).await {
-                // What it led to comes as the next state.
+            if self.propose_offline_edit(state).await {
+                // The resulting revision arrives as the next state.
                 return true;
             }
         }
@@ -237,21 +236,21 @@ impl Agent {
         let done = self.control.install(Arc::clone(state), text).await;
         self.retry_in = match done {
             Ok(()) => None,
-            // More requests than the control thread can take: its turn comes.
+            // The control thread's queue is full: retry on the next tick.
             Err(failure) if failure.reason == ErrorReason::Stopping => Some(0),
-            Err(_) => Some(RETRY_LOOKS),
+            Err(_) => Some(RETRY_TICKS),
         };
         true
     }
 
-    /// Everything that this host has of the log is decided and applied.
+    /// Whether every entry of the local log is committed and applied.
     fn is_up_to_date(&self) -> bool {
         let status = self.cluster.status();
         status.leader.is_some() && status.applied_index >= status.last_index
     }
 
-    /// The newest revision is not in force here, and it is time to try again.
-    fn is_due_again(&mut self) -> bool {
+    /// Counts down one tick. Returns true when the newest revision is due for a retry.
+    fn is_retry_due(&mut self) -> bool {
         match &mut self.retry_in {
             None => false,
             Some(0) => true,
@@ -262,13 +261,13 @@ impl Agent {
         }
     }
 
-    /// The site file was edited while this host was down. A host alone takes it for what it is: the
-    /// administrator's word. In a cluster of several the others have gone on, so the edit stays
-    /// where it is until somebody loads it. True if the site has changed because of it.
-    async fn offer_file(&self, state: &Arc<Replicated>) -> bool {
+    /// Handles a site file that was edited while this host was down. A single host proposes the edit. In a larger
+    /// cluster the other members may have newer revisions, so the edit waits for an explicit load. Returns true if the
+    /// site changed.
+    async fn propose_offline_edit(&self, state: &Arc<Replicated>) -> bool {
         let is_alone = state.members.iter().count() <= 1;
-        // What an edit would destroy cannot be told from a state that lacks the last entries of the log.
-        let state = if is_alone && Some(state.revision) < self.local.files().noted_revision() {
+        // Checking an edit for data loss needs a state that includes the last log entries.
+        let state = if is_alone && Some(state.revision) < self.local.files().last_revision() {
             self.cluster.read().await.unwrap_or_else(|_| Arc::clone(state))
         } else {
             Arc::clone(state)
@@ -291,11 +290,13 @@ impl Agent {
             return false;
         }
         cluster::api::LocalHost::offer_text(&*self.local, &site, text);
-        // Of an edit it is not known which revision it began with; the last copy is the likeliest, and
-        // what came after that must not be undone.
-        let guards = Guards { revision: self.local.files().noted_revision(), ..Guards::default() };
+        // The edit's base revision is unknown. Assume the last copy written, so that later revisions are not undone.
+        let preconditions = Preconditions {
+            revision: self.local.files().last_revision(),
+            ..Preconditions::default()
+        };
         let edits = vec![Edit::Replace(Box::new(site))];
-        let change = Change { edits, guards, trial: None };
+        let change = Change { edits, preconditions, confirm_timeout: None };
         let author =
             Author { name: "site file".to_owned(), origin: self.shared.host.name.to_string() };
         match self.cluster.propose(Action::Change(change), author, None).await {
@@ -307,90 +308,97 @@ impl Agent {
         }
     }
 
-    /// Says how far this host is.
+    /// Reports this host's programmed revision and forwarding state to the cluster.
     fn report(&self, programmed: &watch::Receiver<Revision>) {
         let observed = self.shared.observed.lock();
         let (refused, takeovers) = (observed.refused.clone(), observed.convergence.takeovers());
         let (findings, runs_all_vlans) = (Some(observed.findings.clone()), observed.runs_all_vlans);
         drop(observed);
-        // Of the state that is looked at from here on.
+        // Read the index first, so that it is no newer than the state examined below.
         let applied = self.cluster.status().applied_index;
         // A switch may send to a drained host until its links are out of use.
-        let still =
-            if self.is_drained(&self.cluster.state()) { shared_still(&self.shared) } else { 0 };
-        let forwarded = forwarding::link_count(&self.shared, &self.leases).max(still);
+        let open_links = if self.is_drained(&self.cluster.state()) {
+            open_mlag_link_count(&self.shared)
+        } else {
+            0
+        };
+        let forwarded = forwarding::link_count(&self.shared, &self.leases).max(open_links);
         self.cluster.report(Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             programmed: *programmed.borrow(),
             refused,
             runs_all_vlans,
-            resigned: self.leases.ask(|gateway| gateway.claims().resigned()),
+            resigned: self.leases.with_gateway(|gateway| gateway.claims().resigned()),
             applied,
             forwarded: Some(forwarded),
             takeovers,
             findings,
             has_lost_tunnels: has_lost_tunnels(&self.shared),
-            // The cluster knows the rest itself.
+            // The cluster fills in the remaining fields.
             ..Report::default()
         });
     }
 
-    /// This host could forward VLANs that need a lease, has none, and does not forward them by its claims either.
+    /// Whether this host is DF or backup for VLANs that need a lease, has none, and does not forward them by claims
+    /// either.
     fn is_unleased(&self, state: &Replicated) -> bool {
         let me = state.members.by_name(&self.shared.host.name).map(|member| member.id);
-        let lines = state.assignments.iter().flat_map(|rights| rights.leased());
-        let has_part = lines.flat_map(Line::holders).any(|holder| Some(holder) == me);
+        let lines = state.assignments.iter().flat_map(|assignments| assignments.leased_pairs());
+        let has_part = lines.flat_map(DfPair::holders).any(|holder| Some(holder) == me);
         has_part
             && self.cluster.leases().is_some_and(|leases| leases.overview().lease.is_none())
             && !needs_lease(state, &forwarding::vlans(&self.shared, &self.leases))
     }
 
-    /// Hands the control thread the revisions that the other members run.
-    fn share_revisions(&self, state: &Replicated, reports: &BTreeMap<Name, Heard>) {
+    /// Sends the control thread the revisions that the other members run.
+    fn share_revisions(&self, state: &Replicated, reports: &BTreeMap<Name, ReceivedReport>) {
         let now = self.shared.now();
         let recent = reports.iter().filter(|(_, heard)| heard.age < SILENCE);
         let revisions = recent.map(|(host, heard)| ReportedRevision {
             host: host.clone(),
             runs: (state.cluster, heard.report.programmed),
-            heard: now.saturating_sub(heard.age),
+            received: now.saturating_sub(heard.age),
         });
-        self.control.revisions(revisions.collect());
+        self.control.report_revisions(revisions.collect());
     }
 
-    /// Hands the control thread the key of probes.
+    /// Sends the control thread the key that authenticates probes.
     fn share_key(&mut self) {
-        if let Some(HeartbeatKey { cluster, id, key }) = self.cluster.pulse_key(self.keyed)
+        if let Some(HeartbeatKey { cluster, id, key }) =
+            self.cluster.heartbeat_key(self.probe_key_id)
             && self.control.set_key(cluster, key)
         {
-            self.keyed = Some(id);
+            self.probe_key_id = Some(id);
         }
     }
 
-    /// Leaves aggregations that hosts share once a drained host has handed over what it flooded there, and comes
-    /// back to them as soon as it may.
-    fn hold(&mut self, state: &Replicated) {
-        let is_alone = self.leases.ask(|gateway| gateway.claims().is_alone());
+    /// Takes MLAG links out of use once a drained host has handed over its flooding, and restores them when the drain
+    /// ends.
+    fn update_drain_hold(&mut self, state: &Replicated) {
+        let is_alone = self.leases.with_gateway(|gateway| gateway.claims().is_alone());
         let is_drained = self.is_drained(state) && !is_alone;
         let is_quiet = is_drained && forwarding::link_count(&self.shared, &self.leases) == 0;
-        self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
-        // Other hosts send here until all of them have heard that another one forwards.
-        let has_waited = LOOK.saturating_mul(self.quiet) >= self.leases.timing().drained_in_lag();
+        self.idle_ticks = if is_quiet { self.idle_ticks.saturating_add(1) } else { 0 };
+        // Other hosts keep sending here until all have learned of the new forwarder.
+        let has_waited =
+            TICK.saturating_mul(self.idle_ticks) >= self.leases.timing().drained_in_lag();
         let is_held = if self.is_held { is_drained } else { has_waited };
         if is_held != self.is_held && self.control.hold(is_held.then_some(Hold::Draining)) {
             self.is_held = is_held;
         }
     }
 
-    /// A host whose log has diverged runs another site than its cluster, so it adopts no more than a drained one.
+    /// Resigns if this host is drained or its log has diverged. A diverged host runs a different site than its cluster,
+    /// so it must not adopt VLANs.
     fn resign_if_unfit(&self, state: &Replicated) {
         let fault = self.cluster.storage_fault();
         let is_diverged = fault.is_some_and(|fault| fault.kind == FaultKind::Diverged);
         self.leases.handle(Event::Set(Setting::Drained(is_diverged || self.is_drained(state))));
     }
 
-    /// By host, the gateway bridges on which it would take no VLAN over.
-    fn resigned(&self, reports: &BTreeMap<Name, Heard>) -> BTreeMap<Name, BTreeSet<Name>> {
-        let own = self.leases.ask(|gateway| gateway.claims().resigned());
+    /// Returns, for each host, the gateway bridges on which it would not take over VLANs.
+    fn resigned(&self, reports: &BTreeMap<Name, ReceivedReport>) -> BTreeMap<Name, BTreeSet<Name>> {
+        let own = self.leases.with_gateway(|gateway| gateway.claims().resigned());
         let others = reports.iter().filter(|(_, heard)| !heard.report.resigned.is_empty());
         let others = others.map(|(host, heard)| (host.clone(), heard.report.resigned.clone()));
         others.chain([(self.shared.host.name.clone(), own)]).collect()
@@ -401,27 +409,27 @@ impl Agent {
         me.is_some_and(|me| state.drained.contains_key(&me))
     }
 
-    /// Whether BFD says that a tunnel reaches this host.
-    fn is_tunnelled_to(&self, host: &Name) -> bool {
+    /// Whether the BFD-monitored tunnel to `host` is up.
+    fn has_tunnel_to(&self, host: &Name) -> bool {
         self.shared.protocols.get().peer(host).is_some_and(|peer| peer.bfd.is_some())
             && !self.shared.site().view.peers_down.contains(host)
     }
 
-    /// Stops BFD with the hosts that share no bridge. After a crash the store can be behind the site that
-    /// runs, and then cannot tell which those are.
-    fn spare_unrelated_hosts(&self, state: &Replicated) {
+    /// Stops BFD with hosts that share no bridge with this one. Skipped while the store is behind the running site, as
+    /// after a crash.
+    fn idle_unrelated_hosts(&self, state: &Replicated) {
         if state.revision >= self.shared.site().revision {
             self.shared.protocols.set_idle_hosts(self.cluster.unrelated_hosts());
         }
     }
 
-    /// What operators have to know of the cluster.
-    fn look(&mut self) {
+    /// Periodic work: updates drain state and publishes the cluster view for `sluice status`.
+    fn tick(&mut self) {
         self.share_key();
         let state = self.cluster.state();
         self.resign_if_unfit(&state);
-        self.hold(&state);
-        self.spare_unrelated_hosts(&state);
+        self.update_drain_hold(&state);
+        self.idle_unrelated_hosts(&state);
         let status = self.cluster.status();
         let reports = self.cluster.reports();
         let has_legacy = reports.values().any(|heard| heard.report.log_version < LogVersion::V3);
@@ -436,21 +444,22 @@ impl Agent {
             reports.get(*name).map_or(now.saturating_sub(**since), |heard| heard.age)
         };
         let overview = self.cluster.leases().map(cluster::leases::Leases::overview);
-        let pulse_gap_max = overview.as_ref().map(|overview| overview.held_up_max);
+        let heartbeat_gap_max = overview.as_ref().map(|overview| overview.held_up_max);
         let coverage = self.cluster.coverage();
-        // Pulses go another way than reports. And who takes no part in the cluster misses everybody.
-        let may_miss_guards = self.cluster.trouble().is_none()
+        // Heartbeats and reports use different paths. A host that is out of the cluster would see every arbiter as
+        // lost, so it reports none.
+        let reports_lost_arbiters = self.cluster.outage_reason().is_none()
             && !coverage.evidence.forwarding.values().any(|vlans| needs_lease(&state, vlans))
             && overview.as_ref().is_none_or(|overview| overview.lease.is_none());
         let Overview { view: members, paths, failed, committed, .. } =
             overview.map(Arc::unwrap_or_clone).unwrap_or_default();
         let is_missed = |name: &Name| {
             let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
-            member.is_some_and(|seen| !seen.is_alive && seen.silence >= MISSED)
+            member.is_some_and(|seen| !seen.is_alive && seen.silence >= HEARTBEAT_SILENCE)
         };
         let is_silent = |member: &(&Name, &Duration)| {
             let age = age(member);
-            age >= SILENCE || age >= MISSED && is_missed(member.0)
+            age >= SILENCE || age >= HEARTBEAT_SILENCE && is_missed(member.0)
         };
         let silent = self.members.iter().filter(is_silent);
         let silent: Vec<Name> = silent.map(|(name, _)| name.clone()).collect();
@@ -460,25 +469,25 @@ impl Agent {
         };
         let gone = silent
             .iter()
-            .filter(|host| !self.is_tunnelled_to(host) && !is_alive(host))
+            .filter(|host| !self.has_tunnel_to(host) && !is_alive(host))
             .cloned()
             .collect();
-        let mut stranded = stranded(&state, &reports);
-        // Heartbeats tell of failed trunks while no report arrives.
+        let mut trunks_down = trunks_down(&state, &reports);
+        // Heartbeats carry trunk failures even when no status report arrives.
         if state.assignments.as_ref().is_some_and(|known| known.generation() == committed) {
-            stranded.extend(failed.trunks);
+            trunks_down.extend(failed.trunks);
         }
         let (resigned, forwarding) =
             (self.resigned(&reports), coverage.evidence.forwarding.clone());
         let missing =
-            Missing { silent: silent.clone(), gone, stranded, paths, resigned, forwarding };
-        let found = self.weakness.look(&state, &members, &missing);
-        self.unleased =
-            self.is_unleased(&state).then(|| self.unleased.unwrap_or(self.shared.now()));
+            Missing { silent: silent.clone(), gone, trunks_down, paths, resigned, forwarding };
+        let found = self.weakness.analyze(&state, &members, &missing);
+        self.unleased_since =
+            self.is_unleased(&state).then(|| self.unleased_since.unwrap_or(self.shared.now()));
         let now = (self.cluster.options().wall)();
         let view = ClusterView {
             leaderless: status.leaderless,
-            trouble: self.cluster.trouble(),
+            store_error: self.cluster.outage_reason(),
             storage: self.cluster.storage_fault(),
             member_storage: cluster::host::StorageFault::of_voters(&state, &reports),
             rotation: state.rotation_progress(),
@@ -487,14 +496,17 @@ impl Agent {
             probe_envelope: probe_envelope(&state, &reports),
             refusals: MemberRefusal::of_others(&state, &reports),
             slack: self.leases.timing().slack,
-            unleased: self.unleased.map(|since| self.shared.now().saturating_sub(since)),
-            pulse_gap_max: pulse_gap_max.filter(|gap| !gap.is_zero()),
-            unguarded: unguarded(&state),
+            unleased: self.unleased_since.map(|since| self.shared.now().saturating_sub(since)),
+            heartbeat_gap_max: heartbeat_gap_max.filter(|gap| !gap.is_zero()),
+            without_failover: bridges_without_failover(&state),
             drained: drained(&state, now),
-            weak: found.weak,
+            single_failures: found.weak,
             waiting: still_waiting(found.waiting, &coverage),
-            lost_guards: if may_miss_guards { found.lost_arbiters } else { Vec::new() },
-            trial: state.trial.map(|trial| trial.revision).zip(status.trial_left),
+            lost_arbiters: if reports_lost_arbiters { found.lost_arbiters } else { Vec::new() },
+            pending_confirmation: state
+                .pending_confirm
+                .map(|trial| trial.revision)
+                .zip(status.trial_left),
         };
         self.shared.observed.lock().cluster = view;
     }

@@ -1,4 +1,4 @@
-//! Tells the cluster which VLANs the workers forward, and which other gateways this host hears.
+//! Reports to the cluster which VLANs the workers forward, and which other gateways this host can reach.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -12,7 +12,7 @@ use failover::coverage::{DataPlane, FRESH, Sightings, trunk_hosts};
 use failover::gateway::Host;
 use wire::bfd::State;
 
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::state::Shared;
 use crate::state::workers::WorkerView;
 use crate::status::STALLED;
@@ -20,9 +20,9 @@ use crate::status::STALLED;
 /// Time between two samples.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Samples until the future is dropped. A stale sample would hide an outage, so this takes a thread of its own and
-/// waits neither for a compile nor for a reader of the status, which a stalled worker can hold up.
-pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<Keeper>) {
+/// Samples until the future is dropped. A stale sample would hide an outage, so the sampler has its own thread and
+/// never waits for a compile or a status reader, which a stalled worker can block.
+pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<LeaseKeeper>) {
     let (_running, stopped) = mpsc::channel::<()>();
     let sampler = tokio::task::spawn_blocking(move || {
         while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
@@ -33,15 +33,15 @@ pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<Keeper>) 
             }
         }
     });
-    // A panic there has been reported.
+    // The panic hook has already reported any panic in the sampler.
     drop(sampler.await);
 }
 
 /// The linked VLANs that the workers forward at this instant.
-pub(super) fn vlans(shared: &Shared, keeper: &Keeper) -> Vids {
+pub(super) fn vlans(shared: &Shared, keeper: &LeaseKeeper) -> Vids {
     let site = shared.site();
     let (failed_over, is_cut_off) =
-        keeper.ask(|gateway| (gateway.failed_over(), gateway.is_cut_off()));
+        keeper.with_gateway(|gateway| (gateway.failed_over(), gateway.is_cut_off()));
     let plane = DataPlane {
         host: Host { topology: &site.topology, view: &site.view },
         tables: &site.tables,
@@ -49,11 +49,11 @@ pub(super) fn vlans(shared: &Shared, keeper: &Keeper) -> Vids {
         stalled: &stalled_interfaces(shared),
         is_cut_off,
     };
-    plane.forwarded(|cell| keeper.is_open(cell))
+    plane.forwarded(|slot| keeper.is_open(slot))
 }
 
-/// The number of their VLAN links.
-pub(super) fn link_count(shared: &Shared, keeper: &Keeper) -> u32 {
+/// Returns the number of VLAN links that the workers forward.
+pub(super) fn link_count(shared: &Shared, keeper: &LeaseKeeper) -> u32 {
     let (vlans, index) = (vlans(shared, keeper), shared.site().topology.index());
     let count: usize = vlans.iter().map(|(gateway, vids)| index.link_count(gateway, vids)).sum();
     u32::try_from(count).unwrap_or(u32::MAX)
@@ -61,15 +61,16 @@ pub(super) fn link_count(shared: &Shared, keeper: &Keeper) -> u32 {
 
 fn stalled_interfaces(shared: &Shared) -> Vec<InterfaceId> {
     let (now, interfaces) = (rte_rs::ticks(), shared.interfaces.all());
-    let is_stalled =
-        |worker: &WorkerView| worker.time_of(now.saturating_sub(worker.turned_at())) >= STALLED;
+    let is_stalled = |worker: &WorkerView| {
+        worker.time_of(now.saturating_sub(worker.last_iteration())) >= STALLED
+    };
     let stalled = shared.workers.iter().enumerate().filter(|(_, worker)| is_stalled(worker));
     let polled = stalled
         .flat_map(|(at, _)| interfaces.iter().filter(move |(_, one)| one.workers.contains(&at)));
     polled.map(|(id, _)| id).collect()
 }
 
-fn sightings(cluster: &Cluster, shared: &Shared, keeper: &Keeper) -> Sightings {
+fn sightings(cluster: &Cluster, shared: &Shared, keeper: &LeaseKeeper) -> Sightings {
     let (state, protocols) = (cluster.state(), shared.protocols.get());
     let has_reported = |host: &Name| {
         let heard = state.members.by_name(host).and_then(|member| cluster.report_of(member));
@@ -84,7 +85,7 @@ fn sightings(cluster: &Cluster, shared: &Shared, keeper: &Keeper) -> Sightings {
         if *host == shared.host.name {
             sightings.insert(host.clone(), Some(vlans(shared, keeper)));
         } else if has_reported(host) {
-            // Its own report is more exact than its claims, which ignore stalls and blocked VLANs.
+            // The peer's report is more exact than its claims, which ignore stalls and blocked VLANs.
             sightings.insert(host.clone(), None);
         } else if claims.contains_key(host) || answers_bfd(host) {
             sightings.insert(host.clone(), claims.remove(host));

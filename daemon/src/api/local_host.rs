@@ -1,4 +1,4 @@
-//! What the API asks of this host: can it run a site, does it run it, what is wrong here.
+//! This host's [`LocalHost`] implementation: validates sites, and reports programming progress and conditions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,35 +22,34 @@ use crate::state::conditions::Condition;
 use crate::state::peers;
 use crate::status;
 
-/// A site and how it was written.
+/// A site with its source text.
 #[derive(Debug)]
-struct Written {
+struct SiteText {
     site: Topology,
     text: String,
-    /// How many other sites may be installed before it is forgotten: each comparison may walk the site.
+    /// Failed lookups left before this entry is dropped. Bounded because each comparison may walk the whole site.
     misses_left: u8,
 }
 
-/// How many states may be under way when a text is offered.
-const MISSES: u8 = 16;
+/// Maximum number of other revisions that may be in flight when a source text is offered.
+const MAX_MISSES: u8 = 16;
 
-/// This host, for the API.
+/// The API's access to this host.
 #[derive(Debug)]
 pub struct Local {
     shared: Arc<Shared>,
     control: ControlHandle,
     files: SiteStore,
-    /// The newest whole site that came as a text.
-    offered: Mutex<Option<Written>>,
+    /// The last complete site that was submitted as text.
+    offered: Mutex<Option<SiteText>>,
 }
 
 impl Local {
-    /// The host over its parts.
     pub fn new(shared: Arc<Shared>, control: ControlHandle, files: SiteStore) -> Self {
         Self { shared, control, files, offered: Mutex::new(None) }
     }
 
-    /// How `site` was written, if it came as a text lately.
+    /// Returns the source text of `site`, if it was recently submitted as text.
     pub fn text_of(&self, site: &Topology) -> Option<String> {
         let mut offered = self.offered.lock();
         let written = offered.as_mut()?;
@@ -65,21 +64,20 @@ impl Local {
         None
     }
 
-    /// The site file.
     pub fn files(&self) -> &SiteStore {
         &self.files
     }
 
-    fn on_the_wire(&self, conditions: &[Condition]) -> Vec<v1::Condition> {
+    fn conditions_to_proto(&self, conditions: &[Condition]) -> Vec<v1::Condition> {
         let (now, observed) = (self.shared.now(), self.shared.observed.lock());
         conditions.iter().map(|c| condition(c, &observed.since, now)).collect()
     }
 }
 
-/// The site file, read and parsed now.
+/// Reads and parses the site file.
 ///
 /// # Errors
-/// It cannot be read, has mistakes, or looks like an accident that would destroy part of `current`.
+/// The file is unreadable or invalid, or looks like an accident that would destroy part of `current`.
 pub fn read_site(files: &SiteStore, current: &Topology) -> Result<(Topology, String), Failure> {
     let text = files.read().map_err(|error| errors::read(&error))?;
     let last = files.document_before(&text);
@@ -105,7 +103,7 @@ impl LocalHost for Local {
         if *running == *site {
             self.control.same_site(running, text.clone());
         }
-        *self.offered.lock() = Some(Written { site: site.clone(), text, misses_left: MISSES });
+        *self.offered.lock() = Some(SiteText { site: site.clone(), text, misses_left: MAX_MISSES });
     }
 
     async fn programmed(&self, revision: Revision, limit: Duration) -> bool {
@@ -116,7 +114,7 @@ impl LocalHost for Local {
 
     async fn site_file(&self, current: Arc<Topology>) -> Result<(Topology, String), Failure> {
         let files = self.files.clone();
-        // A large file takes a while, and other requests are not to wait for it.
+        // Parsing a large file is slow and must not block other requests.
         let read = tokio::task::spawn_blocking(move || read_site(&files, &current));
         let read =
             read.await.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()));
@@ -161,11 +159,11 @@ impl LocalHost for Local {
     }
 
     fn conditions(&self) -> Vec<v1::Condition> {
-        self.on_the_wire(&status::conditions(&self.shared, self.shared.now()))
+        self.conditions_to_proto(&status::conditions(&self.shared, self.shared.now()))
     }
 
     fn conditions_of(&self, objects: &[ObjectRef]) -> Vec<v1::Condition> {
-        self.on_the_wire(&status::conditions_of(&self.shared, self.shared.now(), objects))
+        self.conditions_to_proto(&status::conditions_of(&self.shared, self.shared.now(), objects))
     }
 
     fn effective_mtu(&self, bridge: &Name) -> Option<u32> {

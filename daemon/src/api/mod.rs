@@ -1,5 +1,5 @@
-//! The API of this host: the cluster's services and ours, on the local socket and, if the node file asks
-//! for it, on a remote address.
+//! Serves the cluster's and the gateway's API services on the local socket and, if the node file enables it, on a
+//! remote address.
 
 mod change_notes;
 pub mod cluster_agent;
@@ -41,7 +41,7 @@ use crate::api::service::{
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
-/// The names of our services.
+/// Names of the gateway's gRPC services.
 const SERVICES: [&str; 10] = [
     "sluice.v1.GatewayCapture",
     "sluice.v1.GatewayState",
@@ -54,58 +54,56 @@ const SERVICES: [&str; 10] = [
     "sluice.v1.GatewayLags",
     "sluice.v1.GatewayRecovery",
 ];
-/// How often a remote listener that cannot be served yet is tried again: whoever has made the host a
-/// member of a cluster goes on with the API at once.
+/// Retry interval for a remote listener that cannot start yet. Short, because clients use the API right after joining
+/// the host to a cluster.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// The API while it is served.
+/// Handle of the running API servers.
 #[derive(Debug)]
-pub struct Served {
+pub struct ApiHandle {
     reloader: Reloader,
     local: ApiServer,
     remote: tokio::task::JoinHandle<()>,
 }
 
-/// What the API needs.
+/// Dependencies of the API services.
 #[derive(Debug)]
 pub struct Parts {
-    /// What readers see.
     pub shared: Arc<Shared>,
-    /// Where flushes are asked for.
+    /// The control thread, which runs MAC flushes.
     pub control: ControlHandle,
-    /// This host, for the cluster's services.
+    /// Access to this host for the cluster's services.
     pub local: Arc<Local>,
-    /// The cluster.
     pub cluster: Cluster,
-    /// The interfaces that the host has started with.
+    /// The interfaces that the host started with.
     pub configured: Configured,
-    /// Forwarding without the other members.
+    /// State of forced forwarding without the other members.
     pub recovery: Arc<recovery::Recovery>,
 }
 
 /// Serves the API on `socket`, and to remote clients at `address`. Call it within the runtime.
 ///
 /// # Errors
-/// The local socket cannot be used. That remote clients cannot be served is no error: it is shown as a
-/// condition, and tried again, since certificates may come later.
+/// The local socket cannot be used. Failure to serve remote clients is not an error: it becomes a condition and is
+/// retried, since certificates may arrive later.
 pub async fn serve(
     parts: Parts,
     address: Option<SocketAddr>,
     socket: UnixListener,
-) -> io::Result<Served> {
+) -> io::Result<ApiHandle> {
     let Parts { shared, control, local, cluster, configured, recovery } = parts;
     let registry = Arc::new(Registry::new(Arc::clone(&shared), control.clone(), configured));
-    let looked_at = Arc::clone(&shared);
+    let readers = Arc::clone(&shared);
     let routes = |config: &ConfigService| {
-        let trace = TraceService::new(Arc::clone(&looked_at));
-        let events = EventService::new(Arc::clone(&looked_at), config.clone());
-        let capture = CaptureService::new(Arc::clone(&looked_at), config.clone());
-        let suppression = SuppressionService::new(Arc::clone(&looked_at), config.clone());
-        let counters = CounterService::new(Arc::clone(&looked_at), config.clone());
-        let fabric = FabricService::new(Arc::clone(&looked_at), config.clone());
+        let trace = TraceService::new(Arc::clone(&readers));
+        let events = EventService::new(Arc::clone(&readers), config.clone());
+        let capture = CaptureService::new(Arc::clone(&readers), config.clone());
+        let suppression = SuppressionService::new(Arc::clone(&readers), config.clone());
+        let counters = CounterService::new(Arc::clone(&readers), config.clone());
+        let fabric = FabricService::new(Arc::clone(&readers), config.clone());
         let recovery = RecoveryService::new(recovery, config.clone());
-        let lags = LagService::new(Arc::clone(&looked_at));
-        let state = StateService::new(looked_at, control, config.clone(), Arc::clone(&registry));
+        let lags = LagService::new(Arc::clone(&readers));
+        let state = StateService::new(readers, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
         Routes::new(GatewayStateServer::new(state))
             .add_service(GatewayEventsServer::new(events))
@@ -132,17 +130,17 @@ pub async fn serve(
                 },
                 Err(why) => why,
             };
-            shared.observed.lock().unserved = Some(why);
+            shared.observed.lock().api_error = Some(why);
             tokio::time::sleep(RETRY).await;
         };
-        shared.observed.lock().unserved = None;
+        shared.observed.lock().api_error = None;
         tracing::info!(%address, "the API is served to remote clients");
         server.ended().await;
     });
-    Ok(Served { local: api.serve(Listener::Local(socket))?, remote, reloader })
+    Ok(ApiHandle { local: api.serve(Listener::Local(socket))?, remote, reloader })
 }
 
-/// A listener for remote clients, or why there cannot be one yet.
+/// Binds the TLS listener for remote clients. The error says why it cannot start yet.
 fn listen(cluster: &Cluster, address: SocketAddr) -> Result<Listener, String> {
     let tls = cluster.api_tls(address).map_err(|failure| failure.message)?;
     let listener = TcpListener::bind(address).map_err(|error| {
@@ -151,16 +149,16 @@ fn listen(cluster: &Cluster, address: SocketAddr) -> Result<Listener, String> {
     Ok(Listener::Remote { listener, tls, refusals: Arc::default() })
 }
 
-impl Served {
-    /// Has the site file and the node file read again, because a signal asks for it.
+impl ApiHandle {
+    /// Rereads the site file and the node file, on SIGHUP.
     pub fn reload(&self) {
-        self.reloader.ask();
+        self.reloader.request_reload();
     }
 
-    /// Stops taking requests, and lets those in progress end for as long as `limit`.
+    /// Stops accepting requests, and waits up to `limit` for those in progress.
     pub async fn stop(self, limit: Duration) {
         self.reloader.stop();
-        // Remote clients see the connection end, and come back.
+        // Remote clients see the connection close and reconnect.
         self.remote.abort();
         self.local.stop(limit).await;
     }

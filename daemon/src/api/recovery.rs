@@ -1,4 +1,4 @@
-//! The operator's side of the claims: `sluice cluster forward-alone`, its marker on the disk, and the conditions.
+//! Implements `sluice cluster forward-alone`, its marker file, and the conditions that come from VLAN claims.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,29 +14,30 @@ use proto::v1::{self, ErrorReason};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::state::Shared;
 use crate::state::conditions::{Condition, Reason};
 
-/// How often the conditions are renewed.
-const LOOK: Duration = Duration::from_millis(250);
-/// The longest wait for the disk. Forwarding does not depend on it.
-const DISK: Duration = Duration::from_secs(1);
+/// Interval at which the conditions are refreshed.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
+/// Timeout for writing the marker file. Forwarding does not depend on the write.
+const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// Controls whether this host forwards alone, without the other gateways.
 #[derive(Debug)]
 pub struct Recovery {
     shared: Arc<Shared>,
-    keeper: Arc<Keeper>,
-    /// Exists while this host forwards alone.
+    keeper: Arc<LeaseKeeper>,
+    /// Marker file that exists while this host forwards alone.
     marker: PathBuf,
-    /// The last written state of the marker. The lock also keeps two requests apart.
+    /// The last written state of the marker. The lock also serialises requests.
     is_marked: Mutex<bool>,
 }
 
 impl Recovery {
-    /// Resumes what the marker in the folder `state` says, and follows the claims. Call it within the runtime.
-    pub fn start(shared: Arc<Shared>, keeper: Arc<Keeper>, state: &Path) -> Arc<Self> {
+    /// Restores the setting from the marker file in the directory `state`, and starts monitoring the claims. Call it
+    /// within the runtime.
+    pub fn start(shared: Arc<Shared>, keeper: Arc<LeaseKeeper>, state: &Path) -> Arc<Self> {
         let marker = state.join("forward-alone");
         let is_marked = marker.exists();
         keeper.handle(Event::Set(Setting::Alone(is_marked)));
@@ -51,13 +52,13 @@ impl Recovery {
             let message = format!("{} need not forward alone: {why}", self.shared.host.name);
             Failure::new(ErrorReason::FieldInvalid, message)
         };
-        if !self.ask(Claims::has_siblings) {
+        if !self.with_claims(Claims::has_siblings) {
             return Err(refuse(
                 "it shares no VLAN with another gateway. Run this on the surviving gateway",
             ));
         }
         let forwarders = self.keeper.peer_claims();
-        let mut conflicts = self.ask(Claims::conflicts).into_iter();
+        let mut conflicts = self.with_claims(Claims::conflicts).into_iter();
         if let Some(conflict) = conflicts.find(|one| {
             one.cause != Cause::Unverified
                 && !one.yielded.is_empty()
@@ -67,22 +68,22 @@ impl Recovery {
         }
         self.keeper.handle(Event::Set(Setting::Alone(true)));
         let decided = async {
-            while self
-                .ask(|claims| claims.is_alone() && !(claims.is_settled() && claims.forwards_all()))
-            {
+            while self.with_claims(|claims| {
+                claims.is_alone() && !(claims.is_settled() && claims.forwards_all())
+            }) {
                 sleep(Timing::REVIEW).await;
             }
         };
         let is_done = timeout(Timing::DRAIN_ANSWER, decided).await.is_ok();
-        if !self.ask(Claims::is_alone) {
+        if !self.with_claims(Claims::is_alone) {
             return Err(refuse(
                 "another gateway of its cluster answers. See `sluice status` for what is wrong",
             ));
         }
-        let mut answer = self.answer();
+        let mut response = self.response();
         if !is_done {
-            answer.incomplete = true;
-            answer.notes.push(
+            response.incomplete = true;
+            response.notes.push(
                 "some VLANs are not forwarded here yet: another gateway claims them, or this host \
                  lacks its trunk or underlay. See `sluice status`"
                     .to_owned(),
@@ -90,49 +91,49 @@ impl Recovery {
         }
         *is_marked = true;
         if let Err(error) = self.store(true).await {
-            answer.notes.push(format!("{error}; run the command again after a restart"));
+            response.notes.push(format!("{error}; run the command again after a restart"));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     pub(super) async fn undo(&self) -> v1::ForwardAloneResponse {
         let mut is_marked = self.is_marked.lock().await;
-        let (was_alone, before) = self.ask(|claims| (claims.is_alone(), claims.adopted()));
+        let (was_alone, before) = self.with_claims(|claims| (claims.is_alone(), claims.adopted()));
         self.keeper.handle(Event::Set(Setting::Alone(false)));
         let closed = async {
-            while !self.ask(Claims::is_settled) {
+            while !self.with_claims(Claims::is_settled) {
                 sleep(Timing::REVIEW).await;
             }
         };
         let is_done = timeout(Timing::DRAIN_ANSWER, closed).await.is_ok();
-        let mut answer = self.answer();
-        answer.notes.extend(
+        let mut response = self.response();
+        response.notes.extend(
             (!is_done).then(|| "a worker has not followed yet: see `sluice status`".to_owned()),
         );
-        answer.notes.extend(
+        response.notes.extend(
             (!was_alone).then(|| "it did not forward alone: nothing has changed".to_owned()),
         );
         let open = super::forwarding::vlans(&self.shared, &self.keeper);
         for (gateway, vids) in before.iter().filter(|_| was_alone) {
             let stopped = vids.difference(&open.get(gateway).cloned().unwrap_or_default());
             if !stopped.is_empty() {
-                answer.notes.push(format!("VLANs of {gateway} that it has stopped: {stopped}"));
+                response.notes.push(format!("VLANs of {gateway} that it has stopped: {stopped}"));
             }
         }
         *is_marked = false;
         if let Err(error) = self.store(false).await {
-            answer.notes.push(format!("{error}; delete that file before a restart"));
+            response.notes.push(format!("{error}; delete that file before a restart"));
         }
-        answer
+        response
     }
 
-    fn ask<T>(&self, question: impl FnOnce(&Claims) -> T) -> T {
-        self.keeper.ask(|gateway| question(gateway.claims()))
+    fn with_claims<T>(&self, read: impl FnOnce(&Claims) -> T) -> T {
+        self.keeper.with_gateway(|gateway| read(gateway.claims()))
     }
 
-    fn answer(&self) -> v1::ForwardAloneResponse {
-        self.show_conditions();
-        let vlans = self.ask(Claims::adopted).into_iter().map(|(gateway, vids)| {
+    fn response(&self) -> v1::ForwardAloneResponse {
+        self.publish_conditions();
+        let vlans = self.with_claims(Claims::adopted).into_iter().map(|(gateway, vids)| {
             let (gateway_bridge, vids) = (gateway.to_string(), proto::resource::ranges(&vids));
             v1::VlansOfGatewayBridge { gateway_bridge, vids }
         });
@@ -150,16 +151,16 @@ impl Recovery {
             }
             marker.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
         });
-        let written: io::Result<()> = async { timeout(DISK, write).await?? }.await;
+        let written: io::Result<()> = async { timeout(DISK_TIMEOUT, write).await?? }.await;
         written.map_err(|error| format!("cannot update {}: {error}", self.marker.display()))
     }
 
     async fn follow(self: Arc<Self>) {
         let mut logged = Vids::new();
         loop {
-            sleep(LOOK).await;
-            self.show_conditions();
-            let adopted = self.ask(Claims::adopted);
+            sleep(REFRESH_INTERVAL).await;
+            self.publish_conditions();
+            let adopted = self.with_claims(Claims::adopted);
             for (gateway, vlans) in
                 adopted.iter().filter(|(name, vids)| logged.get(*name) != Some(vids))
             {
@@ -167,7 +168,7 @@ impl Recovery {
             }
             logged = adopted;
             let Ok(mut is_marked) = self.is_marked.try_lock() else { continue };
-            if *is_marked && !self.ask(Claims::is_alone) {
+            if *is_marked && !self.with_claims(Claims::is_alone) {
                 tracing::info!("the cluster is back: this host no longer forwards alone");
                 *is_marked = false;
                 if let Err(error) = self.store(false).await {
@@ -177,8 +178,9 @@ impl Recovery {
         }
     }
 
-    fn show_conditions(&self) {
-        let (conflicts, is_alone) = self.ask(|claims| (claims.conflicts(), claims.is_alone()));
+    fn publish_conditions(&self) {
+        let (conflicts, is_alone) =
+            self.with_claims(|claims| (claims.conflicts(), claims.is_alone()));
         let conflicts = conflicts.iter().map(|conflict| {
             let object = format!("gatewayBridges/{}", conflict.gateway);
             Condition::new(conflict.reason(), object, conflict.to_string())

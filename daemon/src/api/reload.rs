@@ -1,4 +1,4 @@
-//! What SIGHUP does: the same calls that a client could make, so that the audit log has them too.
+//! Handles SIGHUP with the same API calls that a client would make, so that they reach the audit log.
 
 use std::sync::Arc;
 
@@ -15,29 +15,29 @@ use crate::api::interfaces::{InterfaceService, Registry};
 /// Reloads in a task of its own: opening a NIC can take longer than systemd's watchdog waits.
 #[derive(Debug)]
 pub(super) struct Reloader {
-    asked: Arc<Notify>,
+    requested: Arc<Notify>,
     task: JoinHandle<()>,
 }
 
 impl Reloader {
     pub(super) fn spawn(config: ConfigService, registry: Arc<Registry>) -> Self {
-        let asked = Arc::new(Notify::new());
-        let heard = Arc::clone(&asked);
+        let requested = Arc::new(Notify::new());
+        let requests = Arc::clone(&requested);
         let interfaces = InterfaceService::new(registry, config.clone());
         let task = tokio::spawn(async move {
             loop {
-                heard.notified().await;
-                // The site first, so that one reload can remove a port and its interface.
-                site(&config).await;
-                node_file(&interfaces).await;
+                requests.notified().await;
+                // Reload the site first, so that one reload can remove a port and its interface.
+                reload_site(&config).await;
+                reload_node_file(&interfaces).await;
             }
         });
-        Self { asked, task }
+        Self { requested, task }
     }
 
-    /// Starts a reload, or another one after the one in progress.
-    pub(super) fn ask(&self) {
-        self.asked.notify_one();
+    /// Starts a reload, or queues one after the reload in progress.
+    pub(super) fn request_reload(&self) {
+        self.requested.notify_one();
     }
 
     pub(super) fn stop(&self) {
@@ -45,21 +45,21 @@ impl Reloader {
     }
 }
 
-fn by_signal<T: Default>() -> Request<T> {
+fn sighup_request<T: Default>() -> Request<T> {
     let mut request = Request::new(T::default());
     request.extensions_mut().insert(Caller::local("SIGHUP"));
     request
 }
 
-async fn site(config: &ConfigService) {
-    match config.reload(by_signal()).await {
+async fn reload_site(config: &ConfigService) {
+    match config.reload(sighup_request()).await {
         Ok(done) => tracing::info!(revision = done.get_ref().revision, "the site file is loaded"),
         Err(status) => tracing::error!(error = status.message(), "the site file is not loaded"),
     }
 }
 
-async fn node_file(interfaces: &InterfaceService) {
-    match interfaces.reload_interfaces(by_signal()).await {
+async fn reload_node_file(interfaces: &InterfaceService) {
+    match interfaces.reload_interfaces(sighup_request()).await {
         Ok(done) => {
             let changed_interfaces = done.get_ref().changes.len();
             tracing::info!(changed_interfaces, "the node file is loaded");

@@ -1,5 +1,4 @@
-//! The steps of a change, in their order: compile, publish, copy to the site file. Everything that can fail comes
-//! before the publication.
+//! Applies a site change: compile, publish, then copy to the site file. All fallible steps come before publishing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +19,13 @@ use crate::state::events::{self, Cause, EventType, Publication};
 use crate::state::{SiteView, ports};
 
 impl Control {
-    /// Whether this host can run `site`; changes nothing.
+    /// Checks that this host can run `site`, without applying it. Returns the compiler's notes.
     pub(super) fn check(&mut self, site: &Arc<Topology>) -> Result<Vec<String>, Failure> {
         let entering = entering(&self.shared.site().topology, site, &self.view.host);
         let mut view = self.view.clone();
         for (port, vid) in entering {
-            let shut = view.shut.entry(port).or_default();
-            shut.vids.entry(vid).or_insert(DropReason::VlanEntering);
+            let blocked = view.blocked.entry(port).or_default();
+            blocked.vids.entry(vid).or_insert(DropReason::VlanEntering);
         }
         self.compiler.check(Job { site, view: &view, epoch: self.publisher.next_epoch() })
     }
@@ -44,8 +43,7 @@ impl Control {
         let differences = running.topology.diff(site).len();
         if differences == 0 && running.revision == revision && self.publisher.is_numbered(&running)
         {
-            // At the first start with a site file that is as empty as the site, nothing has made it the
-            // copy yet.
+            // On a first start with an empty site and an empty site file, the file has not yet been recorded as a copy.
             self.site_file.copy_first(text);
             return Ok(());
         }
@@ -54,13 +52,13 @@ impl Control {
         } else {
             let entering = entering(&running.topology, site, &self.view.host);
             if !entering.is_empty() {
-                // At the start and after a change of cluster, only the publisher's number means anything.
+                // At startup and after a change of cluster, only the publisher's revision is valid.
                 let before = match self.protection.held_at() {
                     Some(_) => running.revision,
                     None => self.publisher.newest_revision(),
                 };
                 self.protection.enter(self.shared.now(), entering, before);
-                self.view.shut = self.protection.blocked();
+                self.view.blocked = self.protection.blocked();
             }
             match self.compile_what_fits(site, revision)? {
                 Some(prepared) => self.publish(prepared, revision, began, Some(Cause::SiteChange)),
@@ -70,22 +68,23 @@ impl Control {
             let message = format!("site changed to revision {revision}: {differences} {objects}");
             self.shared.events.record(events::Event::new(EventType::SiteChanged, "host", message));
         }
-        self.note_installed();
+        self.record_installed();
         self.site_file.copy(replaced, text);
         Ok(())
     }
 
-    /// A newer revision has the tables that run already.
+    /// Gives the running tables a newer revision number, for a revision that does not change them.
     fn renumber(&mut self, running: &SiteView, site: &Arc<Topology>, revision: Revision) {
-        // Until its VLANs are open it does not run: the tables that open them are numbered, too.
+        // A revision does not count as running until its new VLANs are unblocked. The tables that unblock them get its
+        // number.
         if self.protection.held_at().is_none() {
-            self.publisher.number(running.epoch, revision);
+            self.publisher.set_revision(running.epoch, revision);
         }
         let topology = Arc::clone(site);
         self.shared.set_site(Arc::new(SiteView { topology, revision, ..running.clone() }));
     }
 
-    /// Forgets what was learned in `scopes`: one image for all of them. Static MACs stay.
+    /// Flushes the MACs learned in `scopes`, with a single new image. Static MACs stay.
     pub(super) fn flush(&mut self, scopes: &[Scope], cause: Cause) -> Result<(), Failure> {
         let (began, site) = (self.shared.now(), self.shared.site());
         let job =
@@ -96,24 +95,27 @@ impl Control {
         Ok(())
     }
 
-    /// Publishes the same site again, because the host or the MAC table has changed. What was learned
-    /// in `void` is forgotten.
-    pub(super) fn republish(&mut self, void: &[Scope]) {
-        if let Err(error) = self.try_republish(void).or_else(|why| self.republish_less(void, why)) {
+    /// Recompiles and publishes the running site after a change in the host or the MAC table. Flushes the MACs learned
+    /// in `flushes`.
+    pub(super) fn republish(&mut self, flushes: &[Scope]) {
+        if let Err(error) =
+            self.try_republish(flushes).or_else(|why| self.republish_what_fits(flushes, why))
+        {
             tracing::error!(%error, "cannot recompile the site");
         }
     }
 
-    pub(super) fn try_republish(&mut self, void: &[Scope]) -> Result<(), Failure> {
+    pub(super) fn try_republish(&mut self, flushes: &[Scope]) -> Result<(), Failure> {
         let (began, site) = (self.shared.now(), self.shared.site());
         let job =
             Job { site: &site.topology, view: &self.view, epoch: self.publisher.next_epoch() };
-        let prepared = self.compiler.recompile(job, void)?;
+        let prepared = self.compiler.recompile(job, flushes)?;
         self.publish(prepared, site.revision, began, None);
         Ok(())
     }
 
-    /// Hands the workers the tables of a change that was taken up at `began`. `cause` is why it flushes MACs, if it does.
+    /// Publishes the tables of a change that started at `began`. `cause` is the reason for any MAC flush that it
+    /// implies.
     fn publish(
         &mut self,
         prepared: Prepared,
@@ -133,16 +135,16 @@ impl Control {
         let history = learning.learner.take_history();
         let refused = learning.learner.install(&image, &compiled.static_macs, now);
         self.publisher.publish(&image, began);
-        let (members, fids) =
+        let (bridge_ports, fids) =
             (self.compiler.numbering.retired(), self.compiler.numbering.retired_fids());
-        learning.learner.retire(members.clone(), fids);
+        learning.learner.retire(bridge_ports.clone(), fids);
         let flushed = learning.learner.take_flushed();
         drop(learning);
-        let withdrawn = self.compiler.note_retired(&members);
+        let withdrawn = self.compiler.record_retired(&bridge_ports);
         let made = (&compiled.tables, self.publisher.published());
         let facts = Facts::new(made, &self.compiler.slots, withdrawn);
         self.suppressing.follow(&topology, &compiled.tables, &self.compiler.numbering);
-        self.protocol.site(facts.suppressing(&self.suppressing));
+        self.protocol.set_site(facts.suppressing(&self.suppressing));
         peers::share_addresses(&interfaces, &compiled.tables.underlay);
         if compiled.tables.underlay.peers != self.shared.site().tables.underlay.peers {
             peers::forget_removed(&mut self.view, &compiled.tables.underlay);
@@ -157,8 +159,8 @@ impl Control {
         }
         let ports =
             ports::local(&topology, &self.view, &compiled.tables, |id| interfaces.lacks_device(id));
-        // A revision runs when its VLANs are open, or are known to stay blocked.
-        self.publisher.number(image.epoch(), self.protection.held_at().unwrap_or(revision));
+        // A revision counts as running once its VLANs are unblocked, or are known to stay blocked.
+        self.publisher.set_revision(image.epoch(), self.protection.held_at().unwrap_or(revision));
         let site = Arc::new(SiteView {
             topology,
             revision,
@@ -172,7 +174,13 @@ impl Control {
             published: now,
         });
         let (before, after) = (self.shared.site(), Arc::clone(&site));
-        self.shared.events.note_publication(Publication { before, after, history, flushed, cause });
+        self.shared.events.record_publication(Publication {
+            before,
+            after,
+            history,
+            flushed,
+            cause,
+        });
         self.shared.set_site(site);
     }
 }

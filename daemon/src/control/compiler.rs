@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bridge_model::compile::{Compilation, HostView, LeftOut, Numbering, Scope, fit};
 use bridge_model::topology::Topology;
-use bridge_model::types::{Epoch, Fid, MemberId};
+use bridge_model::types::{BridgePortId, Epoch, Fid};
 use fwd::counters::CounterSlots;
 use fwd::{Image, Released};
 use proto::failure::Failure;
@@ -16,7 +16,7 @@ use proto::failure::Failure;
 use super::errors;
 use crate::state::Shared;
 
-/// A site that can be published: nothing is left that could fail.
+/// A compiled site with its image, ready to publish. Publishing it cannot fail.
 pub(super) struct Prepared {
     pub(super) topology: Arc<Topology>,
     pub(super) view: HostView,
@@ -38,12 +38,12 @@ struct Draft {
     began: Duration,
 }
 
-/// What to compile.
+/// Inputs of a compile.
 #[derive(Clone, Copy)]
 pub(super) struct Job<'a> {
     pub(super) site: &'a Arc<Topology>,
     pub(super) view: &'a HostView,
-    /// The number that the image gets.
+    /// The epoch of the resulting image.
     pub(super) epoch: Epoch,
 }
 
@@ -52,12 +52,12 @@ pub(super) struct Compiler {
     pub(super) numbering: Numbering,
     pub(super) slots: CounterSlots,
     pub(super) ticks_per_second: u64,
-    /// What the next compile starts from: the running site, once this thread has compiled one.
+    /// Compilation of the running site, the base for the next incremental compile.
     running: Option<Compilation>,
-    /// The site that was checked last, until something is published or a number is free again.
+    /// Cached result of the last check. Dropped when an image is published or a number is released.
     checked: Option<Prepared>,
     /// The bridge ports that were retired when the newest image was published.
-    retired: BTreeSet<(Fid, MemberId)>,
+    retired: BTreeSet<(Fid, BridgePortId)>,
 }
 
 impl Compiler {
@@ -81,9 +81,9 @@ impl Compiler {
         Ok(notes)
     }
 
-    /// Compiles a new revision. That is usually the site that was just checked, which is not compiled twice.
-    /// `None`: this host has no part in the change, and its image stays.
-    pub(super) fn revision(&mut self, job: Job<'_>) -> Result<Option<Prepared>, Failure> {
+    /// Compiles a new revision, reusing the last check's result if it matches. Returns `None` if the change does not
+    /// affect this host, which keeps its image.
+    pub(super) fn compile_revision(&mut self, job: Job<'_>) -> Result<Option<Prepared>, Failure> {
         let checked = self.checked.take().filter(|checked| {
             checked.epoch() == job.epoch
                 && checked.view == *job.view
@@ -100,7 +100,7 @@ impl Compiler {
         self.build(job, draft).map(Some)
     }
 
-    /// What this host has to leave out to run the site, if that helps.
+    /// Finds the objects to leave out so that the site fits this host's limits. Returns `None` if no choice fits.
     pub(super) fn fit(&mut self, job: Job<'_>) -> Option<LeftOut> {
         fit(job.site, job.view, &self.numbering, |tables| {
             let learning = self.shared.learning.lock();
@@ -111,10 +111,14 @@ impl Compiler {
         })
     }
 
-    /// Compiles the running site again, so that the MACs learned in `void` are forgotten.
-    pub(super) fn recompile(&mut self, job: Job<'_>, void: &[Scope]) -> Result<Prepared, Failure> {
+    /// Recompiles the running site, flushing the MACs learned in `flushes`.
+    pub(super) fn recompile(
+        &mut self,
+        job: Job<'_>,
+        flushes: &[Scope],
+    ) -> Result<Prepared, Failure> {
         let mut numbering = self.numbering.clone();
-        for scope in void {
+        for scope in flushes {
             numbering.retire(job.site, scope);
         }
         self.prepare(job, numbering)
@@ -161,14 +165,14 @@ impl Compiler {
         Ok(Prepared { topology, view, numbering, compilation, image })
     }
 
-    /// Takes over the numbers and the compilation of the site that runs from now on.
+    /// Adopts the numbering and compilation of the new running site.
     pub(super) fn commit(&mut self, numbering: Numbering, compilation: Compilation) {
         self.running = Some(compilation);
         self.checked = None;
         self.numbering = numbering;
     }
 
-    /// The site that was checked last has to be compiled again, because its counter slots may have been released.
+    /// Drops the cached check result, whose counter slots may have been released.
     pub(super) fn forget_checked(&mut self) {
         self.checked = None;
     }
@@ -177,12 +181,12 @@ impl Compiler {
     pub(super) fn release(&mut self, released: &mut Vec<Released>) {
         for released in released.drain(..) {
             self.checked = None;
-            self.numbering.release(&released.members, &released.fids);
+            self.numbering.release(&released.bridge_ports, &released.fids);
         }
     }
 
-    /// Notes which bridge ports are retired now. Returns the learning domains in which one was retired since the last call.
-    pub(super) fn note_retired(&mut self, retired: &[(Fid, MemberId)]) -> BTreeSet<Fid> {
+    /// Records the retired bridge ports. Returns the learning domains in which one was retired since the last call.
+    pub(super) fn record_retired(&mut self, retired: &[(Fid, BridgePortId)]) -> BTreeSet<Fid> {
         let before = std::mem::replace(&mut self.retired, retired.iter().copied().collect());
         self.retired.difference(&before).map(|(fid, _)| *fid).collect()
     }

@@ -1,4 +1,4 @@
-//! Frees the counters of names that are gone, so that VMs can come and go for years.
+//! Frees the counter slots of removed ports and interfaces, so that VM churn does not exhaust them.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +8,11 @@ use fwd::counters::Owner;
 
 use super::Control;
 
-/// While so many slots are spare, a name that is gone keeps its counts for its return.
+/// While this many slots are free, a removed name keeps its counters in case it returns.
 const RESERVE: usize = 2048;
 
 impl Control {
-    /// Call it when every worker runs the newest tables.
+    /// Frees unused counter slots. Call only when every worker runs the newest tables.
     pub(super) fn free_counters(&mut self) {
         if self.compiler.slots.spare() >= RESERVE {
             return;
@@ -38,7 +38,7 @@ impl Control {
         }
         self.compiler.forget_checked();
         let raw = self.shared.raw_counts();
-        self.shared.past_counts.lock().note(&released, &raw);
+        self.shared.past_counts.lock().record(&released, &raw);
         self.shared.baselines.lock().forget(&released);
         self.shared.observed.lock().samples.forget(|sample| released.contains(&sample.port));
     }

@@ -1,4 +1,4 @@
-//! What can go wrong with a change, as errors of the API.
+//! Converts the control thread's errors to API errors.
 
 use bridge_model::compile::CompileError;
 use fwd::ImageError;
@@ -12,8 +12,8 @@ pub fn compile(error: &CompileError) -> Failure {
     let reason = match error {
         CompileError::TooManyTransparentBridges { .. }
         | CompileError::FidsExhausted { .. }
-        | CompileError::TooManyMembers { .. }
-        | CompileError::MembersExhausted { .. }
+        | CompileError::TooManyBridgePorts { .. }
+        | CompileError::BridgePortIdsExhausted { .. }
         | CompileError::TooManyPorts { .. } => ErrorReason::LimitExceeded,
     };
     Failure::new(reason, error.to_string())
@@ -38,12 +38,12 @@ pub fn read(error: &ReadError) -> Failure {
     Failure::new(reason, error.to_string())
 }
 
-/// More requests wait than the control thread can answer soon.
+/// Error for a full command queue.
 pub fn busy() -> Failure {
     Failure::new(ErrorReason::Stopping, "too many requests are waiting: try again in a moment")
 }
 
-/// The daemon does not take requests any more.
+/// Error for a request to a daemon that is stopping.
 pub fn stopping() -> Failure {
     Failure::new(ErrorReason::Stopping, "sluiced is stopping: try again when it is back")
 }

@@ -1,4 +1,4 @@
-//! The events of the control thread, in words.
+//! Builds the event log entries of the control thread.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use bridge_model::types::Name;
 use protocols::lacp::{Hold, WhyNot};
 use rte_rs::LinkState;
 
-use crate::drivers::events::vlans;
+use crate::drivers::events::format_vlans;
 use crate::drivers::protocols::{MemberChange, Report};
 use crate::state::SiteView;
 use crate::state::conditions::{Condition, Ended, Severity};
@@ -19,7 +19,7 @@ use crate::state::protocols::diagnostic_text;
 use crate::state::takeovers::Takeover;
 use crate::status::HOST;
 
-/// The ports on an interface or a LAG, and the LAG that an interface is a member of.
+/// Returns the ports on an interface or LAG, and the LAG that an interface is a member of.
 fn users(site: &SiteView, name: &Name) -> Vec<String> {
     let mut users = Vec::new();
     for port in &site.ports {
@@ -34,11 +34,11 @@ fn users(site: &SiteView, name: &Name) -> Vec<String> {
     users
 }
 
-pub(super) fn of_link(interface: &Interface, state: LinkState, site: &SiteView) -> Event {
+pub(super) fn link_event(interface: &Interface, state: LinkState, site: &SiteView) -> Event {
     let name = &interface.name;
     let (what, severity, text) = match state {
         LinkState::Up => (EventType::LinkUp, Severity::Info, "link is up"),
-        // A VM that is shut down is no fault.
+        // A VM shutting down is not a fault.
         LinkState::Down if interface.is_vm() => {
             (EventType::LinkDown, Severity::Info, "link is down")
         }
@@ -51,15 +51,15 @@ pub(super) fn of_link(interface: &Interface, state: LinkState, site: &SiteView) 
     Event::new(what, format!("interfaces/{name}"), message).severity(severity).related(users)
 }
 
-/// The event that a report of the protocol thread is, if it is news to `view`.
-pub(super) fn of_report(report: &Report, site: &SiteView, view: &HostView) -> Option<Event> {
+/// Converts a protocol thread report to an event, unless `view` already reflects it.
+pub(super) fn report_event(report: &Report, site: &SiteView, view: &HostView) -> Option<Event> {
     let lag = |what, name: &Name, message: &str| {
         Event::new(what, ObjectRef::new(Kind::Lag, name).to_string(), message)
             .related(users(site, name))
     };
     Some(match report {
         Report::PeerDown { name, diagnostic } => {
-            // It may have been removed from the site meanwhile.
+            // The peer may have been removed from the site in the meantime.
             site.tables.underlay.peers.iter().find(|peer| peer.name == *name)?;
             let message = match diagnostic_text(*diagnostic) {
                 "" => "tunnel is down".to_owned(),
@@ -86,7 +86,7 @@ pub(super) fn of_report(report: &Report, site: &SiteView, view: &HostView) -> Op
         }
         Report::LagMember { name, interface, change } => {
             let member = &view.interface(*interface)?.name;
-            let (what, severity, message) = of_member(member, *change);
+            let (what, severity, message) = describe_member_change(member, *change);
             let mut event = lag(what, name, &message).severity(severity);
             event.related.push(format!("interfaces/{member}"));
             event
@@ -98,7 +98,7 @@ pub(super) fn of_report(report: &Report, site: &SiteView, view: &HostView) -> Op
     })
 }
 
-fn of_member(member: &Name, change: MemberChange) -> (EventType, Severity, String) {
+fn describe_member_change(member: &Name, change: MemberChange) -> (EventType, Severity, String) {
     match change {
         MemberChange::Joined => {
             (EventType::LagJoined, Severity::Info, format!("{member} is in use"))
@@ -119,7 +119,7 @@ fn peer(site: &SiteView, name: &Name) -> String {
     ObjectRef::new(kind, name).to_string()
 }
 
-pub(super) fn of_takeover(takeover: &Takeover) -> Event {
+pub(super) fn takeover_event(takeover: &Takeover) -> Event {
     let Takeover { gateway, vids, from, had_failed, gap, .. } = takeover;
     let (what, severity, how) = if *had_failed {
         (EventType::Failover, Severity::Warning, "failed")
@@ -129,7 +129,7 @@ pub(super) fn of_takeover(takeover: &Takeover) -> Event {
     let message = format!(
         "took over from {from}, which {how}, with a gap of at most {}: {}",
         Readable(*gap),
-        vlans(vids)
+        format_vlans(vids)
     );
     Event::new(what, ObjectRef::new(Kind::GatewayBridge, gateway).to_string(), message)
         .severity(severity)
@@ -137,7 +137,7 @@ pub(super) fn of_takeover(takeover: &Takeover) -> Event {
         .detail(Detail::Takeover(Box::new(takeover.clone())))
 }
 
-pub(super) fn of_fencing(longest_stall: Option<Duration>) -> Event {
+pub(super) fn fenced_event(longest_stall: Option<Duration>) -> Event {
     let stall = longest_stall
         .map(|stall| format!(" (longest stall of its heartbeats: {})", Readable(stall)));
     let message = format!(
@@ -147,7 +147,7 @@ pub(super) fn of_fencing(longest_stall: Option<Duration>) -> Event {
     Event::new(EventType::Fenced, HOST, message).severity(Severity::Warning)
 }
 
-pub(super) fn of_raised(condition: &Condition) -> Event {
+pub(super) fn raised_event(condition: &Condition) -> Event {
     let Condition { reason, object, message, cause, .. } = condition;
     let cause = cause.as_ref().map_or_else(String::new, |cause| {
         format!(" (cause: {} on {})", cause.reason.word(), cause.object)
@@ -157,8 +157,8 @@ pub(super) fn of_raised(condition: &Condition) -> Event {
         .detail(Detail::Condition(*reason))
 }
 
-pub(super) fn of_cleared(Ended { reason, object, lasted }: &Ended) -> Event {
-    // Conditions are looked at once a second.
+pub(super) fn cleared_event(Ended { reason, object, lasted }: &Ended) -> Event {
+    // Conditions are evaluated once a second, so round to whole seconds.
     let lasted = Readable(Duration::from_secs(lasted.as_secs().max(1)));
     Event::new(
         EventType::ConditionCleared,

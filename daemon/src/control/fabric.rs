@@ -8,7 +8,7 @@ impl Control {
         let running = std::mem::replace(&mut self.view.fabric, wanted);
         let refused = self.try_republish(&[]).err();
         if refused.is_some() {
-            // Or every later compile would fail too.
+            // Restore the previous state, or every later compile would fail too.
             self.view.fabric = running;
         }
         *self.shared.fabric.refused.lock() = refused.map(|failure| failure.message);

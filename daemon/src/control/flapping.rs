@@ -1,9 +1,9 @@
-//! Describes the MACs that flap between two ports, and which the learner has therefore pinned to one.
+//! Reports MACs that the learner has pinned to one port because they flap between two.
 
 use bridge_model::compile::{Location, Numbering};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::MacAddr;
-use fwd::Held;
+use fwd::PinnedMac;
 
 use crate::state::conditions::{Condition, Reason};
 
@@ -15,7 +15,7 @@ impl PinnedMacs {
     /// Returns one condition for each pinned MAC, and logs the new ones.
     pub(super) fn describe(
         &mut self,
-        held: &[Held],
+        held: &[PinnedMac],
         topology: &Topology,
         numbering: &Numbering,
     ) -> Vec<Condition> {
@@ -23,9 +23,10 @@ impl PinnedMacs {
         let mut known: Vec<MacAddr> = Vec::new();
         for one in held {
             let [at, other] = [one.at, one.other].map(|at| numbering.locate(one.fid, at));
-            // Nothing is pinned to a port that is gone.
+            // Skip entries whose port has been removed.
             let (Some(at), Some(other)) = (at, other) else { continue };
-            let (place, elsewhere) = (place(topology, &at), place(topology, &other));
+            let (place, elsewhere) =
+                (format_bridge_port(topology, &at), format_bridge_port(topology, &other));
             let station = one.mac;
             if !self.0.contains(&station) {
                 tracing::warn!(%station, bridge = %at.owner, place, elsewhere, "a MAC is flapping: it stays at its port while it is heard there");
@@ -42,8 +43,8 @@ impl PinnedMacs {
     }
 }
 
-/// A bridge port in words.
-fn place(topology: &Topology, at: &Location) -> String {
+/// Formats a bridge port for messages.
+fn format_bridge_port(topology: &Topology, at: &Location) -> String {
     let port = match at.port.peer() {
         Some(peer) => return format!("the tunnel to {peer}"),
         None if topology.trunks.contains_key(&at.port) => ObjectRef::new(Kind::Trunk, &at.port),

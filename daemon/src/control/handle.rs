@@ -15,78 +15,71 @@ use tokio::sync::oneshot;
 
 use super::{ReportedRevision, errors};
 
-/// Requests that wait for the thread. More than a few mean that the senders do not wait for answers.
-pub(super) const QUEUE: usize = 64;
+/// Capacity of the command queue. Senders normally await their replies, so it holds only a few.
+pub(super) const QUEUE_LEN: usize = 64;
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Failure>>;
 
-/// What others ask of the control thread.
+/// A request to the control thread.
 #[derive(Debug)]
 pub(super) enum Command {
-    /// Say whether this host can run a site.
+    /// Check whether this host can run a site.
     Check {
-        /// The site as it would be.
+        /// The proposed site.
         site: Arc<Topology>,
-        /// It is a whole site, which may replace a site file that cannot be used.
+        /// Whether this is a complete site, which may replace an unusable site file.
         whole: bool,
-        /// Where the compiler's notes go.
+        /// Receives the compiler's notes.
         reply: Reply<Vec<String>>,
     },
     /// Run a revision of the site.
     Install(Install),
     /// The revisions that other members have reported.
     Revisions(Vec<ReportedRevision>),
-    /// Reply when the earlier work on the site file is done.
+    /// Reply when all earlier work on the site file is done.
     AwaitFile(Reply<()>),
     /// The site file could not be loaded.
     FileRefused(String),
-    /// A document that says what runs was loaded, which makes no revision.
+    /// A document identical to the running site was loaded, which creates no revision.
     SameSite(Arc<Topology>, String),
-    /// Forget learned MACs.
-    Flush {
-        /// Which.
-        scope: Scope,
-        /// Where the answer goes.
-        reply: Reply<Flushed>,
-    },
-    /// Say what would change if these were the interfaces.
+    /// Flush learned MACs.
+    Flush { scope: Scope, reply: Reply<Flushed> },
+    /// Report what `SetInterfaces` would change.
     CheckInterfaces(Vec<node::Interface>, Reply<InterfaceChanges>),
-    /// Have these interfaces and no others.
+    /// Replace the set of interfaces.
     SetInterfaces(Vec<node::Interface>, Reply<InterfaceChanges>),
-    /// The key that all members have, and whose it is.
+    /// Set the cluster's ID and shared key.
     Key(ClusterId, Box<ClusterKey>),
-    /// Take this host out of the shared LAGs, or put it back.
+    /// Take this host out of its MLAGs, or put it back.
     Hold(Option<Hold>),
     /// End the thread.
     Stop,
 }
 
-/// A revision of the site that the cluster has agreed on.
+/// A request to install a committed revision.
 #[derive(Debug)]
 pub(super) struct Install {
     /// The site, with its revision and history.
     pub(super) state: Arc<Replicated>,
-    /// How its author wrote it, if they wrote the whole of it: becomes the site file.
+    /// The author's text, if a complete site was submitted. It becomes the site file.
     pub(super) text: Option<String>,
-    /// Told when it is published, or why it cannot be.
+    /// Receives the result once the revision is published or refused.
     pub(super) reply: Reply<()>,
 }
 
-/// What became of a flush.
+/// The result of a MAC flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flushed {
-    /// Every worker has forgotten.
+    /// Whether every worker has applied the flush.
     pub programmed: bool,
 }
 
-/// How a set of interfaces differs from the one before.
+/// The difference between two sets of interfaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InterfaceChanges {
-    /// New names.
     pub added: Vec<Name>,
-    /// Known names with other keys: their devices are closed and opened again.
+    /// Interfaces whose settings changed. Their devices are closed and reopened.
     pub changed: Vec<Name>,
-    /// Names that are gone.
     pub removed: Vec<Name>,
     /// Added and changed interfaces whose devices are not open yet. The daemon keeps trying.
     pub absent: Vec<AbsentInterface>,
@@ -95,15 +88,14 @@ pub struct InterfaceChanges {
 /// An interface without a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AbsentInterface {
-    /// Its name.
     pub name: Name,
-    /// What is the case.
+    /// The reason why the device is not open.
     pub why: String,
-    /// What to do, if `why` does not say.
+    /// The remedy, if `why` does not include one.
     pub remedy: Option<String>,
 }
 
-/// Where commands are sent.
+/// Sends commands to the control thread.
 #[derive(Clone, Debug)]
 pub struct ControlHandle {
     pub(super) sender: mpsc::SyncSender<Command>,
@@ -111,101 +103,100 @@ pub struct ControlHandle {
 }
 
 impl ControlHandle {
-    /// Whether this host can run `site`, and what the compiler remarks.
+    /// Checks that this host can run `site`, and returns the compiler's notes.
     ///
     /// # Errors
-    /// It cannot, or the site file holds an edit that nobody has loaded.
+    /// This host cannot run the site, or the site file holds an edit that has not been loaded.
     pub async fn check(&self, site: Arc<Topology>, whole: bool) -> Result<Vec<String>, Failure> {
-        self.ask(|reply| Command::Check { site, whole, reply }).await
+        self.request(|reply| Command::Check { site, whole, reply }).await
     }
 
-    /// Publishes a revision. Whether all workers run it is another question: see
-    /// [`Shared::programmed`](crate::state::Shared::programmed).
+    /// Publishes a revision without waiting for the workers. [`Shared::programmed`](crate::state::Shared::programmed)
+    /// reports when they run it.
     ///
     /// # Errors
-    /// This host cannot run it.
+    /// This host cannot run the revision.
     pub async fn install(
         &self,
         state: Arc<Replicated>,
         text: Option<String>,
     ) -> Result<(), Failure> {
-        self.ask(|reply| Command::Install(Install { state, text, reply })).await
+        self.request(|reply| Command::Install(Install { state, text, reply })).await
     }
 
     /// Passes on the revisions that other members have reported.
-    pub fn revisions(&self, reports: Vec<ReportedRevision>) {
+    pub fn report_revisions(&self, reports: Vec<ReportedRevision>) {
         // If the queue is full, the next call repeats them.
         let _ = self.send(Command::Revisions(reports));
     }
 
     /// Resolves when the work on the site file that is queued now is done.
     pub async fn await_file(&self) {
-        // If the control thread is busy or stopping, the caller goes on without the file.
-        let _ = self.ask(Command::AwaitFile).await;
+        // If the control thread is busy or stopping, the caller continues without waiting.
+        let _ = self.request(Command::AwaitFile).await;
     }
 
-    /// The site file could not be loaded.
+    /// Reports that the site file could not be loaded.
     pub fn file_refused(&self, why: String) {
-        // When the queue is full or the thread has ended, the condition is the least of the worries.
+        // Best effort: if the queue is full or the thread has ended, only a condition is lost.
         let _ = self.send(Command::FileRefused(why));
     }
 
-    /// A document that says what runs was loaded: it may repair the site file.
+    /// Reports that a document identical to the running site was loaded. It may repair the site file.
     pub fn same_site(&self, site: Arc<Topology>, text: String) {
-        // When the queue is full, the condition stays until the next reload.
+        // If the queue is full, the site file's condition stays until the next reload.
         let _ = self.send(Command::SameSite(site, text));
     }
 
-    /// Forgets learned MACs.
+    /// Flushes learned MACs.
     ///
     /// # Errors
-    /// As the API documents.
+    /// The control thread is busy or stopping, or the site fails to recompile.
     pub async fn flush(&self, scope: Scope) -> Result<Flushed, Failure> {
-        self.ask(|reply| Command::Flush { scope, reply }).await
+        self.request(|reply| Command::Flush { scope, reply }).await
     }
 
-    /// What [`set_interfaces`](Self::set_interfaces) would change; changes nothing.
+    /// Returns what [`set_interfaces`](Self::set_interfaces) would change, without applying it.
     ///
     /// # Errors
-    /// It would refuse them.
+    /// `set_interfaces` would refuse the interfaces.
     pub async fn check_interfaces(
         &self,
         wanted: Vec<node::Interface>,
     ) -> Result<InterfaceChanges, Failure> {
-        self.ask(|reply| Command::CheckInterfaces(wanted, reply)).await
+        self.request(|reply| Command::CheckInterfaces(wanted, reply)).await
     }
 
     /// Makes `wanted`, whose names are distinct, the interfaces of this host. Resolves when the removed ones are closed
-    /// and each new one has had its first try, or after ten seconds.
+    /// and each new one has had one open attempt, or after ten seconds.
     ///
     /// # Errors
-    /// They are past a limit of this daemon, and nothing has changed. A missing device is no error.
+    /// The interfaces exceed a limit of this daemon; nothing is changed. A missing device is not an error.
     pub async fn set_interfaces(
         &self,
         wanted: Vec<node::Interface>,
     ) -> Result<InterfaceChanges, Failure> {
-        self.ask(|reply| Command::SetInterfaces(wanted, reply)).await
+        self.request(|reply| Command::SetInterfaces(wanted, reply)).await
     }
 
-    /// The key that all members of a cluster have: for probes. False if the control thread is too busy to take it
-    /// now.
+    /// Sets the cluster key that authenticates probes. Returns false if the queue is full.
     pub fn set_key(&self, cluster: ClusterId, key: ClusterKey) -> bool {
         self.send(Command::Key(cluster, Box::new(key))).is_ok()
     }
 
-    /// Takes this host out of the shared LAGs, or puts it back. False if the queue is full.
+    /// Takes this host out of its MLAGs, or puts it back. Returns false if the queue is full.
     pub fn hold(&self, hold: Option<Hold>) -> bool {
         self.send(Command::Hold(hold)).is_ok()
     }
 
-    /// The control thread, for whoever has news and must not wait: unparking it starts a turn.
+    /// Returns the control thread. Unparking it starts an iteration without blocking the caller.
     pub fn thread(&self) -> Thread {
         self.thread.clone()
     }
 
     /// Ends the control thread.
     pub fn stop(&self) {
-        // If it has ended already, so be it.
+        // The send fails only if the thread has already ended.
         let _ = self.sender.send(Command::Stop);
         self.thread.unpark();
     }
@@ -216,7 +207,7 @@ impl ControlHandle {
         Ok(())
     }
 
-    async fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, Failure> {
+    async fn request<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, Failure> {
         let (reply, answer) = oneshot::channel();
         self.send(command(reply)).map_err(|refused| match refused {
             mpsc::TrySendError::Full(_) => errors::busy(),

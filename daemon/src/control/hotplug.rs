@@ -1,4 +1,4 @@
-//! Interfaces that come and go: carries out what [`Slots`] decides, and never waits for a device or a worker.
+//! Interface hotplug: executes the actions of [`Slots`] without ever waiting for a device or a worker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bridge_model::compile::{InterfaceView, Link, Note};
 use bridge_model::types::{InterfaceId, MacAddr, Name};
-use fwd_worker::{PortPlan, Roster};
+use fwd_worker::{DeviceAssignment, PortPlan};
 use pmd_config::hotplug::{Action, Lane, Request, Slots, Verdict, admit};
 use pmd_config::node;
 use proto::failure::Failure;
@@ -21,21 +21,19 @@ use crate::drivers::nic_link;
 use crate::state::Shared;
 use crate::state::events::{Event, EventType};
 use crate::state::interface::{Absence, Interface, Presence, site_name};
-use crate::state::interfaces::{Doorbell, Interfaces};
+use crate::state::interfaces::{Interfaces, Wakeup};
 
-/// How long a reply waits for devices to be closed and opened.
+/// Maximum time that a reply waits for devices to be closed and opened.
 const REPLY_LIMIT: Duration = Duration::from_secs(10);
 
-/// The interfaces of the start, after the first try to open each.
+/// The interfaces at startup, after one attempt to open each.
 #[derive(Debug)]
-pub struct FirstInterfaces {
-    /// What opens further ones.
+pub struct InitialInterfaces {
+    /// Opens further devices.
     pub opener: Arc<Opener>,
-    /// Their slots.
     pub slots: Slots,
-    /// Which worker has which.
-    pub roster: Roster,
-    /// The interfaces themselves.
+    /// Assignment of devices to workers.
+    pub assignment: DeviceAssignment,
     pub table: Interfaces,
 }
 
@@ -50,31 +48,31 @@ struct Pending {
 pub(super) struct Hotplug {
     opener: Arc<Opener>,
     slots: Slots,
-    roster: Roster,
+    assignment: DeviceAssignment,
     threads: DeviceThreads,
-    doorbell: Arc<Doorbell>,
+    wakeup: Arc<Wakeup>,
     table: Interfaces,
-    /// Readers have yet to get `table`.
+    /// Whether `table` has changes not yet published to readers.
     is_table_new: bool,
-    /// The workers have yet to get tables for the view.
+    /// Whether the host view has changed since the last compile.
     is_compile_due: bool,
-    /// Those whose queues some worker still has.
+    /// Closing interfaces whose queues a worker still holds.
     leaving: BTreeMap<InterfaceId, Arc<Interface>>,
     pending: Vec<Pending>,
 }
 
 impl Hotplug {
-    pub(super) fn start(first: FirstInterfaces, shared: &Arc<Shared>) -> std::io::Result<Self> {
-        let FirstInterfaces { opener, slots, roster, table } = first;
-        let doorbell = Arc::default();
-        let threads = DeviceThreads::spawn(&opener, shared, &doorbell)?;
-        table.handles().for_each(|interface| nic_link::watch(interface, &doorbell));
+    pub(super) fn start(first: InitialInterfaces, shared: &Arc<Shared>) -> std::io::Result<Self> {
+        let InitialInterfaces { opener, slots, assignment, table } = first;
+        let wakeup = Arc::default();
+        let threads = DeviceThreads::spawn(&opener, shared, &wakeup)?;
+        table.handles().for_each(|interface| nic_link::watch(interface, &wakeup));
         Ok(Self {
             opener,
             slots,
-            roster,
+            assignment,
             threads,
-            doorbell,
+            wakeup,
             table,
             is_table_new: false,
             is_compile_due: false,
@@ -83,21 +81,21 @@ impl Hotplug {
         })
     }
 
-    /// From now on news of devices wakes the calling thread.
+    /// Registers the calling thread to be woken by device events.
     pub(super) fn listen(&self) {
-        self.doorbell.listen();
+        self.wakeup.listen();
     }
 
-    /// Some worker has yet to take a device, or to give one back.
+    /// Whether a worker has yet to take or release a device.
     pub(super) fn is_awaited(&self) -> bool {
-        self.roster.is_busy()
+        self.assignment.is_busy()
     }
 
     pub(super) fn stop(self) {
         self.threads.stop();
     }
 
-    /// What would change, if this host can have these interfaces.
+    /// Returns the changes that `wanted` implies. Fails if they exceed this host's limits.
     fn check(&self, wanted: &[node::Interface]) -> Result<InterfaceChanges, Failure> {
         let difference = self.slots.difference(wanted);
         admit(&self.opener.runtime.plan, wanted, &difference)
@@ -107,7 +105,7 @@ impl Hotplug {
         Ok(InterfaceChanges { added, changed, removed, absent: Vec::new() })
     }
 
-    /// Those of the added and changed interfaces that have no device.
+    /// Returns the added and changed interfaces that have no device.
     fn absent(&self, changes: &InterfaceChanges) -> Vec<AbsentInterface> {
         let touched = changes.added.iter().chain(&changes.changed);
         let absent = touched.filter_map(|name| {
@@ -119,13 +117,14 @@ impl Hotplug {
     }
 }
 
-/// Stands in for an interface that is not open yet. No limit depends on its MTU or MAC.
+/// Placeholder for an interface that is not open yet. No limit depends on its MTU or MAC.
 fn assumed_up(name: &Name) -> InterfaceView {
     InterfaceView { name: name.clone(), mtu: 1500, mac: MacAddr::ZERO, link: Link::Up }
 }
 
 impl Control {
-    /// What would change, if this host can have these interfaces and the ports that wait for them.
+    /// Returns the changes that `wanted` implies. Fails if this host cannot run the interfaces, or the ports that wait
+    /// for them.
     pub(super) fn check_interfaces(
         &mut self,
         wanted: &[node::Interface],
@@ -174,28 +173,28 @@ impl Control {
                 self.shared.events.record(Event::new(what, format!("interfaces/{name}"), message));
             }
         }
-        let (request, actions) = self.hotplug.slots.want(now, wanted);
+        let (request, actions) = self.hotplug.slots.set_wanted(now, wanted);
         self.change_slots(actions);
         self.hotplug.pending.push(Pending { request, since: now, changes, reply });
         self.publish_interfaces();
     }
 
-    /// Follows devices and links, and compiles once for all that has happened.
+    /// Processes device and link changes, and compiles once for all of them.
     pub(super) fn follow_interfaces(&mut self, now: Duration) {
         self.free_slots(now);
-        let has_news = self.hotplug.doorbell.take();
+        let has_events = self.hotplug.wakeup.take();
         while let Some((id, outcome)) = self.hotplug.threads.outcome() {
             match outcome {
                 Outcome::Opened(opened) => self.take_device(now, id, *opened),
-                Outcome::NotOpened(why) => self.note_absence(now, id, why),
+                Outcome::NotOpened(why) => self.record_absence(now, id, why),
                 Outcome::Closed => self.hotplug.slots.closed(now, id),
             }
         }
-        if self.links.is_due(now, self.publisher.workers()) || has_news {
+        if self.links.is_due(now, self.publisher.workers()) || has_events {
             self.follow_links(now);
         }
-        let Hotplug { slots, roster, threads, leaving, .. } = &mut self.hotplug;
-        for id in roster.poll(self.publisher.workers_mut()) {
+        let Hotplug { slots, assignment, threads, leaving, .. } = &mut self.hotplug;
+        for id in assignment.poll(self.publisher.workers_mut()) {
             if let Some(interface) = leaving.remove(&id) {
                 threads.close(id, interface);
             }
@@ -207,7 +206,7 @@ impl Control {
             }
         }
         self.publish_interfaces();
-        self.answer_interfaces(now);
+        self.send_due_replies(now);
     }
 
     fn follow_links(&mut self, now: Duration) {
@@ -234,19 +233,19 @@ impl Control {
             return self.hotplug.threads.close(id, Arc::new(interface));
         }
         tracing::info!(interface = %interface.name, driver = interface.driver, "the device is open");
-        interface.workers = self.hotplug.roster.attach(PortPlan { interface: id, queues });
+        interface.workers = self.hotplug.assignment.attach(PortPlan { interface: id, queues });
         self.put_interface(id, Some(interface));
         self.transit.forget(id);
         self.hotplug.is_compile_due = true;
         let Some(interface) = self.hotplug.table.handle(id) else { return };
-        nic_link::watch(&interface, &self.hotplug.doorbell);
-        let change = self.links.look(id, &interface, &mut self.view);
+        nic_link::watch(&interface, &self.hotplug.wakeup);
+        let change = self.links.poll_link(id, &interface, &mut self.view);
         if change.is_some_and(|change| change.to == LinkState::Removed) {
             self.lose_device(now, id);
         }
     }
 
-    fn note_absence(&mut self, now: Duration, id: InterfaceId, why: NotOpened) {
+    fn record_absence(&mut self, now: Duration, id: InterfaceId, why: NotOpened) {
         if self.hotplug.slots.failed(now, id, why.setback) == Verdict::Outdated {
             return;
         }
@@ -261,7 +260,7 @@ impl Control {
     fn free_slots(&mut self, now: Duration) {
         if self.publisher.is_quiesced()
             && self.hotplug.slots.has_vacated()
-            // They differ after a compile that failed.
+            // The two views differ after a failed compile.
             && self.shared.site().view.interfaces == self.view.interfaces
         {
             let actions = self.hotplug.slots.settled(now);
@@ -274,11 +273,11 @@ impl Control {
             match action {
                 Action::Close(id) => {
                     self.links.take_down(id);
-                    self.hotplug.roster.detach(id);
+                    self.hotplug.assignment.detach(id);
                     self.hotplug.leaving.extend(self.hotplug.table.handle(id).map(|one| (id, one)));
                     self.hotplug.is_compile_due = true;
                 }
-                // A new name is compiled with the outcome of its first try.
+                // A new interface is compiled only after its first open attempt.
                 Action::Assign(id, config) => {
                     self.put_interface(id, Some(Interface::opening(*config)));
                 }
@@ -309,7 +308,7 @@ impl Control {
         *view = interface.as_ref().map_or(InterfaceView::VACANT, |interface| InterfaceView {
             name: interface.name.clone(),
             mtu: interface.mtu,
-            // Underlay links and LAGs keep their address while the device is away.
+            // Underlay links and LAGs keep their MAC while the device is absent.
             mac: if interface.is_present() { interface.mac() } else { view.mac },
             link: Link::Down,
         });
@@ -325,16 +324,16 @@ impl Control {
             self.shared.interfaces.replace(self.hotplug.table.clone());
         }
         if std::mem::take(&mut self.hotplug.is_compile_due) {
-            // Before the tables: whoever takes over need not wait for them.
-            self.note_links();
+            // Notify first, so that a takeover by another host does not wait for the compile.
+            self.notify_links();
             self.republish(&[]);
         }
     }
 
-    fn answer_interfaces(&mut self, now: Duration) {
-        let Hotplug { pending, slots, roster, .. } = &mut self.hotplug;
+    fn send_due_replies(&mut self, now: Duration) {
+        let Hotplug { pending, slots, assignment, .. } = &mut self.hotplug;
         let is_due = |one: &mut Pending| {
-            !(roster.is_busy() || slots.is_pending(one.request))
+            !(assignment.is_busy() || slots.is_pending(one.request))
                 || now.saturating_sub(one.since) >= REPLY_LIMIT
         };
         let due: Vec<Pending> = pending.extract_if(.., is_due).collect();

@@ -9,20 +9,20 @@ use crate::drivers::dpdk_log::DpdkLog;
 use crate::state::Shared;
 use crate::status;
 
-/// How often counters are read for rates, and how long a learn event may wait.
-const COUNTERS: Duration = Duration::from_millis(500);
-/// How often a copy of the site that could not be written is tried again.
-const COPY: Duration = Duration::from_secs(5);
-/// How often everything else is looked at.
-const REST: Duration = Duration::from_secs(1);
+/// Interval at which counters are sampled for rates and the learn backlog is checked.
+const COUNTERS_INTERVAL: Duration = Duration::from_millis(500);
+/// Retry interval for a failed write of the site file.
+const COPY_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval of all other periodic jobs.
+const OTHER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// When something was last done.
+/// Timer for a periodic job.
 #[derive(Debug, Default)]
-pub(super) struct Every {
+pub(super) struct Periodic {
     last: Option<Duration>,
 }
 
-impl Every {
+impl Periodic {
     pub(super) fn is_due(&mut self, now: Duration, period: Duration) -> bool {
         let due = self.last.is_none_or(|last| now.saturating_sub(last) >= period);
         if due {
@@ -32,13 +32,13 @@ impl Every {
     }
 }
 
-/// The jobs that change nothing in the workers' tables.
+/// The periodic jobs that do not change the workers' tables.
 pub(super) struct Housekeeping {
     shared: Arc<Shared>,
     dpdk_log: DpdkLog,
-    counters: Every,
-    copy: Every,
-    rest: Every,
+    counters: Periodic,
+    copy: Periodic,
+    rest: Periodic,
 }
 
 impl Housekeeping {
@@ -48,22 +48,22 @@ impl Housekeeping {
     }
 
     pub(super) fn tick(&mut self, now: Duration, site_file: &SiteFileDriver) {
-        if self.counters.is_due(now, COUNTERS) {
+        if self.counters.is_due(now, COUNTERS_INTERVAL) {
             let reading = self.shared.reading();
             let backlog = self.shared.learning.lock().learner.backlog();
             let mut observed = self.shared.observed.lock();
             observed.window.push(now, reading);
-            observed.learning_lag.look(now, backlog);
+            observed.learning_lag.sample(now, backlog);
         }
-        if self.copy.is_due(now, COPY) {
-            site_file.copy_again();
+        if self.copy.is_due(now, COPY_INTERVAL) {
+            site_file.retry_copy();
         }
-        if self.rest.is_due(now, REST) {
+        if self.rest.is_due(now, OTHER_INTERVAL) {
             self.shared.workers.iter().for_each(|worker| worker.counters.arm_all());
             site_file.poll();
             self.shared.observed.lock().neighbors.expire(now);
             self.follow_conditions(now);
-            self.dpdk_log.pass_on();
+            self.dpdk_log.forward();
         }
     }
 
@@ -72,10 +72,10 @@ impl Housekeeping {
         self.shared.observed.lock().findings = status::summary(&conditions);
         let changes = self.shared.observed.lock().since.update(now, &conditions);
         for ended in &changes.ended {
-            self.shared.events.record(events::of_cleared(ended));
+            self.shared.events.record(events::cleared_event(ended));
         }
         for condition in &changes.appeared {
-            self.shared.events.record(events::of_raised(condition));
+            self.shared.events.record(events::raised_event(condition));
         }
     }
 }

@@ -12,23 +12,24 @@ use proto::v1::ErrorReason;
 
 use super::Control;
 use super::compiler::{Job, Prepared};
-use super::housekeeping::Every;
+use super::housekeeping::Periodic;
 
-/// Time between attempts to run the whole site. Room also comes without a revision, as when an interface is removed.
+/// Time between attempts to run the whole site. Capacity can free up without a new revision, for example when an
+/// interface is removed.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Why this host runs less than the cluster's site.
+/// The reasons why this host runs less than the cluster's site.
 #[derive(Debug, Default)]
 pub(super) struct Shortfall {
-    /// The limit for which parts of the running site are left out.
+    /// The exceeded limit, if parts of the running site are left out.
     limit: Option<String>,
-    /// A newer revision of which nothing runs, and the reason.
+    /// A newer revision that was refused entirely, and the reason.
     refused: Option<(Revision, String)>,
-    retry: Every,
+    retry: Periodic,
 }
 
 impl Control {
-    /// Compiles a new revision, or as much of it as fits. `None`: the running image stays.
+    /// Compiles a new revision, or as much of it as fits. Returns `None` if the running image stays.
     pub(super) fn compile_what_fits(
         &mut self,
         site: &Arc<Topology>,
@@ -36,9 +37,9 @@ impl Control {
     ) -> Result<Option<Prepared>, Failure> {
         let (before, epoch) = (mem::take(&mut self.view.left_out), self.publisher.next_epoch());
         let compiled =
-            self.compiler.revision(Job { site, view: &self.view, epoch }).or_else(|why| {
+            self.compiler.compile_revision(Job { site, view: &self.view, epoch }).or_else(|why| {
                 self.leave_out(site, why)?;
-                self.compiler.revision(Job { site, view: &self.view, epoch })
+                self.compiler.compile_revision(Job { site, view: &self.view, epoch })
             });
         if let Err(why) = &compiled {
             self.view.left_out = before;
@@ -49,8 +50,8 @@ impl Control {
         compiled
     }
 
-    /// The cluster's newest revision runs, in full or in part.
-    pub(super) fn note_installed(&mut self) {
+    /// Records that the cluster's newest revision runs, in full or in part.
+    pub(super) fn record_installed(&mut self) {
         // A rollback to the running site is not compiled.
         if self.shortfall.refused.take().is_some() && self.shortfall.limit.is_none() {
             self.view.left_out = LeftOut::default();
@@ -58,8 +59,12 @@ impl Control {
         self.report_shortfall();
     }
 
-    /// Publishes what still fits after a change of the host, such as a takeover, has taken it over a limit.
-    pub(super) fn republish_less(&mut self, void: &[Scope], why: Failure) -> Result<(), Failure> {
+    /// Publishes as much as still fits after a host change, such as a takeover, has exceeded a limit.
+    pub(super) fn republish_what_fits(
+        &mut self,
+        void: &[Scope],
+        why: Failure,
+    ) -> Result<(), Failure> {
         let before = self.view.left_out.clone();
         self.leave_out(&self.shared.site().topology, why)?;
         self.try_republish(void).inspect_err(|_| self.view.left_out = before)?;
@@ -78,7 +83,7 @@ impl Control {
         }
     }
 
-    /// Chooses what the next compile leaves out. Returns `why` the last one failed if no choice helps.
+    /// Chooses what the next compile leaves out. Returns the original error `why` if no choice fits.
     fn leave_out(&mut self, site: &Arc<Topology>, why: Failure) -> Result<(), Failure> {
         let job = Job { site, view: &self.view, epoch: self.publisher.next_epoch() };
         if why.reason == ErrorReason::LimitExceeded
@@ -90,7 +95,7 @@ impl Control {
         Err(why)
     }
 
-    /// Tells the operator, the cluster and the fail-over what this host does not run.
+    /// Reports what this host does not run to the operator, the cluster and the fail-over state machine.
     fn report_shortfall(&mut self) {
         let (site, left_out) = (self.shared.site(), &self.view.left_out);
         self.shortfall.limit.take_if(|_| left_out.is_empty());
@@ -116,7 +121,7 @@ impl Control {
         let before = mem::replace(&mut observed.refused, refused.clone());
         drop(observed);
         if before != refused {
-            self.note_links();
+            self.notify_links();
             if let Some((revision, why)) = refused {
                 tracing::error!(%revision, why, "the revision cannot run in full on this host");
             }

@@ -10,44 +10,44 @@ use pmd_config::node::Kind;
 use rte_rs::LinkState;
 
 use super::events;
-use super::housekeeping::Every;
+use super::housekeeping::Periodic;
 use crate::drivers::nic_link::LINK_PERIOD;
 use crate::state::Shared;
 use crate::state::interface::Interface;
 use crate::state::interfaces::Interfaces;
 
-/// A worker that is in one system call for longer than this part of a second is called back.
+/// A worker that stays in one system call for more than 1/N of a second is interrupted.
 const STUCK_PER_SECOND: u64 = 20;
-/// About so many kernel interfaces of access ports are asked in one round: each takes system calls.
+/// Approximate number of access ports' kernel interfaces polled per round. Each poll costs system calls.
 const KERNEL_LINKS: usize = 32;
 
 pub(super) struct LinkPoller {
     shared: Arc<Shared>,
     monitor: LinkMonitor,
-    /// After how many ticks a worker is stuck.
+    /// Ticks after which a worker counts as stuck.
     stuck: u64,
-    every: Every,
+    every: Periodic,
     round: usize,
 }
 
 impl LinkPoller {
     pub(super) fn new(shared: Arc<Shared>, monitor: LinkMonitor, ticks_per_second: u64) -> Self {
         let stuck = ticks_per_second / STUCK_PER_SECOND;
-        Self { shared, monitor, stuck, every: Every::default(), round: 0 }
+        Self { shared, monitor, stuck, every: Periodic::default(), round: 0 }
     }
 
-    /// Whether it is time for a round. If so, calls back the workers that are stuck in a driver.
+    /// Whether a polling round is due. If so, also interrupts workers that are stuck in a driver.
     pub(super) fn is_due(&mut self, now: Duration, workers: &[WorkerHandle]) -> bool {
         let is_due = self.every.is_due(now, LINK_PERIOD);
         if is_due {
             for worker in workers {
-                worker.nudge(self.stuck);
+                worker.interrupt_if_stuck(self.stuck);
             }
         }
         is_due
     }
 
-    /// One round: brings the links in `view` up to date, and returns those that have changed.
+    /// Runs one polling round: updates the links in `view` and returns those that changed.
     pub(super) fn poll(
         &mut self,
         interfaces: &Interfaces,
@@ -66,29 +66,29 @@ impl LinkPoller {
         let mut changes = Vec::new();
         for (id, interface) in interfaces.iter().filter(|(_, interface)| interface.is_present()) {
             if id.index() % rounds == self.round || !can_wait(id, interface) {
-                changes.extend(self.look(id, interface, view));
+                changes.extend(self.poll_link(id, interface, view));
             }
         }
         changes
     }
 
-    /// Looks at one link.
-    pub(super) fn look(
+    /// Polls one link, and records any change in `view` and the event log.
+    pub(super) fn poll_link(
         &mut self,
         id: InterfaceId,
         interface: &Interface,
         view: &mut HostView,
     ) -> Option<LinkChange> {
-        let change = self.monitor.note(id, interface.look())?;
-        self.shared.events.record(events::of_link(interface, change.to, &self.shared.site()));
+        let change = self.monitor.record(id, interface.poll_link())?;
+        self.shared.events.record(events::link_event(interface, change.to, &self.shared.site()));
         if let Some(view) = view.interfaces.get_mut(id.index()) {
             view.link = if change.to == LinkState::Up { Link::Up } else { Link::Down };
         }
         Some(change)
     }
 
-    /// The workers stop sending by a device that is about to be closed.
+    /// Marks a link down, so that workers stop sending on a device that is about to be closed.
     pub(super) fn take_down(&mut self, id: InterfaceId) {
-        self.monitor.note(id, LinkState::Down);
+        self.monitor.record(id, LinkState::Down);
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use fwd::counters::Owner;
 use protocols::lldp::{self, Advertiser, Host};
 
-use super::housekeeping::Every;
+use super::housekeeping::Periodic;
 use crate::drivers::protocols::{Outgoing, ProtocolHandle};
 use crate::state::{Shared, SiteView};
 
 #[derive(Debug, Default)]
 pub(super) struct Lldp {
     advertiser: Advertiser,
-    ticks: Every,
+    ticks: Periodic,
 }
 
 impl Lldp {
@@ -22,8 +22,8 @@ impl Lldp {
             return;
         }
         let mut neighbors = BTreeMap::new();
-        for heard in shared.observed.lock().neighbors.iter() {
-            *neighbors.entry(heard.interface).or_default() += 1;
+        for neighbor in shared.observed.lock().neighbors.iter() {
+            *neighbors.entry(neighbor.interface).or_default() += 1;
         }
         let site = shared.site();
         let (topology, view, lags) = (&*site.topology, &site.view, site.tables.lags.as_slice());
@@ -32,7 +32,7 @@ impl Lldp {
         send(frames, &site, protocol);
     }
 
-    /// Tells the neighbours to forget this host.
+    /// Sends LLDP shutdown frames, so that neighbours remove this host.
     pub(super) fn stop(&mut self, shared: &Shared, protocol: &ProtocolHandle) {
         let site = shared.site();
         send(self.advertiser.withdraw(&site.view), &site, protocol);

@@ -1,4 +1,4 @@
-//! The control thread: the only one that compiles what workers run.
+//! The control thread, the only thread that compiles the workers' tables.
 //!
 //! Commands come in by a channel; everything else (punted frames, link state, the site file) is polled between them.
 //! Each part owns its state, and `Control` calls the parts in a fixed order, here and in `change`.
@@ -43,9 +43,9 @@ use rtrb::Consumer;
 use self::compiler::Compiler;
 use self::failover::{FailoverDriver, Images};
 pub use self::handle::{AbsentInterface, ControlHandle, Flushed, InterfaceChanges};
-use self::handle::{Command, Install, QUEUE};
-pub use self::hotplug::FirstInterfaces;
+use self::handle::{Command, Install, QUEUE_LEN};
 use self::hotplug::Hotplug;
+pub use self::hotplug::InitialInterfaces;
 use self::housekeeping::Housekeeping;
 use self::limits::Shortfall;
 use self::links::LinkPoller;
@@ -59,40 +59,40 @@ use self::shared_lags::SharedLags;
 use self::site_file::SiteFileDriver;
 use self::trunk_probes::TrunkProbes;
 use crate::drivers::dpdk_log::DpdkLog;
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::{ProtocolHandle, Report};
 use crate::drivers::site_store::{Fingerprint, SiteStore};
 use crate::drivers::transit::Transit;
 use crate::state::Shared;
 use crate::state::events::Cause;
 
-/// How long the thread sleeps when nothing happens: a bound on the delay of a punted frame.
+/// Idle sleep of the thread, which bounds the delay of a punted frame.
 const TICK: Duration = Duration::from_millis(10);
-/// The same while somebody waits for the workers.
+/// Idle sleep while an operation is waiting for the workers.
 const TICK_PENDING: Duration = Duration::from_micros(200);
 
-/// What the control thread is made of.
+/// Inputs for starting the control thread.
 #[derive(Debug)]
 pub struct Parts {
-    /// What others read.
+    /// State shared with readers.
     pub shared: Arc<Shared>,
-    /// What DPDK logs.
+    /// DPDK's log output.
     pub dpdk_log: DpdkLog,
     /// The site file.
     pub store: SiteStore,
     /// The fingerprint of the site file, if it is a copy of what the cluster has agreed on.
     pub fingerprint: Option<Fingerprint>,
-    /// The host as the site in force was compiled for it.
+    /// The host view that the running site was compiled with.
     pub view: HostView,
-    /// The numbers in use.
+    /// Numbering of learning domains and bridge ports.
     pub numbering: Numbering,
-    /// The register of counters.
+    /// Assignment of counter slots.
     pub slots: CounterSlots,
     /// Loop detection, BPDU guard and root guard.
     pub protection: PortProtection,
-    /// A random number that tells this process's trunk probes from those of an earlier one.
+    /// A random number that distinguishes this process's trunk probes from an earlier process's.
     pub run: u64,
-    /// A random key for trunk probes, until the host has that of a cluster.
+    /// A random key for trunk probes, used until the host has a cluster key.
     pub secret: [u8; 32],
     /// The mailboxes of the workers.
     pub mailboxes: fwd::Publisher,
@@ -100,25 +100,24 @@ pub struct Parts {
     pub punts: Vec<Consumer<PuntFrame>>,
     /// Samples of dropped frames from each worker.
     pub samples: Vec<Consumer<DropSample>>,
-    /// How many ticks of the workers' clock make a second.
+    /// Frequency of the workers' clock.
     pub ticks_per_second: u64,
-    /// The workers, in the order of their numbers.
+    /// The workers, by index.
     pub workers: Vec<WorkerHandle>,
-    /// The interfaces.
-    pub interfaces: FirstInterfaces,
-    /// Tells the workers which links are up.
+    pub interfaces: InitialInterfaces,
+    /// Publishes link state to the workers.
     pub monitor: LinkMonitor,
-    /// The thread that speaks the protocols of the underlay.
+    /// The thread that runs the underlay protocols.
     pub protocol: ProtocolHandle,
-    /// How the workers obey leases.
-    pub leases: Arc<Keeper>,
-    /// The trunks between which data passes.
+    /// The fail-over state machine, which enforces leases on the workers.
+    pub leases: Arc<LeaseKeeper>,
+    /// Controls trunk-to-trunk forwarding.
     pub transit: Transit,
 }
 
 struct Control {
     shared: Arc<Shared>,
-    /// The facts of this host that the next compile reads. The parts keep them up to date.
+    /// Host state that the next compile reads. The components keep it up to date.
     view: HostView,
     compiler: Compiler,
     shortfall: Shortfall,
@@ -142,9 +141,9 @@ struct Control {
 /// Starts the control thread.
 ///
 /// # Errors
-/// The system has no thread left.
+/// A thread cannot be spawned.
 pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Stopped>>)> {
-    let (sender, commands) = mpsc::sync_channel(QUEUE);
+    let (sender, commands) = mpsc::sync_channel(QUEUE_LEN);
     let shared = || Arc::clone(&parts.shared);
     let images = Images::new(parts.mailboxes, Arc::clone(&parts.leases));
     let publisher = Publisher::new(shared(), images, parts.workers);
@@ -176,7 +175,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
 }
 
 impl Control {
-    /// Until asked to stop. Then the workers send what waits, and give back their queues.
+    /// Runs until told to stop. The workers then send their queued frames and return their queues.
     fn run(mut self, commands: &mpsc::Receiver<Command>) -> Vec<Stopped> {
         self.hotplug.listen();
         peers::share_addresses(&self.shared.interfaces.all(), &self.shared.site().tables.underlay);
@@ -184,7 +183,7 @@ impl Control {
             match commands.try_recv() {
                 Ok(Command::Stop) | Err(mpsc::TryRecvError::Disconnected) => break,
                 Ok(command) => self.command(command),
-                // Whoever sends a command or has news wakes the thread.
+                // Senders of commands and events unpark the thread.
                 Err(mpsc::TryRecvError::Empty) => {
                     std::thread::park_timeout(if self.is_awaited() { TICK_PENDING } else { TICK });
                 }
@@ -194,7 +193,7 @@ impl Control {
         self.publisher.cancel_replies();
         self.transit.open(&self.shared.interfaces.all(), Duration::MAX);
         self.failover.stop();
-        // What the protocols send last goes out with the workers' last frames.
+        // Stop the protocols first, so that their final frames go out with the workers' last frames.
         self.lldp.stop(&self.shared, &self.protocol);
         self.protocol.stop();
         let stopped = self.publisher.stop_workers();
@@ -203,7 +202,7 @@ impl Control {
         stopped
     }
 
-    /// Somebody waits for the workers to run the newest tables, and they soon will.
+    /// Whether an operation is waiting for the workers to pick up the newest tables.
     fn is_awaited(&self) -> bool {
         self.publisher.is_awaited() || self.failover.is_waiting() || self.hotplug.is_awaited()
     }
@@ -223,16 +222,16 @@ impl Control {
                 }
                 let installed = self.install_state(&state, text.as_deref());
                 if is_new {
-                    // The site itself may have been there before, and was not compiled again.
+                    // An unchanged site is not recompiled by the install, so publish the new leases here.
                     self.republish(&[]);
                 }
                 let _ = reply.send(installed);
             }
             Command::Revisions(reports) => self.take_revisions(reports),
             Command::AwaitFile(reply) => self.site_file.when_idle(reply),
-            Command::FileRefused(why) => self.site_file.note_refused(why),
+            Command::FileRefused(why) => self.site_file.record_refused(why),
             Command::SameSite(site, text) => {
-                // Until the first revision, what runs is the file itself, which nobody has agreed on.
+                // Before the first revision, the running site comes from the file and is not committed.
                 if self.publisher.has_cluster() && *self.shared.site().topology == *site {
                     self.site_file.adopt(text);
                 }
@@ -264,7 +263,7 @@ impl Control {
         }
     }
 
-    /// Takes this host out of the shared LAGs, or puts it back. The workers stop sending on them before LACP says so.
+    /// Takes this host out of its MLAGs, or puts it back. The workers stop sending on them before LACP signals it.
     fn hold_lags(&mut self, now: Duration, hold: Option<Hold>) {
         let site = self.shared.site();
         let shared = site.tables.lags.iter().filter(|lag| lag.is_shared && hold.is_some());
@@ -284,7 +283,7 @@ impl Control {
         self.follow_protection(now);
         self.follow_leases();
         self.follow_trunk_probes(now);
-        self.shared_lags.compare(now, &self.shared, &self.failover.keeper, &self.protocol);
+        self.shared_lags.exchange(now, &self.shared, &self.failover.keeper, &self.protocol);
         self.follow_peers();
         self.follow_fabric();
         self.follow_learner();
@@ -304,7 +303,7 @@ impl Control {
         let scopes =
             punts.take_frames(now, view, &compiler.slots, protection, (trunk_probes, claims));
         let Some(first) = scopes.first() else { return };
-        // Per-VLAN trees signal a change for each VLAN: all that came together is one flush.
+        // Per-VLAN spanning trees signal one change per VLAN. Changes that arrive together make one flush.
         tracing::info!(scope = %first, further_scopes = scopes.len() - 1, "topology change in the fabric: MAC tables flushed");
         if let Err(error) = self.flush(&scopes, Cause::TopologyChange) {
             tracing::error!(%error, "cannot flush after a topology change");
@@ -313,32 +312,32 @@ impl Control {
 
     fn follow_protection(&mut self, now: Duration) {
         let blocked = self.protection.tick(now, &self.compiler, &self.protocol);
-        let is_new = blocked != self.view.shut;
+        let is_new = blocked != self.view.blocked;
         if is_new {
-            let before = std::mem::replace(&mut self.view.shut, blocked);
+            let before = std::mem::replace(&mut self.view.blocked, blocked);
             self.republish(&[]);
-            self.protection.log_changes(now, &before, &self.view.shut);
+            self.protection.log_changes(now, &before, &self.view.blocked);
         }
         if is_new || self.protection.is_description_due(now) {
             self.protection.describe(now, &self.compiler.numbering);
         }
     }
 
-    /// Takes the reports that have come, and compiles once for all of them.
+    /// Processes the protocol thread's reports, and compiles once for all of them.
     fn follow_peers(&mut self) {
         let reports: Vec<Report> = self.protocol.reports().collect();
         if reports.is_empty() {
             return;
         }
         let site = self.shared.site();
-        let lost = peers::lost(&reports);
+        let lost = peers::flushes_for_lost_peers(&reports);
         let was_down = self.view.peers_down.clone();
         let mut changed = false;
         for report in reports {
-            if let Some(event) = events::of_report(&report, &site, &self.view) {
+            if let Some(event) = events::report_event(&report, &site, &self.view) {
                 self.shared.events.record(event);
             }
-            self.reuse.hear(self.shared.now(), &report, &self.shared);
+            self.reuse.record_report(self.shared.now(), &report, &self.shared);
             changed |= peers::apply(report, &site, &mut self.view, &self.failover.keeper);
         }
         changed |= self.update_quarantine();
@@ -346,7 +345,7 @@ impl Control {
             self.republish(&lost);
         }
         for peer in &was_down - &self.view.peers_down {
-            self.note_tunnel_up(&peer);
+            self.notify_tunnel_up(&peer);
         }
     }
 
@@ -363,11 +362,11 @@ impl Control {
     fn follow_workers(&mut self, now: Duration) {
         let oldest = self.publisher.poll();
         if self.publisher.has_just_quiesced() {
-            self.note_running();
-            self.protocol.runs();
+            self.notify_running();
+            self.protocol.notify_running();
             self.free_counters();
             let mut learning = self.shared.learning.lock();
-            learning.learner.quiesced();
+            learning.learner.mark_quiescent();
             learning.learner.live().underlay().prune();
             learning.learner.live().lags().prune();
         }

@@ -1,4 +1,4 @@
-//! Brings the compiler's view of this host in line with what the protocol thread reports about tunnels and LAGs.
+//! Applies the protocol thread's tunnel and LAG reports to the host view that the compiler reads.
 
 use std::collections::BTreeSet;
 
@@ -6,13 +6,18 @@ use bridge_model::compile::{HostView, Link, Scope, UnderlayTable};
 use bridge_model::types::{MacAddr, Name};
 use failover::gateway::{Event, Host};
 
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::Report;
 use crate::state::SiteView;
 use crate::state::interfaces::Interfaces;
 
-/// Applies one report to `view`. True if the site has to be compiled again.
-pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView, leases: &Keeper) -> bool {
+/// Applies one report to `view`. Returns true if the site must be recompiled.
+pub(super) fn apply(
+    report: Report,
+    site: &SiteView,
+    view: &mut HostView,
+    leases: &LeaseKeeper,
+) -> bool {
     let tables = &site.tables;
     let is_there = |name: &Name| tables.underlay.peers.iter().any(|peer| peer.name == *name);
     match report {
@@ -31,7 +36,7 @@ pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView, leases
             leases.handle(Event::Uplink(link, Host { topology: &site.topology, view }));
             false
         }
-        // The peer was removed from the site meanwhile; the members of a LAG need no compile.
+        // No recompile: the peer has been removed from the site, or the report does not affect the tables.
         Report::PeerDown { .. }
         | Report::PathMtu { .. }
         | Report::PeerRevision { .. }
@@ -44,16 +49,15 @@ pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView, leases
     }
 }
 
-/// What is known of peers that the tables do not have any more is forgotten: should they come
-/// back, they begin anew.
+/// Drops the state of peers that are no longer in the tables, so that a re-added peer starts fresh.
 pub(super) fn forget_removed(view: &mut HostView, table: &UnderlayTable) {
     let names: BTreeSet<&Name> = table.peers.iter().map(|peer| &peer.name).collect();
     view.peers_down.retain(|name| names.contains(name));
     view.path_mtus.retain(|name, _| names.contains(name));
 }
 
-/// The kernel takes only frames to its interface's own address: a tap that leads to the kernel
-/// gets that of the link.
+/// Gives each kernel tap the MAC of its underlay link, because the kernel accepts only frames addressed to the
+/// interface's own MAC.
 pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
     for link in &table.links {
         let Some(kernel) = link.kernel else { continue };
@@ -75,9 +79,9 @@ pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
     }
 }
 
-/// What was learned behind the peers that went down. It is void even if a peer is back before the site
-/// is compiled: without this the peer would keep its numbers, and with them its MACs.
-pub(super) fn lost(reports: &[Report]) -> Vec<Scope> {
+/// Returns flush scopes for the peers that went down. Their MACs must be flushed even if a peer is back before the next
+/// compile, which would otherwise keep its numbers and MACs.
+pub(super) fn flushes_for_lost_peers(reports: &[Report]) -> Vec<Scope> {
     let down = reports.iter().filter_map(|report| match report {
         Report::PeerDown { name, .. } => Some(name),
         Report::PeerUp { .. }
@@ -91,7 +95,7 @@ pub(super) fn lost(reports: &[Report]) -> Vec<Scope> {
     down.map(|name| Scope::Port(Name::of_peer(name))).collect()
 }
 
-/// Whether compiling with this path MTU makes other tables.
+/// Whether this path MTU would change the compiled tables.
 fn would_change(table: &UnderlayTable, name: &Name, mtu: u16) -> bool {
     let links = |peer: &bridge_model::compile::PeerTable| {
         let links = peer.paths.iter().filter_map(|path| table.links.get(path.link.index()));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Location, Numbering, Shut, Watched};
+use bridge_model::compile::{Blocked, Location, Numbering, ProbedPort};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::{Binding, Kind, ObjectRef, Topology, VlanSet};
@@ -24,13 +24,13 @@ use crate::drivers::protocols::{Outgoing, ProtocolHandle};
 use crate::state::Shared;
 use crate::state::conditions::{Condition, Reason};
 
-/// How often the conditions are renewed.
-const DESCRIBE: Duration = Duration::from_secs(1);
-/// VLANs of one port that a description names; it counts the others.
-const NAMED: usize = 4;
+/// Interval at which the conditions are refreshed.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of VLANs listed in one port's condition. The rest are counted.
+const MAX_LISTED_VLANS: usize = 4;
 
-/// What is blocked, by port.
-type Blocked = BTreeMap<Name, Shut>;
+/// Blocked ports and VLANs, by port name.
+type Blocked = BTreeMap<Name, Blocked>;
 
 /// The state machines that decide what is blocked.
 #[derive(Debug)]
@@ -44,9 +44,9 @@ pub struct PortProtection {
 }
 
 impl PortProtection {
-    /// For a host that has just started. `run` and `secret` are random: until the host has the key of a cluster, it
-    /// finds loops between its own ports only.
-    pub fn new(shared: Arc<Shared>, run: u64, secret: [u8; 32], watched: Vec<Watched>) -> Self {
+    /// Creates the initial state. `run` and `secret` are random: until the host has a cluster key, it detects only
+    /// loops between its own ports.
+    pub fn new(shared: Arc<Shared>, run: u64, secret: [u8; 32], watched: Vec<ProbedPort>) -> Self {
         let mut loops = LoopDetector::new(&shared.host.name, run);
         loops.set_credentials(ClusterId::default(), ClusterKey::new(secret));
         loops.configure(Duration::ZERO, watched);
@@ -55,12 +55,12 @@ impl PortProtection {
         Self { shared, loops, guards, inconsistencies, pinned, described: Duration::ZERO }
     }
 
-    /// From now on probes are sent, and believed if they have this key.
+    /// Sets the cluster key that signs and verifies loop probes.
     pub(super) fn set_key(&mut self, cluster: ClusterId, key: ClusterKey) {
         self.loops.set_credentials(cluster, key);
     }
 
-    /// VLANs that a change leads into bridges stay blocked for a moment.
+    /// Briefly blocks VLANs that a change newly links to bridges, so that loop probes can test them.
     pub(super) fn enter(&mut self, now: Duration, vlans: Vec<(Name, VlanId)>, before: Revision) {
         self.loops.enter(now, vlans, before);
     }
@@ -71,7 +71,7 @@ impl PortProtection {
     }
 
     /// Sets the ports and VLANs that may be part of a loop.
-    pub(super) fn configure(&mut self, now: Duration, watched: Vec<Watched>) {
+    pub(super) fn configure(&mut self, now: Duration, watched: Vec<ProbedPort>) {
         self.loops.configure(now, watched);
     }
 
@@ -118,8 +118,8 @@ impl PortProtection {
                 .push(message);
         }
         let conditions = all.into_iter().map(|((reason, object), mut messages)| {
-            let more = messages.len().saturating_sub(NAMED);
-            messages.truncate(NAMED);
+            let more = messages.len().saturating_sub(MAX_LISTED_VLANS);
+            messages.truncate(MAX_LISTED_VLANS);
             let mut message = messages.join("; ");
             if more > 0 {
                 _ = write!(message, "; and {more} more VLANs");
@@ -129,14 +129,14 @@ impl PortProtection {
         conditions.collect()
     }
 
-    /// Takes a probe that came back, or is of others.
+    /// Processes a received loop probe, from this host or another.
     pub(super) fn take_probe(&mut self, now: Duration, frame: &PuntFrame) {
         if let Err(why) = self.loops.frame(now, frame.interface, &frame.bytes) {
             tracing::debug!(%why, "loop probe ignored");
         }
     }
 
-    /// Takes a BPDU that arrived on the interface `binding`, if that is a trunk.
+    /// Processes a BPDU that arrived on the interface `binding`, if that is a trunk.
     pub(super) fn guard_trunk(&mut self, now: Duration, binding: &Binding, frame: &PuntFrame) {
         let site = self.shared.site();
         if let Some(trunk) = site.topology.trunk_on(binding) {
@@ -145,13 +145,13 @@ impl PortProtection {
         }
     }
 
-    /// Takes the beginning of a BPDU that was dropped on an access port.
+    /// Processes the first bytes of a BPDU that was dropped on an access port.
     pub(super) fn guard_access(&mut self, now: Duration, port: &Name, head: &[u8]) {
         let site = self.shared.site();
         self.guards.frame(now, &site.topology, port, head);
     }
 
-    /// Runs the timers and sends loop probes. Returns what has to be blocked now.
+    /// Runs the timers and sends loop probes. Returns the ports and VLANs to block.
     pub(super) fn tick(
         &mut self,
         now: Duration,
@@ -176,36 +176,40 @@ impl PortProtection {
     }
 
     pub(super) fn is_description_due(&self, now: Duration) -> bool {
-        now.saturating_sub(self.described) >= DESCRIBE
+        now.saturating_sub(self.described) >= REFRESH_INTERVAL
     }
 
-    /// Renews the conditions of blocked ports and pinned MACs.
+    /// Refreshes the conditions of blocked ports and pinned MACs.
     pub(super) fn describe(&mut self, now: Duration, numbering: &Numbering) {
         self.described = now;
         let site = self.shared.site();
         let mut conditions = self.conditions(now, &site.topology);
-        let held = self.shared.learning.lock().learner.held().to_vec();
+        let held = self.shared.learning.lock().learner.pinned().to_vec();
         conditions.extend(self.pinned.describe(&held, &site.topology, numbering));
         self.shared.observed.lock().blocked = conditions;
     }
 
-    /// Tells loop detection of the MACs that moved.
+    /// Passes MAC moves to loop detection.
     fn follow_moves(&mut self, now: Duration, numbering: &Numbering) {
         let moves = std::mem::take(&mut self.shared.learning.lock().moves);
         for (fid, from, to) in moves {
-            let [from, to] = [from, to].map(|member| numbering.locate(fid, member));
-            self.loops.moved(now, from.as_ref().map(mac_location), to.as_ref().map(mac_location));
+            let [from, to] = [from, to].map(|bridge_port| numbering.locate(fid, bridge_port));
+            self.loops.record_mac_move(
+                now,
+                from.as_ref().map(mac_location),
+                to.as_ref().map(mac_location),
+            );
         }
     }
 
-    /// Logs what is blocked now and was not before, and the other way round.
+    /// Logs the ports and VLANs that became blocked or unblocked.
     pub(super) fn log_changes(&self, now: Duration, before: &Blocked, after: &Blocked) {
         let topology = &self.shared.site().topology;
         let is_new = |port: &Name, vid: Option<VlanId>, reason: DropReason| {
-            let shut = before.get(port);
-            let was = shut.and_then(|shut| match vid {
-                Some(vid) => shut.vids.get(&vid).copied(),
-                None => shut.port,
+            let blocked = before.get(port);
+            let was = blocked.and_then(|blocked| match vid {
+                Some(vid) => blocked.vids.get(&vid).copied(),
+                None => blocked.port,
             });
             was != Some(reason)
         };
@@ -223,7 +227,7 @@ impl PortProtection {
             }
         }
         let is_over = |port: &Name, vid: &VlanId| {
-            after.get(port).is_none_or(|shut| !shut.vids.contains_key(vid))
+            after.get(port).is_none_or(|blocked| !blocked.vids.contains_key(vid))
         };
         for (port, was) in before {
             // The short block of a new VLAN is not logged.
@@ -231,7 +235,7 @@ impl PortProtection {
             let vids: VlanSet =
                 vids.map(|(vid, _)| *vid).filter(|vid| is_over(port, vid)).collect();
             let port_is_open =
-                was.port.is_some() && after.get(port).is_none_or(|shut| shut.port.is_none());
+                was.port.is_some() && after.get(port).is_none_or(|blocked| blocked.port.is_none());
             if port_is_open || !vids.is_empty() {
                 let vids = (!vids.is_empty()).then(|| display(&vids));
                 tracing::info!(%port, vids, "no longer blocked");

@@ -15,14 +15,14 @@ use parking_lot::Mutex;
 use super::failover::Images;
 use crate::state::{Shared, SiteView};
 
-/// How long a reply waits for the workers.
+/// Maximum time that a reply waits for the workers.
 const PROGRAM_LIMIT: Duration = Duration::from_secs(2);
 
 /// A reply that waits for the workers.
 struct Pending {
     epoch: Epoch,
     since: Duration,
-    /// Is told whether all workers run the image.
+    /// Callback; its argument says whether all workers run the image.
     done: Box<dyn FnOnce(bool) + Send>,
 }
 
@@ -35,14 +35,17 @@ pub(super) struct Publisher {
     /// The revision of each image that a worker may still run.
     revisions: BTreeMap<Epoch, Revision>,
     pending: Vec<Pending>,
-    /// When the work began on each image that not all workers run yet.
+    /// Start time of each image that not all workers run yet.
     began: BTreeMap<Epoch, Duration>,
     quiesced: bool,
 }
 
 impl Publisher {
     pub(super) fn new(shared: Arc<Shared>, images: Images, mut workers: Vec<WorkerHandle>) -> Self {
-        shared.tappers.lock().extend(workers.iter_mut().filter_map(WorkerHandle::take_tapper));
+        shared
+            .tappers
+            .lock()
+            .extend(workers.iter_mut().filter_map(WorkerHandle::take_capture_control));
         let site = shared.site();
         let revisions = BTreeMap::from([(site.epoch, site.revision)]);
         let cluster = ClusterId::default();
@@ -70,7 +73,7 @@ impl Publisher {
         &mut self.workers
     }
 
-    /// The number of the newest image.
+    /// Returns the epoch of the newest image.
     pub(super) fn published(&self) -> Epoch {
         self.images.lock().mailboxes.published()
     }
@@ -85,12 +88,12 @@ impl Publisher {
         self.quiesced = false;
     }
 
-    /// Every worker runs the newest image.
+    /// Whether every worker runs the newest image.
     pub(super) const fn is_quiesced(&self) -> bool {
         self.quiesced
     }
 
-    /// A reply waits for the workers, or they are about to take a new image.
+    /// Whether a reply is waiting for the workers, or they are about to pick up a new image.
     pub(super) fn is_awaited(&self) -> bool {
         let is_new = || {
             let published = self.shared.site().published;
@@ -99,21 +102,21 @@ impl Publisher {
         !self.pending.is_empty() || (!self.quiesced && is_new())
     }
 
-    /// Forgets the revisions if they were another cluster's, where they mean something else.
+    /// Resets the revision numbers if the cluster has changed, since numbers of different clusters are unrelated.
     pub(super) fn follow_cluster(&mut self, cluster: ClusterId) {
         if self.cluster != cluster {
             self.cluster = cluster;
             self.revisions.values_mut().for_each(|revision| *revision = Revision::default());
-            self.shared.note_programmed(Revision::default());
+            self.shared.record_programmed(Revision::default());
         }
     }
 
-    /// A revision has come from a cluster since the start.
+    /// Whether a cluster has delivered a revision since startup.
     pub(super) fn has_cluster(&self) -> bool {
         self.cluster != ClusterId::default()
     }
 
-    /// The image of `site` counts as its revision in this cluster.
+    /// Whether the image of `site` is recorded under its revision in the current cluster.
     pub(super) fn is_numbered(&self, site: &SiteView) -> bool {
         self.revisions.get(&site.epoch) == Some(&site.revision)
     }
@@ -122,12 +125,12 @@ impl Publisher {
         self.revisions.values().last().copied().unwrap_or_default()
     }
 
-    /// A worker that runs the image `epoch` runs `revision`.
-    pub(super) fn number(&mut self, epoch: Epoch, revision: Revision) {
+    /// Records that the image `epoch` implements `revision`.
+    pub(super) fn set_revision(&mut self, epoch: Epoch, revision: Revision) {
         self.revisions.insert(epoch, revision);
     }
 
-    /// Calls `done` when all workers run the newest image, or with `false` when that takes too long.
+    /// Calls `done` with `true` when all workers run the newest image, or with `false` on timeout.
     pub(super) fn when_programmed(
         &mut self,
         since: Duration,
@@ -144,12 +147,12 @@ impl Publisher {
         drop(images);
         for ((handle, view), epoch) in self.workers.iter().zip(&self.shared.workers).zip(&applied) {
             view.observe(&handle.observe());
-            view.runs(*epoch, self.revisions.get(epoch).copied().unwrap_or_default());
+            view.set_running(*epoch, self.revisions.get(epoch).copied().unwrap_or_default());
         }
         applied.into_iter().min().unwrap_or(self.published())
     }
 
-    /// True once for an image: when the last worker has taken it.
+    /// Returns true once per image, when the last worker has picked it up.
     pub(super) fn has_just_quiesced(&mut self) -> bool {
         let is_new = !self.quiesced && self.images.lock().mailboxes.is_quiescent();
         self.quiesced |= is_new;
@@ -164,9 +167,9 @@ impl Publisher {
         ceiling: Option<Revision>,
     ) {
         let running = self.revisions.get(&oldest).copied().unwrap_or_default();
-        // The ceiling is lifted while the disk is slow, and must not take back what was reported meanwhile.
+        // The ceiling is lifted while the disk is slow. When it returns, it must not lower a revision already reported.
         let ceiling = ceiling.map(|ceiling| ceiling.max(*self.shared.programmed().borrow()));
-        self.shared.note_programmed(ceiling.map_or(running, |ceiling| running.min(ceiling)));
+        self.shared.record_programmed(ceiling.map_or(running, |ceiling| running.min(ceiling)));
         self.revisions.retain(|epoch, _| *epoch >= oldest);
         for (_, began) in self.began.extract_if(..=oldest, |_, _| true) {
             let took = self.shared.now().saturating_sub(began);
@@ -187,9 +190,9 @@ impl Publisher {
         }
     }
 
-    /// Has the workers send what waits, and takes back their queues.
+    /// Stops the workers after they send their queued frames, and takes back their queues.
     pub(super) fn stop_workers(&mut self) -> Vec<Stopped> {
-        // All are asked before the first is waited for: each sends what the others hand over.
+        // Signal all workers before joining any, because each transmits frames that the others hand over.
         self.workers.iter().for_each(WorkerHandle::request_stop);
         self.workers.drain(..).filter_map(WorkerHandle::stop).collect()
     }

@@ -1,4 +1,4 @@
-//! What workers hand to the control plane: control frames, and samples of dropped frames.
+//! Processes the control frames and drop samples that workers pass to the control plane.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::drivers::trunk_frames;
 use crate::state::Shared;
 use crate::state::workers::ticks_as_time;
 
-/// Frames taken from one worker at a time, so that a flood of them does not keep requests waiting.
+/// Maximum frames taken from one worker per iteration, so that a flood of them does not delay requests.
 const BATCH: usize = 256;
 
 /// The control thread's ends of the workers' rings.
@@ -40,7 +40,7 @@ impl Punts {
         Self { shared, frames, samples, snooper: Snooper::default() }
     }
 
-    /// Dispatches the control frames. Returns what has to be flushed for a topology change in the fabric.
+    /// Dispatches the control frames. Returns the scopes to flush because of spanning tree topology changes.
     pub(super) fn take_frames(
         &mut self,
         now: Duration,
@@ -66,14 +66,13 @@ impl Punts {
                     PuntReason::LoopProbe => {
                         let site = self.shared.site();
                         let is_taken = trunk_frames::open(&site, &frame).is_some_and(|opened| {
-                            claims.take_frame(&opened) || trunk_probes.take(now, &opened)
+                            claims.receive_frame(&opened) || trunk_probes.handle_frame(now, &opened)
                         });
                         if !is_taken {
                             protection.take_probe(now, &frame);
                         }
                     }
-                    // On a trunk of its own there is no LAG, and nobody to answer. The others
-                    // have a ring of their own.
+                    // A trunk without a LAG has no LACP to run. The other reasons arrive on a separate ring.
                     PuntReason::SlowProtocol
                     | PuntReason::UnderlayNeighbor
                     | PuntReason::UnderlayIcmp
@@ -91,17 +90,17 @@ impl Punts {
 
     fn take_lldp(&self, now: Duration, slots: &CounterSlots, frame: &PuntFrame) {
         let port = port_name(slots, frame.port);
-        let place = (frame.interface, port.clone());
-        let heard = self.shared.observed.lock().neighbors.frame(now, place, &frame.bytes);
+        let source = (frame.interface, port.clone());
+        let is_new = self.shared.observed.lock().neighbors.frame(now, source, &frame.bytes);
         let port = port.as_ref().map(tracing::field::display);
-        match heard {
+        match is_new {
             Ok(true) => tracing::info!(port, "new LLDP neighbour"),
             Ok(false) => {}
             Err(error) => tracing::debug!(port, %error, "LLDP frame ignored"),
         }
     }
 
-    /// Keeps the samples of dropped frames for readers.
+    /// Stores samples of dropped frames for the API.
     pub(super) fn take_samples(
         &mut self,
         now: Duration,

@@ -1,4 +1,4 @@
-//! Feeds the [quarantine](bridge_model::reuse) of outdated hosts, and tells the peers which revision runs here.
+//! Maintains the [quarantine](bridge_model::reuse) of outdated hosts, and announces this host's revision to its peers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,29 +14,28 @@ use crate::drivers::protocols::Report;
 use crate::state::Shared;
 use crate::state::conditions::{Condition, Reason};
 
-/// A connected host reports a new revision within this time, so only a longer wait is a condition.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// A connected host reports a new revision within this time, so only a longer wait raises a condition.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between updates of the conditions.
-const DESCRIBE: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The revision in a member's status report.
 #[derive(Debug)]
 pub struct ReportedRevision {
-    /// The member.
     pub host: Name,
     /// The revision that all its workers run.
     pub runs: (ClusterId, Revision),
-    /// When the report arrived.
-    pub heard: Duration,
+    /// Arrival time of the report.
+    pub received: Duration,
 }
 
 #[derive(Default)]
 pub(super) struct Reuse {
-    /// For the running site.
+    /// The ledger of the running site.
     ledger: Ledger,
     peers: PeerRevisions,
     announced: Option<(ClusterId, Revision)>,
-    /// Since when each reachable outdated host has been at its revision.
+    /// Time since which each reachable outdated host has been at its revision.
     waiting: BTreeMap<(Name, Revision), Duration>,
     described: Duration,
 }
@@ -46,15 +45,15 @@ impl Reuse {
         Self { ledger, ..Self::default() }
     }
 
-    /// Takes the evidence in a report of the protocol thread.
-    pub(super) fn hear(&mut self, now: Duration, report: &Report, shared: &Shared) {
+    /// Records a peer's revision, or its loss, from a protocol thread report.
+    pub(super) fn record_report(&mut self, now: Duration, report: &Report, shared: &Shared) {
         let (name, runs) = match report {
             Report::PeerRevision { name, runs } => (name, *runs),
             Report::PeerDown { name, .. } => (name, None),
             _ => return,
         };
         if shared.site().topology.hosts.contains_key(name) {
-            self.peers.tunnel(now, name.clone(), runs);
+            self.peers.record_bfd(now, name.clone(), runs);
         }
     }
 
@@ -81,7 +80,7 @@ impl Reuse {
             (key, since)
         });
         self.waiting = waiting.collect();
-        let late = self.waiting.iter().filter(|(_, since)| now >= **since + PATIENCE);
+        let late = self.waiting.iter().filter(|(_, since)| now >= **since + REPORT_TIMEOUT);
         late.filter_map(|((host, _), _)| {
             let wait = quarantine.wait(&self.ledger, &site.topology, &site.view.host, host)?;
             Some(Condition::new(Reason::ReuseWaiting, format!("hosts/{host}"), wait.to_string()))
@@ -91,7 +90,7 @@ impl Reuse {
 }
 
 impl Control {
-    /// Installs the site of `state` in the same tables as the quarantine that it needs.
+    /// Installs the site of `state`, together with the quarantine that it needs, in one image.
     pub(super) fn install_state(
         &mut self,
         state: &Replicated,
@@ -108,7 +107,7 @@ impl Control {
         installed
     }
 
-    /// Returns the previous ledger.
+    /// Replaces the ledger and returns the previous one.
     fn set_ledger(&mut self, ledger: Ledger) -> Ledger {
         self.site_file.store().set_reuse_marker(ledger.marker());
         let previous = std::mem::replace(&mut self.reuse.ledger, ledger);
@@ -116,15 +115,15 @@ impl Control {
         previous
     }
 
-    /// True if the site has to be compiled again.
+    /// Recomputes the quarantine. Returns true if the site must be recompiled.
     pub(super) fn update_quarantine(&mut self) -> bool {
         let quarantine = Quarantine::new(&self.reuse.ledger, &self.reuse.peers);
         std::mem::replace(&mut self.view.quarantine, quarantine) != self.view.quarantine
     }
 
     pub(super) fn take_revisions(&mut self, reports: Vec<ReportedRevision>) {
-        for ReportedRevision { host, runs, heard } in reports {
-            self.reuse.peers.report(heard, host, runs);
+        for ReportedRevision { host, runs, received } in reports {
+            self.reuse.peers.record_report(received, host, runs);
         }
         if self.update_quarantine() {
             self.republish(&[]);
@@ -136,7 +135,7 @@ impl Control {
         if std::mem::replace(&mut self.reuse.announced, running) != running {
             self.protocol.announce_revision(running);
         }
-        if now >= self.reuse.described + DESCRIBE {
+        if now >= self.reuse.described + REFRESH_INTERVAL {
             self.reuse.described = now;
             let conditions = self.reuse.conditions(now, &self.shared);
             self.shared.observed.lock().reuse = conditions;

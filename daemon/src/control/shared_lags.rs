@@ -1,51 +1,51 @@
-//! LAGs that span hosts: tells the other hosts of this host's LAG members, and the LACP machines of theirs.
+//! MLAG state exchange: sends this host's LAG state to the other hosts, and passes theirs to the LACP state machines.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::lacp::{Elsewhere, SharedLag};
+use bridge_model::lacp::{RemoteLagState, SharedLag};
 use bridge_model::types::Name;
 use failover::Timing;
 
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::ProtocolHandle;
 use crate::state::Shared;
 
-/// What the other hosts and the LACP machines were told last.
+/// The state last sent to the other hosts and to the LACP state machines.
 #[derive(Debug, Default)]
 pub(super) struct SharedLags {
     due: Duration,
     own: BTreeMap<Name, SharedLag>,
-    elsewhere: BTreeMap<Name, Elsewhere>,
-    /// Since when most others have had another partner.
-    differs: BTreeMap<Name, Duration>,
+    elsewhere: BTreeMap<Name, RemoteLagState>,
+    /// For each LAG, the time since which most other hosts have had a different LACP partner.
+    mismatch_since: BTreeMap<Name, Duration>,
 }
 
 impl SharedLags {
-    /// Does not believe in another partner before it has lasted, if links of this host would go out of use for it.
-    fn be_patient(
+    /// Ignores a partner mismatch until it has lasted for `timeout`, if it would take links of this host out of use.
+    fn debounce_mismatch(
         &mut self,
         now: Duration,
-        patience: Duration,
+        timeout: Duration,
         own: &BTreeMap<Name, SharedLag>,
-        elsewhere: &mut BTreeMap<Name, Elsewhere>,
+        elsewhere: &mut BTreeMap<Name, RemoteLagState>,
     ) {
-        let differs =
+        let has_mismatch =
             |name: &Name| elsewhere.get(name).is_some_and(|other| other.has_other_partner);
-        self.differs.retain(|name, _| differs(name));
+        self.mismatch_since.retain(|name, _| has_mismatch(name));
         for (name, other) in elsewhere.iter_mut().filter(|(_, other)| other.has_other_partner) {
-            let since = *self.differs.entry(name.clone()).or_insert(now);
+            let since = *self.mismatch_since.entry(name.clone()).or_insert(now);
             let is_out = own.get(name).is_some_and(|own| own.links == 0);
-            other.has_other_partner = is_out || now.saturating_sub(since) >= patience;
+            other.has_other_partner = is_out || now.saturating_sub(since) >= timeout;
         }
     }
 
     /// Exchanges the state of the shared LAGs, if that is due.
-    pub(super) fn compare(
+    pub(super) fn exchange(
         &mut self,
         now: Duration,
         state: &Shared,
-        leases: &Keeper,
+        leases: &LeaseKeeper,
         protocol: &ProtocolHandle,
     ) {
         if now < self.due {
@@ -62,14 +62,14 @@ impl SharedLags {
         let own = view.lags.iter().filter(|(name, _)| shared.contains(&name));
         let own = own.filter_map(|(name, lag)| Some((name.clone(), lag.shared(name)?)));
         let own: BTreeMap<Name, SharedLag> = own.collect();
-        if own != self.own && leases.tell_lags(own.values().copied().collect()) {
+        if own != self.own && leases.send_lags(own.values().copied().collect()) {
             self.own.clone_from(&own);
         }
-        let mut elsewhere = leases.ask(|gateway| gateway.elsewhere(&own));
-        let patience = leases.timing().lag_mismatch();
-        self.be_patient(now, patience, &own, &mut elsewhere);
+        let mut elsewhere = leases.with_gateway(|gateway| gateway.remote_lag_states(&own));
+        let timeout = leases.timing().lag_mismatch();
+        self.debounce_mismatch(now, timeout, &own, &mut elsewhere);
         if elsewhere != self.elsewhere {
-            protocol.elsewhere(elsewhere.clone());
+            protocol.set_remote_lags(elsewhere.clone());
             self.elsewhere = elsewhere;
         }
     }

@@ -1,4 +1,4 @@
-//! Decides when the site is copied to its file. A long site is copied rarely, and by another thread.
+//! Schedules copies of the running site to the site file. A large site is copied less often, on a separate thread.
 
 mod copier;
 mod driver;
@@ -18,24 +18,24 @@ pub(super) use self::driver::SiteFileDriver;
 use crate::drivers::site_store::{Fingerprint, SiteStore, Stamp};
 use crate::state::{FileState, Shared, SiteView};
 
-/// A site with more objects is long. A shorter one is copied with every revision, so that whoever reads or edits
-/// the file after a change finds that change in it.
-const LONG_SITE: usize = 512;
-/// A site that has not changed for this long is at rest.
-const REST: Duration = Duration::from_millis(100);
-/// After the copy of a long site, the next one waits this many times as long as that took ...
-const PAUSE_AT_REST: u32 = 9;
-/// ... and this many while changes keep coming ...
-const PAUSE_IN_STREAM: u32 = 99;
-/// ... but no longer than this.
+/// A site with more objects than this is large. A smaller one is copied at every revision, so that the file reflects a
+/// change as soon as it is made.
+const LARGE_SITE: usize = 512;
+/// A site that has not changed for this long is idle.
+const IDLE_AFTER: Duration = Duration::from_millis(100);
+/// Pause after copying a large site that is idle, as a multiple of the copy's duration.
+const PAUSE_WHEN_IDLE: u32 = 9;
+/// Pause after copying a large site that keeps changing, as a multiple of the copy's duration.
+const PAUSE_WHEN_BUSY: u32 = 99;
+/// Maximum pause between copies of a large site.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// A copy of the site that is to become the site file.
+/// A revision waiting to be written to the site file.
 #[derive(Clone)]
 struct DueCopy {
     site: Arc<Topology>,
     revision: Revision,
-    /// As its author wrote it.
+    /// The author's text, if the site was submitted as text.
     text: Option<Arc<str>>,
     since: Duration,
 }
@@ -46,7 +46,7 @@ impl DueCopy {
     }
 }
 
-/// The last copy of a long site.
+/// Timing of the last copy of a large site.
 #[derive(Clone, Copy, Default)]
 struct LastCopy {
     ended: Duration,
@@ -55,7 +55,7 @@ struct LastCopy {
 
 impl LastCopy {
     fn is_pause_over(self, changed: Duration, now: Duration) -> bool {
-        let times = if now >= changed + REST { PAUSE_AT_REST } else { PAUSE_IN_STREAM };
+        let times = if now >= changed + IDLE_AFTER { PAUSE_WHEN_IDLE } else { PAUSE_WHEN_BUSY };
         now >= self.ended + (self.took * times).min(PAUSE_MAX)
     }
 }
@@ -64,11 +64,11 @@ struct SiteFile {
     shared: Arc<Shared>,
     store: SiteStore,
     copier: Arc<Mutex<Copier>>,
-    /// Has the copier while it runs.
+    /// Background thread that holds the copier while it writes.
     writer: Option<JoinHandle<LastCopy>>,
     last: LastCopy,
     due: Option<DueCopy>,
-    /// Of the file, when it was last found to hold no edit.
+    /// The file's stamp when it was last found to hold no edit.
     unedited: Option<Stamp>,
 }
 
@@ -87,14 +87,15 @@ impl SiteFile {
         }
     }
 
-    /// The file has been a copy of a revision, at the start or since, or is about to be.
+    /// Whether the file has ever been a copy of a revision, or one is being written.
     fn was_copy(&self) -> bool {
         self.is_writing() || self.copier.lock().was_copy()
     }
 
-    /// Makes `revision` the next copy, in place of one that is due: the Raft log has every revision, the file need not.
+    /// Schedules `revision` as the next copy, replacing any pending one. The Raft log has every revision, so the file
+    /// may skip some.
     fn schedule(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) {
-        // That text may be an edit of the file, which has to be known as loaded before it is replaced.
+        // A pending text may be an edit of the file, which must be recorded as loaded before it is replaced.
         if let Some(due) = self.due.take_if(|due| due.text.is_some()) {
             self.start_writer(due);
         }
@@ -102,16 +103,16 @@ impl SiteFile {
         self.due = Some(DueCopy { site: Arc::clone(site), revision, text, since });
     }
 
-    fn is_long_copy_due(&self) -> bool {
-        self.due.as_ref().is_some_and(|due| object_count(&due.site) > LONG_SITE)
+    fn is_large_copy_due(&self) -> bool {
+        self.due.as_ref().is_some_and(|due| object_count(&due.site) > LARGE_SITE)
     }
 
-    /// Makes or begins the copy that is due, unless it is long and the pause after the last one is not over.
+    /// Writes or starts the pending copy, unless the site is large and the pause after the last copy has not ended.
     fn copy_if_due(&mut self) {
-        if self.due.is_none() || self.is_long_copy_due() && self.is_writing() {
+        if self.due.is_none() || self.is_large_copy_due() && self.is_writing() {
             return;
         }
-        if !self.is_long_copy_due() {
+        if !self.is_large_copy_due() {
             return self.copy_due();
         }
         self.join_writer();
@@ -123,7 +124,7 @@ impl SiteFile {
         }
     }
 
-    /// Completes every copy that is under way or due.
+    /// Completes every copy that is in progress or pending.
     fn copy_due(&mut self) {
         self.join_writer();
         if let Some(due) = self.due.take() {
@@ -131,14 +132,14 @@ impl SiteFile {
         }
     }
 
-    /// Makes the copy that could not be made before, if there is one.
-    fn copy_again(&mut self, running: &SiteView) {
+    /// Retries a failed copy, if there is one.
+    fn retry_copy(&mut self, running: &SiteView) {
         if !self.is_writing() {
-            self.copier().copy_again(running);
+            self.copier().retry_copy(running);
         }
     }
 
-    /// Accepts a site file that says what runs, or replaces a refused one by `text`, which does.
+    /// Accepts a site file that matches the running site, or replaces a refused file with `text`, which matches it.
     fn adopt(&mut self, running: &SiteView, text: &str) {
         self.copier().adopt(running, text);
     }
@@ -147,19 +148,19 @@ impl SiteFile {
         matches!(self.shared.observed.lock().file, FileState::Refused(_))
     }
 
-    /// Notices an edit of the site file.
+    /// Checks whether the site file has been edited.
     fn poll(&mut self, running: &SiteView) {
         if !self.is_writing() {
             self.copier().poll(running);
         }
     }
 
-    /// The site file was to be loaded and cannot be.
-    fn note_refused(&mut self, why: String) {
-        self.copier().note_refused(why);
+    /// Records that the site file failed to load.
+    fn record_refused(&mut self, why: String) {
+        self.copier().record_refused(why);
     }
 
-    /// Refuses a change to `site` while the file holds an edit that nobody has loaded, unless the file says the same.
+    /// Refuses a change to `site` while the file holds an edit that has not been loaded, unless the edit equals `site`.
     ///
     /// The file is read only if its stamp is new. An edit that keeps the stamp is found by the next copy, which
     /// leaves it alone.
@@ -172,7 +173,7 @@ impl SiteFile {
             self.unedited = Some(stamp);
             return Ok(());
         }
-        // The revision that waits may be the one that loaded the edit.
+        // The pending revision may be the one that loaded the edit.
         self.copy_due();
         self.copier().protect_edit(site)
     }
@@ -181,7 +182,7 @@ impl SiteFile {
         self.writer.as_ref().is_some_and(|writer| !writer.is_finished())
     }
 
-    /// Waits for a copy that is under way.
+    /// Locks the copier, after waiting for any copy in progress.
     fn copier(&mut self) -> MutexGuard<'_, Copier> {
         self.join_writer();
         self.copier.lock()

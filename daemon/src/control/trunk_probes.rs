@@ -16,14 +16,15 @@ use wire::ethernet::Header;
 use wire::probe::Envelope;
 
 use super::Control;
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::trunk_frames::{self, Opened, links_here, slot_of, vlan_of};
 use crate::state::conditions::Condition;
 use crate::state::interface::Interface;
 use crate::state::{Shared, SiteView};
 
-/// Drops of frames that a switch may send by itself, or that are in none of the trunk's VLANs.
-const NO_DATA: [DropReason; 10] = [
+/// Drop reasons that do not count as data: frames that a switch may originate, or that are in none of the trunk's
+/// VLANs.
+const NON_DATA_DROPS: [DropReason; 10] = [
     DropReason::Malformed,
     DropReason::BadSource,
     DropReason::Reserved,
@@ -35,23 +36,23 @@ const NO_DATA: [DropReason; 10] = [
     DropReason::UntaggedOnTrunk,
     DropReason::BadTpid,
 ];
-/// Drops that may have hit a probe.
+/// Drop reasons by which a probe may have been lost.
 const OVERRUNS: [DropReason; 2] = [DropReason::BpduRateLimit, DropReason::PuntFull];
 
 pub(super) struct TrunkProbes {
     shared: Arc<Shared>,
     prober: Prober,
     key: ClusterKey,
-    /// The key is the cluster's. Until then only the trunks of this host can read each other's probes.
+    /// Whether `key` is the cluster key. Until it is, only this host's trunks can verify each other's probes.
     is_key_shared: bool,
-    /// When samples of dropped frames were last asked for.
+    /// Time at which drop samples were last requested.
     sampled: Duration,
-    /// The frames that each trunk had received in each of its missing VLANs a round ago.
+    /// Receive counts of each trunk's missing VLANs in the previous round.
     received: BTreeMap<Name, BTreeMap<VlanId, u64>>,
 }
 
 impl TrunkProbes {
-    /// `run` and `secret` are random.
+    /// Creates the prober. `run` and `secret` must be random.
     pub(super) fn new(shared: Arc<Shared>, run: u64, secret: [u8; 32]) -> Self {
         let site = shared.site();
         let prober = Prober::new(site.view.host.clone(), run);
@@ -73,8 +74,8 @@ impl TrunkProbes {
         }
     }
 
-    /// Takes a frame to the address of probes. False if it is no trunk probe of this cluster.
-    pub(super) fn take(&mut self, now: Duration, frame: &Opened<'_>) -> bool {
+    /// Processes a frame sent to the probe address. Returns false if it is not a trunk probe of this cluster.
+    pub(super) fn handle_frame(&mut self, now: Duration, frame: &Opened<'_>) -> bool {
         let Some(probe) = Probe::open(frame.body, &self.key) else { return false };
         if let Some((trunk, _)) = frame.arrival.filter(|(_, vid)| *vid == probe.vid) {
             self.prober.handle(now, Event::Probe(trunk, probe));
@@ -82,7 +83,7 @@ impl TrunkProbes {
         true
     }
 
-    fn tick(&mut self, now: Duration, keeper: &Keeper) -> Vec<Action> {
+    fn tick(&mut self, now: Duration, keeper: &LeaseKeeper) -> Vec<Action> {
         for report in keeper.take_trunk_reports() {
             if self.is_key_shared {
                 self.prober.handle(now, Event::Report(report));
@@ -95,10 +96,10 @@ impl TrunkProbes {
         let site = self.shared.site();
         self.watch_missing_vlans(now, &site);
         let (timing, covers) =
-            keeper.ask(|gateway| (gateway.timing(), self.prober.covers(gateway)));
+            keeper.with_gateway(|gateway| (gateway.timing(), self.prober.covers(gateway)));
         let readings = Readings { timing, counters: self.counters(&site), covers };
         let actions = self.prober.handle(now, Event::Round(&readings));
-        let conditions = self.prober.troubles().into_iter().map(|(trunk, trouble)| {
+        let conditions = self.prober.problems().into_iter().map(|(trunk, trouble)| {
             let object = ObjectRef::new(Kind::Trunk, trunk).to_string();
             Condition::new(trouble.reason(), object, trouble.to_string())
         });
@@ -107,7 +108,7 @@ impl TrunkProbes {
         actions
     }
 
-    /// Looks at a frame that a trunk has dropped because another forwards its VLAN, and asks for the next.
+    /// For each trunk in doubt, inspects the last frame dropped as `trunk_standby` and requests the next sample.
     fn sample(&mut self, now: Duration) {
         let since = std::mem::replace(&mut self.sampled, now);
         let in_doubt = self.prober.trunks().filter(|trunk| self.prober.is_in_doubt(trunk));
@@ -117,7 +118,7 @@ impl TrunkProbes {
             let Some(slot) = slot_of(&site, &name) else { continue };
             let observed = self.shared.observed.lock();
             let sample = observed.samples.get(slot, DropReason::TrunkStandby);
-            let sample = sample.filter(|(moment, _)| *moment >= since);
+            let sample = sample.filter(|(time, _)| *time >= since);
             let header = sample.and_then(|(_, sample)| Header::parse(&sample.head).ok());
             drop(observed);
             if let Some(sighting) = header.and_then(|header| self.sighting(&site, &name, &header)) {
@@ -129,7 +130,8 @@ impl TrunkProbes {
         }
     }
 
-    /// The forwarder's own floods arrive too. Their sources are known elsewhere in the bridge.
+    /// Classifies a sampled frame. The DF's own floods arrive too, and are recognised by a source MAC learned elsewhere
+    /// in the bridge.
     fn sighting(&self, site: &SiteView, trunk: &Name, header: &Header) -> Option<Sighting> {
         let trunk = site.topology.trunks.get(trunk)?;
         let vid = vlan_of(trunk, header)?;
@@ -143,16 +145,18 @@ impl TrunkProbes {
                 let entry =
                     fid.and_then(|fid| self.shared.learning.lock().learner.get(fid, source));
                 match entry {
-                    Some(entry) => {
-                        site.numbering.covers(&segment, &site.topology, (entry.fid, entry.member))
-                    }
+                    Some(entry) => site.numbering.covers(
+                        &segment,
+                        &site.topology,
+                        (entry.fid, entry.bridge_port),
+                    ),
                     None => learns_every_vm(&site.topology, &link.bridge),
                 }
             });
         Some(Sighting { vid, is_physical_flood })
     }
 
-    /// Frames in a VLAN that the trunk forwards are not sampled, but counted.
+    /// Detects traffic in missing VLANs from their counters, since frames of a forwarded VLAN are not sampled.
     fn watch_missing_vlans(&mut self, now: Duration, site: &SiteView) {
         let before = std::mem::take(&mut self.received);
         for trunk in self.prober.trunks().cloned().collect::<Vec<_>>() {
@@ -179,9 +183,10 @@ impl TrunkProbes {
             let links = links_here(site, site.topology.trunks.get(name)?);
             let missed: u64 =
                 links.filter_map(|id| interfaces.get(id)).map(Interface::missed).sum();
-            // A question that suppression answers is data, which the other trunks see as a flood.
+            // An ARP or ND request that suppression answers counts as data, since the other trunks see it as a flood.
             let answered = port.consumed[PuntReason::NeighborSuppressed.index()];
-            let no_data = port.consumed.iter().sum::<u64>() - answered + dropped(&port, &NO_DATA);
+            let no_data =
+                port.consumed.iter().sum::<u64>() - answered + dropped(&port, &NON_DATA_DROPS);
             let data = port.rx.frames.wrapping_sub(no_data);
             Some((name.clone(), Counters { data, overruns: missed + dropped(&port, &OVERRUNS) }))
         };
@@ -194,7 +199,7 @@ impl Control {
     pub(super) fn follow_trunk_probes(&mut self, now: Duration) {
         let mut frames = Vec::new();
         for action in self.trunk_probes.tick(now, &self.failover.keeper) {
-            // A report must not be ahead of its probes, and neither may wait for a compile.
+            // Send probes before any report that refers to them, and before any compile.
             if !matches!(action, Action::Probe(..)) && !frames.is_empty() {
                 self.protocol.probe(std::mem::take(&mut frames));
             }
@@ -217,7 +222,7 @@ impl Control {
                         tracing::info!(%trunk, "the trunk is no longer withdrawn");
                     }
                     self.view.withdrawn_trunks = trunks;
-                    self.note_links();
+                    self.notify_links();
                     self.republish(&[]);
                 }
                 Action::Announce(gateway_bridge) => self.announce_forwarded(gateway_bridge),
@@ -235,12 +240,12 @@ impl Control {
         let vids: VlanSet = trunks.flat_map(|trunk| trunk.forwarding.iter()).collect();
         if !vids.is_empty() {
             let event = gateway::Event::Rerouted([(gateway_bridge, vids)].into());
-            self.carry_out(self.failover.keeper.handle(event));
+            self.execute(self.failover.keeper.handle(event));
         }
     }
 }
 
-/// Whether a source that a bridge does not know cannot be one of its VMs.
+/// Whether the bridge learns every VM's MAC, so that an unknown source cannot be one of its VMs.
 fn learns_every_vm(topology: &Topology, bridge: &Name) -> bool {
     let mut ports = topology.access_ports.values().filter(|port| port.bridge == *bridge);
     let bridge = topology.bridges.get(bridge);

@@ -1,6 +1,6 @@
 //! The claims thread: carries the [claims] of the gateway over trunks, underlay and management.
 //!
-//! It waits for neither a compile nor a disk, because siblings may take its silence for a failure.
+//! The thread never waits for a compile or a disk, because siblings may mistake its silence for a failure.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -13,15 +13,15 @@ use failover::claims::{self, Claim, Destination, Received, Source};
 use failover::gateway::{Action, Event};
 use parking_lot::Mutex;
 
-use super::failover::Keeper;
+use super::failover::LeaseKeeper;
 use super::protocols::{Outgoing, ProtocolHandle};
 use super::trunk_frames::{self, Opened};
 use crate::state::Shared;
 
-/// The least time between two turns, which bounds the cost of a flood of claims.
+/// Minimum time between two iterations, which bounds the cost of a flood of claims.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Where any thread leaves received claims.
+/// Queue of received claims, which any thread may add to.
 #[derive(Debug, Default)]
 pub struct Mailbox {
     received: Inbox<(Source, Received)>,
@@ -40,17 +40,17 @@ impl Mailbox {
         self.key.lock().clone()
     }
 
-    /// Takes a frame to the address of probes. False if it is no claim.
-    pub fn take_frame(&self, frame: &Opened<'_>) -> bool {
-        let is_claim = Claim::is_in(frame.body);
+    /// Processes a frame sent to the probe address. Returns false if it is not a claim.
+    pub fn receive_frame(&self, frame: &Opened<'_>) -> bool {
+        let is_claim = Claim::has_magic(frame.body);
         if let Some((trunk, vid)) = frame.arrival.filter(|_| is_claim) {
-            self.take_payload(Source::Trunk(trunk.clone(), vid), frame.body);
+            self.receive_payload(Source::Trunk(trunk.clone(), vid), frame.body);
         }
         is_claim
     }
 
-    /// Takes a sealed claim.
-    pub fn take_payload(&self, source: Source, payload: &[u8]) {
+    /// Opens a sealed claim and queues it.
+    pub fn receive_payload(&self, source: Source, payload: &[u8]) {
         if let Some(received) = Claim::open(payload, self.key().as_ref()) {
             self.put(source, received);
         }
@@ -68,21 +68,21 @@ impl Mailbox {
     }
 }
 
-/// The thread, which ends when this is dropped.
+/// Handle of the claims thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub struct ClaimsThread {
-    keeper: Arc<Keeper>,
+    keeper: Arc<LeaseKeeper>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl ClaimsThread {
-    /// Starts it.
+    /// Starts the claims thread.
     ///
     /// # Errors
-    /// The system has no thread left.
+    /// The thread cannot be spawned.
     pub fn spawn(
         shared: Arc<Shared>,
-        keeper: Arc<Keeper>,
+        keeper: Arc<LeaseKeeper>,
         protocol: &ProtocolHandle,
     ) -> std::io::Result<Self> {
         let (own, send_frames) = (Arc::clone(&keeper), protocol.prober());
@@ -97,13 +97,13 @@ impl Drop for ClaimsThread {
         self.keeper.claims.is_closed.store(true, Ordering::Release);
         if let Some(thread) = self.thread.take() {
             thread.thread().unpark();
-            // A panic there has been reported.
+            // The panic hook has already reported any panic in the thread.
             let _ = thread.join();
         }
     }
 }
 
-fn run(shared: &Shared, keeper: &Keeper, send_frames: impl Fn(Vec<Outgoing>)) {
+fn run(shared: &Shared, keeper: &LeaseKeeper, send_frames: impl Fn(Vec<Outgoing>)) {
     let mailbox = &keeper.claims;
     mailbox.thread.get_or_init(std::thread::current);
     while !mailbox.is_closed.load(Ordering::Acquire) {
@@ -117,7 +117,7 @@ fn run(shared: &Shared, keeper: &Keeper, send_frames: impl Fn(Vec<Outgoing>)) {
             send_frames(frames);
         }
         std::thread::sleep(PAUSE);
-        match keeper.ask(|gateway| gateway.claims().due()) {
+        match keeper.with_gateway(|gateway| gateway.claims().due()) {
             Some(due) => std::thread::park_timeout(due.saturating_sub(keeper.now())),
             None => std::thread::park(),
         }
@@ -125,7 +125,12 @@ fn run(shared: &Shared, keeper: &Keeper, send_frames: impl Fn(Vec<Outgoing>)) {
 }
 
 /// Sends the datagrams of a claim, and adds its frames for trunks to `frames`.
-fn send(shared: &Shared, keeper: &Keeper, outgoing: claims::Outgoing, frames: &mut Vec<Outgoing>) {
+fn send(
+    shared: &Shared,
+    keeper: &LeaseKeeper,
+    outgoing: claims::Outgoing,
+    frames: &mut Vec<Outgoing>,
+) {
     let payload = outgoing.claim.seal(keeper.claims.key().as_ref());
     for destination in outgoing.to {
         match destination {

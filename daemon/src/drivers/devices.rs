@@ -1,5 +1,5 @@
-//! The slow calls to devices: opening, closing, and reading counters. Each [`Lane`] has a thread for them, so that the
-//! control thread goes on with links and fail-over meanwhile.
+//! Slow device operations: opening, closing and reading counters. Each [`Lane`] has its own thread, so that the control
+//! thread keeps handling links and fail-over.
 
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -9,7 +9,7 @@ use bridge_model::types::InterfaceId;
 use pmd_config::bring_up::{BringUpError, Runtime};
 use pmd_config::check;
 use pmd_config::claim::ClaimError;
-use pmd_config::hotplug::{Lane, Setback};
+use pmd_config::hotplug::{Lane, OpenFailure};
 use pmd_config::node::{self, Kind, NodeFile};
 use pmd_config::plan::{Pages, PlannedDevice};
 use pmd_config::probe::Host;
@@ -17,55 +17,55 @@ use rte_rs::Queues;
 
 use crate::state::Shared;
 use crate::state::interface::{Absence, Interface};
-use crate::state::interfaces::Doorbell;
+use crate::state::interfaces::Wakeup;
 
-/// How often the drivers' counters are read.
-const COUNTERS: Duration = Duration::from_millis(500);
-/// How often a device that is to be closed is checked for readers.
-const READERS: Duration = Duration::from_millis(1);
+/// Interval at which the drivers' counters are read.
+const COUNTERS_INTERVAL: Duration = Duration::from_millis(500);
+/// Poll interval while waiting for readers to release a device that is to be closed.
+const RELEASE_POLL: Duration = Duration::from_millis(1);
 
-/// What it takes to open a device.
+/// Context needed to open a device.
 #[derive(Debug)]
 pub struct Opener {
-    /// DPDK and the pools.
+    /// The DPDK runtime and its buffer pools.
     pub runtime: Runtime,
-    /// The node file at the start.
+    /// The node file as read at startup.
     pub node: NodeFile,
-    /// The host at the start.
+    /// The host's hardware as probed at startup.
     pub host: Host,
 }
 
 /// A device that was opened.
 #[derive(Debug)]
 pub struct Opened {
-    /// For the control threads.
+    /// The device's handle for the control plane.
     pub interface: Interface,
-    /// For the workers.
+    /// The device's queues, for the workers.
     pub queues: Queues,
 }
 
-/// Why a device was not opened.
+/// The failure to open a device.
 #[derive(Debug)]
 pub struct NotOpened {
-    /// How far the try came.
-    pub setback: Setback,
-    /// For the condition.
+    /// The stage at which the attempt failed.
+    pub setback: OpenFailure,
+    /// Reason and remedy, shown in the interface's condition.
     pub absence: Absence,
-    /// Another gateway forwards on it.
+    /// Whether another gateway already forwards on the device.
     pub is_taken: bool,
 }
 
 impl NotOpened {
     const fn unfit(why: String, remedy: Option<String>) -> Self {
-        Self { setback: Setback::Unfit, absence: Absence { why, remedy }, is_taken: false }
+        Self { setback: OpenFailure::Unusable, absence: Absence { why, remedy }, is_taken: false }
     }
 
     fn refused(interface: &node::Interface, error: &BringUpError) -> Self {
-        // A condition is shown behind the name of its interface.
+        // Strip the interface name, which a condition already shows.
         let text = error.to_string();
         let why = text.strip_prefix(&format!("interface {}: ", interface.name)).unwrap_or(&text);
         Self {
-            setback: Setback::Refused,
+            setback: OpenFailure::Refused,
             absence: Absence { why: why.to_owned(), remedy: None },
             is_taken: matches!(error, BringUpError::Claim { source: ClaimError::Taken { .. }, .. }),
         }
@@ -115,7 +115,7 @@ impl Opener {
         Ok(Opened { interface: started, queues })
     }
 
-    /// The host as it is now, if the checks of these interfaces look at its NICs or kernel interfaces.
+    /// Probes the host again if validating these interfaces depends on its NICs or kernel interfaces.
     fn probe_for(&self, interfaces: &[(InterfaceId, node::Interface)]) -> Option<Host> {
         let is_needed = interfaces.iter().any(|(_, one)| {
             matches!(
@@ -127,14 +127,14 @@ impl Opener {
     }
 }
 
-/// Waits until nobody else has `interface`, so that its device is closed by the calling thread.
-pub fn take_over(mut interface: Arc<Interface>) -> Interface {
+/// Waits for sole ownership of `interface`, so that the calling thread closes its device.
+pub fn wait_for_ownership(mut interface: Arc<Interface>) -> Interface {
     loop {
         match Arc::try_unwrap(interface) {
             Ok(interface) => return interface,
             Err(shared) => interface = shared,
         }
-        std::thread::sleep(READERS);
+        std::thread::sleep(RELEASE_POLL);
     }
 }
 
@@ -143,18 +143,18 @@ enum Job {
     Close(InterfaceId, Arc<Interface>),
 }
 
-/// What became of a job.
+/// The result of a device job.
 #[derive(Debug)]
 pub enum Outcome {
-    /// The device runs.
+    /// The device was opened.
     Opened(Box<Opened>),
-    /// It does not.
+    /// The device could not be opened.
     NotOpened(NotOpened),
-    /// It is closed.
+    /// The device was closed.
     Closed,
 }
 
-/// The threads.
+/// The threads that open and close devices, one per lane.
 #[derive(Debug)]
 pub struct DeviceThreads {
     ethdev: mpsc::Sender<Job>,
@@ -164,14 +164,14 @@ pub struct DeviceThreads {
 }
 
 impl DeviceThreads {
-    /// Starts them. They ring for each outcome.
+    /// Starts the threads. They signal `wakeup` after each outcome.
     ///
     /// # Errors
-    /// The system has no thread left.
+    /// A thread cannot be spawned.
     pub fn spawn(
         opener: &Arc<Opener>,
         shared: &Arc<Shared>,
-        doorbell: &Arc<Doorbell>,
+        wakeup: &Arc<Wakeup>,
     ) -> std::io::Result<Self> {
         let (done, outcomes) = mpsc::channel();
         let spawn = |lane, name: &str| {
@@ -180,7 +180,7 @@ impl DeviceThreads {
                 lane,
                 opener: Arc::clone(opener),
                 shared: Arc::clone(shared),
-                doorbell: Arc::clone(doorbell),
+                wakeup: Arc::clone(wakeup),
                 done: done.clone(),
             };
             let builder = std::thread::Builder::new().name(name.to_owned());
@@ -215,11 +215,11 @@ impl DeviceThreads {
         self.outcomes.try_recv().ok()
     }
 
-    /// Waits for the calls that are under way, and begins no other.
+    /// Waits for the calls in progress, and starts no new ones.
     pub fn stop(self) {
         drop((self.ethdev, self.other, self.outcomes));
         for thread in self.threads {
-            // A panic there has been reported.
+            // The panic hook has already reported any panic in the thread.
             let _ = thread.join();
         }
     }
@@ -229,7 +229,7 @@ struct LaneThread {
     lane: Lane,
     opener: Arc<Opener>,
     shared: Arc<Shared>,
-    doorbell: Arc<Doorbell>,
+    wakeup: Arc<Wakeup>,
     done: mpsc::Sender<(InterfaceId, Outcome)>,
 }
 
@@ -237,10 +237,10 @@ impl LaneThread {
     fn run(&self, jobs: &mpsc::Receiver<Job>) {
         let mut counted = Duration::ZERO;
         loop {
-            let is_wanted = match jobs.recv_timeout(COUNTERS) {
+            let is_wanted = match jobs.recv_timeout(COUNTERS_INTERVAL) {
                 Ok(Job::Open(interfaces)) => self.open(&interfaces),
                 Ok(Job::Close(id, interface)) => {
-                    if let Some(device) = take_over(interface).into_device() {
+                    if let Some(device) = wait_for_ownership(interface).into_device() {
                         device.close();
                     }
                     self.report(id, Outcome::Closed)
@@ -250,14 +250,14 @@ impl LaneThread {
             if !is_wanted {
                 return;
             }
-            if self.shared.now().saturating_sub(counted) >= COUNTERS {
-                self.count();
+            if self.shared.now().saturating_sub(counted) >= COUNTERS_INTERVAL {
+                self.update_counters();
                 counted = self.shared.now();
             }
         }
     }
 
-    /// False if nobody listens any more.
+    /// Opens each device and reports the outcome. Returns false if the receiver is gone.
     fn open(&self, interfaces: &[(InterfaceId, node::Interface)]) -> bool {
         let probed = self.opener.probe_for(interfaces);
         let host = probed.as_ref().unwrap_or(&self.opener.host);
@@ -270,22 +270,23 @@ impl LaneThread {
         })
     }
 
-    /// False if nobody listens any more.
+    /// Sends an outcome to the control thread. Returns false if the receiver is gone.
     fn report(&self, id: InterfaceId, outcome: Outcome) -> bool {
-        let is_heard = self.done.send((id, outcome)).is_ok();
-        self.doorbell.ring();
-        is_heard
+        let is_delivered = self.done.send((id, outcome)).is_ok();
+        self.wakeup.notify();
+        is_delivered
     }
 
-    /// A VM keeps the frames that no worker has taken, so none of its frames is missed.
-    fn count(&self) {
+    /// Updates the missed-frame counters of this lane's devices. VMs are skipped: they keep frames that no worker has
+    /// taken, so none is missed.
+    fn update_counters(&self) {
         let is_ours =
             |one: &&Arc<Interface>| Lane::of(&one.config.kind) == self.lane && !one.is_vm();
-        // Without the table, which would keep the other lane from closing its devices.
+        // Clone the handles and release the table, which would keep the other lane from closing its devices.
         let ours: Vec<_> =
             self.shared.interfaces.all().handles().filter(is_ours).cloned().collect();
         for interface in ours {
-            interface.count_missed();
+            interface.refresh_counters();
         }
     }
 }

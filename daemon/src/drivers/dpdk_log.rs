@@ -1,8 +1,8 @@
-//! DPDK's log goes into ours: it is captured, so a warning of a driver reaches nobody otherwise.
+//! Forwards DPDK's captured log to the daemon's log, so that driver warnings are visible.
 
 use rte_rs::{Eal, LogLevel, LogLine};
 
-/// Passes on what DPDK logs.
+/// Forwards DPDK's log lines to `tracing`.
 #[derive(Debug)]
 pub struct DpdkLog {
     eal: Eal,
@@ -10,18 +10,18 @@ pub struct DpdkLog {
 }
 
 impl DpdkLog {
-    /// The log of `eal`.
     pub const fn new(eal: Eal) -> Self {
         Self { eal, lost: 0 }
     }
 
-    /// Passes on what was logged since the last call: warnings and errors as warnings (what an error
-    /// means for an interface is a condition of its own), the rest as detail.
-    pub fn pass_on(&mut self) {
-        for (line, times) in counted(self.eal.take_log()) {
+    /// Forwards the lines logged since the last call. Warnings and errors become warnings (an error that affects an
+    /// interface also raises a condition); the rest are logged at debug level.
+    pub fn forward(&mut self) {
+        for (line, times) in deduplicate(self.eal.take_log()) {
             let text = line.text;
             match line.level {
-                // DPDK says this of each page size that has no pages; the plan has found enough of another.
+                // DPDK logs this for each page size without pages. The memory plan has already found enough of another
+                // size.
                 LogLevel::Warning if text.contains("No free") && text.contains("hugepages") => {
                     tracing::debug!(text, times, "DPDK");
                 }
@@ -37,17 +37,17 @@ impl DpdkLog {
     }
 }
 
-/// Each line once, in the order of its first time, with how often it came: a driver that complains
-/// of every frame says the same hundreds of times.
-fn counted(lines: Vec<LogLine>) -> Vec<(LogLine, usize)> {
-    let mut counted: Vec<(LogLine, usize)> = Vec::new();
+/// Deduplicates lines in order of first occurrence, with a count for each. A driver may log the same line for every
+/// frame.
+fn deduplicate(lines: Vec<LogLine>) -> Vec<(LogLine, usize)> {
+    let mut unique: Vec<(LogLine, usize)> = Vec::new();
     for line in lines {
-        match counted.iter_mut().find(|(seen, _)| *seen == line) {
+        match unique.iter_mut().find(|(seen, _)| *seen == line) {
             Some((_, times)) => *times += 1,
-            None => counted.push((line, 1)),
+            None => unique.push((line, 1)),
         }
     }
-    counted
+    unique
 }
 
 #[cfg(test)]
@@ -59,13 +59,13 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_repeats_is_said_once_with_its_number() {
+    fn repeated_log_line_is_reported_once_with_a_count() {
         let full = line(LogLevel::Warning, "PMD: ring full");
         let notice = line(LogLevel::Notice, "PMD: ring full");
         let gone = line(LogLevel::Error, "PMD: gone");
 
         let lines = [&full, &gone, &full, &notice, &full].map(Clone::clone).to_vec();
 
-        assert_eq!(counted(lines), [(full, 3), (gone, 1), (notice, 1)]);
+        assert_eq!(deduplicate(lines), [(full, 3), (gone, 1), (notice, 1)]);
     }
 }

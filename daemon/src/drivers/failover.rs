@@ -10,14 +10,14 @@ use std::time::Duration;
 use bridge_model::lacp::SharedLag;
 use bridge_model::types::Name;
 use cluster::inbox::Inbox;
-use cluster::leases::{DataPlane, Leases, Order};
+use cluster::leases::{Command, DataPlane, Leases};
 use failover::claims::{Claim, Received, Run, Source};
-use failover::gateway::{Action, Cell, Event, Gateway, Host, NEVER};
+use failover::gateway::{Action, DeadlineSlot, Event, Gateway, Host, NEVER};
 use failover::member::{self, Report};
 use failover::probing;
 use failover::switchover::digest::FrameDigest;
 use failover::{Timing, Vids};
-use fwd::Live;
+use fwd::LiveState;
 use rte_rs::PriorityMutex;
 
 use crate::drivers::claims::Mailbox;
@@ -26,18 +26,18 @@ use crate::state::Shared;
 /// Maximum number of host messages that wait for the protocol thread.
 const MAX_OUTGOING: usize = 1024;
 
-/// See the module.
+/// Thread-safe handle of the gateway's fail-over state machine. It also stores the lease deadlines for the workers.
 #[derive(Debug)]
-pub struct Keeper {
-    /// The heartbeat thread waits for this lock, and must not wait for long.
+pub struct LeaseKeeper {
+    /// The heartbeat thread takes this lock, so it must be held only briefly.
     gateway: PriorityMutex<Gateway>,
-    live: Arc<Live>,
+    live: Arc<LiveState>,
     is_controller_down: Arc<AtomicBool>,
     lacks_vlans: AtomicBool,
     ticks_per_second: u64,
-    /// From the heartbeat thread to the protocol thread.
+    /// Frame digests from the heartbeat thread, for the protocol thread.
     digests: Inbox<FrameDigest>,
-    /// From the heartbeat thread to the control thread.
+    /// Trunk probe reports from the heartbeat thread, for the control thread.
     trunk_reports: Inbox<probing::Report>,
     /// The heartbeat thread and the control thread.
     threads: OnceLock<(Leases, Thread)>,
@@ -45,12 +45,12 @@ pub struct Keeper {
     /// Host messages for the protocol thread to send.
     outgoing: Inbox<(IpAddr, Vec<u8>)>,
     protocols: OnceLock<Thread>,
-    /// The way to the claims thread.
+    /// Queue of received claims, for the claims thread.
     pub claims: Mailbox,
 }
 
-impl Keeper {
-    /// For the workers of this host.
+impl LeaseKeeper {
+    /// Creates the fail-over state for this host's workers.
     pub fn new(shared: &Shared, run: Run, ticks_per_second: u64) -> Self {
         let now = duration(rte_rs::ticks(), ticks_per_second);
         let site = shared.site();
@@ -73,14 +73,14 @@ impl Keeper {
         }
     }
 
-    /// Connects the gateway to the heartbeat thread, and to the control thread that its news wakes.
+    /// Connects the gateway to the heartbeat thread, and to the control thread, which it wakes on changes.
     pub fn attach(self: &Arc<Self>, heartbeats: &Leases, control: Thread) {
-        // Once in the life of a process.
+        // Set only once per process.
         let _ = self.threads.set((heartbeats.clone(), control));
-        // First, so that the gateway drops no order that follows from the first report.
+        // Attach first, so that the gateway drops no order that follows from the first report.
         self.handle(Event::Attached);
         heartbeats
-            .tell(Order::Attach(Box::new(Reports { keeper: Arc::clone(self), now: self.now() })));
+            .send(Command::Attach(Box::new(Reports { keeper: Arc::clone(self), now: self.now() })));
     }
 
     /// Whether the host should forward only if no other gateway can: its controller is down, or it lacks VLANs.
@@ -88,18 +88,18 @@ impl Keeper {
         self.is_controller_down.load(Ordering::Relaxed) || self.lacks_vlans.load(Ordering::Relaxed)
     }
 
-    /// Notes whether the trunks in the tables lack VLANs that the site gives them.
+    /// Records whether the trunks in the tables lack VLANs that the site gives them.
     pub fn set_lacks_vlans(&self, lacks_vlans: bool) {
         self.lacks_vlans.store(lacks_vlans, Ordering::Relaxed);
     }
 
     /// Connects the gateway to the takeover thread.
     pub fn attach_takeover(&self, thread: Thread) {
-        // Once in the life of a process.
+        // Set only once per process.
         let _ = self.takeover.set(thread);
     }
 
-    /// Has the takeover thread take a turn.
+    /// Wakes the takeover thread for one iteration.
     pub fn wake_takeover(&self) {
         if let Some(thread) = self.takeover.get() {
             thread.unpark();
@@ -108,10 +108,10 @@ impl Keeper {
 
     /// Whether the takeover thread has work.
     pub fn is_failing_over(&self) -> bool {
-        self.ask(|gateway| gateway.is_failing_over(self.now()))
+        self.with_gateway(|gateway| gateway.is_failing_over(self.now()))
     }
 
-    /// Hands the gateway an event. Returns the actions that are the calling thread's to carry out.
+    /// Passes an event to the gateway. Returns the actions that the calling thread must execute.
     pub fn handle(&self, event: Event<'_>) -> Vec<Action> {
         self.handle_at(self.now(), event)
     }
@@ -133,8 +133,8 @@ impl Keeper {
         for action in actions {
             match (action, self.threads.get()) {
                 (Action::Deadlines(_), _) => {}
-                (Action::Tell(order), Some((heartbeats, _))) => {
-                    heartbeats.tell(Order::Member(order));
+                (Action::SendOrder(order), Some((heartbeats, _))) => {
+                    heartbeats.send(Command::Member(order));
                 }
                 (Action::Wake, Some((_, control))) => {
                     self.wake_takeover();
@@ -146,40 +146,40 @@ impl Keeper {
         rest
     }
 
-    /// Asks the gateway a question, which must be quick to answer.
-    pub fn ask<T>(&self, question: impl FnOnce(&Gateway) -> T) -> T {
-        question(&self.gateway.lock())
+    /// Runs `read` on the locked gateway. It must return quickly.
+    pub fn with_gateway<T>(&self, read: impl FnOnce(&Gateway) -> T) -> T {
+        read(&self.gateway.lock())
     }
 
     /// The VIDs that this host may forward at this instant.
     pub fn leased(&self) -> Vids {
-        self.ask(|gateway| gateway.leased(self.now()))
+        self.with_gateway(|gateway| gateway.leased(self.now()))
     }
 
-    /// By host, the VIDs that other gateways announce as forwarded.
+    /// Returns, by host, the VIDs that other gateways claim to forward.
     pub fn peer_claims(&self) -> BTreeMap<Name, Vids> {
-        self.ask(|gateway| gateway.peer_claims(self.now()))
+        self.with_gateway(|gateway| gateway.peer_claims(self.now()))
     }
 
-    /// Whether the deadline that the workers have for a cell is still ahead.
-    pub fn is_open(&self, cell: &Cell) -> bool {
+    /// Whether the workers' forwarding deadline in `slot` has not yet expired.
+    pub fn is_open(&self, slot: &DeadlineSlot) -> bool {
         let now = rte_rs::ticks();
-        now < match cell {
-            Cell::Trunk(interface) => self.live.lease(*interface),
-            Cell::Bum(lag) => self.live.lags().lag(lag).floods_until(),
+        now < match slot {
+            DeadlineSlot::Trunk(interface) => self.live.lease(*interface),
+            DeadlineSlot::Bum(lag) => self.live.lags().lag(lag).floods_until(),
         }
     }
 
     /// The timers of the current assignment.
     pub fn timing(&self) -> Timing {
-        self.ask(Gateway::timing)
+        self.with_gateway(Gateway::timing)
     }
 
-    /// Tells the other hosts of this host's part of the shared LAGs. False before the cluster has started, which may
-    /// be after the first link is in use.
-    pub fn tell_lags(&self, lags: Vec<SharedLag>) -> bool {
-        let order = Order::Member(member::Order::Lags(lags));
-        self.threads.get().map(|(heartbeats, _)| heartbeats.tell(order)).is_some()
+    /// Sends this host's MLAG state to the other hosts. Returns false before the cluster has started, which may be
+    /// after the first link is in use.
+    pub fn send_lags(&self, lags: Vec<SharedLag>) -> bool {
+        let order = Command::Member(member::Order::Lags(lags));
+        self.threads.get().map(|(heartbeats, _)| heartbeats.send(order)).is_some()
     }
 
     /// The longest recent stall of the heartbeat thread.
@@ -194,17 +194,17 @@ impl Keeper {
 
     /// Sends another gateway a report of trunk probes, if it is a member.
     pub fn report_trunk(&self, host: &Name, report: probing::Report) {
-        let member = self.ask(|gateway| gateway.member(host));
+        let member = self.with_gateway(|gateway| gateway.member(host));
         if let Some((member, (heartbeats, _))) = member.zip(self.threads.get()) {
-            heartbeats.tell(Order::TrunkReport(member, Box::new(report)));
+            heartbeats.send(Command::TrunkReport(member, Box::new(report)));
         }
     }
 
     /// Sends another gateway a sealed claim over the management network, if it is a member.
     pub fn send_claim(&self, host: &Name, payload: Vec<u8>) {
-        let member = self.ask(|gateway| gateway.member(host));
+        let member = self.with_gateway(|gateway| gateway.member(host));
         if let Some((member, (heartbeats, _))) = member.zip(self.threads.get()) {
-            heartbeats.tell(Order::Claim(member, payload));
+            heartbeats.send(Command::Claim(member, payload));
         }
     }
 
@@ -215,7 +215,7 @@ impl Keeper {
 
     /// Registers the protocol thread, which sends the host messages.
     pub fn attach_protocols(&self, thread: Thread) {
-        // Once in the life of a process.
+        // Set only once per process.
         let _ = self.protocols.set(thread);
     }
 
@@ -228,22 +228,23 @@ impl Keeper {
         }
     }
 
-    /// The host messages that are to be sent.
+    /// Takes the queued outgoing host messages.
     pub fn take_outgoing(&self) -> Vec<(IpAddr, Vec<u8>)> {
         self.outgoing.take()
     }
 
-    /// Dispatches a host message, on the protocol thread. Anybody on the underlay may have sent it.
+    /// Dispatches a host message, on the protocol thread. The message is untrusted: any device on the underlay can send
+    /// one.
     pub fn receive_underlay(&self, from: IpAddr, payload: &[u8]) {
-        if Claim::is_in(payload) {
-            return self.claims.take_payload(Source::Underlay(from), payload);
+        if Claim::has_magic(payload) {
+            return self.claims.receive_payload(Source::Underlay(from), payload);
         }
         if let Some((heartbeats, _)) = self.threads.get() {
             heartbeats.receive_underlay(payload);
         }
     }
 
-    /// A time in ticks of the workers' clock, rounded down.
+    /// Converts a time to ticks of the workers' clock, rounding down.
     pub fn ticks(&self, time: Duration) -> u64 {
         let ticks = time.as_nanos() * u128::from(self.ticks_per_second) / 1_000_000_000;
         u64::try_from(ticks).unwrap_or(0)
@@ -254,13 +255,13 @@ impl Keeper {
         duration(rte_rs::ticks(), self.ticks_per_second)
     }
 
-    fn store(&self, deadlines: &BTreeMap<Cell, Duration>) {
+    fn store(&self, deadlines: &BTreeMap<DeadlineSlot, Duration>) {
         let ticks = |deadline| if deadline == NEVER { u64::MAX } else { self.ticks(deadline) };
-        self.live.set_first_end(ticks(deadlines.values().copied().min().unwrap_or(NEVER)));
-        for (cell, deadline) in deadlines {
-            match cell {
-                Cell::Trunk(interface) => self.live.set_lease(*interface, ticks(*deadline)),
-                Cell::Bum(lag) => self.live.lags().lag(lag).set_lease(ticks(*deadline)),
+        self.live.set_earliest_deadline(ticks(deadlines.values().copied().min().unwrap_or(NEVER)));
+        for (slot, deadline) in deadlines {
+            match slot {
+                DeadlineSlot::Trunk(interface) => self.live.set_lease(*interface, ticks(*deadline)),
+                DeadlineSlot::Bum(lag) => self.live.lags().lag(lag).set_lease(ticks(*deadline)),
             }
         }
     }
@@ -271,9 +272,9 @@ fn duration(ticks: u64, per_second: u64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-/// The heartbeat thread's end.
+/// Receives the heartbeat thread's output on behalf of the gateway.
 struct Reports {
-    keeper: Arc<Keeper>,
+    keeper: Arc<LeaseKeeper>,
     now: Duration,
 }
 
@@ -312,8 +313,8 @@ mod tests {
     use super::*;
     use crate::state::testing;
 
-    fn keeper() -> Keeper {
-        Keeper::new(
+    fn keeper() -> LeaseKeeper {
+        LeaseKeeper::new(
             &testing::shared("hosts: [{name: gw-a}]", &["p0"]),
             Run(1),
             3 * testing::TICKS_PER_SECOND,
@@ -321,17 +322,17 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_could_be_told_yet_counts_as_not_told() {
-        assert!(!keeper().tell_lags(Vec::new()), "the cluster has not begun");
+    fn send_lags_fails_before_the_cluster_starts() {
+        assert!(!keeper().send_lags(Vec::new()), "the cluster has not begun");
     }
 
     #[test]
-    fn workers_get_each_deadline_in_their_own_ticks() {
+    fn lease_deadlines_are_stored_in_worker_ticks() {
         let (keeper, trunk) = (keeper(), InterfaceId(0));
         let cases = [(Duration::from_nanos(5), 15), (NEVER, u64::MAX), (Duration::ZERO, 0)];
         for (deadline, ticks) in cases {
-            keeper.store(&[(Cell::Trunk(trunk), deadline)].into());
-            assert_eq!((keeper.live.lease(trunk), keeper.live.first_end()), (ticks, ticks));
+            keeper.store(&[(DeadlineSlot::Trunk(trunk), deadline)].into());
+            assert_eq!((keeper.live.lease(trunk), keeper.live.earliest_deadline()), (ticks, ticks));
         }
     }
 }

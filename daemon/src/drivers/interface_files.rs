@@ -6,15 +6,15 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use bridge_model::text;
+use pmd_config::interface_list::InterfaceList;
 use pmd_config::node::NodeFile;
-use pmd_config::roster::Roster;
 
 use crate::drivers::site_store::{WriteError, durable};
 
-/// The text of a node file.
+/// Reads a node file as text.
 ///
 /// # Errors
-/// It cannot be read; `InvalidData` if it is too long or no text.
+/// The file cannot be read. The kind is `InvalidData` if it is too long or is not text.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(NodeFile::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
@@ -25,7 +25,7 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     text::decode(&bytes).map_err(|error| invalid(error.to_string()))
 }
 
-/// Where the added interfaces are kept.
+/// The file that stores interfaces added through the API.
 #[derive(Clone, Debug)]
 pub struct AddedFile(PathBuf);
 
@@ -35,21 +35,21 @@ impl AddedFile {
         Self(state.join("interfaces.toml"))
     }
 
-    /// `roster` with the interfaces of the file. A missing file has none.
+    /// Returns `list` extended with the file's interfaces. A missing file counts as empty.
     ///
     /// # Errors
-    /// Why the file cannot be used, with its path.
-    pub fn read_into(&self, roster: &Roster) -> Result<Roster, String> {
+    /// The file cannot be read or parsed. The message includes its path.
+    pub fn read_into(&self, list: &InterfaceList) -> Result<InterfaceList, String> {
         let path = self.0.display().to_string();
         match read_text(&self.0) {
-            Ok(text) => roster.with_stored(&path, &text).map_err(|damage| damage.to_string()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(roster.clone()),
+            Ok(text) => list.with_stored(&path, &text).map_err(|damage| damage.to_string()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(list.clone()),
             Err(error) => Err(format!("cannot read {path}: {error}")),
         }
     }
 
-    /// Replaces the file, so that it is whole at any instant and on disk afterwards.
-    pub fn write(&self, roster: &Roster) -> Result<(), WriteError> {
-        durable::replace(&self.0, roster.stored_text().as_bytes())
+    /// Replaces the file atomically and durably.
+    pub fn write(&self, list: &InterfaceList) -> Result<(), WriteError> {
+        durable::replace(&self.0, list.stored_text().as_bytes())
     }
 }

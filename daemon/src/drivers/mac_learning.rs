@@ -1,4 +1,4 @@
-//! The learning thread: turns of the learner, as often as it asks for them.
+//! The learning thread, which runs the learner at the interval that it requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use crate::state::Shared;
 
-/// Moves that wait for the control thread, at most: more of them say no more about loops.
+/// Maximum number of MAC moves queued for the control thread. More add nothing to loop detection.
 const MOVES: usize = 256;
 
-/// The thread, until it is dropped.
+/// Handle of the learning thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub struct LearnThread {
     stop: Arc<AtomicBool>,
@@ -20,34 +20,34 @@ pub struct LearnThread {
 /// Starts the thread.
 ///
 /// # Errors
-/// The system has no thread left.
+/// The thread cannot be spawned.
 pub fn spawn(shared: Arc<Shared>) -> std::io::Result<LearnThread> {
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
     let thread = std::thread::Builder::new().name("sluice-learn".to_owned());
     let thread = thread.spawn(move || {
-        // Until a MAC is learned, frames to it are flooded.
-        rte_rs::prefer_thread();
+        // Raise the thread's priority, because frames to a MAC are flooded until it is learned.
+        rte_rs::raise_priority();
         while !stopped.load(Ordering::Relaxed) {
-            std::thread::sleep(turn(&shared));
+            std::thread::sleep(run_once(&shared));
         }
     })?;
     Ok(LearnThread { stop, thread: Some(thread) })
 }
 
-/// One turn. How long until the next.
-fn turn(shared: &Shared) -> Duration {
+/// Runs the learner once, and returns the delay until the next run.
+fn run_once(shared: &Shared) -> Duration {
     let now = shared.now();
     let mut learning = shared.learning.lock();
-    let turn = learning.learner.turn(now);
-    let pause = turn.pause();
-    learning.released.extend(turn.released);
-    learning.rebuild |= turn.rebuild;
-    learning.refused += turn.refused;
-    learning.learned += turn.learned;
-    learning.moved += turn.moved;
+    let outcome = learning.learner.poll(now);
+    let pause = outcome.pause();
+    learning.released.extend(outcome.released);
+    learning.rebuild |= outcome.rebuild;
+    learning.refused += outcome.refused;
+    learning.learned += outcome.learned;
+    learning.moved += outcome.moved;
     let room = MOVES.saturating_sub(learning.moves.len());
-    learning.moves.extend(turn.moves.iter().take(room));
+    learning.moves.extend(outcome.moves.iter().take(room));
     let has_changes = learning.learner.has_changes();
     drop(learning);
     if has_changes {
@@ -60,7 +60,7 @@ impl Drop for LearnThread {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It does not panic; and if it has, there is nothing left to stop.
+            // The join fails only if the thread panicked, and then there is nothing left to stop.
             let _ = thread.join();
         }
     }

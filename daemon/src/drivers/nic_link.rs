@@ -1,5 +1,5 @@
-//! A thread for each NIC that polls its link. A driver may have to ask the firmware or the physical function for
-//! it, and that must hold up neither the control thread nor the other NICs.
+//! Polls each NIC's link on its own thread. A driver may have to query firmware or the physical function, which must
+//! not block the control thread or other NICs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,22 +7,21 @@ use std::time::Duration;
 use pmd_config::node::Kind;
 
 use crate::state::interface::Interface;
-use crate::state::interfaces::Doorbell;
+use crate::state::interfaces::Wakeup;
 
-/// How often links are looked at: a bound on how long frames are sent into a dead link, and on how long
-/// another host waits to forward instead.
+/// Link poll interval. It bounds how long frames go into a dead link, and how long another host waits to take over.
 pub const LINK_PERIOD: Duration = Duration::from_millis(10);
 
-/// If `interface` is an open NIC, polls its link until it is dropped, and rings at each change.
-pub fn watch(interface: &Arc<Interface>, doorbell: &Arc<Doorbell>) {
+/// If `interface` is an open NIC, polls its link until it is dropped, and signals `wakeup` on each change.
+pub fn watch(interface: &Arc<Interface>, wakeup: &Arc<Wakeup>) {
     if !interface.is_present() || !matches!(interface.config.kind, Kind::Pci { .. }) {
         return;
     }
-    let (watched, doorbell) = (Arc::downgrade(interface), Arc::clone(doorbell));
+    let (watched, wakeup) = (Arc::downgrade(interface), Arc::clone(wakeup));
     let poll = move || {
         while let Some(interface) = watched.upgrade() {
-            if interface.report_link(Some(interface.ask_link())) {
-                doorbell.ring();
+            if interface.report_link(Some(interface.query_link())) {
+                wakeup.notify();
             }
             drop(interface);
             std::thread::sleep(LINK_PERIOD);

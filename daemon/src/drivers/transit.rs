@@ -1,10 +1,10 @@
-//! Before data passes between trunks, the fabric's spanning tree has to learn of the way (redundancy rule 4,
+//! Bounces a trunk's link before transit starts, so that spanning tree sees the new path first (redundancy rule 4,
 //! "start").
 //!
-//! A switch whose port has had carrier for a while forwards by it. Where a gateway begins to pass data between
-//! two such ports there is a loop until the switches have heard each other by it: for seconds, in which one
-//! broadcast becomes a hundred thousand. So a trunk that joins others loses its carrier, and gets it back when
-//! the workers pass frames of the tree: a port with a new link waits for those before it forwards.
+//! A switch port that has had carrier for a while is forwarding. If a gateway starts passing data between two such
+//! ports, there is a loop for the seconds until the switches exchange BPDUs, in which one broadcast becomes a hundred
+//! thousand. So a trunk that joins transit loses its carrier until the workers relay BPDUs: a switch port with a new
+//! link waits for those before it forwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,16 +16,16 @@ use failover::Timing;
 
 use crate::state::interfaces::Interfaces;
 
-/// See the module.
+/// Tracks the interfaces in transit, and holds the links of new ones down.
 #[derive(Debug, Default)]
 pub struct Transit {
     members: BTreeSet<InterfaceId>,
-    /// Since when those have no carrier that join.
+    /// The interfaces that are joining transit, and when their links were taken down.
     joining: BTreeMap<InterfaceId, Duration>,
 }
 
 impl Transit {
-    /// A site is about to run: what joins now goes down.
+    /// Takes down the links that join transit in a site that is about to run.
     pub fn follow(
         &mut self,
         (topology, view): (&Topology, &HostView),
@@ -41,13 +41,13 @@ impl Transit {
         self.members = members;
     }
 
-    /// An interface has another device than before, which joins anew.
+    /// Forgets an interface whose device has changed, so that it joins again.
     pub fn forget(&mut self, id: InterfaceId) {
         self.members.remove(&id);
         self.joining.remove(&id);
     }
 
-    /// Every worker runs it: what has been down for long enough comes up.
+    /// Brings up the links that have been down long enough. Call only when every worker runs the new site.
     pub fn open(&mut self, interfaces: &Interfaces, now: Duration) {
         self.joining.retain(|id, since| {
             let waits = now.saturating_sub(*since) < Timing::TRANSIT_START;
@@ -71,7 +71,7 @@ fn set(interfaces: &Interfaces, id: InterfaceId, link: Link) -> bool {
     done.is_ok()
 }
 
-/// The interfaces here between which data passes, by the site alone.
+/// Returns the local interfaces that take part in transit, according to the site alone.
 pub fn members(topology: &Topology, view: &HostView) -> BTreeSet<InterfaceId> {
     let mut members = BTreeSet::new();
     let gateways = topology.gateway_bridges.values();
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn trunks_join_where_there_is_another_on_this_host() {
+    fn transit_needs_two_enabled_trunks_on_this_host() {
         let first = "- {name: t0, gatewayBridge: gw, host: gw-a, interface: p0}\n";
         let second = "- {name: t1, gatewayBridge: gw, host: gw-a, interface: p1}\n";
         let there = "- {name: t2, gatewayBridge: gw, host: gw-b, interface: p2}\n";

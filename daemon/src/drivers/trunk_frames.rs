@@ -16,11 +16,11 @@ use crate::state::SiteView;
 pub struct Opened<'a> {
     /// The payload of the envelope.
     pub body: &'a [u8],
-    /// The trunk and the VLAN, unless it came by another kind of port.
+    /// The ingress trunk and VLAN, or `None` if the frame arrived on another kind of port.
     pub arrival: Option<(&'a Name, VlanId)>,
 }
 
-/// Opens a frame to the address of probes.
+/// Removes the envelope of a frame sent to the probe address.
 pub fn open<'a>(site: &'a SiteView, frame: &'a PuntFrame) -> Option<Opened<'a>> {
     let header = Header::parse(&frame.bytes).ok()?;
     let trunk = site.view.interface(frame.interface).and_then(|interface| {
@@ -31,7 +31,7 @@ pub fn open<'a>(site: &'a SiteView, frame: &'a PuntFrame) -> Option<Opened<'a>> 
     Some(Opened { body: wire::probe::body(&frame.bytes, &header)?, arrival })
 }
 
-/// The frame that carries `body` into a VLAN of a trunk.
+/// Builds the frame that carries `body` in a VLAN of a trunk.
 pub fn build(
     site: &SiteView,
     (name, vid): (&Name, VlanId),
@@ -47,7 +47,7 @@ pub fn build(
     Some(Outgoing { interface, slot: slot_of(site, name).unwrap_or_default(), frame })
 }
 
-/// The VLAN that a trunk takes a frame with this header into.
+/// Returns the VLAN to which `trunk` assigns a frame with this header.
 pub fn vlan_of(trunk: &TrunkPort, header: &Header) -> Option<VlanId> {
     match header.outer.filter(|tag| tag.vid_raw() != 0) {
         Some(tag) => VlanId::new(tag.vid_raw()).ok().filter(|_| tag.tpid == trunk.tpid),
@@ -55,7 +55,7 @@ pub fn vlan_of(trunk: &TrunkPort, header: &Header) -> Option<VlanId> {
     }
 }
 
-/// Where the frames of a trunk are counted.
+/// Returns the counter slot of a trunk.
 pub fn slot_of(site: &SiteView, trunk: &Name) -> Option<PortSlot> {
     site.slots.find(&Owner::Port(trunk.clone()))
 }

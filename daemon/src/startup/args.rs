@@ -70,12 +70,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn clap_definition_is_valid() {
         <Args as clap::CommandFactory>::command().debug_assert();
     }
 
     #[test]
-    fn an_output_format_without_a_result_is_a_usage_error() {
+    fn output_flag_without_check_host_is_a_usage_error() {
         let error = Args::try_parse_from(["sluiced", "-o", "json"]).unwrap_err();
 
         assert_eq!(error.exit_code(), 2);

@@ -1,6 +1,6 @@
-//! The control socket: replaced when a dead daemon left it, removed when this one stops.
+//! Creates the control socket, replacing a stale one, and removes it on shutdown.
 //!
-//! That no other daemon is alive is the caller's to know: it holds the instance lock.
+//! The caller must hold the instance lock, which ensures that no other daemon uses the socket.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -10,27 +10,25 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::Group;
 
-/// Owner and group may talk to the daemon.
+/// Socket mode: the owner and the group may connect.
 const MODE: u32 = 0o660;
 
-/// The socket could not be made.
+/// The control socket could not be created.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {step} the control socket {path}: {source}", path = path.display())]
 pub struct SocketError {
-    /// What was being done.
+    /// The step that failed.
     pub step: &'static str,
-    /// The socket.
     pub path: PathBuf,
-    /// Why it failed.
     pub source: io::Error,
 }
 
-/// A socket file that goes when this goes.
+/// Removes the socket file when dropped.
 #[derive(Debug)]
 pub struct SocketFile(PathBuf);
 
-/// Listens at `path`, whatever was there, for members of `group` or the daemon's own. Clients see the old
-/// socket or the new one with its permissions, nothing between.
+/// Listens at `path`, replacing any existing file. The socket belongs to `group`, or to the daemon's own group. It is
+/// renamed into place, so clients never see it without its permissions.
 pub fn listen(path: &Path, group: Option<&str>) -> Result<(UnixListener, SocketFile), SocketError> {
     let error = |step| move |source| SocketError { step, path: path.to_owned(), source };
     if let Some(directory) = path.parent() {
@@ -68,7 +66,7 @@ fn group_id(name: &str) -> io::Result<u32> {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // If it is gone already, so be it.
+        // The file may already be gone.
         let _ = fs::remove_file(&self.0);
     }
 }
@@ -81,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_socket_that_a_dead_daemon_left_is_replaced() {
+    fn stale_control_socket_is_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("run/sluiced.sock");
         fs::create_dir(directory.path().join("run")).unwrap();
@@ -96,10 +94,10 @@ mod tests {
     }
 
     #[test]
-    fn the_socket_belongs_to_the_group_that_the_node_file_names() {
+    fn control_socket_gets_the_configured_group() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("sluiced.sock");
-        // Whoever is not root may give it to a group of theirs.
+        // A non-root user can assign only one of their own groups.
         let own = Group::from_gid(nix::unistd::getegid()).unwrap().unwrap();
         let is_root = nix::unistd::geteuid().is_root();
         let group = if is_root { "daemon".to_owned() } else { own.name };
@@ -113,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_socket_is_gone_when_the_daemon_stops() {
+    fn control_socket_is_removed_on_drop() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("run/sluiced.sock");
         let socket = listen(&path, None).unwrap();
@@ -125,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_cannot_be_used_is_named_with_what_was_tried() {
+    fn unusable_socket_path_error_names_the_failed_step() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("file");
         fs::write(&file, "").unwrap();

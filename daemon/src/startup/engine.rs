@@ -1,4 +1,4 @@
-//! From a node file and a site to a running gateway, and back.
+//! Starts a gateway from a node file and a site, and stops it.
 //!
 //! ```text
 //!   node file -> check -> start DPDK -> devices ----> workers
@@ -26,7 +26,8 @@ use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
 use fwd::mac::{Isa, MacTable, MacWriter, Seed};
 use fwd::{Image, Learner, LearnerOptions, WorkerParts, publication};
 use fwd_worker::{
-    LinkMonitor, Links, PortPlan, Roster, Sharing, Stopped, WorkerHandle, WorkerPlan, WorkerPorts,
+    DeviceAssignment, LinkMonitor, Links, PortPlan, Sharing, Stopped, WorkerHandle, WorkerPlan,
+    WorkerPorts,
 };
 use pmd_config::bring_up::Runtime;
 use pmd_config::check;
@@ -40,16 +41,16 @@ use rtrb::RingBuffer;
 
 use crate::api::interfaces::Configured;
 use crate::control::errors;
-use crate::control::{self, ControlHandle, FirstInterfaces, Parts, PortProtection};
+use crate::control::{self, ControlHandle, InitialInterfaces, Parts, PortProtection};
 use crate::drivers::devices::{self, NotOpened, Opened, Opener};
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::drivers::events::{self, EventThread};
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::mac_learning::{self, LearnThread};
 use crate::drivers::protocols::{self, Facts, ProtocolHandle};
 use crate::drivers::site_store::SiteStore;
 use crate::drivers::transit::Transit;
-use crate::startup::exit::{Ending, Exit};
+use crate::startup::exit::{Exit, FatalError};
 use crate::startup::initial_site::Loaded;
 use crate::startup::node_file;
 use crate::startup::system_id::{self, own_macs};
@@ -60,28 +61,27 @@ use crate::state::ports;
 use crate::state::workers::{WorkerFacts, WorkerView};
 use crate::state::{HostFacts, Learning, Shared, SiteView};
 
-/// Control frames of one worker that can wait.
+/// Capacity of each worker's ring of control frames.
 const PUNT_RING: usize = 256;
-/// Frames of underlay protocols of one worker that can wait: each takes 9.6 KiB once it was used.
+/// Capacity of each worker's ring of underlay protocol frames. Each entry occupies 9.6 KiB once used.
 const PROTOCOL_RING: usize = 512;
-/// Samples of one worker that can wait.
+/// Capacity of each worker's ring of drop samples.
 const SAMPLE_RING: usize = 256;
 
 /// A running gateway.
 #[derive(Debug)]
 pub struct Engine {
-    /// What readers see.
+    /// State shared with readers.
     pub shared: Arc<Shared>,
-    /// Where changes are asked for.
+    /// Handle of the control thread.
     pub control: ControlHandle,
-    /// How the workers obey leases.
-    pub leases: Arc<Keeper>,
-    /// What the node file says about the cluster and the API.
+    /// The fail-over state machine, which enforces leases on the workers.
+    pub leases: Arc<LeaseKeeper>,
+    /// The node file's cluster and API settings.
     pub listeners: Listeners,
-    /// The site file is the copy of a revision, or there is none: it holds nothing that the cluster
-    /// does not know.
+    /// Whether the site file is missing or a copy of a revision, and so holds no edit unknown to the cluster.
     pub file_is_copy: bool,
-    /// How the site file is read.
+    /// Access to the site file.
     pub files: SiteStore,
     thread: JoinHandle<Vec<Stopped>>,
     learn: LearnThread,
@@ -90,18 +90,18 @@ pub struct Engine {
     _lock: InstanceLock,
 }
 
-/// Where others reach this host, and where it keeps what must survive a restart.
+/// This host's listening addresses and state directory.
 #[derive(Clone, Debug)]
 pub struct Listeners {
-    /// Local clients of the API.
+    /// Path of the local API socket.
     pub socket: PathBuf,
     /// The group that may use the socket; `None`: the daemon's own.
     pub group: Option<String>,
-    /// Members of the cluster.
+    /// Addresses for the other cluster members.
     pub cluster: Option<ClusterListener>,
-    /// Remote clients of the API.
+    /// Address for remote API clients.
     pub api: Option<SocketAddr>,
-    /// Prometheus.
+    /// Address of the Prometheus endpoint.
     pub metrics: Option<SocketAddr>,
     /// The state folder.
     pub state: PathBuf,
@@ -120,8 +120,8 @@ impl Listeners {
     }
 }
 
-fn error(why: &impl ToString) -> Ending {
-    Ending::new(Exit::Error, why)
+fn error(why: &impl ToString) -> FatalError {
+    FatalError::new(Exit::Error, why)
 }
 
 impl Engine {
@@ -129,14 +129,14 @@ impl Engine {
     /// The calling thread becomes DPDK's main thread.
     ///
     /// # Errors
-    /// Why the gateway cannot run, and how the process should end.
-    pub fn start(node_path: &Path, configured: &Configured) -> Result<Self, Ending> {
+    /// The gateway cannot start. The error includes the exit code.
+    pub fn start(node_path: &Path, configured: &Configured) -> Result<Self, FatalError> {
         let (node, first_added) = (configured.merged(), configured.first_added());
         let clock = Clock::start();
         let store = SiteStore::new(&node.site, &node.state);
         let loaded = Loaded::read(&store, &node.state)?;
         let lock = InstanceLock::take(&node).map_err(|why| match why {
-            InstanceError::Running { .. } => Ending::new(Exit::Conflict, &why),
+            InstanceError::Running { .. } => FatalError::new(Exit::Conflict, &why),
             InstanceError::Open { .. } => error(&why),
         })?;
         let opener = opener(node_path, node, first_added, &lock)?;
@@ -146,14 +146,14 @@ impl Engine {
             frr_run_dir: opener.node.frr_run_dir.clone(),
             node_file: node_path.display().to_string(),
             site_file: opener.node.site.display().to_string(),
-            notes: limits(&opener.runtime.plan),
+            notes: setup_notes(&opener.runtime.plan),
         };
         let interfaces = open_interfaces(opener, first_added, clock)?;
         assemble((clock, facts), (store, loaded), interfaces, lock)
     }
 
-    /// Stops: workers send what they have, queues and devices are closed. Returns the last state of
-    /// all counters.
+    /// Stops the gateway: workers send their queued frames, then queues and devices are closed. Returns the final
+    /// counters.
     pub fn stop(self) -> Snapshot {
         self.control.stop();
         let stopped = self.thread.join().unwrap_or_default();
@@ -168,7 +168,7 @@ impl Engine {
         let interfaces: Vec<_> = last.handles().cloned().collect();
         drop(last);
         for interface in interfaces {
-            drop(devices::take_over(interface));
+            drop(devices::wait_for_ownership(interface));
         }
         self.shared.reading().total
     }
@@ -180,7 +180,7 @@ fn opener(
     node: NodeFile,
     first_added: usize,
     lock: &InstanceLock,
-) -> Result<Opener, Ending> {
+) -> Result<Opener, FatalError> {
     let host = node_file::probe();
     let name = node.name.as_ref().map_or(host.hostname.as_str(), |name| name.as_str());
     let prefix = file_prefix(&node, name);
@@ -197,13 +197,13 @@ fn opener(
             }
             None => Err(why),
         })
-        .map_err(|why| Ending::new(Exit::Problems, &format!("{}: {why}", path.display())))?;
+        .map_err(|why| FatalError::new(Exit::Problems, &format!("{}: {why}", path.display())))?;
     let runtime = Runtime::start(plan, lock).map_err(|why| error(&why))?;
     Ok(Opener { runtime, node, host })
 }
 
-/// What limits this set-up.
-fn limits(plan: &Plan) -> Vec<String> {
+/// Returns notes on what limits the performance of this setup.
+fn setup_notes(plan: &Plan) -> Vec<String> {
     let mut notes = Vec::new();
     if plan.memory.pages == Pages::Ordinary {
         notes.push("no hugepages: functional, not a performance set-up".to_owned());
@@ -219,9 +219,10 @@ fn open_interfaces(
     opener: Opener,
     first_added: usize,
     clock: Clock,
-) -> Result<FirstInterfaces, Ending> {
+) -> Result<InitialInterfaces, FatalError> {
     let (plan, wanted) = (&opener.runtime.plan, &opener.node.interfaces);
-    let (mut slots, mut roster) = (Slots::new(wanted), Roster::new(plan.workers.len()));
+    let (mut slots, mut assignment) =
+        (Slots::new(wanted), DeviceAssignment::new(plan.workers.len()));
     let mut table = Interfaces::default();
     let planned = plan.opening_order().into_iter().map(|(at, _)| at);
     for at in planned.chain(plan.interfaces.len()..wanted.len()) {
@@ -231,13 +232,13 @@ fn open_interfaces(
         let interface = match opener.open(id, config, &opener.host) {
             Ok(Opened { mut interface, queues }) => {
                 let _ = slots.opened(clock.now(), id);
-                interface.workers = roster.attach(PortPlan { interface: id, queues });
+                interface.workers = assignment.attach(PortPlan { interface: id, queues });
                 interface
             }
-            // Most likely this node file was started twice.
+            // A device in use most likely means that this node file was started twice.
             Err(NotOpened { is_taken: true, absence, .. }) if at < first_added => {
                 let why = format!("interface {}: {}", config.name, absence.why);
-                return Err(Ending::new(Exit::Conflict, &why));
+                return Err(FatalError::new(Exit::Conflict, &why));
             }
             Err(NotOpened { setback, absence, .. }) => {
                 tracing::error!(interface = %config.name, why = absence.why, "the device is not there");
@@ -247,7 +248,7 @@ fn open_interfaces(
         };
         table.set(id, Some(interface));
     }
-    Ok(FirstInterfaces { opener: Arc::new(opener), slots, roster, table })
+    Ok(InitialInterfaces { opener: Arc::new(opener), slots, assignment, table })
 }
 
 fn view(
@@ -255,16 +256,16 @@ fn view(
     interfaces: &Interfaces,
     monitor: &mut LinkMonitor,
 ) -> HostView {
-    let look = |(id, interface): (InterfaceId, &Interface)| {
-        // A device that has vanished already is news for the control thread.
-        let is_up = interface.look() == LinkState::Up;
-        monitor.note(id, if is_up { LinkState::Up } else { LinkState::Down });
+    let to_view = |(id, interface): (InterfaceId, &Interface)| {
+        // Treat a vanished device as down, so that the control thread detects the removal.
+        let is_up = interface.poll_link() == LinkState::Up;
+        monitor.record(id, if is_up { LinkState::Up } else { LinkState::Down });
         let link = if is_up { Link::Up } else { Link::Down };
         let (name, mtu, mac) = (interface.name.clone(), interface.mtu, interface.mac());
         InterfaceView { name, mtu, mac, link }
     };
-    let interfaces = interfaces.iter().map(look).collect();
-    // Who forwarded by leases may have been replaced since: it waits for one.
+    let interfaces = interfaces.iter().map(to_view).collect();
+    // A host that forwarded under leases may have been replaced since, so it waits for a new lease.
     let leases = store.needs_leases().then(Leases::none);
     let quarantine = Quarantine::new(&store.reuse_marker().into(), &PeerRevisions::default());
     HostView {
@@ -275,32 +276,31 @@ fn view(
     }
 }
 
-fn random<const N: usize>() -> Result<[u8; N], Ending> {
-    let mut octets = [0; N];
+fn random<const N: usize>() -> Result<[u8; N], FatalError> {
+    let mut bytes = [0; N];
     std::fs::File::open("/dev/urandom")
-        .and_then(|mut file| std::io::Read::read_exact(&mut file, &mut octets))
+        .and_then(|mut file| std::io::Read::read_exact(&mut file, &mut bytes))
         .map_err(|why| error(&format!("cannot read /dev/urandom: {why}")))?;
-    Ok(octets)
+    Ok(bytes)
 }
 
-/// A secret for the MAC table, so that nobody can choose addresses that collide.
-fn seed() -> Result<Seed, Ending> {
+/// Returns a secret hash seed for the MAC table, so that an attacker cannot choose colliding addresses.
+fn seed() -> Result<Seed, FatalError> {
     random().map(Seed::from_bytes)
 }
 
-/// A random number, another one each time: for protocols whose peers notice a restart by it, and for
-/// those whose members must not all do something at the same moment.
+/// Returns a fresh random number, for protocols that use it to signal a restart or to jitter their timers.
 ///
 /// # Errors
-/// The system has none.
-pub fn random_seed() -> Result<u64, Ending> {
+/// `/dev/urandom` cannot be read.
+pub fn random_seed() -> Result<u64, FatalError> {
     random().map(u64::from_ne_bytes)
 }
 
-/// The only writer of an empty MAC table, which may grow until so many stations have room.
-fn learner(layout: CounterLayout, stations: u32) -> Result<Learner, Ending> {
+/// Creates the learner with an empty MAC table that can grow to `max_macs` entries.
+fn learner(layout: CounterLayout, max_macs: u32) -> Result<Learner, FatalError> {
     let (log2_buckets, max_log2_buckets) =
-        (MacTable::LOG2_MIN, MacWriter::log2_for(stations.into()));
+        (MacTable::LOG2_MIN, MacWriter::log2_for(max_macs.into()));
     let options = LearnerOptions { log2_buckets, max_log2_buckets, seed: seed()?, layout };
     Learner::new(&options).map_err(|why| error(&why))
 }
@@ -308,9 +308,9 @@ fn learner(layout: CounterLayout, stations: u32) -> Result<Learner, Ending> {
 fn assemble(
     (clock, facts): (Clock, HostFacts),
     (store, mut loaded): (SiteStore, Loaded),
-    mut interfaces: FirstInterfaces,
+    mut interfaces: InitialInterfaces,
     lock: InstanceLock,
-) -> Result<Engine, Ending> {
+) -> Result<Engine, FatalError> {
     let opener = Arc::clone(&interfaces.opener);
     let Opener { runtime, node, .. } = &*opener;
     let links = Links::new(MAX_INTERFACES);
@@ -329,10 +329,10 @@ fn assemble(
 
     let mut transit = Transit::default();
     transit.follow((&loaded.topology, &view), &interfaces.table, clock.now());
-    let shares = interfaces.roster.first_shares();
-    let (mailboxes, ends) =
-        Ends::all(shares, &image, &links, ticks_per_second, layout, node.idle_sleep);
-    let spawned = Spawned::all(runtime, ends, &mut learner)?;
+    let shares = interfaces.assignment.initial_ports();
+    let (mailboxes, inputs) =
+        WorkerInputs::all(shares, &image, &links, ticks_per_second, layout, node.idle_sleep);
+    let spawned = Spawned::all(runtime, inputs, &mut learner)?;
 
     let topology = Arc::new(loaded.topology);
     let ports =
@@ -357,8 +357,9 @@ fn assemble(
     let events = events::spawn(Arc::clone(&shared)).map_err(|why| error(&why))?;
     let learn = mac_learning::spawn(Arc::clone(&shared)).map_err(|why| error(&why))?;
     let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
-    let leases = Arc::new(Keeper::new(&shared, run, ticks_per_second));
-    let protocol = speak(&shared, &leases, links, (spawned.protocols, spawned.originators))?;
+    let leases = Arc::new(LeaseKeeper::new(&shared, run, ticks_per_second));
+    let protocol =
+        spawn_protocols(&shared, &leases, links, (spawned.protocols, spawned.originators))?;
     let protection =
         PortProtection::new(Arc::clone(&shared), random_seed()?, random()?, compiled.watched);
     let (control, thread) = control::spawn(Parts {
@@ -366,7 +367,7 @@ fn assemble(
         shared: Arc::clone(&shared),
         dpdk_log: DpdkLog::new(runtime.eal.clone()),
         store: store.clone(),
-        // What somebody has written is not ours to replace.
+        // Only a copy may be overwritten, never a manual edit.
         fingerprint: loaded.copy,
         view,
         numbering,
@@ -399,7 +400,7 @@ fn assemble(
     })
 }
 
-/// Compiles `site` from scratch. A failure leaves nothing behind, so another site can be tried.
+/// Compiles `site` from scratch. A failure has no side effects, so another site can be tried.
 fn first_image(
     site: &Topology,
     view: &HostView,
@@ -421,13 +422,13 @@ fn install(learner: &mut Learner, image: &Arc<Image>, compiled: &Compiled, now: 
     }
 }
 
-/// Starts the thread that speaks the protocols of the underlay.
-fn speak(
+/// Starts the protocol thread.
+fn spawn_protocols(
     shared: &Shared,
-    leases: &Arc<Keeper>,
+    leases: &Arc<LeaseKeeper>,
     links: Links,
     (rings, originators): (Vec<rtrb::Consumer<fwd::ProtocolFrame>>, Vec<fwd_worker::Originator>),
-) -> Result<ProtocolHandle, Ending> {
+) -> Result<ProtocolHandle, FatalError> {
     let site = shared.site();
     let live = Arc::clone(shared.learning.lock().learner.live());
     let parts = protocols::Parts {
@@ -446,8 +447,8 @@ fn speak(
     protocols::spawn(parts).map_err(|why| error(&why))
 }
 
-/// What one worker is given.
-struct Ends {
+/// The inputs of one worker.
+struct WorkerInputs {
     share: WorkerPorts,
     receiver: fwd::ImageReceiver,
     links: Links,
@@ -456,8 +457,8 @@ struct Ends {
     idle_sleep: Option<Duration>,
 }
 
-impl Ends {
-    /// One for each of `shares`, and the mailboxes by which they get new images.
+impl WorkerInputs {
+    /// Creates the inputs for each of `shares`, and the mailboxes that deliver new images.
     fn all(
         shares: Vec<WorkerPorts>,
         image: &Arc<Image>,
@@ -467,7 +468,7 @@ impl Ends {
         idle_sleep: Option<Duration>,
     ) -> (fwd::Publisher, impl Iterator<Item = Self>) {
         let (mailboxes, receivers) = publication(shares.len(), image);
-        let ends = shares.into_iter().zip(receivers).map(move |(share, receiver)| Self {
+        let inputs = shares.into_iter().zip(receivers).map(move |(share, receiver)| Self {
             share,
             receiver,
             links: links.clone(),
@@ -475,11 +476,11 @@ impl Ends {
             layout,
             idle_sleep,
         });
-        (mailboxes, ends)
+        (mailboxes, inputs)
     }
 }
 
-/// The workers that run, with our ends of their rings.
+/// The running workers, with the control plane's ends of their rings.
 #[derive(Default)]
 struct Spawned {
     handles: Vec<WorkerHandle>,
@@ -493,12 +494,12 @@ struct Spawned {
 impl Spawned {
     fn all(
         runtime: &Runtime,
-        ends: impl Iterator<Item = Ends>,
+        inputs: impl Iterator<Item = WorkerInputs>,
         learner: &mut Learner,
-    ) -> Result<Self, Ending> {
+    ) -> Result<Self, FatalError> {
         let mut spawned = Self::default();
-        for (at, ends) in ends.enumerate() {
-            spawned.worker((runtime, at), ends, learner)?;
+        for (at, inputs) in inputs.enumerate() {
+            spawned.worker((runtime, at), inputs, learner)?;
         }
         Ok(spawned)
     }
@@ -506,22 +507,22 @@ impl Spawned {
     fn worker(
         &mut self,
         (runtime, at): (&Runtime, usize),
-        ends: Ends,
+        inputs: WorkerInputs,
         learner: &mut Learner,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), FatalError> {
         let Some(worker) = runtime.plan.workers.get(at) else { return Ok(()) };
-        let Ends { share, receiver, links, ticks_per_second, layout, idle_sleep } = ends;
+        let WorkerInputs { share, receiver, links, ticks_per_second, layout, idle_sleep } = inputs;
         let isa = Isa::detect();
         let (writer, read) = counters(layout);
         let (learn, learned) = RingBuffer::new(fwd::LEARN_RING);
         let (punt, punted) = RingBuffer::new(PUNT_RING);
-        let (protocol, spoken) = RingBuffer::new(PROTOCOL_RING);
+        let (protocol, protocol_frames) = RingBuffer::new(PROTOCOL_RING);
         let (samples, sampled) = RingBuffer::new(SAMPLE_RING);
         let facts = WorkerFacts {
             index: u32::try_from(at).unwrap_or(u32::MAX),
             cpu: worker.cpu,
             isa: isa.name(),
-            is_alone: worker.share == Share::Dedicated,
+            is_dedicated: worker.share == Share::Dedicated,
             ticks_per_second,
         };
         let plan = WorkerPlan {
@@ -549,7 +550,7 @@ impl Spawned {
         let mut handle = fwd_worker::spawn(&runtime.eal, plan).map_err(|why| error(&why))?;
         learner.add_ring(learned);
         self.originators.extend(handle.take_originator());
-        self.protocols.push(spoken);
+        self.protocols.push(protocol_frames);
         self.views.push(WorkerView::new(facts, read, handle.heartbeat()));
         self.handles.push(handle);
         self.punts.push(punted);

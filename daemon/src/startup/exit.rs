@@ -1,21 +1,21 @@
-//! How `sluiced` ends.
+//! Exit codes and fatal errors of `sluiced`.
 
 use std::process::ExitCode;
 
 /// Exit codes, the same as those of `sluice`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It stopped as asked.
+    /// Clean shutdown on request.
     Ok = 0,
-    /// Something failed.
+    /// A failure without a more specific code.
     Error = 1,
     /// A file that was named does not exist.
     NotFound = 3,
-    /// Another daemon holds what this one needs.
+    /// Another daemon holds the socket, state folder or an interface.
     Conflict = 4,
     /// The node file or the site file is invalid.
     Invalid = 5,
-    /// The system does not permit it.
+    /// Permission denied.
     Denied = 8,
     /// The host does not fit the node file.
     Problems = 12,
@@ -27,18 +27,16 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why `sluiced` ends, in words, and how.
+/// A fatal error, with its message and exit code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Ending {
-    /// The exit code.
+pub struct FatalError {
     pub exit: Exit,
-    /// What happened and what to do.
+    /// The error and its remedy.
     pub message: String,
 }
 
-impl Ending {
-    /// The ending `exit`, because of `why`.
+impl FatalError {
     pub fn new(exit: Exit, why: &impl ToString) -> Self {
         Self { exit, message: why.to_string() }
     }

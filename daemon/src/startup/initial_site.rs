@@ -1,4 +1,4 @@
-//! The site that a start begins with: what the site file says, or none until the cluster's store answers.
+//! Loads the initial site from the site file, or starts with an empty one until the cluster's store answers.
 
 use std::path::Path;
 
@@ -10,33 +10,32 @@ use bridge_model::types::Revision;
 use proto::failure::Failure;
 
 use crate::drivers::site_store::{CLUSTER_FOLDER, Fingerprint, ReadError, SiteStore, heading_of};
-use crate::startup::exit::{Ending, Exit};
+use crate::startup::exit::{Exit, FatalError};
 use crate::state::FileState;
 
-/// The site as the site file has it.
+/// The initial site, with the state of the site file.
 #[derive(Debug)]
 pub struct Loaded {
-    /// Its objects.
     pub topology: Topology,
-    /// Of the file, unless it is missing or refused.
+    /// The file's fingerprint, unless it is missing or refused.
     pub fingerprint: Option<Fingerprint>,
-    /// Of the file if it is a copy of a revision, even a refused one: replacing it loses no edit.
+    /// The file's fingerprint if it is a copy of a revision, even a refused one. Replacing such a file loses no edit.
     pub copy: Option<Fingerprint>,
     /// The revision that the file is a copy of; `None` if it is not a copy.
     pub revision: Option<Revision>,
-    /// How the file relates to the site that the start begins with.
+    /// The state of the site file relative to the initial site.
     pub file: FileState,
-    /// The cluster's store is there, and has the site as well.
+    /// Whether a cluster store exists, which also holds the site.
     has_store: bool,
 }
 
 impl Loaded {
-    /// Reads the site file. That there is none is no error: the first `sluice apply` makes it. Nor is one
-    /// with mistakes where a store knows the site: a typing error must not keep a host from forwarding.
+    /// Reads the site file. A missing file is not an error: the first `sluice apply` creates it. Neither is an invalid
+    /// file if a store holds the site, because a typo must not keep a host from forwarding.
     ///
     /// # Errors
-    /// The file cannot be read, or has mistakes and is all there is.
-    pub fn read(store: &SiteStore, state: &Path) -> Result<Self, Ending> {
+    /// The file cannot be read, or is invalid and there is no store.
+    pub fn read(store: &SiteStore, state: &Path) -> Result<Self, FatalError> {
         let has_store = cluster::host::has_store(&state.join(CLUSTER_FOLDER));
         let text = match store.read() {
             Ok(text) => text,
@@ -44,12 +43,12 @@ impl Loaded {
             Err(why @ (ReadError::NotText { .. } | ReadError::TooLong { .. })) => {
                 return Self::refused(&why, has_store);
             }
-            Err(why) => return Err(Ending::new(Exit::Error, &why)),
+            Err(why) => return Err(FatalError::new(Exit::Error, &why)),
         };
         let name = store.path().display().to_string();
         let fingerprint = Fingerprint::of(&text);
         let revision = store.revision_of(fingerprint);
-        let is_last_copy = revision.is_some() && revision == store.noted_revision();
+        let is_last_copy = revision.is_some() && revision == store.last_revision();
         match Truncation::of(&text).filter(|_| !is_last_copy) {
             Some(found @ Truncation::NoEndMarker) if !has_store => {
                 let why = format!(
@@ -58,7 +57,7 @@ impl Loaded {
                 );
                 return Self::refused(&why, has_store);
             }
-            // Without a store, an empty file is how a new host begins.
+            // Without a store, an empty file is normal for a new host.
             Some(found) if found == Truncation::NoEndMarker || found.is_empty() && has_store => {
                 let why = cluster::api::truncated(&name, &found, Tolerance::OneObject);
                 return Self::refused(&why, has_store);
@@ -66,9 +65,9 @@ impl Loaded {
             found
                 if has_store
                     && revision.is_none()
-                    && (found.is_some() || may_be_cut(store, &text)) =>
+                    && (found.is_some() || may_be_truncated(store, &text)) =>
             {
-                // Only the store can tell what loading it would lose: the agent decides.
+                // Only the store shows what loading the file would lose, so leave the decision to the cluster agent.
                 let fingerprint = Some(fingerprint);
                 return Ok(Self { fingerprint, ..Self::none(FileState::Edited, has_store) });
             }
@@ -81,27 +80,28 @@ impl Loaded {
         if is_last_copy {
             store.remember(&text);
         } else if !has_store {
-            // It becomes the first revision. A copy of a stored site may be past limits that came later.
+            // The file becomes the first revision. A copy of a stored site may exceed limits that were introduced
+            // later, so only its size is checked.
             let check =
                 if heading_of(&text).is_some() { capacity::check_size } else { capacity::check };
             check(&Topology::default(), &topology)
-                .map_err(|excess| Ending::new(Exit::Invalid, &format!("{name}: {excess}")))?;
+                .map_err(|excess| FatalError::new(Exit::Invalid, &format!("{name}: {excess}")))?;
         }
         let (fingerprint, file) = (Some(fingerprint), FileState::InForce);
         let copy = revision.and(fingerprint);
         Ok(Self { topology, fingerprint, copy, revision, file, has_store })
     }
 
-    /// Runs `build` on the site. A valid site that cannot run here counts as a mistake in `file`, unless that
-    /// is a copy of the stored site: the host then runs as much of the store's revision as fits.
+    /// Runs `build` on the site. A valid site that cannot run here counts as an error in `file`, unless the file is a
+    /// copy of the stored site: the host then runs as much of the store's revision as fits.
     ///
     /// # Errors
-    /// It cannot run here, and there is no store.
+    /// The site cannot run on this host, and there is no store.
     pub fn build<T>(
         &mut self,
         file: &str,
         build: impl Fn(&Topology) -> Result<T, Failure>,
-    ) -> Result<T, Ending> {
+    ) -> Result<T, FatalError> {
         build(&self.topology).or_else(|why| {
             let empty = if self.has_store && self.copy.is_some() {
                 Self::none(FileState::InForce, true)
@@ -109,14 +109,14 @@ impl Loaded {
                 Self::refused(&format!("{file}: {why}"), self.has_store)?
             };
             *self = Self { copy: self.copy, ..empty };
-            build(&self.topology).map_err(|why| Ending::new(Exit::Invalid, &why))
+            build(&self.topology).map_err(|why| FatalError::new(Exit::Invalid, &why))
         })
     }
 
-    /// The file is of no use: the store has the site, or nobody.
-    fn refused(why: &impl ToString, has_store: bool) -> Result<Self, Ending> {
+    /// Handles an unusable site file: starts empty if a store holds the site, and fails otherwise.
+    fn refused(why: &impl ToString, has_store: bool) -> Result<Self, FatalError> {
         if !has_store {
-            return Err(Ending::new(Exit::Invalid, why));
+            return Err(FatalError::new(Exit::Invalid, why));
         }
         let why = why.to_string();
         tracing::error!(
@@ -132,8 +132,8 @@ impl Loaded {
     }
 }
 
-/// Whether `text` may be the beginning of what the site file held before.
-fn may_be_cut(store: &SiteStore, text: &str) -> bool {
+/// Whether `text` may be a truncated copy of the site file's previous content.
+fn may_be_truncated(store: &SiteStore, text: &str) -> bool {
     let is_prefix = || store.document_before(text).is_some_and(|last| last.starts_with(text));
     !truncation::ends_with_marker(text) && (heading_of(text).is_some() || is_prefix())
 }

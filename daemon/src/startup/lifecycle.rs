@@ -1,4 +1,4 @@
-//! The life of the process: start, ready, signals, watchdog, stop.
+//! Process lifecycle: startup, readiness, signals, the systemd watchdog and shutdown.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,39 +17,39 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::api::cluster_agent::Agent;
 use crate::api::local_host::Local;
 use crate::api::recovery::Recovery;
-use crate::api::{self, Served};
+use crate::api::{self, ApiHandle};
 use crate::drivers::fabric;
-use crate::drivers::failover::Keeper;
-use crate::drivers::link_watchdog::Guard;
+use crate::drivers::failover::LeaseKeeper;
+use crate::drivers::link_watchdog::LinkWatchdog;
 use crate::drivers::mac_sync;
 use crate::drivers::recent_macs;
 use crate::drivers::site_store::CLUSTER_FOLDER;
 use crate::startup::control_socket;
 use crate::startup::engine::{self, Engine};
-use crate::startup::exit::{Ending, Exit};
+use crate::startup::exit::{Exit, FatalError};
 use crate::startup::{node_file, systemd};
 use crate::state::Shared;
 use crate::state::events::{self, EventType};
 use crate::state::ports::PortState;
 use crate::status::{STALLED, certificates};
 
-/// How long requests in progress may take after SIGTERM.
-const LAST_REQUESTS: Duration = Duration::from_secs(1);
-/// How long a start waits for the cluster's first word.
+/// Grace period for requests in progress after SIGTERM.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+/// How long startup waits for the cluster's first revision.
 const FIRST_REVISION: Duration = Duration::from_secs(5);
-/// How often the status line of systemd is brought up to date.
+/// Interval at which the systemd status line is updated.
 const STATUS: Duration = Duration::from_secs(2);
 
-fn error(why: &impl ToString) -> Ending {
-    Ending::new(Exit::Error, why)
+fn error(why: &impl ToString) -> FatalError {
+    FatalError::new(Exit::Error, why)
 }
 
 /// Runs the gateway of the node file until it is asked to stop.
 ///
 /// # Errors
-/// Why it could not start.
-pub fn run(node_path: &Path) -> Result<(), Ending> {
-    let mut guard = Guard::start().map_err(|why| error(&why))?;
+/// The daemon could not start.
+pub fn run(node_path: &Path) -> Result<(), FatalError> {
+    let mut link_watchdog = LinkWatchdog::start().map_err(|why| error(&why))?;
     let configured = node_file::read(node_path)?;
     let engine = Engine::start(node_path, &configured)?;
     if let Err(why) = rte_rs::lock_code() {
@@ -61,10 +61,10 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
         .enable_all()
         .build()
         .map_err(|why| error(&why))?;
-    guard
+    link_watchdog
         .follow(Arc::clone(&engine.shared), Arc::clone(&engine.leases))
         .map_err(|why| error(&why))?;
-    // Before anybody can know that we run: from here on SIGTERM is a clean stop.
+    // Install the handlers before announcing readiness, so that SIGTERM always causes a clean stop.
     let signals = runtime.block_on(async { Signals::listen() })?;
     let (listener, socket) =
         control_socket::listen(&engine.listeners.socket, engine.listeners.group.as_deref())
@@ -78,13 +78,13 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
             engine.control.clone(),
             engine.files.clone(),
         ));
-        let sharing = mac_sync::spawn(Arc::clone(&engine.shared), cluster.clone())
+        let mac_sync_thread = mac_sync::spawn(Arc::clone(&engine.shared), cluster.clone())
             .map_err(|why| error(&why))?;
         let controller = fabric::spawn(Arc::clone(&engine.shared)).map_err(|why| error(&why))?;
         recent_macs::start(&engine.shared, &cluster, &engine.listeners.state)
             .map_err(|why| error(&why))?;
         let first = follow(&engine, &cluster, &local);
-        // A cluster that does not answer keeps nobody from forwarding, nor from asking why.
+        // Time out, so that an unresponsive cluster blocks neither forwarding nor the API.
         let _ = tokio::time::timeout(FIRST_REVISION, first).await;
         if let Some(leases) = cluster.leases() {
             engine.leases.attach(leases, engine.control.thread());
@@ -105,24 +105,24 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
         let line = status_line(&engine.shared);
         tracing::info!(socket = %engine.listeners.socket.display(), status = line, "ready");
         systemd::ready(&line);
-        until_asked_to_stop(&engine.shared, &served, signals).await;
+        run_until_signal(&engine.shared, &served, signals).await;
         systemd::stopping();
         controller.prepare_to_stop();
         drain(&engine.leases).await;
-        served.stop(LAST_REQUESTS).await;
-        drop((sharing, controller));
+        served.stop(SHUTDOWN_GRACE).await;
+        drop((mac_sync_thread, controller));
         cluster.stop().await;
         Ok(())
     })?;
     drop(socket);
     drop(runtime);
-    drop(guard);
-    report(&engine.stop());
+    drop(link_watchdog);
+    log_accounting(&engine.stop());
     Ok(())
 }
 
-/// Has other hosts take over before this one ends, if there are any.
-async fn drain(leases: &Keeper) {
+/// Hands this host's VLANs over to other hosts, if there are any, before shutdown.
+async fn drain(leases: &LeaseKeeper) {
     loop {
         if let Some(Action::Exit { after, is_handed_over }) = leases.handle(Event::Stop).pop() {
             if !is_handed_over {
@@ -134,13 +134,13 @@ async fn drain(leases: &Keeper) {
         tokio::time::sleep(failover::Timing::REVIEW).await;
     }
     leases.handle(Event::Set(Setting::Leaving));
-    while !leases.ask(|gateway| gateway.claims().has_left(leases.now())) {
+    while !leases.with_gateway(|gateway| gateway.claims().has_left(leases.now())) {
         tokio::time::sleep(failover::Timing::REVIEW).await;
     }
 }
 
-/// What this host brings into a cluster.
-fn options(engine: &Engine) -> Result<Options, Ending> {
+/// Builds this host's cluster options.
+fn options(engine: &Engine) -> Result<Options, FatalError> {
     let (shared, listeners) = (&engine.shared, &engine.listeners);
     let clock = shared.clock;
     Ok(Options {
@@ -157,7 +157,7 @@ fn options(engine: &Engine) -> Result<Options, Ending> {
     })
 }
 
-/// Starts what follows the cluster; resolves when the first revision is in force.
+/// Spawns the tasks that follow the cluster. The future resolves when the first revision is in force.
 fn follow(
     engine: &Engine,
     cluster: &Cluster,
@@ -171,15 +171,15 @@ fn follow(
         local: Arc::clone(local),
         file_is_copy: engine.file_is_copy,
         retry_in: None,
-        unleased: None,
+        unleased_since: None,
         members: BTreeMap::new(),
-        keyed: None,
+        probe_key_id: None,
         weakness: Finder::default(),
-        quiet: 0,
+        idle_ticks: 0,
         is_held: false,
     };
-    let (told, first) = tokio::sync::oneshot::channel();
-    tokio::spawn(agent.run(told));
+    let (installed, first) = tokio::sync::oneshot::channel();
+    tokio::spawn(agent.run(installed));
     tokio::spawn(api::forwarding::report(
         cluster.clone(),
         Arc::clone(&engine.shared),
@@ -193,8 +193,8 @@ fn follow(
     }
 }
 
-/// The last word on every frame.
-fn report(total: &fwd::counters::Snapshot) {
+/// Logs the final frame accounting.
+fn log_accounting(total: &fwd::counters::Snapshot) {
     let sum = total.accounting();
     tracing::info!(
         received = sum.received,
@@ -208,7 +208,7 @@ fn report(total: &fwd::counters::Snapshot) {
     );
 }
 
-/// What the outside may ask of the process.
+/// The signals that the daemon handles.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -216,7 +216,7 @@ struct Signals {
 }
 
 impl Signals {
-    fn listen() -> Result<Self, Ending> {
+    fn listen() -> Result<Self, FatalError> {
         let listen = |kind| signal(kind).map_err(|why: std::io::Error| error(&why));
         Ok(Self {
             terminate: listen(SignalKind::terminate())?,
@@ -226,8 +226,8 @@ impl Signals {
     }
 }
 
-/// Until SIGTERM or SIGINT.
-async fn until_asked_to_stop(shared: &Shared, served: &Served, mut signals: Signals) {
+/// Handles SIGHUP and systemd notifications until SIGTERM or SIGINT.
+async fn run_until_signal(shared: &Shared, served: &ApiHandle, mut signals: Signals) {
     let mut status = every(STATUS);
     let mut watchdog = systemd::watchdog_period().map(every);
     let mut shown = String::new();
@@ -263,7 +263,7 @@ fn every(period: Duration) -> Interval {
     interval
 }
 
-/// The next tick, or never.
+/// Waits for the next tick, or forever if there is no interval.
 async fn tick(interval: &mut Option<Interval>) {
     match interval {
         Some(interval) => drop(interval.tick().await),
@@ -275,7 +275,7 @@ fn workers_are_alive(shared: &Shared) -> bool {
     shared.workers.iter().all(|worker| worker.silent_for() < STALLED)
 }
 
-/// What `systemctl status` shows.
+/// Returns the line that `systemctl status` shows.
 fn status_line(shared: &Shared) -> String {
     let site = shared.site();
     let forwarding = site.ports.iter().filter(|port| port.state == PortState::Forwarding).count();

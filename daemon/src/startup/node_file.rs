@@ -1,4 +1,4 @@
-//! The node file and the host it is for.
+//! Reads the node file, and checks the host against it.
 
 use std::io;
 use std::path::Path;
@@ -10,13 +10,13 @@ use pmd_config::probe::{Environment, Host, Root};
 use crate::api::interfaces::Configured;
 use crate::drivers::interface_files::read_text;
 use crate::startup::args::Format;
-use crate::startup::exit::{Ending, Exit};
+use crate::startup::exit::{Exit, FatalError};
 
 /// Reads the node file, and the interfaces that were added to it.
 ///
 /// # Errors
-/// The node file is not there, cannot be read, or says something wrong.
-pub fn read(path: &Path) -> Result<Configured, Ending> {
+/// The node file is missing, unreadable or invalid.
+pub fn read(path: &Path) -> Result<Configured, FatalError> {
     let text = read_text(path).map_err(|error| {
         let (exit, remedy) = match error.kind() {
             io::ErrorKind::NotFound => (Exit::NotFound, "name it with --config"),
@@ -26,14 +26,14 @@ pub fn read(path: &Path) -> Result<Configured, Ending> {
         };
         let path = path.display();
         let message = format!("{path}: cannot read the node file: {error}; {remedy}");
-        Ending { exit, message }
+        FatalError { exit, message }
     })?;
     let node = NodeText::parse(&path.display().to_string(), text)
-        .map_err(|errors| Ending::new(Exit::Invalid, &errors))?;
+        .map_err(|errors| FatalError::new(Exit::Invalid, &errors))?;
     Ok(Configured::at_start(path, node))
 }
 
-/// What only the environment of this process knows.
+/// Returns the environment variables that the host checks need.
 pub fn environment() -> Environment {
     let variable = |name| std::env::var(name).ok();
     Environment {
@@ -43,16 +43,16 @@ pub fn environment() -> Environment {
     }
 }
 
-/// This host.
+/// Probes this host's hardware and kernel interfaces.
 pub fn probe() -> Host {
     Host::probe(&Root::default(), &environment())
 }
 
-/// The findings of `sluiced --check-host`, and how the process ends because of them.
+/// Runs `sluiced --check-host`. Returns the findings and the exit code.
 ///
 /// # Errors
 /// The node file cannot be used.
-pub fn check_host(path: &Path, format: Format) -> Result<(String, Exit), Ending> {
+pub fn check_host(path: &Path, format: Format) -> Result<(String, Exit), FatalError> {
     let configured = read(path)?;
     let mut report = check_for_operator(&configured.merged(), &probe());
     if let Some(why) = configured.damage() {
@@ -63,11 +63,10 @@ pub fn check_host(path: &Path, format: Format) -> Result<(String, Exit), Ending>
     Ok((text(&report, format)?, exit))
 }
 
-fn text(report: &Report, format: Format) -> Result<String, Ending> {
+fn text(report: &Report, format: Format) -> Result<String, FatalError> {
     match format {
         Format::Table => Ok(report.to_string()),
-        Format::Json => {
-            serde_json::to_string_pretty(report).map_err(|error| Ending::new(Exit::Error, &error))
-        }
+        Format::Json => serde_json::to_string_pretty(report)
+            .map_err(|error| FatalError::new(Exit::Error, &error)),
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn own_macs(interfaces: &Interfaces) -> Vec<MacAddr> {
     own.map(Interface::mac).collect()
 }
 
-/// The ID that is kept in `state`, or a new one, which is kept from now on.
+/// Returns the ID stored in `state`, or chooses and stores a new one.
 pub(super) fn of_host(state: &Path, host: &Name, own_macs: &[MacAddr]) -> MacAddr {
     let path = state.join(FILE);
     if let Ok(text) = std::fs::read_to_string(&path) {
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn the_id_is_the_lowest_own_mac_and_stays_when_interfaces_change() {
+    fn lacp_system_id_is_the_lowest_mac_and_survives_interface_changes() {
         let (state, host) = (tempfile::tempdir().unwrap(), "gw".parse().unwrap());
         let nics = [mac("b4:96:91:00:00:02"), MacAddr::ZERO, mac("b4:96:91:00:00:01")];
         assert_eq!(of_host(state.path(), &host, &nics), nics[2]);
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_replaced() {
+    fn damaged_system_id_file_is_replaced() {
         let (state, host) = (tempfile::tempdir().unwrap(), "gw".parse().unwrap());
         let nic = mac("b4:96:91:00:00:01");
         for damaged in ["", "b4:96", "01:00:5e:00:00:01"] {
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_without_a_mac_of_their_own_differ_by_machine_and_by_name() {
+    fn generated_system_id_depends_on_machine_id_and_host_name() {
         let id =
             |machine: &str, host: &str| choose(&[], machine.as_bytes(), &host.parse().unwrap());
         let ids = [id("1", "gw-a"), id("2", "gw-a"), id("1", "gw-b")];

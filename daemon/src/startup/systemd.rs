@@ -1,32 +1,32 @@
-//! What systemd is told: ready, what we are doing, that we are alive, that we stop.
+//! systemd notifications: readiness, status, watchdog and stopping.
 //!
-//! Without systemd (no `NOTIFY_SOCKET`) all of it does nothing.
+//! Without systemd (no `NOTIFY_SOCKET`) these functions do nothing.
 
 use std::time::Duration;
 
 use sd_notify::NotifyState;
 
-/// How often the watchdog wants to hear from us: half of what systemd asks for. `None`: never.
+/// Returns the interval for watchdog pings, half of systemd's timeout, or `None` if the watchdog is off.
 pub fn watchdog_period() -> Option<Duration> {
     sd_notify::watchdog_enabled().map(|limit| limit / 2)
 }
 
-/// Start-up is over.
+/// Notifies systemd that startup is complete.
 pub fn ready(status: &str) {
     send(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// A line for `systemctl status`.
+/// Sets the line that `systemctl status` shows.
 pub fn status(status: &str) {
     send(&[NotifyState::Status(status)]);
 }
 
-/// The workers are alive.
+/// Pings the systemd watchdog.
 pub fn alive() {
     send(&[NotifyState::Watchdog]);
 }
 
-/// We stop.
+/// Notifies systemd that the daemon is stopping.
 pub fn stopping() {
     send(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }

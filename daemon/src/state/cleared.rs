@@ -1,6 +1,6 @@
-//! What the counters stood at when somebody cleared them.
+//! Baselines that record the counters' values when they were last cleared.
 //!
-//! No counter ever goes back: the API subtracts these baselines, and everything else reads past them.
+//! Counters are never reset. The API subtracts these baselines, and all other readers ignore them.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -12,20 +12,19 @@ use rte_rs::Statistics;
 /// The counters of a port when they were cleared.
 #[derive(Debug)]
 pub struct PortBaseline {
-    /// When that was.
+    /// Time of the clear.
     pub time: SystemTime,
-    /// Of the whole port.
+    /// The totals of the port.
     pub counts: PortSnapshot,
-    /// Of those VIDs of a trunk that had counted anything.
+    /// The counters of a trunk's VIDs, omitting those that were zero.
     pub vids: BTreeMap<VlanId, VidSnapshot>,
 }
 
 /// The counters of a driver when they were cleared.
 #[derive(Clone, Copy, Debug)]
 pub struct DriverBaseline {
-    /// When that was.
+    /// Time of the clear.
     pub time: SystemTime,
-    /// What they stood at.
     pub counts: Statistics,
 }
 
@@ -34,24 +33,24 @@ pub struct DriverBaseline {
 pub struct Baselines(BTreeMap<PortSlot, PortBaseline>);
 
 impl Baselines {
-    /// The port of `slot` counts from here on.
+    /// Sets the baseline of the port in `slot`.
     pub fn set(&mut self, slot: PortSlot, baseline: PortBaseline) {
         self.0.insert(slot, baseline);
     }
 
-    /// These slots go to other ports.
+    /// Removes the baselines of slots that are about to be reused.
     pub fn forget(&mut self, slots: &[PortSlot]) {
         for slot in slots {
             self.0.remove(slot);
         }
     }
 
-    /// When the counters of `slot` were cleared last.
+    /// Returns when the counters of `slot` were last cleared.
     pub fn time(&self, slot: PortSlot) -> Option<SystemTime> {
         self.0.get(&slot).map(|baseline| baseline.time)
     }
 
-    /// What each port of `total` has counted since it was cleared. Its accounting no longer adds up.
+    /// Subtracts each port's baseline from `total`. Frame accounting no longer balances afterwards.
     pub fn subtract(&self, total: &mut Snapshot) {
         for (slot, baseline) in &self.0 {
             if let Some(port) = total.ports.get_mut(slot.index()) {
@@ -60,7 +59,7 @@ impl Baselines {
         }
     }
 
-    /// What a VID of the trunk of `slot` stood at.
+    /// Returns the baseline of one VID of the trunk in `slot`.
     pub fn vid(&self, slot: PortSlot, vid: VlanId) -> VidSnapshot {
         self.0.get(&slot).and_then(|baseline| baseline.vids.get(&vid)).copied().unwrap_or_default()
     }
@@ -71,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_cleared_port_counts_from_zero_and_not_its_successor() {
+    fn baseline_applies_only_to_the_cleared_port_until_its_slot_is_freed() {
         let counted = |frames| {
             let mut port = PortSnapshot::default();
             (port.rx.frames, port.drops[0]) = (frames, frames);

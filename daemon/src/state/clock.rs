@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bridge_model::replicated::WallTime;
 
-/// Time since the daemon started, and the wall clock then.
+/// A monotonic clock that starts with the daemon, paired with the wall time of that start.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
@@ -18,36 +18,36 @@ impl Clock {
         Self { start: Instant::now(), wall: SystemTime::now() }
     }
 
-    /// Time since the start; never goes back.
+    /// Returns the monotonic time since the start.
     pub fn now(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// What the wall clock shows now, whoever has set it.
+    /// Returns the current wall time, which can jump when the clock is set.
     #[expect(clippy::disallowed_methods, reason = "the daemon is where time comes from")]
     pub fn system_time(&self) -> SystemTime {
         SystemTime::now()
     }
 
-    /// The same, to the millisecond.
+    /// Returns the current wall time in milliseconds.
     pub fn wall(&self) -> WallTime {
         let since = self.system_time().duration_since(UNIX_EPOCH).unwrap_or_default();
         WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// When the daemon started, by the wall clock as it is set now.
+    /// Returns the daemon's start time, by the wall clock as it is currently set.
     pub fn started(&self) -> SystemTime {
         let recorded = self.wall.duration_since(UNIX_EPOCH).unwrap_or_default();
         UNIX_EPOCH + cluster::host::start_time(recorded, self.wall(), self.now())
     }
 
-    /// The date of `moment`, by the wall clock as it is set now.
-    pub fn wall_at(&self, moment: Duration) -> SystemTime {
-        self.started() + moment
+    /// Converts a time since the start to wall time, by the wall clock as it is set now.
+    pub fn wall_at(&self, uptime: Duration) -> SystemTime {
+        self.started() + uptime
     }
 }
 
-/// A duration as the API carries it.
+/// Converts a duration to its protobuf form.
 pub fn duration(value: Duration) -> pbjson_types::Duration {
     pbjson_types::Duration {
         seconds: i64::try_from(value.as_secs()).unwrap_or(i64::MAX),

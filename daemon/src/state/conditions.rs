@@ -1,7 +1,7 @@
 //! The conditions that hold on this host. Their catalogue is [`bridge_model::catalog::condition`].
 //!
-//! A condition is derived from the facts each time it is asked for; only the moment it was first
-//! seen is remembered ([`Since`]), so a condition can neither be forgotten nor outlive its cause.
+//! Conditions are derived from the current state on every request. Only the time at which each was first seen is stored
+//! ([`ConditionTracker`]), so a condition can neither be lost nor outlive its cause.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -10,42 +10,38 @@ use std::time::Duration;
 
 pub use bridge_model::catalog::condition::{Reason, Severity};
 
-/// One condition.
+/// A fault or remark that `sluice status` reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// Which.
     pub reason: Reason,
     /// The resource name of the object concerned; `host` for the host as a whole.
     pub object: String,
-    /// What is the case.
+    /// Description of the problem.
     pub message: String,
-    /// How long it has been so, if that is known from elsewhere; else it counts from when it was seen first.
+    /// The condition's age, if its source knows it. Otherwise it is measured from the first sighting.
     pub age: Option<Duration>,
-    /// What to do, if that is known more precisely than for the reason in general.
+    /// A remedy that is more specific than the reason's default.
     pub remedy: Option<String>,
-    /// The condition that explains this one, and has no cause itself.
+    /// The root-cause condition that explains this one.
     pub cause: Option<Cause>,
 }
 
-/// A condition, as another one refers to it.
+/// A reference to the condition that causes another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cause {
-    /// Its reason.
     pub reason: Reason,
-    /// Its object.
     pub object: String,
 }
 
 impl Condition {
-    /// The condition `reason` of `object`.
     pub fn new(reason: Reason, object: impl Into<String>, message: impl Into<String>) -> Self {
         let (object, message) = (object.into(), message.into());
         Self { reason, object, message, age: None, remedy: None, cause: None }
     }
 }
 
-/// Sorts conditions: worst first, and equal ones by object. Warnings about the site keep their order,
-/// in which a count follows the objects that are named.
+/// Sorts conditions by descending severity, then by reason and object. Site warnings keep their order, in which a
+/// summary count follows the named objects.
 pub fn sort(conditions: &mut [Condition]) {
     conditions.sort_by(|a, b| {
         let severity = b.reason.severity().cmp(&a.reason.severity());
@@ -56,42 +52,38 @@ pub fn sort(conditions: &mut [Condition]) {
     });
 }
 
-/// Since when each condition has been seen without a break.
+/// Tracks since when each condition has been continuously present.
 #[derive(Debug, Default)]
-pub struct Since {
+pub struct ConditionTracker {
     seen: Arc<HashMap<(Reason, String), Seen>>,
 }
 
-/// What is remembered of one condition.
+/// The stored state of one condition.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen {
     began: Duration,
-    /// The reason of the condition that explains it.
+    /// The reason of its root-cause condition.
     pub cause: Option<Reason>,
 }
 
-/// What changed between two looks at the conditions.
+/// The difference between two evaluations of the conditions.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// New ones.
     pub appeared: Vec<Condition>,
-    /// Those that are over.
     pub ended: Vec<Ended>,
 }
 
-/// A condition that is over.
+/// A condition that has cleared.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ended {
-    /// Which.
     pub reason: Reason,
-    /// Its object.
     pub object: String,
-    /// For how long it was seen.
+    /// How long the condition was present.
     pub lasted: Duration,
 }
 
-impl Since {
-    /// Takes note of the conditions at `now`, and says what changed.
+impl ConditionTracker {
+    /// Records the conditions at `now`, and returns the changes since the last update.
     pub fn update(&mut self, now: Duration, conditions: &[Condition]) -> Changes {
         let mut seen = HashMap::with_capacity(conditions.len());
         let mut appeared = Vec::new();
@@ -127,7 +119,7 @@ impl Since {
         Arc::clone(&self.seen)
     }
 
-    /// How long `condition` has been so at `now`.
+    /// Returns the age of `condition` at `now`.
     pub fn age(&self, now: Duration, condition: &Condition) -> Duration {
         let key = (condition.reason, condition.object.clone());
         let seen =
@@ -145,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_condition_comes_first() {
+    fn conditions_sort_most_severe_first() {
         let mut conditions = vec![
             condition(Reason::Standby, "trunks/a"),
             condition(Reason::PortWaiting, "trunks/b"),
@@ -170,10 +162,10 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_keeps_its_beginning_until_it_ends() {
+    fn condition_keeps_its_start_time_until_it_clears() {
         let at = Duration::from_secs;
         let down = condition(Reason::LinkDown, "trunks/a");
-        let mut since = Since::default();
+        let mut since = ConditionTracker::default();
 
         assert_eq!(since.update(at(1), std::slice::from_ref(&down)).appeared.len(), 1);
         assert_eq!(since.update(at(5), std::slice::from_ref(&down)), Changes::default());

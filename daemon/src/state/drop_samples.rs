@@ -7,22 +7,22 @@ use bridge_model::catalog::reason::DropReason;
 use fwd::DropSample;
 use fwd::counters::PortSlot;
 
-/// The newest sample of each kind, and when it was taken.
+/// The newest sample for each port and drop reason, with its time.
 #[derive(Debug, Default)]
 pub struct Samples {
     kept: HashMap<(PortSlot, DropReason), (Duration, DropSample)>,
 }
 
 impl Samples {
-    /// Keeps `sample`, which was taken at `moment`, unless a newer one is there.
+    /// Stores `sample`, taken at `time`, unless a newer one is stored.
     ///
-    /// The number of kinds is bounded by the number of port slots and reasons.
-    pub fn keep(&mut self, moment: Duration, sample: DropSample) {
+    /// Memory is bounded by the number of port slots times the number of reasons.
+    pub fn keep(&mut self, time: Duration, sample: DropSample) {
         let kind = (sample.port, sample.reason);
         match self.kept.get(&kind) {
-            Some((newest, _)) if *newest > moment => {}
+            Some((newest, _)) if *newest > time => {}
             _ => {
-                self.kept.insert(kind, (moment, sample));
+                self.kept.insert(kind, (time, sample));
             }
         }
     }
@@ -32,7 +32,7 @@ impl Samples {
         self.kept.retain(|_, (_, sample)| !is_outdated(sample));
     }
 
-    /// The sample of one kind.
+    /// Returns the sample of one port and reason, with its time.
     pub fn get(&self, port: PortSlot, reason: DropReason) -> Option<&(Duration, DropSample)> {
         self.kept.get(&(port, reason))
     }
@@ -44,26 +44,26 @@ mod tests {
 
     use super::*;
 
-    fn sample(octets: u32) -> DropSample {
+    fn sample(len: u32) -> DropSample {
         DropSample {
             reason: DropReason::VlanUnknown,
             port: PortSlot::UNATTRIBUTED,
             interface: InterfaceId(0),
-            octets,
+            len,
             ticks: 0,
             head: arrayvec::ArrayVec::new(),
         }
     }
 
     #[test]
-    fn the_newest_sample_of_a_kind_stays_whatever_the_order_of_arrival() {
+    fn newest_drop_sample_is_kept_regardless_of_arrival_order() {
         let at = Duration::from_secs;
         let mut samples = Samples::default();
-        for (moment, octets) in [(1, 60), (3, 64), (2, 61)] {
-            samples.keep(at(moment), sample(octets));
+        for (time, len) in [(1, 60), (3, 64), (2, 61)] {
+            samples.keep(at(time), sample(len));
         }
 
-        let (moment, kept) = samples.get(PortSlot::UNATTRIBUTED, DropReason::VlanUnknown).unwrap();
-        assert_eq!((*moment, kept.octets), (at(3), 64));
+        let (time, kept) = samples.get(PortSlot::UNATTRIBUTED, DropReason::VlanUnknown).unwrap();
+        assert_eq!((*time, kept.len), (at(3), 64));
     }
 }

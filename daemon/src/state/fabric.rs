@@ -1,4 +1,4 @@
-//! What the threads share about the zone's controller.
+//! Shared state of the zone's controller.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -11,25 +11,26 @@ use parking_lot::Mutex;
 use super::SiteView;
 use super::conditions::Condition;
 
-/// Only `hub` is ever locked for long, and neither the control thread nor the protocol thread takes it.
+/// Fabric state shared between threads. Only `hub` is locked for long, and neither the control thread nor the protocol
+/// thread takes it.
 #[derive(Debug, Default)]
 pub struct FabricState {
-    /// All that the controller has told.
+    /// All state received from the controller.
     pub hub: Arc<Hub>,
-    /// What the control thread should compile next.
+    /// The fabric state that the control thread should compile next.
     pub wanted: Mutex<Option<Arc<Learned>>>,
-    /// Why it could not compile the last one.
+    /// The error of the last compile, if it failed.
     pub refused: Mutex<Option<String>>,
-    /// What is wrong.
+    /// Current conditions of the fabric.
     pub conditions: Mutex<Vec<Condition>>,
-    /// The host has a controller, which is down.
+    /// Whether the host has a controller and it is down.
     pub is_down: Arc<AtomicBool>,
-    /// The daemon is about to stop.
+    /// Whether the daemon is about to stop.
     pub is_stopping: AtomicBool,
 }
 
 impl FabricState {
-    /// For a host that starts with this site.
+    /// Creates the state for a host that starts with `site`. A configured controller starts as down.
     pub fn new(site: &SiteView) -> Self {
         let has_controller = Zone::of(&site.topology, &site.view.host, |_| None).is_some();
         Self { is_down: Arc::new(has_controller.into()), ..Self::default() }

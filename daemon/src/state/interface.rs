@@ -1,4 +1,4 @@
-//! The devices of this host as control threads see them.
+//! The control plane's view of one interface and its device.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,29 +10,29 @@ use pmd_config::bring_up::RunningDevice;
 use pmd_config::node::{self, Kind, ObjectName};
 use rte_rs::{Device, DeviceError, ExtendedStatistic, LinkState, NicReport, Statistics};
 
-/// An interface of this host, for as long as its device stays open or stays missing. Then another takes its place.
+/// An interface of this host. It is replaced by a new value whenever its device is opened or lost.
 #[derive(Debug)]
 pub struct Interface {
-    /// Its name in the node file.
+    /// The interface's name in the node file.
     pub name: Name,
-    /// Its kind in the node file.
+    /// The interface's kind in the node file.
     pub kind: &'static str,
-    /// The largest layer 3 packet, in octets.
+    /// The largest layer 3 packet, in bytes.
     pub mtu: u16,
-    /// All its keys.
+    /// The interface's full configuration.
     pub config: node::Interface,
     /// The DPDK driver; empty if the device is absent.
     pub driver: String,
-    /// The workers that poll it.
+    /// Indexes of the workers that poll the interface.
     pub workers: Vec<usize>,
-    /// What was unwise about its device when that was opened.
+    /// A warning raised when the device was opened.
     pub warning: Option<String>,
-    /// What the counters of its driver stood at when they were cleared. A new device has none.
+    /// The driver's counters when they were last cleared. `None` for a new device.
     pub baseline: Mutex<Option<super::cleared::DriverBaseline>>,
-    /// Its address.
+    /// The MAC address.
     mac: AtomicU64,
     hardware: Hardware,
-    /// The link of a NIC, as its own thread saw it last. `None`: the control thread asks the device.
+    /// A NIC's link state as last seen by its polling thread. If `None`, the control thread queries the device.
     reported: Mutex<Option<LinkState>>,
     up: AtomicBool,
     missed: AtomicU64,
@@ -48,30 +48,30 @@ enum Hardware {
     Vanished(Absence),
 }
 
-/// Why an interface has no device.
+/// The reason why an interface has no device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Absence {
-    /// What is the case.
+    /// Description of the problem.
     pub why: String,
-    /// What to do, if `why` does not say.
+    /// The remedy, if `why` does not include one.
     pub remedy: Option<String>,
 }
 
-/// Whether the device of an interface is there.
+/// Whether the device of an interface is open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Presence<'a> {
-    /// It is.
+    /// The device is open.
     Present,
-    /// The first try to open it is under way.
+    /// The first attempt to open the device is in progress.
     Opening,
-    /// It has never been open.
+    /// The device has never been open.
     Absent(&'a Absence),
-    /// It was open, and has vanished.
+    /// The device was open, and has vanished.
     Vanished(&'a Absence),
 }
 
 impl Presence<'_> {
-    /// Why the device is not there; `None` if it is.
+    /// Returns why the device is absent, or `None` if it is open.
     pub fn absence(&self) -> Option<Absence> {
         match *self {
             Self::Present => None,
@@ -83,13 +83,13 @@ impl Presence<'_> {
     }
 }
 
-/// A name of the node file as the site has it. Both follow the same rules.
+/// Converts a node file name to a site name. Both follow the same rules.
 pub fn site_name(name: &ObjectName) -> Name {
     name.as_str().parse().unwrap_or(Name::VACANT)
 }
 
 impl Interface {
-    /// An interface whose device was started. Asks the driver, which may take a while.
+    /// Creates an interface for a started device. Queries the driver, which may be slow.
     pub fn started(config: node::Interface, device: RunningDevice) -> Self {
         let info = device.info();
         let link = matches!(config.kind, Kind::Pci { .. }).then(|| device.link());
@@ -106,14 +106,14 @@ impl Interface {
         Self::new(config, Hardware::Opening)
     }
 
-    /// What takes this one's place when its device has vanished.
+    /// Returns the replacement for this interface after its device has vanished.
     #[must_use]
     pub fn vanished(&self) -> Self {
         let why = format!("the {} device was deleted, reset or unplugged", self.kind);
         Self::new(self.config.clone(), Hardware::Vanished(Absence { why, remedy: None }))
     }
 
-    /// What takes this one's place when its device could not be opened.
+    /// Returns the replacement for this interface after its device failed to open.
     #[must_use]
     pub fn failed(&self, absence: Absence) -> Self {
         let hardware = if matches!(self.hardware, Hardware::Vanished(_)) {
@@ -144,7 +144,7 @@ impl Interface {
         }
     }
 
-    /// The device, for whoever closes it.
+    /// Takes the device out, so that the caller can close it.
     pub fn into_device(self) -> Option<RunningDevice> {
         match self.hardware {
             Hardware::Started(device) => Some(device),
@@ -152,32 +152,33 @@ impl Interface {
         }
     }
 
-    /// Gets the state of the link, and notes it. For the control thread: it may take a system call, but it never
-    /// waits for a NIC.
-    pub fn look(&self) -> LinkState {
+    /// Reads and caches the link state. Safe on the control thread: it may make a system call, but never waits for a
+    /// NIC.
+    pub fn poll_link(&self) -> LinkState {
         let reported = *self.reported.lock();
-        let state = reported.unwrap_or_else(|| self.ask_link());
+        let state = reported.unwrap_or_else(|| self.query_link());
         self.up.store(state == LinkState::Up, Ordering::Relaxed);
         state
     }
 
-    /// Asks the device for the state of its link.
-    pub fn ask_link(&self) -> LinkState {
+    /// Queries the device for its link state.
+    pub fn query_link(&self) -> LinkState {
         self.device().map_or(LinkState::Removed, Device::link)
     }
 
-    /// What [`look`](Self::look) says from now on; with `None` it asks the device. True if that is news.
+    /// Sets the state that [`poll_link`](Self::look) returns; with `None` it queries the device instead. Returns true
+    /// if the value changed.
     pub fn report_link(&self, state: Option<LinkState>) -> bool {
         std::mem::replace(&mut *self.reported.lock(), state) != state
     }
 
-    /// Its address; all zero if the device is absent.
+    /// Returns the MAC address, which is all zero if the device is absent.
     pub fn mac(&self) -> MacAddr {
         MacAddr::from_u64(self.mac.load(Ordering::Relaxed))
     }
 
-    /// Gives a tap the address of the underlay link that it shares with the kernel. False if it is no
-    /// tap: then the far end is not ours to set.
+    /// Gives a tap the MAC of the underlay link that it shares with the kernel. Returns false for other kinds, whose
+    /// far end the daemon does not control.
     ///
     /// # Errors
     /// The driver or the kernel refuses.
@@ -188,12 +189,12 @@ impl Interface {
         Ok(true)
     }
 
-    /// The link was up when it was last looked at.
+    /// Whether the link was up at the last poll.
     pub fn is_up(&self) -> bool {
         self.up.load(Ordering::Relaxed)
     }
 
-    /// Whether the device is there.
+    /// Returns whether the device is open, and if not, why.
     pub const fn presence(&self) -> Presence<'_> {
         match &self.hardware {
             Hardware::Started(_) => Presence::Present,
@@ -203,15 +204,15 @@ impl Interface {
         }
     }
 
-    /// The device is there.
+    /// Whether the device is open.
     pub fn is_present(&self) -> bool {
         self.presence() == Presence::Present
     }
 
-    /// Takes the carrier from the far end, or gives it back. Not of [a tap](Self::is_tap).
+    /// Sets the link down or up. Does nothing for [a tap](Self::is_tap).
     ///
     /// # Errors
-    /// The driver cannot.
+    /// The driver cannot set the link state.
     pub fn set_link(&self, link: Link) -> Result<(), DeviceError> {
         let device = self.device().filter(|_| !self.is_tap());
         device.map_or(Ok(()), |device| match link {
@@ -220,37 +221,37 @@ impl Interface {
         })
     }
 
-    /// How its NIC runs, if it has one. Asks no driver.
+    /// Returns the NIC's cached configuration, if the device is a NIC. Does not query the driver.
     pub fn nic(&self) -> Option<NicReport> {
         self.device()?.nic()
     }
 
-    /// The kernel interface that the device opened or made, by index.
+    /// Returns the index of the kernel interface that the device opened or created.
     pub fn kernel_index(&self) -> Option<u32> {
         self.device()?.kernel_index()
     }
 
-    /// Where a device in shared memory and its peer connect.
+    /// Returns the socket path at which a shared-memory device and its peer connect.
     pub fn socket(&self) -> Option<&Path> {
         self.running()?.socket()
     }
 
-    /// Whether it is the kernel's own interface, with addresses and routes that are lost when it goes down.
+    /// Whether this is a tap, whose kernel addresses and routes are lost when it goes down.
     pub const fn is_tap(&self) -> bool {
         matches!(self.config.kind, Kind::Tap { .. })
     }
 
-    /// Whether it is of kind `pci`.
+    /// Whether this is a physical NIC (kind `pci`).
     pub const fn is_nic(&self) -> bool {
         matches!(self.config.kind, Kind::Pci { .. })
     }
 
-    /// Whether a VM is at the other end, whose link is down whenever it is off.
+    /// Whether the interface connects a VM. Its link is down whenever the VM is off.
     pub const fn is_vm(&self) -> bool {
         matches!(self.config.kind, Kind::VhostUser { .. })
     }
 
-    /// What to do about a missing carrier, if a program is at the other end instead of a cable.
+    /// Returns the remedy for a missing carrier, if the peer is a program instead of a cable.
     pub fn peer_remedy(&self) -> Option<String> {
         let (peer, socket) = match &self.config.kind {
             Kind::Memif { socket, .. } => ("memif peer", socket),
@@ -272,7 +273,7 @@ impl Interface {
         self.running().map(|device| &**device)
     }
 
-    /// What the driver counted; zeroes when it does not say.
+    /// Returns the driver's counters, or zeroes if they are unavailable.
     pub fn statistics(&self) -> Statistics {
         self.device().and_then(|device| device.statistics().ok()).unwrap_or_default()
     }
@@ -283,7 +284,7 @@ impl Interface {
     }
 
     /// Reads the counters behind [`missed`](Self::missed) and [`damaged`](Self::damaged). A driver may take seconds for that.
-    pub fn count_missed(&self) {
+    pub fn refresh_counters(&self) {
         if let Some(counted) = self.device().and_then(|device| device.statistics().ok()) {
             // A NIC counts each failed refill as `no_buffer`, and the frames that it then loses as missed.
             let starved = if self.is_nic() { 0 } else { counted.no_buffer };
@@ -292,12 +293,12 @@ impl Interface {
         }
     }
 
-    /// Frames that arrived damaged, as last counted.
+    /// Returns the cached count of frames that arrived damaged.
     pub fn damaged(&self) -> u64 {
         self.damaged.load(Ordering::Relaxed)
     }
 
-    /// Frames that were lost before a worker saw them, as last counted.
+    /// Returns the cached count of frames lost before a worker saw them.
     pub fn missed(&self) -> u64 {
         self.missed.load(Ordering::Relaxed)
     }

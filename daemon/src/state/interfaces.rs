@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 
 use crate::state::interface::Interface;
 
-/// The interfaces at one moment. Hold it briefly: a device is not closed while a table has it.
+/// A snapshot of the interfaces. Hold it briefly: a device cannot be closed while a snapshot refers to it.
 #[derive(Clone, Debug, Default)]
 pub struct Interfaces(Vec<Option<Arc<Interface>>>);
 
@@ -24,23 +24,23 @@ impl Interfaces {
         self.iter().map(|(_, interface)| interface).find(|interface| interface.name == *name)
     }
 
-    /// In the order of their slots.
+    /// Iterates over the interfaces in slot order.
     pub fn iter(&self) -> impl Iterator<Item = (InterfaceId, &Interface)> {
         let slots = (0..=u16::MAX).map(InterfaceId).zip(&self.0);
         slots.filter_map(|(id, slot)| Some((id, slot.as_deref()?)))
     }
 
-    /// The same, for whoever needs some of them longer than the table.
+    /// Iterates over shared handles, for callers that need an interface longer than the table.
     pub fn handles(&self) -> impl Iterator<Item = &Arc<Interface>> {
         self.0.iter().flatten()
     }
 
-    /// A share of the interface in a slot.
+    /// Returns a shared handle of the interface in a slot.
     pub fn handle(&self, id: InterfaceId) -> Option<Arc<Interface>> {
         self.0.get(id.index())?.clone()
     }
 
-    /// The slot has no interface, or its interface has no device.
+    /// Whether the slot is empty, or its interface has no device.
     pub fn lacks_device(&self, id: InterfaceId) -> bool {
         self.get(id).is_none_or(|interface| !interface.is_present())
     }
@@ -53,18 +53,18 @@ impl Interfaces {
         self.0[id.index()] = interface.map(Arc::new);
     }
 
-    /// A counter of each interface, by slot.
+    /// Returns one counter of each interface, indexed by slot.
     pub fn counts(&self, counter: impl Fn(&Interface) -> u64) -> Vec<u64> {
         self.0.iter().map(|slot| slot.as_deref().map_or(0, &counter)).collect()
     }
 }
 
-/// Where every thread finds the current table.
+/// Holds the current interface table for all threads.
 #[derive(Debug, Default)]
 pub struct InterfaceTable(RwLock<Arc<Interfaces>>);
 
 impl InterfaceTable {
-    /// The interfaces now.
+    /// Returns the current snapshot.
     pub fn all(&self) -> Arc<Interfaces> {
         Arc::clone(&self.0.read())
     }
@@ -76,29 +76,29 @@ impl InterfaceTable {
     }
 }
 
-/// By which the threads that talk to devices tell the control thread that there is something new.
+/// A flag with which device threads wake the control thread.
 #[derive(Debug, Default)]
-pub struct Doorbell {
-    has_rung: AtomicBool,
+pub struct Wakeup {
+    is_set: AtomicBool,
     listener: OnceLock<Thread>,
 }
 
-impl Doorbell {
-    /// From now on ringing wakes the calling thread.
+impl Wakeup {
+    /// Registers the calling thread to be woken by `notify`.
     pub fn listen(&self) {
         self.listener.get_or_init(std::thread::current);
     }
 
-    /// Rings.
-    pub fn ring(&self) {
-        self.has_rung.store(true, Ordering::Release);
+    /// Sets the flag and wakes the listener.
+    pub fn notify(&self) {
+        self.is_set.store(true, Ordering::Release);
         if let Some(thread) = self.listener.get() {
             thread.unpark();
         }
     }
 
-    /// Whether it has rung since the last call.
+    /// Clears the flag, and returns whether it was set.
     pub fn take(&self) -> bool {
-        self.has_rung.swap(false, Ordering::Acquire)
+        self.is_set.swap(false, Ordering::Acquire)
     }
 }

@@ -1,23 +1,24 @@
-//! Whether the learner keeps up with the workers, judged by another thread: a learner without a CPU cannot tell.
+//! Detects a learner that falls behind the workers. This runs on another thread, since a starved learner cannot detect
+//! it itself.
 
 use std::time::Duration;
 
 use fwd::Backlog;
 
-/// How long the finding outlasts its cause, so that a learner that runs in fits is one finding.
+/// How long the condition outlasts its cause, so that intermittent lag is reported as one condition.
 const LINGER: Duration = Duration::from_secs(3);
 
-/// The learner is behind if an event that waited at one look still waits at the next.
+/// The learner is behind if an event that was queued at one sample is still queued at the next.
 #[derive(Debug, Default)]
 pub struct LearningLag {
     last: Backlog,
-    /// When it was last behind, and how many events waited.
+    /// The last time that the learner was behind, and its backlog then.
     behind: Option<(Duration, u64)>,
 }
 
 impl LearningLag {
-    /// One look.
-    pub fn look(&mut self, now: Duration, backlog: Backlog) {
+    /// Records one sample of the learner's backlog.
+    pub fn sample(&mut self, now: Duration, backlog: Backlog) {
         if backlog.taken < self.last.taken + self.last.waiting {
             self.behind = Some((now, backlog.waiting));
         }
@@ -25,7 +26,7 @@ impl LearningLag {
         self.last = backlog;
     }
 
-    /// The events that waited, if the learner is behind.
+    /// Returns the number of queued events, if the learner is behind.
     pub fn waiting(&self) -> Option<u64> {
         self.behind.map(|(_, waiting)| waiting)
     }
@@ -35,24 +36,24 @@ impl LearningLag {
 mod tests {
     use super::*;
 
-    /// Looks once a second at events taken and waiting.
-    fn check(looks: &[(u64, u64)], expected: Option<u64>) {
+    /// Feeds one `(taken, waiting)` sample per second, and checks the reported backlog.
+    fn check(samples: &[(u64, u64)], expected: Option<u64>) {
         let mut lag = LearningLag::default();
-        for (second, &(taken, waiting)) in (0..).zip(looks) {
-            lag.look(Duration::from_secs(second), Backlog { taken, waiting });
+        for (second, &(taken, waiting)) in (0..).zip(samples) {
+            lag.sample(Duration::from_secs(second), Backlog { taken, waiting });
         }
-        assert_eq!(lag.waiting(), expected, "{looks:?}");
+        assert_eq!(lag.waiting(), expected, "{samples:?}");
     }
 
     #[test]
-    fn only_an_event_that_waits_from_one_look_to_the_next_counts() {
+    fn learner_lags_only_if_an_event_stays_queued_across_samples() {
         check(&[(0, 0), (0, 0), (0, 900)], None);
         check(&[(0, 900), (900, 5000)], None);
         check(&[(0, 900), (899, 5000)], Some(5000));
     }
 
     #[test]
-    fn the_finding_ends_three_seconds_after_its_cause() {
+    fn learning_lag_clears_three_seconds_after_catching_up() {
         check(&[(0, 1), (0, 1), (1, 0), (1, 0)], Some(1));
         check(&[(0, 1), (0, 1), (1, 0), (1, 0), (1, 0)], None);
     }

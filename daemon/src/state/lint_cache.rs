@@ -6,11 +6,11 @@ use bridge_model::preflight::lint::Lint;
 use bridge_model::topology::Topology;
 use parking_lot::Mutex;
 
-/// See the module.
+/// Caches lint results, and updates them incrementally when the site changes.
 #[derive(Debug, Default)]
 pub struct LintCache {
     running: Mutex<(Arc<Topology>, Arc<Lint>)>,
-    /// Of the site that was proposed last, which usually runs next.
+    /// Findings of the last proposed site, which usually runs next.
     proposed: Mutex<Option<Arc<Lint>>>,
 }
 

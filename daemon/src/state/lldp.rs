@@ -1,4 +1,4 @@
-//! The neighbour table: who announced itself by LLDP, on which trunk.
+//! The LLDP neighbour table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,37 +7,36 @@ use bridge_model::types::{InterfaceId, Name};
 use wire::ethernet::Header;
 use wire::lldp::{LldpError, Neighbor};
 
-/// How many neighbours are remembered: a trunk has one, so more than a few per interface are noise
-/// or an attack.
+/// Maximum number of neighbours. A trunk normally has one, so more than a few per interface are noise or an attack.
 const LIMIT: usize = 256;
 
-/// A neighbour and when it was heard.
+/// An entry of the LLDP neighbour table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
-    /// The interface it was heard on.
+pub struct NeighborEntry {
+    /// The receiving interface.
     pub interface: InterfaceId,
-    /// The port it was heard on, if one is known.
+    /// The receiving port, if known.
     pub port: Option<Name>,
-    /// What it said.
+    /// The content of the neighbour's last LLDP frame.
     pub neighbor: Neighbor,
-    /// When it was last heard.
+    /// Arrival time of the last LLDP frame.
     pub last_seen: Duration,
 }
 
-/// By interface, chassis and port of the neighbour.
+/// Table key: the local interface, and the neighbour's chassis ID and port ID.
 type Key = (InterfaceId, String, String);
 
-/// The neighbours whose time to live is not over.
+/// The LLDP neighbours whose time to live has not expired.
 #[derive(Clone, Debug, Default)]
 pub struct Neighbors {
-    heard: BTreeMap<Key, Heard>,
+    entries: BTreeMap<Key, NeighborEntry>,
 }
 
 impl Neighbors {
-    /// Takes note of an LLDP frame. True if the neighbour was not known.
+    /// Processes an LLDP frame. Returns true if the neighbour is new.
     ///
     /// # Errors
-    /// The frame is no LLDP message.
+    /// The frame is not a valid LLDP message.
     pub fn frame(
         &mut self,
         now: Duration,
@@ -48,32 +47,32 @@ impl Neighbors {
         let neighbor = Neighbor::parse(frame, &header)?;
         self.expire(now);
         let key = (interface, neighbor.chassis.text.clone(), neighbor.port.text.clone());
-        // A time to live of 0 says good-bye.
+        // A time to live of 0 is a shutdown message.
         if neighbor.time_to_live.is_zero() {
-            self.heard.remove(&key);
+            self.entries.remove(&key);
             return Ok(false);
         }
-        if self.heard.len() >= LIMIT && !self.heard.contains_key(&key) {
+        if self.entries.len() >= LIMIT && !self.entries.contains_key(&key) {
             return Ok(false);
         }
-        let heard = Heard { interface, port, neighbor, last_seen: now };
-        Ok(self.heard.insert(key, heard).is_none())
+        let entry = NeighborEntry { interface, port, neighbor, last_seen: now };
+        Ok(self.entries.insert(key, entry).is_none())
     }
 
-    /// Forgets neighbours that were silent for longer than they said.
+    /// Removes neighbours whose time to live has expired.
     pub fn expire(&mut self, now: Duration) {
-        self.heard
-            .retain(|_, heard| now.saturating_sub(heard.last_seen) < heard.neighbor.time_to_live);
+        self.entries
+            .retain(|_, entry| now.saturating_sub(entry.last_seen) < entry.neighbor.time_to_live);
     }
 
     /// Forgets the neighbours of an interface that was removed.
     pub fn forget(&mut self, interface: InterfaceId) {
-        self.heard.retain(|_, heard| heard.interface != interface);
+        self.entries.retain(|_, entry| entry.interface != interface);
     }
 
-    /// In the order of interfaces.
-    pub fn iter(&self) -> impl Iterator<Item = &Heard> {
-        self.heard.values()
+    /// Iterates over the neighbours in interface order.
+    pub fn iter(&self) -> impl Iterator<Item = &NeighborEntry> {
+        self.entries.values()
     }
 }
 
@@ -102,11 +101,11 @@ mod tests {
     }
 
     fn names(neighbors: &Neighbors) -> Vec<&str> {
-        neighbors.iter().map(|heard| heard.neighbor.chassis.text.as_str()).collect()
+        neighbors.iter().map(|entry| entry.neighbor.chassis.text.as_str()).collect()
     }
 
     #[test]
-    fn a_neighbour_is_known_exactly_as_long_as_it_said() {
+    fn lldp_neighbour_expires_exactly_at_its_ttl() {
         let mut neighbors = Neighbors::default();
         assert_eq!(neighbors.frame(at(0), (PORT, None), &frame("sw1", 120)), Ok(true));
         assert_eq!(neighbors.frame(at(30), (PORT, None), &frame("sw1", 120)), Ok(false));
@@ -130,14 +129,14 @@ mod tests {
 
         neighbors.frame(at(0), (PORT, None), &frame).unwrap();
 
-        let said = &neighbors.iter().next().unwrap().neighbor;
-        assert_eq!(said.capability_names().collect::<Vec<_>>(), ["bridge", "router"]);
-        assert_eq!(said.management_addresses, [std::net::IpAddr::from([192, 0, 2, 1])]);
-        assert_eq!((said.native_vid, said.max_frame_len), (Some(10), Some(9216)));
+        let lldp = &neighbors.iter().next().unwrap().neighbor;
+        assert_eq!(lldp.capability_names().collect::<Vec<_>>(), ["bridge", "router"]);
+        assert_eq!(lldp.management_addresses, [std::net::IpAddr::from([192, 0, 2, 1])]);
+        assert_eq!((lldp.native_vid, lldp.max_frame_len), (Some(10), Some(9216)));
     }
 
     #[test]
-    fn a_neighbour_that_says_good_bye_is_forgotten_at_once() {
+    fn zero_ttl_removes_the_lldp_neighbour_at_once() {
         let mut neighbors = Neighbors::default();
         neighbors.frame(at(0), (PORT, None), &frame("sw1", 120)).unwrap();
         neighbors.frame(at(1), (PORT, None), &frame("sw1", 0)).unwrap();
@@ -146,19 +145,19 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_neighbours_is_bounded_and_the_known_ones_stay() {
+    fn full_lldp_table_ignores_new_neighbours_and_keeps_known_ones() {
         let mut neighbors = Neighbors::default();
         for index in 0..2 * LIMIT {
             neighbors.frame(at(0), (PORT, None), &frame(&format!("sw{index}"), 120)).unwrap();
         }
 
-        assert_eq!(neighbors.heard.len(), LIMIT);
+        assert_eq!(neighbors.entries.len(), LIMIT);
         assert_eq!(neighbors.frame(at(1), (PORT, None), &frame("sw0", 120)), Ok(false));
         assert!(names(&neighbors).contains(&"sw0"));
     }
 
     #[test]
-    fn garbage_is_an_error_and_changes_nothing() {
+    fn truncated_lldp_frame_is_rejected_and_adds_no_neighbour() {
         let mut neighbors = Neighbors::default();
         for length in 0..frame("sw1", 120).len() - 2 {
             assert!(neighbors.frame(at(0), (PORT, None), &frame("sw1", 120)[..length]).is_err());

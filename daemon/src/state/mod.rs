@@ -1,8 +1,7 @@
 //! The state that the threads of the daemon share. This folder imports no other one.
 //!
-//! The site as it is in force is replaced as a whole, so a reader never sees half a change. Locks
-//! here are held for as long as it takes to clone a pointer or to copy a table for a reply, and no
-//! worker ever takes one.
+//! The running site is replaced as a whole, so a reader never sees half a change. Locks here are held only to clone a
+//! pointer or to copy a table for a reply, and no worker ever takes one.
 
 pub mod cleared;
 pub mod clock;
@@ -32,194 +31,192 @@ use std::time::Duration;
 use bridge_model::compile::{HostView, Note, Numbering, Tables};
 use bridge_model::replicated::{RotationProgress, Waiting, WallTime};
 use bridge_model::topology::Topology;
-use bridge_model::types::{Epoch, Fid, MemberId, Name, Revision};
+use bridge_model::types::{BridgePortId, Epoch, Fid, Name, Revision};
 use cluster::api::{MemberRefusal, VlanFault};
 use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
 use failover::announce::RecentMacs;
-use fwd::counters::{CounterSlots, PastCounts, Snapshot};
+use fwd::counters::{CounterSlots, ReleasedCounts, Snapshot};
 use fwd::{Learner, Released};
-use fwd_worker::Tapper;
+use fwd_worker::CaptureControl;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 use self::lint_cache::LintCache;
 use crate::state::clock::Clock;
-use crate::state::conditions::{Condition, Since};
+use crate::state::conditions::{Condition, ConditionTracker};
 use crate::state::drop_samples::Samples;
 use crate::state::events::Events;
 use crate::state::interfaces::InterfaceTable;
 use crate::state::lldp::Neighbors;
 use crate::state::ports::PortView;
-use crate::state::protocols::Board;
+use crate::state::protocols::ProtocolState;
 use crate::state::rates::Window;
 use crate::state::takeovers::Convergence;
 use crate::state::timings::Timings;
 use crate::state::workers::WorkerView;
 
-/// The site in force.
+/// The running site, with its compiled tables.
 #[derive(Clone, Debug)]
 pub struct SiteView {
-    /// The objects.
+    /// The site's objects.
     pub topology: Arc<Topology>,
-    /// Their revision.
     pub revision: Revision,
-    /// The image made from them.
+    /// Epoch of the image built from the site.
     pub epoch: Epoch,
-    /// The host that they were compiled for.
+    /// The host state that the site was compiled for.
     pub view: HostView,
-    /// What they were compiled to.
+    /// The compiled forwarding tables.
     pub tables: Tables,
-    /// What the numbers in `tables` stand for.
+    /// Maps the numbers in `tables` to names.
     pub numbering: Numbering,
-    /// Which counters belong to whom.
+    /// Maps counter slots to their owners.
     pub slots: CounterSlots,
     /// The ports of this host.
     pub ports: Vec<PortView>,
-    /// What the compiler remarked.
+    /// The compiler's notes.
     pub notes: Vec<Note>,
-    /// When it was published.
+    /// Time at which the tables were published.
     pub published: Duration,
 }
 
-/// How the site file on disk relates to the site in force.
+/// The state of the site file relative to the running site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum FileState {
-    /// It is what runs.
+    /// The file matches the running site.
     #[default]
     InForce,
-    /// It does not exist.
+    /// The file does not exist.
     Missing,
-    /// It was changed and not loaded.
+    /// The file was edited and not loaded.
     Edited,
-    /// It could not be loaded.
+    /// The file failed to load, with the reason.
     Refused(String),
 }
 
-/// What was seen while running.
+/// Runtime observations from which the status and conditions are derived.
 #[derive(Debug, Default)]
 pub struct Observed {
-    /// How the site file relates to the site in force.
+    /// The state of the site file relative to the running site.
     pub file: FileState,
-    /// Why the site file could not be made a copy of the site in force, if so.
+    /// The error, if the running site could not be written to the site file.
     pub state_error: Option<String>,
-    /// The newest revision of the cluster that cannot run here, and why, if so.
+    /// The cluster's newest revision and the reason, if it cannot run in full on this host.
     pub refused: Option<(Revision, String)>,
-    /// The host has left out parts of that revision, but no trunk or linked VLAN.
+    /// Whether the parts left out of the refused revision include no trunk or linked VLAN.
     pub runs_all_vlans: bool,
-    /// The cluster.
+    /// This host's view of the cluster.
     pub cluster: ClusterView,
     /// Linked VLANs without a forwarder, or with several.
     pub vlan_faults: Vec<VlanFault>,
-    /// How long takeovers by this host took.
+    /// Records of this host's takeovers.
     pub convergence: Convergence,
     /// Certificates of this host that have expired or soon will.
     pub expiring: Vec<Expiry>,
     /// Members whose wall clock is wrong.
     pub clock_skews: Vec<cluster::host::ClockSkew>,
-    /// Why the API is not served to remote clients although the node file asks for it, if so.
-    pub unserved: Option<String>,
-    /// The same for the metrics.
-    pub metrics_unserved: Option<String>,
+    /// The error, if the remote API is configured but cannot be served.
+    pub api_error: Option<String>,
+    /// The error, if the metrics endpoint is configured but cannot be served.
+    pub metrics_error: Option<String>,
     /// The ports and VLANs that this host has blocked, and the MACs that it has pinned.
     pub blocked: Vec<Condition>,
-    /// The hosts that a reused VNI or VID waits for.
+    /// Conditions for hosts that a reused VNI or VID is waiting for.
     pub reuse: Vec<Condition>,
-    /// What trunk probes have found.
+    /// Conditions found by trunk probes.
     pub trunk_probes: Vec<Condition>,
-    /// What the claims of gateways have shown.
+    /// Conditions derived from the gateways' VLAN claims.
     pub claims: Vec<Condition>,
-    /// What is wrong with the node file as last reloaded, and with the added interfaces.
+    /// Conditions of the last reloaded node file, and of the added interfaces.
     pub interface_files: Vec<Condition>,
-    /// Who is at the other end.
+    /// The LLDP neighbours.
     pub neighbors: Neighbors,
-    /// Dropped frames.
+    /// Samples of dropped frames.
     pub samples: Samples,
-    /// Counters over the last seconds.
+    /// Recent counter readings, for computing rates.
     pub window: Window<Reading>,
-    /// Whether the learner keeps up.
+    /// Detects a learner that falls behind the workers.
     pub learning_lag: learning_lag::LearningLag,
-    /// Since when conditions have been seen.
-    pub since: Since,
-    /// The worst findings, for the other members.
+    /// Start times of the current conditions.
+    pub since: ConditionTracker,
+    /// The most severe findings, reported to the other members.
     pub findings: Vec<proto::v1::Condition>,
 }
 
-/// The cluster as this host saw it last.
+/// This host's latest view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterView {
-    /// For how long there has been no leader, when that is known.
+    /// How long the cluster has had no leader, if known.
     pub leaderless: Option<Duration>,
-    /// Why the store cannot be used, if so.
-    pub trouble: Option<String>,
-    /// What is wrong with this host's disk or store.
+    /// The error, if the cluster store is unusable.
+    pub store_error: Option<String>,
+    /// A fault of this host's disk or store.
     pub storage: Option<cluster::host::StorageFault>,
-    /// The same of the other gateways and witnesses.
+    /// Disk or store faults of the other gateways and witnesses.
     pub member_storage: Vec<(Name, cluster::host::StorageFault)>,
     /// The CA rotation in progress.
     pub rotation: Option<RotationProgress>,
-    /// Members that were not heard for a while.
+    /// Members that have stopped reporting.
     pub silent: Vec<Name>,
-    /// The heartbeat paths that are lost, of members that are heard on others.
+    /// The lost heartbeat paths of members that are still reachable on other paths.
     pub lost_paths: Vec<(Name, Vec<failover::paths::Path>)>,
-    /// What probes have to be sent in, so that every host reads them.
+    /// The probe envelope that every host of the cluster can read.
     pub probe_envelope: wire::probe::Envelope,
     /// Other members that cannot run a revision.
     pub refusals: Vec<MemberRefusal>,
-    /// For how long this host has had no lease, if it has a part in VLANs that need one.
+    /// How long this host has had no lease, if it is DF or backup for VLANs that need one.
     pub unleased: Option<Duration>,
-    /// How much longer the lease is than on the default fail-over timers.
+    /// Extra lease time of the configured fail-over timers over the defaults.
     pub slack: Duration,
-    /// The guards that are gone, if they are so many that nobody has a lease, and some VLAN needs one.
-    pub lost_guards: Vec<Name>,
-    /// The longest time between two turns of the thread that holds leases, if it pulses.
-    pub pulse_gap_max: Option<Duration>,
+    /// The unreachable arbiters, if so many are lost that no host has a lease while some VLAN needs one.
+    pub lost_arbiters: Vec<Name>,
+    /// The longest gap between two iterations of the heartbeat thread, if it is running.
+    pub heartbeat_gap_max: Option<Duration>,
     /// Gateway bridges with trunks on several hosts and no fail-over between them.
-    pub unguarded: Vec<Name>,
-    /// The change on trial, and how long it still has.
-    pub trial: Option<(Revision, Duration)>,
-    /// Hosts that somebody keeps from forwarding: who does, and for how long so far.
+    pub without_failover: Vec<Name>,
+    /// The revision that awaits confirmation, and the time left until its rollback.
+    pub pending_confirmation: Option<(Revision, Duration)>,
+    /// Each drained host, the user who drained it, and the age of the drain.
     pub drained: Vec<(Name, String, Duration)>,
-    /// What a single failure would break, by gateway bridge.
-    pub weak: Vec<(Name, String)>,
-    /// VLANs that nobody forwards until a host is back.
+    /// Single points of failure, by gateway bridge.
+    pub single_failures: Vec<(Name, String)>,
+    /// VLANs that have no forwarder until a host returns.
     pub waiting: Vec<Waiting>,
 }
 
-/// All counters at one moment.
+/// A snapshot of all counters.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
-    /// Of all workers together.
+    /// The counters summed over all workers.
     pub total: Snapshot,
     /// Frames that the driver of each interface lost, by slot.
     pub missed: Vec<u64>,
     /// Frames that arrived damaged at each interface, by slot.
     pub damaged: Vec<u64>,
-    /// Busy and all cycles of each worker.
+    /// Busy and total cycles of each worker.
     pub cycles: Vec<(u64, u64)>,
 }
 
-/// The learner, and what its turns left for the control thread.
+/// The learner, and its pending output for the control thread.
 #[derive(Debug)]
 pub struct Learning {
     /// The only writer of the MAC table.
     pub learner: Learner,
-    /// Numbers that no entry uses any more.
+    /// Bridge port and domain numbers that no MAC entry uses any more.
     pub released: Vec<Released>,
-    /// Stations that moved: the learning domain, from where and to where.
-    pub moves: Vec<(Fid, MemberId, MemberId)>,
-    /// The MAC table has grown and needs a new image.
+    /// Recent MAC moves: the learning domain, and the old and new bridge port.
+    pub moves: Vec<(Fid, BridgePortId, BridgePortId)>,
+    /// Whether the MAC table has grown and needs a new image.
     pub rebuild: bool,
-    /// Stations that were not learned.
+    /// Number of times that learning a MAC was refused.
     pub refused: u64,
-    /// MACs that were learned since the start.
+    /// Number of MACs learned since startup.
     pub learned: u64,
-    /// Moves since the start.
+    /// Number of MAC moves since startup.
     pub moved: u64,
 }
 
 impl Learning {
-    /// Before its first turn.
     pub fn new(learner: Learner) -> Self {
         Self {
             learner,
@@ -233,7 +230,7 @@ impl Learning {
     }
 }
 
-/// What does not change while the daemon runs.
+/// Host settings that are fixed while the daemon runs.
 #[derive(Clone, Debug)]
 pub struct HostFacts {
     /// The name of this host in the site.
@@ -242,59 +239,55 @@ pub struct HostFacts {
     pub ovsdb: pmd_config::node::OvsdbRemote,
     /// The folder of FRR's sockets.
     pub frr_run_dir: std::path::PathBuf,
-    /// The node file.
+    /// Path of the node file.
     pub node_file: String,
-    /// The site file.
+    /// Path of the site file.
     pub site_file: String,
-    /// What limits this set-up: no hugepages, shared cores.
+    /// Notes on performance limits of this setup, such as no hugepages or shared cores.
     pub notes: Vec<String>,
 }
 
-/// Everything that is shared.
+/// The state shared by all threads of the daemon.
 #[derive(Debug)]
 pub struct Shared {
-    /// The clock.
     pub clock: Clock,
-    /// What does not change.
+    /// Fixed host settings.
     pub host: HostFacts,
     /// The site in force.
     site: RwLock<Arc<SiteView>>,
-    /// What was seen while running.
+    /// Runtime observations, from which the status is derived.
     pub observed: Mutex<Observed>,
-    /// What has happened.
+    /// The event log.
     pub events: Events,
     /// The warnings of the site in force.
     pub lint: LintCache,
-    /// The learner.
+    /// The learner, which owns the MAC table.
     pub learning: Mutex<Learning>,
-    /// The MACs to announce after a takeover, beside those of the learner.
+    /// MACs to announce after a takeover, in addition to those in the MAC table.
     pub recent_macs: Mutex<Arc<RecentMacs>>,
-    /// Wakes the thread that shares MACs: the site or the MAC table has changed.
+    /// Wakes the MAC sync thread when the site or the MAC table has changed.
     pub mac_sync_due: Notify,
-    /// The workers.
     pub workers: Vec<WorkerView>,
-    /// The way to capture on each of them.
-    pub tappers: Mutex<Vec<Tapper>>,
-    /// The interfaces.
+    /// The capture handle of each worker.
+    pub tappers: Mutex<Vec<CaptureControl>>,
     pub interfaces: InterfaceTable,
-    /// What was counted for names whose counters have gone to others.
-    pub past_counts: Mutex<PastCounts>,
-    /// What the counters of ports stood at when they were cleared.
+    /// Counts of removed names whose counter slots have been reused.
+    pub past_counts: Mutex<ReleasedCounts>,
+    /// The ports' counter values when they were last cleared.
     pub baselines: Mutex<cleared::Baselines>,
-    /// What the protocol thread shows.
-    pub protocols: Arc<Board>,
-    /// What the API asks of it.
+    /// The state that the protocol thread publishes.
+    pub protocols: Arc<ProtocolState>,
+    /// Requests to the protocol thread about ARP and ND suppression.
     pub suppression: Arc<Inbox<suppression::Request>>,
-    /// The zone's controller.
+    /// State of the zone's controller.
     pub fabric: fabric::FabricState,
-    /// How long programming and takeovers have taken.
+    /// Histograms of programming and takeover durations.
     pub timings: Timings,
     /// The revision that all workers run.
     programmed: watch::Sender<Revision>,
 }
 
 impl Shared {
-    /// All parts together.
     pub fn new(
         (clock, host): (Clock, HostFacts),
         site: Arc<SiteView>,
@@ -330,13 +323,13 @@ impl Shared {
         }
     }
 
-    /// The revision that all workers run, each time it has changed.
+    /// Subscribes to the revision that all workers run.
     pub fn programmed(&self) -> watch::Receiver<Revision> {
         self.programmed.subscribe()
     }
 
-    /// All workers run `revision`.
-    pub fn note_programmed(&self, revision: Revision) {
+    /// Records that all workers run `revision`.
+    pub fn record_programmed(&self, revision: Revision) {
         self.programmed.send_if_modified(|old| std::mem::replace(old, revision) != revision);
     }
 
@@ -347,23 +340,23 @@ impl Shared {
 
     /// Replaces the site in force.
     pub fn set_site(&self, site: Arc<SiteView>) {
-        // A large one takes a while to free, and readers must not wait for that.
+        // Drop the old site after releasing the lock, because freeing a large one is slow.
         let old = std::mem::replace(&mut *self.site.write(), site);
         self.mac_sync_due.notify_one();
         drop(old);
     }
 
-    /// What the wall clock shows.
+    /// Returns the wall time.
     pub fn wall(&self) -> WallTime {
         self.clock.wall()
     }
 
-    /// Time since the start.
+    /// Returns the monotonic time since startup.
     pub fn now(&self) -> Duration {
         self.clock.now()
     }
 
-    /// The counters of all workers together, past counts included.
+    /// Returns the counters summed over all workers, including past counts of reused slots.
     pub fn raw_counts(&self) -> Snapshot {
         let mut total = Snapshot::default();
         for worker in &self.workers {
@@ -372,7 +365,7 @@ impl Shared {
         total
     }
 
-    /// All counters now. Asks no driver.
+    /// Returns a snapshot of all counters, without querying any driver.
     pub fn reading(&self) -> Reading {
         let (mut total, layout) = (self.raw_counts(), self.site().slots.layout());
         self.past_counts.lock().set_aside(&mut total, layout);
@@ -383,14 +376,14 @@ impl Shared {
         Reading { total, missed, damaged, cycles }
     }
 
-    /// Whether data may pass between bridges and a port just now. Access ports need no lease.
+    /// Whether the port's lease currently allows forwarding. Access ports need no lease.
     pub fn has_lease(&self, port: &PortView) -> bool {
         let learning = self.learning.lock();
         let until = port.interface_id.map(|interface| learning.learner.live().lease(interface));
         until.is_none_or(|until| until > rte_rs::ticks())
     }
 
-    /// Every worker runs the image of this generation or a newer one.
+    /// Whether every worker runs the image of `epoch` or a newer one.
     pub fn runs(&self, epoch: Epoch) -> bool {
         self.workers.iter().all(|worker| worker.epoch() >= epoch)
     }

@@ -1,8 +1,8 @@
-//! The far ends of this host's tunnels: what the tables say, and what the protocols see of them.
+//! State of this host's tunnel peers, combined from the tables and the protocols.
 
 use std::collections::BTreeSet;
 
-use bridge_model::compile::{HostView, MemberRoute, PathTable, PeerTable, Tables};
+use bridge_model::compile::{BridgePortRoute, HostView, PathTable, PeerTable, Tables};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::{Name, PeerId};
 
@@ -12,28 +12,28 @@ use crate::state::protocols::ProtocolView;
 /// Whether frames are sent to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerState {
-    /// They are.
+    /// Frames are sent to the peer.
     Up,
-    /// BFD says that it is out of reach.
+    /// BFD reports the peer as unreachable.
     Down,
-    /// No next hop towards it answers.
+    /// No next hop towards the peer answers ARP or ND.
     Unresolved,
-    /// Nothing leads to it.
+    /// There is no route to the peer.
     NoRoute,
 }
 
-/// The object that a peer is: a host or a tunnel.
+/// Returns the site object of a peer: a host or a tunnel.
 pub fn object(topology: &Topology, name: &Name) -> ObjectRef {
     let kind = if topology.hosts.contains_key(name) { Kind::Host } else { Kind::Tunnel };
     ObjectRef::new(kind, name)
 }
 
-/// Whether the MAC address of the neighbour that a path leads by is known.
+/// Whether the MAC of the path's next hop is known.
 pub fn is_resolved(seen: &ProtocolView, path: &PathTable) -> bool {
     seen.neighbor(path.link, path.next_hop).is_some_and(|neighbor| neighbor.mac.is_some())
 }
 
-/// Whether frames are sent to `peer`.
+/// Returns the state of `peer`.
 pub fn state(view: &HostView, seen: &ProtocolView, peer: &PeerTable) -> PeerState {
     if peer.paths.is_empty() {
         PeerState::NoRoute
@@ -46,14 +46,14 @@ pub fn state(view: &HostView, seen: &ProtocolView, peer: &PeerTable) -> PeerStat
     }
 }
 
-/// The bridges that each peer takes part in here, by [`PeerId`]; of one that is down, those that it
-/// would take part in are not known.
+/// Returns the bridges that each peer shares with this host, indexed by [`PeerId`]. A peer that is down has none in the
+/// tables.
 pub fn bridges(tables: &Tables) -> Vec<BTreeSet<Name>> {
     let mut bridges = vec![BTreeSet::new(); tables.underlay.peers.len()];
     for fid in &tables.fids {
         let Some(owner) = &fid.owner else { continue };
-        for member in &fid.members {
-            if let MemberRoute::Tunnel { peer: PeerId(index), .. } = member.route
+        for bridge_port in &fid.bridge_ports {
+            if let BridgePortRoute::Tunnel { peer: PeerId(index), .. } = bridge_port.route
                 && let Some(set) = bridges.get_mut(usize::from(index))
                 && !set.contains(owner)
             {
@@ -64,8 +64,8 @@ pub fn bridges(tables: &Tables) -> Vec<BTreeSet<Name>> {
     bridges
 }
 
-/// The effective MTU of a bridge: the largest layer 3 packet, in octets, that all its tunnels carry;
-/// `None` without tunnels.
+/// Returns the effective MTU of a bridge: the largest layer 3 packet, in bytes, that all its tunnels carry. `None` if
+/// it has no tunnels.
 pub fn effective_mtu(site: &SiteView, bridge: &Name) -> Option<u16> {
     site.tables.fids.get(site.numbering.fid_of_bridge(bridge, None)?.index())?.tunnel_mtu
 }

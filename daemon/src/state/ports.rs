@@ -1,4 +1,4 @@
-//! The bridge ports that the site binds to this host, and what each does with data.
+//! The trunks and access ports that the site binds to this host, and their forwarding state.
 
 use std::collections::BTreeMap;
 
@@ -7,47 +7,46 @@ use bridge_model::compile::{Class, HostView, LeftOut, Link, Tables, TaggedClasse
 use bridge_model::topology::{AdminState, Binding, Kind, Lag, ObjectRef, Topology, VlanSet};
 use bridge_model::types::{Fid, InterfaceId, Name, VlanId};
 
-/// What a port does with data.
+/// The forwarding state of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortState {
-    /// It forwards.
+    /// The port forwards.
     Forwarding,
-    /// Other trunks of its gateway bridge forward all its VLANs.
+    /// Other trunks of the gateway bridge forward all of this trunk's VLANs.
     Standby,
-    /// It, its bridge or its gateway bridge is administratively down.
+    /// The port, its bridge or its gateway bridge is administratively down.
     AdminDown,
-    /// Its interface has no carrier.
+    /// The port's interface has no carrier.
     LinkDown,
-    /// Its interface is missing from the node file, or from the machine, or the host has no room for it.
+    /// The port's interface is missing from the node file or the machine, or the port exceeds the host's limits.
     Waiting,
-    /// This host has shut it by itself: a loop, or a guard.
-    Shut,
+    /// The port is blocked by loop detection, BPDU guard or root guard.
+    Blocked,
 }
 
-/// A bridge port of this host.
+/// A trunk or access port of this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortView {
-    /// Its name.
     pub name: Name,
     /// [`Kind::Trunk`] or [`Kind::AccessPort`].
     pub kind: Kind,
-    /// The bridge or gateway bridge it belongs to.
+    /// The port's bridge or gateway bridge.
     pub bridge: Name,
-    /// The interface or the aggregation it is bound to.
+    /// The interface or LAG that the port is bound to.
     pub interface: Name,
-    /// That interface, if the node file has it; of an aggregation the first member that it has.
+    /// The ID of the interface, if the node file has it. For a LAG, the first such member.
     pub interface_id: Option<InterfaceId>,
-    /// The members, of an aggregation.
+    /// The local member interfaces, if the port is on a LAG.
     pub members: Vec<Name>,
     /// Administrative state of the port itself.
     pub admin: AdminState,
-    /// What it does with data.
     pub state: PortState,
-    /// The VIDs that it forwards; empty for an access port.
+    /// The VIDs that the port forwards; empty for an access port.
     pub forwarding: VlanSet,
 }
 
-/// What a trunk does whose lease is over: its tables stay as they are, since it may be back at once.
+/// Returns the view of a trunk whose lease has expired. Its tables do not change, since the lease may be renewed at
+/// once.
 pub fn without_lease(port: &PortView) -> PortView {
     let state = match port.state {
         PortState::Forwarding => PortState::Standby,
@@ -57,21 +56,21 @@ pub fn without_lease(port: &PortView) -> PortView {
 }
 
 impl PortView {
-    /// `trunks/<name>` or `accessPorts/<name>`.
+    /// Returns the resource name, `trunks/<name>` or `accessPorts/<name>`.
     pub fn object(&self) -> ObjectRef {
         ObjectRef::new(self.kind, &self.name)
     }
 }
 
-/// The ports that `topology` binds to the host of `view`, in the order of their names. `absent` says
-/// which interfaces of the node file are not there.
+/// Returns the ports that `topology` binds to the host of `view`, sorted by name. `absent` says which interfaces have
+/// no device.
 pub fn local(
     topology: &Topology,
     view: &HostView,
     tables: &Tables,
     absent: impl Fn(InterfaceId) -> bool,
 ) -> Vec<PortView> {
-    let here = Here { view, tables, absent: &absent };
+    let here = LocalState { view, tables, absent: &absent };
     let names = view.interfaces.iter().map(|interface| &interface.name);
     let ids: BTreeMap<&Name, InterfaceId> = names.zip((0..=u16::MAX).map(InterfaceId)).collect();
     let trunks = topology.trunks.values().filter_map(|trunk| {
@@ -139,15 +138,15 @@ pub fn local(
     ports
 }
 
-struct Here<'a> {
+struct LocalState<'a> {
     view: &'a HostView,
     tables: &'a Tables,
     absent: &'a dyn Fn(InterfaceId) -> bool,
 }
 
-impl Here<'_> {
-    /// The interface of a trunk of this host, the VIDs it forwards, and whether others forward some. What
-    /// only passes from trunk to trunk, of the `linked` VIDs of a gateway bridge with transit, others do.
+impl LocalState<'_> {
+    /// Returns a local trunk's interface, the VIDs that it forwards, and whether it stands by for any. A `linked` VID
+    /// that only passes in transit here counts as standby.
     fn trunk(
         &self,
         binding: &Binding,
@@ -193,14 +192,14 @@ impl Here<'_> {
         up: bool,
         standby: bool,
     ) -> PortState {
-        let is_shut = self.view.shut.get(port).is_some_and(|shut| shut.port.is_some());
+        let is_blocked = self.view.blocked.get(port).is_some_and(|blocked| blocked.port.is_some());
         if id.is_none_or(|id| (self.absent)(id)) {
             return PortState::Waiting;
         }
         match (up, link) {
             (false, _) => PortState::AdminDown,
             (true, Link::Down) => PortState::LinkDown,
-            (true, Link::Up) if is_shut => PortState::Shut,
+            (true, Link::Up) if is_blocked => PortState::Blocked,
             (true, Link::Up) if standby => PortState::Standby,
             (true, Link::Up) => PortState::Forwarding,
         }

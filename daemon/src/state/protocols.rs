@@ -1,5 +1,5 @@
-//! What the protocol thread shows of itself. It replaces the whole now and then, so that a reader holds
-//! nothing up.
+//! The protocol thread's published state. It is replaced periodically as a whole, so that readers never block the
+//! thread.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,83 +13,82 @@ use protocols::underlay::{NeighborView, PeerView};
 use rte_rs::Scheduling;
 use wire::bfd::Diagnostic;
 
-/// Another station uses an address of ours.
+/// Another device uses one of this host's IP addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
-    /// The link it was seen on, by the name of its port.
+    /// Port name of the underlay link on which the conflict was seen.
     pub link: Name,
-    /// Our address.
+    /// The duplicated address.
     pub address: IpAddr,
-    /// The other station.
+    /// The other device's MAC.
     pub mac: MacAddr,
-    /// When it was last seen.
+    /// Time at which the conflict was last seen.
     pub at: Duration,
 }
 
-/// What the thread did.
+/// Counters of the protocol thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// The most that it was late for something that was due.
+    /// Maximum timer lateness since startup.
     pub lateness_max: Duration,
-    /// The same over the last seconds.
+    /// Maximum timer lateness over the last seconds.
     pub lateness_recent: Duration,
-    /// Frames that it was given.
+    /// Frames received from the workers.
     pub received: u64,
-    /// Frames that it sent.
+    /// Frames sent.
     pub sent: u64,
-    /// Frames that no worker took.
+    /// Frames that no worker accepted for sending.
     pub lost: u64,
-    /// Senders that were told that their packet is too big.
+    /// ICMP "too big" errors sent.
     pub too_big: u64,
     /// Addresses that `neighborSuppression` answers for.
     pub known_neighbors: u64,
-    /// How soon the kernel runs the thread.
+    /// The scheduling policy that the kernel granted the thread.
     pub scheduling: Scheduling,
 }
 
-/// Everything that it shows.
+/// A snapshot of the protocol thread's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProtocolView {
-    /// By link, as the tables that the thread has number them, and address.
+    /// Underlay neighbours, sorted by link and address. Link numbers are those of the thread's tables.
     pub neighbors: Vec<NeighborView>,
-    /// In the order of names.
+    /// Tunnel peers, sorted by name.
     pub peers: Vec<PeerView>,
-    /// Those of the last minute.
+    /// Address conflicts of the last minute.
     pub conflicts: Vec<Conflict>,
-    /// Aggregations, in the order of names.
+    /// LAGs, sorted by name.
     pub lags: Vec<(Name, GroupView)>,
-    /// What it did.
     pub statistics: Statistics,
 }
 
 impl ProtocolView {
-    /// What is known of the neighbour `ip` on `link`.
+    /// Returns the neighbour `ip` on `link`.
     pub fn neighbor(&self, link: UnderlayId, ip: IpAddr) -> Option<&NeighborView> {
         let at = self.neighbors.binary_search_by(|one| (one.link, one.ip).cmp(&(link, ip))).ok()?;
         self.neighbors.get(at)
     }
 
-    /// What is known of the peer `name`.
+    /// Returns the peer `name`.
     pub fn peer(&self, name: &Name) -> Option<&PeerView> {
         let at = self.peers.binary_search_by(|peer| peer.name.cmp(name)).ok()?;
         self.peers.get(at)
     }
 }
 
-/// Where the thread leaves its view, and finds the hosts that need no BFD.
+/// Exchange point with the protocol thread: it publishes its view here, and reads the hosts that need no BFD.
 #[derive(Debug, Default)]
-pub struct Board {
+pub struct ProtocolState {
     view: RwLock<Arc<ProtocolView>>,
     idle_hosts: RwLock<Arc<BTreeSet<Name>>>,
 }
 
-impl Board {
+impl ProtocolState {
     /// The latest view.
     pub fn get(&self) -> Arc<ProtocolView> {
         Arc::clone(&self.view.read())
     }
 
-    /// The hosts that need no BFD. It is the same `Arc` until they are others.
+    /// Returns the hosts that need no BFD. The `Arc` stays the same until the set changes.
     pub(crate) fn idle_hosts(&self) -> Arc<BTreeSet<Name>> {
         Arc::clone(&self.idle_hosts.read())
     }
@@ -101,18 +100,18 @@ impl Board {
         }
     }
 
-    /// Puts up another one, unless somebody looks at this very moment: soon there is a newer one.
-    pub(crate) fn put(&self, mut view: ProtocolView) {
+    /// Publishes a new view. Skipped if a reader holds the lock, since a newer view follows soon.
+    pub(crate) fn publish(&self, mut view: ProtocolView) {
         view.neighbors.sort_by_key(|one| (one.link, one.ip));
         view.peers.sort_by(|a, b| a.name.cmp(&b.name));
-        let Some(mut board) = self.view.try_write() else { return };
-        let old = std::mem::replace(&mut *board, Arc::new(view));
-        drop(board);
+        let Some(mut current) = self.view.try_write() else { return };
+        let old = std::mem::replace(&mut *current, Arc::new(view));
+        drop(current);
         drop(old);
     }
 }
 
-/// What a diagnostic says (RFC 5880 section 4.1); empty for "none".
+/// Describes a BFD diagnostic code (RFC 5880 section 4.1). Empty for "no diagnostic".
 pub const fn diagnostic_text(diagnostic: Diagnostic) -> &'static str {
     match diagnostic.0 {
         0 => "",

@@ -1,9 +1,9 @@
-//! Rates: how fast counters grew over the last seconds.
+//! Computes rates from recent counter readings.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How far back a rate looks.
+/// Time span over which a rate is computed.
 const SPAN: Duration = Duration::from_secs(2);
 
 /// Readings of counters over the last two seconds.
@@ -19,16 +19,16 @@ impl<T> Default for Window<T> {
 }
 
 impl<T> Window<T> {
-    /// Adds a reading. Times ascend.
+    /// Adds a reading. Times must be ascending.
     pub fn push(&mut self, now: Duration, reading: T) {
         self.readings.push_back((now, reading));
-        // The oldest reading that is kept is the newest that is at least a span old.
+        // Keep the newest reading that is at least `SPAN` old, and drop older ones.
         while self.readings.get(1).is_some_and(|(time, _)| *time + SPAN <= now) {
             self.readings.pop_front();
         }
     }
 
-    /// How fast the counter that `value` reads grew, per second; 0 until there are two readings.
+    /// Returns the per-second rate of the counter that `value` reads, or 0 with fewer than two readings.
     pub fn per_second(&self, value: impl Fn(&T) -> u64) -> f64 {
         let (Some((from, first)), Some((to, last))) = (self.readings.front(), self.readings.back())
         else {
@@ -48,7 +48,7 @@ impl<T> Window<T> {
 mod tests {
     use super::*;
 
-    /// Rates of whole numbers over whole seconds are exact enough to be compared as text.
+    /// Formats the rate as text, which is exact for whole numbers over whole seconds.
     fn rate(window: &Window<u64>) -> String {
         window.per_second(|x| *x).to_string()
     }
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_the_growth_over_the_last_two_seconds() {
+    fn rate_covers_the_last_two_seconds() {
         let mut window = Window::default();
         assert_eq!(rate(&window), "0");
         window.push(at(1), 1000);
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_that_went_back_has_no_rate() {
+    fn decreasing_counter_has_rate_zero() {
         let mut window = Window::default();
         window.push(at(1), 9);
         window.push(at(2), 3);

@@ -1,4 +1,4 @@
-//! What the API asks of the protocol thread, which owns the cache of ARP and ND suppression.
+//! Requests to the protocol thread, which owns the ARP and ND suppression cache.
 
 use std::net::IpAddr;
 
@@ -6,29 +6,29 @@ use bridge_model::types::{Fid, MacAddr};
 use protocols::suppression::{Entry, Key};
 use tokio::sync::oneshot;
 
-/// Some entries of the cache; what is `None` matches all.
+/// Selects cache entries. A field that is `None` matches all.
 #[derive(Clone, Copy, Debug)]
 pub struct Selection {
-    /// Those of this learning domain.
+    /// Only entries of this learning domain.
     pub fid: Option<Fid>,
-    /// Those of this address.
+    /// Only entries of this address.
     pub ip: Option<IpAddr>,
 }
 
 impl Selection {
-    /// Whether an entry is among them.
+    /// Whether the selection includes `key`.
     pub fn contains(&self, key: Key) -> bool {
         self.fid.is_none_or(|fid| fid == key.fid) && self.ip.is_none_or(|ip| ip == key.ip)
     }
 }
 
-/// A request, with the way back for its answer.
+/// A request to the cache, with its reply channel if it has one.
 #[derive(Debug)]
 pub enum Request {
-    /// Copy these entries.
+    /// List the selected entries.
     List(Selection, oneshot::Sender<Vec<Entry>>),
-    /// Forget those that are learned, and count them.
+    /// Flush the selected learned entries, and reply with their count.
     Flush(Selection, oneshot::Sender<usize>),
-    /// A controller gives these addresses to MACs, or takes them back.
+    /// Set a controller's IP-to-MAC bindings, or remove those whose MAC is `None`.
     Bind(Vec<(Key, Option<MacAddr>)>),
 }

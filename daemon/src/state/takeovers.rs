@@ -1,5 +1,5 @@
-//! How long it took this host to forward VLANs in the place of others: measured on its own clock, from the
-//! last sign that the other host forwarded until all workers of this one did. And what workers saw afterwards.
+//! Records of this host's takeovers. The gap is measured on the local clock, from the last sign that the old DF
+//! forwarded until all local workers did. The takeover monitor adds its results later.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,59 +12,57 @@ use proto::v1::{self, convergence::Bucket, takeover::Cause};
 
 use crate::state::clock::duration;
 
-/// The upper ends of all buckets but the last. The aim for a failure is 50 ms.
+/// Upper bounds of the gap histogram's buckets, except the last. The target for a fail-over is 50 ms.
 pub(super) const BOUNDS: [Duration; 10] = {
     let ms = Duration::from_millis;
     [ms(5), ms(10), ms(20), ms(30), ms(50), ms(100), ms(200), ms(500), ms(1000), ms(5000)]
 };
-/// So many takeovers are remembered one by one.
+/// Number of takeover records retained.
 const KEPT: usize = 16;
 
 /// VLANs that this host has taken over from another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Takeover {
-    /// Their gateway bridge.
     pub gateway: Name,
-    /// Their VIDs.
     pub vids: VlanSet,
-    /// The host that forwarded them before.
+    /// The previous DF.
     pub from: Name,
-    /// It had failed; otherwise it was asked to hand over.
+    /// Whether the previous DF failed, as opposed to handing over.
     pub had_failed: bool,
-    /// What nobody forwarded lasted at most so long.
+    /// Upper bound on the time without a forwarder.
     pub gap: Duration,
-    /// When.
+    /// Wall time of the takeover.
     pub at: WallTime,
-    /// What came of it, once workers have watched for long enough.
+    /// The takeover monitor's results, once its window has ended.
     pub outcome: Option<Outcome>,
 }
 
-/// What workers saw of the VLANs of a takeover.
+/// The takeover monitor's results for the VLANs of one takeover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// Stations of the overlay that the fabric was told of.
+    /// Number of overlay MACs announced to the physical network.
     pub announced: u32,
-    /// Those of them that it then sent a frame to by this host.
+    /// Number of announced MACs that then received a frame from the physical network through this host.
     pub reached: u32,
-    /// Flooded frames that came twice.
+    /// Number of flooded frames that arrived twice.
     pub duplicates: u64,
-    /// The VIDs of these.
+    /// The VIDs with duplicate frames.
     pub doubled: VlanSet,
 }
 
-/// All takeovers since the start.
+/// Statistics of all takeovers since startup.
 #[derive(Debug, Default)]
 pub struct Convergence {
     newest: VecDeque<Takeover>,
-    /// VLANs, by bucket.
+    /// Number of VLANs in each gap bucket.
     counts: [u64; BOUNDS.len() + 1],
     sum: Duration,
     duplicates: u64,
 }
 
 impl Convergence {
-    /// Counts each VLAN of a takeover.
-    pub fn note(&mut self, takeover: Takeover) {
+    /// Records a takeover, counting each of its VLANs in the histogram.
+    pub fn record(&mut self, takeover: Takeover) {
         let vlans = takeover.vids.len();
         let bucket = BOUNDS.partition_point(|bound| *bound < takeover.gap);
         if let Some(count) = self.counts.get_mut(bucket) {
@@ -75,7 +73,7 @@ impl Convergence {
         self.newest.push_front(takeover);
     }
 
-    /// Gives an outcome to each takeover that has none yet, by its gateway bridge and VIDs.
+    /// Sets the outcome of each takeover that has none yet, computed from its gateway bridge and VIDs.
     pub fn conclude(&mut self, outcome: impl Fn(&Name, &VlanSet) -> Outcome) {
         for takeover in self.newest.iter_mut().filter(|takeover| takeover.outcome.is_none()) {
             let outcome = outcome(&takeover.gateway, &takeover.vids);
@@ -84,12 +82,12 @@ impl Convergence {
         }
     }
 
-    /// The newest ones, newest first.
+    /// Returns the retained takeovers, newest first.
     pub fn takeovers(&self) -> Vec<v1::Takeover> {
         self.newest.iter().map(to_wire).collect()
     }
 
-    /// All that is known, if there was any.
+    /// Returns the statistics as an API message, or `None` if there was no takeover.
     pub fn view(&self) -> Option<v1::Convergence> {
         let bounds = BOUNDS.iter().map(|bound| Some(duration(*bound))).chain([None]);
         let buckets = bounds.zip(self.counts).map(|(at_most, count)| Bucket { at_most, count });
@@ -103,7 +101,7 @@ impl Convergence {
     }
 }
 
-/// A takeover as the API carries it.
+/// Converts a takeover to its API message.
 pub fn to_wire(takeover: &Takeover) -> v1::Takeover {
     let Takeover { gateway, vids, from, had_failed, gap, at, outcome } = takeover;
     let (gateway_bridge, vids) = (gateway.to_string(), resource::ranges(vids));
@@ -130,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_vlan_counts_once_in_the_bucket_that_its_gap_fits() {
+    fn takeover_histogram_counts_each_vlan_in_its_gap_bucket() {
         let mut all = Convergence::default();
         assert_eq!(all.view(), None);
         let ms = Duration::from_millis;
@@ -138,7 +136,7 @@ mod tests {
         for (at, gap) in [(1, ms(50)), (2, ms(51)), (3, ms(9000))] {
             let (gateway, from) = ("gw".parse().unwrap(), "gw-b".parse().unwrap());
             let (vids, at) = (vids.clone(), WallTime(at));
-            all.note(Takeover { gateway, vids, from, had_failed: true, gap, at, outcome: None });
+            all.record(Takeover { gateway, vids, from, had_failed: true, gap, at, outcome: None });
         }
 
         let view = all.view().unwrap();
@@ -151,7 +149,7 @@ mod tests {
         }
         assert_eq!(all.view().unwrap().duplicates, 3, "each is concluded once");
         for _ in 0..KEPT {
-            all.note(all.newest[0].clone());
+            all.record(all.newest[0].clone());
         }
         assert_eq!(all.takeovers().len(), KEPT);
     }

@@ -1,4 +1,4 @@
-//! A host for unit tests: everything real but the devices.
+//! Shared state for unit tests, with real tables but no devices.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::state::{HostFacts, Learning, Shared, SiteView};
 /// The rate of the workers' clock.
 pub(crate) const TICKS_PER_SECOND: u64 = 1_000_000_000;
 
-/// The host gw-a with this site, one worker, and these interfaces, whose links are up. The counters
-/// of port `t1` have slot 1.
+/// Builds the host gw-a with the site `text`, one worker, and `interfaces` with their links up. Port `t1` has counter
+/// slot 1.
 pub(crate) fn shared(text: &str, interfaces: &[&str]) -> Shared {
     let topology = site::parse("site.yaml", text).unwrap();
     let name: Name = "gw-a".parse().unwrap();
@@ -55,11 +55,11 @@ pub(crate) fn shared(text: &str, interfaces: &[&str]) -> Shared {
         index: 0,
         cpu: 0,
         isa: "scalar",
-        is_alone: false,
+        is_dedicated: false,
         ticks_per_second: TICKS_PER_SECOND,
     };
     let worker = WorkerView::new(facts, counters(layout).1, Heartbeat::default());
-    worker.runs(Epoch(1), Revision(1));
+    worker.set_running(Epoch(1), Revision(1));
     let host = HostFacts {
         name,
         ovsdb: pmd_config::node::OvsdbRemote::default(),

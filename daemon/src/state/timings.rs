@@ -1,6 +1,6 @@
-//! How long compiles, programming and takeovers have taken since the start, for the metrics.
+//! Duration histograms of compiles, programming and takeovers, for the metrics.
 //!
-//! Each histogram has a lock of its own, so the control thread notes a time without waiting for other readers.
+//! Each histogram has its own lock, so the control thread records a time without waiting for readers of other state.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use prometheus_client::metrics::histogram::Histogram;
 
 use crate::state::takeovers::BOUNDS;
 
-/// The upper ends of the buckets for making and loading tables, in seconds.
+/// Upper bounds, in seconds, of the buckets for compile and programming times.
 const TABLE_BOUNDS: [f64; 13] =
     [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// A clone is another handle to the same histograms.
+/// Duration histograms. A clone shares the same histograms.
 #[derive(Clone, Debug)]
 pub struct Timings {
-    /// Compiles on the control thread.
+    /// Duration of compiles on the control thread.
     pub compile: Histogram,
-    /// From when the control thread takes up a change until all workers run it.
+    /// Time from when the control thread starts a change until all workers run it.
     pub programming: Histogram,
     /// Takeovers from a host that had failed.
     pub after_failure: Takeovers,
@@ -40,9 +40,9 @@ impl Default for Timings {
 /// The takeovers with one cause.
 #[derive(Clone, Debug)]
 pub struct Takeovers {
-    /// How many there were.
+    /// Number of takeovers.
     pub count: Counter,
-    /// For how long, at most, nobody forwarded their VLANs.
+    /// Upper bounds on the time without a forwarder.
     pub gaps: Histogram,
 }
 
@@ -54,8 +54,8 @@ impl Default for Takeovers {
 }
 
 impl Takeovers {
-    /// Counts one.
-    pub fn note(&self, gap: Duration) {
+    /// Records one takeover and its gap.
+    pub fn record(&self, gap: Duration) {
         self.count.inc();
         self.gaps.observe(gap.as_secs_f64());
     }

@@ -1,7 +1,7 @@
-//! The workers as everyone but the control thread sees them.
+//! Read-only view of the workers, for all threads but the control thread.
 //!
-//! The control thread owns the handles and copies what they show; so a stalled control thread looks
-//! like stalled workers, and the watchdog notices both.
+//! The control thread owns the worker handles and copies their state here. A stalled control thread therefore looks
+//! like stalled workers, and the systemd watchdog detects both.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,61 +12,60 @@ use bridge_model::types::{Epoch, Revision};
 use fwd::counters::WorkerCounters;
 use fwd_worker::{Heartbeat, Observation, Stalls};
 
-/// Between two reports of stalls.
+/// Minimum time between two log messages about stalls.
 const REPORT_AGAIN: Duration = Duration::from_secs(60);
 
-/// One worker.
+/// The published state of one worker.
 #[derive(Debug)]
 pub struct WorkerView {
-    /// Its number, from 0.
+    /// The worker's index, from 0.
     pub index: u32,
-    /// The CPU it runs on.
+    /// The CPU that the worker runs on.
     pub cpu: u32,
-    /// The instruction set of its kernels.
+    /// The instruction set of the worker's SIMD kernels.
     pub isa: &'static str,
-    /// Its counters.
     pub counters: Arc<WorkerCounters>,
-    /// Whether nothing else is meant to run on its CPU.
-    pub is_alone: bool,
+    /// Whether the worker has a dedicated CPU.
+    pub is_dedicated: bool,
     heartbeat: Heartbeat,
     ticks_per_second: u64,
     alive_at: AtomicU64,
     busy: AtomicU64,
     all: AtomicU64,
     gap_max: AtomicU64,
-    /// Stalls that were reported, and when.
+    /// Number of stalls already logged. `reported_at` is the time of that message.
     reported: AtomicU64,
     reported_at: AtomicU64,
     epoch: AtomicU64,
     revision: AtomicU64,
 }
 
-/// What never changes about a worker.
+/// The fixed properties of a worker.
 #[derive(Clone, Copy, Debug)]
 pub struct WorkerFacts {
-    /// Its number, from 0.
+    /// The worker's index, from 0.
     pub index: u32,
-    /// The CPU it runs on.
+    /// The CPU that the worker runs on.
     pub cpu: u32,
-    /// The instruction set of its kernels.
+    /// The instruction set of the worker's SIMD kernels.
     pub isa: &'static str,
-    /// Whether nothing else is meant to run on its CPU.
-    pub is_alone: bool,
-    /// How many of its ticks make a second.
+    /// Whether the worker has a dedicated CPU.
+    pub is_dedicated: bool,
+    /// Frequency of the worker's clock.
     pub ticks_per_second: u64,
 }
 
 impl WorkerView {
-    /// A worker that has just been started.
+    /// Creates the view of a worker that has just started.
     pub fn new(facts: WorkerFacts, counters: Arc<WorkerCounters>, heartbeat: Heartbeat) -> Self {
-        let WorkerFacts { index, cpu, isa, is_alone, ticks_per_second } = facts;
+        let WorkerFacts { index, cpu, isa, is_dedicated, ticks_per_second } = facts;
         let zero = || AtomicU64::new(0);
         Self {
             index,
             cpu,
             isa,
             counters,
-            is_alone,
+            is_dedicated,
             heartbeat,
             ticks_per_second,
             alive_at: AtomicU64::new(rte_rs::ticks()),
@@ -80,9 +79,9 @@ impl WorkerView {
         }
     }
 
-    /// Takes what the worker shows.
+    /// Stores the worker's latest observation.
     pub(crate) fn observe(&self, seen: &Observation) {
-        // One that has not made its first turn yet counts from when it was made.
+        // Until the worker's first iteration, keep the creation time.
         if seen.alive_at != 0 {
             self.alive_at.store(seen.alive_at, Ordering::Relaxed);
         }
@@ -95,7 +94,7 @@ impl WorkerView {
         }
     }
 
-    /// Says that frames may have been lost before anybody saw them, and why; once a minute at most.
+    /// Logs the worker's stalls and their causes, at most once a minute. Frames may have been lost during a stall.
     fn report_stalls(&self, stalls: Stalls) {
         let now = rte_rs::ticks();
         let since = now.saturating_sub(self.reported_at.load(Ordering::Relaxed));
@@ -117,39 +116,40 @@ impl WorkerView {
         );
     }
 
-    /// Takes which image the worker runs.
-    pub(crate) fn runs(&self, epoch: Epoch, revision: Revision) {
+    /// Records the image and revision that the worker runs.
+    pub(crate) fn set_running(&self, epoch: Epoch, revision: Revision) {
         self.epoch.store(epoch.0, Ordering::Relaxed);
         self.revision.store(revision.0, Ordering::Relaxed);
     }
 
-    /// When its last turn began, in ticks, as it says itself: a busy control thread does not matter here.
-    pub fn turned_at(&self) -> u64 {
-        self.heartbeat.turned_at()
+    /// Returns the start of the worker's last iteration, in ticks. Read directly from the worker, so a busy control
+    /// thread does not delay it.
+    pub fn last_iteration(&self) -> u64 {
+        self.heartbeat.last_iteration_at()
     }
 
-    /// For how long the control thread has not seen it.
+    /// Returns the time since the control thread last saw the worker alive.
     pub fn silent_for(&self) -> Duration {
         let alive_at = self.alive_at.load(Ordering::Relaxed);
         ticks_as_time(rte_rs::ticks().saturating_sub(alive_at), self.ticks_per_second)
     }
 
-    /// So many of its ticks as time.
+    /// Converts the worker's ticks to a duration.
     pub fn time_of(&self, ticks: u64) -> Duration {
         ticks_as_time(ticks, self.ticks_per_second)
     }
 
-    /// The image it runs.
+    /// Returns the epoch of the image that the worker runs.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Relaxed))
     }
 
-    /// The revision that its image was compiled from.
+    /// Returns the revision that the worker's image was compiled from.
     pub fn revision(&self) -> Revision {
         Revision(self.revision.load(Ordering::Relaxed))
     }
 
-    /// Ticks spent on frames, and all ticks.
+    /// Returns the ticks spent on frames, and the total ticks.
     pub fn cycles(&self) -> (u64, u64) {
         (self.busy.load(Ordering::Relaxed), self.all.load(Ordering::Relaxed))
     }
@@ -165,7 +165,7 @@ impl WorkerView {
     }
 }
 
-/// `ticks` as time.
+/// Converts clock ticks to a duration.
 pub fn ticks_as_time(ticks: u64, per_second: u64) -> Duration {
     let nanoseconds = u128::from(ticks) * 1_000_000_000 / u128::from(per_second.max(1));
     Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(u64::MAX))
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ticks_become_time_without_overflow() {
+    fn ticks_convert_to_duration_without_overflow() {
         assert_eq!(ticks_as_time(5_000_000_000, 2_500_000_000), Duration::from_secs(2));
         assert_eq!(ticks_as_time(u64::MAX, 1).as_nanos(), u128::from(u64::MAX));
         assert_eq!(ticks_as_time(7, 0), Duration::from_secs(7));

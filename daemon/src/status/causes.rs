@@ -1,8 +1,8 @@
-//! One cause is one finding: says of each condition which other one explains it.
+//! Root-cause analysis: links each condition to the one that explains it, so that one fault is one finding.
 //!
-//! No condition is added or removed, so programs see every code. A condition is explained only by
-//! something that it depends on in this site: a tunnel by the links that lead to its peer, not by any
-//! link that happens to be down. Conditions that only inform take no part.
+//! No condition is added or removed, so API clients see every code. A condition is explained only by something that it
+//! depends on in this site: a tunnel by the links that lead to its peer, not by any link that happens to be down.
+//! Informational conditions are ignored.
 
 use std::collections::{HashMap, HashSet};
 use std::iter::successors;
@@ -20,12 +20,12 @@ use crate::state::conditions::{Cause, Condition, Reason, Severity};
 use crate::state::ports::PortView;
 use crate::state::{ClusterView, SiteView, peers};
 
-/// What depends on what.
+/// The state from which dependencies between conditions are derived.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts<'a> {
     pub(super) site: &'a SiteView,
     pub(super) cluster: &'a ClusterView,
-    /// The LAG members that carry no traffic, LAG by LAG.
+    /// The LAG members that carry no traffic, grouped by LAG.
     pub(super) left_out: &'a [LeftOut],
 }
 
@@ -37,35 +37,35 @@ pub(super) fn fold(conditions: &mut [Condition], facts: Facts<'_>) {
         return;
     }
     let host = facts.site.topology.hosts.get(&facts.site.view.host);
-    let mut blame = Blame { facts, host, present, direct: HashMap::new() };
-    blame.underlay_links();
-    blame.majority();
-    blame.tunnels();
-    blame.heartbeat_paths();
-    blame.lags();
-    blame.ports();
-    blame.vlans();
-    blame.vlans_down();
-    blame.static_macs();
-    let Blame { direct, .. } = blame;
+    let mut finder = CauseFinder { facts, host, present, direct: HashMap::new() };
+    finder.underlay_links();
+    finder.majority();
+    finder.tunnels();
+    finder.heartbeat_paths();
+    finder.lags();
+    finder.ports();
+    finder.vlans();
+    finder.vlans_down();
+    finder.static_macs();
+    let CauseFinder { direct, .. } = finder;
     for condition in conditions {
         let own = Cause { reason: condition.reason, object: condition.object.clone() };
         let chain = successors(direct.get(&own), |cause| direct.get(*cause));
-        // The rules form no circle; a mistake in them must not hang the control thread.
+        // The rules form no cycle, but bound the walk so that a bug in them cannot hang the control thread.
         condition.cause = chain.take(direct.len()).last().cloned();
     }
 }
 
-/// The rules. The methods that take `&mut self` assign causes; the others look for a fault.
-struct Blame<'a> {
+/// The root-cause rules. Methods that take `&mut self` assign causes; the others look up a fault.
+struct CauseFinder<'a> {
     facts: Facts<'a>,
     host: Option<&'a Host>,
     present: HashSet<(Reason, &'a str)>,
-    /// For each consequence its direct cause.
+    /// The direct cause of each consequence.
     direct: HashMap<Cause, Cause>,
 }
 
-impl<'a> Blame<'a> {
+impl<'a> CauseFinder<'a> {
     fn find(&self, reason: Reason, object: &str) -> Option<Cause> {
         let is_present = self.present.contains(&(reason, object));
         is_present.then(|| Cause { reason, object: object.to_owned() })
@@ -75,7 +75,7 @@ impl<'a> Blame<'a> {
         reasons.iter().find_map(|reason| self.find(*reason, object))
     }
 
-    /// `cause`, if there is one, explains the condition `reason` of `object`, if that holds.
+    /// Records `cause` as the direct cause of the condition `reason` of `object`, if both exist.
     fn explain(&mut self, reason: Reason, object: &str, cause: Option<Cause>) {
         if let Some((consequence, cause)) = self.find(reason, object).zip(cause)
             && consequence != cause
@@ -88,14 +88,13 @@ impl<'a> Blame<'a> {
         self.host.map_or(&[], |host| &host.underlay)
     }
 
-    /// Why an interface is not configured on this host, if that is known.
+    /// Returns the condition that explains why an interface is not configured on this host, if any.
     fn undefined(&self, interface: &Name) -> Option<Cause> {
         let overridden = self.find(Reason::InterfaceOverridden, &format!("interfaces/{interface}"));
         overridden.or_else(|| self.find(Reason::AddedInterfacesDamaged, HOST))
     }
 
-    /// The fault of an interface. Where ports and underlay links share a cable, the first link stands
-    /// for it.
+    /// Returns the fault of an interface. If ports and underlay links share a cable, the first link represents it.
     fn interface(&self, interface: &Name) -> Option<Cause> {
         let device = [Reason::InterfaceGone, Reason::InterfaceAbsent];
         let mut links = self.links().iter().filter(|link| link.interface == *interface);
@@ -121,8 +120,8 @@ impl<'a> Blame<'a> {
         self.find(Reason::MemberSilent, &format!("members/{member}"))
     }
 
-    /// Why nothing leads to a peer: there is no route, or none of its next hops answers.
-    fn way(&self, peer: &PeerTable) -> Option<Cause> {
+    /// Returns the fault that leaves a peer without a path: no route, or no next hop that answers.
+    fn path_fault(&self, peer: &PeerTable) -> Option<Cause> {
         let site = self.facts.site;
         let hops = peer.paths.iter().map(|path| {
             self.find(Reason::NeighborUnresolved, &overlay::next_hop_object(site, path)?)
@@ -134,7 +133,7 @@ impl<'a> Blame<'a> {
     fn tunnel(&self, peer: &PeerTable) -> Option<Cause> {
         let is_down = self.facts.site.view.peers_down.contains(&peer.name);
         self.find(Reason::TunnelDown, &self.peer_object(peer))
-            .or_else(|| self.way(peer))
+            .or_else(|| self.path_fault(peer))
             .or_else(|| self.silent(&peer.name).filter(|_| is_down))
     }
 
@@ -142,7 +141,7 @@ impl<'a> Blame<'a> {
         peers::object(&self.facts.site.topology, &peer.name).to_string()
     }
 
-    /// The fault of a link that would lead to `remote` if it worked.
+    /// Returns the fault of an underlay link that would lead to `remote` if it worked.
     fn link_to(&self, remote: IpAddr) -> Option<Cause> {
         let routes = self.host?.routes.iter().filter(|route| route.to.contains(&remote));
         let hops: Vec<&IpAddr> = routes.flat_map(|route| &route.via).chain([&remote]).collect();
@@ -152,12 +151,12 @@ impl<'a> Blame<'a> {
         self.links().iter().filter(leads).find_map(|link| self.interface(&link.interface))
     }
 
-    /// Why this host has no underlay link left.
+    /// Returns the first link's fault, if all underlay links have failed.
     fn underlay(&self) -> Option<Cause> {
         first_if_all(self.links().iter().map(|link| self.interface(&link.interface)))
     }
 
-    /// Why this host is not with a majority of the cluster.
+    /// Returns the condition that shows this host to be outside the cluster's majority.
     fn minority(&self) -> Option<Cause> {
         self.find_any(&[Reason::NoLeader, Reason::LeaseLost], HOST)
     }
@@ -172,10 +171,10 @@ impl<'a> Blame<'a> {
         }
     }
 
-    /// A host cannot tell whether the others have failed or it is cut off itself, so silent members go
-    /// under the lost majority, and not the other way round.
+    /// A host cannot distinguish failed peers from its own isolation, so the lost majority explains silent members, not
+    /// the reverse.
     fn majority(&mut self) {
-        // Members talk through the kernel, which may have its only way out here.
+        // Cluster traffic uses the kernel, whose only route may be through the underlay.
         let carries_kernel = self.links().iter().any(|link| link.kernel.is_some());
         let cut_off = self.underlay().filter(|_| carries_kernel);
         let minority = self.minority();
@@ -201,20 +200,20 @@ impl<'a> Blame<'a> {
     }
 
     fn tunnels(&mut self) {
-        let of_peers = [
+        let peer_reasons = [
             Reason::TunnelNoRoute,
             Reason::TunnelDown,
             Reason::DropsCapacity,
             Reason::NeighborUnresolved,
         ];
-        if !self.present.iter().any(|(reason, _)| of_peers.contains(reason)) {
+        if !self.present.iter().any(|(reason, _)| peer_reasons.contains(reason)) {
             return;
         }
         let site = self.facts.site;
         for peer in &site.tables.underlay.peers {
             let object = self.peer_object(peer);
             self.explain(Reason::TunnelNoRoute, &object, self.link_to(peer.remote));
-            self.explain(Reason::TunnelDown, &object, self.way(peer));
+            self.explain(Reason::TunnelDown, &object, self.path_fault(peer));
             self.explain(
                 Reason::DropsCapacity,
                 Name::of_peer(&peer.name).as_str(),
@@ -272,9 +271,9 @@ impl<'a> Blame<'a> {
             };
             let all = cluster.waiting.iter().filter(|waiting| waiting.gateway == *gateway);
             let cause = first_if_all(all.map(|waiting| {
-                let mut missing = waiting.hosts.iter().chain(&waiting.away);
-                let is_stranded = waiting.stranded.contains(&site.view.host);
-                is_stranded
+                let mut missing = waiting.hosts.iter().chain(&waiting.missing_and_drained);
+                let is_trunk_down = waiting.trunk_down.contains(&site.view.host);
+                is_trunk_down
                     .then(own)
                     .flatten()
                     .or_else(|| missing.find_map(|host| self.silent(host)))
@@ -323,7 +322,7 @@ fn name(link: &UnderlayLink) -> Name {
     Name::of_underlay(&link.interface, link.vlan)
 }
 
-/// The first of several faults, if none is missing: what has a part left unexplained stays a finding.
+/// Returns the first fault if every part has one. A condition that is only partly explained stays a finding of its own.
 fn first_if_all(mut faults: impl Iterator<Item = Option<Cause>>) -> Option<Cause> {
     let first = faults.next()??;
     faults.all(|fault| fault.is_some()).then_some(first)

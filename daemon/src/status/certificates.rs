@@ -1,4 +1,4 @@
-//! Keeps track of certificates that end soon, and of the clocks that judge them, for the conditions.
+//! Tracks expiring certificates and clock skew between members, for the conditions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::state::Shared;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until it is dropped.
+/// Refreshes the expiring certificates and clock skews every second, until dropped.
 pub async fn watch(cluster: Cluster, shared: Arc<Shared>) {
     loop {
         let expiring = cluster.expiring();

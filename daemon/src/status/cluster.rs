@@ -1,4 +1,4 @@
-//! What an operator has to know of the cluster.
+//! Conditions of the cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,20 +10,20 @@ use super::{HOST, storage};
 use crate::state::conditions::{Condition, Reason};
 use crate::state::{ClusterView, Observed};
 
-/// An election takes less than this; only a longer one is worth a word.
+/// Grace period before a missing leader is reported. A normal election is shorter.
 const ELECTION: Duration = Duration::from_secs(3);
 
-/// Whether `LEASE_LOST` is shown: then this host does not know who forwards.
+/// Whether `LEASE_LOST` is shown. This host then does not know which host forwards.
 pub(super) fn has_lost_lease(view: &ClusterView) -> bool {
     view.unleased.is_some_and(|age| age >= ELECTION + view.slack * 3)
-        || !view.lost_guards.is_empty()
+        || !view.lost_arbiters.is_empty()
 }
 
-/// The conditions of the cluster as this host sees it. No tunnel reaches the `dead`, either.
+/// Adds the conditions of the cluster as this host sees it. `dead` lists the silent members whose tunnel is down too.
 pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut Vec<Condition>) {
     let view = &observed.cluster;
     let election = |age: &Duration| *age >= ELECTION;
-    // Whoever cannot take part in the cluster knows nothing of a leader.
+    // A member with a failed store cannot know whether there is a leader.
     let leaderless = view.leaderless.filter(election).filter(|_| !storage::hides_leader(view));
     if leaderless.is_some() {
         let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
@@ -40,10 +40,10 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     if let Some((revision, why)) = &observed.refused {
         add(Reason::RevisionRefused, HOST, format!("revision {revision}: {why}"));
     }
-    if let Some(trouble) = &view.trouble {
-        add(Reason::StoreUnavailable, HOST, trouble.clone());
+    if let Some(error) = &view.store_error {
+        add(Reason::StoreUnavailable, HOST, error.clone());
     }
-    for gateway in &view.unguarded {
+    for gateway in &view.without_failover {
         let message =
             "its trunks are on several hosts, but none takes over from a host that crashes";
         add(Reason::NoFailover, &format!("gatewayBridges/{gateway}"), message.to_owned());
@@ -51,20 +51,20 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     for fault in &observed.vlan_faults {
         add(fault.reason(), &fault.object(), fault.to_string());
     }
-    // Nor does it know who forwards by now.
-    for waiting in view.waiting.iter().filter(|_| view.trouble.is_none()) {
+    // A member with a failed store does not know the current forwarders either.
+    for waiting in view.waiting.iter().filter(|_| view.store_error.is_none()) {
         let gateway = format!("gatewayBridges/{}", waiting.gateway);
         add(Reason::VlansWaiting, &gateway, waiting.to_string());
     }
-    // What has stopped here already needs no further failure.
-    for (gateway, what) in view.weak.iter().filter(|_| !has_lost_lease(view)) {
+    // Without a lease forwarding has already stopped, so omit single-failure warnings.
+    for (gateway, what) in view.single_failures.iter().filter(|_| !has_lost_lease(view)) {
         add(Reason::SingleFailure, &format!("gatewayBridges/{gateway}"), what.clone());
     }
     for (host, by, age) in &view.drained {
         add(
             Reason::Drained,
             &format!("hosts/{host}"),
-            format!("drained by {by} {} ago", ago(*age)),
+            format!("drained by {by} {} ago", format_age(*age)),
         );
     }
     for skew in &observed.clock_skews {
@@ -78,19 +78,19 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         };
         add(reason, &format!("certificates/{}", expiry.usage.word()), expiry.message.clone());
     }
-    for (reason, member, message) in of_members(view, dead) {
+    for (reason, member, message) in member_conditions(view, dead) {
         add(reason, &format!("members/{member}"), message);
     }
-    if let Some(why) = &observed.unserved {
+    if let Some(why) = &observed.api_error {
         add(Reason::ApiUnserved, HOST, why.clone());
     }
-    if let Some(why) = &observed.metrics_unserved {
+    if let Some(why) = &observed.metrics_error {
         add(Reason::MetricsUnserved, HOST, why.clone());
     }
     if let Some(progress) = &view.rotation {
         add(Reason::CaRotation, HOST, progress.to_string());
     }
-    if let Some((revision, left)) = &view.trial {
+    if let Some((revision, left)) = &view.pending_confirmation {
         let message = format!(
             "revision {revision} will be rolled back in {} s unless confirmed",
             left.as_secs()
@@ -99,8 +99,8 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     }
 }
 
-/// What is wrong with other members.
-fn of_members<'a>(
+/// Returns the conditions of other members.
+fn member_conditions<'a>(
     view: &'a ClusterView,
     dead: &BTreeSet<&Name>,
 ) -> Vec<(Reason, &'a Name, String)> {
@@ -129,18 +129,18 @@ fn paths_lost(paths: &[Path]) -> String {
 }
 
 fn lease_lost(view: &ClusterView) -> String {
-    if view.lost_guards.is_empty() {
+    if view.lost_arbiters.is_empty() {
         return "this host has no lease".to_owned();
     }
-    let guards: Vec<&str> = view.lost_guards.iter().map(Name::as_str).collect();
+    let arbiters: Vec<&str> = view.lost_arbiters.iter().map(Name::as_str).collect();
     format!(
         "a majority of the arbiters is unreachable ({}): no gateway has a lease, unless only this host is cut off",
-        guards.join(", ")
+        arbiters.join(", ")
     )
 }
 
-/// A time in its largest unit.
-fn ago(age: Duration) -> String {
+/// Formats a duration in its largest whole unit.
+fn format_age(age: Duration) -> String {
     let seconds = age.as_secs();
     match seconds {
         0..60 => format!("{seconds} s"),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_cluster_has_none() {
+    fn healthy_cluster_has_no_conditions() {
         let election = Some(Duration::from_millis(900));
         let cluster = ClusterView { leaderless: election, ..ClusterView::default() };
 
@@ -174,13 +174,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn each_cluster_fault_raises_its_condition() {
         let minute = Duration::from_secs(60);
         let cluster = ClusterView {
             slack: Duration::ZERO,
-            pulse_gap_max: None,
+            heartbeat_gap_max: None,
             leaderless: Some(minute),
-            trouble: None,
+            store_error: None,
             storage: None,
             member_storage: Vec::new(),
             probe_envelope: wire::probe::Envelope::Quiet,
@@ -193,24 +193,27 @@ mod tests {
                 why: "too many bridges".to_owned(),
             }],
             unleased: Some(minute),
-            lost_guards: Vec::new(),
-            unguarded: vec!["gw".parse().unwrap()],
-            trial: Some((Revision(7), minute)),
+            lost_arbiters: Vec::new(),
+            without_failover: vec!["gw".parse().unwrap()],
+            pending_confirmation: Some((Revision(7), minute)),
             drained: vec![("gw-b".parse().unwrap(), "local:root".to_owned(), minute)],
-            weak: vec![("gw".parse().unwrap(), "VLAN 10 stops if host gw-a fails".to_owned())],
+            single_failures: vec![(
+                "gw".parse().unwrap(),
+                "VLAN 10 stops if host gw-a fails".to_owned(),
+            )],
             waiting: vec![Waiting {
                 gateway: "gw".parse().unwrap(),
                 hosts: BTreeSet::from(["gw-b".parse().unwrap()]),
                 drained: BTreeSet::new(),
-                stranded: BTreeSet::new(),
-                away: BTreeSet::new(),
+                trunk_down: BTreeSet::new(),
+                missing_and_drained: BTreeSet::new(),
                 vids: VlanSet::default(),
             }],
         };
         let refused = Some((Revision(7), "too many bridges".to_owned()));
         let expiring =
             vec![Expiry { usage: Usage::PeerCa, is_expired: false, message: String::new() }];
-        let unserved = Some("no certificates".to_owned());
+        let api_error = Some("no certificates".to_owned());
 
         let expected = [
             ("NO_LEADER", "host"),
@@ -229,28 +232,31 @@ mod tests {
         ];
         let expected = expected.map(|(reason, object)| (reason, object.to_owned()));
         assert_eq!(
-            reasons(&Observed { refused, cluster, expiring, unserved, ..Observed::default() }),
+            reasons(&Observed { refused, cluster, expiring, api_error, ..Observed::default() }),
             expected
         );
     }
 
     #[test]
-    fn a_host_without_a_part_in_leases_says_that_nobody_has_one_and_not_what_would_stop() {
-        let weak = vec![("gw".parse().unwrap(), "VLAN 10 stops if host gw-a fails".to_owned())];
-        let mut observed =
-            Observed { cluster: ClusterView { weak, ..Default::default() }, ..Default::default() };
+    fn lost_arbiters_raise_lease_lost_instead_of_single_failure() {
+        let single_failures =
+            vec![("gw".parse().unwrap(), "VLAN 10 stops if host gw-a fails".to_owned())];
+        let mut observed = Observed {
+            cluster: ClusterView { single_failures, ..Default::default() },
+            ..Default::default()
+        };
         assert_eq!(reasons(&observed), [("SINGLE_FAILURE", "gatewayBridges/gw".to_owned())]);
 
-        observed.cluster.lost_guards = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();
+        observed.cluster.lost_arbiters = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();
         assert_eq!(reasons(&observed), [("LEASE_LOST", "host".to_owned())]);
         assert!(lease_lost(&observed.cluster).contains("(gw-b, w-1)"));
     }
 
     #[test]
-    fn a_member_without_a_store_does_not_speak_of_the_leader() {
+    fn unavailable_store_suppresses_the_no_leader_condition() {
         let cluster = ClusterView {
             leaderless: Some(Duration::from_secs(60)),
-            trouble: Some("no space is left".to_owned()),
+            store_error: Some("no space is left".to_owned()),
             ..ClusterView::default()
         };
 

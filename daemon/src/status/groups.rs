@@ -1,4 +1,4 @@
-//! External VTEPs that flood to a multicast group which this host has not joined.
+//! Conditions for external VTEPs that flood to a multicast group which this host has not joined.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use wire::tunnel;
 use crate::state::conditions::{Condition, Reason};
 use crate::state::{Observed, SiteView};
 
-/// How long a refused flood is shown. Floods are rare, so a rate would come and go between two of them.
+/// How long a refused flood is reported. Floods are rare, so a rate-based condition would flap.
 const SHOWN: Duration = Duration::from_secs(300);
 
 /// One condition for each underlay link, from the newest sample of its refused floods.
@@ -24,7 +24,7 @@ pub(super) fn conditions(
 ) {
     let slots = (0..site.slots.owners().len()).filter_map(PortSlot::from_index);
     let samples = slots.filter_map(|slot| observed.samples.get(slot, DropReason::GroupUnknown));
-    let recent = samples.filter(|(moment, _)| now.saturating_sub(*moment) < SHOWN);
+    let recent = samples.filter(|(time, _)| now.saturating_sub(*time) < SHOWN);
     for condition in recent.filter_map(|(_, sample)| of_sample(site, sample)) {
         let is_same = |other: &Condition| {
             other.reason == condition.reason && other.object == condition.object
@@ -35,11 +35,11 @@ pub(super) fn conditions(
     }
 }
 
-/// `None` if the site has changed, so that the frame would not be refused any more.
+/// Builds the condition for a sample. Returns `None` if the current site would no longer refuse the frame.
 fn of_sample(site: &SiteView, sample: &DropSample) -> Option<Condition> {
-    // The parsers want whole packets, and only the headers matter.
+    // Pad the sample to its full length, because the parsers expect whole packets.
     let mut frame = sample.head.to_vec();
-    frame.resize(usize::try_from(sample.octets).ok()?, 0);
+    frame.resize(usize::try_from(sample.len).ok()?, 0);
     let header = Header::parse(&frame).ok()?;
     let packet =
         Packet::parse(header.type_or_length, frame.get(header.payload_offset()..)?)?.ok()?;
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
     use crate::state::testing;
 
-    /// The first bytes of a long flood of the VTEP to 239.0.19.137.
+    /// Returns a sample of a long frame that the VTEP floods to 239.0.19.137.
     fn sample() -> DropSample {
         let ends = (IpAddr::from([192, 0, 2, 9]), IpAddr::from([239, 0, 19, 137]));
         let header = tunnel::vxlan_header(Vni::new(5001).unwrap(), tunnel::Mark::NONE);
@@ -86,7 +86,7 @@ mod tests {
             reason: DropReason::GroupUnknown,
             port: PortSlot::UNATTRIBUTED,
             interface: InterfaceId(0),
-            octets: frame.len().try_into().unwrap(),
+            len: frame.len().try_into().unwrap(),
             ticks: 0,
             head: frame[..128].try_into().unwrap(),
         }
@@ -109,15 +109,15 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_flood_names_vtep_group_and_cause_until_the_group_is_configured() {
-        let said = |why: &str| {
+    fn unknown_flood_group_condition_names_vtep_group_and_cause() {
+        let expected = |why: &str| {
             let what = "tunnels/hv (192.0.2.9) floods VNI 5001 to group 239.0.19.137";
             Some(format!("bridges/web: {what}, but {why}"))
         };
-        assert_eq!(message("", Duration::ZERO), said("the bridge has no `floodGroup`"));
+        assert_eq!(message("", Duration::ZERO), expected("the bridge has no `floodGroup`"));
         assert_eq!(
             message(", floodGroup: 239.1.1.1", Duration::from_secs(299)),
-            said("the bridge's `floodGroup` is 239.1.1.1")
+            expected("the bridge's `floodGroup` is 239.1.1.1")
         );
         assert_eq!(message(", floodGroup: 239.0.19.137", Duration::ZERO), None);
         assert_eq!(message("", SHOWN), None);

@@ -1,4 +1,4 @@
-//! What aggregations do, and which of their members do not take part.
+//! Conditions of LAGs and their unused members.
 
 use bridge_model::lacp::Mode;
 use bridge_model::topology::{Kind, ObjectRef};
@@ -8,7 +8,7 @@ use protocols::lacp::{GroupView, Hold, MemberView, WhyNot};
 use crate::state::conditions::{Condition, Reason};
 use crate::state::{Shared, SiteView};
 
-/// In place of the general remedy for a member that is out, which is about LACP.
+/// Remedy for an unused member of a static LAG. The default remedy is about LACP.
 const STATIC_REMEDY: &str =
     "See the message for the cause. Plug in the cable, or enable that port on the switch.";
 
@@ -20,11 +20,11 @@ pub(super) struct LeftOut {
     pub(super) why: WhyNot,
 }
 
-/// For each aggregation: its partner or the lack of one, and its members that are in trouble.
+/// Adds, for each LAG, conditions for its LACP partner or the lack of one, and for its unused members.
 pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
     for (name, view) in &shared.protocols.get().lags {
         let object = ObjectRef::new(Kind::Lag, name).to_string();
-        // Without a link in use the trunk is down, and says so.
+        // With no link in use, the trunk's own condition reports that it is down.
         if let Some(partner) = view.partner.filter(|_| view.distributing > 0) {
             let (used, all) = (view.distributing, view.members.len());
             let is_shared = site.tables.lags.iter().any(|lag| lag.name == *name && lag.is_shared);
@@ -49,7 +49,7 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
     }
 }
 
-/// The remedy for the first member without carrier, if that has no cable.
+/// Returns the remedy for the first member without carrier, if its peer is a program instead of a cable.
 pub(super) fn peer_remedy(shared: &Shared, view: &GroupView) -> Option<String> {
     let interfaces = shared.interfaces.all();
     let mut members = view.members.iter().filter_map(|member| interfaces.get(member.interface));
@@ -79,7 +79,7 @@ pub(super) fn is_drained(member: &MemberView) -> bool {
     member.why_not == Some(WhyNot::Held(Hold::Draining))
 }
 
-/// The members that `LAG_MEMBER_OUT` reports, LAG by LAG.
+/// Returns the members that `LAG_MEMBER_OUT` reports, grouped by LAG.
 pub(super) fn all_left_out(shared: &Shared, site: &SiteView) -> Vec<LeftOut> {
     let seen = shared.protocols.get();
     seen.lags.iter().flat_map(|(lag, view)| left_out(lag, view, site)).collect()

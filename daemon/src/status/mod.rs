@@ -28,12 +28,12 @@ use crate::state::interface::{Absence, Interface, Presence};
 use crate::state::ports::{PortState, PortView};
 use crate::state::{FileState, Observed, Shared, SiteView};
 
-/// A worker that was not seen for this long is stalled. A busy one shows itself every few
-/// microseconds, an idle one every millisecond.
+/// A worker not seen for this long is stalled. A busy worker reports every few microseconds, an idle one every
+/// millisecond.
 pub const STALLED: Duration = Duration::from_secs(1);
 
-/// A spanning tree frame on an access port is of interest for this long: three times the longest
-/// hello time (10 s, IEEE 802.1D-1998 table 8-3), so that the condition stays while a bridge is there.
+/// How long a BPDU on an access port is reported: three times the longest hello time (10 s, IEEE 802.1D-1998 table
+/// 8-3), so that the condition persists while a bridge is attached.
 const BPDU_QUIET: Duration = Duration::from_secs(30);
 
 /// The object of conditions that concern no single object.
@@ -55,7 +55,7 @@ pub fn conditions_of(shared: &Shared, now: Duration, objects: &[ObjectRef]) -> V
         matches!(object.kind, Kind::Bridge | Kind::VlanLink | Kind::AccessPort | Kind::StaticMac)
     };
     let names: BTreeSet<String> = objects.iter().map(ToString::to_string).collect();
-    // A tunnel may be the cause.
+    // An inactive static MAC may be caused by a tunnel, which needs the full scope.
     let is_idle_mac = |note: &Note| matches!(note, Note::StaticNotInForce { entry, .. } if names.contains(&entry.to_string()));
     let is_narrow = objects.iter().all(is_attachment) && !site.notes.iter().any(is_idle_mac);
     let mut list =
@@ -66,12 +66,12 @@ pub fn conditions_of(shared: &Shared, now: Duration, objects: &[ObjectRef]) -> V
     list
 }
 
-/// Whose conditions are wanted.
+/// The range of objects whose conditions are collected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     Host,
-    /// Bridges and what is in them. The answer to each change asks for these, so the walks over all peers
-    /// and all bridges are left out.
+    /// Bridges and their attachments only. The response to every change needs these, so this skips the passes over all
+    /// peers and all bridges.
     Attachments,
 }
 
@@ -79,7 +79,8 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     let observed = shared.observed.lock();
     let mut list = Vec::new();
     file(shared, &observed, &mut list);
-    // A member that neither the cluster nor a tunnel reaches is one matter and not three, and no error of this host.
+    // A member that neither the cluster nor a tunnel reaches is reported as one condition instead of three, and not as
+    // an error of this host.
     let silent = observed.cluster.silent.iter();
     let dead: BTreeSet<&Name> =
         silent.filter(|name| site.view.peers_down.contains(*name)).collect();
@@ -143,7 +144,7 @@ fn workers(shared: &Shared, site: &SiteView, now: Duration, list: &mut Vec<Condi
     }
 }
 
-/// The site was published a moment ago, so a worker may still be about to take it.
+/// Whether the site was published so recently that a worker may not have picked it up yet.
 fn is_fresh(site: &SiteView, now: Duration) -> bool {
     now.saturating_sub(site.published) < STALLED
 }
@@ -195,22 +196,22 @@ fn interfaces(shared: &Shared, observed: &Observed, list: &mut Vec<Condition>) {
 
 fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
     let protocols = shared.protocols.get();
-    // Its links are out of use because somebody wants it so, who is told that the host is drained.
+    // A LAG that is out of use because of a drain is covered by the `DRAINED` condition.
     let is_drained = |port: &PortView| {
         let lags = protocols.lags.iter().filter(|(name, _)| port.interface == *name);
         lags.flat_map(|(_, view)| &view.members).any(lags::is_drained)
     };
     let interfaces = shared.interfaces.all();
-    // A VM that is off is no failure of the host.
+    // A VM that is off is not a fault of the host.
     let is_of_vm = |port: &PortView| {
         let interface = port.interface_id.and_then(|id| interfaces.get(id));
         port.kind == Kind::AccessPort && interface.is_some_and(Interface::is_vm)
     };
     for port in &site.ports {
         let (reason, message) = match port.state {
-            // A port that waits is named by the device that is not there, or by a note.
-            // So is one that is shut, by what shut it.
-            PortState::Forwarding | PortState::Waiting | PortState::Shut => continue,
+            // A waiting port is reported by its missing device or a compiler note, and a blocked port by the protection
+            // that blocked it.
+            PortState::Forwarding | PortState::Waiting | PortState::Blocked => continue,
             PortState::LinkDown if is_of_vm(port) => continue,
             PortState::LinkDown if port.members.is_empty() => {
                 (Reason::LinkDown, format!("interface {} has no carrier", port.interface))
@@ -222,7 +223,7 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
             PortState::AdminDown => {
                 (Reason::AdminDown, "the port or its bridge is set to `admin: down`".to_owned())
             }
-            // Where nobody forwards, that is what is to be known.
+            // If the VLANs have no forwarder, that condition is shown instead of standby.
             PortState::Standby
                 if cluster::has_lost_lease(&observed.cluster)
                     || observed.vlan_faults.iter().any(|one| one.gateway == port.bridge)
@@ -254,7 +255,7 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
 fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
     for note in &site.notes {
         let (reason, object) = match note {
-            // Only a revision that names this host can be too much for it.
+            // A refused revision must name this host, so it is not unknown.
             Note::HostUnknown { .. } if observed.refused.is_some() => continue,
             Note::HostUnknown { .. } => (Reason::HostUnknown, HOST.to_owned()),
             Note::Waiting { port, .. } => (Reason::PortWaiting, port.to_string()),
@@ -286,17 +287,17 @@ fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
             }
             Note::TooNarrowForIpv6 { bridge, .. } => (Reason::PathMtu, format!("bridges/{bridge}")),
         };
-        // A condition is shown behind its object's name.
-        let said = note.to_string();
+        // Strip the object's name, which the condition already shows.
+        let text = note.to_string();
         let is_shown = |name: &str| object == name || object.starts_with(&format!("{name}/"));
-        let named = said.split_once(": ").filter(|(name, _)| is_shown(name));
-        let said = named.map_or(said.as_str(), |(_, rest)| rest).to_owned();
+        let named = text.split_once(": ").filter(|(name, _)| is_shown(name));
+        let text = named.map_or(text.as_str(), |(_, rest)| rest).to_owned();
         let remedy = remedy(note, site).map(str::to_owned);
-        list.push(Condition { remedy, ..Condition::new(reason, object, said) });
+        list.push(Condition { remedy, ..Condition::new(reason, object, text) });
     }
 }
 
-/// What to do about a note whose reason has several causes.
+/// Returns a specific remedy for a note whose reason has several causes.
 fn remedy(note: &Note, site: &SiteView) -> Option<&'static str> {
     let mut zones = site.topology.tunnel_zones.values();
     let is_of_ovn = |zone: &TunnelZone| {
@@ -330,8 +331,7 @@ fn counters_exhausted(slots: &CounterSlots) -> Option<Condition> {
     })
 }
 
-/// Drops that are increasing now and that somebody should look at: one condition for each port and
-/// severity.
+/// Adds a condition for each port and severity whose drops are increasing and need attention.
 fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Condition>) {
     let mut worst: BTreeMap<(Reason, String), (DropReason, f64)> = BTreeMap::new();
     for (index, owner) in site.slots.owners().iter().enumerate() {
@@ -363,17 +363,17 @@ fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Cond
     }
 }
 
-/// Access ports on which spanning tree frames arrived lately.
+/// Adds conditions for access ports that recently received spanning tree frames.
 ///
-/// The newest sample says when: a frame of each port and reason is sampled every second. A rate
-/// would come and go between two hellos.
+/// The time comes from the newest sample, taken every second for each port and reason. A rate would flap between two
+/// hellos.
 fn bpdus_on_access(site: &SiteView, observed: &Observed, now: Duration, list: &mut Vec<Condition>) {
     for (index, owner) in site.slots.owners().iter().enumerate() {
         let Some(slot) = PortSlot::from_index(index) else { continue };
-        let Some((moment, sample)) = observed.samples.get(slot, DropReason::BpduOnAccess) else {
+        let Some((time, sample)) = observed.samples.get(slot, DropReason::BpduOnAccess) else {
             continue;
         };
-        let ago = now.saturating_sub(*moment);
+        let ago = now.saturating_sub(*time);
         if ago >= BPDU_QUIET {
             continue;
         }
@@ -383,7 +383,7 @@ fn bpdus_on_access(site: &SiteView, observed: &Observed, now: Duration, list: &m
             .iter()
             .any(|one| one.reason == Reason::GuardShut && one.object == object)
         {
-            // Its guard has shut the port for it, and says so.
+            // BPDU guard has blocked the port, and has its own condition.
             continue;
         }
         let message = format!(
@@ -395,7 +395,7 @@ fn bpdus_on_access(site: &SiteView, observed: &Observed, now: Duration, list: &m
     }
 }
 
-/// How a counter's owner is named: `trunks/t0`, `interfaces/eth1`, `@gw-b`, `%up0`.
+/// Formats the owner of a counter, as in `trunks/t0`, `interfaces/eth1`, `@gw-b` or `%up0`.
 pub fn owner_text(site: &SiteView, owner: &Owner) -> String {
     match owner {
         Owner::Unattributed => HOST.to_owned(),
@@ -408,8 +408,8 @@ pub fn owner_text(site: &SiteView, owner: &Owner) -> String {
     }
 }
 
-/// A port that is bound to no interface here: `@gw-b` and `%up0` stand for themselves, others are
-/// gone.
+/// Formats a port that is not bound here. Tunnels (`@gw-b`) and underlay links (`%up0`) keep their names; any other has
+/// been removed.
 fn other_text(name: &Name) -> String {
     if name.as_str().starts_with(['@', '%']) { name.to_string() } else { format!("ports/{name}") }
 }

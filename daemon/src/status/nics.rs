@@ -16,18 +16,28 @@ pub(super) fn conditions(
         let Some(nic) = interface.nic() else { continue };
         let damaged =
             |reading: &Reading| reading.damaged.get(id.index()).copied().unwrap_or_default();
-        list.extend(of_nic(&interface.name, &nic, site, observed.window.per_second(damaged)));
+        list.extend(nic_conditions(
+            &interface.name,
+            &nic,
+            site,
+            observed.window.per_second(damaged),
+        ));
     }
 }
 
-fn of_nic(name: &Name, nic: &NicReport, site: &SiteView, damaged_rate: f64) -> Vec<Condition> {
+fn nic_conditions(
+    name: &Name,
+    nic: &NicReport,
+    site: &SiteView,
+    damaged_rate: f64,
+) -> Vec<Condition> {
     let condition = |reason, message| Condition::new(reason, format!("interfaces/{name}"), message);
     let mut list = Vec::new();
     if damaged_rate > 0.0 {
         let message = format!("{damaged_rate:.1} frames/s arrive damaged or too long");
         list.push(condition(Reason::ReceiveErrors, message));
     }
-    // An underlay link is no port, and needs only its own MAC.
+    // Only ports need promiscuous mode. An underlay link needs just its own MAC.
     if !nic.is_promiscuous
         && let Some(port) = site.ports.iter().find(|port| {
             port.members.contains(name) || port.members.is_empty() && port.interface == *name
@@ -39,7 +49,7 @@ fn of_nic(name: &Name, nic: &NicReport, site: &SiteView, damaged_rate: f64) -> V
     list
 }
 
-/// What to add to the news that a NIC drops frames for want of room.
+/// Returns a suffix for the missed-frames message, naming the control traffic that shares the NIC's data queues.
 pub(super) fn also_missed(nic: Option<&NicReport>) -> String {
     let sharing = nic.and_then(NicReport::unprotected_text);
     sharing.map(|sharing| format!(", from queues that also carry {sharing}")).unwrap_or_default()
@@ -65,12 +75,12 @@ mod tests {
                     trunks: [{name: t1, gatewayBridge: gw, host: gw-a, interface: eth1},\n\
                     \x20 {name: t2, gatewayBridge: gw, lag: bond0}]";
         let site = testing::shared(site, &["eth1", "eth2", "eth3"]).site();
-        let found = of_nic(&interface.parse().unwrap(), nic, &site, damaged_rate);
+        let found = nic_conditions(&interface.parse().unwrap(), nic, &site, damaged_rate);
         found.into_iter().map(|condition| condition.reason).collect()
     }
 
     #[test]
-    fn a_nic_that_is_not_promiscuous_is_reported_while_a_port_uses_it() {
+    fn non_promiscuous_nic_is_reported_only_if_a_port_uses_it() {
         let filtering = NicReport { is_promiscuous: false, ..GOOD };
         assert_eq!(reasons("eth1", &filtering, 0.0), [Reason::NotPromiscuous]);
         assert_eq!(reasons("eth2", &filtering, 0.0), [Reason::NotPromiscuous]);
@@ -84,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_frames_name_the_control_frames_that_may_be_among_them() {
+    fn missed_frames_message_names_control_traffic_on_the_same_queues() {
         let unprotected = vec![ControlTraffic::Lacp, ControlTraffic::Bfd6];
         let text = also_missed(Some(&NicReport { unprotected, ..GOOD }));
         assert_eq!(text, ", from queues that also carry LACP, BFD over IPv6");

@@ -1,10 +1,10 @@
-//! What can be wrong with tunnels and the underlay.
+//! Conditions of tunnels and the underlay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bridge_model::compile::{MemberRoute, PathTable};
+use bridge_model::compile::{BridgePortRoute, PathTable};
 use bridge_model::types::{Name, UnderlayId};
 use protocols::underlay::{NeighborState, NeighborView};
 
@@ -15,10 +15,11 @@ use crate::state::peers;
 use crate::state::protocols::{ProtocolView, diagnostic_text};
 use crate::state::{Shared, SiteView};
 
-/// A neighbour that is asked for the first time has this long to answer before it is reported.
+/// Time that a new neighbour has to answer before it is reported as unresolved.
 const FIRST_ANSWER: Duration = Duration::from_secs(3);
 
-/// The conditions of peers and of the ways to them, but that `dead` hosts do not answer.
+/// Adds the conditions of peers and their paths. Omits the lack of response from `dead` hosts, which is reported
+/// elsewhere.
 pub(super) fn conditions(
     shared: &Shared,
     (site, dead): (&SiteView, &BTreeSet<&Name>),
@@ -43,12 +44,12 @@ pub(super) fn next_hop_object(site: &SiteView, path: &PathTable) -> Option<Strin
     Some(format!("underlay/{}/{}", link_name(site, path.link)?, path.next_hop))
 }
 
-/// Underlay links without carrier.
+/// Adds conditions for underlay links without carrier.
 pub(super) fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
     let interfaces = shared.interfaces.all();
     for (at, link) in (0_u16..).zip(&site.tables.underlay.links) {
         let Some(interface) = interfaces.get(link.interface) else { continue };
-        // A device that is not there has a condition of its own.
+        // A missing device has its own condition.
         if interface.presence() != Presence::Present || Interface::is_up(interface) {
             continue;
         }
@@ -87,7 +88,7 @@ fn is_silent(neighbor: &NeighborView, now: Duration) -> bool {
     }
 }
 
-/// Next hops that do not answer, each with how many peers use it.
+/// Adds conditions for next hops that do not answer, with the number of peers that use each.
 fn unresolved(
     (site, dead): (&SiteView, &BTreeSet<&Name>),
     seen: &ProtocolView,
@@ -97,9 +98,9 @@ fn unresolved(
     let mut used: BTreeMap<&PathTable, (usize, usize)> = BTreeMap::new();
     for peer in &site.tables.underlay.peers {
         let is_cut_off = !peer.paths.iter().any(|path| peers::is_resolved(seen, path));
-        let is_the_dead =
+        let is_dead_host =
             |path: &PathTable| path.next_hop == peer.remote && dead.contains(&peer.name);
-        for path in peer.paths.iter().filter(|path| !is_the_dead(path)) {
+        for path in peer.paths.iter().filter(|path| !is_dead_host(path)) {
             let (users, cut_off) = used.entry(path).or_default();
             *users += 1;
             *cut_off += usize::from(is_cut_off);
@@ -111,12 +112,12 @@ fn unresolved(
             continue;
         }
         let Some(link) = link_name(site, path.link) else { continue };
-        let asked = match path.next_hop {
+        let requests = match path.next_hop {
             IpAddr::V4(_) => "ARP requests",
             IpAddr::V6(_) => "neighbour solicitations",
         };
         let message = format!(
-            "{} does not answer {asked} on {link}; tunnels that use it: {users}, without another \
+            "{} does not answer {requests} on {link}; tunnels that use it: {users}, without another \
              path: {cut_off}",
             path.next_hop
         );
@@ -134,14 +135,14 @@ fn conflicts(seen: &ProtocolView, list: &mut Vec<Condition>) {
     }
 }
 
-/// Local ports that take larger packets than the tunnels of their bridges: one condition for all, since the
-/// underlay or the stations are to blame, however many bridges there are.
+/// Reports local ports whose MTU exceeds that of their bridges' tunnels. This is one condition for all bridges, since
+/// the fix is in the underlay or the end hosts.
 fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
     let (mut ports, mut bridges) = (BTreeMap::new(), BTreeMap::new());
     for fid in &site.tables.fids {
         let (Some(owner), Some(tunnels)) = (&fid.owner, fid.tunnel_mtu) else { continue };
-        for member in &fid.members {
-            let MemberRoute::Port { interface, port, .. } = member.route else { continue };
+        for bridge_port in &fid.bridge_ports {
+            let BridgePortRoute::Port { interface, port, .. } = bridge_port.route else { continue };
             let table = site.tables.interfaces.get(interface.index());
             let port = site.tables.ports.get(port.index());
             if let (Some(table), Some(port)) = (table, port)
@@ -163,7 +164,7 @@ fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
     list.push(Condition::new(Reason::PathMtu, HOST, message));
 }
 
-/// `web`, or `web and 7 more`.
+/// Formats a list of names as `web`, or `web and 7 more`.
 fn first_of<T>(names: &BTreeMap<&Name, T>) -> String {
     let first = names.keys().next().map_or("", |name| name.as_str());
     match names.len() {
@@ -172,7 +173,7 @@ fn first_of<T>(names: &BTreeMap<&Name, T>) -> String {
     }
 }
 
-/// What the most costly tunnel of this host adds to a packet, in octets.
+/// Returns the largest encapsulation overhead of this host's tunnels, in bytes.
 fn overhead(site: &SiteView) -> u16 {
     const ETHERNET: u16 = 14;
     let peers = site.tables.underlay.peers.iter();

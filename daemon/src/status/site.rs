@@ -1,4 +1,4 @@
-//! The warnings of `sluice check`, about the site in force.
+//! Converts the warnings of `sluice check` about the running site to conditions.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use bridge_model::topology::ObjectRef;
 
 use crate::state::conditions::{Condition, Reason};
 
-/// Adds a few warnings of each problem and a count of the rest, as far as `list` does not report them.
+/// Adds a few warnings of each kind and a count of the rest, skipping those that `list` already reports.
 pub(super) fn folded(warnings: &Findings, list: &mut Vec<Condition>) {
     let lines = warnings.fold(warnings, reported(list));
     list.extend(lines.into_iter().map(condition));

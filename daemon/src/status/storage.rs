@@ -8,7 +8,7 @@ use crate::state::conditions::{Condition, Reason};
 
 /// Whether this host's own storage keeps it from following a leader.
 pub(super) fn hides_leader(view: &ClusterView) -> bool {
-    view.trouble.is_some()
+    view.store_error.is_some()
         || view.storage.as_ref().is_some_and(|fault| fault.kind != FaultKind::Low)
 }
 
@@ -18,7 +18,7 @@ pub(super) fn conditions(view: &ClusterView, list: &mut Vec<Condition>) {
             FaultKind::Low => Reason::DiskLow,
             FaultKind::Failing => Reason::DiskFailing,
             FaultKind::Diverged => Reason::LogDiverged,
-            // `ClusterView::trouble` reports it.
+            // `ClusterView::store_error` already reports an unavailable store.
             FaultKind::Unavailable => return None,
         };
         Some(Condition::new(reason, HOST, fault.message.clone()))

@@ -1,16 +1,16 @@
-//! What this host tells the other members of its conditions, with every report.
+//! The summary of this host's conditions that each status report carries to the other members.
 
 use proto::v1;
 
 use crate::state::conditions::{Condition, Severity};
 
-/// How many findings are told.
+/// Maximum number of findings in a summary.
 const FINDINGS: usize = 3;
 
-/// How much of a message is told, in characters.
+/// Maximum length of a finding's message, in characters.
 const MESSAGE_CHARS: usize = 160;
 
-/// A severity on the wire.
+/// Converts a severity to its API value.
 pub fn wire_severity(severity: Severity) -> v1::condition::Severity {
     match severity {
         Severity::Info => v1::condition::Severity::Info,
@@ -34,14 +34,14 @@ pub fn summary(conditions: &[Condition]) -> Vec<v1::Condition> {
             break;
         }
     }
-    let told = findings.into_iter().map(|(severity, root)| v1::Condition {
+    let reported = findings.into_iter().map(|(severity, root)| v1::Condition {
         severity: wire_severity(severity).into(),
         reason: root.reason.word().to_owned(),
         object: root.object.clone(),
         message: first_line(&root.message),
         ..v1::Condition::default()
     });
-    told.collect()
+    reported.collect()
 }
 
 fn first_line(message: &str) -> String {
@@ -58,7 +58,7 @@ mod tests {
     use crate::state::conditions::{Cause, Reason};
 
     #[test]
-    fn the_worst_causes_are_told_briefly_with_the_severity_of_their_consequences() {
+    fn summary_lists_top_root_causes_with_their_worst_severity() {
         let cause = Some(Cause { reason: Reason::LagMemberOut, object: "lag".to_owned() });
         let conditions = [
             Condition { cause: cause.clone(), ..Condition::new(Reason::VlansWaiting, "gw", "") },
@@ -69,12 +69,16 @@ mod tests {
             Condition::new(Reason::LagMemberOut, "lag", "why"),
         ];
 
-        let told = summary(&conditions);
+        let reported = summary(&conditions);
 
-        let told: Vec<_> = told.iter().map(|c| (c.severity(), &*c.object, &*c.message)).collect();
+        let reported: Vec<_> =
+            reported.iter().map(|c| (c.severity(), &*c.object, &*c.message)).collect();
         let (error, warning) = (v1::condition::Severity::Error, v1::condition::Severity::Warning);
         let cut = "ü".repeat(160) + "...";
-        assert_eq!(told, [(error, "lag", "why"), (warning, "p1", &*cut), (warning, "p2", "one")]);
+        assert_eq!(
+            reported,
+            [(error, "lag", "why"), (warning, "p1", &*cut), (warning, "p2", "one")]
+        );
         assert_eq!(summary(&[Condition::new(Reason::Standby, "trunk", "")]), []);
     }
 }

@@ -21,19 +21,19 @@ trunks: [{name: t1, gatewayBridge: gw, host: gw-a, interface: eth1}]
 ";
 
 #[test]
-fn a_host_in_order_has_no_condition() {
+fn healthy_host_has_no_conditions() {
     assert_eq!(words(&shared("hosts: [{name: gw-a}]"), Duration::ZERO), []);
 }
 
 #[test]
-fn a_host_that_the_site_does_not_know_is_told_so() {
+fn host_missing_from_the_site_reports_host_unknown() {
     let shared = shared("hosts: [{name: gw-b}]");
 
     assert_eq!(words(&shared, Duration::ZERO), [("HOST_UNKNOWN", "host".to_owned())]);
 }
 
 #[test]
-fn the_first_port_without_counters_of_its_own_is_reported() {
+fn running_out_of_counter_slots_is_reported() {
     let mut slots = CounterSlots::new(fwd::counters::CounterLayout { ports: 3, trunks: 1 });
     let reported = ["p1", "p2", "p1", "p3"].map(|name| {
         slots.port(Owner::Port(name.parse().unwrap()));
@@ -44,7 +44,7 @@ fn the_first_port_without_counters_of_its_own_is_reported() {
 }
 
 #[test]
-fn a_worker_that_was_not_seen_for_a_second_is_stalled() {
+fn worker_silent_for_a_second_is_reported_as_stalled() {
     let shared = shared("hosts: [{name: gw-a}]");
     let seen_ago = |ticks: u64| {
         let alive_at = rte_rs::ticks().saturating_sub(ticks);
@@ -57,16 +57,16 @@ fn a_worker_that_was_not_seen_for_a_second_is_stalled() {
 }
 
 #[test]
-fn a_worker_on_old_tables_is_reported_when_it_had_time_to_take_the_new_ones() {
+fn worker_on_old_tables_is_reported_after_a_grace_period() {
     let shared = shared("hosts: [{name: gw-a}]");
-    shared.workers[0].runs(Epoch(0), Revision(0));
+    shared.workers[0].set_running(Epoch(0), Revision(0));
 
     assert_eq!(words(&shared, STALLED / 2), []);
     assert_eq!(words(&shared, STALLED), [("NOT_PROGRAMMED", "workers/0".to_owned())]);
 }
 
 #[test]
-fn the_state_of_the_site_file_comes_before_a_port_that_waits() {
+fn site_file_state_is_reported_alongside_a_waiting_port() {
     let shared = shared(SITE);
     let waiting = ("PORT_WAITING", "trunks/t1".to_owned());
     assert_eq!(words(&shared, Duration::ZERO).first(), Some(&waiting));
@@ -87,7 +87,7 @@ fn the_state_of_the_site_file_comes_before_a_port_that_waits() {
 }
 
 #[test]
-fn drops_are_reported_while_they_rise_by_the_worst_reason_of_each_kind() {
+fn rising_drops_are_reported_by_the_top_reason_of_each_severity() {
     let shared = shared("hosts: [{name: gw-a}]");
     let at = |second: u64, malformed: u64, bad_source: u64, chained: u64, unknown: u64| {
         let mut total = Snapshot::default();
@@ -115,7 +115,7 @@ fn drops_are_reported_while_they_rise_by_the_worst_reason_of_each_kind() {
 }
 
 #[test]
-fn a_spanning_tree_frame_on_an_access_port_is_reported_until_none_came_for_a_while() {
+fn bpdu_on_access_port_is_reported_for_30_seconds() {
     let shared = shared(
         "hosts: [{name: gw-a}]\n\
          bridges: [{name: web}]\n\
@@ -132,7 +132,7 @@ fn a_spanning_tree_frame_on_an_access_port_is_reported_until_none_came_for_a_whi
             reason,
             port: PortSlot::from_index(slot).unwrap(),
             interface: InterfaceId(0),
-            octets: 60,
+            len: 60,
             ticks: 0,
             head: head.into_iter().collect(),
         };
@@ -182,7 +182,7 @@ fn thousands_of_warnings_are_folded_in_status_and_kept_for_each_object() {
 }
 
 #[test]
-fn a_split_bridge_is_reported_once_on_its_hosts_and_also_on_others() {
+fn split_bridge_is_a_fault_on_its_hosts_and_a_warning_elsewhere() {
     let split = |first: &str| {
         let site = format!(
             "hosts: [{{name: gw-a}}, {{name: gw-b}}, {{name: gw-c}}]\nbridges: [{{name: web}}]\n\
@@ -197,7 +197,7 @@ fn a_split_bridge_is_reported_once_on_its_hosts_and_also_on_others() {
 }
 
 #[test]
-fn a_bridge_that_waits_for_a_vni_from_ovn_is_not_told_to_set_one() {
+fn missing_vni_remedy_points_to_ovn_in_an_ovsdb_zone() {
     let remedy = |control_plane: &str| {
         let site = format!(
             "hosts: [{{name: gw-a, vtep: 192.0.2.1}}, {{name: gw-b, vtep: 192.0.2.2}}]\n\
@@ -214,7 +214,7 @@ fn a_bridge_that_waits_for_a_vni_from_ovn_is_not_told_to_set_one() {
 }
 
 #[test]
-fn a_native_vlan_without_a_link_is_told_to_get_one() {
+fn unlinked_native_vlan_remedy_suggests_a_vlan_link() {
     let shared = host(&SITE.replace("eth1}", "eth1, native: 10}"), &["eth1"]);
 
     let found = conditions(&shared, Duration::ZERO).remove(0);
@@ -224,7 +224,7 @@ fn a_native_vlan_without_a_link_is_told_to_get_one() {
 }
 
 #[test]
-fn transit_that_is_no_cable_is_reported_as_information() {
+fn transit_that_drops_untagged_frames_is_reported_as_partial() {
     let east = "trunks: [{name: t2, gatewayBridge: gw, host: gw-a, interface: eth2}, ";
     let site = SITE
         .replace("{name: gw}", "{name: gw, mode: stp-transparent, transit: true}")
@@ -238,7 +238,7 @@ fn transit_that_is_no_cable_is_reported_as_information() {
 }
 
 #[test]
-fn a_static_mac_whose_port_is_down_is_told_to_bring_the_port_up() {
+fn static_mac_on_a_down_port_suggests_bringing_the_port_up() {
     let shared = host(
         "hosts: [{name: gw-a}]\n\
          bridges: [{name: web}]\n\

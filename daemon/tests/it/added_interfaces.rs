@@ -12,15 +12,15 @@ use proto::v1::{self, ErrorReason};
 use tonic::{Response, Status};
 
 use crate::client::Client;
-use crate::frames::{ALL, number, station, tagged};
+use crate::frames::{ALL, number, tagged, test_mac};
 use crate::gateway::{Gateway, SITE, enter_new_namespaces, fill, ip, wait_for};
 use crate::wire::Wire;
 
-/// The trunk's interface; `vm1` of the access port is left to the tests.
+/// Node file entry of the trunk's interface. The tests add the access port's `vm1` themselves.
 pub(crate) const TRUNK: &str = "[interfaces.eth1]\nkind = \"af_packet\"\n";
 const VM1: &str = "vm1 kind=af_packet";
 
-/// What was done, as `ADDED vm1 accessPorts/a1, ...`; or why not.
+/// The changes made, formatted as `ADDED vm1 accessPorts/a1, ...`, or the error.
 type Done = Result<String, Failure>;
 
 fn done<T>(
@@ -38,8 +38,8 @@ fn done<T>(
     Ok(changes(answer.into_inner()).into_iter().map(line).collect::<Vec<_>>().join(", "))
 }
 
-/// A request for interfaces such as `vm1 kind=null mtu=1400`.
-pub(crate) fn wanting(lines: &[&str]) -> v1::AddInterfacesRequest {
+/// Builds an add request from lines such as `vm1 kind=null mtu=1400`.
+pub(crate) fn add_request(lines: &[&str]) -> v1::AddInterfacesRequest {
     let spec = |line: &&str| {
         let mut words = line.split(' ');
         let name = words.next().unwrap().to_owned();
@@ -49,7 +49,7 @@ pub(crate) fn wanting(lines: &[&str]) -> v1::AddInterfacesRequest {
     v1::AddInterfacesRequest { interfaces: lines.iter().map(spec).collect(), ..Default::default() }
 }
 
-fn without(name: &str) -> v1::RemoveInterfacesRequest {
+fn remove_request(name: &str) -> v1::RemoveInterfacesRequest {
     v1::RemoveInterfacesRequest { names: vec![name.to_owned()], ..Default::default() }
 }
 
@@ -69,8 +69,8 @@ impl Client {
         done(self.wait(client.reload_interfaces(request)), |answer| answer.changes)
     }
 
-    /// The interfaces by name as `eth1:1500 +vm1:1500`, with `+` before the added ones.
-    pub(crate) fn roster(&self) -> String {
+    /// Lists the interfaces by name and MTU, as in `eth1:1500 +vm1:1500`. A `+` marks those added through the API.
+    pub(crate) fn interface_list(&self) -> String {
         let request = v1::ListInterfacesRequest::default();
         let reply = self.state(|mut c| async move { c.list_interfaces(request).await });
         let mut interfaces = reply.unwrap().interfaces;
@@ -83,7 +83,7 @@ impl Client {
         interfaces.iter().map(word).collect::<Vec<_>>().join(" ")
     }
 
-    /// The message of the condition, if it is shown.
+    /// Returns the message of the condition `reason`, if it is present.
     pub(crate) fn message_of(&self, reason: &str) -> Option<String> {
         self.status().conditions.into_iter().find(|c| c.reason == reason).map(|c| c.message)
     }
@@ -116,7 +116,7 @@ impl Bench {
     pub(crate) fn assert_frame_crosses(&self, sent: u32) {
         self.client.wait_forwarding(2);
         self.client.wait_programmed(self.client.status().revision);
-        self.trunk.send(&tagged(10, ALL, station(1), sent));
+        self.trunk.send(&tagged(10, ALL, test_mac(1), sent));
         assert_eq!(number(&self.guest.expect()), sent);
     }
 
@@ -136,7 +136,7 @@ impl Bench {
 
     #[track_caller]
     fn add(&self, line: &str) -> String {
-        self.client.add_interfaces(wanting(&[line])).unwrap()
+        self.client.add_interfaces(add_request(&[line])).unwrap()
     }
 
     fn reload(&self) -> Done {
@@ -152,12 +152,12 @@ pub(crate) fn assert_refused(done: Done, reason: ErrorReason, text: &str) {
 }
 
 #[test]
-fn an_added_interface_forwards_and_survives_a_crash_without_a_word_in_the_node_file() {
+fn added_interface_forwards_and_survives_a_crash_with_node_file_unchanged() {
     let mut bench = Bench::start(TRUNK);
     let node_file = bench.node_file();
-    let dry_run = v1::AddInterfacesRequest { validate_only: true, ..wanting(&[VM1]) };
+    let dry_run = v1::AddInterfacesRequest { validate_only: true, ..add_request(&[VM1]) };
     assert_eq!(bench.client.add_interfaces(dry_run).unwrap(), "ADDED vm1 accessPorts/a1");
-    assert_eq!(bench.client.roster(), "eth1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500");
 
     assert_eq!(bench.add(VM1), "ADDED vm1 accessPorts/a1");
     assert_eq!(bench.add("vm1 kind=AF-PACKET mtu=1500"), "UNCHANGED vm1 accessPorts/a1");
@@ -165,7 +165,7 @@ fn an_added_interface_forwards_and_survives_a_crash_without_a_word_in_the_node_f
     bench.assert_frame_crosses(1);
     bench.crash_and_restart();
 
-    assert_eq!(bench.client.roster(), "eth1:1500 +later:1500 +vm1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500 +later:1500 +vm1:1500");
     bench.assert_frame_crosses(2);
     assert_eq!(bench.node_file(), node_file);
     let audit = fs::read_to_string(bench.gateway.path("state/cluster/audit.log")).unwrap();
@@ -176,7 +176,7 @@ fn an_added_interface_forwards_and_survives_a_crash_without_a_word_in_the_node_f
 }
 
 #[test]
-fn an_added_interface_that_another_gateway_holds_stops_no_start() {
+fn added_interface_held_by_another_gateway_does_not_prevent_startup() {
     let mut bench = Bench::start(TRUNK);
     let other_gateway = Claim::take("vm1").unwrap();
     assert_eq!(bench.add(VM1), "ADDED vm1 accessPorts/a1 absent");
@@ -190,7 +190,7 @@ fn an_added_interface_that_another_gateway_holds_stops_no_start() {
 }
 
 #[test]
-fn adding_the_interface_of_the_cluster_address_is_warned_about() {
+fn adding_the_interface_with_the_cluster_address_warns() {
     let node = format!("{TRUNK}[cluster]\nlisten = \"192.0.2.1:7400\"\n");
     let bench = Bench::prepared(&node, |_| ip("address add 192.0.2.1/24 dev vm1"));
     let warning = "vm1 carries the cluster address 192.0.2.1: its frames will be bridged as well";
@@ -200,27 +200,27 @@ fn adding_the_interface_of_the_cluster_address_is_warned_about() {
 }
 
 #[test]
-fn an_interface_in_use_goes_only_by_force_and_its_port_then_waits() {
+fn removing_a_used_interface_needs_force_and_leaves_its_port_waiting() {
     let mut bench = Bench::start(TRUNK);
     bench.add(VM1);
     let remove = |request| bench.client.remove_interfaces(request);
 
-    assert_refused(remove(without("vm1")), ErrorReason::InterfaceInUse, "accessPorts/a1");
-    assert_refused(remove(without("eth1")), ErrorReason::InterfaceInNodeFile, "eth1");
+    assert_refused(remove(remove_request("vm1")), ErrorReason::InterfaceInUse, "accessPorts/a1");
+    assert_refused(remove(remove_request("eth1")), ErrorReason::InterfaceInNodeFile, "eth1");
     bench.assert_frame_crosses(1);
-    let forced = v1::RemoveInterfacesRequest { force: true, ..without("vm1") };
+    let forced = v1::RemoveInterfacesRequest { force: true, ..remove_request("vm1") };
     assert_eq!(remove(forced).unwrap(), "REMOVED vm1 accessPorts/a1");
 
     assert!(bench.client.message_of("PORT_WAITING").unwrap().contains("vm1"));
-    assert_refused(remove(without("vm1")), ErrorReason::ResourceNotFound, "interfaces/vm1");
-    let again = v1::RemoveInterfacesRequest { allow_missing: true, ..without("vm1") };
+    assert_refused(remove(remove_request("vm1")), ErrorReason::ResourceNotFound, "interfaces/vm1");
+    let again = v1::RemoveInterfacesRequest { allow_missing: true, ..remove_request("vm1") };
     assert_eq!(remove(again).unwrap(), "UNCHANGED vm1 accessPorts/a1");
     bench.crash_and_restart();
-    assert_eq!(bench.client.roster(), "eth1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500");
 }
 
 #[test]
-fn a_request_with_one_bad_interface_adds_none() {
+fn request_with_one_invalid_interface_adds_none() {
     use ErrorReason::{FieldInvalid, InterfaceInNodeFile, InterfaceNotAllowed, ResourceExists};
     let bench = Bench::start(TRUNK);
     let folder = bench.gateway.path("run").display().to_string();
@@ -243,44 +243,44 @@ fn a_request_with_one_bad_interface_adds_none() {
         (&vm("link"), InterfaceNotAllowed, "is not a socket"),
     ] {
         assert_refused(
-            bench.client.add_interfaces(wanting(&["good kind=null", bad])),
+            bench.client.add_interfaces(add_request(&["good kind=null", bad])),
             reason,
             text,
         );
     }
 
-    assert_eq!(bench.client.roster(), "eth1:1500 +vm1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500 +vm1:1500");
     let document = format!(
         "[interfaces.vm1]\nkind = 'af_packet'\nmtu = 1400\n\
          [interfaces.x]\nkind = 'vhost-user'\nsocket = '{folder}/x.sock'\n"
     );
     let both = v1::AddInterfacesRequest { document, replace: true, ..Default::default() };
     assert_eq!(bench.client.add_interfaces(both).unwrap(), "CHANGED vm1 accessPorts/a1, ADDED x");
-    assert_eq!(bench.client.roster(), "eth1:1500 +vm1:1400 +x:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500 +vm1:1400 +x:1500");
     assert!(bench.gateway.path("run/x.sock").exists());
     bench.assert_frame_crosses(1);
 }
 
 #[test]
-fn a_member_of_the_socket_s_group_may_add_only_the_devices_that_the_node_file_allows() {
+fn non_root_user_may_add_only_devices_allowed_by_the_node_file() {
     let bench = Bench::start(TRUNK);
     fs::set_permissions(bench.gateway.folder.path(), fs::Permissions::from_mode(0o750)).unwrap();
-    // The daemon learns the user when the connection is made.
+    // The daemon reads the peer's user ID at connection time.
     seteuid(Uid::from_raw(65534)).unwrap();
     let member = Client::connect(&bench.gateway.socket());
     seteuid(Uid::from_raw(0)).unwrap();
     let member = member.unwrap();
 
-    let refused = member.add_interfaces(wanting(&[VM1]));
+    let refused = member.add_interfaces(add_request(&[VM1]));
 
     assert_refused(refused, ErrorReason::InterfaceNotAllowed, "vm1 is not in `allow.devices`");
     bench.write_node_file(&format!("{}[allow]\ndevices = ['vm*']\n", bench.node_file()));
     bench.reload().unwrap();
-    assert_eq!(member.add_interfaces(wanting(&[VM1])).unwrap(), "ADDED vm1 accessPorts/a1");
+    assert_eq!(member.add_interfaces(add_request(&[VM1])).unwrap(), "ADDED vm1 accessPorts/a1");
 }
 
 #[test]
-fn the_node_file_overrides_an_added_interface_of_its_name_and_says_so() {
+fn node_file_overrides_a_same_named_added_interface_with_a_condition() {
     let mut bench = Bench::start(TRUNK);
     bench.add(VM1);
     let longer = format!("{}[interfaces.vm1]\nkind = 'af_packet'\nmtu = 1400\n", bench.node_file());
@@ -289,16 +289,16 @@ fn the_node_file_overrides_an_added_interface_of_its_name_and_says_so() {
     assert_eq!(bench.reload().unwrap(), "CHANGED vm1 accessPorts/a1");
     bench.crash_and_restart();
 
-    assert_eq!(bench.client.roster(), "eth1:1500 vm1:1400");
+    assert_eq!(bench.client.interface_list(), "eth1:1500 vm1:1400");
     assert!(bench.client.message_of("INTERFACE_OVERRIDDEN").unwrap().contains("the same name"));
-    let forgotten = bench.client.remove_interfaces(without("vm1"));
+    let forgotten = bench.client.remove_interfaces(remove_request("vm1"));
     assert_eq!(forgotten.unwrap(), "FORGOTTEN vm1 accessPorts/a1");
     assert_eq!(bench.client.message_of("INTERFACE_OVERRIDDEN"), None);
     bench.assert_frame_crosses(1);
 }
 
 #[test]
-fn a_damaged_file_of_added_interfaces_is_reported_and_kept_until_it_is_repaired() {
+fn damaged_added_interfaces_file_is_reported_and_not_overwritten() {
     let mut bench = Bench::start(TRUNK);
     bench.add(VM1);
     let path = bench.gateway.path("state/interfaces.toml");
@@ -308,10 +308,10 @@ fn a_damaged_file_of_added_interfaces_is_reported_and_kept_until_it_is_repaired(
 
     bench.crash_and_restart();
 
-    assert_eq!(bench.client.roster(), "eth1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500");
     assert!(bench.client.message_of("ADDED_INTERFACES_DAMAGED").unwrap().contains("cut off"));
     assert!(bench.gateway.run(&["--check-host"]).1.contains("interfaces.toml is cut off"));
-    let refused = bench.client.add_interfaces(wanting(&["x kind=null"]));
+    let refused = bench.client.add_interfaces(add_request(&["x kind=null"]));
     assert_refused(refused, ErrorReason::StorageFailed, "interfaces.toml");
     assert_eq!(bench.reload().unwrap(), "");
     assert_eq!(fs::read_to_string(&path).unwrap(), cut);
@@ -322,14 +322,14 @@ fn a_damaged_file_of_added_interfaces_is_reported_and_kept_until_it_is_repaired(
 }
 
 #[test]
-fn what_cannot_be_stored_is_not_added() {
+fn interface_is_not_added_when_the_disk_is_full() {
     let bench = Bench::prepared(TRUNK, |gateway| drop(gateway.small_disk("state", 48 << 20)));
     let ballast = fill(&bench.gateway.path("state"));
 
-    let refused = bench.client.add_interfaces(wanting(&[VM1]));
+    let refused = bench.client.add_interfaces(add_request(&[VM1]));
 
     assert_refused(refused, ErrorReason::StorageFull, "interfaces.toml");
-    assert_eq!(bench.client.roster(), "eth1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500");
     fs::remove_file(ballast).unwrap();
     assert_eq!(bench.add(VM1), "ADDED vm1 accessPorts/a1");
 }

@@ -1,4 +1,4 @@
-//! Changes by API: what they do, what they promise, and what they refuse.
+//! Tests of site changes through the API: their effects, guarantees and errors.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
 use tonic::{Code, Status};
 
-use crate::frames::{ALL, number, station, tagged};
+use crate::frames::{ALL, number, tagged, test_mac};
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
@@ -32,7 +32,7 @@ fn idle() -> (Gateway, crate::client::Client) {
 }
 
 #[test]
-fn without_a_site_file_the_first_apply_makes_it_and_frames_flow() {
+fn first_apply_creates_the_site_file_and_starts_forwarding() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let mut gateway = Gateway::new(INTERFACES);
@@ -45,14 +45,14 @@ fn without_a_site_file_the_first_apply_makes_it_and_frames_flow() {
     assert_eq!(reply.differences.len(), 6);
     assert_eq!(fs::read_to_string(gateway.site()).unwrap(), SITE, "the operator's own words stay");
     client.wait_forwarding(2);
-    trunk.send(&tagged(10, ALL, station(1), 1));
+    trunk.send(&tagged(10, ALL, test_mac(1), 1));
     assert_eq!(number(&guest.expect()), 1);
     assert_eq!(client.conditions(), []);
     gateway.stop();
 }
 
 #[test]
-fn a_partial_document_adds_and_a_pruning_one_removes() {
+fn apply_adds_objects_and_prune_removes_them() {
     let (gateway, client) = idle();
 
     let first = client.status().revision;
@@ -77,7 +77,7 @@ fn a_partial_document_adds_and_a_pruning_one_removes() {
 }
 
 #[test]
-fn a_document_with_mistakes_is_refused_with_their_places_and_changes_nothing() {
+fn invalid_document_is_refused_with_error_positions_and_no_effect() {
     let (gateway, client) = idle();
     let first = client.status().revision;
     let bad =
@@ -86,8 +86,8 @@ fn a_document_with_mistakes_is_refused_with_their_places_and_changes_nothing() {
     let failure =
         check(client.apply(document(bad)), Code::InvalidArgument, ErrorReason::SiteInvalid);
 
-    let places: Vec<_> = failure.fields.iter().map(|bad| bad.field.as_str()).collect();
-    assert_eq!(places, ["1:27", "2:38"], "{failure:?}");
+    let positions: Vec<_> = failure.fields.iter().map(|bad| bad.field.as_str()).collect();
+    assert_eq!(positions, ["1:27", "2:38"], "{failure:?}");
     assert!(failure.message.contains("document:1:27"), "{}", failure.message);
     assert_eq!(client.status().revision, first);
     assert_eq!(fs::read_to_string(gateway.site()).unwrap(), SITE);
@@ -95,7 +95,7 @@ fn a_document_with_mistakes_is_refused_with_their_places_and_changes_nothing() {
 }
 
 #[test]
-fn what_a_request_expects_and_how_it_is_repeated_is_kept() {
+fn apply_honours_expected_revision_and_request_id() {
     let (gateway, client) = idle();
     let db = "bridges: [{name: db}]";
     let expecting = |expected_revision| v1::ApplyRequest { expected_revision, ..document(db) };
@@ -123,7 +123,7 @@ fn what_a_request_expects_and_how_it_is_repeated_is_kept() {
 }
 
 #[test]
-fn drops_of_a_port_that_does_not_exist_are_an_error_and_no_empty_list() {
+fn listing_drops_of_an_unknown_port_returns_not_found() {
     let (gateway, client) = idle();
     let drops_of = |port: &str| {
         let request = v1::ListDropsRequest { port: port.to_owned(), ..Default::default() };
@@ -136,7 +136,7 @@ fn drops_of_a_port_that_does_not_exist_are_an_error_and_no_empty_list() {
 }
 
 #[test]
-fn an_edit_by_hand_is_noticed_and_not_overwritten() {
+fn manual_site_file_edit_is_detected_and_not_overwritten() {
     let (gateway, client) = idle();
     let first = client.status().revision;
     let edited = SITE.replace("{name: web}]", "{name: web}, {name: db}]");
@@ -163,7 +163,7 @@ fn an_edit_by_hand_is_noticed_and_not_overwritten() {
 }
 
 #[test]
-fn a_broken_edit_is_refused_the_running_site_stays_and_a_whole_document_mends_it() {
+fn invalid_edit_keeps_the_running_site_and_a_full_apply_repairs_the_file() {
     let (gateway, client) = idle();
     let first = client.status().revision;
     fs::write(gateway.site(), "bridges: [{name: web, colour: red}]\n").unwrap();
@@ -185,7 +185,7 @@ fn a_broken_edit_is_refused_the_running_site_stays_and_a_whole_document_mends_it
 }
 
 #[test]
-fn what_export_gives_apply_accepts_and_resources_can_be_read_one_by_one() {
+fn export_applies_without_changes_and_resources_are_readable_by_name() {
     let (gateway, client) = idle();
     let export = v1::ExportRequest {};
     let exported = client.config(|mut c| async move { c.export(export).await }).unwrap();
@@ -206,7 +206,7 @@ fn what_export_gives_apply_accepts_and_resources_can_be_read_one_by_one() {
 }
 
 #[test]
-fn four_thousand_vlan_links_apply_and_page() {
+fn four_thousand_vlan_links_can_be_applied_and_listed_in_pages() {
     let (gateway, client) = idle();
     let bridges = (1..=4094).map(|vid| format!("- {{name: b{vid}}}\n"));
     let links = (1..=4094)

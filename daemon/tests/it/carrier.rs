@@ -1,4 +1,4 @@
-//! The carrier of trunks follows the life of the daemon, whatever ends it.
+//! Tests of the link watchdog: trunks lose carrier when the daemon dies or stalls.
 
 use std::fs;
 
@@ -23,15 +23,15 @@ fn wait_carrier(end: &str, expected: bool) {
     });
 }
 
-/// Kills the daemon.
+/// Kills the daemon, and checks that the carrier drops.
 #[track_caller]
-fn drops(gateway: &Gateway, has_carrier: impl Fn() -> bool) {
+fn assert_kill_drops_carrier(gateway: &Gateway, has_carrier: impl Fn() -> bool) {
     wait_for("the carrier", || has_carrier().then_some(()));
     gateway.signal(Signal::SIGKILL);
     wait_for("the carrier to go", || (!has_carrier()).then_some(()));
 }
 
-/// The usual gateway, with a trunk of this kind.
+/// Starts the default gateway with a trunk interface of this kind.
 fn with_trunk(kind: &str) -> Gateway {
     let mut gateway = Gateway::new(&format!("[interfaces.eth1]\n{kind}"));
     fs::write(gateway.site(), SITE).unwrap();
@@ -39,9 +39,9 @@ fn with_trunk(kind: &str) -> Gateway {
     gateway
 }
 
-/// This process is the far end of a trunk in shared memory.
+/// Checks that a shared-memory peer, run in this process, loses its link when the daemon is killed.
 #[track_caller]
-fn drops_for_a_peer(kind: &str, peer: &str) {
+fn assert_peer_loses_link(kind: &str, peer: &str) {
     enter_new_namespaces();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().display();
@@ -52,41 +52,43 @@ fn drops_for_a_peer(kind: &str, peer: &str) {
     );
     let node =
         NodeFile::parse("peer.toml", &format!("{own}[interfaces.far]\n{peer}\n{socket}")).unwrap();
-    let sockets = gateway.sockets_of_guard();
+    let sockets = gateway.watchdog_socket_count();
     let peer = bring_up::start(&node, &Environment::default()).unwrap();
     wait_for("the connection to be guarded", || {
-        (gateway.sockets_of_guard() > sockets).then_some(())
+        (gateway.watchdog_socket_count() > sockets).then_some(())
     });
-    drops(&gateway, || peer.running.interfaces[0].device.link() == LinkState::Up);
+    assert_kill_drops_carrier(&gateway, || {
+        peer.running.interfaces[0].device.link() == LinkState::Up
+    });
     gateway.wait();
 }
 
 #[test]
-fn case_44_a_tap_goes_with_the_daemon() {
+fn case_44_tap_loses_carrier_when_the_daemon_is_killed() {
     enter_new_namespaces();
     let mut gateway = with_trunk("kind = \"tap\"\n");
     let carrier = || fs::read_to_string("/sys/class/net/eth1/carrier");
-    drops(&gateway, || carrier().is_ok_and(|carrier| carrier.trim() == "1"));
+    assert_kill_drops_carrier(&gateway, || carrier().is_ok_and(|carrier| carrier.trim() == "1"));
     gateway.wait();
 }
 
 #[test]
-fn case_44_a_memif_peer_loses_its_link_with_the_daemon() {
-    drops_for_a_peer("kind = \"memif\"", "kind = \"memif\"\nrole = \"client\"");
+fn case_44_memif_peer_loses_link_when_the_daemon_is_killed() {
+    assert_peer_loses_link("kind = \"memif\"", "kind = \"memif\"\nrole = \"client\"");
 }
 
 #[test]
-fn case_44_a_virtio_driver_loses_its_link_with_the_daemon() {
-    drops_for_a_peer("kind = \"vhost-user\"", "kind = \"virtio-user\"");
+fn case_44_virtio_driver_loses_link_when_the_daemon_is_killed() {
+    assert_peer_loses_link("kind = \"vhost-user\"", "kind = \"virtio-user\"");
 }
 
 #[test]
-fn a_daemon_that_is_killed_drops_the_carrier_of_its_trunks_and_gets_it_back_at_the_next_start() {
+fn killed_daemon_drops_trunk_carrier_until_restarted() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, _client) = Gateway::usual();
+    let (mut gateway, _client) = Gateway::start_default();
     for _ in 0..3 {
-        drops(&gateway, || has_carrier("p1"));
+        assert_kill_drops_carrier(&gateway, || has_carrier("p1"));
         assert!(has_carrier("p2"), "a machine needs no other way");
         gateway.wait();
         gateway.start().wait_forwarding(2);
@@ -95,16 +97,16 @@ fn a_daemon_that_is_killed_drops_the_carrier_of_its_trunks_and_gets_it_back_at_t
 }
 
 #[test]
-fn a_daemon_that_ends_in_order_leaves_its_links_up() {
+fn clean_shutdown_leaves_links_up() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, _client) = Gateway::usual();
+    let (gateway, _client) = Gateway::start_default();
     gateway.stop();
-    // It has waited for the process beside it.
+    // The daemon has waited for the watchdog process to exit, so the links are final.
     assert!(has_carrier("p1") && has_carrier("p2"));
 }
 
-/// Beside the usual trunk two that switches use as a cable.
+/// Returns a site and interfaces with the default trunk plus two transit trunks.
 fn ring() -> (String, String) {
     let site = SITE
         .replace("{name: gw}]", "{name: gw}, {name: ring, mode: stp-transparent, transit: true}]");
@@ -120,7 +122,7 @@ fn ring() -> (String, String) {
 }
 
 #[test]
-fn a_daemon_that_stands_still_drops_the_links_that_others_rely_on_until_it_goes_on() {
+fn stalled_daemon_drops_transit_links_until_it_resumes() {
     enter_new_namespaces();
     let cable = |number| Wire::cable(&format!("eth{number}"), &format!("p{number}"));
     let _cables = (cable(1), cable(2), cable(3), Wire::cable("vm1", "p4"));
@@ -137,7 +139,7 @@ fn a_daemon_that_stands_still_drops_the_links_that_others_rely_on_until_it_goes_
     wait_carrier("p2", true);
     wait_carrier("p3", true);
 
-    // Dead while it stands still.
+    // Kill the daemon while it is stopped.
     gateway.signal(Signal::SIGSTOP);
     wait_carrier("p2", false);
     gateway.signal(Signal::SIGKILL);
@@ -146,7 +148,7 @@ fn a_daemon_that_stands_still_drops_the_links_that_others_rely_on_until_it_goes_
 }
 
 #[test]
-fn trunks_that_begin_to_pass_data_to_each_other_lose_their_carrier_for_a_moment() {
+fn enabling_transit_bounces_the_trunk_links_once() {
     enter_new_namespaces();
     let cable = |number| Wire::cable(&format!("eth{number}"), &format!("p{number}"));
     let _cables = (cable(1), cable(2), cable(3), Wire::cable("vm1", "p4"));
@@ -166,7 +168,7 @@ fn trunks_that_begin_to_pass_data_to_each_other_lose_their_carrier_for_a_moment(
     wait_for("both trunks to be back", || {
         ([1, 2, 3].map(|number| changes(&format!("p{number}"))) == expected).then_some(())
     });
-    // What passes already needs no other beginning.
+    // Changing trunks that are already in transit does not bounce their links.
     fs::write(gateway.site(), site.replace("allowed: [20]", "allowed: [20, 21]")).unwrap();
     gateway.signal(Signal::SIGHUP);
     gateway.connect().wait_forwarding(4);

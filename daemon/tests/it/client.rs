@@ -1,4 +1,4 @@
-//! The API as a client sees it, one call at a time.
+//! A blocking API client for the tests.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects, if anybody listens.
+    /// Connects to the daemon. Returns `None` if it is not listening.
     pub(crate) fn connect(socket: &Path) -> Option<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let socket = socket.to_owned();
@@ -83,7 +83,7 @@ impl Client {
         self.runtime.block_on(call(client)).map(Response::into_inner)
     }
 
-    /// The cluster as this member sees it.
+    /// Returns the cluster's state as this member sees it.
     pub(crate) fn members(&self) -> v1::Cluster {
         let request = v1::GetClusterRequest {};
         self.cluster(|mut client| async move { client.get_cluster(request).await }).unwrap()
@@ -94,8 +94,8 @@ impl Client {
             .unwrap()
     }
 
-    /// The reasons and objects of the conditions, worst first, without the warnings about the site:
-    /// many tests add bridges that nothing uses.
+    /// Returns the reason and object of each condition, most severe first. Omits site warnings, because many tests add
+    /// unused bridges.
     pub(crate) fn conditions(&self) -> Vec<(String, String)> {
         let conditions = self.status().conditions.into_iter();
         conditions.filter(|c| c.reason != "CONFIG_WARNING").map(|c| (c.reason, c.object)).collect()
@@ -105,7 +105,7 @@ impl Client {
         self.state(|mut client| async move { client.list_macs(request).await }).unwrap()
     }
 
-    /// Every entry as `mac port vid`, in order.
+    /// Returns every MAC entry as `bridge mac port.vid`, in listing order.
     pub(crate) fn mac_lines(&self) -> Vec<String> {
         let line = |entry: v1::Mac| {
             let vid = entry.vid.map(|vid| format!(".{vid}")).unwrap_or_default();
@@ -115,7 +115,7 @@ impl Client {
         self.macs(v1::ListMacsRequest::default()).macs.into_iter().map(line).collect()
     }
 
-    /// (reason, port) and frames of everything that was dropped.
+    /// Returns the drop counts by reason and port.
     pub(crate) fn drops(&self) -> Vec<v1::Drop> {
         let request = v1::ListDropsRequest::default();
         self.state(|mut client| async move { client.list_drops(request).await }).unwrap().drops
@@ -168,7 +168,7 @@ impl Client {
         });
     }
 
-    /// Waits until all workers run a revision, with its VLANs open.
+    /// Waits until all workers run `revision`, with its VLANs unblocked.
     pub(crate) fn wait_programmed(&self, revision: u64) {
         wait_for("the site to be programmed", || {
             (self.status().applied_revision == revision).then_some(())

@@ -7,7 +7,7 @@ use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
 
 use crate::client::Client;
-use crate::frames::{ALL, frame, number, station, text};
+use crate::frames::{ALL, frame, number, test_mac, text};
 use crate::gateway::{Gateway, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
@@ -35,7 +35,7 @@ struct Host {
 }
 
 impl Host {
-    /// Starts a host that listens for members, with an underlay interface if it is `tunnelling`.
+    /// Starts a host with a cluster listener, and with an underlay interface if `tunnelling`.
     fn start(at: usize, site: Option<&str>, tunnelling: bool) -> Self {
         let name = HOSTS[at];
         let wires =
@@ -60,7 +60,7 @@ impl Host {
         self.gateway.wait();
     }
 
-    fn start_again(&mut self) {
+    fn restart(&mut self) {
         self.client = self.gateway.start();
     }
 
@@ -80,7 +80,7 @@ impl Host {
         self.client.cluster(|mut c| async move { c.join_cluster(request).await }).unwrap();
     }
 
-    /// Applies a document, again and again while there is no leader.
+    /// Applies a document, retrying while there is no leader.
     #[track_caller]
     fn apply(&self, text: &str) -> v1::ApplyResponse {
         let id = format!("{text:.60}");
@@ -93,16 +93,16 @@ impl Host {
         self.client.apply(request).map_err(|status| Failure::from_status(&status).unwrap())
     }
 
-    /// Sends the next frame from one guest to the other one: it arrives, and nothing else does.
+    /// Sends a numbered frame between the host's two guests, and checks that it is the next to arrive.
     #[track_caller]
-    fn cross(&mut self) {
+    fn assert_forwards(&mut self) {
         self.sent += 1;
-        self.wires[0].send(&frame(ALL, station(1), self.sent));
+        self.wires[0].send(&frame(ALL, test_mac(1), self.sent));
         assert_eq!(number(&self.wires[1].expect()), self.sent, "a frame was lost");
     }
 
     #[track_caller]
-    fn runs(&self, revision: u64) {
+    fn wait_programmed(&self, revision: u64) {
         wait_for("the revision to be programmed", || {
             (self.client.status().applied_revision == revision).then_some(())
         });
@@ -113,8 +113,8 @@ impl Host {
     }
 }
 
-/// Three members of a cluster, all of which vote, with `site` programmed on all.
-fn three(site: &str, tunnelling: bool) -> [Host; 3] {
+/// Starts a cluster of three voters, with `site` programmed on all.
+fn start_cluster(site: &str, tunnelling: bool) -> [Host; 3] {
     let hosts = [0, 1, 2].map(|at| Host::start(at, (at == 0).then_some(site), tunnelling));
     let [a, b, c] = &hosts;
     let request = v1::InitClusterRequest {};
@@ -127,7 +127,7 @@ fn three(site: &str, tunnelling: bool) -> [Host; 3] {
     });
     let revision = a.client.status().revision;
     for host in &hosts {
-        host.runs(revision);
+        host.wait_programmed(revision);
         host.client.wait_forwarding(2);
     }
     hosts
@@ -141,16 +141,16 @@ fn stop(hosts: [Host; 3]) {
 }
 
 #[test]
-fn a_change_through_any_member_is_programmed_on_all_and_copied_to_every_site_file() {
+fn change_via_any_member_reaches_all_workers_and_site_files() {
     enter_new_namespaces();
-    let mut hosts = three(SITE, false);
+    let mut hosts = start_cluster(SITE, false);
 
     for at in 0..3 {
         let text = format!("bridges: [{{name: by-{}, vni: {}}}]", HOSTS[at], at + 1);
         let revision = hosts[at].apply(&text).revision;
         for host in &mut hosts {
-            host.runs(revision);
-            host.cross();
+            host.wait_programmed(revision);
+            host.assert_forwards();
             let file = fs::read_to_string(host.gateway.site()).unwrap();
             assert!(file.contains(&format!("by-{}", HOSTS[at])), "{file}");
         }
@@ -167,9 +167,9 @@ fn a_change_through_any_member_is_programmed_on_all_and_copied_to_every_site_fil
 }
 
 #[test]
-fn a_leader_that_dies_costs_the_others_no_frame_and_the_next_one_takes_changes() {
+fn leader_failure_loses_no_frames_and_the_new_leader_accepts_changes() {
     enter_new_namespaces();
-    let mut hosts = three(SITE, false);
+    let mut hosts = start_cluster(SITE, false);
     let leader = hosts[0].client.members().leader;
     let at = HOSTS.iter().position(|name| leader == format!("gw-{name}")).unwrap();
     let gone = HOSTS[at];
@@ -178,7 +178,7 @@ fn a_leader_that_dies_costs_the_others_no_frame_and_the_next_one_takes_changes()
     let others: Vec<usize> = (0..3).filter(|other| *other != at).collect();
     let revision = wait_for("the next leader", || {
         for other in &others {
-            hosts[*other].cross();
+            hosts[*other].assert_forwards();
         }
         let members = hosts[others[0]].client.members();
         if members.leader.is_empty() || members.leader == leader {
@@ -188,19 +188,19 @@ fn a_leader_that_dies_costs_the_others_no_frame_and_the_next_one_takes_changes()
     });
     for other in &others {
         let host = &mut hosts[*other];
-        host.runs(revision.revision);
+        host.wait_programmed(revision.revision);
         let silent = format!("members/gw-{gone}");
         wait_for("the silence to be noticed", || {
-            host.cross();
+            host.assert_forwards();
             host.has("MEMBER_SILENT", &silent).then_some(())
         });
         assert!(!host.has("NO_LEADER", "host"));
     }
 
-    hosts[at].start_again();
-    hosts[at].runs(revision.revision);
+    hosts[at].restart();
+    hosts[at].wait_programmed(revision.revision);
     hosts[at].client.wait_forwarding(2);
-    hosts[at].cross();
+    hosts[at].assert_forwards();
     for host in &hosts {
         wait_for("quiet", || host.client.conditions().is_empty().then_some(()));
     }
@@ -208,61 +208,61 @@ fn a_leader_that_dies_costs_the_others_no_frame_and_the_next_one_takes_changes()
 }
 
 #[test]
-fn a_member_whose_peers_are_dead_forwards_from_its_copy_and_says_that_nobody_leads() {
+fn lone_member_forwards_from_its_site_file_and_reports_no_leader() {
     enter_new_namespaces();
-    let mut hosts = three(SITE, false);
-    // At once: its store does not know yet that this was decided, and nobody will be there to ask.
+    let mut hosts = start_cluster(SITE, false);
+    // Kill all hosts at once, so that the store has not recorded the commit and no leader is left to confirm it.
     let revision = hosts[1].apply("bridges: [{name: last, vni: 9}]").revision;
     for at in [1, 0, 2] {
         hosts[at].kill();
     }
 
     let alone = &mut hosts[1];
-    alone.start_again();
+    alone.restart();
 
     alone.client.wait_forwarding(2);
-    alone.cross();
+    alone.assert_forwards();
     assert_eq!(alone.client.status().revision, revision, "what was acknowledged is not undone");
     wait_for("the condition", || {
-        alone.cross();
+        alone.assert_forwards();
         alone.has("NO_LEADER", "host").then_some(())
     });
     let failure = alone.try_apply("bridges: [{name: none}]", "").unwrap_err();
     assert_eq!(failure.reason, ErrorReason::NoLeader, "{}", failure.message);
     assert_eq!(alone.client.status().revision, revision);
 
-    hosts[0].start_again();
-    hosts[2].start_again();
+    hosts[0].restart();
+    hosts[2].restart();
     let later = hosts[1].apply("bridges: [{name: later, vni: 10}]").revision;
     for host in &mut hosts {
-        host.runs(later);
+        host.wait_programmed(later);
         host.client.wait_forwarding(2);
-        host.cross();
+        host.assert_forwards();
     }
     wait_for("a leader", || (!hosts[1].has("NO_LEADER", "host")).then_some(()));
     stop(hosts);
 }
 
 #[test]
-fn an_edit_made_while_a_member_was_down_is_kept_until_somebody_loads_it() {
+fn offline_edit_on_a_cluster_member_is_kept_but_not_loaded() {
     enter_new_namespaces();
-    let mut hosts = three(SITE, false);
+    let mut hosts = start_cluster(SITE, false);
     hosts[2].kill();
     let path = hosts[2].gateway.site();
     let edited = format!("{}# mine\n", fs::read_to_string(&path).unwrap()).replace("w-c", "z-c");
     fs::write(&path, &edited).unwrap();
     let revision = hosts[0].apply("bridges: [{name: meanwhile, vni: 9}]").revision;
 
-    hosts[2].start_again();
+    hosts[2].restart();
 
-    hosts[2].runs(revision);
+    hosts[2].wait_programmed(revision);
     wait_for("the edit to be noticed", || hosts[2].has("SITE_FILE_EDITED", "host").then_some(()));
     let next = hosts[0].apply("bridges: [{name: next, vni: 10}]").revision;
-    hosts[2].runs(next);
+    hosts[2].wait_programmed(next);
     assert_eq!(fs::read_to_string(&path).unwrap(), edited, "nobody's work is lost");
     let failure = hosts[2].try_apply("bridges: [{name: x}]", "").unwrap_err();
     assert_eq!(failure.reason, ErrorReason::SiteFileChanged, "{}", failure.message);
-    // It was made to an older site: loading it would undo what others have done.
+    // The edit is based on an older revision, so loading it would undo other changes.
     let request = v1::ReloadRequest::default();
     let client = &hosts[2].client;
     let refused = client.config(|mut c| async move { c.reload(request).await }).unwrap_err();
@@ -272,7 +272,7 @@ fn an_edit_made_while_a_member_was_down_is_kept_until_somebody_loads_it() {
 }
 
 #[test]
-fn a_station_learned_on_one_host_is_known_on_another_that_has_never_seen_a_frame_of_it() {
+fn mac_sync_installs_a_mac_on_a_host_that_never_saw_its_frames() {
     let site = "\
 hosts:
   - {name: gw-a, vtep: 192.0.2.1, underlay: [{interface: ua, addresses: [192.0.2.1/24]}]}
@@ -291,28 +291,28 @@ accessPorts:
     enter_new_namespaces();
     drop(Wire::cable("ua", "ub"));
     drop(Wire::cable("uc", "xc"));
-    let mut hosts = three(site, true);
+    let mut hosts = start_cluster(site, true);
     hosts[1].kill();
-    // The other host is down: what it learns later, it learns from the cluster.
-    let (one, two) = (text(station(1)), text(station(2)));
-    hosts[0].wires[0].send(&frame(ALL, station(1), 1));
+    // gw-b is down for this frame, so it can learn the MAC only from MAC sync.
+    let (one, two) = (text(test_mac(1)), text(test_mac(2)));
+    hosts[0].wires[0].send(&frame(ALL, test_mac(1), 1));
     let here = format!("web {one} v-a");
     wait_for("the station", || (hosts[0].client.mac_lines() == [here.clone()]).then_some(()));
 
-    hosts[1].start_again();
+    hosts[1].restart();
 
     let there = format!("web {one} @gw-a");
     wait_for("the station", || hosts[1].client.mac_lines().contains(&there).then_some(()));
 
-    // And a station that moves is soon known where it is, on both.
-    hosts[1].wires[0].send(&frame(ALL, station(1), 2));
+    // After a MAC moves, both hosts learn its new location.
+    hosts[1].wires[0].send(&frame(ALL, test_mac(1), 2));
     let moved = format!("web {one} @gw-b");
     wait_for("the move", || hosts[0].client.mac_lines().contains(&moved).then_some(()));
-    hosts[1].wires[0].send(&frame(ALL, station(2), 3));
+    hosts[1].wires[0].send(&frame(ALL, test_mac(2), 3));
     let second = format!("web {two} @gw-b");
     wait_for("the second", || hosts[0].client.mac_lines().contains(&second).then_some(()));
 
-    // A host that is gone takes nothing along that others still need; its own stations go with a flush.
+    // Flushing on the owning host withdraws its MACs from the other host.
     let scope = v1::flush_macs_request::Scope::Bridge("web".to_owned());
     let request = v1::FlushMacsRequest { scope: Some(scope) };
     hosts[1].client.state(|mut c| async move { c.flush_macs(request).await }).unwrap();

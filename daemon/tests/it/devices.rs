@@ -5,7 +5,7 @@ use std::fs;
 use proto::v1;
 
 use crate::client::Client;
-use crate::frames::{ALL, frame, number, station, tagged};
+use crate::frames::{ALL, frame, number, tagged, test_mac};
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, ip, wait_for};
 use crate::wire::Wire;
 
@@ -31,7 +31,7 @@ pub(crate) fn wait_condition(client: &Client, reason: &str, object: &str) -> v1:
 }
 
 #[test]
-fn an_absent_interface_is_reported_and_the_others_forward() {
+fn absent_interface_is_reported_while_the_others_forward() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let mut gateway = Gateway::new(&interfaces());
@@ -42,13 +42,13 @@ fn an_absent_interface_is_reported_and_the_others_forward() {
     let condition = wait_condition(&client, "INTERFACE_ABSENT", "interfaces/vm2");
     assert!(condition.message.contains("vm2"), "{}", condition.message);
     assert_eq!(client.status().health(), v1::status::Health::Failed);
-    trunk.send(&tagged(10, ALL, station(1), 1));
+    trunk.send(&tagged(10, ALL, test_mac(1), 1));
     assert_eq!(number(&guest.expect()), 1);
     gateway.stop();
 }
 
 #[test]
-fn a_memif_without_a_peer_is_told_to_start_it() {
+fn memif_without_a_peer_suggests_starting_the_peer() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let folder = tempfile::tempdir().unwrap();
@@ -64,7 +64,7 @@ fn a_memif_without_a_peer_is_told_to_start_it() {
 }
 
 #[test]
-fn a_port_bound_to_an_interface_that_the_node_file_lacks_waits() {
+fn port_on_an_undefined_interface_reports_port_waiting() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let mut gateway = Gateway::new(INTERFACES);
@@ -77,7 +77,7 @@ fn a_port_bound_to_an_interface_that_the_node_file_lacks_waits() {
 }
 
 #[test]
-fn an_interface_that_vanishes_is_reported_and_the_others_go_on() {
+fn deleted_interface_is_reported_while_the_others_keep_forwarding() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let second = Wire::cable("vm2", "p3");
@@ -85,7 +85,7 @@ fn an_interface_that_vanishes_is_reported_and_the_others_go_on() {
     fs::write(gateway.site(), site()).unwrap();
     let client = gateway.start();
     client.wait_forwarding(3);
-    trunk.send(&tagged(10, ALL, station(1), 1));
+    trunk.send(&tagged(10, ALL, test_mac(1), 1));
     assert_eq!((number(&guest.expect()), number(&second.expect())), (1, 1));
 
     drop(second);
@@ -99,7 +99,7 @@ fn an_interface_that_vanishes_is_reported_and_the_others_go_on() {
     assert!(gone.remedy.contains("opens it by itself"), "{}", gone.remedy);
     assert!(!gone.remedy.contains("eth1") && !gone.remedy.contains("vm1"), "{}", gone.remedy);
     for sent in 2..200 {
-        trunk.send(&tagged(10, ALL, station(1), sent));
+        trunk.send(&tagged(10, ALL, test_mac(1), sent));
         assert_eq!(number(&guest.expect()), sent);
     }
     assert_eq!(client.accounting().difference, 0);
@@ -107,11 +107,11 @@ fn an_interface_that_vanishes_is_reported_and_the_others_go_on() {
 }
 
 #[test]
-fn a_dead_link_is_reported_its_stations_are_forgotten_and_it_comes_back() {
+fn link_down_is_reported_flushes_macs_and_recovers() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
-    trunk.send(&tagged(10, ALL, station(1), 1));
+    let (gateway, client) = Gateway::start_default();
+    trunk.send(&tagged(10, ALL, test_mac(1), 1));
     guest.expect();
     wait_for("the station", || (client.mac_lines().len() == 1).then_some(()));
 
@@ -122,23 +122,24 @@ fn a_dead_link_is_reported_its_stations_are_forgotten_and_it_comes_back() {
     ip("link set p1 up");
     client.wait_forwarding(2);
     let trunk = Wire::at("p1");
-    guest.send(&frame(ALL, station(2), 2));
+    guest.send(&frame(ALL, test_mac(2), 2));
     assert_eq!(number(&trunk.expect()), 2);
     assert!(!client.conditions().iter().any(|(reason, _)| reason == "LINK_DOWN"));
     gateway.stop();
 }
 
 #[test]
-fn ports_and_interfaces_show_counters_of_both_sides() {
+fn port_and_driver_counters_match_the_forwarded_frames() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
     for number in 0..10 {
-        trunk.send(&tagged(10, ALL, station(1), number));
+        trunk.send(&tagged(10, ALL, test_mac(1), number));
         guest.expect();
     }
 
-    // A worker publishes its counters at the end of a turn, after the frame has left. Probes for loops leave, too.
+    // A worker publishes its counters at the end of an iteration, after the frame has left. Loop probes are counted
+    // too.
     let ports = wait_for("the last turn to be counted", || {
         let request = v1::ListPortsRequest { with_vlans: true, ..Default::default() };
         let reply = client.state(|mut c| async move { c.list_ports(request).await }).unwrap();
@@ -163,7 +164,7 @@ fn ports_and_interfaces_show_counters_of_both_sides() {
 }
 
 #[test]
-fn two_workers_poll_each_the_queues_that_a_device_has_for_it() {
+fn second_worker_polls_only_multi_queue_devices() {
     enter_new_namespaces();
     let _trunk = Wire::cable("eth1", "p1");
     let with_tap = INTERFACES.replace("vm1]\nkind = \"af_packet", "vm1]\nkind = \"tap");
@@ -175,7 +176,7 @@ fn two_workers_poll_each_the_queues_that_a_device_has_for_it() {
     let client = gateway.start();
     client.wait_forwarding(2);
 
-    // A packet socket has one queue, a tap as many as there are workers.
+    // A packet socket has one queue, whereas a tap has one per worker.
     let workers = client.status().workers;
     let polled: Vec<_> = workers.iter().map(|worker| worker.interfaces.join(" ")).collect();
     assert_eq!(polled, ["eth1 vm1", "vm1"]);
@@ -183,7 +184,7 @@ fn two_workers_poll_each_the_queues_that_a_device_has_for_it() {
 }
 
 #[test]
-fn a_second_gateway_on_the_same_interfaces_is_refused_and_the_first_goes_on() {
+fn second_gateway_on_the_same_interfaces_fails_without_disturbing_the_first() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let mut gateway = Gateway::new(INTERFACES);
@@ -191,13 +192,13 @@ fn a_second_gateway_on_the_same_interfaces_is_refused_and_the_first_goes_on() {
     let client = gateway.start();
     client.wait_forwarding(2);
 
-    // Its own state folder and socket: nothing but the interfaces is shared.
+    // The second gateway has its own state folder and socket, and shares only the interfaces.
     let other = Gateway::new(INTERFACES);
     let (code, message) = other.run(&[]);
     assert_eq!(code, 4, "{message}");
     assert!(message.contains("kernel interface eth1 is in use by another sluiced"), "{message}");
 
-    trunk.send(&tagged(10, ALL, station(1), 1));
+    trunk.send(&tagged(10, ALL, test_mac(1), 1));
     assert_eq!(number(&guest.expect()), 1);
     gateway.stop();
 }

@@ -1,11 +1,11 @@
-//! Events and the history of a MAC by API.
+//! Tests of the event and MAC history APIs.
 
 use proto::v1;
 use proto::v1::gateway_events_client::GatewayEventsClient;
 use tonic::{Code, Status};
 
 use crate::client::Client;
-use crate::frames::{ALL, frame, station, tagged, text};
+use crate::frames::{ALL, frame, tagged, test_mac, text};
 use crate::gateway::{Gateway, enter_new_namespaces, ip, wait_for};
 use crate::wire::Wire;
 
@@ -15,11 +15,11 @@ impl Client {
         Ok(self.wait(service.list_events(request))?.into_inner())
     }
 
-    /// Waits until the history of station 1 has so many events.
+    /// Waits until the history of end host 1 has at least `count` events.
     #[track_caller]
     fn history(&self, count: usize) -> v1::ListMacHistoryResponse {
         let mut service = GatewayEventsClient::new(self.channel.clone());
-        let request = v1::ListMacHistoryRequest { mac: text(station(1)), ..Default::default() };
+        let request = v1::ListMacHistoryRequest { mac: text(test_mac(1)), ..Default::default() };
         wait_for("the history", || {
             let history =
                 self.wait(service.list_mac_history(request.clone())).unwrap().into_inner();
@@ -29,29 +29,29 @@ impl Client {
 }
 
 #[test]
-fn a_mac_is_followed_through_a_move_and_a_flush_and_a_link_reaches_list_stream_and_log() {
+fn mac_history_and_link_events_appear_in_the_list_stream_and_log() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
-    guest.send(&frame(ALL, station(1), 0));
+    let (gateway, client) = Gateway::start_default();
+    guest.send(&frame(ALL, test_mac(1), 0));
     client.history(1);
-    trunk.send(&tagged(10, ALL, station(1), 0));
+    trunk.send(&tagged(10, ALL, test_mac(1), 0));
     client.history(2);
     let scope = Some(v1::flush_macs_request::Scope::Port("t1".to_owned()));
     client
         .state(|mut c| async move { c.flush_macs(v1::FlushMacsRequest { scope }).await })
         .unwrap();
-    guest.send(&frame(ALL, station(1), 0));
+    guest.send(&frame(ALL, test_mac(1), 0));
 
     let history = client.history(4);
-    let told: Vec<_> = history.events.iter().map(|event| &event.message[18..]).collect();
+    let messages: Vec<_> = history.events.iter().map(|event| &event.message[18..]).collect();
     let expected = [
         "learned on a1",
         "moved from a1 to t1 VLAN 10: a frame from it arrived there",
         "flushed from t1 VLAN 10: an operator asked for it",
         "learned on a1",
     ];
-    assert_eq!((told, history.entries[0].port.as_str()), (expected.to_vec(), "a1"));
+    assert_eq!((messages, history.entries[0].port.as_str()), (expected.to_vec(), "a1"));
 
     let all = client.events(v1::ListEventsRequest::default()).unwrap();
     let (mut paged, mut after, mut more) = (Vec::new(), "oldest".to_owned(), true);

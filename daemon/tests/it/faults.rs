@@ -1,4 +1,4 @@
-//! What the daemon says, and how it ends, when it cannot run.
+//! Tests of the daemon's error messages and exit codes when it cannot start.
 
 use std::fs;
 
@@ -17,14 +17,14 @@ fn check(gateway: &Gateway, arguments: &[&str], code: i32, words: &[&str]) {
 }
 
 #[test]
-fn a_bad_command_line_is_a_usage_error() {
+fn invalid_command_line_exits_with_a_usage_error() {
     let gateway = Gateway::new(NULL);
     check(&gateway, &["--colour"], 2, &["--colour"]);
     check(&gateway, &["-o", "json"], 2, &["--check-host"]);
 }
 
 #[test]
-fn a_node_file_that_is_absent_or_wrong_is_named_with_the_place() {
+fn missing_or_invalid_node_file_error_names_the_file_and_line() {
     let gateway = Gateway::new("[interfaces.eth1]\nkind = \"af_paket\"\n");
     check(&gateway, &[], 5, &["sluice.toml:7", "af_paket"]);
 
@@ -33,7 +33,7 @@ fn a_node_file_that_is_absent_or_wrong_is_named_with_the_place() {
 }
 
 #[test]
-fn a_site_file_that_is_wrong_is_named_with_the_place_before_any_device_is_touched() {
+fn invalid_site_file_is_reported_with_its_line_before_opening_devices() {
     let gateway = Gateway::new("[interfaces.eth1]\nkind = \"af_packet\"\n");
     fs::write(gateway.site(), "bridges: [{name: web, colour: red}]\n").unwrap();
     check(&gateway, &[], 5, &["site.yaml:1:", "colour", "^"]);
@@ -50,7 +50,7 @@ fn a_site_file_that_is_wrong_is_named_with_the_place_before_any_device_is_touche
 }
 
 #[test]
-fn a_host_that_does_not_fit_is_explained_with_the_fix() {
+fn failed_host_check_reports_the_problem_and_its_fix() {
     let gateway = Gateway::new(NULL);
     let node = fs::read_to_string(gateway.path("sluice.toml")).unwrap();
     fs::write(gateway.path("sluice.toml"), format!("cores = \"900\"\n{node}")).unwrap();
@@ -64,7 +64,7 @@ fn a_host_that_does_not_fit_is_explained_with_the_fix() {
 }
 
 #[test]
-fn a_host_that_fits_passes_the_check() {
+fn suitable_host_passes_check_host() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let gateway = Gateway::new(INTERFACES);

@@ -1,4 +1,4 @@
-//! A gateway under test: its folder, its files, its process.
+//! Fixture for a gateway under test: its directory, files and process.
 
 use std::fs;
 use std::io::Read as _;
@@ -15,8 +15,8 @@ use tempfile::TempDir;
 
 use crate::client::Client;
 
-/// Longer than any of these tests waits for anything on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout of every wait, generous enough for a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The whole site of most tests: VLAN 10 of trunk `t1` and the access port `a1` in bridge `web`.
 pub(crate) const SITE: &str = "\
@@ -28,7 +28,7 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web}]
 accessPorts: [{name: a1, bridge: web, host: gw-a, interface: vm1}]
 ";
 
-/// The interfaces that go with it.
+/// The node file interfaces for [`SITE`].
 pub(crate) const INTERFACES: &str = "\
 [interfaces.eth1]
 kind = \"af_packet\"
@@ -36,8 +36,8 @@ kind = \"af_packet\"
 kind = \"af_packet\"
 ";
 
-/// Moves the calling thread, and what it starts from now on, to network and mount namespaces of its
-/// own. The kernel removes them when the test ends.
+/// Moves the calling thread, and the processes that it starts later, to new network and mount namespaces. The kernel
+/// removes them when the test ends.
 pub(crate) fn enter_new_namespaces() {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("these tests run as root");
     let none: Option<&str> = None;
@@ -46,17 +46,17 @@ pub(crate) fn enter_new_namespaces() {
     ip("link set lo up");
 }
 
-/// Runs `ip` with these words.
+/// Runs `ip` with these space-separated arguments.
 #[track_caller]
 pub(crate) fn ip(words: &str) {
     let output = Command::new("ip").args(words.split_whitespace()).output().unwrap();
     assert!(output.status.success(), "ip {words}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Waits until `probe` yields something.
+/// Polls `probe` until it returns a value. Panics on timeout.
 #[track_caller]
 pub(crate) fn wait_for<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = probe() {
             return found;
@@ -73,12 +73,12 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// The files of a gateway with these interfaces; the site file is left to the test.
+    /// Creates the files of a gateway gw-a with these interfaces. The test writes the site file.
     pub(crate) fn new(interfaces: &str) -> Self {
         Self::named("gw-a", interfaces)
     }
 
-    /// The same for another host.
+    /// Creates the files of a gateway with the host name `name`.
     pub(crate) fn named(name: &str, interfaces: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let gateway = Self { folder, child: None };
@@ -86,8 +86,8 @@ impl Gateway {
         gateway
     }
 
-    /// [`SITE`] on [`INTERFACES`], running, with both links up. The cables must be there.
-    pub(crate) fn usual() -> (Self, Client) {
+    /// Starts a gateway with [`SITE`] on [`INTERFACES`], and waits until both ports forward. The veth pairs must exist.
+    pub(crate) fn start_default() -> (Self, Client) {
         let mut gateway = Self::new(INTERFACES);
         fs::write(gateway.site(), SITE).unwrap();
         let client = gateway.start();
@@ -152,8 +152,8 @@ impl Gateway {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
-    /// How many sockets the process beside the daemon holds.
-    pub(crate) fn sockets_of_guard(&self) -> usize {
+    /// Returns the number of sockets that the link watchdog process holds.
+    pub(crate) fn watchdog_socket_count(&self) -> usize {
         let id = self.child.as_ref().unwrap().id();
         let guard = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
         let open = fs::read_dir(format!("/proc/{}/fd", guard.trim())).unwrap();
@@ -161,8 +161,8 @@ impl Gateway {
         open.filter(|what| what.to_string_lossy().starts_with("socket:")).count()
     }
 
-    /// Waits until the link watchdog has been told what is to be guarded now.
-    pub(crate) fn wait_for_a_beat(&self) {
+    /// Waits for several heartbeats, so that the link watchdog has the current list of links.
+    pub(crate) fn wait_for_heartbeats(&self) {
         let id = self.child.as_ref().unwrap().id();
         let tasks = fs::read_dir(format!("/proc/{id}/task")).unwrap();
         let mut statuses = tasks.map(|task| task.unwrap().path().join("status"));
@@ -189,7 +189,7 @@ impl Gateway {
         wait_for("sluiced to end", || child.try_wait().unwrap())
     }
 
-    /// SIGTERM, and a clean end.
+    /// Sends SIGTERM, asserts a clean exit, and returns the log.
     #[track_caller]
     pub(crate) fn stop(mut self) -> String {
         self.signal(Signal::SIGTERM);
@@ -198,7 +198,7 @@ impl Gateway {
         self.log()
     }
 
-    /// Runs the daemon, which is expected to end by itself: exit code and output.
+    /// Runs the daemon until it exits by itself. Returns its exit code and output.
     #[track_caller]
     pub(crate) fn run(&self, arguments: &[&str]) -> (i32, String) {
         let output = self.command().args(arguments).output().unwrap();
@@ -206,18 +206,18 @@ impl Gateway {
         (output.status.code().unwrap(), String::from_utf8(text).unwrap())
     }
 
-    /// Makes a small file system of its own and puts the folder `name` there.
-    pub(crate) fn small_disk(&self, name: &str, octets: u32) -> PathBuf {
+    /// Mounts a tmpfs of `bytes` bytes on the folder `name`.
+    pub(crate) fn small_disk(&self, name: &str, bytes: u32) -> PathBuf {
         let path = self.path(name);
         fs::create_dir_all(&path).unwrap();
-        let options = format!("size={octets}");
+        let options = format!("size={bytes}");
         let (kind, flags) = (Some("tmpfs"), MsFlags::empty());
         mount(kind, &path, kind, flags, Some(options.as_str())).unwrap();
         path
     }
 }
 
-/// Fills the file system of `folder` up to the last octet.
+/// Fills the file system of `folder` completely. Returns the path of the filler file.
 pub(crate) fn fill(folder: &Path) -> PathBuf {
     let path = folder.join("ballast");
     let mut zeros = fs::File::open("/dev/zero").unwrap().take(1 << 30);

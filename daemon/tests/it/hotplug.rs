@@ -1,4 +1,4 @@
-//! Interfaces that come and go while the gateway runs.
+//! Tests of interfaces that appear and disappear while the gateway runs.
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use rte_rs::LinkState;
 
 use crate::client::Client;
 use crate::devices::{interfaces, site, wait_condition};
-use crate::frames::{ALL, frame, number, station, tagged};
+use crate::frames::{ALL, frame, number, tagged, test_mac};
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, ip, wait_for};
 use crate::wire::Wire;
 
@@ -42,17 +42,17 @@ impl Drop for Finish<'_> {
     }
 }
 
-/// Runs `disturb` while numbered frames cross from the trunk to station 2 on `guest`. Each must arrive, in order.
+/// Runs `disturb` while numbered frames flow from the trunk to end host 2 on `guest`. Each must arrive, in order.
 #[track_caller]
-fn under_a_stream(client: &Client, (trunk, guest): (&Wire, &Wire), disturb: impl FnOnce()) {
-    guest.send(&frame(station(1), station(2), 0));
+fn with_traffic(client: &Client, (trunk, guest): (&Wire, &Wire), disturb: impl FnOnce()) {
+    guest.send(&frame(test_mac(1), test_mac(2), 0));
     wait_for("the station", || (!client.mac_lines().is_empty()).then_some(()));
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for sent in 1..u32::MAX {
-                trunk.send(&tagged(10, station(2), station(1), sent));
-                let got = guest.expect_where(|frame| frame.starts_with(&station(2)));
+                trunk.send(&tagged(10, test_mac(2), test_mac(1), sent));
+                let got = guest.expect_where(|frame| frame.starts_with(&test_mac(2)));
                 assert_eq!(number(&got), sent);
                 if is_over.load(Ordering::Relaxed) {
                     break;
@@ -65,26 +65,26 @@ fn under_a_stream(client: &Client, (trunk, guest): (&Wire, &Wire), disturb: impl
     assert_eq!(client.accounting().difference, 0);
 }
 
-/// A frame from `wire` reaches the trunk, and one from the trunk reaches `wire`.
+/// Asserts that frames pass in both directions between `wire` and the trunk.
 #[track_caller]
 fn assert_carries(trunk: &Wire, wire: &Wire, serial: u32) {
-    wire.send(&frame(station(1), station(3), serial));
-    let is_ours = |frame: &[u8]| frame.get(6..12) == Some(&station(3)[..]);
+    wire.send(&frame(test_mac(1), test_mac(3), serial));
+    let is_ours = |frame: &[u8]| frame.get(6..12) == Some(&test_mac(3)[..]);
     assert_eq!(number(&trunk.expect_where(is_ours)), serial);
-    trunk.send(&tagged(10, ALL, station(4), serial));
-    let is_ours = |frame: &[u8]| frame.get(6..12) == Some(&station(4)[..]);
+    trunk.send(&tagged(10, ALL, test_mac(4), serial));
+    let is_ours = |frame: &[u8]| frame.get(6..12) == Some(&test_mac(4)[..]);
     assert_eq!(number(&wire.expect_where(is_ours)), serial);
 }
 
 #[test]
-fn an_interface_that_is_absent_at_the_start_is_taken_up_when_it_comes() {
+fn interface_absent_at_startup_is_opened_when_it_appears() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let (gateway, client) = start("", &interfaces(), &site());
     client.wait_forwarding(2);
     wait_condition(&client, "INTERFACE_ABSENT", "interfaces/vm2");
 
-    under_a_stream(&client, (&trunk, &guest), || {
+    with_traffic(&client, (&trunk, &guest), || {
         let second = Wire::cable("vm2", "p3");
         client.wait_forwarding(3);
         assert_carries(&trunk, &second, 1);
@@ -103,7 +103,7 @@ fn check_recreated(top: &str) {
     let (gateway, client) = start(top, &interfaces(), &site());
     client.wait_forwarding(3);
 
-    under_a_stream(&client, (&trunk, &guest), || {
+    with_traffic(&client, (&trunk, &guest), || {
         for round in 0..3 {
             ip("link del vm2");
             wait_condition(&client, "INTERFACE_GONE", "interfaces/vm2");
@@ -120,17 +120,17 @@ fn check_recreated(top: &str) {
 }
 
 #[test]
-fn a_recreated_interface_is_taken_up_again_and_the_others_lose_no_frame() {
+fn recreated_interface_is_reopened_without_loss_on_others() {
     check_recreated("");
 }
 
 #[test]
-fn a_recreated_interface_is_shared_out_among_two_workers_again() {
+fn recreated_interface_is_reopened_with_two_workers() {
     check_recreated("cores = \"0-1\"");
 }
 
 #[test]
-fn a_tap_that_somebody_deletes_is_made_again() {
+fn deleted_tap_is_recreated() {
     enter_new_namespaces();
     let trunk = Wire::cable("eth1", "p1");
     let with_tap = INTERFACES.replace("vm1]\nkind = \"af_packet", "vm1]\nkind = \"tap");
@@ -147,7 +147,7 @@ fn a_tap_that_somebody_deletes_is_made_again() {
 }
 
 #[test]
-fn interfaces_of_any_kind_that_do_not_fit_keep_no_other_from_forwarding() {
+fn interfaces_that_fail_to_open_do_not_stop_others_forwarding() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let folder = tempfile::tempdir().unwrap();
@@ -175,7 +175,7 @@ fn interfaces_of_any_kind_that_do_not_fit_keep_no_other_from_forwarding() {
 }
 
 #[test]
-fn a_vm_that_is_off_is_a_port_that_is_down_and_no_failure_of_the_host() {
+fn stopped_vm_leaves_its_port_down_and_the_host_healthy() {
     enter_new_namespaces();
     let _trunk = Wire::cable("eth1", "p1");
     let folder = tempfile::tempdir().unwrap();
@@ -194,17 +194,17 @@ fn a_vm_that_is_off_is_a_port_that_is_down_and_no_failure_of_the_host() {
 }
 
 #[test]
-fn the_link_watchdog_guards_a_trunk_that_was_recreated() {
+fn link_watchdog_covers_a_recreated_trunk() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, client) = Gateway::usual();
+    let (mut gateway, client) = Gateway::start_default();
     ip("link del eth1");
     wait_condition(&client, "INTERFACE_GONE", "interfaces/eth1");
     let _trunk = Wire::cable("eth1", "p1");
     client.wait_forwarding(2);
     let carrier = || fs::read_to_string("/sys/class/net/p1/carrier").unwrap();
     assert_eq!(carrier(), "1\n");
-    gateway.wait_for_a_beat();
+    gateway.wait_for_heartbeats();
 
     gateway.signal(Signal::SIGKILL);
 
@@ -223,7 +223,7 @@ fn edit(gateway: &Gateway, client: &Client, [old, new]: [&str; 2]) {
 }
 
 #[test]
-fn an_interface_in_a_reused_slot_inherits_no_port_mac_or_count() {
+fn interface_in_a_reused_slot_inherits_no_port_mac_or_counter() {
     enter_new_namespaces();
     let (trunk, old) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let (_second, new) = (Wire::cable("vm2", "p3"), Wire::cable("vm3", "p4"));
@@ -243,7 +243,7 @@ fn an_interface_in_a_reused_slot_inherits_no_port_mac_or_count() {
     let vm3 = listed.interfaces.iter().find(|one| one.name == "vm3").unwrap();
     assert_eq!((vm3.counters.unwrap().rx_packets, vm3.ports.len()), (0, 0));
     assert!(!has_macs());
-    new.send(&frame(ALL, station(5), 2));
+    new.send(&frame(ALL, test_mac(5), 2));
     let dropped = wait_for("the drop", || {
         client.drops().into_iter().find(|one| one.port == "interfaces/vm3")
     });
@@ -252,7 +252,7 @@ fn an_interface_in_a_reused_slot_inherits_no_port_mac_or_count() {
 }
 
 #[test]
-fn a_memif_is_closed_under_its_peer_and_can_be_added_again() {
+fn connected_memif_can_be_removed_and_added_again() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let folder = tempfile::tempdir().unwrap();
@@ -271,7 +271,7 @@ fn a_memif_is_closed_under_its_peer_and_can_be_added_again() {
     };
     wait_link(LinkState::Up);
 
-    under_a_stream(&client, (&trunk, &guest), || {
+    with_traffic(&client, (&trunk, &guest), || {
         edit(&gateway, &client, [&memif, "# here\n"]);
         wait_link(LinkState::Down);
         assert!(!socket.exists());
@@ -284,7 +284,7 @@ fn a_memif_is_closed_under_its_peer_and_can_be_added_again() {
 }
 
 #[test]
-fn an_af_xdp_trunk_forwards_again_after_a_kill_and_on_a_new_interface() {
+fn af_xdp_trunk_recovers_from_a_kill_and_a_recreated_interface() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let (mut gateway, client) = start("", &INTERFACES.replacen("af_packet", "af_xdp", 1), SITE);

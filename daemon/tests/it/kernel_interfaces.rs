@@ -1,4 +1,4 @@
-//! Kernel interfaces are given back as they were found.
+//! Tests that the daemon restores the original settings of kernel interfaces.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ fn setting(interface: &str, name: &str) -> String {
     fs::read_to_string(format!("/sys/class/net/{interface}/{name}")).unwrap().trim().to_owned()
 }
 
-/// The flags show promiscuous mode, whoever asked for it.
+/// Returns an interface's MTU, flags and MAC. The flags show promiscuous mode, however it was enabled.
 fn settings(interface: &str) -> String {
     let values = ["mtu", "flags", "address"].map(|name| setting(interface, name));
     format!("{interface} {}", values.join(" "))
@@ -23,7 +23,7 @@ fn all_settings() -> [String; 4] {
     ["eth1", "vm1", "jumbo", "tap0"].map(settings)
 }
 
-/// The trunk `eth1` is up, `vm1` is down with a small MTU, and the tap outlives its user.
+/// Sets up a gateway whose trunk `eth1` is up, whose `vm1` is down with a small MTU, and whose tap is persistent.
 fn gateway() -> Gateway {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"), Wire::cable("jumbo", "p3"));
@@ -45,7 +45,7 @@ fn crash(gateway: &mut Gateway) {
 }
 
 #[test]
-fn a_stop_restores_what_the_start_changed_and_no_mtu_is_lowered() {
+fn stop_restores_interface_settings_and_start_never_lowers_an_mtu() {
     let mut gateway = gateway();
     let found = all_settings();
 
@@ -58,7 +58,7 @@ fn a_stop_restores_what_the_start_changed_and_no_mtu_is_lowered() {
 }
 
 #[test]
-fn what_was_found_before_a_crash_is_restored_at_the_next_stop() {
+fn settings_from_before_a_crash_are_restored_at_the_next_stop() {
     let mut gateway = gateway();
     let found = all_settings();
     crash(&mut gateway);
@@ -71,7 +71,7 @@ fn what_was_found_before_a_crash_is_restored_at_the_next_stop() {
 }
 
 #[test]
-fn interfaces_that_left_the_node_file_after_a_crash_are_restored_at_the_start() {
+fn interfaces_unconfigured_after_a_crash_are_restored_at_startup() {
     let mut gateway = gateway();
     let found = all_settings();
     crash(&mut gateway);
@@ -87,7 +87,7 @@ fn interfaces_that_left_the_node_file_after_a_crash_are_restored_at_the_start() 
 }
 
 #[test]
-fn an_interface_that_a_reload_removes_is_restored() {
+fn interface_removed_by_reload_gets_its_settings_back() {
     let mut gateway = gateway();
     let found = settings("vm1");
     gateway.start().wait_forwarding(2);

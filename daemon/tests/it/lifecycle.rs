@@ -1,4 +1,4 @@
-//! Start, ready, reload, stop, and what survives a sudden end.
+//! Tests of startup, readiness, reload and shutdown.
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -9,25 +9,25 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::frames::{ALL, frame, number, station, tagged};
+use crate::frames::{ALL, frame, number, tagged, test_mac};
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
 #[test]
-fn frames_cross_between_a_vlan_and_a_bridge_and_every_one_is_accounted_for() {
+fn frames_pass_between_vlan_and_bridge_and_accounting_balances() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
 
-    trunk.send(&tagged(10, ALL, station(1), 7));
-    assert_eq!(guest.expect(), frame(ALL, station(1), 7));
+    trunk.send(&tagged(10, ALL, test_mac(1), 7));
+    assert_eq!(guest.expect(), frame(ALL, test_mac(1), 7));
     wait_for("the station to be learned", || {
-        (client.mac_lines() == [format!("web {} t1.10", crate::frames::text(station(1)))])
+        (client.mac_lines() == [format!("web {} t1.10", crate::frames::text(test_mac(1)))])
             .then_some(())
     });
-    guest.send(&frame(station(1), station(2), 8));
+    guest.send(&frame(test_mac(1), test_mac(2), 8));
     assert_eq!(number(&trunk.expect()), 8);
-    trunk.send(&tagged(99, ALL, station(1), 9));
+    trunk.send(&tagged(99, ALL, test_mac(1), 9));
 
     let drop = wait_for("the drop with its sample", || {
         client.drops().into_iter().find(|drop| drop.sample.is_some())
@@ -39,19 +39,19 @@ fn frames_cross_between_a_vlan_and_a_bridge_and_every_one_is_accounted_for() {
     let sample = drop.sample.unwrap();
     assert_eq!(sample.summary, wire::text::describe(&sample.octets));
     assert!(sample.summary.contains(" vlan 99 "), "{}", sample.summary);
-    assert_eq!(sample.octets, tagged(99, ALL, station(1), 9));
+    assert_eq!(sample.octets, tagged(99, ALL, test_mac(1), 9));
     let line = client.accounting();
-    // What it originated are probes for loops.
+    // The originated frames are loop probes.
     let forwarded = line.sent - line.originated;
     assert_eq!((line.received, forwarded, line.dropped, line.difference), (3, 2, 1, 0));
     assert!(gateway.stop().contains("difference=0"));
 }
 
 #[test]
-fn a_reload_adds_a_vlan_and_loses_no_frame_of_another() {
+fn reload_adds_a_vlan_without_loss_on_another() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
     let second = SITE.replace(
         "bridge: web}]\nacc",
         "bridge: web}, {gatewayBridge: gw, vid: 11, bridge: db}]\nacc",
@@ -65,7 +65,7 @@ fn a_reload_adds_a_vlan_and_loses_no_frame_of_another() {
         gateway.signal(Signal::SIGHUP);
         let wanted = if round % 2 == 0 { 2 } else { 1 };
         wait_for("the site to be reloaded", || {
-            trunk.send(&tagged(10, ALL, station(1), sent));
+            trunk.send(&tagged(10, ALL, test_mac(1), sent));
             sent += 1;
             while let Some(frame) = guest.receive() {
                 assert_eq!(number(&frame), expected, "a frame was lost or overtaken");
@@ -81,17 +81,17 @@ fn a_reload_adds_a_vlan_and_loses_no_frame_of_another() {
         expected += 1;
     }
 
-    // The first one is that of the site file.
+    // The first revision comes from the initial site file.
     assert_eq!(client.revisions().len(), 21);
     assert!(sent >= 20);
     gateway.stop();
 }
 
 #[test]
-fn a_clean_stop_takes_the_socket_along_and_lets_the_next_daemon_start() {
+fn clean_stop_removes_the_socket_and_allows_a_restart() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, _client) = Gateway::usual();
+    let (mut gateway, _client) = Gateway::start_default();
 
     gateway.signal(Signal::SIGTERM);
     assert_eq!(gateway.wait().code(), Some(0));
@@ -102,54 +102,54 @@ fn a_clean_stop_takes_the_socket_along_and_lets_the_next_daemon_start() {
 }
 
 #[test]
-fn a_second_daemon_is_refused_and_the_first_goes_on() {
+fn second_daemon_fails_without_disturbing_the_first() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, _client) = Gateway::usual();
+    let (gateway, _client) = Gateway::start_default();
 
     let (code, text) = gateway.run(&[]);
 
     assert_eq!(code, 4, "{text}");
     assert!(text.contains(&gateway.socket().display().to_string()), "{text}");
-    trunk.send(&tagged(10, ALL, station(1), 5));
+    trunk.send(&tagged(10, ALL, test_mac(1), 5));
     assert_eq!(number(&guest.expect()), 5);
     gateway.stop();
 }
 
 #[test]
-fn systemd_hears_of_start_liveness_and_stop() {
+fn systemd_gets_ready_watchdog_and_stopping_notifications() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let mut gateway = Gateway::new(INTERFACES);
     fs::write(gateway.site(), SITE).unwrap();
     let path = gateway.path("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(crate::gateway::PATIENCE)).unwrap();
-    let hear = || {
+    socket.set_read_timeout(Some(crate::gateway::TIMEOUT)).unwrap();
+    let receive = || {
         let mut buffer = [0; 4096];
-        let octets = socket.recv(&mut buffer).unwrap();
-        String::from_utf8_lossy(&buffer[..octets]).into_owned()
+        let len = socket.recv(&mut buffer).unwrap();
+        String::from_utf8_lossy(&buffer[..len]).into_owned()
     };
-    let hear_until = |word: &str| while !hear().contains(word) {};
+    let receive_until = |word: &str| while !receive().contains(word) {};
 
     let mut command = gateway.command();
     gateway.spawn(command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "200000"));
 
-    let first = hear();
+    let first = receive();
     assert!(first.contains("READY=1") && first.contains("STATUS="), "{first}");
     for _ in 0..3 {
-        hear_until("WATCHDOG=1");
+        receive_until("WATCHDOG=1");
     }
     gateway.signal(Signal::SIGTERM);
-    hear_until("STOPPING=1");
+    receive_until("STOPPING=1");
     assert_eq!(gateway.wait().code(), Some(0));
 }
 
 #[test]
-fn health_and_reflection_answer_on_the_same_socket() {
+fn grpc_health_and_reflection_are_served_on_the_control_socket() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
 
     let mut health = HealthClient::new(client.channel.clone());
     for service in ["", "sluice.v1.GatewayConfig", "sluice.v1.GatewayState"] {
@@ -185,19 +185,19 @@ async fn reflected_services(client: &crate::client::Client) -> Vec<String> {
 }
 
 #[test]
-fn many_clients_and_changes_at_once_are_all_answered_while_frames_flow() {
+fn concurrent_clients_and_changes_succeed_without_frame_loss() {
     const ROUNDS: u32 = 12;
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
     let socket = gateway.socket();
-    let ask = |worker: u32| {
+    let run_client = |worker: u32| {
         let client = crate::client::Client::connect(&socket).unwrap();
         for round in 0..ROUNDS {
             let document =
                 format!("bridges: [{{name: b{worker}, vni: {}}}]", worker * 100 + round + 1);
             let reply = client.apply(v1::ApplyRequest { document, ..Default::default() }).unwrap();
-            // On a busy machine the answer may be given before the workers are done.
+            // On a busy machine the response may arrive before the workers run the change.
             wait_for("the workers", || {
                 (client.status().applied_revision >= reply.revision).then_some(())
             });
@@ -210,23 +210,25 @@ fn many_clients_and_changes_at_once_are_all_answered_while_frames_flow() {
 
     let done = std::sync::atomic::AtomicBool::new(false);
     let sent = std::thread::scope(|scope| {
-        let askers: Vec<_> = (1..=6).map(|worker| scope.spawn(move || ask(worker))).collect();
+        let clients: Vec<_> =
+            (1..=6).map(|worker| scope.spawn(move || run_client(worker))).collect();
         let frames = scope.spawn(|| {
             let mut sent = 0;
             while !done.load(std::sync::atomic::Ordering::Relaxed) {
-                // No broadcasts: storm control would drop what is faster than 10 000 a second.
-                trunk.send(&tagged(10, station(2), station(1), sent));
+                // Send unicast, because storm control drops broadcasts above 10 000 a second.
+                trunk.send(&tagged(10, test_mac(2), test_mac(1), sent));
                 assert_eq!(number(&guest.expect()), sent, "a frame was lost");
                 sent += 1;
             }
             sent
         });
-        // Before anything fails: the frames would flow for ever.
-        let asked: Vec<_> = askers.into_iter().map(std::thread::ScopedJoinHandle::join).collect();
+        // Stop the traffic before unwrapping any result, or a failure would leave it running forever.
+        let results: Vec<_> =
+            clients.into_iter().map(std::thread::ScopedJoinHandle::join).collect();
         done.store(true, std::sync::atomic::Ordering::Relaxed);
         let sent = frames.join().unwrap();
-        for asked in asked {
-            asked.unwrap();
+        for results in results {
+            results.unwrap();
         }
         sent
     });

@@ -1,4 +1,4 @@
-//! The MAC tables by API.
+//! Tests of the MAC table API.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use proto::v1::{self, ErrorReason};
 use tonic::Status;
 
 use crate::client::Client;
-use crate::frames::{ALL, frame, number, station, tagged, text};
+use crate::frames::{ALL, frame, number, tagged, test_mac, text};
 use crate::gateway::{Gateway, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
@@ -50,24 +50,24 @@ fn refused(result: Result<impl std::fmt::Debug, Status>, reason: ErrorReason) ->
     failure
 }
 
-/// Has the stations be learned: `behind` the trunk in VLAN 10.
+/// Sends a frame from each of `hosts` on the trunk in VLAN 10, and waits until all are learned.
 #[track_caller]
-fn learn(client: &Client, trunk: &Wire, stations: &[u8]) {
+fn learn(client: &Client, trunk: &Wire, hosts: &[u8]) {
     let before = client.mac_lines().len();
-    for number in stations {
-        trunk.send(&tagged(10, ALL, station(*number), 0));
+    for number in hosts {
+        trunk.send(&tagged(10, ALL, test_mac(*number), 0));
     }
     wait_for("stations to be learned", || {
-        (client.mac_lines().len() >= before + stations.len()).then_some(())
+        (client.mac_lines().len() >= before + hosts.len()).then_some(())
     });
 }
 
 #[test]
-fn a_static_mac_directs_frames_survives_a_restart_and_can_be_taken_back() {
+fn static_mac_forwards_survives_a_restart_and_can_be_deleted() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, client) = Gateway::usual();
-    let mac = text(station(9));
+    let (mut gateway, client) = Gateway::start_default();
+    let mac = text(test_mac(9));
 
     let added = add(&client, entry(&mac, "t1", Some(10))).unwrap();
     assert_eq!(added.revision, client.status().revision);
@@ -82,7 +82,7 @@ fn a_static_mac_directs_frames_survives_a_restart_and_can_be_taken_back() {
     wait_for("the static entry", || {
         (client.mac_lines() == [format!("web {mac} t1.10 static")]).then_some(())
     });
-    guest.send(&frame(station(9), station(2), 5));
+    guest.send(&frame(test_mac(9), test_mac(2), 5));
     assert_eq!(number(&trunk.expect()), 5);
 
     assert_eq!(delete(&client, &mac, false).unwrap(), 1);
@@ -93,18 +93,18 @@ fn a_static_mac_directs_frames_survives_a_restart_and_can_be_taken_back() {
 }
 
 #[test]
-fn a_flush_forgets_what_it_names_and_nothing_else() {
+fn flush_removes_only_learned_macs_in_its_scope() {
     use v1::flush_macs_request::Scope;
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
-    add(&client, entry(&text(station(9)), "a1", None)).unwrap();
+    let (gateway, client) = Gateway::start_default();
+    add(&client, entry(&text(test_mac(9)), "a1", None)).unwrap();
     learn(&client, &trunk, &[1, 2]);
-    guest.send(&frame(ALL, station(3), 0));
+    guest.send(&frame(ALL, test_mac(3), 0));
     wait_for("the guest", || (client.mac_lines().len() == 4).then_some(()));
 
     assert_eq!(flush(&client, Scope::Port("trunks/t1".into())).unwrap(), 2);
-    let left: Vec<_> = [station(3), station(9)].map(text).to_vec();
+    let left: Vec<_> = [test_mac(3), test_mac(9)].map(text).to_vec();
     let lines = client.mac_lines();
     assert!(
         lines.len() == 2 && lines.iter().zip(&left).all(|(line, mac)| line.contains(mac)),
@@ -113,7 +113,7 @@ fn a_flush_forgets_what_it_names_and_nothing_else() {
 
     learn(&client, &trunk, &[1, 2]);
     assert_eq!(flush(&client, Scope::Bridge("web".into())).unwrap(), 3);
-    assert_eq!(client.mac_lines(), [format!("web {} a1 static", text(station(9)))]);
+    assert_eq!(client.mac_lines(), [format!("web {} a1 static", text(test_mac(9)))]);
     learn(&client, &trunk, &[1]);
     assert_eq!(flush(&client, Scope::All(v1::flush_macs_request::AllScope {})).unwrap(), 1);
     refused(flush(&client, Scope::Port("nowhere".into())), ErrorReason::ResourceNotFound);
@@ -126,25 +126,25 @@ fn a_flush_forgets_what_it_names_and_nothing_else() {
 }
 
 #[test]
-fn one_learned_station_can_be_forgotten() {
+fn single_learned_mac_can_be_deleted() {
     enter_new_namespaces();
     let (trunk, _guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
     learn(&client, &trunk, &[1, 2]);
 
-    assert_eq!(delete(&client, &text(station(1)), false).unwrap(), 1);
+    assert_eq!(delete(&client, &text(test_mac(1)), false).unwrap(), 1);
 
-    assert_eq!(client.mac_lines(), [format!("web {} t1.10", text(station(2)))]);
+    assert_eq!(client.mac_lines(), [format!("web {} t1.10", text(test_mac(2)))]);
     gateway.stop();
 }
 
 #[test]
-fn a_listing_is_filtered_and_comes_in_pages() {
+fn mac_listing_supports_filters_and_paging() {
     enter_new_namespaces();
     let (trunk, _guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
     learn(&client, &trunk, &[1, 2, 3, 4, 5]);
-    add(&client, entry(&text(station(6)), "a1", None)).unwrap();
+    add(&client, entry(&text(test_mac(6)), "a1", None)).unwrap();
 
     let mut seen = Vec::new();
     let mut page_token = String::new();
@@ -158,19 +158,19 @@ fn a_listing_is_filtered_and_comes_in_pages() {
             break;
         }
     }
-    assert_eq!(seen, [1, 2, 3, 4, 5, 6].map(|number| text(station(number))));
+    assert_eq!(seen, [1, 2, 3, 4, 5, 6].map(|number| text(test_mac(number))));
     let count = |request| client.macs(request).total_size;
     let all = v1::ListMacsRequest::default;
     assert_eq!(count(v1::ListMacsRequest { port: "a1".into(), ..all() }), 1);
     assert_eq!(count(v1::ListMacsRequest { vid: Some(10), ..all() }), 5);
-    assert_eq!(count(v1::ListMacsRequest { mac: text(station(2)), ..all() }), 1);
+    assert_eq!(count(v1::ListMacsRequest { mac: text(test_mac(2)), ..all() }), 1);
     let origin = v1::mac::Origin::Static.into();
     assert_eq!(count(v1::ListMacsRequest { origin, ..all() }), 1);
     gateway.stop();
 }
 
 #[test]
-fn each_bad_field_is_named_with_its_path() {
+fn invalid_mac_request_error_names_the_field_path() {
     let mut gateway =
         Gateway::new("[interfaces.eth1]\nkind = \"null\"\n[interfaces.vm1]\nkind = \"null\"\n");
     fs::write(gateway.site(), SITE).unwrap();
@@ -182,10 +182,10 @@ fn each_bad_field_is_named_with_its_path() {
 
     check(entry("52:54", "a1", None), "mac.mac");
     check(entry("ff:ff:ff:ff:ff:ff", "a1", None), "mac.mac");
-    check(entry(&text(station(1)), "a b", None), "mac.port");
-    check(entry(&text(station(1)), "t1", Some(4095)), "mac.vid");
-    refused(add(&client, entry(&text(station(1)), "a9", None)), ErrorReason::ResourceNotFound);
-    refused(add(&client, entry(&text(station(1)), "t1", Some(11))), ErrorReason::SiteInvalid);
+    check(entry(&text(test_mac(1)), "a b", None), "mac.port");
+    check(entry(&text(test_mac(1)), "t1", Some(4095)), "mac.vid");
+    refused(add(&client, entry(&text(test_mac(1)), "a9", None)), ErrorReason::ResourceNotFound);
+    refused(add(&client, entry(&text(test_mac(1)), "t1", Some(11))), ErrorReason::SiteInvalid);
     let list = |request| client.state(|mut c| async move { c.list_macs(request).await });
     let all = v1::ListMacsRequest::default;
     let failure =
@@ -199,7 +199,7 @@ fn each_bad_field_is_named_with_its_path() {
 }
 
 #[test]
-fn whoever_changes_the_mac_tables_is_written_down() {
+fn mac_table_changes_are_recorded_in_the_audit_log() {
     let mut gateway =
         Gateway::new("[interfaces.eth1]\nkind = \"null\"\n[interfaces.vm1]\nkind = \"null\"\n");
     fs::write(gateway.site(), SITE).unwrap();
@@ -211,8 +211,8 @@ fn whoever_changes_the_mac_tables_is_written_down() {
     let log = gateway.path("state/cluster/audit.log");
     wait_for("both to stand in the audit log", || {
         let text = fs::read_to_string(&log).ok()?;
-        let stands = |method: &str| text.lines().any(|line| line.contains(method));
-        (stands("GatewayState/AddMac") && stands("GatewayState/FlushMacs")).then_some(())
+        let is_logged = |method: &str| text.lines().any(|line| line.contains(method));
+        (is_logged("GatewayState/AddMac") && is_logged("GatewayState/FlushMacs")).then_some(())
     });
     gateway.stop();
 }

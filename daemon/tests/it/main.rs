@@ -1,4 +1,4 @@
-//! The real `sluiced`, on real kernel interfaces, asked through its real API.
+//! Integration tests of the real `sluiced`, on kernel interfaces and through its API.
 //!
 //! Each test makes a network and a mount namespace of its own and starts the daemon as a child, so
 //! each needs a process of its own: run as root with `cargo nextest run`.
@@ -10,7 +10,6 @@
     reason = "helpers of tests stop the test, and tests read the clock"
 )]
 
-mod accidents;
 mod added_interfaces;
 mod apply;
 mod carrier;
@@ -34,6 +33,7 @@ mod protocols;
 mod restart;
 mod storage;
 mod suppression;
+mod truncated_site;
 mod underlay;
 mod warnings;
 mod wire;

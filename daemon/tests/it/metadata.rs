@@ -4,16 +4,16 @@ use std::fs;
 
 use proto::v1;
 
-use crate::frames::{ALL, number, station, tagged};
+use crate::frames::{ALL, number, tagged, test_mac};
 use crate::gateway::{Gateway, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
 #[test]
-fn changing_them_disturbs_no_forwarding_and_they_outlast_a_restart() {
+fn description_changes_keep_forwarding_and_survive_a_restart() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, client) = Gateway::usual();
-    trunk.send(&tagged(10, ALL, station(1), 0));
+    let (mut gateway, client) = Gateway::start_default();
+    trunk.send(&tagged(10, ALL, test_mac(1), 0));
     assert_eq!(number(&guest.expect()), 0);
     let learned = wait_for("the MAC", || Some(client.mac_lines()).filter(|macs| !macs.is_empty()));
     let text = "to \"leaf1\"\\Et12\n\t# Zürich \u{1b}[2J\u{202e}😀 ";
@@ -28,7 +28,7 @@ fn changing_them_disturbs_no_forwarding_and_they_outlast_a_restart() {
         };
         client.config(|mut c| async move { c.update_resource(request).await }).unwrap();
         assert_eq!(client.mac_lines(), learned);
-        trunk.send(&tagged(10, ALL, station(1), sent));
+        trunk.send(&tagged(10, ALL, test_mac(1), sent));
         assert_eq!(number(&guest.expect()), sent);
     }
 
@@ -51,7 +51,7 @@ fn changing_them_disturbs_no_forwarding_and_they_outlast_a_restart() {
 fn adding_a_static_mac_again_keeps_its_description() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
     let mac = "52:54:00:00:00:07";
     let document =
         format!("staticMacs: [{{bridge: web, mac: '{mac}', port: a1, description: printer}}]");

@@ -4,13 +4,13 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
-use crate::frames::{ALL, station, tagged};
+use crate::frames::{ALL, tagged, test_mac};
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
 const ADDRESS: &str = "127.0.0.1:7480";
 
-/// The whole answer, if the daemon listens.
+/// Sends an HTTP GET and returns the full response, or `None` if the daemon is not listening.
 fn get(target: &str) -> Option<String> {
     let mut stream = TcpStream::connect(ADDRESS).ok()?;
     write!(stream, "GET {target} HTTP/1.1\r\nhost: gw-a\r\n\r\n").unwrap();
@@ -20,7 +20,7 @@ fn get(target: &str) -> Option<String> {
 }
 
 #[test]
-fn a_gateway_forwards_while_its_metrics_port_is_taken_and_serves_the_counts_once_it_is_free() {
+fn busy_metrics_port_does_not_stop_forwarding_and_is_served_once_free() {
     enter_new_namespaces();
     let (switch, vm) = (Wire::cable("eth1", "sw1"), Wire::cable("vm1", "guest"));
     let other_program = TcpListener::bind(ADDRESS).unwrap();
@@ -30,9 +30,9 @@ fn a_gateway_forwards_while_its_metrics_port_is_taken_and_serves_the_counts_once
     client.wait_forwarding(2);
     let why = wait_for("the condition", || client.message_of("METRICS_UNSERVED"));
     assert!(why.starts_with("cannot listen at 127.0.0.1:7480: Address already in use"), "{why}");
-    switch.send(&tagged(300, ALL, station(1), 1));
+    switch.send(&tagged(300, ALL, test_mac(1), 1));
     wait_for("the VLAN to open", || {
-        switch.send(&tagged(10, ALL, station(1), 2));
+        switch.send(&tagged(10, ALL, test_mac(1), 2));
         vm.receive()
     });
 

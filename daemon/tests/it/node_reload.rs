@@ -1,4 +1,4 @@
-//! A reload applies the interfaces of the node file, unless the file is an accident.
+//! Tests that a reload applies the node file's interfaces, unless the file is invalid or truncated.
 
 use std::fs;
 
@@ -20,20 +20,20 @@ fn sighup_adds_and_removes_interfaces_and_names_the_keys_that_need_a_restart() {
 
     let restart = wait_for("the condition", || bench.client.message_of("RESTART_NEEDED"));
     assert!(restart.ends_with("has changed: stations"), "{restart}");
-    assert_eq!(bench.client.roster(), "eth1:1500 vm1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500 vm1:1500");
     bench.assert_frame_crosses(1);
 
-    // The port and its interface go in one reload.
+    // Remove the port and its interface in one reload.
     fs::write(bench.gateway.site(), SITE.split("accessPorts").next().unwrap()).unwrap();
     bench.write_node_file(&first);
     bench.gateway.signal(Signal::SIGHUP);
 
     wait_for("its end", || bench.client.message_of("RESTART_NEEDED").is_none().then_some(()));
-    assert_eq!(bench.client.roster(), "eth1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500");
 }
 
 #[test]
-fn a_broken_empty_or_cut_off_node_file_changes_nothing() {
+fn invalid_empty_or_truncated_node_file_changes_nothing() {
     use ErrorReason::{InterfaceInUse, NodeFileInvalid};
     let bench = Bench::start(INTERFACES);
     let whole = bench.node_file();
@@ -55,7 +55,7 @@ fn a_broken_empty_or_cut_off_node_file_changes_nothing() {
     fs::remove_file(bench.gateway.path("sluice.toml")).unwrap();
     assert_refused(reload(), NodeFileInvalid, "cannot read the node file");
 
-    assert_eq!(bench.client.roster(), "eth1:1500 vm1:1500");
+    assert_eq!(bench.client.interface_list(), "eth1:1500 vm1:1500");
     bench.assert_frame_crosses(1);
     bench.write_node_file(before(VM1));
     let forced = v1::ReloadInterfacesRequest { force: true, validate_only: false };

@@ -7,12 +7,12 @@ use proto::v1;
 use proto::v1::peer::State;
 
 use crate::client::Client;
-use crate::frames::{ALL, frame, number, station, text};
+use crate::frames::{ALL, frame, number, test_mac, text};
 use crate::gateway::{Gateway, enter_new_namespaces, ip, wait_for};
 use crate::packets;
 use crate::wire::Wire;
 
-/// Five packets of BFD in a row may be lost.
+/// Site template of two hosts in one zone. BFD tolerates up to five lost packets in a row.
 const SITE: &str = "\
 hosts:
   - name: gw-a
@@ -29,7 +29,7 @@ accessPorts:
 ";
 
 fn site(kind: &str, family: &str) -> String {
-    // Long enough that a busy machine does not look like a dead one.
+    // Use a BFD interval long enough that a busy machine does not look dead.
     SITE.replace("KIND", kind).replace("FAMILY", family).replace("INTERVAL", INTERVAL)
 }
 
@@ -75,12 +75,12 @@ impl Pair {
         [&self.at_a, &self.at_b].map(|client| client.wait_peer(State::Up, "up"))
     }
 
-    /// Sends frames of both guests to each other until both are known on both hosts.
+    /// Exchanges frames between the two guests, and waits until both hosts have learned both MACs.
     #[track_caller]
-    fn introduce(&self) {
-        self.guest_a.send(&frame(ALL, station(1), 1));
+    fn learn_guests(&self) {
+        self.guest_a.send(&frame(ALL, test_mac(1), 1));
         assert_eq!(number(&self.guest_b.expect()), 1);
-        self.guest_b.send(&frame(station(1), station(2), 2));
+        self.guest_b.send(&frame(test_mac(1), test_mac(2), 2));
         assert_eq!(number(&self.guest_a.expect()), 2);
         for client in [&self.at_a, &self.at_b] {
             wait_for("both stations", || (client.mac_lines().len() == 2).then_some(()));
@@ -101,9 +101,9 @@ impl Pair {
 fn check_pair(kind: &str, family: &str, inner_mtu: u32) {
     let pair = Pair::start(&site(kind, family));
 
-    pair.introduce();
+    pair.learn_guests();
 
-    let (one, two) = (text(station(1)), text(station(2)));
+    let (one, two) = (text(test_mac(1)), text(test_mac(2)));
     let lines = [format!("web {one} a1"), format!("web {two} @gw-b")];
     assert_eq!(pair.at_a.mac_lines(), lines);
     let lines = [format!("web {one} @gw-a"), format!("web {two} b1")];
@@ -153,7 +153,7 @@ fn two_gateways_carry_a_bridge_by_gre_over_ipv6() {
 }
 
 #[test]
-fn the_underlay_can_sit_on_a_vlan() {
+fn underlay_works_on_a_tagged_vlan() {
     let site = site("vxlan", "ipv4");
     let tagged = site
         .replace("interface: ua,", "interface: ua, vlan: 40,")
@@ -161,7 +161,7 @@ fn the_underlay_can_sit_on_a_vlan() {
     assert_ne!(tagged, site);
     let pair = Pair::start(&tagged);
 
-    pair.introduce();
+    pair.learn_guests();
 
     let link = pair.at_a.underlay().links.remove(0);
     assert_eq!((&*link.name, link.vlan), ("%ua:40", Some(40)));
@@ -169,9 +169,9 @@ fn the_underlay_can_sit_on_a_vlan() {
 }
 
 #[test]
-fn a_peer_that_dies_is_out_of_the_flood_list_with_its_stations_and_comes_back() {
+fn dead_peer_is_removed_from_flooding_and_mac_table_until_it_returns() {
     let mut pair = Pair::start(&site("vxlan", "ipv4").replace(INTERVAL, "200ms"));
-    pair.introduce();
+    pair.learn_guests();
     let sent = |pair: &Pair| pair.at_a.tunnels()[0].counters.unwrap().tx_packets;
 
     pair.b.signal(Signal::SIGKILL);
@@ -182,10 +182,10 @@ fn a_peer_that_dies_is_out_of_the_flood_list_with_its_stations_and_comes_back() 
     let conditions = pair.at_a.conditions();
     assert!(conditions.contains(&("TUNNEL_DOWN".to_owned(), "hosts/gw-b".to_owned())));
     wait_for("its stations to be forgotten", || {
-        (pair.at_a.mac_lines() == [format!("web {} a1", text(station(1)))]).then_some(())
+        (pair.at_a.mac_lines() == [format!("web {} a1", text(test_mac(1)))]).then_some(())
     });
     let before = sent(&pair);
-    pair.guest_a.send(&frame(ALL, station(1), 3));
+    pair.guest_a.send(&frame(ALL, test_mac(1), 3));
     wait_for("the frame to be dropped", || {
         let drops = pair.at_a.drops();
         drops.iter().any(|d| d.reason == "no_destination" && d.frames == 1).then_some(())
@@ -197,7 +197,7 @@ fn a_peer_that_dies_is_out_of_the_flood_list_with_its_stations_and_comes_back() 
     pair.at_b.wait_forwarding(1);
     let [from_a, _] = pair.wait_up();
     assert_eq!(from_a.bfd.unwrap().ups, 2);
-    pair.guest_a.send(&frame(ALL, station(1), 4));
+    pair.guest_a.send(&frame(ALL, test_mac(1), 4));
     assert_eq!(number(&pair.guest_b.expect()), 4);
     pair.stop();
 }
@@ -213,10 +213,10 @@ impl Pair {
 }
 
 #[test]
-fn a_change_of_the_site_leaves_sessions_and_neighbours_alone() {
+fn site_change_keeps_bfd_sessions_and_learned_macs() {
     let before = site("vxlan", "ipv4");
     let pair = Pair::start(&before);
-    pair.introduce();
+    pair.learn_guests();
     let [was, _] = pair.wait_up().map(|peer| peer.bfd.unwrap());
 
     let bridges = "bridges: [{name: web, vni: 5001}, {name: db, vni: 5002}]";
@@ -227,13 +227,13 @@ fn a_change_of_the_site_leaves_sessions_and_neighbours_alone() {
     let is = peer.bfd.unwrap();
     assert_eq!((is.ups, is.local_discriminator), (was.ups, was.local_discriminator));
     assert_eq!(pair.at_a.mac_lines().len(), 2, "what was learned stays");
-    pair.guest_a.send(&frame(station(2), station(1), 5));
+    pair.guest_a.send(&frame(test_mac(2), test_mac(1), 5));
     assert_eq!(number(&pair.guest_b.expect()), 5);
     pair.stop();
 }
 
 #[test]
-fn a_peer_that_is_down_is_used_again_when_nobody_watches_it_any_more() {
+fn down_peer_is_used_again_when_bfd_is_disabled() {
     let before = site("vxlan", "ipv4");
     let mut pair = Pair::start(&before);
     pair.b.signal(Signal::SIGTERM);
@@ -254,7 +254,7 @@ fn a_peer_that_is_down_is_used_again_when_nobody_watches_it_any_more() {
 }
 
 #[test]
-fn a_gateway_that_stops_takes_leave() {
+fn stopping_gateway_signals_bfd_admin_down() {
     let mut pair = Pair::start(&site("vxlan", "ipv4"));
 
     pair.b.signal(Signal::SIGTERM);
@@ -270,11 +270,11 @@ fn a_gateway_that_stops_takes_leave() {
 }
 
 #[test]
-fn a_link_that_goes_down_takes_its_peers_with_it_and_brings_them_back() {
+fn peers_go_down_and_recover_with_their_underlay_link() {
     let pair = Pair::start(&site("vxlan", "ipv4"));
-    pair.introduce();
+    pair.learn_guests();
 
-    // One end down takes the carrier off both.
+    // Taking one end of the veth pair down removes the carrier from both.
     ip("link set ub down");
     wait_for("no route", || {
         let conditions = pair.at_a.conditions();
@@ -286,46 +286,46 @@ fn a_link_that_goes_down_takes_its_peers_with_it_and_brings_them_back() {
 
     ip("link set ub up");
     pair.wait_up();
-    pair.introduce();
+    pair.learn_guests();
     pair.stop();
 }
 
 #[test]
-fn the_sender_of_a_packet_that_is_too_big_for_the_tunnel_is_told() {
+fn packet_too_big_for_the_tunnel_gets_icmp_fragmentation_needed() {
     let pair = Pair::start(&site("vxlan", "ipv4"));
-    pair.introduce();
+    pair.learn_guests();
     let big = packets::udp(1000, 2000, &[0x5a; 1500 - 28]);
     let ends = ([10, 0, 0, 1], [10, 0, 0, 2]);
-    let packet = packets::ipv4((station(2), station(1)), ends, 17, &big);
+    let packet = packets::ipv4((test_mac(2), test_mac(1)), ends, 17, &big);
     assert_eq!(packet.len(), 1514);
 
     pair.guest_a.send(&packet);
 
     let answer = pair.guest_a.expect_where(|frame| frame.get(23) == Some(&1));
-    assert_eq!((&answer[..6], &answer[6..12]), (&station(1)[..], &station(2)[..]));
+    assert_eq!((&answer[..6], &answer[6..12]), (&test_mac(1)[..], &test_mac(2)[..]));
     assert_eq!(answer[26..34], [10, 0, 0, 2, 10, 0, 0, 1]);
     let (kind, mtu) = (&answer[34..36], u16::from_be_bytes([answer[40], answer[41]]));
     assert_eq!((kind, mtu), (&[3, 4][..], 1450), "fragmentation needed");
     wait_for("the answer to be shown", || {
         (pair.at_a.underlay().protocols?.too_big_answers == 1).then_some(())
     });
-    // What fits the tunnel exactly passes.
+    // A packet of exactly the tunnel's MTU passes.
     let most = packets::udp(1000, 2000, &[0x5a; 1450 - 28]);
-    let packet = packets::ipv4((station(2), station(1)), ends, 17, &most);
+    let packet = packets::ipv4((test_mac(2), test_mac(1)), ends, 17, &most);
     pair.guest_a.send(&packet);
     assert_eq!(pair.guest_b.expect_where(|frame| frame.len() > 1000), packet);
     pair.stop();
 }
 
 #[test]
-fn with_suppression_a_request_for_a_known_neighbour_does_not_cross_the_tunnel() {
+fn suppressed_arp_request_does_not_cross_the_tunnel() {
     let with = "bridges: [{name: web, vni: 5001, neighborSuppression: true}]";
     let site = site("vxlan", "ipv4").replace("bridges: [{name: web, vni: 5001}]", with);
     let pair = Pair::start(&site);
     let (ip_a, ip_b) = ([10, 0, 0, 1], [10, 0, 0, 2]);
-    let (a, b) = ((station(1), ip_a), (station(2), ip_b));
+    let (a, b) = ((test_mac(1), ip_a), (test_mac(2), ip_b));
     let request = packets::arp(ALL, false, a, ([0; 6], ip_b));
-    let reply = packets::arp(station(1), true, b, a);
+    let reply = packets::arp(test_mac(1), true, b, a);
 
     pair.guest_a.send(&request);
     assert_eq!(pair.guest_b.expect(), request);
@@ -337,10 +337,10 @@ fn with_suppression_a_request_for_a_known_neighbour_does_not_cross_the_tunnel() 
 
     pair.guest_a.send(&request);
     assert_eq!(pair.guest_a.expect(), reply, "answered where it arrived");
-    pair.guest_a.send(&frame(ALL, station(1), 9));
+    pair.guest_a.send(&frame(ALL, test_mac(1), 9));
     assert_eq!(number(&pair.guest_b.expect()), 9, "the request is not before it");
 
-    // A flush forgets who has which address, too: the request crosses again.
+    // A MAC flush also clears the suppression cache, so the request crosses the tunnel again.
     let scope = v1::flush_macs_request::Scope::Bridge("web".to_owned());
     let request_to_flush = v1::FlushMacsRequest { scope: Some(scope) };
     pair.at_a.state(|mut c| async move { c.flush_macs(request_to_flush).await }).unwrap();

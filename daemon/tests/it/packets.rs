@@ -19,8 +19,8 @@ pub(crate) fn ipv4(
     protocol: u8,
     payload: &[u8],
 ) -> Vec<u8> {
-    let octets = u16::try_from(20 + payload.len()).unwrap().to_be_bytes();
-    let mut ip = vec![0x45, 0, octets[0], octets[1], 0, 0, 0x40, 0, 64, protocol, 0, 0];
+    let len = u16::try_from(20 + payload.len()).unwrap().to_be_bytes();
+    let mut ip = vec![0x45, 0, len[0], len[1], 0, 0, 0x40, 0, 64, protocol, 0, 0];
     ip.extend(source);
     ip.extend(destination);
     let sum = checksum(&ip).to_be_bytes();
@@ -30,8 +30,8 @@ pub(crate) fn ipv4(
 
 /// A UDP datagram without checksum.
 pub(crate) fn udp(source: u16, destination: u16, payload: &[u8]) -> Vec<u8> {
-    let octets = u16::try_from(8 + payload.len()).unwrap();
-    let header = [source, destination, octets, 0].map(u16::to_be_bytes).concat();
+    let len = u16::try_from(8 + payload.len()).unwrap();
+    let header = [source, destination, len, 0].map(u16::to_be_bytes).concat();
     [&header[..], payload].concat()
 }
 
@@ -40,8 +40,7 @@ pub(crate) fn vxlan(vni: u32, inner: &[u8]) -> Vec<u8> {
     [&[0x08, 0, 0, 0][..], &(vni << 8).to_be_bytes(), inner].concat()
 }
 
-/// An ARP request or reply (RFC 826) in an Ethernet frame of 60 octets. `target` is all zero in a
-/// request.
+/// Builds an ARP request or reply (RFC 826) in an Ethernet frame of 60 bytes. `target` is all zero in a request.
 pub(crate) fn arp(
     to: [u8; 6],
     is_reply: bool,

@@ -1,20 +1,20 @@
-//! What the control plane makes of spanning tree and LLDP frames.
+//! Tests of the control plane's handling of spanning tree and LLDP frames.
 
 use ::wire::ethernet::Header;
 use ::wire::lldp::Neighbor;
 use proto::v1;
 
-use crate::frames::{ALL, bpdu, frame, lldp, station, tagged};
+use crate::frames::{ALL, bpdu, frame, lldp, tagged, test_mac};
 use crate::gateway::{Gateway, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
 #[test]
-fn a_topology_change_flushes_the_trunks_and_leaves_the_guests() {
+fn topology_change_flushes_trunk_macs_but_not_access_port_macs() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
-    trunk.send(&tagged(10, ALL, station(1), 0));
-    guest.send(&frame(ALL, station(2), 0));
+    let (gateway, client) = Gateway::start_default();
+    trunk.send(&tagged(10, ALL, test_mac(1), 0));
+    guest.send(&frame(ALL, test_mac(2), 0));
     wait_for("both stations", || (client.mac_lines().len() == 2).then_some(()));
 
     trunk.send(&bpdu(false));
@@ -34,25 +34,25 @@ fn a_topology_change_flushes_the_trunks_and_leaves_the_guests() {
 }
 
 #[test]
-fn a_trunk_announces_itself_by_lldp_and_says_good_bye() {
+fn trunk_sends_lldp_and_a_shutdown_frame_on_stop() {
     enter_new_namespaces();
     let (trunk, _guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, _client) = Gateway::usual();
+    let (gateway, _client) = Gateway::start_default();
     let read = |frame: &[u8]| Neighbor::parse(frame, &Header::parse(frame).ok()?).ok();
 
-    let heard = read(&trunk.expect_where(|frame| read(frame).is_some())).unwrap();
-    assert_eq!((heard.system_name.as_deref(), &*heard.port.text), (Some("gw-a"), "eth1"));
+    let received = read(&trunk.expect_where(|frame| read(frame).is_some())).unwrap();
+    assert_eq!((received.system_name.as_deref(), &*received.port.text), (Some("gw-a"), "eth1"));
 
     gateway.stop();
     let is_last = |frame: &[u8]| read(frame).is_some_and(|last| last.time_to_live.is_zero());
-    assert_eq!(read(&trunk.expect_where(is_last)).unwrap().chassis, heard.chassis);
+    assert_eq!(read(&trunk.expect_where(is_last)).unwrap().chassis, received.chassis);
 }
 
 #[test]
-fn a_neighbour_that_announces_itself_is_listed() {
+fn lldp_neighbour_is_listed() {
     enter_new_namespaces();
     let (trunk, _guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (gateway, client) = Gateway::usual();
+    let (gateway, client) = Gateway::start_default();
 
     trunk.send(&lldp("leaf-1"));
 

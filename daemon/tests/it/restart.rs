@@ -1,4 +1,4 @@
-//! What a gateway knows after it ended, suddenly or not.
+//! Tests of the state that survives a crash or a clean restart.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use proto::v1;
 
 use crate::client::Client;
-use crate::frames::{ALL, number, station, tagged};
+use crate::frames::{ALL, number, tagged, test_mac};
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
 
@@ -28,7 +28,7 @@ fn idle() -> (Gateway, Client) {
     (gateway, client)
 }
 
-/// Ends the daemon without a chance to write anything, and forgets its log.
+/// Kills the daemon with SIGKILL, and deletes its log.
 fn kill(gateway: &mut Gateway) {
     gateway.signal(Signal::SIGKILL);
     gateway.wait();
@@ -36,10 +36,10 @@ fn kill(gateway: &mut Gateway) {
 }
 
 #[test]
-fn a_killed_daemon_starts_again_on_what_it_left_and_forwards() {
+fn killed_daemon_restarts_with_the_same_site_and_forwards() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, client) = Gateway::usual();
+    let (mut gateway, client) = Gateway::start_default();
     let revision = apply(&client, "bridges: [{name: db}]", "").revision;
     let file = fs::read_to_string(gateway.site()).unwrap();
 
@@ -50,10 +50,10 @@ fn a_killed_daemon_starts_again_on_what_it_left_and_forwards() {
         client.wait_forwarding(2);
         assert_eq!(client.status().revision, revision);
         assert_eq!(client.revisions().len(), 2);
-        trunk.send(&tagged(10, ALL, station(1), round));
+        trunk.send(&tagged(10, ALL, test_mac(1), round));
         assert_eq!(number(&guest.expect()), round);
         assert_eq!(fs::read_to_string(gateway.site()).unwrap(), file);
-        // The past is not run again while the store is read.
+        // Reading the store must not reinstall old revisions.
         assert!(!gateway.log().contains("site changed"), "{}", gateway.log());
         assert_eq!(client.conditions(), []);
     }
@@ -62,10 +62,10 @@ fn a_killed_daemon_starts_again_on_what_it_left_and_forwards() {
 }
 
 #[test]
-fn a_mistake_in_the_site_file_keeps_no_host_from_starting_that_has_a_store() {
+fn invalid_site_file_is_fatal_only_without_a_store() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
-    let (mut gateway, client) = Gateway::usual();
+    let (mut gateway, client) = Gateway::start_default();
     let revision = apply(&client, "bridges: [{name: db}]", "").revision;
     let typo = SITE.replace("bridges: [{name: web}]", "bridges: [{nmae: web}]");
 
@@ -81,20 +81,20 @@ fn a_mistake_in_the_site_file_keeps_no_host_from_starting_that_has_a_store() {
     assert!(conditions[0].message.contains("site.yaml:2:"), "{}", conditions[0].message);
     assert!(gateway.log().contains("starting from the cluster's store"), "{}", gateway.log());
     assert_eq!(fs::read_to_string(gateway.site()).unwrap(), typo, "it is somebody's work");
-    trunk.send(&tagged(10, ALL, station(1), 1));
+    trunk.send(&tagged(10, ALL, test_mac(1), 1));
     assert_eq!(number(&guest.expect()), 1);
     gateway.stop();
 
-    // Without a store it is all there is.
+    // Without a store, an invalid site file is fatal.
     let fresh = Gateway::new(INTERFACES);
     fs::write(fresh.site(), SITE.replace("bridges:", "birdges:")).unwrap();
-    let (code, said) = fresh.run(&[]);
-    assert_eq!(code, 5, "{said}");
-    assert!(said.contains("site.yaml:2:"), "{said}");
+    let (code, output) = fresh.run(&[]);
+    assert_eq!(code, 5, "{output}");
+    assert!(output.contains("site.yaml:2:"), "{output}");
 }
 
 #[test]
-fn every_change_that_was_acknowledged_is_there_after_a_sudden_end() {
+fn acknowledged_changes_survive_a_crash() {
     let (mut gateway, client) = idle();
     let mut revisions = client.revisions();
     for number in 1..=20 {
@@ -111,11 +111,11 @@ fn every_change_that_was_acknowledged_is_there_after_a_sudden_end() {
 }
 
 #[test]
-fn the_store_has_the_last_word_about_the_number_of_the_revision() {
+fn store_revision_overrides_the_revision_file() {
     let (mut gateway, client) = idle();
     let revision = apply(&client, "bridges: [{name: a}]", "").revision;
     kill(&mut gateway);
-    // As if the file came from another cluster, whose log was longer.
+    // Simulate a file from another cluster with a higher revision number.
     let note = gateway.path("state/revision");
     let fingerprint = fs::read_to_string(&note).unwrap().split_once(' ').unwrap().1.to_owned();
     fs::write(&note, format!("9999 {fingerprint}")).unwrap();
@@ -130,7 +130,7 @@ fn the_store_has_the_last_word_about_the_number_of_the_revision() {
 }
 
 #[test]
-fn a_request_that_is_repeated_after_a_restart_gets_its_first_answer() {
+fn request_repeated_after_a_restart_gets_the_original_response() {
     let (mut gateway, client) = idle();
     let first = apply(&client, "bridges: [{name: a}]", "id-1");
     let newest = apply(&client, "bridges: [{name: b}]", "").revision;
@@ -145,7 +145,7 @@ fn a_request_that_is_repeated_after_a_restart_gets_its_first_answer() {
 }
 
 #[test]
-fn a_file_that_was_edited_while_the_daemon_was_down_is_what_a_host_alone_runs() {
+fn single_host_applies_a_site_file_edited_while_stopped() {
     let (mut gateway, client) = idle();
     let before = apply(&client, "bridges: [{name: a}]", "").revision;
     gateway.signal(Signal::SIGTERM);
@@ -168,7 +168,7 @@ fn a_file_that_was_edited_while_the_daemon_was_down_is_what_a_host_alone_runs() 
 }
 
 #[test]
-fn a_site_file_that_is_gone_is_written_again() {
+fn deleted_site_file_is_rewritten() {
     let (mut gateway, client) = idle();
     apply(&client, "bridges: [{name: a}]", "");
     fs::remove_file(gateway.site()).unwrap();

@@ -8,7 +8,7 @@ use proto::v1::suppression_entry::State;
 use tonic::{Code, Status};
 
 use crate::client::Client;
-use crate::frames::{ALL, frame, number, station, text};
+use crate::frames::{ALL, frame, number, test_mac, text};
 use crate::gateway::{Gateway, INTERFACES, enter_new_namespaces, wait_for};
 use crate::packets::arp;
 use crate::wire::Wire;
@@ -21,7 +21,7 @@ accessPorts:
   - {name: a2, bridge: web, host: gw-a, interface: eth1}
 ";
 
-/// The gateway, and the cables of the asker and of the owner.
+/// Starts the gateway. Returns it with the wires of the ARP requester and of the address owner.
 fn start() -> (Gateway, Client, [Wire; 2]) {
     enter_new_namespaces();
     let wires = [Wire::cable("vm1", "p1"), Wire::cable("eth1", "p2")];
@@ -32,13 +32,13 @@ fn start() -> (Gateway, Client, [Wire; 2]) {
     (gateway, client, wires)
 }
 
-/// Station 1 asks for 10.0.0.2.
+/// Builds end host 1's ARP request for 10.0.0.2.
 fn request() -> Vec<u8> {
-    arp(ALL, false, (station(1), [10, 0, 0, 1]), ([0; 6], [10, 0, 0, 2]))
+    arp(ALL, false, (test_mac(1), [10, 0, 0, 1]), ([0; 6], [10, 0, 0, 2]))
 }
 
 fn reply(owner: u8) -> Vec<u8> {
-    arp(station(1), true, (station(owner), [10, 0, 0, 2]), (station(1), [10, 0, 0, 1]))
+    arp(test_mac(1), true, (test_mac(owner), [10, 0, 0, 2]), (test_mac(1), [10, 0, 0, 1]))
 }
 
 impl Client {
@@ -58,7 +58,7 @@ impl Client {
         answer.map(|answer| answer.into_inner().flushed).map_err(|status| status.code())
     }
 
-    /// Waits until the entry of 10.0.0.2 is as wanted.
+    /// Waits until the cache entry of 10.0.0.2 satisfies `is_wanted`.
     #[track_caller]
     fn wait_entry(&self, is_wanted: impl Fn(&v1::SuppressionEntry) -> bool) {
         let address = "10.0.0.2".to_owned();
@@ -71,36 +71,36 @@ impl Client {
     /// Waits until requests for 10.0.0.2 are answered with the MAC of `owner`.
     #[track_caller]
     fn wait_owner(&self, owner: u8) {
-        let mac = text(station(owner));
+        let mac = text(test_mac(owner));
         self.wait_entry(|entry| entry.mac == mac && entry.state() == State::Answered);
         wait_for("the MAC", || self.mac_lines().into_iter().find(|line| line.contains(&mac)));
     }
 }
 
 #[test]
-fn s4_a_repeated_request_finds_the_new_owner_and_a_flush_forgets_it() {
-    let (gateway, client, [asker, owner]) = start();
+fn s4_repeated_arp_request_finds_the_new_owner_and_flush_clears_it() {
+    let (gateway, client, [requester, owner]) = start();
     owner.send(&reply(2));
-    assert_eq!(asker.expect(), reply(2));
+    assert_eq!(requester.expect(), reply(2));
     client.wait_owner(2);
 
-    asker.send(&request());
-    assert_eq!(asker.expect(), reply(2));
-    asker.send(&frame(ALL, station(1), 9));
+    requester.send(&request());
+    assert_eq!(requester.expect(), reply(2));
+    requester.send(&frame(ALL, test_mac(1), 9));
     assert_eq!(number(&owner.expect()), 9, "the request is not before it");
-    asker.send(&request());
+    requester.send(&request());
     assert_eq!(owner.expect(), request());
     client.wait_entry(|entry| entry.state() == State::Unconfirmed);
     owner.send(&reply(3));
-    assert_eq!(asker.expect(), reply(3));
+    assert_eq!(requester.expect(), reply(3));
     client.wait_owner(3);
-    asker.send(&request());
-    assert_eq!(asker.expect(), reply(3));
+    requester.send(&request());
+    assert_eq!(requester.expect(), reply(3));
 
-    // Rule S6: the asker's address gets a new MAC, which the owner has to hear of.
-    let newcomer = |to| arp(to, false, (station(4), [10, 0, 0, 1]), ([0; 6], [10, 0, 0, 2]));
-    asker.send(&newcomer(ALL));
-    assert_eq!(owner.expect(), newcomer(station(3)));
+    // Rule S6: the requester's address has a new MAC, so the request must reach the owner.
+    let newcomer = |to| arp(to, false, (test_mac(4), [10, 0, 0, 1]), ([0; 6], [10, 0, 0, 2]));
+    requester.send(&newcomer(ALL));
+    assert_eq!(owner.expect(), newcomer(test_mac(3)));
 
     assert_eq!(client.flush_suppressed("elsewhere", "", false), Ok(0));
     assert_eq!(client.flush_suppressed("web", "10.0.0.2", false), Ok(1));
@@ -113,11 +113,11 @@ fn s4_a_repeated_request_finds_the_new_owner_and_a_flush_forgets_it() {
 }
 
 #[test]
-fn s8_a_seeded_address_is_answered_for_unheard_and_is_listed_in_pages() {
-    let (gateway, client, [asker, owner]) = start();
+fn s8_seeded_address_is_answered_without_learning_and_listed_in_pages() {
+    let (gateway, client, [requester, owner]) = start();
     let mac = Some(v1::StaticMac {
         bridge: "web".into(),
-        mac: text(station(2)),
+        mac: text(test_mac(2)),
         port: "a2".into(),
         addresses: vec!["fe80::2".into(), "10.0.0.2".into()],
         ..Default::default()
@@ -128,13 +128,13 @@ fn s8_a_seeded_address_is_answered_for_unheard_and_is_listed_in_pages() {
     client.wait_owner(2);
 
     owner.send(&reply(3));
-    assert_eq!(asker.expect(), reply(3));
-    client.wait_entry(|entry| entry.seeded && entry.other_mac == text(station(3)));
+    assert_eq!(requester.expect(), reply(3));
+    client.wait_entry(|entry| entry.seeded && entry.other_mac == text(test_mac(3)));
     assert_eq!(client.flush_suppressed("", "", true), Ok(0));
-    asker.send(&request());
-    assert_eq!(asker.expect(), reply(2));
+    requester.send(&request());
+    assert_eq!(requester.expect(), reply(2));
 
-    let mac = text(station(2));
+    let mac = text(test_mac(2));
     let first = v1::ListSuppressionEntriesRequest { mac, page_size: 1, ..Default::default() };
     let one = client.suppressed(first.clone()).unwrap();
     let second = v1::ListSuppressionEntriesRequest { page_token: one.next_page_token, ..first };

@@ -10,7 +10,7 @@ use proto::v1;
 use proto::v1::peer::State;
 
 use crate::client::Client;
-use crate::frames::{ALL, frame, number, station, text};
+use crate::frames::{ALL, frame, number, test_mac, text};
 use crate::gateway::{Gateway, enter_new_namespaces, ip, wait_for};
 use crate::packets;
 use crate::wire::Wire;
@@ -34,7 +34,7 @@ kind = \"af_packet\"
 kind = \"af_packet\"
 ";
 
-/// A network namespace of its own: the kernel of another machine.
+/// A separate network namespace that stands in for another machine.
 struct Machine(Child);
 
 impl Machine {
@@ -51,7 +51,7 @@ impl Machine {
         machine
     }
 
-    /// Runs a program there: whether it succeeded, and what it printed.
+    /// Runs a program in the namespace. Returns whether it succeeded, and its output.
     fn run(&self, words: &str) -> (bool, String) {
         let id = self.0.id().to_string();
         let mut command = Command::new("nsenter");
@@ -61,11 +61,11 @@ impl Machine {
         (output.status.success(), String::from_utf8(text).unwrap())
     }
 
-    /// The wire at one of its interfaces.
+    /// Opens a packet socket on one of the namespace's interfaces.
     fn wire(&self, interface: &str) -> Wire {
         let path = format!("/proc/{}/ns/net", self.0.id());
         let interface = interface.to_owned();
-        // A thread of its own moves there; the socket stays there.
+        // Enter the namespace on a separate thread. The socket stays in that namespace.
         let there = move || {
             let namespace = fs::File::open(path).unwrap();
             setns(namespace, CloneFlags::CLONE_NEWNET).unwrap();
@@ -94,7 +94,7 @@ struct Scene {
     gateway: Gateway,
     client: Client,
     guest: Wire,
-    /// The underlay as the other machine sees it.
+    /// A packet socket on the other machine's underlay interface.
     wire: Wire,
     peer: Machine,
 }
@@ -125,9 +125,9 @@ impl Scene {
 
     /// Pings the gateway's addresses from the other machine.
     #[track_caller]
-    fn ping(&self, octets: usize) {
+    fn ping(&self, bytes: usize) {
         for address in ["192.0.2.1", "2001:db8::1"] {
-            let words = format!("ping -n -c 1 -i 0.2 -w 20 -s {octets} {address}");
+            let words = format!("ping -n -c 1 -i 0.2 -w 20 -s {bytes} {address}");
             let (ok, text) = self.peer.run(&words);
             assert!(ok, "{words}: {text}");
         }
@@ -135,7 +135,7 @@ impl Scene {
 }
 
 #[test]
-fn the_kernel_of_a_neighbour_pings_the_tunnel_endpoint() {
+fn linux_neighbour_can_ping_the_vtep() {
     let scene = Scene::start(&SITE.replace("KERNEL", ""), INTERFACES);
     scene.address();
 
@@ -155,12 +155,12 @@ fn the_kernel_of_a_neighbour_pings_the_tunnel_endpoint() {
 }
 
 #[test]
-fn a_next_hop_that_does_not_answer_is_reported_until_it_does() {
+fn unresolved_next_hop_is_reported_until_it_answers() {
     let scene = Scene::start(&SITE.replace("KERNEL", ""), INTERFACES);
     let silent = ("NEIGHBOR_UNRESOLVED".to_owned(), "underlay/%up0/192.0.2.9".to_owned());
     wait_for("the condition", || scene.client.conditions().contains(&silent).then_some(()));
     assert_eq!(scene.client.wait_peer(State::Unresolved, "off").next_hops[0].mac, "");
-    scene.guest.send(&frame(ALL, station(1), 1));
+    scene.guest.send(&frame(ALL, test_mac(1), 1));
     wait_for("the frame to be counted", || {
         let drops = scene.client.drops();
         drops.iter().find(|d| d.reason == "neighbor_unresolved" && d.port == "@far").map(|_| ())
@@ -173,12 +173,12 @@ fn a_next_hop_that_does_not_answer_is_reported_until_it_does() {
 }
 
 #[test]
-fn a_station_that_uses_our_address_is_reported() {
+fn duplicate_underlay_address_is_reported() {
     let scene = Scene::start(&SITE.replace("KERNEL", ""), INTERFACES);
     scene.address();
     scene.client.wait_peer(State::Up, "off");
 
-    // Sent by our own end of the wire, it would not come in: the other machine has to send it.
+    // A frame sent on the packet socket would not arrive, so make the other machine's kernel use the address.
     scene.peer.ip("addr add 192.0.2.1/24 dev k0");
     let conflict = ("ADDRESS_CONFLICT".to_owned(), "underlay/%up0/192.0.2.1".to_owned());
     wait_for("the condition", || {
@@ -189,7 +189,7 @@ fn a_station_that_uses_our_address_is_reported() {
 }
 
 #[test]
-fn stations_behind_a_tunnel_are_learned_flushed_and_fixed_by_its_port() {
+fn tunnel_port_supports_mac_learning_static_macs_and_flush() {
     let scene = Scene::start(&SITE.replace("KERNEL", ""), INTERFACES);
     scene.address();
     scene.client.wait_peer(State::Up, "off");
@@ -198,32 +198,32 @@ fn stations_behind_a_tunnel_are_learned_flushed_and_fixed_by_its_port() {
     let is_tunnel =
         |frame: &[u8]| frame.get(23) == Some(&17) && frame.get(36..38) == Some(&[0x12, 0xb5]);
 
-    guest.send(&frame(ALL, station(1), 1));
+    guest.send(&frame(ALL, test_mac(1), 1));
     let outer = wire.expect_where(is_tunnel);
     assert_eq!(outer[26..34], [192, 0, 2, 1, 192, 0, 2, 9]);
     assert_eq!(outer[42..50], [8, 0, 0, 0, 0, 0x13, 0x89, 0]);
-    assert_eq!(outer[50..], frame(ALL, station(1), 1)[..]);
+    assert_eq!(outer[50..], frame(ALL, test_mac(1), 1)[..]);
 
-    let inner = frame(station(1), station(2), 3);
+    let inner = frame(test_mac(1), test_mac(2), 3);
     let datagram = packets::udp(50_000, 4789, &packets::vxlan(5001, &inner));
     let to: [u8; 6] = outer[6..12].try_into().unwrap();
     let ends = ([192, 0, 2, 9], [192, 0, 2, 1]);
-    wire.send(&packets::ipv4((to, station(9)), ends, 17, &datagram));
+    wire.send(&packets::ipv4((to, test_mac(9)), ends, 17, &datagram));
     assert_eq!(guest.expect(), inner);
-    let learned = format!("web {} @far", text(station(2)));
+    let learned = format!("web {} @far", text(test_mac(2)));
     wait_for("the station", || client.mac_lines().contains(&learned).then_some(()));
 
     let entry = v1::StaticMac {
         bridge: "web".to_owned(),
-        mac: text(station(7)),
+        mac: text(test_mac(7)),
         port: "far".to_owned(),
         ..Default::default()
     };
     let request = v1::AddMacRequest { mac: Some(entry), ..Default::default() };
     client.state(|mut c| async move { c.add_mac(request).await }).unwrap();
-    let fixed = format!("web {} @far static", text(station(7)));
+    let fixed = format!("web {} @far static", text(test_mac(7)));
     wait_for("the static entry", || client.mac_lines().contains(&fixed).then_some(()));
-    guest.send(&frame(station(7), station(1), 2));
+    guest.send(&frame(test_mac(7), test_mac(1), 2));
     assert_eq!(number(&wire.expect_where(is_tunnel)[50..]), 2);
 
     let scope = v1::flush_macs_request::Scope::Port("@far".to_owned());
@@ -242,7 +242,7 @@ fn stations_behind_a_tunnel_are_learned_flushed_and_fixed_by_its_port() {
 }
 
 #[test]
-fn a_tap_shares_the_underlay_with_the_kernel_and_has_the_address_of_the_link() {
+fn tap_shares_the_underlay_with_the_kernel_using_the_links_mac() {
     let site = SITE.replace("KERNEL", "kernel: tap0, ");
     let with_tap = format!("{INTERFACES}[interfaces.tap0]\nkind = \"tap\"\n");
     let scene = Scene::start(&site, &with_tap);
@@ -252,7 +252,7 @@ fn a_tap_shares_the_underlay_with_the_kernel_and_has_the_address_of_the_link() {
         (address.trim() == mac).then_some(())
     });
 
-    // The kernel of this machine owns the address now, and answers for it.
+    // The local kernel takes the address and answers for it.
     ip("addr add 192.0.2.1/24 dev tap0");
     ip("addr add 2001:db8::1/64 dev tap0 nodad");
     scene.address();

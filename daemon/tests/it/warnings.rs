@@ -1,4 +1,5 @@
-//! What is accepted is shown truly: in the answer, in status, on every member and to a health probe.
+//! Tests that warnings and exceeded limits are reported consistently: in responses, in the status, on every member and
+//! by the health probe.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -11,7 +12,7 @@ use proto::failure::Failure;
 use proto::v1::status::Health;
 use proto::v1::{self, ErrorReason};
 
-use crate::added_interfaces::{assert_refused, wanting};
+use crate::added_interfaces::{add_request, assert_refused};
 use crate::client::Client;
 use crate::gateway::{Gateway, SITE, enter_new_namespaces, wait_for};
 
@@ -67,7 +68,7 @@ fn healthz(gateway: &Gateway) -> String {
 }
 
 #[test]
-fn what_check_warns_of_is_in_the_answer_in_status_and_on_the_object() {
+fn site_warning_appears_in_the_response_the_status_and_the_object() {
     let (gateway, client) = start("gw-a", NULL_INTERFACES, Some(SITE));
     let trunk = "trunks: [{name: t1, gatewayBridge: gw, host: gw-a, interface: eth1, allowed: ";
     for (document, object, message) in [
@@ -107,7 +108,7 @@ fn the_health_probe_agrees_with_status() {
 }
 
 #[test]
-fn a_change_that_a_host_could_not_run_with_its_interfaces_is_refused_by_every_host() {
+fn change_exceeding_one_hosts_limit_is_refused_by_every_host() {
     for host in ["gw-a", "gw-b"] {
         let (gateway, client) = start(host, NULL_INTERFACES, Some(SITE));
         let revision = apply(&client, &transparent_on_b(7)).unwrap().revision;
@@ -123,9 +124,9 @@ fn a_change_that_a_host_could_not_run_with_its_interfaces_is_refused_by_every_ho
 }
 
 #[test]
-fn an_interface_whose_port_does_not_fit_is_refused_until_the_site_is_repaired() {
+fn interface_whose_port_exceeds_a_limit_is_refused_until_the_site_fits() {
     let (gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
-    let add = || client.add_interfaces(wanting(&["e7 kind=null"]));
+    let add = || client.add_interfaces(add_request(&["e7 kind=null"]));
 
     assert_refused(
         add(),
@@ -141,7 +142,7 @@ fn an_interface_whose_port_does_not_fit_is_refused_until_the_site_is_repaired() 
 }
 
 #[test]
-fn a_host_that_starts_with_too_many_ports_runs_those_that_fit_and_takes_the_repair() {
+fn host_over_a_limit_at_startup_runs_what_fits_and_accepts_a_fix() {
     let (mut gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
     client.wait_programmed(apply(&client, "bridges: [{name: web}]").unwrap().revision);
     gateway.signal(Signal::SIGTERM);
@@ -164,7 +165,7 @@ fn a_host_that_starts_with_too_many_ports_runs_those_that_fit_and_takes_the_repa
 }
 
 #[test]
-fn an_edit_over_a_limit_is_refused_by_a_reload_and_by_a_restart() {
+fn site_file_edit_over_a_limit_is_refused_on_reload_and_restart() {
     let (mut gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(7)));
     let revision = apply(&client, "bridges: [{name: web}]").unwrap().revision;
     client.wait_programmed(revision);
@@ -189,9 +190,9 @@ fn an_edit_over_a_limit_is_refused_by_a_reload_and_by_a_restart() {
 }
 
 #[test]
-fn a_site_file_with_too_many_lags_stops_only_a_start_without_a_store() {
+fn site_file_with_too_many_lags_is_fatal_only_without_a_store() {
     enter_new_namespaces();
-    // Absent devices count, and take no memory.
+    // Absent devices count towards the limit, and use no memory.
     let mut gateway = Gateway::named("gw-b", &interfaces(0..257).replace("null", "af_packet"));
     let expected = format!("{}: 257 LAGs are more than the 256", gateway.site().display());
     fs::write(gateway.site(), lags_on_b(257)).unwrap();
@@ -215,7 +216,7 @@ fn a_site_file_with_too_many_lags_stops_only_a_start_without_a_store() {
 }
 
 #[test]
-fn a_cut_off_first_site_file_gets_no_advice_to_delete_it() {
+fn truncated_first_site_file_error_does_not_suggest_deleting_it() {
     let (old, client) = start("gw-a", NULL_INTERFACES, Some(SITE));
     apply(&client, "bridges: [{name: copied}]").unwrap();
     let read = || fs::read_to_string(old.site()).ok().filter(|text| text.contains("copied"));
@@ -231,7 +232,7 @@ fn a_cut_off_first_site_file_gets_no_advice_to_delete_it() {
 }
 
 #[test]
-fn a_backup_is_restored_although_its_waiting_ports_exceed_a_limit() {
+fn backup_restores_even_if_its_waiting_ports_exceed_a_limit() {
     let (old, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
     let backup = client.backup();
     old.stop();
@@ -244,10 +245,10 @@ fn a_backup_is_restored_although_its_waiting_ports_exceed_a_limit() {
 }
 
 #[test]
-fn a_member_that_refuses_a_revision_shows_on_the_others_until_the_site_is_repaired() {
+fn refused_revision_is_reported_on_other_members_until_fixed() {
     enter_new_namespaces();
     let listen = |port| format!("[cluster]\nlisten = \"127.0.0.1:{port}\"\n");
-    // A site file is not reviewed at the start, so this one gets in.
+    // Per-host limits are not checked for the first site file, so this one is accepted.
     let (a, at_a) = start("gw-a", &listen(7401), Some(&transparent_on_b(8)));
     let (b, at_b) = start("gw-b", &(interfaces(0..8) + &listen(7402)), None);
     at_a.cluster(|mut c| async move { c.init_cluster(v1::InitClusterRequest {}).await }).unwrap();
@@ -261,17 +262,18 @@ fn a_member_that_refuses_a_revision_shows_on_the_others_until_the_site_is_repair
     at_b.cluster(|mut c| async move { c.join_cluster(request).await }).unwrap();
 
     let refuses = ("MEMBER_REFUSES".to_owned(), "members/gw-b".to_owned());
-    let says_so =
+    let has_refusal =
         |notes: &[String]| notes.iter().any(|n| n.starts_with("gw-b cannot run revision"));
     wait_for("the refusal in status", || at_a.conditions().contains(&refuses).then_some(()));
     for client in [&at_a, &at_b] {
         wait_for("the refusal in the cluster's status", || {
             let cluster = client.members();
-            (says_so(&cluster.notes) && cluster.health() != v1::cluster::Health::Ok).then_some(())
+            (has_refusal(&cluster.notes) && cluster.health() != v1::cluster::Health::Ok)
+                .then_some(())
         });
     }
     wait_for("the refusal in the answer to another change", || {
-        says_so(&apply(&at_a, "bridges: [{name: unrelated}]").ok()?.notes).then_some(())
+        has_refusal(&apply(&at_a, "bridges: [{name: unrelated}]").ok()?.notes).then_some(())
     });
 
     let repaired = wait_for("the repair", || apply(&at_a, "bridges: [{name: t7}]").ok());

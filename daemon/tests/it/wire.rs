@@ -9,13 +9,13 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, bind, recv, send, socket,
 };
 
-use crate::gateway::{PATIENCE, ip};
+use crate::gateway::{TIMEOUT, ip};
 
-/// One end of a wire.
+/// A packet socket on one end of a veth pair.
 pub(crate) struct Wire(OwnedFd);
 
 impl Wire {
-    /// The wire at a kernel interface, which must be up.
+    /// Opens a packet socket on a kernel interface, which must be up.
     pub(crate) fn at(interface: &str) -> Self {
         let flags = SockFlag::SOCK_NONBLOCK;
         let protocol = SockProtocol::EthAll;
@@ -31,11 +31,11 @@ impl Wire {
         Self(socket)
     }
 
-    /// Makes a cable: `name` is the gateway's end, `peer` is ours.
+    /// Creates a veth pair with `name` as the gateway's end, and opens a socket on `peer`.
     pub(crate) fn cable(name: &str, peer: &str) -> Self {
         ip(&format!("link add {name} type veth peer name {peer}"));
         for end in [name, peer] {
-            // The kernel's own frames would be counted as well.
+            // Disable IPv6, or the kernel's own frames would be counted too.
             let setting = format!("/proc/sys/net/ipv6/conf/{end}/disable_ipv6");
             std::fs::write(&setting, "1").unwrap_or_else(|error| panic!("{setting}: {error}"));
             ip(&format!("link set {end} up"));
@@ -48,7 +48,7 @@ impl Wire {
         assert_eq!(sent, frame.len());
     }
 
-    /// The next frame of ours that has arrived. The kernel takes the outer tag off.
+    /// Returns the next test frame, if one has arrived. The kernel strips the outer tag.
     pub(crate) fn receive(&self) -> Option<Vec<u8>> {
         self.receive_where(crate::frames::is_ours)
     }
@@ -57,8 +57,8 @@ impl Wire {
         let mut buffer = vec![0; 16384];
         loop {
             match recv(self.0.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
-                Ok(octets) if is_wanted(&buffer[..octets]) => {
-                    return Some(buffer[..octets].to_vec());
+                Ok(len) if is_wanted(&buffer[..len]) => {
+                    return Some(buffer[..len].to_vec());
                 }
                 Ok(_) => {}
                 Err(Errno::EAGAIN) => return None,
@@ -67,16 +67,16 @@ impl Wire {
         }
     }
 
-    /// Waits for the next frame of ours.
+    /// Waits for the next test frame.
     #[track_caller]
     pub(crate) fn expect(&self) -> Vec<u8> {
         self.expect_where(crate::frames::is_ours)
     }
 
-    /// Waits for the next frame, whoever sent it, for which `is_wanted` holds.
+    /// Waits for the next frame, from any sender, that satisfies `is_wanted`.
     #[track_caller]
     pub(crate) fn expect_where(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(frame) = self.receive_where(&is_wanted) {
                 return frame;

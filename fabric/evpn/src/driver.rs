@@ -16,9 +16,9 @@ use crate::kernel::{Notice, Object, Request};
 use crate::netlink::{Backlog, Client, Monitor};
 use crate::vty;
 
-/// Lets the notifications of one change gather, and other work run between two turns.
+/// Pause between iterations, so that the notifications of one change arrive together and other tasks can run.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A dump can skip entries while others change, so such a dump is repeated: after this time, and then ever more rarely.
+/// A dump can skip entries while others change, so such a dump is repeated after this time, with exponential backoff.
 const FIRST_REREAD: Duration = Duration::from_secs(5);
 
 /// Keeps the mirror and the host in step. `run_dir` is the folder of FRR's vty sockets.
@@ -32,7 +32,7 @@ pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<Infallible> {
     }
 }
 
-/// Removes what [`run`] has left in the kernel, whereupon FRR withdraws this host's routes.
+/// Removes the devices and addresses that [`run`] left in the kernel, so that FRR withdraws this host's routes.
 pub fn remove_mirror() -> io::Result<()> {
     let mut client = Client::open()?;
     let (mut requests, mut has_devices) = (Vec::new(), false);
@@ -53,7 +53,7 @@ async fn drive(session: &Session, mut probes: Receiver<Probe>) -> io::Result<Inf
     let mut client = Client::open()?;
     let mut reread_after = FIRST_REREAD;
     loop {
-        // A new socket, since what waits in the old one is older than the dump.
+        // Open a new socket, because notifications queued in the old one predate the dump.
         #[expect(
             deprecated,
             reason = "sound, as `Monitor` owns its descriptor; the successor is unsafe"

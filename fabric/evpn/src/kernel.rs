@@ -1,4 +1,4 @@
-//! What the kernel tells us and what we ask of it, apart from the encoding.
+//! Kernel objects, notifications and requests, independent of their netlink encoding.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,12 +8,12 @@ use ipnet::IpNet;
 
 /// The device group of all mirrors ("SL"). A device outside it is never changed.
 pub(crate) const GROUP: u32 = 0x534c;
-/// Marks the anycast address as ours.
+/// Address label that marks the anycast address as added by Sluice.
 pub(crate) const ANYCAST_LABEL: &str = "sluice-anycast";
 
 pub(crate) type IfIndex = u32;
 
-/// A device's part in a mirror.
+/// The role of a device in a mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     Bridge,
@@ -24,7 +24,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// In the order of setting up: FRR advertises a VNI as soon as its VXLAN device is up.
+    /// All roles in setup order. FRR advertises a VNI as soon as its VXLAN device is up, so that comes last.
     pub(crate) const ALL: [Self; 3] = [Self::Bridge, Self::Port, Self::Vxlan];
 
     const fn prefix(self) -> &'static str {
@@ -74,7 +74,7 @@ impl Link {
     }
 }
 
-/// Where a VXLAN device sends the frames for a MAC.
+/// The destination to which a VXLAN device sends a MAC's frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Vtep(IpAddr),
@@ -85,13 +85,13 @@ pub(crate) enum Target {
 /// An entry of an FDB or of a neighbour table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
-    /// In the flood list of a VXLAN device, from a route of type 3.
+    /// A flood list entry of a VXLAN device, from an EVPN type 3 route.
     Flood(IpAddr),
-    /// In the bridge's FDB. This alone says whether a MAC is local or remote.
+    /// An entry of the bridge's FDB. Only this determines whether a MAC is local or remote.
     Bridged { mac: IndividualMac, is_sticky: bool },
-    /// In the VXLAN device's FDB. FRR leaves it there when the MAC moves to us.
+    /// An entry of the VXLAN device's FDB. FRR leaves it in place when the MAC moves to this host.
     Tunnelled(IndividualMac, Target),
-    /// From a MAC/IP route. An entry that is being deleted has no MAC.
+    /// A neighbour entry from a MAC/IP route. An entry that is being deleted has no MAC.
     Neighbor(IpAddr, Option<IndividualMac>),
 }
 
@@ -114,7 +114,7 @@ pub(crate) enum Object {
 pub(crate) enum Notice {
     New(Object),
     Deleted(Object),
-    /// Routes may have changed. They are read whole, since the kernel removes some without a notification.
+    /// Routes may have changed. The whole table is reread, since the kernel removes some routes without a notification.
     Routing,
 }
 
@@ -129,7 +129,8 @@ pub(crate) struct Route {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Create(Device, Endpoint),
-    /// Makes a device silent, puts it into this bridge unless it is the bridge, and sets it up.
+    /// Keeps a device from sending frames of its own, attaches it to this bridge unless it is the bridge, and sets it
+    /// up.
     Enable(Device, IfIndex),
     Delete(Device),
     DeleteAll,

@@ -4,7 +4,8 @@
 //! VXLAN device and one more port. FRR advertises the MACs that we put on that port, and writes what it receives into the FDB of
 //! the VXLAN device.
 //!
-//! `adapter` decides, and does no I/O. `driver` connects it to the session, to `netlink` and to FRR's `vty` sockets.
+//! `adapter` holds the logic and does no I/O. `driver` connects it to the session, to `netlink` and to FRR's `vty`
+//! sockets.
 
 mod adapter;
 mod driver;
@@ -14,7 +15,7 @@ mod vty;
 
 pub use driver::{remove_mirror, run};
 
-/// Gives `bytes` to every parser of this crate, and counts what they understand. For fuzzing.
+/// Feeds `bytes` to every parser of this crate, and counts the items that parse. For fuzzing.
 #[doc(hidden)]
 pub fn parse_all(bytes: &[u8]) -> usize {
     let is_understood = |(kind, payload)| {

@@ -1,4 +1,5 @@
-//! Asks FRR about its BGP sessions, on the sockets that `vtysh` uses. It stays in view mode, which can change nothing.
+//! Queries FRR's BGP sessions on the sockets that `vtysh` uses. It stays in view mode, so it cannot change the
+//! configuration.
 
 use std::convert::Infallible;
 use std::io;
@@ -14,11 +15,12 @@ use tokio::time::{sleep, timeout};
 use crate::adapter::{Neighbor, Probe};
 
 const INTERVAL: Duration = Duration::from_millis(200);
-/// The hold time of FRR's profile `datacenter`. A busy bgpd keeps its sessions, and a hung one has lost them by then.
-const PATIENCE: Duration = Duration::from_secs(9);
+/// Timeout of a query: the hold time of FRR's `datacenter` profile. A busy bgpd keeps its sessions, and a hung one has
+/// lost them by then.
+const TIMEOUT: Duration = Duration::from_secs(9);
 const MAX_ANSWER_LEN: usize = 16 << 20;
 
-/// Reports at every interval, and at once when a daemon exits.
+/// Sends a probe result at every interval, and at once when an FRR daemon exits.
 pub(crate) async fn watch(run_dir: &Path, probes: Sender<Probe>) -> Infallible {
     loop {
         let Err(fault) = follow(run_dir, &probes).await;
@@ -31,12 +33,12 @@ pub(crate) async fn watch(run_dir: &Path, probes: Sender<Probe>) -> Infallible {
 async fn follow(run_dir: &Path, probes: &Sender<Probe>) -> Result<Infallible, String> {
     let mut zebra = Vty::connect(run_dir, "zebra").await?;
     let mut bgpd = Vty::connect(run_dir, "bgpd").await?;
-    let evpn = zebra.ask(b"show evpn json\0").await?;
+    let evpn = zebra.query(b"show evpn json\0").await?;
     if !serde_json::from_slice::<Value>(&evpn).is_ok_and(|evpn| evpn.get("numVnis").is_some()) {
         return Err("EVPN is off in FRR; `sluice fabric frr` prints a configuration".into());
     }
     loop {
-        let answer = bgpd.ask(b"show bgp l2vpn evpn summary json\0").await?;
+        let answer = bgpd.query(b"show bgp l2vpn evpn summary json\0").await?;
         // Without a BGP instance, some versions answer in plain text.
         let _ = probes.send(Ok(neighbors(&answer).unwrap_or_default())).await;
         tokio::select! {
@@ -60,8 +62,8 @@ impl Vty {
         Ok(Self { path, stream })
     }
 
-    async fn ask(&mut self, command: &[u8]) -> Result<Vec<u8>, String> {
-        let answer = timeout(PATIENCE, self.exchange(command)).await;
+    async fn query(&mut self, command: &[u8]) -> Result<Vec<u8>, String> {
+        let answer = timeout(TIMEOUT, self.exchange(command)).await;
         answer
             .unwrap_or_else(|elapsed| Err(elapsed.into()))
             .map_err(|error| fault(&self.path, &error))
@@ -89,7 +91,7 @@ fn fault(path: &Path, error: &io::Error) -> String {
     )
 }
 
-/// The established sessions in the summary of an address family.
+/// Parses the established sessions from the BGP summary of an address family.
 pub(crate) fn neighbors(summary: &[u8]) -> Option<Vec<Neighbor>> {
     let summary: Value = serde_json::from_slice(summary).ok()?;
     let peers =

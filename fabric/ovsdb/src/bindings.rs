@@ -1,4 +1,4 @@
-//! The gateway's rows: the operations that make the database say what the site says.
+//! Plans the operations that make the gateway's database rows match the site.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,19 +8,19 @@ use serde_json::{Value, json};
 use crate::message::{PhysicalSwitch, Uuid};
 use crate::replica::Replica;
 
-/// Marks the logical switches that a gateway has made, and so may delete.
+/// Description that marks the logical switches which a gateway created, and so may delete.
 pub(crate) const DESCRIPTION: &str = "a bridge of Sluice";
 
 /// The names of logical switches, by port and VID.
 type Ports<'a> = BTreeMap<String, BTreeMap<u16, &'a str>>;
 
-/// The next transaction; empty when the database is right.
+/// Returns the operations of the next transaction; empty if the database already matches the site.
 pub(crate) fn plan(site: &Site, replica: &Replica) -> Vec<Value> {
     let wanted = wanted_ports(site);
     let own = replica.physical_switches.iter().find(|(_, row)| row.name == site.host.as_str());
     match own {
         None if wanted.is_empty() => Vec::new(),
-        // A transaction of its own, so that a row that somebody still refers to cannot hold up a binding.
+        // Delete in a separate transaction, so that a row that is still referenced cannot block a binding.
         Some((_, row))
             if row.tunnel_ips.as_slice() == [site.own_vtep.to_string()]
                 && present_ports(row, replica) == wanted =>
@@ -31,7 +31,7 @@ pub(crate) fn plan(site: &Site, replica: &Replica) -> Vec<Value> {
     }
 }
 
-/// A port for each gateway bridge.
+/// Returns the wanted physical ports: one per gateway bridge.
 fn wanted_ports(site: &Site) -> Ports<'_> {
     let mut ports = Ports::new();
     for (name, bridge) in &site.bridges {
@@ -58,7 +58,8 @@ fn present_ports<'a>(switch: &PhysicalSwitch, replica: &'a Replica) -> Ports<'a>
         .collect()
 }
 
-/// Replaces the ports; the server collects the old ones. The physical switch stays, as it is OVN's chassis.
+/// Replaces the ports; the server garbage-collects the old ones. The physical switch is kept, because it is OVN's
+/// chassis.
 fn bind(site: &Site, wanted: &Ports<'_>, own: Option<Uuid>, replica: &Replica) -> Vec<Value> {
     let mut operations = Vec::new();
     let mut switches: BTreeMap<&str, Value> = (replica.logical_switches.iter())
@@ -81,7 +82,7 @@ fn bind(site: &Site, wanted: &Ports<'_>, own: Option<Uuid>, replica: &Replica) -
         json!({"name": site.host.as_str(), "tunnel_ips": site.own_vtep, "ports": ["set", ports]});
     if let Some(own) = own {
         operations.push(
-            json!({"op": "update", "table": "Physical_Switch", "where": is(own), "row": row}),
+            json!({"op": "update", "table": "Physical_Switch", "where": where_uuid(own), "row": row}),
         );
         return operations;
     }
@@ -93,24 +94,24 @@ fn bind(site: &Site, wanted: &Ports<'_>, own: Option<Uuid>, replica: &Replica) -
     operations
 }
 
-/// A logical switch goes once no gateway binds it and the controller has removed its rows.
+/// Deletes the logical switches that no gateway binds and whose rows the controller has removed.
 fn delete_unused(replica: &Replica) -> Vec<Value> {
     let bindings = replica.ports.values().flat_map(|port| &port.vlan_bindings.value);
     let used: BTreeSet<Uuid> =
         bindings.map(|(_, switch)| switch.value).chain(replica.remotes.keys().copied()).collect();
     (replica.logical_switches.iter())
         .filter(|(uuid, row)| row.description == DESCRIPTION && !used.contains(uuid))
-        .map(|(uuid, _)| json!({"op": "delete", "table": "Logical_Switch", "where": is(*uuid)}))
+        .map(|(uuid, _)| json!({"op": "delete", "table": "Logical_Switch", "where": where_uuid(*uuid)}))
         .collect()
 }
 
-/// Returns a reference to the new row.
+/// Appends an insert operation, and returns a reference to the new row.
 fn insert(operations: &mut Vec<Value>, table: &str, row: &Value) -> Value {
     let name = format!("row{}", operations.len());
     operations.push(json!({"op": "insert", "table": table, "row": row, "uuid-name": name}));
     json!(["named-uuid", name])
 }
 
-fn is(uuid: Uuid) -> Value {
+fn where_uuid(uuid: Uuid) -> Value {
     json!([["_uuid", "==", ["uuid", uuid]]])
 }

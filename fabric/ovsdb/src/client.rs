@@ -12,21 +12,22 @@ use crate::networks::Networks;
 use crate::replica::Replica;
 use crate::{Error, bindings};
 
-/// The silence after which the server is asked for an echo.
+/// Seconds of silence after which an echo request is sent.
 pub(crate) const PROBE_SECONDS: u32 = 5;
-/// The silence after which it is given up. It has one thread, which a large transaction holds for seconds.
+/// Seconds of silence after which the connection is dropped. The server has one thread, which a large transaction
+/// occupies for seconds.
 pub(crate) const DEAD_SECONDS: u32 = 30;
-/// The schema has no column for another one.
+/// The only supported UDP port, since the schema has no column for it.
 const VXLAN_PORT: u16 = 4789;
 const NO_ANSWER: &str = "ovn-controller-vtep does not answer; start it, and check that it reaches \
                          OVN's southbound database and has the version of ovn-northd";
 
-/// What a [`Client`] wants done.
+/// The pending output of a [`Client`].
 #[derive(Debug, Default)]
 pub struct Output {
-    /// For the server.
+    /// Bytes to send to the server.
     pub bytes: Vec<u8>,
-    /// For the host, in this order.
+    /// Updates for the host, in order.
     pub updates: Vec<Update>,
 }
 
@@ -40,7 +41,8 @@ pub struct Client {
     heartbeat: Heartbeat,
     health: Option<Health>,
     is_synced: bool,
-    /// What was wrong at the last tick. Most of it is a step of an ordinary change, and over by the next.
+    /// Problems seen at the last tick. One is reported only if it persists, since most are transient steps of a normal
+    /// change.
     suspected: BTreeSet<&'static str>,
     problems: BTreeMap<&'static str, String>,
     output: Output,
@@ -49,17 +51,17 @@ pub struct Client {
 #[derive(Debug, Default)]
 struct Connection {
     framer: Framer,
-    /// `None` until the snapshot is here.
+    /// The copy of the database; `None` until the snapshot has arrived.
     replica: Option<Replica>,
     silent_seconds: u32,
     is_writing: bool,
     needs_plan: bool,
-    /// Why the last transaction failed.
+    /// The error of the last transaction, if it failed.
     failure: Option<String>,
 }
 
 impl Client {
-    /// `database` is its address, for messages.
+    /// Creates a client. `database` is the server's address, used in messages.
     pub fn new(database: String, site: Site) -> Self {
         Self {
             database,
@@ -75,18 +77,18 @@ impl Client {
         }
     }
 
-    /// Everything since the last call.
+    /// Takes the output produced since the last call.
     pub fn take_output(&mut self) -> Output {
         std::mem::take(&mut self.output)
     }
 
-    /// A connection is open.
+    /// Starts monitoring the database on a newly opened connection.
     pub fn connected(&mut self) {
         self.send(&message::monitor());
     }
 
-    /// The connection has ended or could not be opened. Every error of this type's methods must lead here.
-    /// VNIs, peers and MACs stay in force.
+    /// Handles a closed or failed connection. Call it after any error from this type's methods. VNIs, peers and MACs
+    /// stay in force.
     pub fn disconnected(&mut self, error: &Error) {
         self.connection = Connection::default();
         self.output.bytes.clear();
@@ -99,7 +101,7 @@ impl Client {
         });
     }
 
-    /// The site has changed.
+    /// Applies a changed site.
     pub fn set_site(&mut self, site: Site) {
         self.site = site;
         self.assign();
@@ -107,7 +109,7 @@ impl Client {
         self.write();
     }
 
-    /// The server has sent these bytes.
+    /// Processes bytes received from the server.
     pub fn receive(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
         self.connection.silent_seconds = 0;
         while let Some(message) = self.connection.framer.next_message(&mut bytes)? {
@@ -131,13 +133,13 @@ impl Client {
         Ok(())
     }
 
-    /// A second has passed without a connection.
+    /// Advances the timers by one second while disconnected.
     pub fn tick_offline(&mut self) {
         self.heartbeat.tick();
         self.review_health();
     }
 
-    /// A second has passed on an open connection.
+    /// Advances the timers by one second while connected.
     pub fn tick(&mut self) -> Result<(), Error> {
         self.tick_offline();
         self.connection.silent_seconds += 1;
@@ -179,14 +181,15 @@ impl Client {
     fn assign(&mut self) {
         let updates = &mut self.output.updates;
         let Some(replica) = &self.connection.replica else {
-            // The site alone can still take a VNI from a bridge.
+            // Even without a database, a site change can revoke a bridge's VNI.
             return self.networks.assign(&self.site, &Replica::default(), updates);
         };
         self.networks.assign(&self.site, replica, updates);
         self.connection.needs_plan = true;
     }
 
-    /// A gateway that misses OVN's changes for long is down: the VNIs that it holds may belong to other networks by now.
+    /// Updates the health. A gateway that misses OVN's changes for long is down, because its VNIs may have been
+    /// reassigned to other networks.
     fn review_health(&mut self) {
         let Some(replica) = &self.connection.replica else {
             if let Some(Health::Stale(why)) = &self.health
@@ -278,7 +281,7 @@ impl Client {
     }
 }
 
-/// Why OVN cannot use this host as the site describes it.
+/// Returns the reason, if any, why OVN cannot use this host as the site describes it.
 fn unsupported(site: &Site) -> Option<String> {
     let Site { host, zone, udp_port, .. } = site;
     if site.vtep != site.own_vtep {
@@ -292,7 +295,7 @@ fn unsupported(site: &Site) -> Option<String> {
     }
 }
 
-/// The first fault, and how many follow.
+/// Formats the first fault and a count of the rest.
 fn summary(mut faults: impl ExactSizeIterator<Item = String>) -> Option<String> {
     let first = faults.next()?;
     Some(match faults.len() {

@@ -1,4 +1,4 @@
-//! Why a connection ends.
+//! Errors that end a database connection.
 
 use bridge_model::text::Quoted;
 
@@ -6,7 +6,7 @@ use crate::client::DEAD_SECONDS;
 use crate::framing::MAX_MESSAGE_LEN;
 use crate::replica::MAX_ENTRIES;
 
-/// Why a connection ends. The text follows the name of the database.
+/// An error that ends the connection. Its text is appended to the database's name.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The socket failed.
@@ -20,7 +20,7 @@ pub enum Error {
     /// The server does not answer.
     #[error("has not answered for {DEAD_SECONDS} s; restart ovsdb-server")]
     Silent,
-    /// The server sent something else than the protocol and the schema allow.
+    /// The server sent data that violates the protocol or the schema.
     #[error("does not speak OVSDB ({}); correct `ovsdb.remote` in the node file", Quoted(.0))]
     Malformed(String),
     /// The server refused the monitor.

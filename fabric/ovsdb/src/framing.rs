@@ -2,10 +2,10 @@
 
 use crate::Error;
 
-/// The whole database arrives as one message, with about 230 bytes for a remote MAC.
+/// Maximum message size. The whole database arrives as one message, at about 230 bytes per remote MAC.
 pub(crate) const MAX_MESSAGE_LEN: usize = 128 << 20;
 
-/// Looks at each byte once, however the stream is split.
+/// Incremental JSON framer. It scans each byte once, however the stream is split.
 #[derive(Debug, Default)]
 pub(crate) struct Framer {
     message: Vec<u8>,
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_the_same_however_the_stream_is_split() {
+    fn framing_is_independent_of_how_the_stream_is_split() {
         let messages = [r#"{"a":{"b":"}\"{"}}"#, r#"{"\\":[{}]}"#, "{}"];
         let stream = format!(" {}\n{}{}", messages[0], messages[1], messages[2]);
         for len in 1..=stream.len() {
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_may_be_as_long_as_the_limit_and_no_longer() {
+    fn message_at_the_size_limit_passes_and_one_byte_more_fails() {
         let ended_by = |mut end: &[u8]| {
             Framer { message: vec![0; MAX_MESSAGE_LEN - 1], depth: 1, within: Within::Structure }
                 .next_message(&mut end)

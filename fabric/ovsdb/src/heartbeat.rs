@@ -1,4 +1,4 @@
-//! Whether the controller still writes the database.
+//! Detects whether the controller is still writing the database.
 //!
 //! The schema shows no sign of a controller that has crashed. But `ovn-controller-vtep` sets the `tunnel_key` of every
 //! logical switch without a network to 0. So the gateway keeps one such row, clears its key, and waits for the 0. The
@@ -10,24 +10,25 @@ use serde_json::{Value, json};
 use crate::message::LogicalSwitch;
 use crate::replica::Replica;
 
-/// From an answer to the next heartbeat. Each makes the controller recompute everything.
+/// Time from an answer to the next heartbeat. Each heartbeat makes the controller recompute everything.
 pub(crate) const INTERVAL_SECONDS: u32 = 5;
-/// From an answer until the next one is late.
+/// Time since the last answer after which the controller counts as stale.
 pub(crate) const LATE_SECONDS: u32 = 10;
-/// From an answer until the gateway leaves its VLANs to another one. A restart of the database or the controller is shorter.
+/// Time since the last answer after which the gateway yields its VLANs to another. Longer than a restart of the
+/// database or the controller.
 pub(crate) const LOST_SECONDS: u32 = 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
     Due,
-    /// The key in the replica is still the previous answer.
+    /// The clear is in flight, so the key in the replica is still the previous answer.
     Clearing,
     Cleared,
     Idle,
 }
 
-/// It outlives a connection.
+/// The state of the controller heartbeat. It persists across connections.
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeat {
     phase: Phase,
@@ -39,7 +40,7 @@ impl Heartbeat {
         self.is_older_than(LATE_SECONDS)
     }
 
-    /// Also before the first answer: the database may be of any age.
+    /// Whether the controller counts as lost. Also true before the first answer, since the database may be of any age.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_older_than(LOST_SECONDS)
     }
@@ -59,17 +60,17 @@ impl Heartbeat {
         self.phase = Phase::Due;
     }
 
-    /// The server has replied to the operation of [`Self::advance`].
+    /// Records the server's reply to the operation from [`Self::advance`].
     pub(crate) fn written(&mut self, has_succeeded: bool) {
         self.phase = if has_succeeded { Phase::Cleared } else { Phase::Idle };
     }
 
-    /// Looks for the answer, and returns the operation of the next heartbeat if that is due.
+    /// Checks for the controller's answer, and returns the next heartbeat's operation if one is due.
     pub(crate) fn advance(&mut self, host: &Name, replica: &Replica) -> Option<Value> {
         if matches!(self.phase, Phase::Clearing | Phase::Idle) {
             return None;
         }
-        // No bridge has a colon in its name.
+        // The colon prevents a clash with any bridge name.
         let name = format!("sluice-heartbeat:{host}");
         let row = replica.logical_switches.values().find(|row| row.name == name);
         if self.phase == Phase::Due {

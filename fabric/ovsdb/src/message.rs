@@ -11,7 +11,7 @@ use crate::Error;
 
 const DATABASE: &str = "hardware_vtep";
 
-/// At most one such request of each method is open, so the method serves as its id.
+/// Builds a request with the method as its ID, since at most one per method is outstanding.
 fn request(method: &str, params: &Value) -> Value {
     json!({"id": method, "method": method, "params": params})
 }
@@ -34,7 +34,7 @@ pub(crate) fn transact(operations: Vec<Value>) -> Value {
     request("transact", &std::iter::once(json!(DATABASE)).chain(operations).collect())
 }
 
-/// A transaction that may be open beside the other one.
+/// Builds a heartbeat transaction. It has its own ID, so it may be outstanding alongside a normal one.
 pub(crate) fn heartbeat(operation: &Value) -> Value {
     json!({"id": "heartbeat", "method": "transact", "params": [DATABASE, operation]})
 }
@@ -43,22 +43,22 @@ pub(crate) fn echo() -> Value {
     request("echo", &json!([]))
 }
 
-/// From the server.
+/// A message from the server.
 #[derive(Debug)]
 pub(crate) enum Message {
     /// The whole database.
     Snapshot(Tables),
     /// The rows that a transaction has changed.
     Update(Tables),
-    /// The end of our transaction.
+    /// The reply to a transaction of this client.
     Transacted {
         failure: Option<String>,
     },
-    /// The end of a [`heartbeat`].
+    /// The reply to a [`heartbeat`].
     HeartbeatWritten {
         has_succeeded: bool,
     },
-    /// The server asks for a sign of life.
+    /// An echo request from the server, with the reply to send.
     Echo {
         reply: String,
     },
@@ -77,7 +77,7 @@ struct Envelope<'a> {
     error: Option<Failure>,
 }
 
-/// The result of an operation reads as one too, without `error` if it succeeded.
+/// An OVSDB error. An operation's result also parses as one, without `error` if it succeeded.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Failure {
@@ -121,13 +121,13 @@ impl Message {
     }
 }
 
-/// Among the results of a transaction's operations.
+/// Returns the first error among the results of a transaction's operations.
 fn first_failure(results: &str) -> Result<Option<String>, Error> {
     let results: Vec<Option<Failure>> = serde_json::from_str(results)?;
     Ok(results.into_iter().flatten().find_map(Failure::text))
 }
 
-/// `<table-updates>` (4.1.6).
+/// `<table-updates>` (RFC 7047 section 4.1.6).
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Tables {
@@ -202,7 +202,8 @@ pub(crate) struct Multicast {
     pub locator_set: Reference,
 }
 
-/// `["uuid", value]`, `["set", value]` or `["map", value]` (5.1). The schema says which.
+/// `["uuid", value]`, `["set", value]` or `["map", value]` (RFC 7047 section 5.1). The schema determines the tag, so it
+/// is ignored.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Tagged<T> {
     _tag: IgnoredAny,

@@ -1,7 +1,7 @@
-//! The controller's rows: which bridge has which VNI, and the peers and MACs that the host has been told.
+//! Turns the controller's rows into updates: each bridge's VNI, peers and MACs.
 //!
-//! OVN hands a freed VNI to the next new network. So a bridge loses its peers and MACs before its VNI, and gets them only
-//! once the host confirms that the VNI is this bridge's.
+//! OVN reuses a freed VNI for the next new network. So a bridge loses its peers and MACs before its VNI, and gets them
+//! only once the host confirms that the VNI is this bridge's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ use crate::replica::{Changes, Remotes, Replica};
 enum Key {
     /// The controller has not seen the row, or has exited.
     Empty,
-    /// 0: no network has a port for it.
+    /// The key is 0: no OVN network has a port for the logical switch.
     Unbound,
     Invalid(i64),
     Vni(Vni),
@@ -34,13 +34,13 @@ impl Key {
     }
 }
 
-/// It outlives a connection.
+/// The networks as last reported to the host. This state persists across connections.
 #[derive(Debug, Default)]
 pub(crate) struct Networks {
-    told: BTreeMap<Name, Network>,
-    /// The logical switches whose rows are in use. A network that is not among them stays as it was.
+    reported: BTreeMap<Name, Network>,
+    /// The logical switches whose rows are being followed. Any other network keeps its last state.
     followed: BTreeMap<Uuid, Name>,
-    /// Why each other bridge is not.
+    /// For each bridge that is not followed, the reason.
     faults: Vec<String>,
 }
 
@@ -60,16 +60,16 @@ impl Networks {
         !self.followed.is_empty()
     }
 
-    /// The replica is gone.
+    /// Stops following the database when the replica is dropped, keeping the reported state.
     pub(crate) fn hold(&mut self) {
         self.followed.clear();
     }
 
-    /// After a change of the site or of a switch.
+    /// Reassigns VNIs to bridges after a change of the site or of a switch.
     pub(crate) fn assign(&mut self, site: &Site, replica: &Replica, updates: &mut Vec<Update>) {
         self.release(site, replica, updates);
         let switches = replica.logical_switches_by_name();
-        let mut taken: BTreeSet<Vni> = self.told.values().map(|network| network.vni).collect();
+        let mut taken: BTreeSet<Vni> = self.reported.values().map(|network| network.vni).collect();
         let followed = std::mem::take(&mut self.followed);
         self.faults.clear();
         for (name, bridge) in site.bridges.iter().filter(|(_, bridge)| !bridge.vlans.is_empty()) {
@@ -79,9 +79,9 @@ impl Networks {
             {
                 updates.push(Update::Vni { bridge: name.clone(), vni: Some(vni) });
                 let network = Network { vni, peers: BTreeSet::new(), macs: BTreeMap::new() };
-                self.told.insert(name.clone(), network);
+                self.reported.insert(name.clone(), network);
             }
-            match (key, self.told.get_mut(name)) {
+            match (key, self.reported.get_mut(name)) {
                 (Some((uuid, Key::Vni(vni))), Some(network)) if bridge.vni == Some(vni) => {
                     if followed.get(&uuid) != Some(name) || network.peers.is_empty() {
                         network.replace(replica.remotes.get(&uuid), updates);
@@ -96,12 +96,12 @@ impl Networks {
         }
     }
 
-    /// Takes back what the site or the database contradicts.
+    /// Withdraws the VNIs, peers and MACs that the site or the database contradicts.
     fn release(&mut self, site: &Site, replica: &Replica, updates: &mut Vec<Update>) {
         let switches = replica.logical_switches_by_name();
         let keys: BTreeSet<i64> =
             switches.values().flat_map(|(_, row)| row.tunnel_key.as_slice()).copied().collect();
-        self.told.retain(|name, network| {
+        self.reported.retain(|name, network| {
             let bridge = site.bridges.get(name).filter(|bridge| !bridge.vlans.is_empty());
             let stays = bridge.is_some()
                 && match switches.get(name.as_str()).map_or(Key::Empty, |(_, row)| Key::of(row)) {
@@ -118,7 +118,7 @@ impl Networks {
         });
     }
 
-    /// After a change of remote MACs or flood lists.
+    /// Reports changes of remote MACs and flood lists.
     pub(crate) fn follow(
         &mut self,
         changes: Changes,
@@ -127,7 +127,7 @@ impl Networks {
     ) {
         for (switch, macs) in changes.remotes {
             if let Some(name) = self.followed.get(&switch)
-                && let Some(network) = self.told.get_mut(name)
+                && let Some(network) = self.reported.get_mut(name)
             {
                 network.update(replica.remotes.get(&switch), macs, updates);
             }

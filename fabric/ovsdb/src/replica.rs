@@ -13,7 +13,7 @@ use crate::message::{
     Tables, Unicast, Uuid,
 };
 
-/// Rows, and members of flood lists.
+/// Maximum number of rows plus flood list entries.
 pub(crate) const MAX_ENTRIES: usize = 1_000_000;
 
 #[derive(Debug, Default)]
@@ -22,9 +22,9 @@ pub(crate) struct Replica {
     pub physical_switches: BTreeMap<Uuid, PhysicalSwitch>,
     pub ports: BTreeMap<Uuid, PhysicalPort>,
     pub logical_switches: BTreeMap<Uuid, LogicalSwitch>,
-    /// By logical switch; none is empty.
+    /// Remote MACs and VTEPs by logical switch. Empty entries are removed.
     pub remotes: BTreeMap<Uuid, Remotes>,
-    /// What is wrong with each row that is ignored.
+    /// The error of each ignored row.
     pub invalid: BTreeMap<Uuid, String>,
     /// MACs that a logical switch has behind several VTEPs.
     pub duplicates: BTreeSet<(Uuid, IndividualMac)>,
@@ -35,12 +35,12 @@ pub(crate) struct Replica {
     flood_entry_count: usize,
 }
 
-/// The far ends of one logical switch.
+/// The remote MACs and VTEPs of one logical switch.
 #[derive(Debug, Default)]
 pub(crate) struct Remotes {
     /// The VTEP and the IP address, by MAC and row.
     macs: BTreeMap<(IndividualMac, Uuid), (Ipv4Addr, Option<IpAddr>)>,
-    /// How many rows name each VTEP. Unicast rows count too, as not every controller writes flood lists.
+    /// Number of rows that name each VTEP. Unicast rows count too, as not every controller writes flood lists.
     vteps: BTreeMap<Ipv4Addr, usize>,
 }
 
@@ -53,7 +53,7 @@ impl Remotes {
         self.macs.keys().map(|(mac, _)| *mac)
     }
 
-    /// Of several VTEPs the lowest wins, so that all gateways agree.
+    /// Returns the location of a MAC. Of several VTEPs the lowest wins, so that all gateways agree.
     pub(crate) fn locate(&self, mac: IndividualMac) -> Option<RemoteMac> {
         let vtep = self.rows(mac).map(|(vtep, _)| vtep).min()?;
         let ips = self.rows(mac).filter_map(|(_, ip)| ip).collect();
@@ -80,17 +80,17 @@ impl Remotes {
     }
 }
 
-/// What an update has touched.
+/// The parts of the replica that an update changed.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
-    /// A switch or a port.
+    /// Whether a switch or a port changed.
     pub has_switches: bool,
-    /// The logical switches whose VTEPs may differ, each with the MACs that may.
+    /// The logical switches whose VTEPs may have changed, each with its possibly changed MACs.
     pub remotes: BTreeMap<Uuid, BTreeSet<IndividualMac>>,
 }
 
 impl Replica {
-    /// After an error the replica is incomplete, and has to be dropped.
+    /// Applies table updates. After an error the replica is incomplete and must be dropped.
     pub(crate) fn apply(&mut self, tables: Tables) -> Result<Changes, Error> {
         if !tables.global.is_empty() {
             self.has_global = tables.global.values().any(|row| row.new.is_some());
@@ -99,7 +99,7 @@ impl Replica {
             | store(&mut self.ports, tables.ports)
             | store(&mut self.logical_switches, tables.logical_switches);
         let mut changes = Changes { has_switches, ..Changes::default() };
-        // Their columns are immutable, so the rows that refer to them are resolved once.
+        // Locator columns are immutable, so the rows that refer to them are resolved only once.
         store(&mut self.locators, tables.locators);
         store(&mut self.locator_sets, tables.locator_sets);
         for (uuid, row) in tables.unicast {
@@ -199,7 +199,7 @@ impl Replica {
     }
 }
 
-/// Returns whether there was a row.
+/// Applies row updates to a table. Returns whether there were any.
 fn store<T>(table: &mut BTreeMap<Uuid, T>, rows: Rows<T>) -> bool {
     let has_rows = !rows.is_empty();
     for (uuid, row) in rows {

@@ -15,15 +15,15 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 use crate::{Client, Error};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Short, since the controller may be changing VNIs meanwhile.
+/// Reconnect delay. Short, since the controller may be changing VNIs meanwhile.
 const RETRY: Duration = Duration::from_millis(200);
-/// After the server has sent what cannot be used: each attempt may cost it a snapshot.
+/// Reconnect delay after malformed or oversized data, since each attempt may cost the server a snapshot.
 const SLOW_RETRY: Duration = Duration::from_secs(10);
 const READ_LEN: usize = 256 << 10;
-/// Beyond it nothing more is read, so that replies to a server that does not read cannot pile up.
+/// Reading pauses above this many unsent bytes, so that replies to a server that does not read cannot pile up.
 const MAX_UNSENT_LEN: usize = 64 << 20;
 
-/// Where the server listens.
+/// The address of the OVSDB server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remote {
     /// `unix:PATH`.
@@ -51,7 +51,7 @@ pub async fn run(session: Session, remote: Remote) -> Infallible {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let Err(error) = match offline(&session, &mut client, &mut ticks, connect(&remote)).await {
-            Ok(stream) => converse(&session, &mut client, &mut ticks, stream).await,
+            Ok(stream) => run_connection(&session, &mut client, &mut ticks, stream).await,
             Err(error) => Err(error.into()),
         };
         client.disconnected(&error);
@@ -90,7 +90,7 @@ async fn offline<T>(
     }
 }
 
-async fn converse(
+async fn run_connection(
     session: &Session,
     client: &mut Client,
     ticks: &mut Interval,
@@ -116,7 +116,7 @@ async fn converse(
     }
 }
 
-/// Hands the updates to the host, and returns what is for the server.
+/// Sends the client's updates to the host, and returns the bytes for the server.
 fn flush(session: &Session, client: &mut Client) -> Vec<u8> {
     let output = client.take_output();
     if !output.updates.is_empty() {
@@ -125,7 +125,7 @@ fn flush(session: &Session, client: &mut Client) -> Vec<u8> {
     output.bytes
 }
 
-/// Cancel-safe.
+/// Waits for the next site event. Cancel-safe.
 async fn next_site(session: &Session) -> Site {
     loop {
         for event in session.events().await.into_iter().rev() {

@@ -1,4 +1,4 @@
-//! The client between a scripted server and a model of the host. The lab has the real server and OVN.
+//! Tests of the client against a scripted server and a model of the host. The lab uses the real server and OVN.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -31,7 +31,7 @@ fn to(number: impl Into<u128>) -> Value {
     json!(["uuid", uuid(number)])
 }
 
-/// Table, number, and the columns or null.
+/// A database row: its table, its number, and its columns or null.
 type Row = (&'static str, u8, Value);
 
 fn key(switch: u8, key: Option<i64>) -> Row {
@@ -59,7 +59,7 @@ fn gone((table, number, _): Row) -> Row {
     (table, number, Value::Null)
 }
 
-/// What becomes of a heartbeat.
+/// How the scripted server treats a heartbeat.
 #[derive(Clone, Copy, PartialEq)]
 enum Fate {
     Answered,
@@ -73,12 +73,12 @@ struct Rig {
     site: Site,
     database: Value,
     vnis: BTreeMap<Name, Vni>,
-    /// With the bridge that each was told for.
+    /// The peers, each with the bridge that had its VNI when it was reported.
     peers: BTreeMap<(Vni, IpAddr), Name>,
     macs: BTreeMap<(Vni, IndividualMac), IpAddr>,
     health: Health,
     problems: BTreeMap<String, String>,
-    /// All but the heartbeats.
+    /// The messages sent to the server, except heartbeats.
     sent: Vec<Value>,
     heartbeats: Fate,
 }
@@ -226,7 +226,8 @@ impl Rig {
         }
     }
 
-    /// Fails on an update that changes nothing, and on a VNI that changes hands with its peers.
+    /// Applies an update to the host model. Panics on a redundant update, and on a VNI that is reassigned while it has
+    /// peers.
     fn apply(&mut self, update: Update) {
         match update {
             Update::Vni { bridge, vni: Some(vni) } => {
@@ -262,7 +263,7 @@ impl Rig {
         peers.chain(macs).map(short).collect()
     }
 
-    fn complains_of(&mut self, words: &str) -> bool {
+    fn reports_problem(&mut self, words: &str) -> bool {
         self.wait(2);
         self.problems.values().any(|message| message.contains(words))
     }
@@ -276,15 +277,15 @@ impl Rig {
 }
 
 #[test]
-fn a_database_that_is_right_is_used_and_not_written() {
+fn matching_database_is_used_without_writes() {
     let mut rig = Rig::served();
     assert_eq!(rig.state(), SERVED);
-    assert!(!rig.complains_of(""));
+    assert!(!rig.reports_problem(""));
     assert_eq!((rig.health, rig.sent), (Health::Up, vec![]));
 }
 
 #[test]
-fn a_migration_is_one_move_and_no_withdrawal() {
+fn vm_migration_is_one_mac_move_without_a_withdrawal() {
     let mut rig = Rig::served();
     let tables = rig.store([gone(mac(1, WEB, 1, 1)), mac(2, WEB, 1, 2)]);
     let update = json!({"method": "update", "params": [null, tables]});
@@ -296,7 +297,7 @@ fn a_migration_is_one_move_and_no_withdrawal() {
 }
 
 #[test]
-fn a_controller_that_exits_leaves_the_state_and_costs_the_health() {
+fn controller_exit_keeps_the_state_and_sets_health_down() {
     let mut rig = Rig::served();
     rig.commit([key(WEB, None), key(DB, None), gone(flood(WEB))]);
     rig.commit([gone(mac(1, WEB, 1, 1))]);
@@ -311,7 +312,7 @@ fn a_controller_that_exits_leaves_the_state_and_costs_the_health() {
 }
 
 #[test]
-fn a_database_that_goes_away_and_comes_back_empty_is_written_again() {
+fn database_that_restarts_empty_is_repopulated() {
     let mut rig = Rig::served();
     rig.disconnect();
     assert!(matches!(rig.health, Health::Stale(_)));
@@ -326,7 +327,7 @@ fn a_database_that_goes_away_and_comes_back_empty_is_written_again() {
 }
 
 #[test]
-fn a_controller_that_stops_answering_is_stale_and_then_down() {
+fn silent_controller_becomes_stale_and_then_down() {
     for fate in [Fate::Unanswered, Fate::Refused, Fate::Unread] {
         let mut rig = Rig::served();
         rig.wait(10 * INTERVAL_SECONDS);
@@ -342,7 +343,7 @@ fn a_controller_that_stops_answering_is_stale_and_then_down() {
 }
 
 #[test]
-fn a_database_that_was_away_for_long_counts_only_after_the_controller_has_answered() {
+fn health_stays_down_after_a_long_outage_until_the_controller_answers() {
     let mut rig = Rig::served();
     rig.disconnect();
     for _ in 0..LOST_SECONDS {
@@ -358,7 +359,7 @@ fn a_database_that_was_away_for_long_counts_only_after_the_controller_has_answer
 }
 
 #[test]
-fn an_answer_to_an_earlier_run_does_not_count() {
+fn heartbeat_answer_from_an_earlier_run_is_ignored() {
     let mut rig = Rig { database: Rig::served().database, heartbeats: Fate::Unread, ..Rig::new() };
     rig.connect();
     assert!(matches!(rig.health, Health::Down(_)));
@@ -366,7 +367,7 @@ fn an_answer_to_an_earlier_run_does_not_count() {
 }
 
 #[test]
-fn a_heartbeat_that_is_refused_or_deleted_is_written_again() {
+fn refused_or_deleted_heartbeat_row_is_written_again() {
     for fate in [Fate::Refused, Fate::Unanswered] {
         let mut rig = Rig { heartbeats: fate, ..Rig::new() };
         rig.connect();
@@ -378,7 +379,7 @@ fn a_heartbeat_that_is_refused_or_deleted_is_written_again() {
 }
 
 #[test]
-fn a_held_vni_is_given_up_when_another_network_has_it() {
+fn retained_vni_is_released_when_another_network_gets_it() {
     let mut rig = Rig::served();
     rig.commit([key(WEB, None)]);
     rig.commit([key(DB, Some(7)), mac(2, DB, 2, 3)]);
@@ -386,27 +387,27 @@ fn a_held_vni_is_given_up_when_another_network_has_it() {
 }
 
 #[test]
-fn a_bridge_without_a_usable_key_has_no_peers() {
+fn bridge_without_a_usable_tunnel_key_has_no_peers() {
     for (value, words) in [(0, "vtep-logical-switch=web"), (1 << 24, "no VNI"), (8, "same network")]
     {
         let mut rig = Rig::served();
         rig.commit([key(WEB, Some(value))]);
-        assert!(rig.state().is_empty() && rig.complains_of(words), "{value}");
+        assert!(rig.state().is_empty() && rig.reports_problem(words), "{value}");
         assert_eq!(rig.health, Health::Up);
     }
 }
 
 #[test]
-fn a_vni_of_the_site_gets_peers_only_where_ovn_agrees() {
+fn pinned_vni_gets_peers_only_if_ovn_has_the_same() {
     let mut rig = Rig::served();
     rig.pin("web", 9);
-    assert!(rig.state().is_empty() && rig.complains_of("requested-tnl-key=9"));
+    assert!(rig.state().is_empty() && rig.reports_problem("requested-tnl-key=9"));
     rig.pin("web", 7);
     assert_eq!(rig.state(), SERVED);
 }
 
 #[test]
-fn the_site_can_take_a_vni_while_the_database_is_away() {
+fn pinning_a_vni_to_another_bridge_drops_its_peers_while_disconnected() {
     let mut rig = Rig::served();
     rig.disconnect();
     rig.pin("db", 7);
@@ -414,7 +415,7 @@ fn the_site_can_take_a_vni_while_the_database_is_away() {
 }
 
 #[test]
-fn bad_rows_are_problems_for_as_long_as_they_exist() {
+fn invalid_rows_are_reported_until_deleted() {
     let mut broadcast = mac(2, WEB, 2, 1);
     broadcast.2["MAC"] = json!("ff:ff:ff:ff:ff:ff");
     for (row, words) in [
@@ -424,10 +425,10 @@ fn bad_rows_are_problems_for_as_long_as_they_exist() {
     ] {
         let mut rig = Rig::served();
         rig.commit([row.clone()]);
-        assert!(rig.complains_of(words), "{words}");
+        assert!(rig.reports_problem(words), "{words}");
         assert_eq!(rig.state(), SERVED);
         rig.commit([gone(row)]);
-        assert!(!rig.complains_of(""));
+        assert!(!rig.reports_problem(""));
     }
 }
 
@@ -448,12 +449,12 @@ fn a_logical_switch_is_deleted_after_its_binding_and_the_controllers_rows() {
 }
 
 #[test]
-fn a_refused_transaction_is_repeated_at_the_next_tick() {
+fn refused_transaction_is_retried_at_the_next_tick() {
     let mut rig = Rig::served();
     rig.commit([("Physical_Port", 0, Value::Null)]);
     let first = rig.written();
     rig.receive(&json!({"id": "transact", "result": [{"error": "not allowed"}, null]}));
-    assert!(rig.written().is_empty() && rig.complains_of("not allowed"));
+    assert!(rig.written().is_empty() && rig.reports_problem("not allowed"));
     assert_eq!(rig.written(), first);
 }
 
@@ -466,7 +467,7 @@ fn bridges_that_share_an_outer_vid_are_both_bound() {
 }
 
 #[test]
-fn a_site_that_ovn_cannot_use_is_not_written() {
+fn site_unsupported_by_ovn_is_not_written() {
     let v6: IpAddr = "2001:db8::1".parse().unwrap();
     let [one, other] = [8, 9].map(|last| IpAddr::from([192, 0, 2, last]));
     for bad in [(one, other, 4789), (v6, v6, 4789), (one, one, 8472)] {
@@ -477,7 +478,7 @@ fn a_site_that_ovn_cannot_use_is_not_written() {
 }
 
 #[test]
-fn echoes_go_both_ways_and_a_silent_server_is_given_up() {
+fn echo_is_answered_and_sent_and_a_silent_server_times_out() {
     let mut rig = Rig::served();
     rig.heartbeats = Fate::Unread;
     rig.receive(&json!({"id": "echo", "method": "echo", "params": [1]}));
@@ -490,7 +491,7 @@ fn echoes_go_both_ways_and_a_silent_server_is_given_up() {
 }
 
 #[test]
-fn what_is_not_this_database_is_an_error_with_a_remedy() {
+fn wrong_protocol_or_database_gives_an_error_with_a_remedy() {
     for (bytes, words) in [
         ("SSH-2.0", "does not speak OVSDB"),
         (r#"{"method":"update","params":[null,{}]}"#, "before the snapshot"),
@@ -502,7 +503,7 @@ fn what_is_not_this_database_is_an_error_with_a_remedy() {
 }
 
 #[test]
-fn flood_lists_count_towards_the_limit() {
+fn flood_list_entries_count_towards_the_database_size_limit() {
     let mut rig = Rig::new();
     rig.store([("Physical_Locator_Set", 0, json!({"locators": ["set", vec![to(1u8); 1000]]}))]);
     for row in 1000..2000u16 {
@@ -530,12 +531,12 @@ proptest! {
     })]
 
     #[test]
-    fn any_history_ends_where_a_new_client_begins(
+    fn incremental_updates_match_a_fresh_snapshot(
         steps in prop::collection::vec((prop::collection::vec(any_row(), 1..4), 0..5), 0..12),
     ) {
         let mut rig = Rig::served();
-        for (rows, way) in steps {
-            if way == 0 {
+        for (rows, mode) in steps {
+            if mode == 0 {
                 rig.disconnect();
                 rig.store(rows);
                 rig.connect();

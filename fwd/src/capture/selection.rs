@@ -1,4 +1,4 @@
-//! Which frames a capture wants.
+//! The criteria by which a capture selects frames.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,7 +11,7 @@ use wire::filter::Filter;
 use super::Event;
 use crate::counters::PortSlot;
 
-/// The frames of a capture: those for which everything here holds.
+/// A capture's criteria. A frame must match all of them.
 #[derive(Debug)]
 pub struct Selection {
     /// Received frames, sent frames, or both; `None`: only dropped ones.
@@ -20,22 +20,22 @@ pub struct Selection {
     pub drops: Vec<DropReason>,
     /// A frame has to be on one of these ports or of `interfaces`, unless both lists are empty.
     pub ports: Vec<PortSlot>,
-    /// See `ports`. A dropped frame is on the interface that it came by, unless a device refused it.
+    /// See `ports`. A dropped frame counts as on its ingress interface, unless a device refused to send it.
     pub interfaces: Vec<InterfaceId>,
     /// Only these VLANs.
     pub vids: Option<VlanSet>,
     /// Only frames of one bridge. The filter then sees the frame inside a tunnel packet.
-    pub bridge: Option<Domains>,
-    /// Only frames that it matches.
+    pub bridge: Option<FidRange>,
+    /// Only frames that match this filter expression.
     pub filter: Option<Filter>,
-    /// The most bytes that are kept of a frame.
+    /// Maximum bytes kept per frame.
     pub snap_len: usize,
-    /// The most frames that one worker captures.
+    /// Maximum frames captured per worker.
     pub count: u64,
 }
 
 impl Default for Selection {
-    /// All that is received and sent.
+    /// Selects all received and sent frames.
     fn default() -> Self {
         Self {
             direction: Some(Direction::Both),
@@ -60,23 +60,23 @@ impl Selection {
         }
     }
 
-    pub(crate) fn has_place(&self, port: PortSlot, interface: InterfaceId) -> bool {
+    pub(crate) fn has_port_or_interface(&self, port: PortSlot, interface: InterfaceId) -> bool {
         self.ports.is_empty() && self.interfaces.is_empty()
             || self.ports.contains(&port)
             || self.interfaces.contains(&interface)
     }
 }
 
-/// The learning domains of a bridge. A bridge can come to this host while it is captured, by a takeover for
-/// example, so they can be set at any time.
+/// The learning domains of a bridge. They can be set at any time, because a bridge can move to this host during a
+/// capture, for example in a takeover.
 #[derive(Debug, Default)]
-pub struct Domains(
-    /// `last:16 | first:16`; 0, which is no domain's number, stands for none.
+pub struct FidRange(
+    /// `last:16 | first:16`. 0 means none, since no domain has fid 0.
     AtomicU32,
 );
 
-impl Domains {
-    /// Replaces them.
+impl FidRange {
+    /// Replaces the range.
     pub fn set(&self, fids: Option<RangeInclusive<Fid>>) {
         let word = fids.map_or(0, |fids| u32::from(fids.end().0) << 16 | u32::from(fids.start().0));
         self.0.store(word, Ordering::Relaxed);

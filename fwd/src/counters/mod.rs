@@ -1,26 +1,25 @@
-//! What happened to every frame, counted without atomic read-modify-writes and read without tearing.
+//! Per-worker frame counters, written without atomic read-modify-writes and read without tearing.
 //!
-//! One thread writes a block, any thread reads it. During a turn the writer counts in memory of its
-//! own; at the end of the turn, when its transmit bins are empty, it publishes the ports that
-//! changed under a sequence number. So a reader sees only states in which every frame has ended
-//! somewhere: [`Accounting::difference`] is 0 at any instant, not only at rest.
+//! One thread writes a block and any thread reads it. During an iteration the writer counts in private memory. At the
+//! end, when its TX buffers are empty, it publishes the changed ports under a sequence lock. A reader therefore sees
+//! only states in which every frame is accounted for: [`Accounting::difference`] is 0 at any instant, not only at rest.
 //!
-//! A reader of many ports would rarely find a pause between two turns of a busy worker, so it asks
-//! for one: while [`WorkerCounters::snapshot`] runs, the writer postpones publication (it does not
-//! wait; it goes on counting in its own memory).
+//! A reader of many ports would rarely fit between two iterations of a busy worker. So while
+//! [`WorkerCounters::snapshot`] runs, the writer postpones publication. The writer does not wait: it keeps counting in
+//! private memory.
 
-mod note;
-mod past;
+mod released;
 mod shared;
 mod slots;
 mod snapshot;
+mod tx_meta;
 mod writer;
 
-pub use note::Note;
-pub(crate) use note::WITHOUT_LEASE;
-pub use past::PastCounts;
+pub use released::ReleasedCounts;
 pub use shared::WorkerCounters;
 pub use slots::{CounterLayout, CounterSlots, Owner, PortSlot, TrunkBlock};
 pub use snapshot::{Accounting, Lost, PortSnapshot, Snapshot, Traffic, VidSnapshot};
+pub use tx_meta::TxMeta;
+pub(crate) use tx_meta::WITHOUT_LEASE;
 pub(crate) use writer::VidCounters;
 pub use writer::{CounterWriter, counters};

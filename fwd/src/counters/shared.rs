@@ -1,4 +1,4 @@
-//! The block that one worker writes and anyone reads.
+//! The counter block that one worker writes and any thread reads.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering, fence};
 
@@ -7,7 +7,7 @@ use bridge_model::types::VlanId;
 
 use super::slots::{CounterLayout, PortSlot, TrunkBlock};
 use super::snapshot::{Lost, PortSnapshot, Snapshot, Traffic, VidSnapshot};
-use crate::storm::StormWay;
+use crate::storm::StormDirection;
 
 /// VIDs per trunk block.
 pub(super) const VIDS: usize = 4096;
@@ -37,9 +37,9 @@ impl Counter {
 #[repr(align(64))]
 pub(super) struct PortBlock {
     pub(super) rx_frames: Counter,
-    pub(super) rx_octets: Counter,
+    pub(super) rx_bytes: Counter,
     pub(super) tx_frames: Counter,
-    pub(super) tx_octets: Counter,
+    pub(super) tx_bytes: Counter,
     pub(super) drops: [Counter; DropReason::COUNT],
     pub(super) consumed: [Counter; PuntReason::COUNT],
 }
@@ -48,9 +48,9 @@ impl Default for PortBlock {
     fn default() -> Self {
         Self {
             rx_frames: Counter::default(),
-            rx_octets: Counter::default(),
+            rx_bytes: Counter::default(),
             tx_frames: Counter::default(),
-            tx_octets: Counter::default(),
+            tx_bytes: Counter::default(),
             drops: std::array::from_fn(|_| Counter::default()),
             consumed: std::array::from_fn(|_| Counter::default()),
         }
@@ -62,12 +62,13 @@ impl Default for PortBlock {
 #[repr(align(32))]
 pub(super) struct VidBlock {
     pub(super) rx_frames: Counter,
-    pub(super) rx_octets: Counter,
+    pub(super) rx_bytes: Counter,
     pub(super) tx_frames: Counter,
-    pub(super) tx_octets: Counter,
+    pub(super) tx_bytes: Counter,
 }
 
-/// What storm control has refused of one VID, by [`StormWay`]. Apart from the others: it is rarely touched.
+/// Storm control drops of one VID, by [`StormDirection`]. Kept apart from the other counters because it is rarely
+/// touched.
 #[derive(Debug, Default)]
 pub(super) struct StormBlock(pub(super) [Counter; 2]);
 
@@ -75,7 +76,7 @@ pub(super) struct StormBlock(pub(super) [Counter; 2]);
 #[derive(Debug)]
 pub struct WorkerCounters {
     pub(super) sequence: AtomicU64,
-    /// Readers at work; the writer postpones publication while it is not 0.
+    /// Number of active readers. The writer postpones publication while it is not 0.
     pub(super) readers: AtomicU32,
     pub(super) originated: Counter,
     pub(super) copied: Counter,
@@ -84,12 +85,12 @@ pub struct WorkerCounters {
     pub(super) learn_events_lost: Counter,
     pub(super) snoops_lost: Counter,
     pub(super) samples_lost: Counter,
-    /// How many of the blocks below have ever counted anything: the others need not be read.
+    /// Number of leading `ports` blocks that have ever counted a frame. Readers skip the rest.
     pub(super) ports_in_use: AtomicUsize,
     pub(super) ports: Box<[PortBlock]>,
     pub(super) vids: Box<[VidBlock]>,
     pub(super) storms: Box<[StormBlock]>,
-    /// As `vids`: frames that were dropped as `vlan_unknown`.
+    /// Frames dropped as `vlan_unknown`, indexed like `vids`.
     pub(super) unknown: Box<[Counter]>,
     /// By port slot: a bit per drop reason whose next frame is to be sampled.
     pub(super) armed: Box<[AtomicU64]>,
@@ -97,10 +98,10 @@ pub struct WorkerCounters {
 
 const _: () = assert!(DropReason::COUNT <= 64, "the reasons must fit the sampling mask");
 
-/// Removes the reader's request whatever happens in between.
-struct Reading<'a>(&'a AtomicU32);
+/// Decrements the reader count when dropped.
+struct ReadGuard<'a>(&'a AtomicU32);
 
-impl Drop for Reading<'_> {
+impl Drop for ReadGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Release);
     }
@@ -129,8 +130,8 @@ impl WorkerCounters {
         }
     }
 
-    /// All counters at the end of one turn of the worker. Waits for the publication in progress at
-    /// most, a few dozen stores; never for the worker's next turn.
+    /// Returns all counters as of the end of one worker iteration. Waits at most for a publication in progress (a few
+    /// dozen stores), never for the worker's next iteration.
     pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = Snapshot::default();
         self.snapshot_into(&mut snapshot);
@@ -139,7 +140,7 @@ impl WorkerCounters {
 
     fn snapshot_into(&self, snapshot: &mut Snapshot) {
         self.readers.fetch_add(1, Ordering::Acquire);
-        let _reading = Reading(&self.readers);
+        let _reading = ReadGuard(&self.readers);
         loop {
             let before = self.sequence.load(Ordering::Acquire);
             if before.is_multiple_of(2) {
@@ -166,8 +167,8 @@ impl WorkerCounters {
         snapshot.ports.clear();
         let in_use = self.ports.iter().take(self.ports_in_use.load(Ordering::Relaxed));
         snapshot.ports.extend(in_use.map(|port| PortSnapshot {
-            rx: Traffic { frames: port.rx_frames.get(), octets: port.rx_octets.get() },
-            tx: Traffic { frames: port.tx_frames.get(), octets: port.tx_octets.get() },
+            rx: Traffic { frames: port.rx_frames.get(), bytes: port.rx_bytes.get() },
+            tx: Traffic { frames: port.tx_frames.get(), bytes: port.tx_bytes.get() },
             drops: std::array::from_fn(|reason| port.drops[reason].get()),
             consumed: std::array::from_fn(|reason| port.consumed[reason].get()),
         }));
@@ -178,22 +179,22 @@ impl WorkerCounters {
         let index = usize::from(trunk.0) * VIDS + usize::from(vid.get());
         let counters = self.vids.get(index).zip(self.storms.get(index));
         counters.map_or_else(VidSnapshot::default, |(vid, StormBlock(storm))| VidSnapshot {
-            rx: Traffic { frames: vid.rx_frames.get(), octets: vid.rx_octets.get() },
-            tx: Traffic { frames: vid.tx_frames.get(), octets: vid.tx_octets.get() },
-            storm_rx: storm[StormWay::In as usize].get(),
-            storm_tx: storm[StormWay::Out as usize].get(),
+            rx: Traffic { frames: vid.rx_frames.get(), bytes: vid.rx_bytes.get() },
+            tx: Traffic { frames: vid.tx_frames.get(), bytes: vid.tx_bytes.get() },
+            storm_rx: storm[StormDirection::In as usize].get(),
+            storm_tx: storm[StormDirection::Out as usize].get(),
             unknown: self.unknown.get(index).map_or(0, Counter::get),
         })
     }
 
-    /// Lets the next frame that is dropped here for this reason be sampled again.
+    /// Requests a sample of the next frame that this port drops for this reason.
     pub fn arm(&self, slot: PortSlot, reason: DropReason) {
         if let Some(mask) = self.armed.get(slot.index()) {
             mask.fetch_or(1 << reason.index(), Ordering::Relaxed);
         }
     }
 
-    /// Lets one frame for each port and reason be sampled again.
+    /// Requests one more drop sample for every port and reason.
     pub fn arm_all(&self) {
         self.armed.iter().for_each(|mask| mask.store(u64::MAX, Ordering::Relaxed));
     }

@@ -1,9 +1,8 @@
-//! Which counter belongs to whom.
+//! Assigns counter slots to ports and trunks by name.
 //!
-//! Port numbers of a compiled image change from one image to the next; counters must not. A slot is
-//! given to a name, so that counts survive a port's removal and return. When slots run short, those of
-//! names that are not in use any more can be [released](CounterSlots::release). A host that has more names
-//! at a time than [`CounterLayout::ports`] counts further ports together: [`CounterSlots::exhausted`] tells.
+//! Port numbers change from one image to the next; counters must not. A slot is assigned to a name, so counts survive a
+//! port's removal and return. When slots run short, those of unused names can be [released](CounterSlots::release).
+//! Ports beyond [`CounterLayout::ports`] share one slot, which [`CounterSlots::exhausted`] reports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use bridge_model::types::{Name, SharedMap};
 pub struct PortSlot(pub(crate) u16);
 
 impl PortSlot {
-    /// What belongs to nobody, or to a port that came when all slots were taken.
+    /// The slot for frames without a port, and for ports added after all slots were taken.
     pub const UNATTRIBUTED: Self = Self(0);
 
     /// The number used as an index.
@@ -41,10 +40,10 @@ impl TrunkBlock {
     pub const UNATTRIBUTED: Self = Self(0);
 }
 
-/// How many counters a worker has. Fixed for its life: nothing is allocated later.
+/// The number of counters per worker. Fixed for the worker's life: nothing is allocated later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CounterLayout {
-    /// Port slots, 2..=65535, the first of which is nobody's; each takes about 600 octets per worker.
+    /// Port slots, 2..=65535, including the unattributed one. Each takes about 600 bytes per worker.
     pub ports: u16,
     /// Trunks with per-VID counters, 1..; each takes 224 KiB per worker.
     pub trunks: u16,
@@ -56,10 +55,10 @@ impl Default for CounterLayout {
     }
 }
 
-/// Whom a port slot belongs to.
+/// The owner of a port slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Owner {
-    /// Nobody: [`PortSlot::UNATTRIBUTED`].
+    /// No owner: [`PortSlot::UNATTRIBUTED`].
     Unattributed,
     /// A bridge port.
     Port(Name),
@@ -67,8 +66,8 @@ pub enum Owner {
     Interface(Name),
 }
 
-/// The control side's register of slots. There is one per process, and every image is built with it. A clone shares
-/// what is large.
+/// The control plane's registry of counter slots. There is one per process, and every image is built with it. Clones
+/// share the large parts.
 #[derive(Clone, Debug)]
 pub struct CounterSlots {
     layout: CounterLayout,
@@ -80,7 +79,7 @@ pub struct CounterSlots {
 }
 
 impl CounterSlots {
-    /// An empty register for workers with counters of this layout.
+    /// Returns an empty registry for workers with this counter layout.
     pub fn new(layout: CounterLayout) -> Self {
         Self {
             layout,
@@ -97,7 +96,7 @@ impl CounterSlots {
         self.layout
     }
 
-    /// The slot of `owner`, given now if it has none yet; [`PortSlot::UNATTRIBUTED`] if none is left.
+    /// Returns the slot of `owner`, assigning one if needed, or [`PortSlot::UNATTRIBUTED`] if none is left.
     pub fn port(&mut self, owner: Owner) -> PortSlot {
         if owner == Owner::Unattributed {
             return PortSlot::UNATTRIBUTED;
@@ -120,24 +119,24 @@ impl CounterSlots {
         slot
     }
 
-    /// Whether `slot` belongs to this port. That is quicker to tell than to [find](Self::find) the slot.
-    pub(crate) fn is_of_port(&self, slot: PortSlot, port: &Name) -> bool {
+    /// Whether `slot` belongs to this port. Faster than a [lookup by name](Self::find).
+    pub(crate) fn belongs_to_port(&self, slot: PortSlot, port: &Name) -> bool {
         matches!(self.owners.get(slot.index()), Some(Owner::Port(name)) if name == port)
     }
 
-    /// How many more names can get a slot.
+    /// Returns the number of free slots.
     pub fn spare(&self) -> usize {
         usize::from(self.layout.ports).saturating_sub(self.owners.len()) + self.released.len()
     }
 
-    /// Takes the slots from the owners for which `is_unused` holds, and returns them. No image that a worker runs or
-    /// will run may count for them, and their counts must be [set aside](super::PastCounts).
+    /// Frees and returns the slots for which `is_unused` holds. No current or future image may use them, and their
+    /// counts must be [set aside](super::ReleasedCounts).
     pub fn release(&mut self, is_unused: impl Fn(&Owner, PortSlot) -> bool) -> Vec<PortSlot> {
         let mut released = Vec::new();
         self.by_owner.retain(|owner, slot| {
-            let goes = is_unused(owner, *slot);
-            released.extend(goes.then_some(*slot));
-            !goes
+            let is_released = is_unused(owner, *slot);
+            released.extend(is_released.then_some(*slot));
+            !is_released
         });
         for slot in &released {
             Arc::make_mut(&mut self.owners)[slot.index()] = Owner::Unattributed;
@@ -146,7 +145,7 @@ impl CounterSlots {
         released
     }
 
-    /// The block of per-VID counters of a trunk, given now if it has none yet.
+    /// Returns a trunk's block of per-VID counters, assigning one if needed.
     pub fn trunk(&mut self, name: &Name) -> TrunkBlock {
         if let Some(block) = self.trunks.get(name) {
             return *block;
@@ -160,13 +159,12 @@ impl CounterSlots {
         TrunkBlock(next)
     }
 
-    /// Some name found no slot or no block left. Without a slot its frames count for
-    /// [`PortSlot::UNATTRIBUTED`], together with those of others, and its MAC limit is not in force;
-    /// without a block its VIDs are not told apart from those of other such trunks. Forwarding is not
-    /// concerned.
+    /// Whether slots or trunk blocks have run out. A port without a slot is counted under [`PortSlot::UNATTRIBUTED`],
+    /// and its MAC limit is not enforced. Trunks without a block share their per-VID counters. Forwarding is not
+    /// affected.
     ///
-    /// Names that have [one](Self::find) keep it. It stays so until the process is started anew, or
-    /// with a larger layout.
+    /// Names that [have a slot](Self::find) keep it. The flag stays set until the process restarts, possibly with a
+    /// larger layout.
     pub fn exhausted(&self) -> bool {
         self.exhausted
     }
@@ -181,7 +179,7 @@ impl CounterSlots {
         self.trunks.get(name).copied()
     }
 
-    /// Whom each slot belongs to, by slot.
+    /// Returns the owners, indexed by slot.
     pub fn owners(&self) -> &[Owner] {
         &self.owners
     }

@@ -1,4 +1,4 @@
-//! Counters as read: plain values.
+//! Counter snapshots as plain values.
 
 use std::array::from_fn;
 use std::ops::AddAssign;
@@ -7,20 +7,18 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 
 use super::PortSlot;
 
-/// Frames and their octets (without the frame check sequence).
+/// A frame count and a byte count (without the FCS).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Frames.
     pub frames: u64,
-    /// Octets.
-    pub octets: u64,
+    pub bytes: u64,
 }
 
 impl Traffic {
     const fn since(self, earlier: Self) -> Self {
         Self {
             frames: self.frames.saturating_sub(earlier.frames),
-            octets: self.octets.saturating_sub(earlier.octets),
+            bytes: self.bytes.saturating_sub(earlier.bytes),
         }
     }
 }
@@ -28,9 +26,7 @@ impl Traffic {
 /// The counters of one port slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortSnapshot {
-    /// Received here.
     pub rx: Traffic,
-    /// Sent here.
     pub tx: Traffic,
     /// Dropped, by [`DropReason::index`]. Drops at the transmit stage count for the egress port,
     /// all others for the ingress port.
@@ -56,7 +52,7 @@ impl PortSnapshot {
         self.drops.iter().sum()
     }
 
-    /// What was counted after `earlier`; zero where that is in fact the later one.
+    /// Returns the counts added since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
@@ -68,24 +64,23 @@ impl PortSnapshot {
     }
 }
 
-/// The counters of one VID on one trunk. They are not part of the accounting and may run ahead of
-/// it by the turn in progress.
+/// The counters of one VID on one trunk. They are not part of the accounting and may be one iteration ahead of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VidSnapshot {
     /// Received with this VID.
     pub rx: Traffic,
     /// Sent with this VID.
     pub tx: Traffic,
-    /// Frames that came in and that storm control refused.
+    /// Ingress frames dropped by storm control.
     pub storm_rx: u64,
-    /// Frames that were to leave and that storm control refused.
+    /// Egress frames dropped by storm control.
     pub storm_tx: u64,
     /// Frames that came in with this outer VID and were dropped as `vlan_unknown`.
     pub unknown: u64,
 }
 
 impl VidSnapshot {
-    /// As [`PortSnapshot::since`].
+    /// Returns the counts added since `earlier`, like [`PortSnapshot::since`].
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self {
@@ -101,20 +96,19 @@ impl VidSnapshot {
 impl AddAssign for VidSnapshot {
     fn add_assign(&mut self, other: Self) {
         self.rx.frames += other.rx.frames;
-        self.rx.octets += other.rx.octets;
+        self.rx.bytes += other.rx.bytes;
         self.tx.frames += other.tx.frames;
-        self.tx.octets += other.tx.octets;
+        self.tx.bytes += other.tx.bytes;
         self.storm_rx += other.storm_rx;
         self.storm_tx += other.storm_tx;
         self.unknown += other.unknown;
     }
 }
 
-/// What did not get through to the control side because its ring was full. None of these is a
-/// frame: the frame itself went on.
+/// Messages to the control plane that were lost to a full ring. These are not drops: the frame itself was unaffected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lost {
-    /// Learn events; the next frame of the station tries again.
+    /// Learn events. The MAC's next frame retries.
     pub learn_events: u64,
     /// Copies of relayed control frames for snooping.
     pub snoops: u64,
@@ -127,16 +121,16 @@ pub struct Lost {
 pub struct Snapshot {
     /// By [`PortSlot`], up to the last one that ever counted anything.
     pub ports: Vec<PortSnapshot>,
-    /// Frames that the control plane gave to be sent.
+    /// Frames originated by the control plane.
     pub originated: u64,
-    /// Further buffers that flooding and relaying called for.
+    /// Extra copies needed for flooding and relaying.
     pub copied: u64,
-    /// Frames left to another worker, which counts their end.
+    /// Frames handed to another worker, which counts them as sent or dropped.
     pub handed_over: u64,
-    /// Frames of other workers whose end was counted here. Summed over all workers it lags behind
-    /// `handed_over` by the frames that wait between two of them.
+    /// Frames from other workers that were counted as sent or dropped here. Summed over all workers, it trails
+    /// `handed_over` by the frames in the handover rings.
     pub taken_over: u64,
-    /// What the control side did not get.
+    /// Messages that did not reach the control plane.
     pub lost: Lost,
 }
 
@@ -151,7 +145,7 @@ impl Snapshot {
         self.ports.get(slot.index()).map_or(0, |port| port.drops[reason.index()])
     }
 
-    /// Where all frames came from and went to.
+    /// Sums up the sources and sinks of all frames.
     pub fn accounting(&self) -> Accounting {
         let sum = |of: fn(&PortSnapshot) -> u64| self.ports.iter().map(of).sum();
         Accounting {
@@ -174,9 +168,9 @@ impl AddAssign<&Snapshot> for Snapshot {
         }
         for (to, from) in self.ports.iter_mut().zip(&other.ports) {
             to.rx.frames += from.rx.frames;
-            to.rx.octets += from.rx.octets;
+            to.rx.bytes += from.rx.bytes;
             to.tx.frames += from.tx.frames;
-            to.tx.octets += from.tx.octets;
+            to.tx.bytes += from.tx.bytes;
             to.drops.iter_mut().zip(from.drops).for_each(|(to, from)| *to += from);
             to.consumed.iter_mut().zip(from.consumed).for_each(|(to, from)| *to += from);
         }
@@ -190,27 +184,26 @@ impl AddAssign<&Snapshot> for Snapshot {
     }
 }
 
-/// Every buffer comes from one of the first four and ends in one of the last four. Once no frame
-/// waits between two workers, the sums of `taken_over` and `handed_over` over all workers are equal:
-/// what is received, originated or copied has been sent, consumed or dropped.
+/// The frame balance: the first four fields are sources and the last four are sinks. Once the handover rings are empty,
+/// `taken_over` equals `handed_over` summed over all workers, so every received, originated or copied frame has been
+/// sent, consumed or dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Accounting {
-    /// Frames received.
     pub received: u64,
-    /// Frames that the control plane gave to be sent.
+    /// Frames originated by the control plane.
     pub originated: u64,
-    /// Further copies that flooding and relaying called for, made or not: one that could not be
-    /// made counts as dropped ([`DropReason::NoBuffer`], [`DropReason::MtuExceeded`]).
+    /// Extra copies needed for flooding and relaying. A copy that could not be made also counts as dropped
+    /// ([`DropReason::NoBuffer`], [`DropReason::MtuExceeded`]).
     pub copied: u64,
-    /// Frames that another worker left to this one.
+    /// Frames that another worker handed to this one.
     pub taken_over: u64,
-    /// Frames that a device took.
+    /// Frames that a device accepted.
     pub sent: u64,
     /// Frames that the control plane took.
     pub consumed: u64,
     /// Frames dropped with a reason.
     pub dropped: u64,
-    /// Frames left to another worker because it has the transmit queue.
+    /// Frames handed to the worker that owns the TX queue.
     pub handed_over: u64,
 }
 

@@ -8,9 +8,9 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use super::shared::{VidBlock, WorkerCounters};
 use super::slots::{CounterLayout, PortSlot};
 use super::snapshot::Lost;
-use crate::storm::StormWay;
+use crate::storm::StormDirection;
 
-/// The counters of one worker: the end that writes and the end that everyone else reads.
+/// Creates one worker's counters: the writer and the shared block that other threads read.
 pub fn counters(layout: CounterLayout) -> (CounterWriter, Arc<WorkerCounters>) {
     let shared = Arc::new(WorkerCounters::new(layout));
     let ports = shared.ports.len();
@@ -28,32 +28,32 @@ pub fn counters(layout: CounterLayout) -> (CounterWriter, Arc<WorkerCounters>) {
     (writer, shared)
 }
 
-/// What a port's published counters lack.
+/// A port's counts that are not yet published.
 #[derive(Debug)]
 struct Pending {
     rx_frames: u64,
-    rx_octets: u64,
+    rx_bytes: u64,
     tx_frames: u64,
-    tx_octets: u64,
+    tx_bytes: u64,
     drops: [u32; DropReason::COUNT],
     consumed: [u32; PuntReason::COUNT],
     /// The port is in the list of changed ones.
-    listed: bool,
-    /// Not only traffic changed.
-    ended: bool,
+    is_listed: bool,
+    /// `drops` or `consumed` changed, not only the traffic counts.
+    has_drops_or_punts: bool,
 }
 
 impl Default for Pending {
     fn default() -> Self {
         Self {
             rx_frames: 0,
-            rx_octets: 0,
+            rx_bytes: 0,
             tx_frames: 0,
-            tx_octets: 0,
+            tx_bytes: 0,
             drops: [0; DropReason::COUNT],
             consumed: [0; PuntReason::COUNT],
-            listed: false,
-            ended: false,
+            is_listed: false,
+            has_drops_or_punts: false,
         }
     }
 }
@@ -62,7 +62,7 @@ impl Default for Pending {
 #[derive(Debug)]
 pub struct CounterWriter {
     pending: Box<[Pending]>,
-    /// Ports with something pending, each once: never longer than `pending`.
+    /// Ports with unpublished counts, each listed once, so never longer than `pending`.
     changed: Vec<u16>,
     totals_changed: bool,
     originated: u64,
@@ -76,12 +76,12 @@ pub struct CounterWriter {
 impl CounterWriter {
     #[inline]
     fn port(&mut self, slot: PortSlot) -> &mut Pending {
-        // A slot that the register gave out is always below the layout's bound; should the layouts
-        // differ, the count goes where nobody's counts go rather than nowhere.
+        // Assigned slots are always within the layout. If the layouts differ anyway, count the frame as unattributed
+        // rather than lose it.
         let index = if slot.index() < self.pending.len() { slot.index() } else { 0 };
         let pending = &mut self.pending[index];
-        if !pending.listed {
-            pending.listed = true;
+        if !pending.is_listed {
+            pending.is_listed = true;
             self.changed.push(u16::try_from(index).unwrap_or(0));
         }
         pending
@@ -89,24 +89,24 @@ impl CounterWriter {
 
     /// Counts frames received by a port.
     #[inline]
-    pub(crate) fn received(&mut self, slot: PortSlot, frames: u64, octets: u64) {
+    pub(crate) fn count_rx(&mut self, slot: PortSlot, frames: u64, bytes: u64) {
         let port = self.port(slot);
         port.rx_frames += frames;
-        port.rx_octets += octets;
+        port.rx_bytes += bytes;
     }
 
-    /// Counts frames that a device took for a port.
+    /// Counts frames that a device accepted for a port.
     #[inline]
-    pub(crate) fn sent(&mut self, slot: PortSlot, frames: u64, octets: u64) {
+    pub(crate) fn count_tx(&mut self, slot: PortSlot, frames: u64, bytes: u64) {
         let port = self.port(slot);
         port.tx_frames += frames;
-        port.tx_octets += octets;
+        port.tx_bytes += bytes;
     }
 
-    /// Counts one dropped frame. True: the control side wants to see such a frame.
+    /// Counts one dropped frame. Returns whether the control plane wants a sample of it.
     #[inline]
-    pub(crate) fn dropped(&mut self, slot: PortSlot, reason: DropReason) -> bool {
-        self.dropped_unsampled(slot, reason, 1);
+    pub(crate) fn count_drop(&mut self, slot: PortSlot, reason: DropReason) -> bool {
+        self.count_drops_unsampled(slot, reason, 1);
         let bit = 1 << reason.index();
         match self.shared.armed.get(slot.index()) {
             Some(mask) if mask.load(Ordering::Relaxed) & bit != 0 => {
@@ -117,59 +117,64 @@ impl CounterWriter {
         }
     }
 
-    /// Counts dropped frames of which none is offered as a sample.
+    /// Counts dropped frames without sampling them.
     #[inline]
-    pub(crate) fn dropped_unsampled(&mut self, slot: PortSlot, reason: DropReason, frames: u32) {
+    pub(crate) fn count_drops_unsampled(
+        &mut self,
+        slot: PortSlot,
+        reason: DropReason,
+        frames: u32,
+    ) {
         let port = self.port(slot);
-        port.ended = true;
+        port.has_drops_or_punts = true;
         port.drops[reason.index()] += frames;
     }
 
     /// Counts one frame that the control plane took.
     #[inline]
-    pub(crate) fn consumed(&mut self, slot: PortSlot, reason: PuntReason) {
+    pub(crate) fn count_consumed(&mut self, slot: PortSlot, reason: PuntReason) {
         let port = self.port(slot);
-        port.ended = true;
+        port.has_drops_or_punts = true;
         port.consumed[reason.index()] += 1;
     }
 
-    /// Counts one frame that the control plane gave.
-    pub(crate) fn originated(&mut self) {
+    /// Counts one frame that the control plane originated.
+    pub(crate) fn count_originated(&mut self) {
         self.originated += 1;
         self.totals_changed = true;
     }
 
-    /// Counts further copies called for.
+    /// Counts extra copies for flooding or relaying.
     #[inline]
-    pub(crate) fn copied(&mut self, copies: u64) {
+    pub(crate) fn count_copies(&mut self, copies: u64) {
         self.copied += copies;
         self.totals_changed = true;
     }
 
-    /// Counts frames left to another worker.
+    /// Counts frames handed to another worker.
     #[inline]
-    pub(crate) fn handed_over(&mut self, frames: u64) {
+    pub(crate) fn count_handed_over(&mut self, frames: u64) {
         self.handed_over += frames;
         self.totals_changed = true;
     }
 
-    /// Counts frames that another worker left to this one and that end here.
-    pub(crate) fn taken_over(&mut self, frames: u64) {
+    /// Counts frames from another worker that are sent or dropped here.
+    pub(crate) fn count_taken_over(&mut self, frames: u64) {
         self.taken_over += frames;
         self.totals_changed = true;
     }
 
-    /// What the control side did not get.
+    /// Returns the counters of messages that did not reach the control plane.
     #[inline]
     pub(crate) fn lost(&mut self) -> &mut Lost {
         self.totals_changed = true;
         &mut self.lost
     }
 
-    /// Per-VID counters of frames that came in.
+    /// Counts received frames for a VID.
     #[inline]
-    pub(crate) fn received_vid(&self, index: u32, frames: u64, octets: u64) {
-        self.vids().received(index, frames, octets);
+    pub(crate) fn count_vid_rx(&self, index: u32, frames: u64, bytes: u64) {
+        self.vids().count_rx(index, frames, bytes);
     }
 
     #[inline]
@@ -179,23 +184,23 @@ impl CounterWriter {
 
     /// Counts frames that storm control has refused. Index 0 is that of ports without VIDs.
     #[inline]
-    pub(crate) fn storm_vid(&self, way: StormWay, index: u32, frames: u32) {
+    pub(crate) fn count_storm_drops(&self, direction: StormDirection, index: u32, frames: u32) {
         if index != 0
             && let Some(storm) = self.shared.storms.get(index as usize)
         {
-            storm.0[way as usize].add(frames.into());
+            storm.0[direction as usize].add(frames.into());
         }
     }
 
     /// Counts a frame of a VID that its trunk does not carry.
-    pub(crate) fn unknown_vid(&self, index: u32) {
+    pub(crate) fn count_unknown_vid(&self, index: u32) {
         if let Some(unknown) = self.shared.unknown.get(index as usize) {
             unknown.add(1);
         }
     }
 
-    /// Publishes what changed since the last time, unless a reader is at work: then at the end of
-    /// the next turn. True if nothing is left to be published.
+    /// Publishes the changed counters. While a reader is active, publication is postponed to the next iteration.
+    /// Returns whether everything is published.
     #[inline]
     pub(crate) fn publish(&mut self) -> bool {
         if self.changed.is_empty() && !self.totals_changed {
@@ -237,33 +242,33 @@ impl CounterWriter {
     }
 }
 
-/// The per-VID counters by value, so that a loop keeps them in registers. The default counts nothing, nor does
-/// index 0, which is that of ports without VIDs.
+/// The per-VID counters by value, so that a loop keeps them in registers. The default value counts nothing, and neither
+/// does index 0 (ports without VIDs).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct VidCounters<'w>(&'w [VidBlock]);
 
 impl VidCounters<'_> {
-    /// Counts frames that came in.
+    /// Counts received frames.
     #[inline]
-    pub(crate) fn received(self, index: u32, frames: u64, octets: u64) {
+    pub(crate) fn count_rx(self, index: u32, frames: u64, bytes: u64) {
         self.with(index, |vid| {
             vid.rx_frames.add(frames);
-            vid.rx_octets.add(octets);
+            vid.rx_bytes.add(bytes);
         });
     }
 
-    /// Counts frames that a device took.
+    /// Counts frames that a device accepted.
     #[inline]
-    pub(crate) fn sent(self, index: u32, frames: u64, octets: u64) {
+    pub(crate) fn count_tx(self, index: u32, frames: u64, bytes: u64) {
         self.with(index, |vid| {
             vid.tx_frames.add(frames);
-            vid.tx_octets.add(octets);
+            vid.tx_bytes.add(bytes);
         });
     }
 
     #[inline]
     fn with(self, index: u32, count: impl FnOnce(&VidBlock)) {
-        // The blocks begin with index 1, so that one comparison leaves out 0, too.
+        // The slice starts at index 1, so that one bounds check also excludes index 0.
         let at = (index as usize).wrapping_sub(1);
         if at < self.0.len() {
             count(&self.0[at]);
@@ -274,13 +279,13 @@ impl VidCounters<'_> {
 impl Pending {
     #[inline]
     fn publish(&mut self, shared: &super::shared::PortBlock) {
-        self.listed = false;
+        self.is_listed = false;
         shared.rx_frames.add(std::mem::take(&mut self.rx_frames));
-        shared.rx_octets.add(std::mem::take(&mut self.rx_octets));
+        shared.rx_bytes.add(std::mem::take(&mut self.rx_bytes));
         shared.tx_frames.add(std::mem::take(&mut self.tx_frames));
-        shared.tx_octets.add(std::mem::take(&mut self.tx_octets));
-        if self.ended {
-            self.ended = false;
+        shared.tx_bytes.add(std::mem::take(&mut self.tx_bytes));
+        if self.has_drops_or_punts {
+            self.has_drops_or_punts = false;
             for (to, from) in shared.drops.iter().zip(&mut self.drops) {
                 to.add(u64::from(std::mem::take(from)));
             }

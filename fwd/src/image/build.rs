@@ -1,4 +1,4 @@
-//! Tables in, image out. Of the image before, all is kept or copied that the tables have not changed.
+//! Builds an image from compiled tables, reusing the unchanged parts of the previous image.
 
 mod interfaces;
 
@@ -7,60 +7,60 @@ use std::sync::{Arc, Weak};
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{
-    MacLimit, MemberRoute, OverLimit, PathTable, PortTable, Tables, TaggedClasses,
+    BridgePortRoute, MacLimit, OverLimit, PathTable, PortTable, Tables, TaggedClasses,
 };
 use bridge_model::types::{Epoch, Fid, InterfaceId, PortId};
 
 use super::class::uniform;
 use super::domains::Domains;
-use super::error::{ImageError, bound, dangling, too_many};
-use super::exits::Exits;
+use super::egress_map::EgressMap;
+use super::error::{ImageError, check_limit, dangling, too_many};
 use super::flood;
 use super::groups;
 use super::lag::Lags;
 use super::mirror;
 use super::{
-    ClassTable, Image, InterfaceImage, MemberImage, PeerImage, ReservedImage, UnderlayImage,
+    BridgePortImage, ClassTable, Image, InterfaceImage, PeerImage, ReservedImage, UnderlayImage,
 };
 use crate::counters::{CounterSlots, Owner, PortSlot};
-use crate::live::Live;
+use crate::live::LiveState;
 use crate::mac::{AgeTable, MacTable};
 use crate::storm::StormImage;
 
-/// What an image is made of besides the tables.
+/// The inputs of an image besides the tables.
 #[derive(Debug)]
 pub struct ImageParts<'a> {
-    /// Greater than that of any image before.
+    /// Must be greater than the epoch of any earlier image.
     pub epoch: Epoch,
-    /// An image of the same learner and register, of which the new one takes what has not changed.
+    /// An earlier image with the same learner and counter slots, whose unchanged parts are reused.
     pub previous: Option<Arc<Image>>,
     /// The MAC table that workers look up in.
     pub mac: Arc<MacTable>,
     /// The age clocks; the same for every image.
     pub ages: Arc<AgeTable>,
     /// The learner's live state; the same for every image.
-    pub live: Arc<Live>,
-    /// The register of counters.
+    pub live: Arc<LiveState>,
+    /// The registry of counter slots.
     pub slots: &'a mut CounterSlots,
-    /// How many ticks of the workers' clock make a second (for storm control).
+    /// The frequency of the workers' clock, for storm control.
     pub ticks_per_second: u64,
 }
 
 const MAX_PEERS: usize = 0x7fff;
 const MAX_FIDS: usize = 0x1_0000;
-/// So many wasted members never make it worth encoding all domains anew.
-const FREE_WASTE: usize = 256;
+/// Up to this many unreferenced bridge ports never trigger a full re-encoding.
+const TOLERATED_WASTE: usize = 256;
 
-/// What an image was built from. Workers do not read it.
+/// The inputs that an image was built from. Workers do not read them.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) tables: Tables,
-    pub(super) exits: Exits,
-    /// The image's members up to here are those of learning domains.
-    pub(super) members: usize,
-    /// How many of those nothing refers to.
+    pub(super) exits: EgressMap,
+    /// Number of leading bridge ports in the image that belong to learning domains.
+    pub(super) bridge_ports: usize,
+    /// Number of those bridge ports that are unreferenced.
     pub(super) waste: usize,
-    /// That of the image that it was derived from, and the domains that differ from that one's.
+    /// The source of the previous image. `changed` lists the domains that differ from it.
     parent: Weak<Self>,
     changed: Vec<Fid>,
 }
@@ -68,40 +68,39 @@ pub(super) struct Source {
 struct Builder<'a> {
     tables: &'a Tables,
     previous: Option<&'a Image>,
-    /// By fid: the domain is encoded anew.
+    /// By fid: whether the domain is re-encoded.
     is_changed: Vec<bool>,
-    ports: Vec<PortFacts>,
-    exits: Exits,
+    ports: Vec<PortInfo>,
+    exits: EgressMap,
     stacks: Vec<Arc<ClassTable>>,
     storms: Vec<StormImage>,
     domains: Domains,
     lags: Lags,
-    live: Arc<Live>,
+    live: Arc<LiveState>,
     ticks_per_second: u64,
-    /// Most interfaces are no trunk and share one table that is never read.
+    /// One empty class table, never read, shared by all interfaces that are not trunks.
     no_classes: Arc<ClassTable>,
 }
 
-/// What the ingress side of the underlay is built from, beside its table.
-pub(super) struct BuildFacts<'b> {
-    /// All tables.
+/// The inputs of the underlay's ingress tables, besides the underlay table itself.
+pub(super) struct UnderlayInputs<'b> {
     pub(super) tables: &'b Tables,
-    /// By [`PortId`].
+    /// Counter slots by [`PortId`].
     pub(super) slots: Vec<PortSlot>,
-    /// The image to take from what has not changed.
+    /// The image whose unchanged parts are reused.
     pub(super) previous: Option<&'b Image>,
-    /// The learning domains. Whatever else is sent to is added to their members.
+    /// The learning domains. The underlay appends its own egress entries to their bridge ports.
     pub(super) domains: &'b mut Domains,
     /// By [`PeerId`](bridge_model::types::PeerId).
     pub(super) peers: &'b [PeerImage],
     /// By [`InterfaceId`].
     pub(super) interfaces: &'b [InterfaceImage],
-    /// What happens to reserved destinations inside tunnels.
+    /// Actions for reserved destinations inside tunnels.
     pub(super) reserved: Option<Box<ReservedImage>>,
 }
 
 #[derive(Clone, Copy)]
-struct PortFacts {
+struct PortInfo {
     slot: PortSlot,
     storm: u16,
     drops_over_limit: bool,
@@ -112,11 +111,12 @@ struct PortFacts {
 impl Image {
     /// Encodes `tables`.
     pub fn build(tables: &Tables, mut parts: ImageParts<'_>) -> Result<Self, ImageError> {
-        bound("interfaces", tables.interfaces.len(), MemberImage::MAX_INTERFACES)?;
-        bound("learning domains", tables.fids.len(), MAX_FIDS)?;
-        let is_lean =
-            |image: &Arc<Self>| image.source.waste <= FREE_WASTE + image.source.members / 2;
-        let Some(previous) = parts.previous.take().filter(is_lean) else {
+        check_limit("interfaces", tables.interfaces.len(), BridgePortImage::MAX_INTERFACES)?;
+        check_limit("learning domains", tables.fids.len(), MAX_FIDS)?;
+        let has_little_waste = |image: &Arc<Self>| {
+            image.source.waste <= TOLERATED_WASTE + image.source.bridge_ports / 2
+        };
+        let Some(previous) = parts.previous.take().filter(has_little_waste) else {
             return Self::encode(tables, None, &mut parts);
         };
         match Self::encode(tables, Some(&previous), &mut parts) {
@@ -126,7 +126,7 @@ impl Image {
         }
     }
 
-    /// The learning domains, ascending, that may differ from those of `other`.
+    /// Returns the learning domains that may differ from those of `other`, ascending.
     pub fn changed_since(&self, other: Option<&Self>) -> Vec<Fid> {
         if other.is_some_and(|other| Arc::as_ptr(&other.source) == self.source.parent.as_ptr()) {
             return self.source.changed.clone();
@@ -146,17 +146,17 @@ impl Image {
         let peers = builder.peers()?;
         builder.fids(&mut changed)?;
         let mut interfaces = builder.interfaces(parts.slots)?;
-        let lag_members = builder.lags.close(&mut interfaces);
+        let lag_members = builder.lags.number_members(&mut interfaces);
         let transits = builder.transits(&mut interfaces, parts.slots)?;
         let (absent, vid_bases) = (builder.absent(), builder.vid_bases());
         let reserved = tables.underlay.reserved.as_ref();
         let reserved = reserved.map(|table| builder.reserved(table)).transpose()?.map(Box::new);
-        let (members, waste) = (builder.domains.members.len(), builder.domains.waste);
+        let (bridge_ports, waste) = (builder.domains.bridge_ports.len(), builder.domains.waste);
         let underlay = UnderlayImage::build(
             &tables.underlay,
-            BuildFacts {
+            UnderlayInputs {
                 tables,
-                slots: builder.ports.iter().map(|facts| facts.slot).collect(),
+                slots: builder.ports.iter().map(|info| info.slot).collect(),
                 previous,
                 domains: &mut builder.domains,
                 peers: &peers,
@@ -164,11 +164,12 @@ impl Image {
                 reserved,
             },
         )?;
-        let (port_limits, storms_of_ports) = (builder.port_limits(), builder.storms_of_ports());
+        let (port_limits, storm_index_by_port) =
+            (builder.port_limits(), builder.storm_index_by_port());
         let mirrors = mirror::build(tables, &interfaces, |at| Some(builder.ports.get(at)?.slot));
         let Builder { domains, exits, .. } = builder;
         let parent = previous.map_or_else(Weak::new, |image| Arc::downgrade(&image.source));
-        let source = Source { tables: tables.clone(), exits, members, waste, parent, changed };
+        let source = Source { tables: tables.clone(), exits, bridge_ports, waste, parent, changed };
         Ok(Self {
             source: Arc::new(source),
             epoch: parts.epoch,
@@ -179,8 +180,8 @@ impl Image {
             absent,
             has_suppression: domains.fids.iter().any(|fid| fid.suppresses),
             fids: domains.fids.into(),
-            members: domains.members.into(),
-            has_passing: !tables.passing.is_empty(),
+            bridge_ports: domains.bridge_ports.into(),
+            has_switchover: !tables.switchovers.is_empty(),
             has_flood_extras: flood::has_extras(tables),
             floods: domains.floods.into(),
             policies: domains.policies.into(),
@@ -190,7 +191,7 @@ impl Image {
             transits,
             underlay,
             stacks: builder.stacks.into(),
-            storms_of_ports,
+            storm_index_by_port,
             vid_bases,
             storms: builder.storms.into(),
             fid_rules: domains.rules.into(),
@@ -208,17 +209,17 @@ impl<'a> Builder<'a> {
     ) -> Result<Self, ImageError> {
         let lags = Lags::build(tables, parts.live.lags())?;
         let interfaces = tables.interfaces.iter().zip((0..).map(InterfaceId));
-        let interfaces = interfaces.map(|(table, id)| lags.place(id, table.mtu)).collect();
+        let interfaces = interfaces.map(|(table, id)| lags.egress_of(id, table.mtu)).collect();
         let no_classes = previous.map(|image| Arc::clone(&image.absent.classes));
         Ok(Self {
             tables,
             previous,
             is_changed: Vec::new(),
             ports: Vec::with_capacity(tables.ports.len()),
-            exits: Exits { interfaces, ..Exits::default() },
+            exits: EgressMap { interfaces, ..EgressMap::default() },
             stacks: Vec::new(),
             storms: vec![StormImage::default()],
-            domains: Domains::after(previous),
+            domains: Domains::copy_of(previous),
             live: Arc::clone(&parts.live),
             lags,
             ticks_per_second: parts.ticks_per_second,
@@ -233,8 +234,8 @@ impl<'a> Builder<'a> {
         self.tables.fids.changed(&before).filter_map(|at| u16::try_from(at).ok()).map(Fid).collect()
     }
 
-    /// The ports that have VIDs to count for, or will after a fail-over, besides those that had them before. (An
-    /// interface with an underlay link reads tags as a trunk does, whatever port is on it.)
+    /// Returns the ports that need per-VID counters, now or after a fail-over, apart from those that already had them.
+    /// An interface with an underlay link parses tags like a trunk whatever its port is, so it is skipped.
     fn trunks(&self, changed: &[Fid]) -> BTreeSet<PortId> {
         let links = &self.tables.underlay.links;
         let interfaces = self.tables.interfaces.iter().enumerate().filter(|(at, interface)| {
@@ -242,31 +243,33 @@ impl<'a> Builder<'a> {
                 && links.iter().all(|link| link.interface.index() != *at)
         });
         let fids = changed.iter().filter_map(|fid| self.tables.fids.get(fid.index()));
-        let members =
-            fids.flat_map(|fid| fid.standby.iter().map(|one| &one.becomes).chain(&fid.members));
-        let with_vid = members.filter_map(|member| match member.route {
-            MemberRoute::Port { port, vid: Some(_), .. } => Some(port),
+        let bridge_ports = fids.flat_map(|fid| {
+            fid.standby.iter().map(|one| &one.replacement).chain(&fid.bridge_ports)
+        });
+        let with_vid = bridge_ports.filter_map(|bridge_port| match bridge_port.route {
+            BridgePortRoute::Port { port, vid: Some(_), .. } => Some(port),
             _ => None,
         });
         interfaces.filter_map(|(_, interface)| interface.tagged_port).chain(with_vid).collect()
     }
 
     fn ports(&mut self, changed: &[Fid], slots: &mut CounterSlots) -> Result<(), ImageError> {
-        bound("ports", self.tables.ports.len(), usize::from(u16::MAX) + 1)?;
+        check_limit("ports", self.tables.ports.len(), usize::from(u16::MAX) + 1)?;
         let mut trunks = self.trunks(changed);
         let before = self.previous.map_or(&[][..], |image| &image.source.exits.ports);
         let is_replaced = |(port, (slot, vid_base)): (&PortTable, &(PortSlot, u32))| {
-            *vid_base != 0 && !slots.is_of_port(*slot, &port.name)
+            *vid_base != 0 && !slots.belongs_to_port(*slot, &port.name)
         };
         if self.tables.ports.iter().zip(before).any(is_replaced) {
-            // Another trunk may have its number, in domains that look the same as before.
+            // Another trunk may have taken this port number, even in domains that look unchanged.
             let all: Vec<Fid> = (0..=u16::MAX).map(Fid).take(self.tables.fids.len()).collect();
             trunks = self.trunks(&all);
         }
         for (port, id) in self.tables.ports.iter().zip((0..=u16::MAX).map(PortId)) {
             let is_trunk = trunks.contains(&id);
             let known = before.get(id.index()).copied();
-            let known = known.filter(|(slot, _)| !is_trunk && slots.is_of_port(*slot, &port.name));
+            let known =
+                known.filter(|(slot, _)| !is_trunk && slots.belongs_to_port(*slot, &port.name));
             let (slot, vid_base) = known.unwrap_or_else(|| {
                 let block = if is_trunk {
                     Some(slots.trunk(&port.name))
@@ -288,7 +291,7 @@ impl<'a> Builder<'a> {
             };
             let drops_over_limit =
                 port.mac_limit.is_some_and(|limit| limit.over == OverLimit::Drop);
-            self.ports.push(PortFacts {
+            self.ports.push(PortInfo {
                 slot,
                 storm,
                 drops_over_limit: drops_over_limit && slot != PortSlot::UNATTRIBUTED,
@@ -311,40 +314,41 @@ impl<'a> Builder<'a> {
             .ports
             .iter()
             .zip(&self.ports)
-            // Stations of a port without a slot are counted together with those of others: a limit on
-            // their sum would hit ports that are within theirs.
-            .filter(|(_, facts)| facts.slot != PortSlot::UNATTRIBUTED)
-            .filter_map(|(port, facts)| port.mac_limit.map(|limit| (facts.slot, limit)))
+            // Ports without a slot share one MAC count. A limit on that sum would hit ports that are within their own.
+            .filter(|(_, info)| info.slot != PortSlot::UNATTRIBUTED)
+            .filter_map(|(port, info)| port.mac_limit.map(|limit| (info.slot, limit)))
             .collect()
     }
 
-    /// What belongs to nobody has no limits.
-    fn storms_of_ports(&self) -> Box<[u16]> {
-        let limited = self
-            .ports
-            .iter()
-            .filter(|facts| facts.storm != 0 && facts.slot != PortSlot::UNATTRIBUTED);
-        let ports = limited.clone().map(|facts| facts.slot.index() + 1).max().unwrap_or_default();
+    /// Returns each port slot's index into the storm limits. The unattributed slot has no limits.
+    fn storm_index_by_port(&self) -> Box<[u16]> {
+        let limited =
+            self.ports.iter().filter(|info| info.storm != 0 && info.slot != PortSlot::UNATTRIBUTED);
+        let ports = limited.clone().map(|info| info.slot.index() + 1).max().unwrap_or_default();
         let mut storms = vec![0; ports];
-        for facts in limited {
-            if let Some(storm) = storms.get_mut(facts.slot.index()) {
-                *storm = facts.storm;
+        for info in limited {
+            if let Some(storm) = storms.get_mut(info.slot.index()) {
+                *storm = info.storm;
             }
         }
         storms.into()
     }
 
-    fn port(&self, port: PortId, object: impl FnOnce() -> String) -> Result<PortFacts, ImageError> {
-        let facts = self.ports.get(port.index()).copied();
-        facts.ok_or_else(|| dangling(object(), "port", port))
+    fn port(&self, port: PortId, object: impl FnOnce() -> String) -> Result<PortInfo, ImageError> {
+        let info = self.ports.get(port.index()).copied();
+        info.ok_or_else(|| dangling(object(), "port", port))
     }
 
-    /// The peers, and then the flood groups.
+    /// Encodes the peers, followed by the flood groups.
     fn peers(&mut self) -> Result<Arc<[PeerImage]>, ImageError> {
         let underlay = &self.tables.underlay;
         let groups = &underlay.groups.by_vni;
-        bound("tunnel peers", underlay.peers.len(), MAX_PEERS)?;
-        bound("tunnel peers and flood groups", underlay.peers.len() + groups.len(), MAX_PEERS)?;
+        check_limit("tunnel peers", underlay.peers.len(), MAX_PEERS)?;
+        check_limit(
+            "tunnel peers and flood groups",
+            underlay.peers.len() + groups.len(),
+            MAX_PEERS,
+        )?;
         for peer in &underlay.peers {
             self.exits.peers.push(self.port(peer.port, || format!("peer {}", peer.name))?.slot);
         }
@@ -352,33 +356,33 @@ impl<'a> Builder<'a> {
             let slot = self.port(group.port, || format!("flood group {}", group.remote))?.slot;
             self.exits.groups.insert(*vni, (at, slot));
         }
-        let has_the_same = |image: &&Image| {
+        let has_same_peers = |image: &&Image| {
             let Source { tables: Tables { underlay: before, .. }, exits, .. } = &*image.source;
             (&before.peers, &before.links, &before.groups.by_vni)
                 == (&underlay.peers, &underlay.links, groups)
                 && (&exits.peers, &exits.groups) == (&self.exits.peers, &self.exits.groups)
         };
-        if let Some(image) = self.previous.filter(has_the_same) {
+        if let Some(image) = self.previous.filter(has_same_peers) {
             return Ok(Arc::clone(&image.peers));
         }
-        let (cells, link) =
+        let (registry, link) =
             (self.live.underlay(), |path: &PathTable| underlay.links.get(path.link.index()));
         let peers = underlay.peers.iter().zip(&self.exits.peers).map(|(peer, slot)| {
             let name = || format!("peer {}", peer.name);
             if let Some(path) = peer.paths.iter().find(|path| link(path).is_none()) {
                 return Err(dangling(name(), "underlay link", path.link));
             }
-            PeerImage::build(peer, *slot, cells, link)
+            PeerImage::build(peer, *slot, registry, link)
                 .ok_or_else(|| dangling(name(), "address", peer.remote))
         });
         let groups = groups.values().zip(&self.exits.groups).map(|(group, (vni, (_, slot)))| {
-            groups::as_peer(underlay, group, *slot, cells)
+            groups::as_peer(underlay, group, *slot, registry)
                 .ok_or_else(|| dangling("a flood list", "flood group", vni))
         });
         peers.chain(groups).collect()
     }
 
-    /// Encodes the domains in `changed`, after adding those whose numbers stand for other ports or interfaces now.
+    /// Encodes the domains in `changed`, after adding those whose port or interface numbers have been reassigned.
     fn fids(&mut self, changed: &mut Vec<Fid>) -> Result<(), ImageError> {
         let before = self.previous.map(|image| &image.source.exits);
         if let Some(before) = before.filter(|before| !self.exits.extends(before)) {

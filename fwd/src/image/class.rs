@@ -1,48 +1,48 @@
-//! Where a frame belongs, in 32 bits.
+//! Ingress classes: the learning domain and bridge port, or other action, that a frame is classified to.
 
 use std::sync::Arc;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::TUNNEL_GROUP;
-use bridge_model::types::{Fid, MemberId, SegmentId, UnderlayId};
+use bridge_model::types::{BridgePortId, Fid, SegmentId, UnderlayId};
 use wire::tunnel::Mark;
 
-use super::MemberImage;
+use super::BridgePortImage;
 
-/// `kind:4 | member:12 | fid:16`. Kind 0 is [`ClassKind::Forward`], so that one comparison tells
-/// the common case.
+/// A class as `kind:4 | bridge port:12 | fid:16`. Kind 0 is [`ClassKind::Forward`], so one comparison detects the
+/// common case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(transparent)]
 pub(crate) struct ClassWord(u32);
 
-/// A class with what the packet path needs of its learning domain and of the member that the frame
-/// came in by: 16 octets, so that a frame touches one line of its trunk's table (64 KiB, of which
-/// only the VIDs in use are read) and nothing of the domain or the member itself.
+/// A class with the fields of its learning domain and ingress bridge port that the packet path needs. At 16 bytes, a
+/// frame touches one cache line of its trunk's table (64 KiB, of which only the VIDs in use are read) and nothing of
+/// the domain or bridge port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(C, align(16))]
 pub(crate) struct ClassEntry {
     pub(crate) word: ClassWord,
-    pub(crate) members: MemberRange,
-    /// Index of the per-VID counters of the member, 0 if it has none; the low 12 bits are the VID.
+    pub(crate) bridge_ports: BridgePortRange,
+    /// Index of the bridge port's per-VID counters, or 0 if it has none. The low 12 bits are the VID.
     pub(crate) vid_counter: u32,
-    /// The split-horizon group of the member; of whatever came by a tunnel that of tunnels.
+    /// The bridge port's split-horizon group; the tunnel group for decapsulated frames.
     pub(crate) group: u16,
-    /// What other hosts are told of it; of a frame that came by a tunnel, what its host says.
+    /// The mark sent to other hosts. For a decapsulated frame, the mark that its host sent.
     pub(crate) mark: Mark,
-    /// 0. Padding in its place would keep [`wide`](Self::wide) from being two loads.
+    /// Always 0. With implicit padding, [`wide`](Self::wide) would not compile to two loads.
     pub(crate) spare: u8,
 }
 
 const _: () = assert!(size_of::<ClassEntry>() == 16, "four to a cache line");
 
 impl ClassEntry {
-    pub(crate) const NONE: Self = Self::without(ClassWord::forward(Fid(0), MemberId(0)));
+    pub(crate) const NONE: Self = Self::without_domain(ClassWord::forward(Fid(0), BridgePortId(0)));
 
-    /// A class that leads to no domain.
-    pub(crate) const fn without(word: ClassWord) -> Self {
+    /// Returns a class that has no learning domain.
+    pub(crate) const fn without_domain(word: ClassWord) -> Self {
         Self {
             word,
-            members: MemberRange::EMPTY,
+            bridge_ports: BridgePortRange::EMPTY,
             vid_counter: 0,
             group: 0,
             mark: Mark::NONE,
@@ -50,26 +50,26 @@ impl ClassEntry {
         }
     }
 
-    /// The class of frames that an interface takes for `member`.
-    pub(super) fn of_port(
+    /// Returns the class of frames that an interface receives for `bridge_port`.
+    pub(super) fn for_bridge_port(
         word: ClassWord,
-        members: MemberRange,
-        member: &MemberImage,
+        bridge_ports: BridgePortRange,
+        bridge_port: &BridgePortImage,
         segment: SegmentId,
     ) -> Self {
-        // They have not come by a tunnel, even if that is the way back.
-        let group = if member.group() == TUNNEL_GROUP { 0 } else { member.group() };
+        // These frames did not arrive in a tunnel, even if the bridge port's egress is one.
+        let group = if bridge_port.group() == TUNNEL_GROUP { 0 } else { bridge_port.group() };
         Self {
             word,
-            members,
-            vid_counter: member.vid_counter(),
+            bridge_ports,
+            vid_counter: bridge_port.vid_counter(),
             group,
             mark: Mark::from(segment),
             spare: 0,
         }
     }
 
-    /// The VID of the place that a frame came in by, 0 for none.
+    /// Returns the VID of the ingress bridge port, or 0 if it has none.
     #[inline]
     pub(crate) const fn vid(self) -> u16 {
         (self.vid_counter & 0xfff) as u16
@@ -78,7 +78,7 @@ impl ClassEntry {
     #[inline]
     pub(crate) const fn wide(&self) -> WideClass {
         WideClass([
-            self.word.0 as u64 | (self.members.0 as u64) << 32,
+            self.word.0 as u64 | (self.bridge_ports.0 as u64) << 32,
             self.vid_counter as u64
                 | (self.group as u64) << 32
                 | (self.mark.0 as u64) << 48
@@ -98,7 +98,7 @@ impl WideClass {
         let [first, second] = self.0;
         ClassEntry {
             word: ClassWord(first as u32),
-            members: MemberRange((first >> 32) as u32),
+            bridge_ports: BridgePortRange((first >> 32) as u32),
             vid_counter: second as u32,
             group: (second >> 32) as u16,
             mark: Mark((second >> 48) as u8),
@@ -106,13 +106,13 @@ impl WideClass {
         }
     }
 
-    /// The number of the member that the frame came in by.
+    /// Returns the number of the ingress bridge port.
     #[inline]
-    pub(crate) const fn member(self) -> u64 {
-        self.0[0] >> MEMBER_SHIFT & 0xfff
+    pub(crate) const fn bridge_port(self) -> u64 {
+        self.0[0] >> BRIDGE_PORT_SHIFT & 0xfff
     }
 
-    /// As [`MemberRange::index`].
+    /// Like [`BridgePortRange::index`], for vector code.
     #[inline]
     pub(crate) const fn index(self, number: u64) -> u64 {
         let is_within = number.cast_signed() <= (self.0[0] >> 52).cast_signed();
@@ -130,32 +130,32 @@ impl WideClass {
     }
 }
 
-/// The members of a learning domain: `count:12 | first:20`.
+/// The range of a learning domain's bridge ports in the image: `count:12 | first:20`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(transparent)]
-pub(crate) struct MemberRange(u32);
+pub(crate) struct BridgePortRange(u32);
 
-impl MemberRange {
+impl BridgePortRange {
     pub(crate) const EMPTY: Self = Self(0);
-    /// Members of all domains together.
+    /// Maximum number of bridge ports in all domains together.
     pub(crate) const FIRST_LIMIT: usize = 1 << 20;
 
     pub(crate) const fn new(first: u32, count: u16) -> Self {
-        // A domain has at most 4096 members with number 0, which is never used: 4095 others.
+        // A domain has at most 4096 bridge ports, including the unused number 0, so the highest is 4095.
         let highest = if count == 0 { 0 } else { count as u32 - 1 };
         Self(first & 0xf_ffff | (highest & 0xfff) << 20)
     }
 
-    /// All numbers, used or not.
-    pub(crate) fn numbers(self) -> impl Iterator<Item = MemberId> {
-        // 12 bits.
-        (0..=self.0 >> 20).filter_map(|number| u16::try_from(number).ok().map(MemberId))
+    /// Iterates over all bridge port numbers, used or not.
+    pub(crate) fn numbers(self) -> impl Iterator<Item = BridgePortId> {
+        // The highest number has 12 bits, so the conversion cannot fail.
+        (0..=self.0 >> 20).filter_map(|number| u16::try_from(number).ok().map(BridgePortId))
     }
 
-    /// The index of a member; that of number 0, which is unused, for a number that is out of range.
+    /// Returns a bridge port's index in the image. An out-of-range number maps to the unused number 0.
     #[inline]
-    pub(crate) const fn index(self, member: MemberId) -> usize {
-        let number = if member.0 as u32 <= self.0 >> 20 { member.0 as u32 } else { 0 };
+    pub(crate) const fn index(self, bridge_port: BridgePortId) -> usize {
+        let number = if bridge_port.0 as u32 <= self.0 >> 20 { bridge_port.0 as u32 } else { 0 };
         ((self.0 & 0xf_ffff) + number) as usize
     }
 }
@@ -163,32 +163,32 @@ impl MemberRange {
 /// One class for every VID, 0 and 4095 included.
 pub(crate) type ClassTable = [ClassEntry; 4096];
 
-/// A table that drops every VID for this reason, but that VID 0 is a priority tag and 4095 is reserved.
+/// Returns a table that drops every VID for `reason`, except VID 0 (priority tag) and 4095 (reserved).
 pub(super) fn uniform(reason: DropReason) -> Arc<ClassTable> {
     let word = |vid| match vid {
         0 => ClassWord::UNTAGGED,
         4095 => ClassWord::drop(DropReason::VlanReserved),
         _ => ClassWord::drop(reason),
     };
-    // On the heap from the start: 64 KiB are too much for a stack.
-    let table: Arc<[ClassEntry]> = (0..4096).map(word).map(ClassEntry::without).collect();
+    // Allocate directly on the heap: 64 KiB is too much for the stack.
+    let table: Arc<[ClassEntry]> = (0..4096).map(word).map(ClassEntry::without_domain).collect();
     table.try_into().unwrap_or_else(|_| unreachable!("the slice above has 4096 elements"))
 }
 
 const KIND_SHIFT: u32 = 28;
-const MEMBER_SHIFT: u32 = 16;
+const BRIDGE_PORT_SHIFT: u32 = 16;
 
-/// What a [`ClassWord`] says.
+/// A decoded [`ClassWord`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClassKind {
     Forward {
         fid: Fid,
-        member: MemberId,
+        bridge_port: BridgePortId,
     },
     Drop(DropReason),
-    /// By the inner VID, in this table of stacked classes.
+    /// Classify by the inner VID, in the stacked class table with this index.
     Stacked(u16),
-    /// A priority tag: what untagged frames are.
+    /// A priority tag: classify as untagged.
     Untagged,
     /// A frame of this underlay link.
     Underlay(UnderlayId),
@@ -199,8 +199,8 @@ pub(crate) enum ClassKind {
 impl ClassWord {
     pub(crate) const UNTAGGED: Self = Self(3 << KIND_SHIFT);
 
-    pub(crate) const fn forward(fid: Fid, member: MemberId) -> Self {
-        Self(fid.0 as u32 | (member.0 as u32 & 0xfff) << MEMBER_SHIFT)
+    pub(crate) const fn forward(fid: Fid, bridge_port: BridgePortId) -> Self {
+        Self(fid.0 as u32 | (bridge_port.0 as u32 & 0xfff) << BRIDGE_PORT_SHIFT)
     }
 
     pub(crate) const fn drop(reason: DropReason) -> Self {
@@ -219,7 +219,7 @@ impl ClassWord {
         Self(index as u32 | 2 << KIND_SHIFT)
     }
 
-    /// The frame is to be forwarded: [`fid`](Self::fid) and [`member`](Self::member) are valid.
+    /// Whether the frame is to be forwarded, so that [`fid`](Self::fid) and [`bridge_port`](Self::member) are valid.
     #[inline]
     pub(crate) const fn is_forward(self) -> bool {
         self.0 >> KIND_SHIFT == 0
@@ -229,8 +229,8 @@ impl ClassWord {
         self.0 >> KIND_SHIFT == 2
     }
 
-    /// It is [`ClassKind::Underlay`] or [`ClassKind::Kernel`].
-    pub(super) const fn is_of_underlay(self) -> bool {
+    /// Whether the kind is [`ClassKind::Underlay`] or [`ClassKind::Kernel`].
+    pub(super) const fn is_underlay(self) -> bool {
         matches!(self.0 >> KIND_SHIFT, 4 | 5)
     }
 
@@ -246,13 +246,13 @@ impl ClassWord {
     }
 
     #[inline]
-    pub(crate) const fn member(self) -> MemberId {
-        MemberId((self.0 >> MEMBER_SHIFT & 0xfff) as u16)
+    pub(crate) const fn bridge_port(self) -> BridgePortId {
+        BridgePortId((self.0 >> BRIDGE_PORT_SHIFT & 0xfff) as u16)
     }
 
     pub(crate) fn kind(self) -> ClassKind {
         match self.0 >> KIND_SHIFT {
-            0 => ClassKind::Forward { fid: self.fid(), member: self.member() },
+            0 => ClassKind::Forward { fid: self.fid(), bridge_port: self.bridge_port() },
             1 => {
                 let reason = DropReason::ALL.get((self.0 & 0xff) as usize);
                 ClassKind::Drop(reason.copied().unwrap_or(DropReason::VlanUnknown))

@@ -1,4 +1,4 @@
-//! Why tables are no image.
+//! Errors from encoding tables into an image.
 
 /// The tables do not fit the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -8,26 +8,24 @@ pub enum ImageError {
         "{object} refers to {target}, which the tables do not have: report it with the site file"
     )]
     Dangling {
-        /// Who refers.
+        /// The object that holds the reference.
         object: String,
-        /// To what.
+        /// The missing target.
         target: String,
     },
-    /// More elements than their numbers can name.
+    /// There are more elements than their index type can address.
     #[error(
         "{count} {what} are more than the {limit} that a host can carry: split the site over several hosts"
     )]
     TooMany {
-        /// Of what.
+        /// The kind of element.
         what: &'static str,
-        /// How many there are.
         count: usize,
-        /// How many there may be.
         limit: usize,
     },
 }
 
-/// `object` refers to `number`, which is no `what` of the tables.
+/// Returns the error for `object` referring to a `what` with a `number` that the tables lack.
 pub(super) fn dangling(
     object: impl Into<String>,
     what: &str,
@@ -36,17 +34,21 @@ pub(super) fn dangling(
     ImageError::Dangling { object: object.into(), target: format!("{what} {number}") }
 }
 
-/// Fails if there are more than `limit`.
-pub(super) fn bound(what: &'static str, count: usize, limit: usize) -> Result<(), ImageError> {
+/// Fails if `count` exceeds `limit`.
+pub(super) fn check_limit(
+    what: &'static str,
+    count: usize,
+    limit: usize,
+) -> Result<(), ImageError> {
     if count > limit { Err(ImageError::TooMany { what, count, limit }) } else { Ok(()) }
 }
 
-/// More than 16 bits count.
+/// Returns the error for a count that does not fit 16 bits.
 pub(super) fn too_many(what: &'static str, count: usize) -> ImageError {
     ImageError::TooMany { what, count, limit: usize::from(u16::MAX) }
 }
 
-/// A number of 32 bits.
-pub(super) fn index(what: &'static str, count: usize) -> Result<u32, ImageError> {
+/// Converts a count to a 32-bit index.
+pub(super) fn index_u32(what: &'static str, count: usize) -> Result<u32, ImageError> {
     u32::try_from(count).map_err(|_| ImageError::TooMany { what, count, limit: u32::MAX as usize })
 }

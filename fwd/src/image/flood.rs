@@ -1,39 +1,43 @@
 //! The flood lists of a learning domain.
 
-use bridge_model::compile::{FidTable, MemberRoute, Tables};
-use bridge_model::types::MemberId;
+use bridge_model::compile::{BridgePortRoute, FidTable, Tables};
+use bridge_model::types::BridgePortId;
 
-use super::error::{ImageError, dangling, index};
+use super::error::{ImageError, dangling, index_u32};
 
-/// Where one list lies among those of all domains.
+/// The position of one flood list in the array shared by all domains.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct List {
     pub(super) first: u32,
     pub(super) count: u16,
 }
 
-/// Appends the lists of a domain whose members begin at `members`, and returns them by [`Flood`](super::Flood).
-/// `group` is the place of its flood group.
+/// Appends the flood lists of a domain whose bridge ports begin at index `bridge_ports`, and returns them indexed by
+/// [`Flood`](super::Flood). `group` is the index of its flood group.
 pub(super) fn append(
     fid: &FidTable,
-    members: u32,
+    bridge_ports: u32,
     group: Option<u32>,
     floods: &mut Vec<u32>,
 ) -> Result<[List; 2], ImageError> {
     let mut unknown = Vec::with_capacity(fid.flood.len());
     for number in &fid.flood {
-        let member = fid.members.get(number.index());
-        let Some(member) = member.filter(|member| member.route != MemberRoute::Retired) else {
+        let bridge_port = fid.bridge_ports.get(number.index());
+        let Some(bridge_port) =
+            bridge_port.filter(|bridge_port| bridge_port.route != BridgePortRoute::Retired)
+        else {
             let owner = fid.owner.as_ref().map_or("an unused domain", |name| name.as_str());
             return Err(dangling(format!("the flood list of {owner}"), "member", number));
         };
-        if member.policy.flood_unknown_unicast {
+        if bridge_port.policy.flood_unknown_unicast {
             unknown.push(*number);
         }
     }
-    let mut push = |list: &[MemberId], group: Option<u32>| -> Result<List, ImageError> {
-        let first = index("flood list elements", floods.len())?;
-        floods.extend(list.iter().map(|member| members + u32::from(member.0)).chain(group));
+    let mut push = |list: &[BridgePortId], group: Option<u32>| -> Result<List, ImageError> {
+        let first = index_u32("flood list elements", floods.len())?;
+        floods.extend(
+            list.iter().map(|bridge_port| bridge_ports + u32::from(bridge_port.0)).chain(group),
+        );
         let count = list.len() + usize::from(group.is_some());
         Ok(List { first, count: u16::try_from(count).unwrap_or(u16::MAX) })
     };
@@ -45,5 +49,5 @@ pub(super) fn append(
 
 /// Whether a flood may need copies beyond its list: for a switchover, or for siblings.
 pub(super) fn has_extras(tables: &Tables) -> bool {
-    !tables.passing.is_empty() || tables.underlay.peers.iter().any(|peer| peer.is_sibling)
+    !tables.switchovers.is_empty() || tables.underlay.peers.iter().any(|peer| peer.is_sibling)
 }

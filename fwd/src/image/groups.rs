@@ -1,5 +1,5 @@
-//! Flood groups. On the way out a group is one more peer in a flood list, so the packet path has no code
-//! for it; packets that arrive for a group never take a short cut, and are looked up here.
+//! Flood groups. On egress a group is one more peer in a flood list, so the packet path has no special code for it.
+//! Packets received for a group always take the slow path and are looked up here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,9 +10,9 @@ use wire::membership::group_mac;
 
 use super::PeerImage;
 use crate::counters::PortSlot;
-use crate::underlay::UnderlayCells;
+use crate::underlay::UnderlayRegistry;
 
-/// The groups that packets arrive for.
+/// The multicast groups that this host receives.
 #[derive(Debug)]
 pub(crate) struct GroupsImage {
     by_vni: BTreeMap<u32, (UnderlayId, IpAddr)>,
@@ -32,8 +32,8 @@ impl GroupsImage {
         }
     }
 
-    /// The group of a bridge, behind the link that it is joined on.
-    pub(crate) fn of(&self, vni: u32) -> Option<(UnderlayId, IpAddr)> {
+    /// Returns a bridge's group and the link that it is joined on.
+    pub(crate) fn by_vni(&self, vni: u32) -> Option<(UnderlayId, IpAddr)> {
         self.by_vni.get(&vni).copied()
     }
 
@@ -48,15 +48,15 @@ impl GroupsImage {
     }
 }
 
-/// A group as a peer. No protocol writes to its cells: it is always up, and its MAC follows from its address.
+/// Encodes a group as a peer. No protocol updates its state: it is always up, and its MAC is derived from its address.
 pub(super) fn as_peer(
     underlay: &UnderlayTable,
     group: &PeerTable,
     slot: PortSlot,
-    cells: &UnderlayCells,
+    registry: &UnderlayRegistry,
 ) -> Option<PeerImage> {
     let link = |path: &PathTable| underlay.links.get(path.link.index());
-    let peer = PeerImage::build(group, slot, cells, link)?;
+    let peer = PeerImage::build(group, slot, registry, link)?;
     for path in &peer.paths {
         path.next_hop.set(Some(group_mac(group.remote)));
     }

@@ -1,4 +1,4 @@
-//! Aggregations as places to send to, and their members as places where frames come in.
+//! LAGs as egress targets, and their members as ingress interfaces.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,68 +7,67 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{ReservedAction, Tables};
 use bridge_model::types::InterfaceId;
 
-use super::error::{ImageError, bound, dangling};
+use super::error::{ImageError, check_limit, dangling};
 use super::{
-    ClassEntry, ClassWord, InterfaceImage, MemberImage, NO_TPID, OtherTags, ReservedImage,
+    BridgePortImage, ClassEntry, ClassWord, InterfaceImage, NO_TPID, OtherTags, ReservedImage,
 };
-use crate::aggregation::{LagCell, LagCells, LagMember};
+use crate::lag::{AtomicLag, AtomicLagMember, LagRegistry};
 use crate::live::NO_LEASE;
 
-/// An aggregation to send by.
+/// A LAG as an egress target.
 #[derive(Clone, Debug)]
 pub(crate) struct LagImage {
-    pub(crate) cell: Arc<LagCell>,
-    /// The largest layer 3 packet that every member takes, in octets.
+    pub(crate) state: Arc<AtomicLag>,
+    /// The largest layer 3 packet that every member accepts, in bytes.
     pub(crate) mtu: u16,
-    /// Other hosts have links in it, too.
+    /// The LAG is an MLAG: other hosts have members in it too.
     is_shared: bool,
-    /// This host has more than one link in it: with one, every flow goes the same way.
-    pub(crate) has_choice: bool,
+    /// This host has more than one member in the LAG, so flows must be hashed.
+    pub(crate) has_several_members: bool,
 }
 
 impl LagImage {
-    /// Until when a flooded frame may leave towards `to`, which leads to this aggregation: of the hosts that
-    /// share it only one sends it there.
+    /// Returns the deadline for flooding to `to`, a bridge port on this LAG. Only one host of an MLAG floods to it.
     #[inline]
-    pub(crate) fn floods_until(&self, to: &MemberImage) -> u64 {
+    pub(crate) fn floods_until(&self, to: &BridgePortImage) -> u64 {
         match (self.is_shared, to.takes_floods()) {
             (false, _) => NO_LEASE,
             (true, false) => 0,
-            (true, true) => self.cell.floods_until(),
+            (true, true) => self.state.floods_until(),
         }
     }
 
-    /// `to`, which leads to this aggregation, on the member that a flow leaves by; `None` if there is
-    /// none at present.
+    /// Returns `to`, a bridge port on this LAG, bound to the member that the flow hashes to; `None` if no member is
+    /// distributing.
     #[inline]
-    pub(crate) fn on_member(
+    pub(crate) fn select_member(
         &self,
-        to: &MemberImage,
+        to: &BridgePortImage,
         hash: impl FnOnce() -> u16,
-    ) -> Option<MemberImage> {
-        let hash = if self.has_choice { hash() } else { 0 };
-        self.cell.member(hash).map(|member| to.on(member, self.mtu))
+    ) -> Option<BridgePortImage> {
+        let hash = if self.has_several_members { hash() } else { 0 };
+        self.state.select_member(hash).map(|lag_member| to.on_lag_member(lag_member, self.mtu))
     }
 }
 
-/// An interface that takes data only while LACP says so.
+/// A LAG member, which accepts data only while LACP has it collecting.
 #[derive(Clone, Debug)]
 pub(crate) struct LagMemberImage {
-    pub(crate) cell: Arc<LagMember>,
-    /// What it looks like meanwhile.
-    pub(crate) closed: InterfaceImage,
+    pub(crate) state: Arc<AtomicLagMember>,
+    /// The ingress tables that apply while it is not collecting.
+    pub(crate) not_collecting: InterfaceImage,
 }
 
-/// The aggregations of the tables, and which interface belongs to which.
+/// The LAGs of the tables, and the LAG of each member interface.
 #[derive(Debug)]
 pub(super) struct Lags {
     pub(super) images: Vec<LagImage>,
-    by_interface: BTreeMap<InterfaceId, (u16, Arc<LagMember>)>,
+    by_interface: BTreeMap<InterfaceId, (u16, Arc<AtomicLagMember>)>,
 }
 
 impl Lags {
-    pub(super) fn build(tables: &Tables, cells: &LagCells) -> Result<Self, ImageError> {
-        bound("LAGs", tables.lags.len(), MemberImage::MAX_LAGS)?;
+    pub(super) fn build(tables: &Tables, registry: &LagRegistry) -> Result<Self, ImageError> {
+        check_limit("LAGs", tables.lags.len(), BridgePortImage::MAX_LAGS)?;
         let mut lags = Self { images: Vec::new(), by_interface: BTreeMap::new() };
         for (number, lag) in (0_u16..).zip(&tables.lags) {
             let mut mtu = u16::MAX;
@@ -77,52 +76,58 @@ impl Lags {
                 let interface =
                     interface.ok_or_else(|| dangling(lag.name.to_string(), "interface", id))?;
                 mtu = mtu.min(interface.mtu);
-                lags.by_interface.insert(id, (number, cells.member(&lag.name, id)));
+                lags.by_interface.insert(id, (number, registry.member(&lag.name, id)));
             }
             lags.images.push(LagImage {
-                cell: cells.lag(&lag.name),
+                state: registry.lag(&lag.name),
                 mtu,
                 is_shared: lag.is_shared,
-                has_choice: lag.interfaces().count() > 1,
+                has_several_members: lag.interfaces().count() > 1,
             });
         }
         Ok(lags)
     }
 
-    /// What a [`MemberImage`] has for an interface and its MTU. That of an aggregation is 0, as of a
-    /// tunnel, so that the comparison which every frame makes tells it.
-    pub(super) fn place(&self, interface: InterfaceId, mtu: u16) -> (InterfaceId, u16) {
+    /// Returns the interface number and MTU that a [`BridgePortImage`] stores. A LAG has MTU 0, like a tunnel, so the
+    /// MTU check that every frame makes also detects it.
+    pub(super) fn egress_of(&self, interface: InterfaceId, mtu: u16) -> (InterfaceId, u16) {
         let lag = self.by_interface.get(&interface);
-        lag.map_or((interface, mtu), |(lag, _)| (MemberImage::lag(*lag), 0))
+        lag.map_or((interface, mtu), |(lag, _)| (BridgePortImage::lag(*lag), 0))
     }
 
-    /// The aggregation of an interface.
+    /// Returns the LAG that an interface belongs to.
     pub(super) fn of(&self, interface: InterfaceId) -> Option<&LagImage> {
         self.by_interface.get(&interface).and_then(|(lag, _)| self.images.get(usize::from(*lag)))
     }
 
-    /// Numbers the members among `interfaces` from 1, and makes their other faces.
-    pub(super) fn close(&self, interfaces: &mut [InterfaceImage]) -> Box<[LagMemberImage]> {
-        let mut members = Vec::with_capacity(self.by_interface.len());
-        for (id, (_, cell)) in &self.by_interface {
+    /// Numbers the LAG members among `interfaces` from 1, and builds their non-collecting variants.
+    pub(super) fn number_members(
+        &self,
+        interfaces: &mut [InterfaceImage],
+    ) -> Box<[LagMemberImage]> {
+        let mut lag_members = Vec::with_capacity(self.by_interface.len());
+        for (id, (_, state)) in &self.by_interface {
             let Some(open) = interfaces.get_mut(id.index()) else { continue };
-            members.push(LagMemberImage { cell: Arc::clone(cell), closed: closed(open) });
+            lag_members.push(LagMemberImage {
+                state: Arc::clone(state),
+                not_collecting: not_collecting(open),
+            });
             // There are fewer than 0x8000 interfaces.
-            open.lag_member = u16::try_from(members.len()).unwrap_or(u16::MAX);
+            open.lag_member = u16::try_from(lag_members.len()).unwrap_or(u16::MAX);
         }
-        members.into()
+        lag_members.into()
     }
 }
 
-/// An interface that takes LACP and LLDP, and nothing else.
-fn closed(open: &InterfaceImage) -> InterfaceImage {
+/// Returns ingress tables that accept only LACP and LLDP.
+fn not_collecting(open: &InterfaceImage) -> InterfaceImage {
     let word = ClassWord::drop(DropReason::LagInactive);
     let drop = ReservedAction::Drop(DropReason::LagInactive);
     let mut link_local = [drop; 16];
     link_local[0x2] = ReservedAction::Consume(PuntReason::SlowProtocol);
     link_local[0xe] = ReservedAction::Consume(PuntReason::Lldp);
     InterfaceImage {
-        untagged: ClassEntry::without(word),
+        untagged: ClassEntry::without_domain(word),
         tpid: NO_TPID,
         classes: Arc::clone(&open.classes),
         other_tags: OtherTags::All(word),

@@ -1,12 +1,12 @@
-//! An image as text that does not depend on where things lie in its arrays.
+//! Lists an image as text that is independent of array layout.
 
 use bridge_model::types::Fid;
 
-use super::{ClassEntry, ClassKind, ClassTable, FidImage, Image, InterfaceImage, MemberRange};
+use super::{BridgePortRange, ClassEntry, ClassKind, ClassTable, FidImage, Image, InterfaceImage};
 
 impl Image {
-    /// Everything that is carried over from one image to the next, a line for each element. Images with equal listings
-    /// forward alike, whichever images they were built from.
+    /// Lists everything that is carried over between images, one line per element. Images with equal listings forward
+    /// identically, whichever images they were built from.
     pub fn listing(&self) -> Vec<String> {
         let mut lines = Vec::new();
         let mut before = None;
@@ -27,16 +27,17 @@ impl Image {
     }
 
     fn list_domain(&self, fid: Fid, lines: &mut Vec<String>) {
-        let image @ FidImage { members, .. } = self.fid(fid);
-        let rest = FidImage { members: MemberRange::EMPTY, flood: [0; 2], ..image };
+        let image @ FidImage { bridge_ports, .. } = self.fid(fid);
+        let rest = FidImage { bridge_ports: BridgePortRange::EMPTY, flood: [0; 2], ..image };
         lines.push(format!("fid {fid}: {rest:?} {:?}", self.fid_rules[fid.index()]));
-        lines.extend(members.numbers().map(|number| {
-            let (member, policy) = (self.member(members, number), self.policy(members, number));
-            format!("fid {fid} member {number}: {member:?} {policy:?}")
+        lines.extend(bridge_ports.numbers().map(|number| {
+            let (bridge_port, policy) =
+                (self.bridge_port(bridge_ports, number), self.policy(bridge_ports, number));
+            format!("fid {fid} member {number}: {bridge_port:?} {policy:?}")
         }));
         for (first, count) in image.flood.into_iter().zip(image.flood_count) {
             let list = self.floods[first as usize..].iter().take(usize::from(count));
-            let list: Vec<_> = list.map(|index| self.members[*index as usize]).collect();
+            let list: Vec<_> = list.map(|index| self.bridge_ports[*index as usize]).collect();
             lines.push(format!("fid {fid} floods to {list:?}"));
         }
     }
@@ -65,9 +66,9 @@ impl Image {
         if let ClassKind::Stacked(stack) = class.word.kind() {
             return self.list_classes(name, &self.stacks[usize::from(stack)], lines);
         }
-        let is_stale =
-            class.word.is_forward() && class.members != self.fid(class.word.fid()).members;
-        let rest = ClassEntry { members: MemberRange::EMPTY, ..class };
+        let is_stale = class.word.is_forward()
+            && class.bridge_ports != self.fid(class.word.fid()).bridge_ports;
+        let rest = ClassEntry { bridge_ports: BridgePortRange::EMPTY, ..class };
         lines.push(format!("{name}: {rest:?}, stale: {is_stale}"));
     }
 }

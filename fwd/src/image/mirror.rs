@@ -3,16 +3,16 @@
 use bridge_model::compile::Tables;
 use bridge_model::topology::Direction;
 
-use super::{Image, InterfaceImage, MemberImage, Push};
+use super::{BridgePortImage, Image, InterfaceImage, Push};
 use crate::capture::Event;
 use crate::counters::PortSlot;
 
-/// Where the frames of a port are copied to.
+/// The mirror destination of a port.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MirrorImage {
     direction: Direction,
-    /// The copies count for the interface itself, which is no port and so has no mirror.
-    to: MemberImage,
+    /// Copies are counted for the interface itself, which is not a port and so cannot be mirrored again.
+    to: BridgePortImage,
 }
 
 /// The mirrors by [`PortSlot`], up to the last port that has one. `slot_of` takes the index of a port in `tables`.
@@ -23,12 +23,13 @@ pub(super) fn build(
 ) -> Box<[Option<MirrorImage>]> {
     let mut mirrors = Vec::new();
     for mirror in &tables.mirrors {
-        // Ports without a slot of their own cannot be told apart.
+        // Ports without their own counter slot cannot be distinguished.
         let slot = slot_of(mirror.port.index()).filter(|slot| *slot != PortSlot::UNATTRIBUTED);
         let to = tables.interfaces.get(mirror.to.index()).zip(interfaces.get(mirror.to.index()));
         let to = to.filter(|(table, _)| table.untagged_port.or(table.tagged_port).is_none());
         let (Some(slot), Some((table, image))) = (slot, to) else { continue };
-        let to = MemberImage::new((mirror.to, table.mtu), (image.untagged_port, 0), Push::NONE, 0);
+        let to =
+            BridgePortImage::new((mirror.to, table.mtu), (image.untagged_port, 0), Push::NONE, 0);
         mirrors.resize(mirrors.len().max(slot.index() + 1), None);
         mirrors[slot.index()] = Some(MirrorImage { direction: mirror.direction, to });
     }
@@ -40,8 +41,8 @@ impl Image {
         !self.mirrors.is_empty()
     }
 
-    /// Where a copy goes of a frame that `port` receives or sends.
-    pub(crate) fn mirror(&self, port: PortSlot, event: Event) -> Option<MemberImage> {
+    /// Returns the mirror destination for a frame that `port` receives or sends.
+    pub(crate) fn mirror(&self, port: PortSlot, event: Event) -> Option<BridgePortImage> {
         let mirror = self.mirrors.get(port.index())?.as_ref()?;
         let is_mirrored = match event {
             Event::Received => mirror.direction.has_rx(),

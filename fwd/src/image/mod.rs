@@ -1,27 +1,27 @@
 //! The compiled configuration as workers read it: an immutable, compact copy of
 //! [`Tables`](bridge_model::compile::Tables).
 //!
-//! What a known unicast frame touches, and why it has this size:
+//! The data that a known unicast frame touches:
 //!
-//! | array | element | octets | note |
+//! | array | element | bytes | note |
 //! |---|---|---|---|
 //! | interfaces | [`InterfaceImage`] | 64 | one line: the whole burst reads the same one |
 //! | classes | [`ClassEntry`] by VID | 16 | four to a line; only those of the VIDs in use are read |
-//! | members | [`MemberImage`] | 16 | four to a line; a learning domain has a handful, so they share one |
+//! | bridge ports | [`BridgePortImage`] | 16 | four to a line; a learning domain's few share one |
 //!
-//! A class carries what is needed of its learning domain and of the ingress member, so those are
-//! read for flooding only. Everything else (reserved addresses, storm limits, names, ageing) is read rarely and lies apart.
+//! A class carries the fields needed from its learning domain and ingress bridge port, so those are read only for
+//! flooding. Everything else (reserved addresses, storm limits, names, ageing) is rarely read and is stored separately.
 
+mod bridge_port;
 mod build;
 mod class;
 mod domains;
+mod egress_map;
 mod error;
-mod exits;
 mod flood;
 mod groups;
 mod lag;
 mod listing;
-mod member;
 mod mirror;
 mod peer;
 mod rows;
@@ -34,61 +34,62 @@ use std::time::Duration;
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{MacLimit, ReservedAction};
 use bridge_model::topology::MacPolicy;
-use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId};
+use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId};
 use wire::tunnel::Mark;
 
 use crate::counters::PortSlot;
-use crate::live::{Lease, Live};
+use crate::live::{Lease, LiveState};
 use crate::mac::{AgeTable, MacTable};
 use crate::storm::StormImage;
 
+pub(crate) use bridge_port::{BridgePortImage, Push, WideBridgePort};
 pub use build::ImageParts;
-pub(crate) use class::{ClassEntry, ClassKind, ClassTable, ClassWord, MemberRange, WideClass};
+pub(crate) use class::{BridgePortRange, ClassEntry, ClassKind, ClassTable, ClassWord, WideClass};
 pub use error::ImageError;
 pub(crate) use lag::{LagImage, LagMemberImage};
-pub(crate) use member::{MemberImage, Push, WideMember};
 pub(crate) use peer::{Format, PathImage, PeerImage};
 pub(crate) use underlay::{LinkImage, SourceImage, UnderlayImage, VniImage};
 
-/// Everything that workers read, frozen.
+/// The immutable forwarding tables that workers read.
 #[derive(Clone, Debug)]
 pub struct Image {
     epoch: Epoch,
     source: Arc<build::Source>,
     pub(crate) mac: Arc<MacTable>,
     pub(crate) ages: Arc<AgeTable>,
-    pub(crate) live: Arc<Live>,
+    pub(crate) live: Arc<LiveState>,
     pub(crate) interfaces: Box<[InterfaceImage]>,
-    /// What an interface that the image does not have looks like.
+    /// The ingress tables for an interface that is not in the image.
     pub(crate) absent: InterfaceImage,
     pub(crate) fids: Box<[FidImage]>,
-    pub(crate) members: Box<[MemberImage]>,
-    /// As `members`, up to the last one that is not [`MacPolicy::OPEN`]. Read for sources that have no entry there.
+    pub(crate) bridge_ports: Box<[BridgePortImage]>,
+    /// MAC policies, indexed like `bridge_ports`, up to the last that is not [`MacPolicy::OPEN`]. Read only for sources
+    /// without an entry on their ingress port.
     policies: Box<[MacPolicy]>,
-    /// Indices into `members`.
+    /// Flood lists, as indices into `bridge_ports`.
     pub(crate) floods: Box<[u32]>,
     /// The far ends of tunnels, by [`PeerId`](bridge_model::types::PeerId), and then flood groups.
     pub(crate) peers: Arc<[PeerImage]>,
-    /// Aggregations, by what [`MemberImage::as_lag`] says.
+    /// LAGs, indexed by [`BridgePortImage::as_lag`].
     pub(crate) lags: Box<[LagImage]>,
-    /// By [`InterfaceImage::lag_member`], less 1.
+    /// Indexed by [`InterfaceImage::lag_member`] minus 1.
     pub(crate) lag_members: Box<[LagMemberImage]>,
-    /// By `InterfaceImage::transit`, less 1: trunks whose data meets no bridge.
+    /// Transit variants of trunks, which bypass the bridges. Indexed by `InterfaceImage::transit` minus 1.
     transits: Box<[InterfaceImage]>,
-    /// Some bridge answers for known neighbours.
+    /// At least one bridge has ARP/ND suppression.
     pub(crate) has_suppression: bool,
-    /// Some VLAN passes from one host to another.
-    pub(crate) has_passing: bool,
-    /// A VLAN passes or the host has a sibling, so a flood may need more than its list.
+    /// At least one VLAN is in switchover.
+    pub(crate) has_switchover: bool,
+    /// A VLAN is in switchover or the host has a sibling, so a flood may need copies beyond its list.
     pub(crate) has_flood_extras: bool,
-    /// What arrives on the underlay.
+    /// The ingress tables of the underlay.
     pub(crate) underlay: UnderlayImage,
     pub(crate) stacks: Box<[Arc<ClassTable>]>,
     /// Element 0 is "no limit".
     pub(crate) storms: Box<[StormImage]>,
-    /// By [`PortSlot`] the index in `storms`: for what is flooded out of a port.
-    storms_of_ports: Box<[u16]>,
-    /// The trunks that have counters for each VID, with the index of that of VID 0.
+    /// By [`PortSlot`], the index into `storms` for egress storm control.
+    storm_index_by_port: Box<[u16]>,
+    /// The trunks that have per-VID counters, each with the counter index of VID 0.
     pub(crate) vid_bases: Box<[(PortSlot, u32)]>,
     fid_rules: Box<[FidRules]>,
     port_limits: Box<[(PortSlot, MacLimit)]>,
@@ -96,33 +97,32 @@ pub struct Image {
     mirrors: Box<[Option<mirror::MirrorImage>]>,
 }
 
-/// What happens to a frame that arrives on an interface.
+/// The ingress tables of one interface.
 #[derive(Clone, Debug)]
 #[repr(align(64))]
 pub(crate) struct InterfaceImage {
-    /// Untagged frames.
+    /// The class of untagged frames.
     pub(crate) untagged: ClassEntry,
     /// The TPID that `classes` is for; [`NO_TPID`] if this is not a trunk.
     pub(crate) tpid: u32,
-    /// Frames with a tag of this TPID, by VID.
+    /// The classes of frames tagged with `tpid`, by VID.
     pub(crate) classes: Arc<ClassTable>,
-    /// Frames with any other tag.
+    /// The handling of frames with any other tag.
     pub(crate) other_tags: OtherTags,
     pub(crate) untagged_port: PortSlot,
     pub(crate) tagged_port: PortSlot,
     pub(crate) untagged_storm: u16,
     pub(crate) tagged_storm: u16,
-    /// Frames of stations beyond the port's MAC limit are dropped.
+    /// Whether frames from MACs beyond the port's MAC limit are dropped.
     pub(crate) untagged_drops_over_limit: bool,
     pub(crate) tagged_drops_over_limit: bool,
-    /// Some of its frames belong to the underlay: bursts take the way that looks for them.
+    /// The interface carries an underlay link, so its bursts take the decapsulation path.
     pub(crate) has_underlay: bool,
-    /// 0 but of a member of an aggregation, which takes data only [at times](Image::ingress).
+    /// Non-zero for a LAG member, which accepts data only [while collecting](Image::ingress).
     pub(crate) lag_member: u16,
-    /// 0 but where data passes from trunk to trunk although the right to forward it to bridges
-    /// [is elsewhere](Image::ingress).
+    /// Non-zero for a trunk that still forwards to other trunks while [another host is the DF](Image::ingress).
     transit: u16,
-    /// This is what it looks like then.
+    /// These are the tables of a trunk's transit variant.
     pub(crate) is_in_transit: bool,
     pub(crate) reserved: Box<ReservedImage>,
 }
@@ -130,7 +130,7 @@ pub(crate) struct InterfaceImage {
 const _: () = assert!(size_of::<InterfaceImage>() == 64, "one cache line");
 
 impl InterfaceImage {
-    /// The port that a frame counts for, and whether that drops frames beyond its MAC limit.
+    /// Returns the port that a frame is counted for, and whether that port drops frames beyond its MAC limit.
     #[inline]
     pub(crate) fn port(&self, tagged: bool) -> (PortSlot, bool) {
         if tagged {
@@ -150,13 +150,13 @@ impl InterfaceImage {
 /// A TPID that no frame has.
 pub(crate) const NO_TPID: u32 = 0x1_0000;
 
-/// What a tag means where no trunk speaks its TPID.
+/// The handling of tags whose TPID is not the trunk's, or on an interface without a trunk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum OtherTags {
-    /// All VIDs alike.
+    /// All VIDs have this class.
     All(ClassWord),
     /// The tags are payload and the VID selects the fid.
-    Transparent { base: u16, member: u16 },
+    Transparent { base: u16, bridge_port: u16 },
     /// The tags are payload and select nothing.
     Payload,
 }
@@ -171,30 +171,30 @@ pub(crate) struct ReservedImage {
     pub(crate) relay: Box<[RelayImage]>,
 }
 
-/// A trunk that control frames are passed on to.
+/// A trunk that control frames are relayed to.
 #[derive(Clone, Debug)]
 pub(crate) struct RelayImage {
-    /// The trunk as a member that nothing is pushed for; its counter is that of VID 0.
-    to: MemberImage,
-    /// What it is bound to, if that is an aggregation.
+    /// The trunk as a bridge port that pushes no tags. Its VID counter is that of VID 0.
+    to: BridgePortImage,
+    /// The trunk's LAG, if it runs on one.
     lag: Option<LagImage>,
-    /// A bit for each VID that it carries.
+    /// Bitmap of the VIDs that the trunk carries.
     pub(crate) vids: Box<[u64; 64]>,
 }
 
 impl RelayImage {
-    /// Where the frame goes: of an aggregation always the same member, so that frames stay in order.
-    pub(crate) fn to(&self) -> Option<MemberImage> {
-        self.lag.as_ref().map_or(Some(self.to), |lag| lag.on_member(&self.to, || 0))
+    /// Returns the egress port. On a LAG it is always the same member, so that frames stay in order.
+    pub(crate) fn to(&self) -> Option<BridgePortImage> {
+        self.lag.as_ref().map_or(Some(self.to), |lag| lag.select_member(&self.to, || 0))
     }
 
-    /// Whether a frame with this VID goes there; 0, untagged, goes everywhere.
+    /// Whether the trunk carries this VID. Untagged frames (VID 0) go to every trunk.
     pub(crate) fn carries(&self, vid: u16) -> bool {
         vid == 0 || self.vids[usize::from(vid / 64) & 63] >> (vid % 64) & 1 != 0
     }
 }
 
-/// Which of a learning domain's two flood lists a frame takes. They are one list unless a port refuses unknown unicast.
+/// Selects one of a learning domain's two flood lists. They are the same list unless a port refuses unknown unicast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flood {
     UnknownUnicast,
@@ -204,26 +204,26 @@ pub(crate) enum Flood {
 /// A learning domain as the packet path reads it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FidImage {
-    pub(crate) members: MemberRange,
+    pub(crate) bridge_ports: BridgePortRange,
     /// By [`Flood`]: the first element of that list in `floods`, and its length.
     flood: [u32; 2],
     flood_count: [u16; 2],
-    /// Frames of stations beyond the domain's MAC limit are dropped.
+    /// Whether frames from MACs beyond the domain's MAC limit are dropped.
     pub(crate) drops_over_limit: bool,
-    /// Known neighbours are answered for.
+    /// ARP/ND suppression is on.
     pub(crate) suppresses: bool,
-    /// A VLAN that leads here passes from one host to another.
-    pub(crate) is_passing: bool,
-    /// TCP SYN segments to and from tunnels announce what fits packets of so many octets; 0 is off.
+    /// A VLAN linked to this domain is in switchover.
+    pub(crate) in_switchover: bool,
+    /// The MTU, in bytes, that the TCP MSS is clamped to on tunnels; 0 is off.
     pub(crate) clamp_mtu: u16,
 }
 
-/// A learning domain as the control side reads it.
+/// A learning domain as the control plane reads it.
 #[derive(Clone, Copy, Debug, Default)]
 struct FidRules {
     ageing: Duration,
     limit: Option<MacLimit>,
-    /// Frames from tunnels go on to some member that is a tunnel.
+    /// At least one tunnel of the domain accepts frames redirected from other tunnels.
     redirects: bool,
 }
 
@@ -233,7 +233,6 @@ impl Image {
         self.epoch
     }
 
-    /// The MAC table that it uses.
     pub fn mac_table(&self) -> &Arc<MacTable> {
         &self.mac
     }
@@ -243,38 +242,43 @@ impl Image {
         self.interfaces.get(interface.index()).unwrap_or(&self.absent)
     }
 
-    /// An interface as a frame meets it that arrives now.
+    /// Returns the ingress tables that apply to an interface now, given its LACP state and the lease.
     #[inline]
     pub(crate) fn ingress(&self, interface: InterfaceId, lease: Lease) -> &InterfaceImage {
         let interface = self.interface(interface);
         if interface.lag_member == 0 && lease == Lease::Valid {
             interface
         } else {
-            self.other_face(interface, lease)
+            self.inactive_ingress(interface, lease)
         }
     }
 
     #[inline(never)]
-    fn other_face<'i>(&'i self, interface: &'i InterfaceImage, lease: Lease) -> &'i InterfaceImage {
+    fn inactive_ingress<'i>(
+        &'i self,
+        interface: &'i InterfaceImage,
+        lease: Lease,
+    ) -> &'i InterfaceImage {
         let at = |number: u16| usize::from(number).checked_sub(1);
-        let member = at(interface.lag_member).and_then(|at| self.lag_members.get(at));
-        if let Some(member) = member.filter(|member| !member.cell.collects()) {
-            return &member.closed;
+        let lag_member = at(interface.lag_member).and_then(|at| self.lag_members.get(at));
+        if let Some(lag_member) = lag_member.filter(|lag_member| !lag_member.state.is_collecting())
+        {
+            return &lag_member.not_collecting;
         }
-        let transit = at(interface.transit).filter(|_| lease == Lease::Over);
+        let transit = at(interface.transit).filter(|_| lease == Lease::Expired);
         transit.and_then(|at| self.transits.get(at)).unwrap_or(interface)
     }
 
-    /// The aggregation that a member leads to, if it does.
+    /// Returns the LAG of a bridge port, if it is on one.
     #[inline]
-    pub(crate) fn lag(&self, member: &MemberImage) -> Option<&LagImage> {
-        self.lags.get(member.as_lag())
+    pub(crate) fn lag(&self, bridge_port: &BridgePortImage) -> Option<&LagImage> {
+        self.lags.get(bridge_port.as_lag())
     }
 
-    /// The index of the limits on what is flooded to a member; 0 is none.
+    /// Returns the index of a bridge port's egress storm limits; 0 is none.
     #[inline]
-    pub(crate) fn storm_out(&self, to: &MemberImage) -> u16 {
-        self.storms_of_ports.get(to.port().index()).copied().unwrap_or_default()
+    pub(crate) fn storm_out(&self, to: &BridgePortImage) -> u16 {
+        self.storm_index_by_port.get(to.port().index()).copied().unwrap_or_default()
     }
 
     #[inline]
@@ -282,108 +286,118 @@ impl Image {
         self.fids.get(fid.index()).copied().unwrap_or_default()
     }
 
-    /// Where a member leads; `None` if the number is not in use (any more).
+    /// Returns a bridge port by number, or `None` if the number is not in use.
     #[inline]
-    pub(crate) fn member(&self, members: MemberRange, member: MemberId) -> Option<&MemberImage> {
-        let member = self.members.get(members.index(member))?;
-        member.is_used().then_some(member)
+    pub(crate) fn bridge_port(
+        &self,
+        bridge_ports: BridgePortRange,
+        bridge_port: BridgePortId,
+    ) -> Option<&BridgePortImage> {
+        let bridge_port = self.bridge_ports.get(bridge_ports.index(bridge_port))?;
+        bridge_port.is_used().then_some(bridge_port)
     }
 
-    /// The MAC policy of a member.
+    /// The MAC policy of a bridge port.
     #[inline]
-    pub(crate) fn policy(&self, members: MemberRange, member: MemberId) -> MacPolicy {
-        self.policies.get(members.index(member)).copied().unwrap_or_default()
+    pub(crate) fn policy(
+        &self,
+        bridge_ports: BridgePortRange,
+        bridge_port: BridgePortId,
+    ) -> MacPolicy {
+        self.policies.get(bridge_ports.index(bridge_port)).copied().unwrap_or_default()
     }
 
-    /// The place can be sent to: the member is in use and, if it is a peer, that is up.
+    /// Whether a bridge port can be sent to: it is in use and, for a tunnel, the peer is up.
     #[inline]
-    pub(crate) fn member_is_usable(&self, member: &MemberImage) -> bool {
-        member.is_local() || self.peer_is_up(member)
+    pub(crate) fn is_usable(&self, bridge_port: &BridgePortImage) -> bool {
+        bridge_port.is_local() || self.peer_is_up(bridge_port)
     }
 
     #[inline]
-    fn peer_is_up(&self, member: &MemberImage) -> bool {
-        self.peer(member).is_some_and(|(peer, _)| peer.is_up())
+    fn peer_is_up(&self, bridge_port: &BridgePortImage) -> bool {
+        self.peer(bridge_port).is_some_and(|(peer, _)| peer.is_up())
     }
 
-    /// The peer that a member is, and the VNI of its learning domain.
+    /// Returns the peer and VNI of a tunnel bridge port.
     #[inline]
-    pub(crate) fn peer(&self, member: &MemberImage) -> Option<(&PeerImage, u32)> {
-        let (index, vni) = member.as_tunnel();
+    pub(crate) fn peer(&self, bridge_port: &BridgePortImage) -> Option<(&PeerImage, u32)> {
+        let (index, vni) = bridge_port.as_tunnel();
         self.peers.get(index).map(|peer| (peer, vni))
     }
 
-    /// A class with all that belongs to it, for classes that are not kept so: those of access ports.
-    pub(crate) fn entry(&self, word: ClassWord) -> ClassEntry {
+    /// Expands a class word to a full entry, for access ports, whose classes are not stored expanded.
+    pub(crate) fn class_entry(&self, word: ClassWord) -> ClassEntry {
         if !word.is_forward() {
-            return ClassEntry::without(word);
+            return ClassEntry::without_domain(word);
         }
-        let members = self.fid(word.fid()).members;
-        let member = self.member(members, word.member()).unwrap_or(&MemberImage::UNUSED);
-        let (vid_counter, group) = (member.vid_counter(), member.group());
-        ClassEntry { word, members, vid_counter, group, mark: Mark::NONE, spare: 0 }
+        let bridge_ports = self.fid(word.fid()).bridge_ports;
+        let bridge_port =
+            self.bridge_port(bridge_ports, word.bridge_port()).unwrap_or(&BridgePortImage::UNUSED);
+        let (vid_counter, group) = (bridge_port.vid_counter(), bridge_port.group());
+        ClassEntry { word, bridge_ports, vid_counter, group, mark: Mark::NONE, spare: 0 }
     }
 
-    /// The members that a frame which came in by `class` is flooded to: the [others](Self::others) that it
-    /// [may reach](MemberImage::is_beyond_horizon).
+    /// Returns the bridge ports that a frame of `class` is flooded to: the [candidates](Self::flood_candidates) that
+    /// [split horizon](BridgePortImage::violates_split_horizon) allows.
     #[inline]
-    pub(crate) fn flood(
+    pub(crate) fn flood_targets(
         &self,
         class: ClassEntry,
         list: Flood,
-    ) -> impl Iterator<Item = &MemberImage> {
-        self.others(class, list).filter(move |member| !member.is_beyond_horizon(&class))
+    ) -> impl Iterator<Item = &BridgePortImage> {
+        self.flood_candidates(class, list)
+            .filter(move |bridge_port| !bridge_port.violates_split_horizon(&class))
     }
 
-    /// Why there is nobody to [flood](Self::flood) to.
+    /// Returns the drop reason for a frame without [flood targets](Self::flood).
     #[cold]
-    pub(crate) fn why_no_flood(&self, class: ClassEntry) -> DropReason {
-        if self.flood(class, Flood::Group).next().is_some() {
+    pub(crate) fn no_flood_reason(&self, class: ClassEntry) -> DropReason {
+        if self.flood_targets(class, Flood::Group).next().is_some() {
             return DropReason::UnknownUnicast;
         }
-        match self.others(class, Flood::Group).next() {
+        match self.flood_candidates(class, Flood::Group).next() {
             Some(_) => DropReason::SplitHorizon,
             None => DropReason::NoDestination,
         }
     }
 
-    /// The flood list of a class's domain without peers that are down and without its own member.
+    /// Returns the flood list of a class's domain, without the ingress bridge port and peers that are down.
     #[inline]
-    pub(crate) fn others(
+    pub(crate) fn flood_candidates(
         &self,
         class: ClassEntry,
         list: Flood,
-    ) -> impl Iterator<Item = &MemberImage> {
+    ) -> impl Iterator<Item = &BridgePortImage> {
         let fid = self.fid(class.word.fid());
-        let from = fid.members.index(class.word.member());
+        let from = fid.bridge_ports.index(class.word.bridge_port());
         let first = fid.flood[list as usize] as usize;
         let list = self.floods.get(first..first + usize::from(fid.flood_count[list as usize]));
         list.unwrap_or_default().iter().filter_map(move |index| {
             let index = *index as usize;
-            let member = self.members.get(index).filter(|_| index != from)?;
-            self.member_is_usable(member).then_some(member)
+            let bridge_port = self.bridge_ports.get(index).filter(|_| index != from)?;
+            self.is_usable(bridge_port).then_some(bridge_port)
         })
     }
 
-    /// The port that a member of a learning domain is counted for; `None` if it is retired.
-    pub fn port_of(&self, fid: Fid, member: MemberId) -> Option<PortSlot> {
-        self.member(self.fid(fid).members, member).map(MemberImage::port)
+    /// Returns the port that a bridge port is counted for, or `None` if it is retired.
+    pub fn port_of(&self, fid: Fid, bridge_port: BridgePortId) -> Option<PortSlot> {
+        self.bridge_port(self.fid(fid).bridge_ports, bridge_port).map(BridgePortImage::port)
     }
 
-    /// The members of a learning domain that are in use, with the ports that they count for.
-    pub fn members(&self, fid: Fid) -> impl Iterator<Item = (MemberId, PortSlot)> {
-        let members = self.fid(fid).members;
-        members.numbers().filter_map(move |number| {
-            self.member(members, number).map(|member| (number, member.port()))
+    /// Returns a learning domain's bridge ports in use, each with the port that it is counted for.
+    pub fn bridge_ports(&self, fid: Fid) -> impl Iterator<Item = (BridgePortId, PortSlot)> {
+        let bridge_ports = self.fid(fid).bridge_ports;
+        bridge_ports.numbers().filter_map(move |number| {
+            self.bridge_port(bridge_ports, number).map(|bridge_port| (number, bridge_port.port()))
         })
     }
 
-    /// How long a learned entry of this domain may stay idle.
+    /// Returns the ageing time of a learning domain.
     pub fn ageing(&self, fid: Fid) -> Duration {
         self.fid_rules.get(fid.index()).map_or(Duration::MAX, |rules| rules.ageing)
     }
 
-    /// How many stations may be learned in this domain.
+    /// Returns the MAC limit of a learning domain.
     pub fn fid_limit(&self, fid: Fid) -> Option<MacLimit> {
         self.fid_rules.get(fid.index()).and_then(|rules| rules.limit)
     }
@@ -395,13 +409,16 @@ impl Image {
 
     /// Whether a learning domain is in use.
     pub fn has_fid(&self, fid: Fid) -> bool {
-        self.fid(fid).members != MemberRange::EMPTY
+        self.fid(fid).bridge_ports != BridgePortRange::EMPTY
     }
 
     /// Learning domains that are in use.
     pub fn fids(&self) -> impl Iterator<Item = Fid> {
-        let used =
-            self.fids.iter().enumerate().filter(|(_, fid)| fid.members != MemberRange::EMPTY);
+        let used = self
+            .fids
+            .iter()
+            .enumerate()
+            .filter(|(_, fid)| fid.bridge_ports != BridgePortRange::EMPTY);
         used.filter_map(|(index, _)| u16::try_from(index).ok().map(Fid))
     }
 }

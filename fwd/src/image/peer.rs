@@ -1,4 +1,4 @@
-//! The far end of a tunnel, with everything that goes in front of a frame for it.
+//! Tunnel peers and their precomputed encapsulation headers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark, VXLAN_FLAG_VNI};
 
 use crate::counters::PortSlot;
-use crate::underlay::{NextHop, PeerCell, UnderlayCells};
+use crate::underlay::{AtomicPeer, NextHop, UnderlayRegistry};
 
-/// Octets of the longest header: Ethernet with a tag, IPv6, UDP, VXLAN.
+/// Length of the longest header in bytes: Ethernet with a tag, IPv6, UDP, VXLAN.
 pub(crate) const MAX_HEADER: usize = 18 + 40 + 8 + 8;
 
-/// Tunnel kind, IP version, and whether there is a tag: what a header consists of.
+/// The layout of the outer headers: tunnel kind, IP version, and whether there is a VLAN tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     VxlanV4,
@@ -43,8 +43,8 @@ impl Format {
         }
     }
 
-    /// Octets of the header.
-    pub(crate) const fn octets(self) -> usize {
+    /// Length of the outer headers in bytes.
+    pub(crate) const fn header_len(self) -> usize {
         match self {
             Self::VxlanV4 => 14 + 20 + 8 + 8,
             Self::VxlanV4Tagged => 18 + 20 + 8 + 8,
@@ -58,84 +58,86 @@ impl Format {
     }
 }
 
-/// A peer as the packet path reads it: this line, one path (two lines) and the two cells.
+/// A peer as the packet path reads it. A frame touches this cache line, one path (two lines), and the atomic peer and
+/// next hop state.
 #[derive(Debug)]
 #[repr(align(64))]
 pub(crate) struct PeerImage {
-    /// The ways to it; none if there is no route.
+    /// The ECMP paths to the peer; empty if there is no route.
     pub(crate) paths: Box<[PathImage]>,
-    pub(crate) cell: Arc<PeerCell>,
-    /// What its frames count for.
+    pub(crate) state: Arc<AtomicPeer>,
+    /// The counter slot of the peer's frames.
     pub(crate) slot: PortSlot,
-    /// The longest inner frame, in octets.
+    /// The longest inner frame, in bytes.
     pub(crate) max_frame: u16,
-    /// The same of VXLAN over IPv4 whose headers take nothing from a frame but length and flow; else 0.
+    /// Equals `max_frame` for VXLAN over IPv4 whose headers depend only on the frame's length and flow hash;
+    /// otherwise 0.
     pub(crate) max_plain_frame: u16,
-    /// The bits of DSCP and ECN that are those of the inner packet.
+    /// Mask of the DSCP and ECN bits that are copied from the inner packet.
     pub(crate) copied_class: u8,
     /// The outer UDP checksum is computed.
     pub(crate) udp_checksum: bool,
-    /// What it gets of a mark: all bits if it is a host, else none.
+    /// Mask applied to the mark: all bits for a host, none for an external VTEP.
     mark_mask: u8,
     /// The sum of the addresses and the protocol of the UDP pseudo header, not folded.
     pub(crate) pseudo_sum: u32,
-    /// Which frames leave in fragments if they are too long. The fields below are read only for those.
+    /// Selects the oversized frames that are fragmented. The fields below are read only for those.
     pub(crate) fragmentation: Fragmentation,
-    /// The largest outer packet, in octets.
+    /// The largest outer packet, in bytes.
     pub(crate) mtu: u16,
-    /// Octets from the outer IP header to the inner frame.
+    /// Bytes from the start of the outer IP header to the inner frame.
     pub(crate) overhead: u16,
     pub(crate) is_ipv4: bool,
-    /// It is a host that shares the anycast address of this one.
+    /// The peer is a host that shares this host's anycast address.
     pub(crate) is_sibling: bool,
-    /// The anycast address, if it is an external VTEP that sends there.
+    /// The anycast address, if the peer is an external VTEP that sends to it.
     pub(crate) anycast: Option<IpAddr>,
 }
 
 const _: () = assert!(size_of::<PeerImage>() == 64, "one cache line");
 
-/// One way to a peer, with the header of every frame that takes it.
+/// One path to a peer, with its header template.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct PathImage {
-    /// The header. In it are zero: the destination address, lengths, checksums, UDP source port, flow
-    /// label, VNI, ECN, and a DSCP that is copied.
+    /// The header template. These fields are zero: destination MAC, lengths, checksums, UDP source port, flow label,
+    /// VNI, ECN, and a copied DSCP.
     pub(crate) header: [u8; MAX_HEADER],
-    /// The device.
+    /// The egress interface.
     pub(crate) interface: InterfaceId,
     /// The sum of the words of the IPv4 header, not folded.
     pub(crate) ip_sum: u32,
-    /// Who is asked for the destination address.
+    /// Provides the destination MAC.
     pub(crate) next_hop: Arc<NextHop>,
     pub(crate) format: Format,
-    /// The checksum of the IPv4 header as it stands here, as a little-endian word.
+    /// The checksum of the template's IPv4 header, as a little-endian word.
     pub(crate) ip_checksum: u16,
 }
 
 const _: () = assert!(size_of::<PathImage>() == 128, "two cache lines");
 
-/// Whether it is reached by the kind of tunnel that bursts have loops of their own for.
+/// Whether the peer uses VXLAN over IPv4, which has dedicated burst loops.
 pub(super) fn is_vxlan_v4(peer: &PeerTable) -> bool {
     peer.remote.is_ipv4() && peer.encapsulation != Encapsulation::Gre
 }
 
 impl PeerImage {
-    /// A peer whose frames count for `slot`. `link` finds an underlay link; `None` if there is no
-    /// such link or an address does not fit.
+    /// Encodes a peer whose frames are counted for `slot`. `link` looks up an underlay link. Returns `None` if a link
+    /// is missing or the address families differ.
     pub(crate) fn build<'l>(
         peer: &PeerTable,
         slot: PortSlot,
-        cells: &UnderlayCells,
+        registry: &UnderlayRegistry,
         link: impl Fn(&PathTable) -> Option<&'l UnderlayLinkTable>,
     ) -> Option<Self> {
-        let mut sum = Words::default();
-        sum.address(peer.local);
-        sum.address(peer.remote);
+        let mut sum = WordSum::default();
+        sum.add_address(peer.local);
+        sum.add_address(peer.remote);
         sum.0 += u32::from(PROTOCOL_UDP);
         let paths = peer
             .paths
             .iter()
-            .map(|path| PathImage::build(peer, path, link(path)?, cells))
+            .map(|path| PathImage::build(peer, path, link(path)?, registry))
             .collect::<Option<_>>()?;
         let dscp_bits = if peer.dscp == TunnelDscp::Copy { 0xfc } else { 0 };
         let copied_class = dscp_bits | if peer.ecn { 3 } else { 0 };
@@ -144,7 +146,7 @@ impl PeerImage {
         let is_plain = is_vxlan_v4(peer) && copied_class == 0 && !udp_checksum;
         Some(Self {
             paths,
-            cell: cells.peer(&peer.name),
+            state: registry.peer(&peer.name),
             slot,
             max_frame: peer.max_frame(),
             max_plain_frame: if is_plain { peer.max_frame() } else { 0 },
@@ -161,33 +163,32 @@ impl PeerImage {
         })
     }
 
-    /// It says which frames it has flooded, as foreign endpoints do not.
+    /// Whether the peer is a host. Unlike external VTEPs, hosts mark the frames that they flood.
     pub(crate) const fn is_host(&self) -> bool {
         self.mark_mask != 0
     }
 
-    /// What it gets with a frame of a bridge: `mark:8 | VNI:24`.
+    /// Returns the tunnel key for this peer: `mark:8 | VNI:24`.
     #[inline]
     pub(crate) fn key(&self, vni: u32, mark: Mark) -> u32 {
         vni | u32::from(mark.0 & self.mark_mask) << 24
     }
 
-    /// What it gets of a [VXLAN header with the whole mark](super::WideMember::vxlan_word).
+    /// Masks the mark in a [VXLAN header word](super::WideBridgePort::vxlan_word) for this peer.
     #[inline]
     pub(crate) fn vxlan_word(&self, word: u64) -> u64 {
         word & (u64::from(self.mark_mask) << 56 | u64::MAX >> 8)
     }
 
-    /// The way of a flow; `None` if there is no route.
+    /// Selects the path for a flow hash; `None` if there is no route.
     #[inline]
     pub(crate) fn path(&self, hash: u16) -> Option<&PathImage> {
         self.paths.get((usize::from(hash) * self.paths.len()) >> 16)
     }
 
-    /// Frames are sent to it.
     #[inline]
     pub(crate) fn is_up(&self) -> bool {
-        self.cell.is_up()
+        self.state.is_up()
     }
 }
 
@@ -196,7 +197,7 @@ impl PathImage {
         peer: &PeerTable,
         path: &PathTable,
         link: &UnderlayLinkTable,
-        cells: &UnderlayCells,
+        registry: &UnderlayRegistry,
     ) -> Option<Self> {
         let mut header = Vec::with_capacity(MAX_HEADER);
         header.extend([0; 6]);
@@ -232,8 +233,8 @@ impl PathImage {
             }
             _ => return None,
         }
-        let mut sum = Words::default();
-        sum.octets(header.get(ip_at..)?);
+        let mut sum = WordSum::default();
+        sum.add_bytes(header.get(ip_at..)?);
         let ip_checksum = checksum::internet(header.get(ip_at..)?).swap_bytes();
         match peer.encapsulation {
             Encapsulation::Vxlan { port, .. } => {
@@ -250,34 +251,34 @@ impl PathImage {
         }
         let family = IpFamily::of(&peer.remote);
         let format = Format::of(peer.encapsulation, family, link.vlan.is_some());
-        debug_assert_eq!(header.len(), format.octets(), "what the format says");
+        debug_assert_eq!(header.len(), format.header_len(), "what the format says");
         header.resize(MAX_HEADER, 0);
         Some(Self {
             header: header.try_into().ok()?,
             interface: link.interface,
             ip_sum: sum.0,
-            next_hop: cells.next_hop((link.interface, link.vlan, path.next_hop)),
+            next_hop: registry.next_hop((link.interface, link.vlan, path.next_hop)),
             format,
             ip_checksum,
         })
     }
 }
 
-/// Adds 16-bit words; a header has too few of them to overflow.
+/// A sum of 16-bit words. A header has too few words to overflow it.
 #[derive(Default)]
-struct Words(u32);
+struct WordSum(u32);
 
-impl Words {
-    fn octets(&mut self, octets: &[u8]) {
-        for word in octets.chunks_exact(2) {
+impl WordSum {
+    fn add_bytes(&mut self, bytes: &[u8]) {
+        for word in bytes.chunks_exact(2) {
             self.0 += word.try_into().map_or(0, |word| u32::from(u16::from_be_bytes(word)));
         }
     }
 
-    fn address(&mut self, address: IpAddr) {
+    fn add_address(&mut self, address: IpAddr) {
         match address {
-            IpAddr::V4(v4) => self.octets(&v4.octets()),
-            IpAddr::V6(v6) => self.octets(&v6.octets()),
+            IpAddr::V4(v4) => self.add_bytes(&v4.octets()),
+            IpAddr::V6(v6) => self.add_bytes(&v6.octets()),
         }
     }
 }

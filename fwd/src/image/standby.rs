@@ -1,20 +1,20 @@
-//! A fail-over: a copy of the image, and a few stores for each VLAN that has moved.
+//! Applies a fail-over to an image: one copy, and a few stores per moved VLAN.
 //!
-//! The packet path knows nothing of standby entries, so they cost a frame nothing.
+//! The packet path never reads standby entries, so they add no per-frame cost.
 
 use std::sync::Arc;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{FailedOver, MemberRoute, Standby};
+use bridge_model::compile::{BridgePortRoute, FailedOver, Standby};
 use bridge_model::types::{Fid, PortId};
 
 use super::class::uniform;
-use super::error::{ImageError, dangling, index, too_many};
+use super::error::{ImageError, dangling, index_u32, too_many};
 use super::{ClassEntry, ClassKind, ClassWord, FidImage, Flood, Image, InterfaceImage};
 
 impl Image {
-    /// The image of [`Tables::failed_over`](bridge_model::compile::Tables::failed_over), for workers. Its epoch and all
-    /// numbers are the same. The learner keeps this one, and so the next image is built from this one.
+    /// Returns the image of [`Tables::failed_over`](bridge_model::compile::Tables::failed_over) for the workers, with
+    /// the same epoch and numbering. The learner keeps `self`, so the next image is built from `self`.
     pub fn failed_over(&self, failed_over: &FailedOver) -> Result<Self, ImageError> {
         let (tables, mut image) = (&self.source.tables, self.clone());
         let mut floods = std::mem::take(&mut image.floods).into_vec();
@@ -25,34 +25,34 @@ impl Image {
             .collect();
         for (table, fid) in tables.fids.iter().zip((0..=u16::MAX).map(Fid)) {
             for standby in table.standby.iter().filter(|one| failed_over.covers(one)) {
-                let Standby { number, becomes, .. } = standby;
-                if !(1..table.members.len()).contains(&number.index()) {
-                    return Err(dangling(
-                        format!("a standby entry of fid {fid}"),
-                        "member",
-                        number,
-                    ));
+                let Standby { id, replacement, .. } = standby;
+                if !(1..table.bridge_ports.len()).contains(&id.index()) {
+                    return Err(dangling(format!("a standby entry of fid {fid}"), "member", id));
                 }
-                let (range, member) =
-                    (self.fid(fid).members, self.source.exits.member(table, becomes)?);
-                image.members[range.index(*number)] = member;
-                let MemberRoute::Port { port, .. } = becomes.route else { continue };
-                flood_to(&mut image.fids[fid.index()], standby, &mut floods)?;
-                let word = ClassWord::forward(fid, *number);
-                let class = ClassEntry::of_port(word, range, &member, becomes.segment);
+                let (range, bridge_port) = (
+                    self.fid(fid).bridge_ports,
+                    self.source.exits.encode_bridge_port(table, replacement)?,
+                );
+                image.bridge_ports[range.index(*id)] = bridge_port;
+                let BridgePortRoute::Port { port, .. } = replacement.route else { continue };
+                add_to_flood_lists(&mut image.fids[fid.index()], standby, &mut floods)?;
+                let word = ClassWord::forward(fid, *id);
+                let class =
+                    ClassEntry::for_bridge_port(word, range, &bridge_port, replacement.segment);
                 for (interface, _) in trunks.iter().filter(|(_, of)| *of == Some(port)) {
-                    image.take_frames(*interface, standby, class)?;
+                    image.set_vlan_class(*interface, standby, class)?;
                 }
-                // The rows do not say yet that every host speaks for the segment. Its frames must not return to it.
-                image.underlay.asks_for_segments = true;
+                // The rows do not yet map every host to the segment, so check the mark: frames must not return to their
+                // source segment.
+                image.underlay.needs_segment_mark = true;
             }
         }
         image.floods = floods.into();
         Ok(image)
     }
 
-    /// Gives the frames of a VLAN on an interface this class.
-    fn take_frames(
+    /// Sets the class of a VLAN on an interface.
+    fn set_vlan_class(
         &mut self,
         interface: usize,
         standby: &Standby,
@@ -62,9 +62,9 @@ impl Image {
             (&mut self.interfaces[interface], usize::from(standby.link.vid.get()));
         let before = interface.classes[vid].word;
         if before.is_forward() && before.fid() != class.word.fid() && interface.transit == 0 {
-            // All its VLANs have passed from trunk to trunk, as they will again without the lease.
-            let face = InterfaceImage { is_in_transit: true, ..interface.clone() };
-            interface.transit = append(&mut self.transits, face, "transit trunks")? + 1;
+            // All of the trunk's VLANs were in transit, and will be again without the lease.
+            let variant = InterfaceImage { is_in_transit: true, ..interface.clone() };
+            interface.transit = append(&mut self.transits, variant, "transit trunks")? + 1;
         }
         if standby.is_native {
             interface.untagged = class;
@@ -78,24 +78,24 @@ impl Image {
             ClassKind::Stacked(stack) => stack,
             _ => append(&mut self.stacks, uniform(DropReason::VlanUnknown), "stacked VLANs")?,
         };
-        classes[vid] = ClassEntry::without(ClassWord::stacked(stack));
+        classes[vid] = ClassEntry::without_domain(ClassWord::stacked(stack));
         Arc::make_mut(&mut self.stacks[usize::from(stack)])[usize::from(inner_vid.get())] = class;
         Ok(())
     }
 }
 
-/// Gives a domain flood lists that begin with the member.
-fn flood_to(
+/// Rebuilds a domain's flood lists with the standby bridge port in front.
+fn add_to_flood_lists(
     fid: &mut FidImage,
     standby: &Standby,
     floods: &mut Vec<u32>,
 ) -> Result<(), ImageError> {
-    let unknown = standby.becomes.policy.flood_unknown_unicast.then_some(Flood::UnknownUnicast);
+    let unknown = standby.replacement.policy.flood_unknown_unicast.then_some(Flood::UnknownUnicast);
     for list in unknown.into_iter().chain([Flood::Group]).map(|list| list as usize) {
         let (first, count) = (fid.flood[list] as usize, fid.flood_count[list]);
         (fid.flood[list], fid.flood_count[list]) =
-            (index("flood list elements", floods.len())?, count + 1);
-        floods.push(index("members", fid.members.index(standby.number))?);
+            (index_u32("flood list elements", floods.len())?, count + 1);
+        floods.push(index_u32("members", fid.bridge_ports.index(standby.id))?);
         floods.extend_from_within(first..first + usize::from(count));
     }
     Ok(())

@@ -1,14 +1,13 @@
-//! What arrives on the underlay: links, local addresses, peers by address, bridges by VNI.
+//! The underlay's ingress tables: links, local addresses, peers by address, bridges by VNI.
 //!
-//! A frame in a tunnel is one lookup by source address and one by VNI, each in a small open-addressed
-//! table that never changes, so that a probe needs no synchronisation.
+//! A tunnel packet costs one lookup by source address and one by VNI. Both tables are small, open-addressed and
+//! immutable, so a probe needs no synchronisation.
 //!
-//! A table keyed by (VNI, peer) would be one lookup, but 4094 bridges with 1000 peers are four
-//! million entries of 16 octets: main memory for each frame. Here the peer is a number, what belongs to
-//! the bridge stands once in the entry of its VNI, and what is left is the member that the peer is in
-//! it: two octets, in rows that bridges with the same numbering share. Behind the peers of a row are the
-//! segments that hosts name beside the VNI. Both tables and the rows of an
-//! ordinary host lie in the level 2 cache (4094 VNIs: 128 KiB), and a burst's lookups overlap.
+//! A table keyed by (VNI, peer) would need one lookup, but 4094 bridges with 1000 peers make four million 16-byte
+//! entries: a main memory access per frame. Here the peer is a number, and the bridge's data is stored once in its VNI
+//! entry. That leaves two bytes per pair for the peer's bridge port, in rows shared by bridges with the same numbering.
+//! After the peers, a row has columns for the segments that hosts name in the mark. On an ordinary host both tables and
+//! the rows fit the L2 cache (4094 VNIs: 128 KiB), and a burst's lookups overlap.
 
 mod bridges;
 
@@ -17,23 +16,23 @@ use std::sync::Arc;
 
 use bridge_model::compile::{Encapsulation, PeerTable, UnderlayLinkTable, UnderlayTable};
 use bridge_model::topology::SendsTo;
-use bridge_model::types::{Fid, InterfaceId, MemberId, SegmentId, Tpid, UnderlayId, VlanId};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId, SegmentId, Tpid, UnderlayId, VlanId};
 use wire::ethernet::{HEADER_LEN, TAG_LEN};
 use wire::tunnel::Mark;
 
 use self::bridges::{Bridges, segments};
-use super::build::BuildFacts;
+use super::build::UnderlayInputs;
 use super::error::dangling;
 use super::groups::GroupsImage;
 use super::peer::is_vxlan_v4;
 use super::rows::Rows;
 use super::{
-    ClassEntry, ClassWord, FidImage, Image, ImageError, MemberImage, MemberRange, PeerImage, Push,
-    ReservedImage,
+    BridgePortImage, BridgePortRange, ClassEntry, ClassWord, FidImage, Image, ImageError,
+    PeerImage, Push, ReservedImage,
 };
 use crate::counters::PortSlot;
 use crate::pipeline::is_reserved;
-use crate::underlay::PeerCell;
+use crate::underlay::AtomicPeer;
 
 /// The ingress side of the underlay.
 #[derive(Clone, Debug)]
@@ -42,91 +41,90 @@ pub(crate) struct UnderlayImage {
     pub(crate) links: Box<[LinkImage]>,
     /// By [`PeerId`](bridge_model::types::PeerId).
     pub(crate) sources: Box<[SourceImage]>,
-    /// Our addresses, ascending.
+    /// Local addresses, ascending.
     local: Box<[IpAddr]>,
     by_v4: Index<u32>,
     by_v6: Index<u128>,
     vnis: Box<[VniImage]>,
     rows: Rows,
-    /// The mark of a frame says more than its member: trunks of this host are places of their own in a segment, or one has
-    /// failed, and only frames from no segment are redirected.
-    pub(crate) asks_for_segments: bool,
-    /// How many segments a row has.
+    /// The segment in a frame's mark is needed beyond selecting its bridge port. This is the case if local trunks are
+    /// separate bridge ports in a segment, or if one has failed and only frames without a segment are redirected.
+    pub(crate) needs_segment_mark: bool,
+    /// Number of segments per row.
     segments: u8,
-    /// Ascending.
+    /// UDP ports of VXLAN, ascending.
     vxlan_ports: Box<[u16]>,
     /// Some peer is reached by VXLAN over IPv4.
     pub(crate) has_vxlan_v4: bool,
     /// Some peer is reached by GRE.
     pub(crate) has_gre: bool,
-    /// What happens to reserved destinations inside tunnels.
+    /// Actions for reserved destinations inside tunnels.
     pub(crate) reserved: Option<Box<ReservedImage>>,
     pub(crate) groups: Arc<GroupsImage>,
 }
 
-/// A link as frames come in by it.
+/// The ingress side of an underlay link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LinkImage {
     pub(crate) id: UnderlayId,
-    /// What its packets count for.
+    /// The counter slot of the link's packets.
     pub(crate) slot: PortSlot,
-    /// Its own address.
+    /// The link's MAC.
     pub(crate) mac: u64,
-    /// The same as its octets lie in memory, in the upper 48 bits of a little-endian word; if it could
-    /// be a reserved one, a word that no frame begins with.
+    /// The MAC in wire order, in the upper 48 bits of a little-endian word. If the MAC could be a reserved address, a
+    /// value that matches no frame.
     pub(crate) raw_mac: u64,
-    /// The device.
     pub(crate) interface: InterfaceId,
     /// The VLAN, or 0.
     pub(crate) vlan: u16,
-    /// The place that stands for it as a way out, in the image's members.
-    pub(crate) way_out: usize,
-    /// The place that stands for the kernel.
+    /// Index of the link's egress entry among the image's bridge ports.
+    pub(crate) egress: usize,
+    /// Index of the kernel interface's entry among the image's bridge ports.
     pub(crate) kernel: Option<usize>,
 }
 
 impl LinkImage {
-    /// Octets of the Ethernet header of its frames.
+    /// Length of the Ethernet header on this link, in bytes.
     #[inline]
-    pub(crate) const fn header_octets(&self) -> usize {
+    pub(crate) const fn header_len(&self) -> usize {
         if self.vlan == 0 { HEADER_LEN } else { HEADER_LEN + TAG_LEN }
     }
 }
 
-/// A peer as frames come in from it.
+/// The ingress side of a peer.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceImage {
-    pub(crate) cell: Arc<PeerCell>,
-    /// Our address as its octets lie in a packet, in little-endian words. Of IPv4 all is in the first:
-    /// the address, two octets of 0 in place of the source port, the UDP port of VXLAN.
+    pub(crate) state: Arc<AtomicPeer>,
+    /// The local address in wire order, as little-endian words. IPv4 uses only the first word: the address, two zero
+    /// bytes for the source port, and the VXLAN UDP port.
     pub(crate) local: [u64; 2],
-    /// What its frames count for.
+    /// The counter slot of the peer's frames.
     pub(crate) slot: PortSlot,
-    /// The UDP port of VXLAN; 0 of GRE.
+    /// The VXLAN UDP port; 0 for GRE.
     pub(crate) vxlan_port: u16,
-    /// A UDP checksum of zero is accepted: over IPv4 always.
-    pub(crate) accepts_zero: bool,
-    /// It is watched by BFD.
+    /// Whether a zero UDP checksum is accepted. Always true over IPv4.
+    pub(crate) accepts_zero_checksum: bool,
+    /// The peer has a BFD session.
     pub(crate) has_bfd: bool,
-    /// It is a host, whose segments we know.
+    /// The peer is a host, whose segments are known.
     pub(crate) is_host: bool,
-    /// Of an external VTEP: the mark that all its frames get.
+    /// For an external VTEP, the mark given to all its frames.
     pub(crate) mark: Mark,
 }
 
 const _: () = assert!(size_of::<SourceImage>() <= 32, "two to a cache line");
 
-/// A bridge as frames for it come in.
+/// The ingress side of a bridge, looked up by VNI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(align(16))]
 pub(crate) struct VniImage {
-    /// `flags:8 | VNI:24`; 0 is an empty place.
+    /// `flags:8 | VNI:24`; 0 is an empty slot.
     key: u32,
-    /// Its first element in [`UnderlayImage::rows`].
+    /// Offset of the bridge's row in [`UnderlayImage::rows`].
     row: u32,
-    pub(crate) range: MemberRange,
+    pub(crate) range: BridgePortRange,
     pub(crate) fid: Fid,
-    /// TCP SYN segments announce what fits packets of so many octets; 0 is off.
+    /// The MTU, in bytes, that the TCP MSS is clamped to; 0 is off.
     pub(crate) clamp_mtu: u16,
 }
 
@@ -139,7 +137,7 @@ const VNI: u32 = 0xff_ffff;
 
 impl VniImage {
     const EMPTY: Self =
-        Self { key: 0, row: 0, range: MemberRange::EMPTY, fid: Fid(0), clamp_mtu: 0 };
+        Self { key: 0, row: 0, range: BridgePortRange::EMPTY, fid: Fid(0), clamp_mtu: 0 };
 
     /// The tags of inner frames are payload, and the outer one selects the learning domain.
     #[inline]
@@ -159,12 +157,12 @@ impl VniImage {
         self.key & UP != 0
     }
 
-    /// The class of an untagged frame that came by a tunnel from `member`.
+    /// Returns the class of an untagged frame decapsulated from `bridge_port`.
     #[inline]
-    pub(crate) const fn class(&self, member: MemberId) -> ClassEntry {
+    pub(crate) const fn class(&self, bridge_port: BridgePortId) -> ClassEntry {
         ClassEntry {
-            word: ClassWord::forward(self.fid, member),
-            members: self.range,
+            word: ClassWord::forward(self.fid, bridge_port),
+            bridge_ports: self.range,
             vid_counter: 0,
             group: bridge_model::compile::TUNNEL_GROUP,
             mark: Mark::NONE,
@@ -174,9 +172,13 @@ impl VniImage {
 }
 
 impl UnderlayImage {
-    /// Encodes `table`. Places for kernel interfaces and for links are added to the members.
-    pub(super) fn build(table: &UnderlayTable, facts: BuildFacts<'_>) -> Result<Self, ImageError> {
-        let BuildFacts { tables, slots, previous, domains, peers, interfaces, reserved } = facts;
+    /// Encodes `table`, and appends bridge port entries for links and kernel interfaces.
+    pub(super) fn build(
+        table: &UnderlayTable,
+        facts: UnderlayInputs<'_>,
+    ) -> Result<Self, ImageError> {
+        let UnderlayInputs { tables, slots, previous, domains, peers, interfaces, reserved } =
+            facts;
         let slot = |port: bridge_model::types::PortId| {
             let slot = slots.get(port.index()).copied();
             slot.ok_or_else(|| dangling("the underlay", "port", port))
@@ -195,7 +197,7 @@ impl UnderlayImage {
                 slot(link.port)?,
                 tables,
                 interfaces,
-                &mut domains.members,
+                &mut domains.bridge_ports,
             )?);
         }
         let sources =
@@ -212,11 +214,11 @@ impl UnderlayImage {
         let updated = previous.map(|image| Bridges::updated(image, table)).transpose()?.flatten();
         let Bridges { mut vnis, rows, segments } =
             updated.map_or_else(|| Bridges::new(table), Ok)?;
-        for vni in vnis.iter_mut().filter(|place| place.key != 0) {
+        for vni in vnis.iter_mut().filter(|entry| entry.key != 0) {
             let missing = || dangling(format!("VNI {}", vni.key & VNI), "fid", vni.fid);
-            let FidImage { members, clamp_mtu, .. } =
+            let FidImage { bridge_ports, clamp_mtu, .. } =
                 *domains.fids.get(vni.fid.index()).ok_or_else(missing)?;
-            (vni.range, vni.clamp_mtu) = (members, clamp_mtu);
+            (vni.range, vni.clamp_mtu) = (bridge_ports, clamp_mtu);
         }
         let groups =
             match previous.filter(|image| image.source.tables.underlay.groups == table.groups) {
@@ -235,7 +237,7 @@ impl UnderlayImage {
             by_v6: Index::new(v6.collect()),
             vnis,
             rows,
-            asks_for_segments: tables.interfaces.iter().any(|one| one.transit.is_some())
+            needs_segment_mark: tables.interfaces.iter().any(|one| one.transit.is_some())
                 || domains.rules.iter().any(|fid| fid.redirects),
             segments,
             vxlan_ports: vxlan_ports.into(),
@@ -246,18 +248,18 @@ impl UnderlayImage {
         })
     }
 
-    /// Its part of [`Image::listing`].
+    /// Appends the underlay's lines of [`Image::listing`].
     pub(super) fn list(&self, image: &Image, lines: &mut Vec<String>) {
         let table = &image.source.tables.underlay;
-        let count = self.vnis.iter().filter(|place| place.key != 0).count();
+        let count = self.vnis.iter().filter(|entry| entry.key != 0).count();
         lines.push(format!("{count} VNIs, {:?}", self.groups));
         for vni in table.vnis.keys().filter_map(|vni| self.vni(vni.get())) {
             let marks = (0..=segments(table, table.vnis.values())).map(SegmentId).map(Mark::from);
             let columns = marks
                 .flat_map(|mark| (0..).zip(&self.sources).map(move |peer| self.column(peer, mark)));
-            let row: Vec<_> = columns.map(|column| self.member(vni, column)).collect();
-            let is_stale = vni.range != image.fid(vni.fid).members;
-            let rest = VniImage { row: 0, range: MemberRange::EMPTY, ..*vni };
+            let row: Vec<_> = columns.map(|column| self.bridge_port(vni, column)).collect();
+            let is_stale = vni.range != image.fid(vni.fid).bridge_ports;
+            let rest = VniImage { row: 0, range: BridgePortRange::EMPTY, ..*vni };
             lines.push(format!("{rest:?} {row:?}, stale: {is_stale}"));
         }
     }
@@ -269,7 +271,7 @@ impl UnderlayImage {
         self.links.get(link.index())
     }
 
-    /// Whether packets for `address` are for us.
+    /// Whether `address` is a local address.
     pub(crate) fn is_local(&self, address: IpAddr) -> bool {
         self.local.binary_search(&address).is_ok()
     }
@@ -279,7 +281,7 @@ impl UnderlayImage {
         self.vxlan_ports.binary_search(&port).is_ok()
     }
 
-    /// The peer with this address, by its number.
+    /// Returns the number and ingress data of the peer with this address.
     pub(crate) fn peer(&self, address: IpAddr) -> Option<(u16, &SourceImage)> {
         match address {
             IpAddr::V4(address) => self.peer_v4(u32::from_le_bytes(address.octets())),
@@ -287,7 +289,7 @@ impl UnderlayImage {
         }
     }
 
-    /// The same for IPv4; the octets of the address are a little-endian word.
+    /// Looks up an IPv4 peer. `address` is in wire order, read as a little-endian word.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn peer_v4(&self, address: u32) -> Option<(u16, &SourceImage)> {
@@ -295,7 +297,7 @@ impl UnderlayImage {
         self.sources.get(usize::from(peer)).map(|source| (peer, source))
     }
 
-    /// The same for IPv6.
+    /// Looks up an IPv6 peer.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn peer_v6(&self, address: Ipv6Addr) -> Option<(u16, &SourceImage)> {
@@ -303,26 +305,26 @@ impl UnderlayImage {
         self.sources.get(usize::from(peer)).map(|source| (peer, source))
     }
 
-    /// The bridge with a VNI (of which the low 24 bits count).
+    /// Looks up a bridge by the low 24 bits of `vni`.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn vni(&self, vni: u32) -> Option<&VniImage> {
         self.find_vni(vni & VNI, VNI).filter(|image| image.key != 0)
     }
 
-    /// The same if it is up.
+    /// Looks up a bridge by VNI, if it is administratively up.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn vni_if_up(&self, vni: u32) -> Option<&VniImage> {
         self.find_vni(vni & VNI | UP, VNI | UP)
     }
 
-    /// The place whose key has these `bits` as `wanted`.
+    /// Returns the entry whose key, masked with `bits`, equals `wanted`.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     fn find_vni(&self, wanted: u32, bits: u32) -> Option<&VniImage> {
-        let places = self.vnis.len();
-        let mut at = place(u64::from(wanted & VNI), places);
+        let slots = self.vnis.len();
+        let mut at = first_slot(u64::from(wanted & VNI), slots);
         loop {
             let image = self.vnis.get(at)?;
             if image.key & bits == wanted {
@@ -332,11 +334,11 @@ impl UnderlayImage {
             if image.key == 0 {
                 return None;
             }
-            at = (at + 1) & (places - 1);
+            at = (at + 1) & (slots - 1);
         }
     }
 
-    /// Where the member stands in its bridge's row that a frame from a peer with this mark comes from.
+    /// Returns the row column for a frame from this peer with this mark.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn column(&self, (peer, source): (u16, &SourceImage), mark: Mark) -> u16 {
@@ -349,27 +351,27 @@ impl UnderlayImage {
         before + peer
     }
 
-    /// The member in this column of a bridge's row; `None` if that peer has no business there.
+    /// Returns the bridge port in this column of a bridge's row; `None` if the peer is not in the bridge.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
-    pub(crate) fn member(&self, vni: &VniImage, column: u16) -> Option<MemberId> {
-        let member = self.rows.get(vni.row as usize + usize::from(column))?;
-        (member != MemberId(0)).then_some(member)
+    pub(crate) fn bridge_port(&self, vni: &VniImage, column: u16) -> Option<BridgePortId> {
+        let bridge_port = self.rows.get(vni.row as usize + usize::from(column))?;
+        (bridge_port != BridgePortId(0)).then_some(bridge_port)
     }
 }
 
-/// The first place of a key in a table of `places`, a power of two: Fibonacci hashing. Keys are
-/// configured, and at least half of the places are empty, so that a key which is not there, which a
-/// stranger may choose, ends after a few steps, too.
+/// Returns the first slot of a key in a table of `slots` (a power of two), by Fibonacci hashing. Keys come from the
+/// configuration and at least half the slots are empty, so a miss, which an attacker can choose, also ends after a few
+/// steps.
 #[inline]
-fn place(key: u64, places: usize) -> usize {
+fn first_slot(key: u64, slots: usize) -> usize {
     // The upper bits of the product spread consecutive keys without collisions.
     let hash = (key ^ key >> 32).wrapping_mul(0x61c8_8647) & 0xffff_ffff;
-    ((hash * places as u64) >> 32) as usize
+    ((hash * slots as u64) >> 32) as usize
 }
 
-/// Places for `count` keys: a power of two, at most half of them in use.
-fn places(count: usize) -> usize {
+/// Returns the table size for `count` keys: a power of two, at most half full.
+fn slot_count(count: usize) -> usize {
     (count * 2).next_power_of_two().max(2)
 }
 
@@ -377,33 +379,33 @@ fn places(count: usize) -> usize {
 #[derive(Clone, Debug)]
 struct Index<A> {
     /// Address and number of the peer, or [`NO_PEER`].
-    places: Box<[(A, u16)]>,
+    slots: Box<[(A, u16)]>,
 }
 
 const NO_PEER: u16 = u16::MAX;
 
 impl<A: Address> Index<A> {
     fn new(peers: Vec<(A, usize)>) -> Self {
-        let mut table = vec![(A::default(), NO_PEER); places(peers.len())].into_boxed_slice();
+        let mut table = vec![(A::default(), NO_PEER); slot_count(peers.len())].into_boxed_slice();
         for (address, peer) in peers {
-            let mut at = place(address.fold(), table.len());
+            let mut at = first_slot(address.fold(), table.len());
             while table[at].1 != NO_PEER {
                 at = (at + 1) & (table.len() - 1);
             }
             table[at] = (address, u16::try_from(peer).unwrap_or(NO_PEER));
         }
-        Self { places: table }
+        Self { slots: table }
     }
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     fn find(&self, address: A) -> Option<u16> {
-        let mut at = place(address.fold(), self.places.len());
+        let mut at = first_slot(address.fold(), self.slots.len());
         loop {
-            match self.places.get(at)? {
+            match self.slots.get(at)? {
                 (_, NO_PEER) => return None,
                 (key, peer) if *key == address => return Some(*peer),
-                _ => at = (at + 1) & (self.places.len() - 1),
+                _ => at = (at + 1) & (self.slots.len() - 1),
             }
         }
     }
@@ -436,48 +438,48 @@ fn link_image(
     slot: PortSlot,
     tables: &bridge_model::compile::Tables,
     interfaces: &[super::InterfaceImage],
-    places: &mut Vec<MemberImage>,
+    bridge_ports: &mut Vec<BridgePortImage>,
 ) -> Result<LinkImage, ImageError> {
     let name = || format!("underlay link {id}");
     let mtu_of = |interface: InterfaceId| {
         let table = tables.interfaces.get(interface.index());
         table.map(|table| table.mtu).ok_or_else(|| dangling(name(), "interface", interface))
     };
-    let mut add = |place| {
-        places.push(place);
-        places.len() - 1
+    let mut add = |bridge_port| {
+        bridge_ports.push(bridge_port);
+        bridge_ports.len() - 1
     };
     let push = link.vlan.map_or(Push::NONE, |vlan| Push::one(Tpid::CTag, vlan));
-    let out = MemberImage::new((link.interface, mtu_of(link.interface)?), (slot, 0), push, 0);
+    let out = BridgePortImage::new((link.interface, mtu_of(link.interface)?), (slot, 0), push, 0);
     let kernel = match link.kernel {
         None => None,
         Some(kernel) => {
             let mtu = mtu_of(kernel)?;
             let own = interfaces.get(kernel.index()).map(|image| image.untagged_port);
             let own = own.unwrap_or(PortSlot::UNATTRIBUTED);
-            Some(add(MemberImage::new((kernel, mtu), (own, 0), Push::NONE, 0)))
+            Some(add(BridgePortImage::new((kernel, mtu), (own, 0), Push::NONE, 0)))
         }
     };
     let mac = link.mac.to_u64();
-    // The lower 16 bits are none of an address.
+    // A MAC never sets the lower 16 bits, so 1 matches no frame.
     let raw_mac = if is_reserved(mac) { 1 } else { mac.swap_bytes() & !0xffff };
     let (interface, vlan) = (link.interface, link.vlan.map_or(0, VlanId::get));
-    Ok(LinkImage { id, slot, mac, raw_mac, interface, vlan, way_out: add(out), kernel })
+    Ok(LinkImage { id, slot, mac, raw_mac, interface, vlan, egress: add(out), kernel })
 }
 
 fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {
-    let (vxlan_port, accepts_zero) = match peer.encapsulation {
+    let (vxlan_port, accepts_zero_checksum) = match peer.encapsulation {
         Encapsulation::Vxlan { port, accept_zero, .. } => {
             (port, accept_zero || peer.remote.is_ipv4())
         }
         Encapsulation::Gre => (0, true),
     };
     SourceImage {
-        cell: Arc::clone(&image.cell),
+        state: Arc::clone(&image.state),
         local: match peer.local {
             IpAddr::V4(local) => {
                 let address = u64::from(u32::from_le_bytes(local.octets()));
-                // Not those two octets of 0: no port 0 is taken for VXLAN.
+                // For a GRE peer, set a bit in the two zero bytes, so that UDP port 0 never matches as VXLAN.
                 let no_vxlan = if vxlan_port == 0 { 1 << 32 } else { 0 };
                 [address | no_vxlan | u64::from(vxlan_port.swap_bytes()) << 48, 0]
             }
@@ -489,7 +491,7 @@ fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {
         },
         slot: image.slot,
         vxlan_port,
-        accepts_zero,
+        accepts_zero_checksum,
         has_bfd: peer.bfd.is_some(),
         is_host: peer.is_host,
         mark: if peer.sends_to == SendsTo::All { Mark::NONE.flooded() } else { Mark::NONE },

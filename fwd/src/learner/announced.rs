@@ -1,38 +1,37 @@
-//! Stations that other hosts announce: entries of their members that stay for as long as they are
-//! announced, unless a frame says that the station is elsewhere.
+//! MACs that other hosts announce. Their entries last as long as the announcement, unless a frame shows that the MAC
+//! has moved.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use bridge_model::types::{Fid, IndividualMac, MemberId};
+use bridge_model::types::{BridgePortId, Fid, IndividualMac};
 
-use super::{Evidence, Learner, Step, is_local};
+use super::{LearnCause, Learner, Step, is_local};
 use crate::image::Image;
 use crate::mac::{EntryView, LearnEvent, Learned, Refusal};
 
-/// Steps of idleness from which on an announced entry is brought up to date; an entry expires at 7, and
-/// is looked at twice in a step.
-const FRESHEN_AFTER: u8 = 4;
+/// Idle steps after which an announced entry is refreshed. An entry expires at 7, and is swept twice per step.
+const REFRESH_AFTER: u8 = 4;
 
-/// What became of an announcement.
+/// The result of applying an announcement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shared {
-    /// The table says so now.
+pub enum AnnounceResult {
+    /// The table matches the announcement.
     Done,
-    /// A static entry says something else, and stays. The announcement counts when it goes.
+    /// A conflicting static entry stays. The announcement applies once that entry is removed.
     Static,
-    /// Learning is off for the member, so it has no entries.
-    Unlearned,
-    /// The member is not in the image: say it again after the next one.
-    NoPlace,
-    /// A limit is reached. The station is known when one of its frames finds room.
+    /// Learning is off for the bridge port, so it has no entries.
+    LearningOff,
+    /// The bridge port is not in the image. Retry after the next image.
+    NoBridgePort,
+    /// A limit is reached. The MAC is learned from one of its frames once there is room.
     Refused,
 }
 
-/// Where announced stations are, by learning domain and address.
+/// The bridge port of each announced MAC, by learning domain and address.
 #[derive(Debug, Default)]
 pub(super) struct Announced {
-    members: HashMap<u64, MemberId>,
+    bridge_ports: HashMap<u64, BridgePortId>,
 }
 
 fn key(fid: Fid, mac: u64) -> u64 {
@@ -40,149 +39,164 @@ fn key(fid: Fid, mac: u64) -> u64 {
 }
 
 impl Announced {
-    pub(super) fn member(&self, fid: Fid, mac: u64) -> Option<MemberId> {
-        if self.members.is_empty() { None } else { self.members.get(&key(fid, mac)).copied() }
+    pub(super) fn bridge_port(&self, fid: Fid, mac: u64) -> Option<BridgePortId> {
+        if self.bridge_ports.is_empty() {
+            None
+        } else {
+            self.bridge_ports.get(&key(fid, mac)).copied()
+        }
     }
 
-    pub(super) fn remove(&mut self, fid: Fid, mac: u64) -> Option<MemberId> {
-        if self.members.is_empty() { None } else { self.members.remove(&key(fid, mac)) }
+    pub(super) fn remove(&mut self, fid: Fid, mac: u64) -> Option<BridgePortId> {
+        if self.bridge_ports.is_empty() { None } else { self.bridge_ports.remove(&key(fid, mac)) }
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = (Fid, u64)> {
-        self.members.keys().map(|key| (Fid((key >> 48) as u16), key & 0xffff_ffff_ffff))
+        self.bridge_ports.keys().map(|key| (Fid((key >> 48) as u16), key & 0xffff_ffff_ffff))
     }
 
-    /// Whether an entry is to be kept although its station was not heard, for it is announced there.
-    pub(super) fn wants_fresh(&self, entry: &EntryView) -> bool {
-        entry.idle_steps >= FRESHEN_AFTER && self.member(entry.fid, entry.mac) == Some(entry.member)
+    /// Whether an idle entry must be refreshed because its MAC is still announced on that bridge port.
+    pub(super) fn needs_refresh(&self, entry: &EntryView) -> bool {
+        entry.idle_steps >= REFRESH_AFTER
+            && self.bridge_port(entry.fid, entry.mac) == Some(entry.bridge_port)
     }
 
-    /// These numbers may soon mean something else.
-    pub(super) fn retire(&mut self, members: &[(Fid, MemberId)], fids: &[Fid]) {
-        if self.members.is_empty() || members.is_empty() && fids.is_empty() {
+    /// Drops announcements for retired bridge port numbers and fids, which may soon be reused.
+    pub(super) fn retire(&mut self, bridge_ports: &[(Fid, BridgePortId)], fids: &[Fid]) {
+        if self.bridge_ports.is_empty() || bridge_ports.is_empty() && fids.is_empty() {
             return;
         }
-        let members: BTreeSet<&(Fid, MemberId)> = members.iter().collect();
+        let bridge_ports: BTreeSet<&(Fid, BridgePortId)> = bridge_ports.iter().collect();
         let fids: BTreeSet<&Fid> = fids.iter().collect();
-        self.members.retain(|key, member| {
+        self.bridge_ports.retain(|key, bridge_port| {
             let fid = Fid((*key >> 48) as u16);
-            !fids.contains(&fid) && !members.contains(&(fid, *member))
+            !fids.contains(&fid) && !bridge_ports.contains(&(fid, *bridge_port))
         });
     }
 }
 
 impl Learner {
-    /// Another host announces a station: it is behind `member`, the host's member of `fid`; `None`: it
-    /// announces it no longer.
+    /// Applies another host's announcement that a MAC is behind `bridge_port`, that host's bridge port in `fid`. `None`
+    /// withdraws the announcement.
     ///
-    /// The entry is like one that was learned there, so the next frame from elsewhere moves it; but it
-    /// does not age as long as it is announced. A withdrawal leaves an entry alone that names another
-    /// member by now.
-    pub fn share(&mut self, fid: Fid, mac: IndividualMac, member: Option<MemberId>) -> Shared {
+    /// The entry behaves like a learned one, so the next frame from elsewhere moves it, but it does not age while it is
+    /// announced. A withdrawal does not touch an entry that has moved to another bridge port.
+    pub fn apply_announcement(
+        &mut self,
+        fid: Fid,
+        mac: IndividualMac,
+        bridge_port: Option<BridgePortId>,
+    ) -> AnnounceResult {
         let mac = mac.get().to_u64();
-        let Some(member) = member else {
+        let Some(bridge_port) = bridge_port else {
             if let Some(before) = self.announced.remove(fid, mac) {
                 self.remove_at(fid, mac, before);
             }
-            return Shared::Done;
+            return AnnounceResult::Done;
         };
-        let Some(image) = self.image.clone() else { return Shared::NoPlace };
-        let Some(slot) = image.port_of(fid, member) else { return Shared::NoPlace };
-        if !image.policy(image.fid(fid).members, member).learns() {
-            // Wherever it was announced before, it is not there any more.
+        let Some(image) = self.image.clone() else { return AnnounceResult::NoBridgePort };
+        let Some(slot) = image.port_of(fid, bridge_port) else {
+            return AnnounceResult::NoBridgePort;
+        };
+        if !image.policy(image.fid(fid).bridge_ports, bridge_port).learns() {
+            // The MAC has left the bridge port of any earlier announcement.
             if let Some(before) = self.announced.remove(fid, mac) {
                 self.remove_at(fid, mac, before);
             }
-            return Shared::Unlearned;
+            return AnnounceResult::LearningOff;
         }
         if self.statics.contains_key(&(fid, mac)) {
-            self.announced.members.insert(key(fid, mac), member);
-            return Shared::Static;
+            self.announced.bridge_ports.insert(key(fid, mac), bridge_port);
+            return AnnounceResult::Static;
         }
-        let event = LearnEvent { mac, fid, member, moved_from: None };
+        let event = LearnEvent { mac, fid, bridge_port, moved_from: None };
         if !self.limits.admit(&self.writer, &image, &event, slot) {
             self.announced.remove(fid, mac);
-            return Shared::Refused;
+            return AnnounceResult::Refused;
         }
         let learned = self.writer.learn(&event);
-        self.recorder.learned(&image, &event, learned, Evidence::Announcement);
+        self.recorder.record_learned(&image, &event, learned, LearnCause::Announcement);
         match learned {
             Learned::New | Learned::Moved { .. } | Learned::Same => {
-                self.flapping.announced(fid, mac, &image);
+                self.flapping.record_announcement(fid, mac, &image);
                 self.journal.touch(fid, mac);
-                self.announced.members.insert(key(fid, mac), member);
-                Shared::Done
+                self.announced.bridge_ports.insert(key(fid, mac), bridge_port);
+                AnnounceResult::Done
             }
             Learned::Refused(refusal) => {
                 self.announced.remove(fid, mac);
                 match refusal {
-                    Refusal::Static => Shared::Static,
-                    Refusal::Full | Refusal::Share | Refusal::Nobody => Shared::Refused,
+                    Refusal::Static => AnnounceResult::Static,
+                    Refusal::Full | Refusal::Share | Refusal::Invalid => AnnounceResult::Refused,
                 }
             }
         }
     }
 
-    /// A station is announced no longer, and is still where it was: its entry ages from now on, like one that was learned.
-    pub fn keep(&mut self, fid: Fid, mac: IndividualMac) {
+    /// Ends a MAC's announcement but keeps its entry, which then ages like a learned one.
+    pub fn start_ageing(&mut self, fid: Fid, mac: IndividualMac) {
         self.announced.remove(fid, mac.get().to_u64());
     }
 
-    /// A station that was [kept](Self::keep) behind `member` goes after all, unless it has moved or is announced again.
-    pub fn let_go(&mut self, fid: Fid, mac: IndividualMac, member: MemberId) {
+    /// Removes an entry [kept](Self::start_ageing) on `bridge_port`, unless the MAC has moved or is announced again.
+    pub fn remove_unannounced(&mut self, fid: Fid, mac: IndividualMac, bridge_port: BridgePortId) {
         let mac = mac.get().to_u64();
-        if self.announced.member(fid, mac).is_none() {
-            self.remove_at(fid, mac, member);
+        if self.announced.bridge_port(fid, mac).is_none() {
+            self.remove_at(fid, mac, bridge_port);
         }
     }
 
-    pub(super) fn remove_at(&mut self, fid: Fid, mac: u64, member: MemberId) {
-        if self.writer.get(fid, mac).is_some_and(|entry| !entry.is_static && entry.member == member)
+    pub(super) fn remove_at(&mut self, fid: Fid, mac: u64, bridge_port: BridgePortId) {
+        if self
+            .writer
+            .get(fid, mac)
+            .is_some_and(|entry| !entry.is_static && entry.bridge_port == bridge_port)
             && let Some(entry) = self.writer.remove(fid, mac)
         {
-            self.recorder.removed(self.image.as_deref(), &entry, Step::Withdrawn);
+            self.recorder.record_removed(self.image.as_deref(), &entry, Step::Withdrawn);
             self.journal.touch(fid, mac);
         }
     }
 
-    /// Entries that went although their stations are announced: those that aged, elsewhere than the
-    /// announcements say, and static ones.
-    pub(super) fn bring_back(&mut self, lapsed: Vec<(Fid, u64)>) {
+    /// Reinstalls announced MACs whose entries were removed: static entries, and entries that aged out on another
+    /// bridge port.
+    pub(super) fn restore_announced(&mut self, lapsed: Vec<(Fid, u64)>) {
         for (fid, mac) in lapsed {
-            let member = self.announced.member(fid, mac);
+            let bridge_port = self.announced.bridge_port(fid, mac);
             let address = bridge_model::types::MacAddr::from_u64(mac);
-            if let (Some(_), Ok(address)) = (member, IndividualMac::try_from(address))
-                && self.share(fid, address, member) == Shared::NoPlace
+            if let (Some(_), Ok(address)) = (bridge_port, IndividualMac::try_from(address))
+                && self.apply_announcement(fid, address, bridge_port)
+                    == AnnounceResult::NoBridgePort
             {
                 self.announced.remove(fid, mac);
             }
         }
     }
 
-    /// Learned stations behind this host's own ports, but those of a shared segment that another host
-    /// announces: of `count` buckets of the table from the bucket `from` on, and where to go on. So nobody
-    /// waits while the whole table is walked.
+    /// Returns the learned MACs on local ports in `count` buckets starting at `from`, and the next bucket to continue
+    /// at. Skips MACs of a shared segment that another host announces. Paging avoids blocking the learner for a walk of
+    /// the whole table.
     ///
-    /// Entries that change their place in the table between two calls can be missed. Then
-    /// [`layout`](Self::layout) is another one than before.
+    /// Entries displaced between two calls can be missed. In that case [`layout_version`](Self::layout) changes.
     pub fn local_entries_in(&self, from: u64, count: u64) -> (Vec<EntryView>, Option<u64>) {
         let is_local = |entry: &EntryView| {
             let image = self.image.as_ref();
-            let is_used = |image: &Arc<Image>| is_local(image, entry.fid, entry.member);
-            let is_theirs = self.announced.member(entry.fid, entry.mac) == Some(entry.member);
-            let is_ours = !entry.is_static && !is_theirs;
-            is_ours && self.is_in_force(entry) && image.is_some_and(is_used)
+            let is_used = |image: &Arc<Image>| is_local(image, entry.fid, entry.bridge_port);
+            let is_remote =
+                self.announced.bridge_port(entry.fid, entry.mac) == Some(entry.bridge_port);
+            let is_ours = !entry.is_static && !is_remote;
+            is_ours && self.is_valid(entry) && image.is_some_and(is_used)
         };
         self.entries_in(from, count, is_local)
     }
 
-    /// Another one each time that entries have changed their place in the table.
-    pub fn layout(&self) -> (u64, u64) {
+    /// Returns a value that changes whenever entries move between buckets.
+    pub fn layout_version(&self) -> (u64, u64) {
         (self.writer.buckets(), self.writer.statistics().displacements)
     }
 
-    /// How many stations of other hosts are known by announcement.
-    pub fn announced(&self) -> usize {
-        self.announced.members.len()
+    /// Returns the number of MACs that other hosts announce.
+    pub fn announced_count(&self) -> usize {
+        self.announced.bridge_ports.len()
     }
 }

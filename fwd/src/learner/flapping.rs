@@ -1,95 +1,94 @@
-//! Flap damping (forwarding rules M5 to M8). A MAC that moves too often is held: it stays at its bridge port for as long as
-//! it is heard there, and follows its frames to another one when it is not.
+//! Flap damping (forwarding rules M5 to M8). A MAC that moves too often is pinned: it stays on its bridge port while it
+//! sends there, and moves only once that port is quiet.
 //!
-//! It takes two end hosts with one MAC, a loop, or a bond whose links nobody aggregates. Their frames still pass.
-//! [`crate::holds`] says how workers report them.
+//! Typical causes are two end hosts with one MAC, a loop, or a bond whose switch ports are not in a LAG. The frames are
+//! still forwarded. [`crate::pins`] describes how workers report them.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use bridge_model::types::{Fid, MacAddr, MemberId};
+use bridge_model::types::{BridgePortId, Fid, MacAddr};
 
-use super::{Evidence, Learner, Turn, is_local};
-use crate::holds::Holds;
+use super::{LearnCause, Learner, PollOutcome, is_local};
 use crate::image::Image;
 use crate::mac::{EntryView, LearnEvent};
+use crate::pins::PinTable;
 
-/// Moves in a second that hold nobody yet: no station that is moved on purpose makes more.
+/// Maximum moves per second before a MAC is pinned. No deliberate migration moves a MAC more often.
 pub const MAX_MOVES: u32 = 10;
-/// A held MAC follows a frame on another port if its own port stays quiet for so long. Each side of a MAC that makes
-/// [`MAX_MOVES`] sends about this often, or more often.
+/// A pinned MAC moves to another port once its own port has been quiet for this long. Each side of a MAC that reaches
+/// [`MAX_MOVES`] sends at least about this often.
 pub const QUIET: Duration = Duration::from_millis(200);
-/// In this time moves are counted.
+/// The window in which moves are counted.
 const WINDOW: Duration = Duration::from_secs(1);
-/// How long a station is held.
-const HOLD: Duration = Duration::from_secs(30);
-/// Stations whose moves are counted at once, at most: in a loop all of a bridge go to and fro.
-const COUNTED: usize = 4096;
-/// Stations that are held at once, at most.
-const HELD: usize = 256;
+/// The time for which a MAC stays pinned.
+const PIN_TIME: Duration = Duration::from_secs(30);
+/// Maximum number of MACs whose moves are counted at once. In a loop, all MACs of a bridge flap.
+const MAX_COUNTED: usize = 4096;
+/// Maximum number of pinned MACs.
+const MAX_PINNED: usize = 256;
 
-/// A station that is held.
+/// A flapping MAC that is pinned to one bridge port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
-    /// Its learning domain.
+pub struct PinnedMac {
     pub fid: Fid,
-    /// Its address.
     pub mac: MacAddr,
-    /// Where it is held.
-    pub at: MemberId,
-    /// The other place that it has sent from last.
-    pub other: MemberId,
-    /// Until when.
+    /// The bridge port that the MAC is pinned to.
+    pub at: BridgePortId,
+    /// The other bridge port that it last sent from.
+    pub other: BridgePortId,
+    /// The time at which the pin expires.
     pub until: Duration,
-    contest: Contest,
+    conflict: Conflict,
 }
 
-/// Which side of a held MAC has sent last.
+/// Tracks which side of a pinned MAC sent last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Contest {
-    /// The entry is right, and nothing is left to do.
+enum Conflict {
+    /// The entry is correct and no action is pending.
     Settled,
-    /// Only the other side has been heard since then.
-    Claimed { since: Duration },
-    /// The entry's own port answered a claim then.
-    Answered { at: Duration },
+    /// Only the other side has sent since `since`.
+    MoveRequested { since: Duration },
+    /// The entry's own port sent again at `at`, after a move request.
+    Defended { at: Duration },
 }
 
-/// What a hold asks of the learner.
+/// An action that the learner takes for a pinned MAC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     /// Move the entry to the other side.
     Follow,
-    /// Tell the other hosts again where the MAC is: some may have followed a claim and missed its answer.
+    /// Announce the MAC to the other hosts again: some may have followed a move request and missed the own port's later
+    /// frame.
     Announce,
 }
 
-impl Held {
-    fn is(&self, fid: Fid, mac: u64) -> bool {
+impl PinnedMac {
+    fn matches(&self, fid: Fid, mac: u64) -> bool {
         self.fid == fid && self.mac.to_u64() == mac
     }
 
-    /// The entry names this member now, whoever has moved it.
-    fn moved_to(&mut self, member: MemberId) {
-        if member != self.at {
-            (self.other, self.at, self.contest) = (self.at, member, Contest::Settled);
+    /// Records the entry's current bridge port, whatever moved it.
+    fn moved_to(&mut self, bridge_port: BridgePortId) {
+        if bridge_port != self.at {
+            (self.other, self.at, self.conflict) = (self.at, bridge_port, Conflict::Settled);
         }
     }
 
-    /// `entry` was read after the latest claim was taken.
+    /// Advances the conflict state. `entry` must be read after taking the latest move request.
     fn step(&mut self, entry: &EntryView, now: Duration) -> Option<Action> {
         let is_over = |since: Duration| now.saturating_sub(since) >= QUIET;
-        let (contest, action) = match self.contest {
-            Contest::Claimed { .. } if entry.idle_steps == 0 => {
-                (Contest::Answered { at: now }, None)
+        let (conflict, action) = match self.conflict {
+            Conflict::MoveRequested { .. } if entry.idle_steps == 0 => {
+                (Conflict::Defended { at: now }, None)
             }
-            Contest::Claimed { since } if is_over(since) => {
-                (Contest::Settled, Some(Action::Follow))
+            Conflict::MoveRequested { since } if is_over(since) => {
+                (Conflict::Settled, Some(Action::Follow))
             }
-            Contest::Answered { at } if is_over(at) => (Contest::Settled, Some(Action::Announce)),
-            contest => (contest, None),
+            Conflict::Defended { at } if is_over(at) => (Conflict::Settled, Some(Action::Announce)),
+            conflict => (conflict, None),
         };
-        self.contest = contest;
+        self.conflict = conflict;
         action
     }
 }
@@ -99,7 +98,7 @@ pub(super) struct Flapping {
     pub(super) max_moves: u32,
     since: Duration,
     moves: HashMap<(Fid, u64), u32>,
-    held: Vec<Held>,
+    pinned: Vec<PinnedMac>,
 }
 
 impl Default for Flapping {
@@ -108,22 +107,22 @@ impl Default for Flapping {
             max_moves: MAX_MOVES,
             since: Duration::ZERO,
             moves: HashMap::new(),
-            held: Vec::new(),
+            pinned: Vec::new(),
         }
     }
 }
 
 impl Flapping {
-    /// A station has moved from `other`. True if it is held from now on.
-    pub(super) fn moved(
+    /// Counts a move away from `other`. Returns true if the MAC becomes pinned.
+    pub(super) fn record_move(
         &mut self,
         now: Duration,
         event: &LearnEvent,
-        other: MemberId,
-        holds: &Holds,
+        other: BridgePortId,
+        pins: &PinTable,
     ) -> bool {
-        // It has followed a claim, or the move was under way when the hold began.
-        if holds.contains(event.fid, event.mac) {
+        // The learner moved it on request, or the move was in flight when the MAC was pinned.
+        if pins.contains(event.fid, event.mac) {
             return false;
         }
         if now.saturating_sub(self.since) >= WINDOW {
@@ -131,118 +130,120 @@ impl Flapping {
             self.moves.clear();
         }
         let key = (event.fid, event.mac);
-        if self.moves.len() >= COUNTED && !self.moves.contains_key(&key) {
+        if self.moves.len() >= MAX_COUNTED && !self.moves.contains_key(&key) {
             return false;
         }
         let moves = self.moves.entry(key).or_default();
         *moves += 1;
-        let is_held =
-            *moves > self.max_moves && self.held.len() < HELD && holds.hold(event.fid, event.mac);
-        if is_held {
+        let is_pinned = *moves > self.max_moves
+            && self.pinned.len() < MAX_PINNED
+            && pins.pin(event.fid, event.mac);
+        if is_pinned {
             self.moves.remove(&key);
-            let (fid, mac, at) = (event.fid, MacAddr::from_u64(event.mac), event.member);
-            let (until, contest) = (now + HOLD, Contest::Settled);
-            self.held.push(Held { fid, mac, at, other, until, contest });
+            let (fid, mac, at) = (event.fid, MacAddr::from_u64(event.mac), event.bridge_port);
+            let (until, conflict) = (now + PIN_TIME, Conflict::Settled);
+            self.pinned.push(PinnedMac { fid, mac, at, other, until, conflict });
         }
-        is_held
+        is_pinned
     }
 
-    /// Ends the holds of which a side was flushed, or is gone.
+    /// Unpins MACs of which either bridge port was flushed or removed.
     pub(super) fn install(&mut self, image: &Image) {
-        let is_void = |held: &Held| {
-            [held.at, held.other].iter().any(|side| image.port_of(held.fid, *side).is_none())
+        let is_stale = |pin: &PinnedMac| {
+            [pin.at, pin.other].iter().any(|side| image.port_of(pin.fid, *side).is_none())
         };
-        self.release(&image.live.holds, is_void);
+        self.release(&image.live.pins, is_stale);
     }
 
-    /// Ends the hold of a MAC that is deleted from the table.
-    pub(super) fn forget(&mut self, fid: Fid, mac: u64, holds: &Holds) {
+    /// Unpins a MAC that is deleted from the table.
+    pub(super) fn forget(&mut self, fid: Fid, mac: u64, pins: &PinTable) {
         self.moves.remove(&(fid, mac));
-        self.release(holds, |held| held.is(fid, mac));
+        self.release(pins, |pin| pin.matches(fid, mac));
     }
 
-    /// Another host has announced a MAC. That overrules a claim that came by a tunnel: if that side has sent last after
-    /// all, its own host announces so.
-    pub(super) fn announced(&mut self, fid: Fid, mac: u64, image: &Image) {
-        if image.live.holds.contains(fid, mac)
-            && let Some(held) = self.held.iter_mut().find(|held| held.is(fid, mac))
-            && !is_local(image, fid, held.other)
+    /// Handles another host's announcement, which overrides a move request from a tunnel: if that side did send last,
+    /// its own host announces the MAC.
+    pub(super) fn record_announcement(&mut self, fid: Fid, mac: u64, image: &Image) {
+        if image.live.pins.contains(fid, mac)
+            && let Some(pin) = self.pinned.iter_mut().find(|pin| pin.matches(fid, mac))
+            && !is_local(image, fid, pin.other)
         {
-            held.contest = Contest::Settled;
+            pin.conflict = Conflict::Settled;
         }
     }
 
-    fn release(&mut self, holds: &Holds, ends: impl Fn(&Held) -> bool) {
-        for held in self.held.extract_if(.., |held| ends(held)) {
-            holds.release(held.fid, held.mac.to_u64());
+    fn release(&mut self, pins: &PinTable, ends: impl Fn(&PinnedMac) -> bool) {
+        for pin in self.pinned.extract_if(.., |pin| ends(pin)) {
+            pins.unpin(pin.fid, pin.mac.to_u64());
         }
     }
 
-    pub(super) fn held(&self) -> &[Held] {
-        &self.held
+    pub(super) fn pinned(&self) -> &[PinnedMac] {
+        &self.pinned
     }
 }
 
 impl Learner {
-    /// Decides the claims to held MACs, and ends the holds that are over. It has to run before the age clocks advance,
-    /// which makes entries look quiet that are not.
-    pub(super) fn review_holds(&mut self, now: Duration, turn: &mut Turn) {
+    /// Resolves move requests for pinned MACs and removes expired pins. Must run before the age clocks advance, which
+    /// makes active entries look quiet.
+    pub(super) fn review_pins(&mut self, now: Duration, outcome: &mut PollOutcome) {
         let Some(image) = self.image.clone() else { return };
-        let mut all = std::mem::take(&mut self.flapping.held);
-        all.retain_mut(|held| {
-            let lasts = self.review_hold(&image, held, now, turn);
+        let mut all = std::mem::take(&mut self.flapping.pinned);
+        all.retain_mut(|pin| {
+            let lasts = self.review_pin(&image, pin, now, outcome);
             if !lasts {
-                image.live.holds.release(held.fid, held.mac.to_u64());
+                image.live.pins.unpin(pin.fid, pin.mac.to_u64());
             }
             lasts
         });
-        self.flapping.held = all;
+        self.flapping.pinned = all;
     }
 
-    /// False if the hold ends.
-    fn review_hold(
+    /// Returns false if the pin ends.
+    fn review_pin(
         &mut self,
         image: &Image,
-        held: &mut Held,
+        pin: &mut PinnedMac,
         now: Duration,
-        turn: &mut Turn,
+        outcome: &mut PollOutcome,
     ) -> bool {
-        let (fid, mac) = (held.fid, held.mac.to_u64());
-        let claim = image.live.holds.take_claim(fid, mac);
+        let (fid, mac) = (pin.fid, pin.mac.to_u64());
+        let request = image.live.pins.take_request(fid, mac);
         let entry = self.writer.get(fid, mac);
-        let Some(entry) = entry.filter(|entry| !entry.is_static && self.is_in_force(entry)) else {
+        let Some(entry) = entry.filter(|entry| !entry.is_static && self.is_valid(entry)) else {
             return false;
         };
-        held.moved_to(entry.member);
-        let claim = claim
-            .filter(|claim| claim.member != held.at && image.port_of(fid, claim.member).is_some());
-        if let Some(claim) = claim {
-            held.other = claim.member;
-            if claim.is_new || !matches!(held.contest, Contest::Claimed { .. }) {
-                held.contest = Contest::Claimed { since: now };
+        pin.moved_to(entry.bridge_port);
+        let request = request.filter(|request| {
+            request.bridge_port != pin.at && image.port_of(fid, request.bridge_port).is_some()
+        });
+        if let Some(request) = request {
+            pin.other = request.bridge_port;
+            if request.is_new || !matches!(pin.conflict, Conflict::MoveRequested { .. }) {
+                pin.conflict = Conflict::MoveRequested { since: now };
             }
         }
-        // Two hosts that each held the MAC behind the other one would deliver to neither end host.
-        let is_disowned = claim.is_some()
-            && is_local(image, fid, held.other)
-            && !is_local(image, fid, held.at)
-            && self.announced.member(fid, mac) != Some(held.at);
-        let action = if is_disowned { Some(Action::Follow) } else { held.step(&entry, now) };
-        let seen_at = |member| LearnEvent { mac, fid, member, moved_from: None };
+        // If two hosts each pinned the MAC behind the other, neither end host would get its frames.
+        let is_unannounced = request.is_some()
+            && is_local(image, fid, pin.other)
+            && !is_local(image, fid, pin.at)
+            && self.announced.bridge_port(fid, mac) != Some(pin.at);
+        let action = if is_unannounced { Some(Action::Follow) } else { pin.step(&entry, now) };
+        let seen_at = |bridge_port| LearnEvent { mac, fid, bridge_port, moved_from: None };
         match action {
             Some(Action::Follow) => {
-                self.event(image, &seen_at(held.other), Evidence::Claim, now, turn);
+                self.apply_event(image, &seen_at(pin.other), LearnCause::MoveRequest, now, outcome);
                 // A MAC limit may have refused the move.
-                held.moved_to(self.writer.get(fid, mac).map_or(held.at, |entry| entry.member));
+                pin.moved_to(self.writer.get(fid, mac).map_or(pin.at, |entry| entry.bridge_port));
             }
-            Some(Action::Announce) if is_local(image, fid, held.at) => {
-                // Only what was withdrawn gets a newer version; the two are sent as one.
-                self.journal.note(fid, mac, None);
-                self.note(image, &seen_at(held.at));
+            Some(Action::Announce) if is_local(image, fid, pin.at) => {
+                // A MAC gets a newer version only after a withdrawal. Both changes are sent as one.
+                self.journal.record(fid, mac, None);
+                self.journal_event(image, &seen_at(pin.at));
             }
             Some(Action::Announce) | None => {}
         }
-        // A MAC that is still contested stays held, so the last claim is always decided.
-        now < held.until || held.contest != Contest::Settled
+        // A MAC with an open conflict stays pinned, so the last move request is always resolved.
+        now < pin.until || pin.conflict != Conflict::Settled
     }
 }

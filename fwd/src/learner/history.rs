@@ -1,79 +1,75 @@
-//! What happens to the entries of the MAC table, for whoever tells the operator.
+//! Records changes of MAC table entries for display to the operator.
 //!
-//! Recording is a push to a bounded list. What does not fit is counted, so the learner never waits for a reader.
+//! Recording is a push to a bounded list. Records that do not fit are counted, so the learner never waits for a reader.
 
 use std::time::Duration;
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 
 use super::Learner;
 use crate::image::Image;
 use crate::mac::{EntryView, LearnEvent, Learned};
 
-/// A quarter of the places is kept for moves, which a storm of new MACs must not hide.
+/// A quarter of the capacity is reserved for moves, so that a storm of new MACs cannot hide them.
 const MOVES_SHARE: usize = 4;
 
-/// What has told the learner where a MAC is.
+/// The source from which the learner knows a MAC's location.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Evidence {
-    /// A frame from it.
+pub enum LearnCause {
+    /// A frame from the MAC.
     Frame,
-    /// Another host.
+    /// Another host's announcement.
     Announcement,
-    /// A frame from it, after the port that it was pinned to had fallen quiet.
-    Claim,
+    /// A frame from the MAC, after the port that it was pinned to went quiet.
+    MoveRequest,
 }
 
-/// What happened to an entry.
+/// A change of a MAC table entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is new.
-    Learned(Evidence),
-    /// It was at this other member.
-    Moved(MemberId, Evidence),
-    /// It has moved too often, and is held.
+    /// The entry was created.
+    Learned(LearnCause),
+    /// The entry moved from this bridge port.
+    Moved(BridgePortId, LearnCause),
+    /// The MAC moved too often and was pinned.
     Pinned,
-    /// It was idle for the ageing time.
+    /// The entry was idle for the ageing time.
     Aged,
-    /// Its member was [flushed](FlushedPlace) before, and now the entry has gone too.
+    /// The entry was removed after its bridge port was [flushed](FlushedBridgePort).
     Flushed,
-    /// The host that announced it does so no longer.
+    /// The announcing host withdrew the MAC.
     Withdrawn,
-    /// An operator has deleted it.
+    /// An operator deleted the entry.
     Deleted,
-    /// A static entry has taken its place.
+    /// A static entry replaced the entry.
     Overridden,
 }
 
-/// One step of one entry. The numbers are those of the image that was installed at the time.
+/// One change of one entry. The numbers refer to the image installed at the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The time of the learner's latest turn or image; never before that of an earlier record.
+    /// The time of the learner's latest iteration or image. Never earlier than the previous record.
     pub at: Duration,
     /// The address in the low 48 bits.
     pub mac: u64,
-    /// The learning domain.
     pub fid: Fid,
-    /// Where the entry is, or was last.
-    pub member: MemberId,
-    /// What happened.
+    /// The entry's current or last bridge port.
+    pub bridge_port: BridgePortId,
     pub step: Step,
 }
 
-/// A member with learned entries that a new image does not have. The numbers are those of the image before.
+/// A bridge port with learned entries that a new image no longer has. The numbers refer to the previous image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FlushedPlace {
-    /// The learning domain.
+pub struct FlushedBridgePort {
     pub fid: Fid,
-    /// The member.
-    pub member: MemberId,
-    /// How many entries became void.
+    pub bridge_port: BridgePortId,
+    /// Number of entries invalidated.
     pub entries: u64,
-    /// When, as [`Record::at`].
+    /// The time of the flush, on the clock of [`Record::at`].
     pub at: Duration,
 }
 
-/// What was recorded since it was asked for last.
+/// The records since the history was last taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// Oldest first.
@@ -89,7 +85,7 @@ pub(super) struct Recorder {
     capacity: usize,
     now: Duration,
     history: History,
-    flushed: Vec<FlushedPlace>,
+    flushed: Vec<FlushedBridgePort>,
 }
 
 impl Recorder {
@@ -99,7 +95,7 @@ impl Recorder {
     }
 
     #[inline]
-    pub(super) fn note(&mut self, fid: Fid, mac: u64, member: MemberId, step: Step) {
+    pub(super) fn record(&mut self, fid: Fid, mac: u64, bridge_port: BridgePortId, step: Step) {
         if !self.is_on() {
             return;
         }
@@ -109,61 +105,61 @@ impl Recorder {
             _ => (self.capacity - self.capacity / MOVES_SHARE, lost_others),
         };
         if records.len() < room {
-            records.push(Record { at: self.now, mac, fid, member, step });
+            records.push(Record { at: self.now, mac, fid, bridge_port, step });
         } else {
             *lost += 1;
         }
     }
 
-    /// The table has taken `event`, with this outcome.
+    /// Records the outcome of applying `event` to the table.
     #[inline]
-    pub(super) fn learned(
+    pub(super) fn record_learned(
         &mut self,
         image: &Image,
         event: &LearnEvent,
         outcome: Learned,
-        evidence: Evidence,
+        cause: LearnCause,
     ) {
         if !self.is_on() {
             return;
         }
-        let LearnEvent { mac, fid, member, .. } = *event;
+        let LearnEvent { mac, fid, bridge_port, .. } = *event;
         match outcome {
             Learned::Moved { from } if image.port_of(fid, from).is_some() => {
-                self.note(fid, mac, member, Step::Moved(from, evidence));
+                self.record(fid, mac, bridge_port, Step::Moved(from, cause));
             }
-            // The MAC is back before the sweep has found its void entry.
+            // The MAC was relearned before the sweep removed its stale entry.
             Learned::Moved { from } => {
-                self.note(fid, mac, from, Step::Flushed);
-                self.note(fid, mac, member, Step::Learned(evidence));
+                self.record(fid, mac, from, Step::Flushed);
+                self.record(fid, mac, bridge_port, Step::Learned(cause));
             }
-            Learned::New => self.note(fid, mac, member, Step::Learned(evidence)),
+            Learned::New => self.record(fid, mac, bridge_port, Step::Learned(cause)),
             Learned::Same | Learned::Refused(_) => {}
         }
     }
 
-    /// An entry has left the table. If it was void, the flush is why, whoever has removed it.
-    pub(super) fn removed(&mut self, image: Option<&Image>, entry: &EntryView, step: Step) {
+    /// Records a removed entry. A stale entry is recorded as flushed, whatever removed it.
+    pub(super) fn record_removed(&mut self, image: Option<&Image>, entry: &EntryView, step: Step) {
         if self.is_on() && !entry.is_static {
-            let is_void =
-                image.is_some_and(|image| image.port_of(entry.fid, entry.member).is_none());
-            self.note(
+            let is_stale =
+                image.is_some_and(|image| image.port_of(entry.fid, entry.bridge_port).is_none());
+            self.record(
                 entry.fid,
                 entry.mac,
-                entry.member,
-                if is_void { Step::Flushed } else { step },
+                entry.bridge_port,
+                if is_stale { Step::Flushed } else { step },
             );
         }
     }
 
-    /// Two threads bring the time, each as it was before it waited for the learner.
+    /// Advances the clock monotonically. Two threads pass in times that they read before locking the learner.
     pub(super) fn advance(&mut self, now: Duration) {
         self.now = self.now.max(now);
     }
 
-    pub(super) fn flushed(&mut self, fid: Fid, member: MemberId, entries: u64) {
+    pub(super) fn record_flush(&mut self, fid: Fid, bridge_port: BridgePortId, entries: u64) {
         if self.is_on() && entries > 0 {
-            self.flushed.push(FlushedPlace { fid, member, entries, at: self.now });
+            self.flushed.push(FlushedBridgePort { fid, bridge_port, entries, at: self.now });
         }
     }
 }
@@ -174,14 +170,15 @@ impl Learner {
         self.recorder.capacity = capacity;
     }
 
-    /// What happened since the last call. Call it before each [`install`](Self::install), after which numbers mean
-    /// something else.
+    /// Returns the records since the last call. Call it before each [`install`](Self::install), which changes the
+    /// meaning of the numbers.
     pub fn take_history(&mut self) -> History {
         std::mem::take(&mut self.recorder.history)
     }
 
-    /// The members whose entries [`install`](Self::install) has made void. Call it after each, while a history is kept.
-    pub fn take_flushed(&mut self) -> Vec<FlushedPlace> {
+    /// Returns the bridge ports whose entries [`install`](Self::install) invalidated. Call it after each install while
+    /// a history is kept.
+    pub fn take_flushed(&mut self) -> Vec<FlushedBridgePort> {
         std::mem::take(&mut self.recorder.flushed)
     }
 }

@@ -1,42 +1,40 @@
-//! What changes among the stations behind this host's own ports, for whoever tells other hosts.
+//! A journal of changes to MACs on local ports, read by MAC sync.
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 
-/// A station appeared behind a port of this host, moved to another one, or is not behind one any more.
+/// A MAC appeared on a local port, moved to another one, or is no longer local.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The address in the low 48 bits.
     pub mac: u64,
-    /// The learning domain.
     pub fid: Fid,
-    /// Where it is; `None`: not behind a port of this host (any more). Said also of stations that were
-    /// never said to be here.
-    pub member: Option<MemberId>,
+    /// The local bridge port, or `None` if the MAC is not local. `None` is also reported for MACs that were never
+    /// reported as local.
+    pub bridge_port: Option<BridgePortId>,
 }
 
 const _: () = assert!(size_of::<Change>() == 16);
 
-/// Changes since they were asked for last, oldest first.
+/// The changes since the last drain, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// The changes.
     pub list: Vec<Change>,
-    /// There were more than the journal holds: look at
-    /// [`Learner::local_entries_in`](super::Learner::local_entries_in) instead. `list` is what came after.
+    /// The journal overflowed: read [`Learner::local_entries_in`](super::Learner::local_entries_in) instead. `list` has
+    /// the changes after the overflow.
     pub overflowed: bool,
 }
 
-/// The changes that nobody has asked for yet.
+/// The changes that have not been drained yet.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     capacity: usize,
     changes: Changes,
-    /// For a second reader, who also follows what other hosts announce.
+    /// A second journal, for a reader that also tracks MACs announced by other hosts.
     pub(super) touched: Option<Box<Self>>,
 }
 
 impl Journal {
-    /// Keeps up to `capacity` changes from now on. What was before is only in the table.
+    /// Starts keeping up to `capacity` changes. Earlier state must be read from the table.
     pub(super) fn keep(&mut self, capacity: usize) {
         self.capacity = capacity;
         self.changes = Changes { list: Vec::new(), overflowed: capacity > 0 };
@@ -46,14 +44,14 @@ impl Journal {
         self.capacity > 0 || self.touched.is_some()
     }
 
-    /// The entry of a MAC may have changed.
+    /// Records that the entry of a MAC may have changed.
     pub(super) fn touch(&mut self, fid: Fid, mac: u64) {
         if let Some(touched) = &mut self.touched {
-            touched.note(fid, mac, None);
+            touched.record(fid, mac, None);
         }
     }
 
-    pub(super) fn note(&mut self, fid: Fid, mac: u64, member: Option<MemberId>) {
+    pub(super) fn record(&mut self, fid: Fid, mac: u64, bridge_port: Option<BridgePortId>) {
         self.touch(fid, mac);
         if self.capacity == 0 {
             return;
@@ -62,7 +60,7 @@ impl Journal {
             self.changes.overflowed = true;
             self.changes.list.clear();
         }
-        self.changes.list.push(Change { mac, fid, member });
+        self.changes.list.push(Change { mac, fid, bridge_port });
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -1,4 +1,5 @@
-//! MAC limits of ports and learning domains, and who has to pause when the table fills up.
+//! Enforces the MAC limits of ports and learning domains, and pauses learning on the largest port when the table fills
+//! up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,19 +8,21 @@ use bridge_model::types::{Fid, PortId};
 
 use crate::counters::PortSlot;
 use crate::image::Image;
-use crate::live::Live;
+use crate::live::LiveState;
 use crate::mac::{LearnEvent, MacWriter};
 
-/// How long a port that has the most entries of a full table is not asked for more.
+/// The time for which learning pauses on the port with the most entries in a full table.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Learned stations of a domain whose places are in use: what a flush made void does not count,
-/// though it is still to be swept away.
+/// Counts a domain's learned MACs on bridge ports in use. Flushed entries that await the sweep do not count.
 pub(super) fn learned_in_fid(writer: &MacWriter, image: &Image, fid: Fid) -> u64 {
-    image.members(fid).map(|(member, _)| writer.learned_by_member(fid, member)).sum()
+    image
+        .bridge_ports(fid)
+        .map(|(bridge_port, _)| writer.learned_by_bridge_port(fid, bridge_port))
+        .sum()
 }
 
-/// The limits of the image in force.
+/// The MAC limits of the installed image.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
     fids: BTreeMap<Fid, u64>,
@@ -28,7 +31,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn install(&mut self, image: &Image, changed: &[Fid], live: &Live) {
+    pub(super) fn install(&mut self, image: &Image, changed: &[Fid], live: &LiveState) {
         for &fid in changed {
             if let Some(limit) = image.fid_limit(fid) {
                 self.fids.insert(fid, u64::from(limit.entries));
@@ -47,8 +50,8 @@ impl Limits {
         self.ports = ports;
     }
 
-    /// Whether one more station may be learned. Workers look at flags that are as old as the last
-    /// turn; this is exact.
+    /// Whether one more MAC may be learned. This check is exact, whereas the workers' flags date from the last
+    /// iteration.
     pub(super) fn admit(
         &self,
         writer: &MacWriter,
@@ -65,18 +68,18 @@ impl Limits {
             .ports
             .get(&slot)
             .is_some_and(|limit| writer.learned_by_port(PortId(slot.0)) >= *limit);
-        // A known station does not add to its domain, though it may to another port.
+        // A known MAC does not add to its domain's count, though it may add to another port's.
         !(port_full || fid_full && !known())
     }
 
-    /// Lets workers stop reporting what would be refused.
-    pub(super) fn pause(&mut self, slot: PortSlot, now: Duration, live: &Live) {
+    /// Pauses learning on a port, so that workers stop reporting MACs that would be refused.
+    pub(super) fn pause(&mut self, slot: PortSlot, now: Duration, live: &LiveState) {
         self.paused.insert(slot, now + PAUSE);
         live.set_port(slot, live.port_is_full(slot), true);
     }
 
     /// Brings the workers' flags up to date.
-    pub(super) fn update(&mut self, writer: &MacWriter, image: &Image, live: &Live) {
+    pub(super) fn update(&mut self, writer: &MacWriter, image: &Image, live: &LiveState) {
         for (fid, limit) in &self.fids {
             live.set_fid(*fid, learned_in_fid(writer, image, *fid) >= *limit);
         }
@@ -86,8 +89,8 @@ impl Limits {
         }
     }
 
-    /// Ends pauses.
-    pub(super) fn resume(&mut self, now: Duration, live: &Live) {
+    /// Ends expired pauses.
+    pub(super) fn resume(&mut self, now: Duration, live: &LiveState) {
         self.paused.retain(|slot, until| {
             let paused = now < *until;
             if !paused {

@@ -1,19 +1,19 @@
-//! The control thread's half of learning: what workers saw goes into the MAC table, what is old or
-//! void goes out, and limits are watched.
+//! The control thread's half of MAC learning: applies the workers' learn events to the MAC table, removes aged and
+//! stale entries, and enforces limits.
 //!
-//! Start-up, and what the daemon does from then on:
+//! Call sequence:
 //!
 //! 1. [`Learner::new`], [`Image::build`] with [`Learner::image_parts`], [`Learner::install`], then
 //!    [`publication`](mod@crate::publication) and the workers;
-//! 2. [`Learner::turn`] as often as it likes, at least every 50 ms;
+//! 2. [`Learner::turn`] at least every 50 ms;
 //! 3. for a change: compile, build, **install, then publish**; then [`Learner::retire`] what the
 //!    compiler retired;
 //! 4. when [`Publisher::is_quiescent`](crate::Publisher::is_quiescent): [`Learner::quiesced`];
-//! 5. what [`Turn::released`] names goes back to the numbering; [`Turn::rebuild`] asks for step 3
-//!    with the same tables (the MAC table has grown).
+//! 5. return the numbers in [`PollOutcome::released`] to the numbering; on [`PollOutcome::rebuild`] (the MAC table has
+//!    grown), repeat step 3 with the same tables.
 
 mod announced;
-mod controlled;
+mod controller;
 mod flapping;
 mod history;
 mod journal;
@@ -25,87 +25,87 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::StaticMacs;
-use bridge_model::types::{Epoch, Fid, IndividualMac, MemberId, PortId};
+use bridge_model::types::{BridgePortId, Epoch, Fid, IndividualMac, PortId};
 use rtrb::Consumer;
 
 use crate::counters::{CounterLayout, CounterSlots, PortSlot};
 use crate::image::{Image, ImageParts};
-use crate::live::Live;
+use crate::live::LiveState;
 use crate::mac::{
     AgeClock, EntryView, GrowthStage, LearnEvent, Learned, MacTable, MacWriter, Refusal, Seed,
     Statistics, TableError, Verdict,
 };
+pub use announced::AnnounceResult;
 use announced::Announced;
-pub use announced::Shared;
 use flapping::Flapping;
-pub use flapping::{Held, MAX_MOVES, QUIET};
+pub use flapping::{MAX_MOVES, PinnedMac, QUIET};
 use history::Recorder;
-pub use history::{Evidence, FlushedPlace, History, Record, Step};
+pub use history::{FlushedBridgePort, History, LearnCause, Record, Step};
 use journal::Journal;
 pub use journal::{Change, Changes};
 use limits::Limits;
 pub use retired::Released;
 use retired::Retired;
 
-/// Places in the ring from a worker to the learner: 1 MiB, ten million new stations a second during the learner's
-/// longest [pause](Turn::pause).
+/// Slots in the ring from a worker to the learner: 1 MiB, enough for ten million new MACs per second during the
+/// learner's longest [pause](PollOutcome::pause).
 pub const LEARN_RING: usize = 1 << 16;
-/// Events whose buckets are asked for together, before the first is looked at.
-const EVENTS_AT_ONCE: usize = 16;
-/// Events taken from one worker's ring in one turn, as a rule.
-const EVENTS_PER_TURN: usize = 8192;
-/// How often the age clocks are published.
+/// Number of events whose buckets are prefetched together.
+const PREFETCH_BATCH: usize = 16;
+/// Maximum events normally taken from one worker's ring per poll.
+const EVENTS_PER_POLL: usize = 8192;
+/// The interval at which the age clocks are published.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(50);
-/// Buckets that growth works on in one turn.
+/// Buckets processed per poll while the table grows.
 const GROWTH_STEP: u64 = 16_384;
-/// A complete sweep takes this part of the shortest ageing time.
+/// Number of complete sweeps within the shortest ageing time.
 const SWEEPS_PER_AGEING: u32 = 12;
-/// Moves that a turn names, at most: in a storm the first ones say it all.
-const MOVES: usize = 64;
-/// A complete sweep never takes longer.
+/// Maximum moves reported per poll. In a storm, the first few are representative.
+const MAX_REPORTED_MOVES: usize = 64;
+/// Maximum duration of a complete sweep.
 const SLOWEST_SWEEP: Duration = Duration::from_secs(10);
-/// A complete sweep while retired numbers wait.
+/// Duration of a complete sweep while retired numbers await release.
 const URGENT_SWEEP: Duration = Duration::from_secs(1);
 
-/// How the MAC table is made.
+/// Options for the learner and its MAC table.
 #[derive(Clone, Copy, Debug)]
 pub struct LearnerOptions {
-    /// Base-2 logarithm of the number of buckets to begin with, 17..=28; 7 stations each.
+    /// Base-2 logarithm of the initial number of buckets, 17..=28. A bucket holds 7 MACs.
     pub log2_buckets: u32,
-    /// The table grows up to here.
+    /// Base-2 logarithm of the maximum number of buckets.
     pub max_log2_buckets: u32,
-    /// The table's secret.
+    /// The secret key of the table's hash.
     pub seed: Seed,
     /// The layout of the workers' counters.
     pub layout: CounterLayout,
 }
 
-/// What a turn did.
+/// The result of one [`Learner::turn`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Turn {
-    /// Stations learned.
+pub struct PollOutcome {
+    /// Number of MACs learned.
     pub learned: u64,
-    /// Stations that moved.
+    /// Number of MACs moved.
     pub moved: u64,
-    /// The first of them: the learning domain, from where and to where.
-    pub moves: Vec<(Fid, MemberId, MemberId)>,
-    /// Events of stations that were not taken in.
+    /// The first moves, as learning domain, old bridge port and new bridge port.
+    pub moves: Vec<(Fid, BridgePortId, BridgePortId)>,
+    /// Number of learn events refused.
     pub refused: u64,
-    /// Entries that aged out or became void.
+    /// Number of aged or stale entries removed.
     pub removed: u64,
-    /// Numbers that no entry uses any more: for the numbering to hand out again.
+    /// Numbers that no entry uses any more, and that the numbering may reuse.
     pub released: Option<Released>,
     /// The MAC table has grown: build an image from the same tables, install and publish it.
     pub rebuild: bool,
-    /// Events that wait for the next turn.
+    /// Number of events left for the next poll.
     pub waiting: usize,
 }
 
-impl Turn {
-    /// How long the learner may rest now: a station is known before its neighbour's answer has to be flooded
-    /// twice, and whoever waits for the learner gets it even while stations pour in.
+impl PollOutcome {
+    /// Returns how long to sleep before the next poll: short enough that a MAC is learned before replies to it are
+    /// flooded twice, and never zero, so that other threads can lock the learner under load.
     pub const fn pause(&self) -> Duration {
-        if self.waiting >= EVENTS_PER_TURN / 4 {
+        if self.waiting >= EVENTS_PER_POLL / 4 {
             Duration::from_micros(20)
         } else if self.learned + self.moved + self.refused > 0 {
             Duration::from_millis(1)
@@ -118,25 +118,25 @@ impl Turn {
 /// The learn events of all workers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// Taken since the start.
+    /// Events processed since the start.
     pub taken: u64,
-    /// Still in the rings.
+    /// Events still in the rings.
     pub waiting: u64,
 }
 
-/// The only one who inserts into and removes from the MAC table.
+/// The only writer that inserts into and removes from the MAC table.
 #[derive(Debug)]
 pub struct Learner {
     writer: MacWriter,
     clock: AgeClock,
-    live: Arc<Live>,
+    live: Arc<LiveState>,
     rings: Vec<Consumer<LearnEvent>>,
     events_taken: u64,
     image: Option<Arc<Image>>,
-    statics: BTreeMap<(Fid, u64), MemberId>,
-    /// The same as they were compiled, and those of them that found no place in the table.
-    wanted: StaticMacs,
-    unplaced: BTreeSet<(Fid, IndividualMac)>,
+    statics: BTreeMap<(Fid, u64), BridgePortId>,
+    /// The static MACs as compiled. `refused_statics` are those that did not fit in the table.
+    compiled_statics: StaticMacs,
+    refused_statics: BTreeSet<(Fid, IndividualMac)>,
     limits: Limits,
     retired: Retired,
     journal: Journal,
@@ -158,13 +158,13 @@ impl Learner {
         Ok(Self {
             writer: MacWriter::new(table, clock.table()),
             clock,
-            live: Arc::new(Live::new(options.layout)),
+            live: Arc::new(LiveState::new(options.layout)),
             rings: Vec::new(),
             events_taken: 0,
             image: None,
             statics: BTreeMap::new(),
-            wanted: StaticMacs::new(),
-            unplaced: BTreeSet::new(),
+            compiled_statics: StaticMacs::new(),
+            refused_statics: BTreeSet::new(),
             limits: Limits::default(),
             retired: Retired::default(),
             journal: Journal::default(),
@@ -184,18 +184,18 @@ impl Learner {
         self.rings.push(ring);
     }
 
-    /// How far the learner has followed the workers.
+    /// Returns the counts of processed and pending learn events.
     pub fn backlog(&self) -> Backlog {
         let waiting = self.rings.iter().map(|ring| ring.slots() as u64).sum();
         Backlog { taken: self.events_taken, waiting }
     }
 
-    /// What changes between two images.
-    pub fn live(&self) -> &Arc<Live> {
+    /// Returns the state that workers read and that changes between images.
+    pub fn live(&self) -> &Arc<LiveState> {
         &self.live
     }
 
-    /// What [`Image::build`] needs from here.
+    /// Returns the learner's inputs to [`Image::build`].
     pub fn image_parts<'s>(
         &self,
         epoch: Epoch,
@@ -213,26 +213,32 @@ impl Learner {
         }
     }
 
-    /// Follows an image that is about to be published: its ageing times, its limits and exactly
-    /// these static entries. Returns the static entries that found no place.
+    /// Applies the ageing times and limits of an image that is about to be published, and sets exactly these static
+    /// entries. Returns the static entries that were refused.
     pub fn install(
         &mut self,
         image: &Arc<Image>,
         statics: &StaticMacs,
         now: Duration,
-    ) -> Vec<((Fid, MemberId, IndividualMac), Refusal)> {
+    ) -> Vec<((Fid, BridgePortId, IndividualMac), Refusal)> {
         self.recorder.advance(now);
         let changed = image.changed_since(self.image.as_deref());
         for &fid in &changed {
-            let before = self.image.iter().flat_map(|old| old.members(fid));
-            for (member, _) in before.filter(|(member, _)| image.port_of(fid, *member).is_none()) {
-                self.recorder.flushed(fid, member, self.writer.learned_by_member(fid, member));
-                // What is still in the table of it counts for no port any more.
-                self.writer.assign_port(fid, member, PortId(PortSlot::UNATTRIBUTED.0));
+            let before = self.image.iter().flat_map(|old| old.bridge_ports(fid));
+            for (bridge_port, _) in
+                before.filter(|(bridge_port, _)| image.port_of(fid, *bridge_port).is_none())
+            {
+                self.recorder.record_flush(
+                    fid,
+                    bridge_port,
+                    self.writer.learned_by_bridge_port(fid, bridge_port),
+                );
+                // The bridge port's remaining entries no longer count for any port.
+                self.writer.assign_port(fid, bridge_port, PortId(PortSlot::UNATTRIBUTED.0));
             }
             self.clock.set_ageing(fid, image.has_fid(fid).then(|| image.ageing(fid)), now);
-            for (member, slot) in image.members(fid) {
-                self.writer.assign_port(fid, member, PortId(slot.0));
+            for (bridge_port, slot) in image.bridge_ports(fid) {
+                self.writer.assign_port(fid, bridge_port, PortId(slot.0));
             }
         }
         self.shortest_ageing =
@@ -247,38 +253,38 @@ impl Learner {
     fn install_statics(
         &mut self,
         statics: &StaticMacs,
-    ) -> Vec<((Fid, MemberId, IndividualMac), Refusal)> {
-        let before = std::mem::replace(&mut self.wanted, statics.clone());
-        let mut due = std::mem::take(&mut self.unplaced);
+    ) -> Vec<((Fid, BridgePortId, IndividualMac), Refusal)> {
+        let before = std::mem::replace(&mut self.compiled_statics, statics.clone());
+        let mut due = std::mem::take(&mut self.refused_statics);
         let mut gone = Vec::new();
-        for (&(fid, address), _, member) in before.diff(statics) {
+        for (&(fid, address), _, bridge_port) in before.diff(statics) {
             let mac = address.get().to_u64();
-            let Some(member) = member else {
+            let Some(bridge_port) = bridge_port else {
                 self.statics.remove(&(fid, mac));
                 self.writer.remove(fid, mac);
                 self.journal.touch(fid, mac);
                 gone.push((fid, mac));
                 continue;
             };
-            if self.statics.insert((fid, mac), *member).is_none()
+            if self.statics.insert((fid, mac), *bridge_port).is_none()
                 && let Some(learned) = self.writer.get(fid, mac)
             {
-                self.recorder.removed(self.image.as_deref(), &learned, Step::Overridden);
+                self.recorder.record_removed(self.image.as_deref(), &learned, Step::Overridden);
             }
             due.insert((fid, address));
         }
-        self.bring_back(gone);
+        self.restore_announced(gone);
         let mut refused = Vec::new();
         for key @ (fid, address) in due {
-            let (Some(&member), mac) = (statics.get(&key), address.get().to_u64()) else {
+            let (Some(&bridge_port), mac) = (statics.get(&key), address.get().to_u64()) else {
                 continue;
             };
-            match self.writer.set_static(fid, mac, member) {
-                // Every host has it from the site, so it is nobody's to announce.
-                Ok(()) => self.journal.note(fid, mac, None),
+            match self.writer.set_static(fid, mac, bridge_port) {
+                // Every host gets static MACs from the site, so no host announces them.
+                Ok(()) => self.journal.record(fid, mac, None),
                 Err(refusal) => {
-                    self.unplaced.insert(key);
-                    refused.push(((fid, member, address), refusal));
+                    self.refused_statics.insert(key);
+                    refused.push(((fid, bridge_port, address), refusal));
                 }
             }
         }
@@ -290,37 +296,36 @@ impl Learner {
         self.image.clone()
     }
 
-    /// The generation of that image: what numbers in changes mean.
+    /// The epoch of the installed image, which the numbers in changes refer to.
     pub fn epoch(&self) -> Option<Epoch> {
         self.image.as_ref().map(|image| image.epoch())
     }
 
-    /// Keeps up to `capacity` changes of the stations behind this host's ports for
-    /// [`drain_changes`](Self::drain_changes), which first says that there may have been others.
+    /// Keeps up to `capacity` changes of local MACs for [`drain_changes`](Self::drain_changes), whose first result
+    /// reports an overflow.
     pub fn keep_changes(&mut self, capacity: usize) {
         self.journal.keep(capacity);
     }
 
-    /// Whether [`drain_changes`](Self::drain_changes) has something.
+    /// Whether [`drain_changes`](Self::drain_changes) would return anything.
     pub fn has_changes(&self) -> bool {
         !self.journal.is_empty()
     }
 
-    /// The changes of the stations behind this host's ports since the last call.
+    /// Returns the changes of local MACs since the last call.
     pub fn drain_changes(&mut self) -> Changes {
         self.journal.drain()
     }
 
-    /// Numbers that no image will use any more: all that the numbering says are retired, not only the
-    /// latest. Entries that name them are void at once; they are removed, and the numbers released,
-    /// when no worker can write them again.
-    pub fn retire(&mut self, members: Vec<(Fid, MemberId)>, fids: Vec<Fid>) {
-        self.announced.retire(&members, &fids);
-        self.retired.retire(members, fids);
+    /// Retires numbers that no image will use again. Pass all retired numbers, not only the latest. Entries with these
+    /// numbers are stale at once. They are removed, and the numbers released, when no worker can write them again.
+    pub fn retire(&mut self, bridge_ports: Vec<(Fid, BridgePortId)>, fids: Vec<Fid>) {
+        self.announced.retire(&bridge_ports, &fids);
+        self.retired.retire(bridge_ports, fids);
     }
 
-    /// Every worker runs the image that was installed last.
-    pub fn quiesced(&mut self) {
+    /// Records that every worker runs the latest installed image.
+    pub fn mark_quiescent(&mut self) {
         self.retired.quiesced();
         let current = |image: &Arc<Image>| Arc::ptr_eq(&image.mac, self.writer.table());
         if self.image.as_ref().is_some_and(current) {
@@ -328,22 +333,22 @@ impl Learner {
         }
     }
 
-    /// Takes in what workers saw since the last turn, and does a share of the other work. `now` is
-    /// time since any fixed instant.
-    pub fn turn(&mut self, now: Duration) -> Turn {
-        let mut turn = Turn::default();
+    /// Applies pending learn events and does a share of the ageing and growth work. `now` is the time since any fixed
+    /// instant.
+    pub fn poll(&mut self, now: Duration) -> PollOutcome {
+        let mut outcome = PollOutcome::default();
         self.recorder.advance(now);
-        self.review_holds(now, &mut turn);
+        self.review_pins(now, &mut outcome);
         self.advance_clock(now);
-        self.drain(EVENTS_PER_TURN, now, &mut turn);
-        self.sweep(now, &mut turn);
-        self.grow(&mut turn);
+        self.drain(EVENTS_PER_POLL, now, &mut outcome);
+        self.sweep(now, &mut outcome);
+        self.grow(&mut outcome);
         self.limits.resume(now, &self.live);
         if let Some(image) = &self.image {
             self.limits.update(&self.writer, image, &self.live);
         }
-        self.live.end_turn();
-        turn
+        self.live.end_iteration();
+        outcome
     }
 
     fn advance_clock(&mut self, now: Duration) {
@@ -355,74 +360,74 @@ impl Learner {
     }
 
     /// Takes up to `most` events from each ring.
-    fn drain(&mut self, most: usize, now: Duration, turn: &mut Turn) {
+    fn drain(&mut self, most: usize, now: Duration, outcome: &mut PollOutcome) {
         let Some(image) = self.image.clone() else { return };
         let mut rings = std::mem::take(&mut self.rings);
         for ring in &mut rings {
             let Ok(events) = ring.read_chunk(ring.slots().min(most)) else { continue };
             let (first, second) = events.as_slices();
-            for batch in first.chunks(EVENTS_AT_ONCE).chain(second.chunks(EVENTS_AT_ONCE)) {
+            for batch in first.chunks(PREFETCH_BATCH).chain(second.chunks(PREFETCH_BATCH)) {
                 for event in batch {
                     self.writer.prefetch(event);
                 }
                 for event in batch {
-                    self.event(&image, event, Evidence::Frame, now, turn);
+                    self.apply_event(&image, event, LearnCause::Frame, now, outcome);
                 }
             }
             self.events_taken += events.len() as u64;
             events.commit_all();
         }
-        turn.waiting = rings.iter().map(Consumer::slots).sum();
+        outcome.waiting = rings.iter().map(Consumer::slots).sum();
         self.rings = rings;
     }
 
-    fn event(
+    fn apply_event(
         &mut self,
         image: &Image,
         event: &LearnEvent,
-        evidence: Evidence,
+        evidence: LearnCause,
         now: Duration,
-        turn: &mut Turn,
+        outcome: &mut PollOutcome,
     ) {
-        // A worker that still runs an older image may name a place that is no more.
-        let Some(slot) = image.port_of(event.fid, event.member) else {
-            // It has moved the station there all the same. The entry is void and the sweep removes
-            // it, but then it must have been counted for the place it is removed from.
+        // A worker that still runs an older image may report a removed bridge port.
+        let Some(slot) = image.port_of(event.fid, event.bridge_port) else {
+            // The worker has moved the entry anyway. The sweep will remove it as stale, so it must be counted for the
+            // bridge port that it is removed from.
             if event.moved_from.is_some() {
                 self.writer.learn(event);
-                self.put_right(event);
+                self.restore_static(event);
             }
             return;
         };
         if event.moved_from.is_none() && !self.limits.admit(&self.writer, image, event, slot) {
-            turn.refused += 1;
+            outcome.refused += 1;
             return;
         }
         let learned = self.writer.learn(event);
-        self.recorder.learned(image, event, learned, evidence);
+        self.recorder.record_learned(image, event, learned, evidence);
         let learned = match learned {
-            // A flush leaves void entries behind until the sweep, and a worker reuses them. That is no move.
+            // A flush leaves stale entries until the sweep, and a worker reuses them. This does not count as a move.
             Learned::Moved { from } if image.port_of(event.fid, from).is_none() => Learned::New,
             learned => learned,
         };
         match learned {
             Learned::New => {
-                turn.learned += 1;
-                self.note(image, event);
+                outcome.learned += 1;
+                self.journal_event(image, event);
             }
             Learned::Moved { from } => {
-                turn.moved += 1;
-                if turn.moves.len() < MOVES {
-                    turn.moves.push((event.fid, from, event.member));
+                outcome.moved += 1;
+                if outcome.moves.len() < MAX_REPORTED_MOVES {
+                    outcome.moves.push((event.fid, from, event.bridge_port));
                 }
-                if self.flapping.moved(now, event, from, &self.live.holds) {
-                    self.recorder.note(event.fid, event.mac, event.member, Step::Pinned);
+                if self.flapping.record_move(now, event, from, &self.live.pins) {
+                    self.recorder.record(event.fid, event.mac, event.bridge_port, Step::Pinned);
                 }
-                self.note(image, event);
+                self.journal_event(image, event);
             }
             Learned::Same => {}
             Learned::Refused(refusal) => {
-                turn.refused += 1;
+                outcome.refused += 1;
                 let port = self.writer.learned_by_port(PortId(slot.0));
                 let has_most = port >= self.writer.learned_in_fid(event.fid);
                 if matches!(refusal, Refusal::Share | Refusal::Full) && has_most {
@@ -431,29 +436,29 @@ impl Learner {
             }
         }
         if event.moved_from.is_some() {
-            self.put_right(event);
+            self.restore_static(event);
         }
     }
 
-    /// Who tells other hosts has to know: it is behind a port of this host, or no longer.
-    fn note(&mut self, image: &Image, event: &LearnEvent) {
+    /// Records for MAC sync whether the MAC is on a local port.
+    fn journal_event(&mut self, image: &Image, event: &LearnEvent) {
         if !self.journal.is_kept() {
             return;
         }
-        let is_here = is_local(image, event.fid, event.member)
+        let is_here = is_local(image, event.fid, event.bridge_port)
             && !self.statics.contains_key(&(event.fid, event.mac));
-        self.journal.note(event.fid, event.mac, is_here.then_some(event.member));
+        self.journal.record(event.fid, event.mac, is_here.then_some(event.bridge_port));
     }
 
-    /// A worker's move is in the table already, unless a static entry took its place meanwhile.
-    fn put_right(&mut self, event: &LearnEvent) {
+    /// Restores a static entry that a worker's concurrent move may have overwritten.
+    fn restore_static(&mut self, event: &LearnEvent) {
         let key = (event.fid, event.mac);
-        if let Some(member) = self.statics.get(&key) {
-            let _ = self.writer.set_static(event.fid, event.mac, *member);
+        if let Some(bridge_port) = self.statics.get(&key) {
+            let _ = self.writer.set_static(event.fid, event.mac, *bridge_port);
         }
     }
 
-    fn sweep(&mut self, now: Duration, turn: &mut Turn) {
+    fn sweep(&mut self, now: Duration, outcome: &mut PollOutcome) {
         let Some(image) = self.image.clone() else { return };
         let period = if self.retired.is_waiting() {
             URGENT_SWEEP
@@ -469,25 +474,26 @@ impl Learner {
         }
         self.swept_at = Some(now);
         let progress = self.sweep_buckets(&image, share);
-        turn.removed += progress.removed;
+        outcome.removed += progress.removed;
         if progress.completed {
             self.clock.sweep_completed();
             if self.retired.is_waiting() {
-                // No report may outlive the numbers in it: it would be taken for one of their next owner.
-                self.drain(usize::MAX, now, turn);
+                // Drain all events before releasing numbers, or an old event would be attributed to a number's next
+                // owner.
+                self.drain(usize::MAX, now, outcome);
             }
-            turn.released = self.retired.sweep_completed();
+            outcome.released = self.retired.sweep_completed();
         }
     }
 
     fn sweep_buckets(&mut self, image: &Image, buckets: u64) -> crate::mac::SweepProgress {
         let Self { writer, statics, journal, recorder, announced, .. } = self;
         let mut lapsed = Vec::new();
-        let judge = |entry: &EntryView| {
-            let is_used = || image.port_of(entry.fid, entry.member).is_some();
+        let decide = |entry: &EntryView| {
+            let is_used = || image.port_of(entry.fid, entry.bridge_port).is_some();
             let keep = if entry.is_static {
-                statics.get(&(entry.fid, entry.mac)) == Some(&entry.member)
-            } else if announced.wants_fresh(entry) && is_used() {
+                statics.get(&(entry.fid, entry.mac)) == Some(&entry.bridge_port)
+            } else if announced.needs_refresh(entry) && is_used() {
                 return Verdict::Refresh;
             } else {
                 !entry.is_expired() && is_used()
@@ -495,21 +501,21 @@ impl Learner {
             if keep { Verdict::Keep } else { Verdict::Remove }
         };
         let removed = |entry: &EntryView| {
-            journal.note(entry.fid, entry.mac, None);
-            recorder.removed(Some(image), entry, Step::Aged);
-            if announced.member(entry.fid, entry.mac).is_some() {
+            journal.record(entry.fid, entry.mac, None);
+            recorder.record_removed(Some(image), entry, Step::Aged);
+            if announced.bridge_port(entry.fid, entry.mac).is_some() {
                 lapsed.push((entry.fid, entry.mac));
             }
         };
-        let progress = writer.sweep_telling(buckets, judge, removed);
-        self.bring_back(lapsed);
+        let progress = writer.sweep_with_callback(buckets, decide, removed);
+        self.restore_announced(lapsed);
         progress
     }
 
-    fn grow(&mut self, turn: &mut Turn) {
+    fn grow(&mut self, outcome: &mut PollOutcome) {
         let log2 = self.writer.table().log2();
         if self.writer.is_crowded() && log2 < self.max_log2 {
-            // Without memory for a larger table the present one goes on, full.
+            // If a larger table cannot be allocated, keep using the current one.
             if self.writer.grow(log2 + 1).is_err() {
                 self.max_log2 = log2;
             }
@@ -518,71 +524,70 @@ impl Learner {
         let stage = self.writer.growth_step(GROWTH_STEP);
         if stage == Some(GrowthStage::Ready) && !self.grown {
             self.grown = true;
-            turn.rebuild = true;
+            outcome.rebuild = true;
         }
     }
 
-    /// Forgets one learned station. False if it was not there, or is static.
+    /// Removes one learned MAC. Returns false if it was absent or is static.
     pub fn forget(&mut self, fid: Fid, mac: IndividualMac) -> bool {
         let mac = mac.get().to_u64();
         if self.statics.contains_key(&(fid, mac)) {
             return false;
         }
         self.announced.remove(fid, mac);
-        self.flapping.forget(fid, mac, &self.live.holds);
-        self.journal.note(fid, mac, None);
+        self.flapping.forget(fid, mac, &self.live.pins);
+        self.journal.record(fid, mac, None);
         let Some(entry) = self.writer.remove(fid, mac) else { return false };
-        self.recorder.removed(self.image.as_deref(), &entry, Step::Deleted);
+        self.recorder.record_removed(self.image.as_deref(), &entry, Step::Deleted);
         true
     }
 
-    /// The entry of a station, if it is in force.
+    /// Returns the entry of a MAC, unless it is expired or stale.
     pub fn get(&self, fid: Fid, mac: IndividualMac) -> Option<EntryView> {
-        self.writer.get(fid, mac.get().to_u64()).filter(|entry| self.is_in_force(entry))
+        self.writer.get(fid, mac.get().to_u64()).filter(|entry| self.is_valid(entry))
     }
 
-    /// Every entry that is in force, in no particular order. Entries of places that are no more are
-    /// left out even before they are swept away.
+    /// Returns all valid entries, in no particular order. Entries of removed bridge ports are skipped even before they
+    /// are swept.
     pub fn entries(&self) -> impl Iterator<Item = EntryView> {
-        self.writer.entries().filter(|entry| self.is_in_force(entry))
+        self.writer.entries().filter(|entry| self.is_valid(entry))
     }
 
-    fn is_in_force(&self, entry: &EntryView) -> bool {
-        let used = |image: &Arc<Image>| image.port_of(entry.fid, entry.member).is_some();
+    fn is_valid(&self, entry: &EntryView) -> bool {
+        let used = |image: &Arc<Image>| image.port_of(entry.fid, entry.bridge_port).is_some();
         !entry.is_expired() && self.image.as_ref().is_some_and(used)
     }
 
-    /// A station that moves more often in a second is held for a while: at first
-    /// [`MAX_MOVES`].
+    /// Sets the moves per second above which a MAC is pinned. The default is [`MAX_MOVES`].
     pub fn set_max_moves(&mut self, max_moves: u32) {
         self.flapping.max_moves = max_moves;
     }
 
-    /// The stations that flap, and are held.
-    pub fn held(&self) -> &[Held] {
-        self.flapping.held()
+    /// Returns the MACs that are pinned for flapping.
+    pub fn pinned(&self) -> &[PinnedMac] {
+        self.flapping.pinned()
     }
 
-    /// Learned stations of a port that are in force.
+    /// Returns the number of valid learned MACs on a port.
     pub fn learned_by_port(&self, slot: PortSlot) -> u64 {
         self.writer.learned_by_port(PortId(slot.0))
     }
 
-    /// Learned stations of a learning domain that are in force.
+    /// Returns the number of valid learned MACs in a learning domain.
     pub fn learned_in_fid(&self, fid: Fid) -> u64 {
         let image = self.image.as_deref();
         image.map_or(0, |image| limits::learned_in_fid(&self.writer, image, fid))
     }
 
-    /// How full the MAC table is.
+    /// Returns the occupancy statistics of the MAC table.
     pub fn statistics(&self) -> Statistics {
         self.writer.statistics()
     }
 }
 
-/// Whether a member is a port of this host.
-fn is_local(image: &Image, fid: Fid, member: MemberId) -> bool {
-    let members = image.fid(fid).members;
-    let Some(member) = image.member(members, member) else { return false };
-    member.is_local()
+/// Whether a bridge port is on this host, rather than a tunnel.
+fn is_local(image: &Image, fid: Fid, bridge_port: BridgePortId) -> bool {
+    let bridge_ports = image.fid(fid).bridge_ports;
+    let Some(bridge_port) = image.bridge_port(bridge_ports, bridge_port) else { return false };
+    bridge_port.is_local()
 }

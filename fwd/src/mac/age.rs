@@ -1,18 +1,18 @@
-//! When an entry has been idle for too long, without a clock read or a store per frame.
+//! MAC ageing without a clock read or a store per frame.
 //!
-//! Each learning domain has a clock that counts *steps* of a sixth of its ageing time, in units of
-//! 1/8192 step. An entry holds the step number, modulo 8, of the last frame from its station; a
-//! worker stores it again only when it differs. Each key shifts its own clock by 13 bits of its
-//! permuted value, so the stations of a domain do not all come due in the same millisecond.
+//! Each learning domain has a clock that counts *steps* of a sixth of its ageing time, in units of 1/8192 step. An
+//! entry holds the step number, modulo 8, of its MAC's last frame, and a worker stores it only when it differs. Each
+//! key offsets the clock by 13 bits of its hash, so the MACs of a domain do not all need a refresh in the same
+//! millisecond.
 //!
 //! An entry that is 7 steps behind has been idle for more than 6 and at most 7 steps. The step is
 //! longer than a sixth of the ageing time T by 1/64, so that a clock that is published late (by up
 //! to T/64) never makes an entry expire before T: entries go after T and at most 1.19 T, plus the
 //! time until the sweep gets to them.
 //!
-//! Eight steps behind would read as fresh. So the clock never runs more than one step past the start
-//! of the last complete sweep: if the control thread stalls, time stands still for ageing and
-//! entries live longer, but none comes back to life.
+//! An entry eight steps behind would read as fresh. So the clock never runs more than one step past the start of the
+//! last complete sweep. If the control thread stalls, ageing stops and entries last longer, but no expired entry
+//! becomes valid again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ impl AgeEpoch {
         Self(number & 7)
     }
 
-    /// 0..=7.
+    /// Returns the step number, 0..=7.
     #[inline]
     pub const fn number(self) -> u8 {
         self.0
@@ -49,29 +49,29 @@ impl AgeEpoch {
         Self::new(self.0.wrapping_sub(1))
     }
 
-    /// How many steps `self` is after `earlier`, 0..=7.
+    /// Returns how many steps `self` is after `earlier`, 0..=7.
     #[inline]
     pub const fn steps_since(self, earlier: Self) -> u8 {
         self.0.wrapping_sub(earlier.0) & 7
     }
 }
 
-/// What the clock of a learning domain said at one instant: 16 bits, in a word as wide as keys.
+/// A reading of a learning domain's age clock: 16 bits, widened to the width of a key.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock(u64);
 
 impl Clock {
-    /// The number of a key's step at that instant, in a word as wide as keys.
+    /// Returns the step number for a key at this reading, widened to the width of a key.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "vectorised in the caller's loop")]
     pub(super) fn step(self, key: Hashed) -> u64 {
-        // The carry out of 16 bits goes with the higher bits.
+        // The mask discards a carry out of 16 bits along with the higher bits.
         let units = self.0 + (key.0 >> 32 & u64::from(AgeTable::PHASE));
         units >> AgeTable::PHASE.count_ones() & 7
     }
 }
 
-/// The clocks as workers read them: two octets a learning domain.
+/// The age clocks as workers read them: two bytes per learning domain.
 #[derive(Debug)]
 pub struct AgeTable {
     clocks: Box<[AtomicU16]>,
@@ -93,7 +93,7 @@ impl AgeTable {
         AgeEpoch(step)
     }
 
-    /// The clock of `fid` as it is now. A domain without a clock stands at step 0.
+    /// Reads the clock of `fid`. A domain without a clock stays at step 0.
     #[inline]
     pub fn clock(&self, fid: Fid) -> Clock {
         let Some(clock) = self.clocks.get(fid.index()) else {
@@ -109,7 +109,7 @@ struct Rate {
     /// Length of a step.
     step: Duration,
     since: Duration,
-    units_then: u64,
+    start_units: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -117,7 +117,7 @@ struct FidClock {
     rate: Option<Rate>,
     /// Clock units published so far.
     units: u64,
-    /// What `units` was when the last complete sweep and the present one began.
+    /// The value of `units` at the start of the last complete sweep, and of the current sweep.
     complete_sweep: u64,
     present_sweep: u64,
 }
@@ -127,14 +127,14 @@ struct FidClock {
 pub struct AgeClock {
     table: Arc<AgeTable>,
     fids: Vec<FidClock>,
-    /// The domains whose clocks run: what a turn costs depends on these only.
+    /// The domains whose clocks run. The cost of `advance` depends only on these.
     running: Vec<Fid>,
 }
 
 const UNITS_PER_STEP: u64 = AgeTable::PHASE as u64 + 1;
 
 impl AgeClock {
-    /// Clocks for the domains 0..`fids`, all standing still.
+    /// Creates stopped clocks for the domains 0..`fids`.
     pub fn new(fids: usize) -> Self {
         let fids = fids.min(usize::from(u16::MAX) + 1);
         Self {
@@ -144,7 +144,7 @@ impl AgeClock {
         }
     }
 
-    /// What workers read.
+    /// Returns the table that workers read.
     pub fn table(&self) -> Arc<AgeTable> {
         Arc::clone(&self.table)
     }
@@ -163,7 +163,7 @@ impl AgeClock {
         } else if step.is_none() {
             self.running.retain(|running| *running != fid);
         }
-        clock.rate = step.map(|step| Rate { step, since: now, units_then: clock.units });
+        clock.rate = step.map(|step| Rate { step, since: now, start_units: clock.units });
     }
 
     /// Publishes the time. Call it often: at least every 1/64 of the shortest ageing time.
@@ -173,12 +173,12 @@ impl AgeClock {
             let Some(rate) = &mut clock.rate else { continue };
             let passed = now.saturating_sub(rate.since).as_nanos() * u128::from(UNITS_PER_STEP)
                 / rate.step.as_nanos().max(1);
-            let target = rate.units_then.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX));
+            let target = rate.start_units.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX));
             let limit = clock.complete_sweep + (UNITS_PER_STEP - 1);
             if target > limit {
-                // The sweep is late. Catching up afterwards would expire entries that were stamped
-                // while the clock stood, so this time is lost for good.
-                *rate = Rate { step: rate.step, since: now, units_then: limit };
+                // The sweep is late. Catching up later would expire entries stamped while the clock was stopped, so the
+                // time is discarded.
+                *rate = Rate { step: rate.step, since: now, start_units: limit };
             }
             clock.units = clock.units.max(target.min(limit));
             #[expect(clippy::cast_possible_truncation, reason = "a clock modulo 2^16")]

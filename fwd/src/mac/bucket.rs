@@ -28,7 +28,7 @@ const _: () = assert!(size_of::<Bucket>() == 64 && align_of::<Bucket>() == 64);
 const COUNTER_FULL: u64 = 3;
 const VERSION_STEP: u64 = 1 << 32;
 
-/// What a meta word said at one instant.
+/// A snapshot of a bucket's meta word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Meta(u64);
 
@@ -39,7 +39,7 @@ impl Meta {
         self.0 >> (2 * class) & COUNTER_FULL != 0
     }
 
-    /// Whether the counter of this class has lost count.
+    /// Whether the overflow counter of this class is saturated.
     pub(super) fn is_saturated(self, class: u32) -> bool {
         self.0 >> (2 * class) & COUNTER_FULL == COUNTER_FULL
     }
@@ -63,7 +63,7 @@ impl Bucket {
         &self.words[lane & (LANES - 1)]
     }
 
-    /// Acquire: what is read after this is at least as new as what the writer wrote before it.
+    /// Loads the meta word with Acquire, so later reads see everything that the writer wrote before it.
     #[inline]
     pub(super) fn meta(&self) -> Meta {
         Meta(self.words[0].load(Ordering::Acquire))
@@ -86,13 +86,13 @@ impl Bucket {
     }
 
     /// The first free lane.
-    pub(super) fn vacancy(&self) -> Option<usize> {
+    pub(super) fn free_lane(&self) -> Option<usize> {
         (1..LANES).find(|lane| self.word(*lane).is_none())
     }
 
-    /// Writer only: a key with this home is about to leave its old bucket for the other one; its
-    /// copy is already there.
-    pub(super) fn note_move(&self) {
+    /// Writer only: signals to readers that a key with this home is about to leave its old bucket. Its copy is already
+    /// in the other one.
+    pub(super) fn bump_version(&self) {
         let meta = self.words[0].load(Ordering::Relaxed);
         self.words[0].store(meta.wrapping_add(VERSION_STEP), Ordering::Release);
     }
@@ -104,7 +104,7 @@ impl Bucket {
         self.words[0].store(meta.wrapping_add(VERSION_STEP + step), Ordering::Release);
     }
 
-    /// Writer only: one key of `class` less lives in its alternate bucket.
+    /// Writer only: one key of `class` fewer lives in its alternate bucket.
     pub(super) fn uncount_overflow(&self, class: u32) {
         let meta = self.words[0].load(Ordering::Relaxed);
         if Meta(meta).overflows(class) && !Meta(meta).is_saturated(class) {

@@ -1,21 +1,21 @@
-//! How many stations were learned: per learning domain, per member, per port.
+//! Counts of learned MACs per learning domain, bridge port and port.
 //!
-//! Counts are signed: a worker's move is counted when its event arrives, and events of two workers
-//! may arrive in either order. Once the event rings are empty the counts are exact, with one
-//! exception: while the table grows, a worker on the new table can move a station before the writer
-//! has replayed an earlier move from the old table. That earlier move is void (the station's next
-//! frame settles the matter) but stays counted. Counts of whole domains are always exact.
+//! Counts are signed: a worker's move is counted when its event arrives, and events from two workers may arrive in
+//! either order. Once the event rings are empty the counts are exact, with one exception. While the table grows, a
+//! worker on the new table can move a MAC before the writer has replayed an earlier move from the old table. The
+//! earlier move then has no effect (the MAC's next frame corrects the entry) but stays counted. Counts of whole domains
+//! are always exact.
 
-use bridge_model::types::{Fid, MemberId, PortId};
+use bridge_model::types::{BridgePortId, Fid, PortId};
 
 #[derive(Debug, Default)]
 struct FidCounts {
     learned: i64,
-    members: Vec<MemberCount>,
+    bridge_ports: Vec<BridgePortCount>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct MemberCount {
+struct BridgePortCount {
     learned: i64,
     port: Option<PortId>,
 }
@@ -35,9 +35,9 @@ fn at<T: Default>(items: &mut Vec<T>, index: usize) -> &mut T {
 }
 
 impl Counts {
-    /// Says which port a member is counted for; its entries so far move along.
-    pub(super) fn assign(&mut self, fid: Fid, member: MemberId, port: PortId) {
-        let count = at(&mut at(&mut self.fids, fid.index()).members, member.index());
+    /// Sets the port that a bridge port is counted for, and transfers its existing count.
+    pub(super) fn assign(&mut self, fid: Fid, bridge_port: BridgePortId, port: PortId) {
+        let count = at(&mut at(&mut self.fids, fid.index()).bridge_ports, bridge_port.index());
         if count.port == Some(port) {
             return;
         }
@@ -48,19 +48,19 @@ impl Counts {
         *at(&mut self.ports, port.index()) += learned;
     }
 
-    /// Counts `change` more entries of a member.
-    pub(super) fn add(&mut self, fid: Fid, member: MemberId, change: i64) {
+    /// Adds `change` to the count of a bridge port.
+    pub(super) fn add(&mut self, fid: Fid, bridge_port: BridgePortId, change: i64) {
         let fid = at(&mut self.fids, fid.index());
         fid.learned += change;
-        let count = at(&mut fid.members, member.index());
+        let count = at(&mut fid.bridge_ports, bridge_port.index());
         count.learned += change;
         if let Some(port) = count.port {
             *at(&mut self.ports, port.index()) += change;
         }
     }
 
-    /// Counts an entry that went from one member to another.
-    pub(super) fn transfer(&mut self, fid: Fid, from: MemberId, to: MemberId) {
+    /// Counts an entry's move between two bridge ports.
+    pub(super) fn transfer(&mut self, fid: Fid, from: BridgePortId, to: BridgePortId) {
         self.add(fid, from, -1);
         self.add(fid, to, 1);
     }
@@ -69,17 +69,20 @@ impl Counts {
         count(self.fids.get(fid.index()).map(|fid| fid.learned))
     }
 
-    pub(super) fn of_member(&self, fid: Fid, member: MemberId) -> u64 {
+    pub(super) fn of_bridge_port(&self, fid: Fid, bridge_port: BridgePortId) -> u64 {
         let fid = self.fids.get(fid.index());
-        count(fid.and_then(|fid| fid.members.get(member.index())).map(|member| member.learned))
+        count(
+            fid.and_then(|fid| fid.bridge_ports.get(bridge_port.index()))
+                .map(|bridge_port| bridge_port.learned),
+        )
     }
 
-    /// The entries of the port that a member is counted for, or of the member if it has none.
-    pub(super) fn of_port_behind(&self, fid: Fid, member: MemberId) -> u64 {
-        let members = self.fids.get(fid.index()).map(|fid| &fid.members);
-        match members.and_then(|members| members.get(member.index())) {
-            Some(MemberCount { port: Some(port), .. }) => self.of_port(*port),
-            Some(MemberCount { learned, port: None }) => count(Some(*learned)),
+    /// Returns the count of the port that a bridge port belongs to, or its own count if it has no port.
+    pub(super) fn of_owning_port(&self, fid: Fid, bridge_port: BridgePortId) -> u64 {
+        let bridge_ports = self.fids.get(fid.index()).map(|fid| &fid.bridge_ports);
+        match bridge_ports.and_then(|bridge_ports| bridge_ports.get(bridge_port.index())) {
+            Some(BridgePortCount { port: Some(port), .. }) => self.of_port(*port),
+            Some(BridgePortCount { learned, port: None }) => count(Some(*learned)),
             None => 0,
         }
     }

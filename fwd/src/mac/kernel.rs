@@ -1,4 +1,4 @@
-//! How a bucket is searched, chosen once per worker: scalar, AVX2 or AVX-512.
+//! Bucket search kernels, chosen once per worker: scalar, AVX2 or AVX-512.
 //!
 //! A function that uses vector instructions does not inline into one that may not, so the *loop*
 //! must be compiled for the instruction set, not only the search. The pipeline therefore hands over
@@ -25,8 +25,8 @@
 //! assert_eq!(Isa::detect().run(CountKnown(&table, &keys)), 0);
 //! ```
 //!
-//! A kernel is a token: whoever holds an [`Avx512`] has asked the processor. That makes the vector
-//! code callable from safe code.
+//! A kernel is a proof token: an [`Avx512`] exists only after CPU feature detection. This makes the vector code
+//! callable from safe code.
 #![allow(unsafe_code, reason = "prefetch and calls across target features have no safe form")]
 
 use super::bucket::{Bucket, LANES};
@@ -35,10 +35,9 @@ pub use super::kernel_x86::{Avx2, Avx512};
 use super::word::IDENTITY;
 use crate::sync::Ordering;
 
-/// A way to search a bucket. The implementations are [`Scalar`], [`Avx2`] and [`Avx512`]; all give
-/// the same answers.
+/// A bucket search implementation: [`Scalar`], [`Avx2`] or [`Avx512`]. All give the same results.
 pub trait Kernel: Probe + Copy + Send + Sync + std::fmt::Debug + 'static {
-    /// What to call it in output and on the command line.
+    /// The kernel's name in output and on the command line.
     const NAME: &'static str;
 
     /// Runs `burst` compiled for this kernel's instruction set.
@@ -47,25 +46,24 @@ pub trait Kernel: Probe + Copy + Send + Sync + std::fmt::Debug + 'static {
 
 /// Work that is compiled once for each kernel.
 pub trait Burst {
-    /// What comes out.
     type Output;
 
-    /// The work. Mark it `#[inline(always)]`, and everything hot that it calls `#[inline]`, or it
-    /// is compiled for the baseline instruction set.
+    /// Does the work. Mark it `#[inline(always)]`, and everything hot that it calls `#[inline]`, or it is compiled for
+    /// the baseline instruction set.
     fn run<K: Kernel>(self, kernel: K) -> Self::Output;
 }
 
-/// The search itself, closed to other crates.
+/// The bucket search primitives. Sealed: other crates cannot implement or call them.
 pub trait Probe {
     #[doc(hidden)]
-    fn probe(self, place: BucketRef<'_>, identity: u64) -> u32;
+    fn probe(self, bucket: BucketRef<'_>, identity: u64) -> u32;
 
     /// Whether a slot holds exactly this word.
     #[doc(hidden)]
-    fn holds(self, place: BucketRef<'_>, word: u64) -> bool;
+    fn holds(self, bucket: BucketRef<'_>, word: u64) -> bool;
 }
 
-/// A bucket as other crates may hold it: not at all.
+/// An opaque bucket reference that other crates cannot construct.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct BucketRef<'t>(pub(super) &'t Bucket);
@@ -85,7 +83,7 @@ pub enum Isa {
 }
 
 impl Isa {
-    /// The fastest on this processor: the widest for which it does not lower its clock.
+    /// Returns the fastest instruction set on this CPU: the widest that does not lower the clock frequency.
     pub fn detect() -> Self {
         let keeps_clock = |isa: &Self| match isa {
             #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
@@ -95,7 +93,7 @@ impl Isa {
         Self::available().filter(keeps_clock).last().unwrap_or(Self::Scalar(Scalar))
     }
 
-    /// All that this processor has, narrowest first.
+    /// Returns all instruction sets that this CPU supports, narrowest first.
     pub fn available() -> impl Iterator<Item = Self> {
         let found = [
             Some(Self::Scalar(Scalar)),
@@ -138,8 +136,8 @@ pub struct Scalar;
 impl Probe for Scalar {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost loop of a lookup")]
-    fn probe(self, place: BucketRef<'_>, identity: u64) -> u32 {
-        let words = place.0.words();
+    fn probe(self, bucket: BucketRef<'_>, identity: u64) -> u32 {
+        let words = bucket.0.words();
         let mut lanes = 0;
         for (lane, word) in words.iter().enumerate().take(LANES).skip(1) {
             let same = word.load(Ordering::Acquire) & IDENTITY == identity;
@@ -150,8 +148,8 @@ impl Probe for Scalar {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost loop of a lookup")]
-    fn holds(self, place: BucketRef<'_>, word: u64) -> bool {
-        let slots = place.0.words().iter().take(LANES).skip(1);
+    fn holds(self, bucket: BucketRef<'_>, word: u64) -> bool {
+        let slots = bucket.0.words().iter().take(LANES).skip(1);
         slots.fold(false, |any, slot| any | (slot.load(Ordering::Relaxed) == word))
     }
 }
@@ -165,7 +163,7 @@ impl Kernel for Scalar {
     }
 }
 
-/// Asks the processor to bring a bucket's line near.
+/// Prefetches a bucket's cache line.
 #[inline(always)]
 pub(super) fn prefetch(bucket: &Bucket) {
     #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]

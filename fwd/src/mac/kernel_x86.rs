@@ -1,16 +1,14 @@
 //! The AVX2 and AVX-512 kernels: one cache line, one or two loads, one compare.
 //!
-//! A worker reads a bucket while the writer or another worker stores to it. A Rust load of 32 or 64
-//! bytes that races with a store is undefined behaviour, so the load is an `asm!` instruction: the
-//! compiler knows nothing of what it read, and (no `pure`) neither repeats nor drops it. What comes out is
-//! only a *suggestion* of lanes: the caller loads the suggested slot again with an atomic load and compares
-//! again, so a torn or stale vector can cost time but never a wrong answer. (`holds` has nothing to load again:
-//! it asks whether an entry needs no change, and whoever hears a stale yes is told by the station's next frame.)
-//! A lane that should match and does not would need
-//! the load to tear *inside* an aligned 8-byte word, which no x86 processor does: processors with
-//! AVX read aligned 16-byte pieces whole (Intel SDM volume 3, "Guaranteed Atomic Operations"; AMD
-//! says the same), and loads are not reordered with the atomic loads around them ("Memory
-//! Ordering"). The tests run all kernels against a writer that never stops displacing.
+//! A worker reads a bucket while the writer or another worker stores to it. A Rust load of 32 or 64 bytes that races
+//! with a store is undefined behaviour, so the load is an `asm!` instruction: the compiler knows nothing of what it
+//! read, and (no `pure`) neither repeats nor drops it. The result is only a set of *candidate* lanes: the caller
+//! reloads the candidate slot atomically and compares again, so a torn or stale vector can cost time but never gives a
+//! wrong answer. (`holds` reloads nothing: it asks whether an entry needs no change, and a stale yes is corrected by
+//! the MAC's next frame.) Missing a matching lane would need the load to tear *inside* an aligned 8-byte word, which no
+//! x86 processor does: processors with AVX read aligned 16-byte pieces whole (Intel SDM volume 3, "Guaranteed Atomic
+//! Operations"; AMD says the same), and loads are not reordered with the atomic loads around them ("Memory Ordering").
+//! The tests run all kernels against a writer that displaces entries continuously.
 #![allow(unsafe_code, reason = "vector loads that may race have no safe form")]
 
 use std::arch::asm;
@@ -27,7 +25,7 @@ use super::word::IDENTITY;
 /// Lane 0 is the meta word and never a match.
 const SLOTS: u32 = 0xfe;
 
-/// Two 32-byte loads.
+/// The AVX2 kernel: two 32-byte loads per bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Avx2(());
 
@@ -73,7 +71,7 @@ impl Kernel for Avx2 {
     }
 }
 
-/// One 64-byte load.
+/// The AVX-512 kernel: one 64-byte load per bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Avx512(());
 
@@ -88,8 +86,8 @@ impl Avx512 {
         present.then_some(Self(()))
     }
 
-    /// Whether this processor runs as fast with it as without. Skylake, Cascade Lake and Cooper Lake lower the clock
-    /// of the whole core, which slows the drivers, too; they are those that lack VBMI2.
+    /// Whether AVX-512 leaves this CPU's clock frequency unchanged. Skylake, Cascade Lake and Cooper Lake throttle the
+    /// whole core, which also slows the drivers. They are the models without VBMI2.
     pub fn keeps_clock() -> bool {
         is_x86_feature_detected!("avx512vbmi2")
     }
@@ -166,7 +164,8 @@ fn holds_avx2(bucket: &Bucket, word: u64) -> bool {
     let wanted = _mm256_set1_epi64x(word.cast_signed());
     let words = bucket.words().as_ptr();
     let (low, high): (__m256i, __m256i);
-    // SAFETY: as for `identities`.
+    // SAFETY: `words` points at 64 readable, 64-byte aligned bytes that outlive the borrow. The block only reads, and
+    // races only with atomic stores of aligned 8-byte words.
     unsafe {
         asm!(
             "vpcmpeqq {low}, {wanted}, [{words}]",
@@ -181,20 +180,21 @@ fn holds_avx2(bucket: &Bucket, word: u64) -> bool {
     slots(_mm256_packs_epi32(low, high)) != 0
 }
 
-/// A bit for each of eight comparisons but that of the meta word.
+/// Returns a bit mask of the eight comparison results, without the meta word's lane.
 #[inline]
 #[target_feature(enable = "avx2")]
 fn slots(equal: __m256i) -> u32 {
     _mm256_movemask_ps(_mm256_castsi256_ps(equal)).cast_unsigned() & SLOTS
 }
 
-/// The line of a bucket.
+/// Loads a bucket's cache line.
 #[inline]
 #[target_feature(enable = "avx512f")]
 fn line(bucket: &Bucket) -> __m512i {
     let words = bucket.words().as_ptr();
     let line: __m512i;
-    // SAFETY: as for `identities`.
+    // SAFETY: `words` points at 64 readable, 64-byte aligned bytes that outlive the borrow. The block only reads, and
+    // races only with atomic stores of aligned 8-byte words.
     unsafe {
         asm!(
             "vmovdqa64 {line}, [{words}]",

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 use loom::model::Builder;
 use loom::thread;
 
@@ -15,8 +15,7 @@ use super::{AgeEpoch, Hashed, MacTable, Scalar, Seed};
 const OLD: AgeEpoch = AgeEpoch::new(0);
 const NEW: AgeEpoch = AgeEpoch::new(1);
 
-/// Explores with at most this many preemptions: more finds no more in these small programs, and
-/// takes hours.
+/// Runs loom with at most three preemptions. A higher bound finds nothing more in these small models and takes hours.
 fn explore(model: impl Fn() + Sync + Send + 'static) {
     let mut builder = Builder::new();
     builder.preemption_bound = Some(3);
@@ -37,7 +36,7 @@ fn store() -> (Arc<MacTable>, Store) {
 }
 
 fn insert(store: &mut Store, key: Hashed, member: u16) {
-    let word = Word::learned(store.table.identity(key), MemberId(member), OLD);
+    let word = Word::learned(store.table.identity(key), BridgePortId(member), OLD);
     store.insert(key, word).unwrap();
 }
 
@@ -51,7 +50,7 @@ fn member(table: &MacTable, key: Hashed) -> Option<u16> {
     table.find(Scalar, key).map(|hit| hit.member().0)
 }
 
-/// The entry makes `before` displacements before the reader starts and `during` ones meanwhile.
+/// Displaces the entry `before` times before the reader starts, and `during` times while it runs.
 fn a_reader_never_misses(before: usize, during: usize) {
     explore(move || {
         let (table, mut store) = store();
@@ -90,12 +89,14 @@ fn a_move_by_a_worker_survives_a_displacement() {
             (0..before).for_each(|_| displace(&mut store, key));
             let worker = {
                 let table = Arc::clone(&table);
-                thread::spawn(move || table.find(Scalar, key).unwrap().move_to(MemberId(2), NEW))
+                thread::spawn(move || {
+                    table.find(Scalar, key).unwrap().move_to(BridgePortId(2), NEW)
+                })
             };
             displace(&mut store, key);
             let moved = worker.join().unwrap();
             let (_, word) = store.get(key).unwrap();
-            let expected = if moved { (MemberId(2), NEW) } else { (MemberId(1), OLD) };
+            let expected = if moved { (BridgePortId(2), NEW) } else { (BridgePortId(1), OLD) };
             assert_eq!((word.member(), word.age()), expected);
             assert!(store.lost_moves.is_empty());
         });
@@ -116,7 +117,7 @@ fn of_two_workers_that_move_a_displaced_entry_one_wins_and_the_counts_add_up() {
                 let table = Arc::clone(&table);
                 thread::spawn(move || {
                     let hit = table.find(Scalar, key).unwrap();
-                    hit.move_to(MemberId(to), NEW).then_some((hit.member().0, to))
+                    hit.move_to(BridgePortId(to), NEW).then_some((hit.member().0, to))
                 })
             });
             displace(&mut store, key);
@@ -158,7 +159,7 @@ fn a_late_refresh_never_touches_the_next_entry_of_the_slot() {
         insert(&mut store, second, 2);
         worker.join().unwrap();
         let (_, word) = store.get(second).unwrap();
-        assert_eq!((word.member(), word.age()), (MemberId(2), OLD));
+        assert_eq!((word.member(), word.age()), (BridgePortId(2), OLD));
         assert_eq!(member(&table, first), None);
     });
 }

@@ -5,25 +5,24 @@
 //! universal* from 32 bits to 32 bits (Dietzfelbinger 1996): for any two different inputs the two
 //! outputs are independent and uniform over the choice of `(a, b)`.
 //!
-//! Why this one:
+//! Design rationale:
 //!
 //! * A Feistel network is a bijection whatever its round functions are, so bucket number and
 //!   remainder together *are* the key, and the key can be computed back for display.
-//! * For any two keys chosen without knowledge of the seed, the left halves differ after the first
-//!   round with probability at least 1 - 2^-32, and then the second round makes the right halves
-//!   independent and uniform. So every pair falls into one of 2^b buckets with probability at most
-//!   2^-b + 2^-32: a station that picks addresses cannot make collisions more frequent than chance.
-//!   An unkeyed or linear hash (CRC-32C) has no such bound: one colliding set collides for ever.
-//! * A pair bound alone would leave room for lumps: one multiply-shift maps a run of consecutive
-//!   addresses to an arithmetic progression, which for an unlucky `a` meets few buckets. Rounds three
-//!   and four destroy the progression (exclusive-or and addition do not commute). Buckets are
-//!   numbered by the low bits, which have passed all four rounds: over many seeds the bucket loads of
-//!   structured address sets cannot be told from random ones (see the tests). The high half has
-//!   passed one round less and shows faint lumps when only the upper octets of the addresses vary;
-//!   it feeds only the alternate bucket, together with bits of the low half, and the ageing phase.
+//! * For any two keys chosen without knowledge of the seed, the left halves differ after the first round with
+//!   probability at least 1 - 2^-32, and then the second round makes the right halves independent and uniform. So every
+//!   pair falls into one of 2^b buckets with probability at most 2^-b + 2^-32: an attacker who picks addresses cannot
+//!   make collisions more frequent than chance. An unkeyed or linear hash (CRC-32C) has no such bound: a colliding set
+//!   always collides.
+//! * A pairwise bound alone would allow clustering: one multiply-shift maps consecutive addresses to an arithmetic
+//!   progression, which for an unlucky `a` hits few buckets. Rounds three and four destroy the progression
+//!   (exclusive-or and addition do not commute). Buckets are numbered by the low bits, which have passed all four
+//!   rounds: over many seeds, the bucket loads of structured address sets are indistinguishable from random ones (see
+//!   the tests). The high half has passed one round less and clusters slightly when only the upper bytes of the
+//!   addresses vary. It feeds only the alternate bucket, together with bits of the low half, and the ageing phase.
 //!
-//! It is not a cipher: who can *observe* which addresses share a bucket could in time infer `a` and
-//! `b`. Nothing in the forwarder shows that to a station.
+//! This is not a cipher: an attacker who could *observe* which addresses share a bucket could eventually infer `a` and
+//! `b`. The forwarder does not expose that to end hosts.
 
 /// The secret that a table's permutation is keyed with. Take it from the operating system's random
 /// source, one per table.
@@ -45,17 +44,17 @@ impl Round {
 }
 
 impl Seed {
-    /// A seed from 64 random octets.
+    /// Builds a seed from 64 random bytes.
     pub fn from_bytes(bytes: [u8; 64]) -> Self {
         let mut words = [0; 8];
-        for (word, octets) in words.iter_mut().zip(bytes.chunks_exact(8)) {
-            *word = octets.iter().fold(0, |word, octet| word << 8 | u64::from(*octet));
+        for (word, chunk) in words.iter_mut().zip(bytes.chunks_exact(8)) {
+            *word = chunk.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
         }
         let [a, b, c, d, e, f, g, h] = words;
         Self([(a, b), (c, d), (e, f), (g, h)].map(Round::new))
     }
 
-    /// A seed that anybody can guess: for tests and measurements that must repeat.
+    /// Returns a deterministic seed, for repeatable tests and measurements.
     pub fn predictable(number: u64) -> Self {
         let mut state = number;
         // SplitMix64 (Steele, Lea, Flood 2014).
@@ -71,13 +70,13 @@ impl Seed {
 }
 
 impl std::fmt::Debug for Seed {
-    /// Says nothing: a seed in a log is no secret any more.
+    /// Omits the key, so that it cannot leak into a log.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Seed(..)")
     }
 }
 
-/// `(a * half + b) >> 32`. The upper 32 bits of `half` and of the result mean nothing.
+/// `(a * half + b) >> 32`. The upper 32 bits of `half` are ignored, and those of the result are garbage.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "part of the per-packet hash, called in vectorised loops")]
 const fn round(Round { a_low, a_high, b }: Round, half: u64) -> u64 {
@@ -87,7 +86,7 @@ const fn round(Round { a_low, a_high, b }: Round, half: u64) -> u64 {
 
 const LOW: u64 = 0xffff_ffff;
 
-/// The image of `key`.
+/// Returns the permuted value of `key`.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "the per-packet hash, called in vectorised loops")]
 pub(super) const fn permute(seed: &Seed, key: u64) -> u64 {
@@ -100,10 +99,10 @@ pub(super) const fn permute(seed: &Seed, key: u64) -> u64 {
     left << 32 | right & LOW
 }
 
-/// The key whose image is `image`.
-pub(super) const fn restore(seed: &Seed, image: u64) -> u64 {
+/// Inverts [`permute`].
+pub(super) const fn restore(seed: &Seed, permuted: u64) -> u64 {
     let [k1, k2, k3, k4] = seed.0;
-    let (left, right) = (image >> 32, image);
+    let (left, right) = (permuted >> 32, permuted);
     let right = right ^ round(k4, left);
     let left = left ^ round(k3, right);
     let right = right ^ round(k2, left);

@@ -1,18 +1,17 @@
 //! Inserting and removing in one table, while others read it.
 //!
-//! An entry goes to its home bucket if there is room, else to its alternate bucket, else room is
-//! made: the shortest chain of entries that can each step into their other bucket (breadth-first),
-//! executed from its end.
+//! An entry goes to its home bucket if there is room, else to its alternate bucket. If both are full, a breadth-first
+//! search finds the shortest chain of entries that can each move to their other bucket, and the chain is executed from
+//! its end.
 //!
-//! A step is safe for readers: the copy is written first, then the home bucket's meta word changes,
-//! then the original is cleared. A reader that finds neither original nor copy has seen the
-//! cleared word, therefore (release and acquire) sees the new meta word, and looks again. Workers may
-//! refresh or move the original until it is cleared: clearing is a compare-and-exchange, and what
-//! changed is carried over to the copy first.
+//! A displacement is safe for readers: the copy is written first, then the home bucket's meta word changes, then the
+//! original is cleared. A reader that finds neither original nor copy has seen the cleared word, therefore (release and
+//! acquire) sees the new meta word, and retries. Workers may refresh or move the original until it is cleared: clearing
+//! is a compare-and-exchange, and any change is carried over to the copy first.
 
 use std::sync::Arc;
 
-use bridge_model::types::MemberId;
+use bridge_model::types::BridgePortId;
 
 use super::age::AgeEpoch;
 use super::bucket::LANES;
@@ -32,18 +31,18 @@ pub(super) struct Full;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LostMove {
     pub(super) key: Hashed,
-    pub(super) from: MemberId,
-    pub(super) to: MemberId,
+    pub(super) from: BridgePortId,
+    pub(super) to: BridgePortId,
 }
 
-/// Where an entry is.
+/// The bucket and lane of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) bucket: u64,
     pub(super) lane: usize,
 }
 
-/// A table with what only its writer knows.
+/// A table together with the writer's private bookkeeping.
 #[derive(Debug)]
 pub(super) struct Store {
     pub(super) table: Arc<MacTable>,
@@ -51,16 +50,16 @@ pub(super) struct Store {
     pub(super) entries: u64,
     /// Entries outside of their home bucket.
     pub(super) alternates: u64,
-    /// Steps of chains, ever.
+    /// Total number of displacements.
     pub(super) displacements: u64,
-    /// Overflow counters that have lost count.
+    /// Number of saturated overflow counters.
     pub(super) saturated: u64,
-    /// Moves to take back from the counts.
+    /// Lost moves that must be subtracted from the counts.
     pub(super) lost_moves: Vec<LostMove>,
-    /// The bucket that the sweep visits next, and the entries that were displaced from buckets
-    /// ahead of it to buckets behind it.
+    /// The bucket that the sweep visits next. `skipped` holds the entries that were displaced from ahead of the cursor
+    /// to behind it.
     pub(super) cursor: u64,
-    pub(super) slipped: Vec<Hashed>,
+    pub(super) skipped: Vec<Hashed>,
     /// Scratch memory of the chain search.
     search: Vec<Node>,
 }
@@ -68,7 +67,7 @@ pub(super) struct Store {
 #[derive(Clone, Copy, Debug)]
 struct Node {
     bucket: u64,
-    /// The node and lane whose entry would step into this bucket.
+    /// The node and lane whose entry would move into this bucket.
     parent: Option<(usize, usize)>,
 }
 
@@ -82,57 +81,62 @@ impl Store {
             saturated: 0,
             lost_moves: Vec::new(),
             cursor: 0,
-            slipped: Vec::new(),
+            skipped: Vec::new(),
             search: Vec::new(),
         }
     }
 
-    /// The place and present word of an entry.
-    pub(super) fn get(&self, key: Hashed) -> Option<(Place, Word)> {
+    /// Returns the location and current word of an entry.
+    pub(super) fn get(&self, key: Hashed) -> Option<(Location, Word)> {
         let identity = self.table.identity(key);
         let at = |bucket, identity| {
             let (lane, word) = self.table.bucket(bucket).position(identity)?;
-            Some((Place { bucket, lane }, word))
+            Some((Location { bucket, lane }, word))
         };
         at(self.table.home_index(key), identity).or_else(|| {
-            // A new station would cost a second cache miss otherwise.
+            // Check the overflow counter first, or every new MAC would cost a second cache miss.
             let overflows = self.table.home(key).meta().overflows(key.class());
             overflows.then(|| at(self.table.alternate_index(key), identity | ALTERNATE))?
         })
     }
 
-    /// Replaces the word of an entry if it is still `seen`; else says what it is now.
-    pub(super) fn replace(&self, place: Place, seen: Word, word: Word) -> Result<(), Option<Word>> {
-        let slot = self.table.bucket(place.bucket).slot(place.lane);
+    /// Replaces the word of an entry if it is still `seen`; otherwise returns its current word.
+    pub(super) fn replace(
+        &self,
+        location: Location,
+        seen: Word,
+        word: Word,
+    ) -> Result<(), Option<Word>> {
+        let slot = self.table.bucket(location.bucket).slot(location.lane);
         match slot.compare_exchange(seen.0, word.0, Ordering::AcqRel, Ordering::Acquire) {
             Ok(_) => Ok(()),
             Err(now) => Err((now != 0).then_some(Word(now))),
         }
     }
 
-    /// Points a learned entry at another member if `condition` holds of it; where it pointed before.
+    /// Moves a learned entry to another bridge port if `condition` holds. Returns the previous bridge port.
     pub(super) fn move_if(
         &self,
         key: Hashed,
         condition: impl Fn(Word) -> bool,
-        member: MemberId,
+        bridge_port: BridgePortId,
         age: AgeEpoch,
-    ) -> Option<MemberId> {
-        let (place, mut seen) = self.get(key)?;
+    ) -> Option<BridgePortId> {
+        let (location, mut seen) = self.get(key)?;
         while !seen.is_static() && condition(seen) {
-            match self.replace(place, seen, seen.with_member(member).with_age(age)) {
-                Ok(()) => return Some(seen.member()),
+            match self.replace(location, seen, seen.with_bridge_port(bridge_port).with_age(age)) {
+                Ok(()) => return Some(seen.bridge_port()),
                 Err(now) => seen = now?,
             }
         }
         None
     }
 
-    /// Inserts an entry that is not present. `word` reads as at home.
+    /// Inserts an entry that is not present. `word` must have the alternate bit clear.
     pub(super) fn insert(&mut self, key: Hashed, word: Word) -> Result<(), Full> {
-        let place = self.make_room(key)?;
-        let slot = self.table.bucket(place.bucket).slot(place.lane);
-        if place.bucket == self.table.home_index(key) {
+        let location = self.make_room(key)?;
+        let slot = self.table.bucket(location.bucket).slot(location.lane);
+        if location.bucket == self.table.home_index(key) {
             slot.store(word.0, Ordering::Release);
         } else {
             slot.store(word.0 | ALTERNATE, Ordering::Release);
@@ -142,9 +146,14 @@ impl Store {
         Ok(())
     }
 
-    /// Removes an entry if its word is still `seen`; else says what it is now.
-    pub(super) fn remove(&mut self, key: Hashed, place: Place, seen: Word) -> Result<(), Word> {
-        if let Err(Some(now)) = self.replace(place, seen, Word(0)) {
+    /// Removes an entry if its word is still `seen`; otherwise returns its current word.
+    pub(super) fn remove(
+        &mut self,
+        key: Hashed,
+        location: Location,
+        seen: Word,
+    ) -> Result<(), Word> {
+        if let Err(Some(now)) = self.replace(location, seen, Word(0)) {
             return Err(now);
         }
         if seen.is_alternate() {
@@ -155,10 +164,10 @@ impl Store {
     }
 
     /// Brings an entry back to its home bucket if there is room.
-    pub(super) fn bring_home(&mut self, key: Hashed, place: Place) {
+    pub(super) fn move_home(&mut self, key: Hashed, location: Location) {
         let bucket = self.table.home_index(key);
-        if let Some(lane) = self.table.bucket(bucket).vacancy() {
-            self.step(place, Place { bucket, lane });
+        if let Some(lane) = self.table.bucket(bucket).free_lane() {
+            self.displace(location, Location { bucket, lane });
         }
     }
 
@@ -176,11 +185,11 @@ impl Store {
     }
 
     /// A free slot in one of the two buckets of a key, at home if possible.
-    fn make_room(&mut self, key: Hashed) -> Result<Place, Full> {
+    fn make_room(&mut self, key: Hashed) -> Result<Location, Full> {
         let buckets = [self.table.home_index(key), self.table.alternate_index(key)];
         for bucket in buckets {
-            if let Some(lane) = self.table.bucket(bucket).vacancy() {
-                return Ok(Place { bucket, lane });
+            if let Some(lane) = self.table.bucket(bucket).free_lane() {
+                return Ok(Location { bucket, lane });
             }
         }
         let mut search = std::mem::take(&mut self.search);
@@ -193,15 +202,15 @@ impl Store {
         room.ok_or(Full)
     }
 
-    /// The nearest free slot, and the node and lane whose entry can step into it.
-    fn search_chain(&self, nodes: &mut Vec<Node>) -> Option<(Place, (usize, usize))> {
+    /// Returns the nearest free slot, and the node and lane whose entry can move into it.
+    fn search_chain(&self, nodes: &mut Vec<Node>) -> Option<(Location, (usize, usize))> {
         let mut next = 0;
         while let Some(node) = nodes.get(next).copied() {
             for lane in 1..LANES {
                 let Some(word) = self.table.bucket(node.bucket).word(lane) else { continue };
                 let bucket = self.other_bucket(node.bucket, word);
-                if let Some(free) = self.table.bucket(bucket).vacancy() {
-                    return Some((Place { bucket, lane: free }, (next, lane)));
+                if let Some(free) = self.table.bucket(bucket).free_lane() {
+                    return Some((Location { bucket, lane: free }, (next, lane)));
                 }
                 if nodes.len() < SEARCH_BUCKETS {
                     nodes.push(Node { bucket, parent: Some((next, lane)) });
@@ -212,15 +221,14 @@ impl Store {
         None
     }
 
-    /// Moves the entries of a chain, last one first. What becomes free is a slot of the first
-    /// bucket.
-    fn execute_chain(&mut self, nodes: &[Node], free: Place, from: (usize, usize)) -> Place {
+    /// Moves the entries of a chain, last one first. Returns the freed slot in the first bucket.
+    fn execute_chain(&mut self, nodes: &[Node], free: Location, from: (usize, usize)) -> Location {
         let (mut free, mut from) = (free, Some(from));
         while let Some((node, lane)) = from {
-            let place = Place { bucket: nodes[node].bucket, lane };
-            self.step(place, free);
+            let location = Location { bucket: nodes[node].bucket, lane };
+            self.displace(location, free);
             self.displacements += 1;
-            (free, from) = (place, nodes[node].parent);
+            (free, from) = (location, nodes[node].parent);
         }
         free
     }
@@ -236,7 +244,7 @@ impl Store {
     }
 
     /// Moves one entry to a free slot in its other bucket.
-    pub(super) fn step(&mut self, from: Place, to: Place) {
+    pub(super) fn displace(&mut self, from: Location, to: Location) {
         let table = Arc::clone(&self.table);
         let original = table.bucket(from.bucket).slot(from.lane);
         let mut seen = Word(original.load(Ordering::Acquire));
@@ -244,7 +252,7 @@ impl Store {
         table.bucket(to.bucket).slot(to.lane).store(seen.flipped().0, Ordering::Release);
         let goes_home = seen.is_alternate();
         if goes_home {
-            table.home(key).note_move();
+            table.home(key).bump_version();
         } else {
             self.count_overflow(key);
         }
@@ -258,28 +266,28 @@ impl Store {
             self.uncount_overflow(key);
         }
         if from.bucket >= self.cursor && to.bucket < self.cursor {
-            self.slipped.push(key);
+            self.skipped.push(key);
         }
     }
 
     /// Applies to a copy what a worker did to its original (`before` -> `after`), field by field.
     /// A field that another worker changed in the copy meanwhile stays: the two were concurrent.
-    fn carry_over(&mut self, key: Hashed, copy: Place, before: Word, after: Word) {
+    fn carry_over(&mut self, key: Hashed, copy: Location, before: Word, after: Word) {
         let slot = self.table.bucket(copy.bucket).slot(copy.lane);
-        let moved = after.member() != before.member();
+        let moved = after.bridge_port() != before.bridge_port();
         let mut now = Word(slot.load(Ordering::Acquire));
         loop {
             let mut word = now;
-            let lost = moved && now.member() != before.member();
+            let lost = moved && now.bridge_port() != before.bridge_port();
             if moved && !lost {
-                word = word.with_member(after.member());
+                word = word.with_bridge_port(after.bridge_port());
             }
             if now.age() == before.age() {
                 word = word.with_age(after.age());
             }
             match slot.compare_exchange(now.0, word.0, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) if lost => {
-                    let (from, to) = (before.member(), after.member());
+                    let (from, to) = (before.bridge_port(), after.bridge_port());
                     self.lost_moves.push(LostMove { key, from, to });
                     return;
                 }

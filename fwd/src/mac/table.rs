@@ -1,13 +1,13 @@
 //! The table as workers see it: look up, refresh, move. Nothing here allocates, locks or waits.
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 
 use super::age::AgeEpoch;
+use super::batch::{HomeBuckets, KeyHasher};
 use super::bucket::Bucket;
 use super::kernel::{BucketRef, Kernel};
-use super::kernel_memory::Buckets;
+use super::memory::Buckets;
 use super::permute::{self, Seed};
-use super::steady::{Homes, Keys};
 use super::word::{ALTERNATE, Word};
 use crate::sync::{AtomicU64, Ordering, fence, spin_loop};
 
@@ -17,8 +17,7 @@ pub(super) const SLOTS_PER_BUCKET: usize = 7;
 const MAC_BITS: u32 = 48;
 const MAC_MASK: u64 = (1 << MAC_BITS) - 1;
 
-/// A key after the permutation: what a lookup starts from. Valid for the table that made it and for
-/// those that it grows into.
+/// A permuted key, the input of a lookup. Valid for the table that hashed it and for the tables that it grows into.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hashed(pub(super) u64);
 
@@ -29,36 +28,36 @@ impl Hashed {
         Self(permute::permute(seed, u64::from(fid.0) << MAC_BITS | mac & MAC_MASK))
     }
 
-    /// Which of the sixteen overflow counters of its home bucket a key is counted in.
+    /// Selects one of the sixteen overflow counters in the key's home bucket.
     #[inline]
     pub(super) fn class(self) -> u32 {
         (self.0 >> MacTable::LOG2_MAX & 15) as u32
     }
 }
 
-/// The MAC table is asked for in a size that it cannot have.
+/// An error in creating or growing a MAC table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
     /// Outside of [`MacTable::LOG2_MIN`]..=[`MacTable::LOG2_MAX`].
     #[error("a MAC table of 2^{log2} buckets is not possible: choose from 2^{min} to 2^{max}",
         min = MacTable::LOG2_MIN, max = MacTable::LOG2_MAX)]
     Size {
-        /// What was asked for.
+        /// Base-2 logarithm of the requested number of buckets.
         log2: u32,
     },
     /// The operating system gave no memory.
     #[error("no memory for a MAC table of {octets} bytes: free some, or ask for fewer buckets")]
     Memory {
-        /// What was asked for.
+        /// The requested size in bytes.
         octets: u64,
     },
-    /// Growth was asked for while the table is growing.
+    /// Growth was requested while the table is already growing.
     #[error("the MAC table is still growing: finish that first")]
     Growing,
 }
 
-/// Stations by (learning domain, MAC address). Any number of threads look up, refresh and move
-/// entries; one [`MacWriter`](super::MacWriter) inserts and removes.
+/// FDB entries by learning domain and MAC. Any number of threads look up, refresh and move entries; one
+/// [`MacWriter`](super::MacWriter) inserts and removes.
 #[derive(Debug)]
 pub struct MacTable {
     buckets: Buckets,
@@ -69,9 +68,9 @@ pub struct MacTable {
 }
 
 impl MacTable {
-    /// Base-2 logarithm of the smallest number of buckets: 8 MiB, 12 bits for the member.
+    /// Base-2 logarithm of the smallest number of buckets: 8 MiB, which leaves 12 bits for the bridge port.
     pub const LOG2_MIN: u32 = 17;
-    /// Base-2 logarithm of the largest number of buckets: 16 GiB, a milliard of stations.
+    /// Base-2 logarithm of the largest number of buckets: 16 GiB, a billion MACs.
     pub const LOG2_MAX: u32 = 28;
 
     /// An empty table of 2^`log2` buckets of seven entries, keyed with `seed`.
@@ -80,7 +79,7 @@ impl MacTable {
             return Err(TableError::Size { log2 });
         }
         let buckets =
-            Buckets::new(log2).ok_or(TableError::Memory { octets: (1 << log2) * BUCKET_OCTETS })?;
+            Buckets::new(log2).ok_or(TableError::Memory { octets: (1 << log2) * BUCKET_LEN })?;
         Ok(Self { buckets, mask: (1 << log2) - 1, log2, seed })
     }
 
@@ -94,14 +93,14 @@ impl MacTable {
         self.mask + 1
     }
 
-    /// How many entries there is room for, seven a bucket.
+    /// Returns the number of entry slots, seven per bucket.
     pub fn slots(&self) -> u64 {
         self.buckets() * SLOTS_PER_BUCKET as u64
     }
 
-    /// The memory that the table takes, in octets.
-    pub fn octets(&self) -> u64 {
-        self.buckets() * BUCKET_OCTETS
+    /// Returns the table's memory size in bytes.
+    pub fn size_bytes(&self) -> u64 {
+        self.buckets() * BUCKET_LEN
     }
 
     /// Permutes a key: `mac` is the address in the low 48 bits (higher bits are ignored), as in
@@ -111,31 +110,30 @@ impl MacTable {
         Hashed::new(&self.seed, fid, mac)
     }
 
-    /// For the loop that makes the keys of a burst.
+    /// Returns a by-value hasher for the loop that hashes a burst.
     #[inline]
-    pub(crate) fn keys(&self) -> Keys {
-        Keys { seed: self.seed, identity: !self.mask }
+    pub(crate) fn hasher(&self) -> KeyHasher {
+        KeyHasher { seed: self.seed, identity: !self.mask }
     }
 
-    /// For the loop that looks them up.
+    /// Returns a by-value view of the home buckets for the loop that looks up a burst.
     #[inline]
-    pub(crate) fn homes(&self) -> Homes<'_> {
-        Homes { lines: self.buckets.lines(), identity: !self.mask }
+    pub(crate) fn homes(&self) -> HomeBuckets<'_> {
+        HomeBuckets { lines: self.buckets.lines(), identity: !self.mask }
     }
 
-    /// The entry of a key. Never misses one that is present, whatever happens meanwhile.
+    /// Looks up a key. Never misses a present entry, even during concurrent changes.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
     pub fn find<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
-        // Nearly every entry is at home, and an entry that was found needs no second look.
+        // Nearly every entry is in its home bucket, and a hit needs no version check.
         let hit = probe(kernel, self.buckets.lines().get(key.0), self.identity(key));
-        if hit.is_some() { hit } else { self.find_elsewhere(kernel, key) }
+        if hit.is_some() { hit } else { self.find_slow(kernel, key) }
     }
 
-    /// The entry of a key that was not found at home at the first look. Apart, so that what it needs
-    /// takes no registers from the first look.
+    /// Looks up a key that missed the first probe. Not inlined, so that it takes no registers from the fast path.
     #[inline(never)]
-    fn find_elsewhere<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
+    fn find_slow<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
         let identity = self.identity(key);
         let home = self.buckets.lines().get(key.0);
         loop {
@@ -143,14 +141,14 @@ impl MacTable {
             if let Some(hit) = probe(kernel, home, identity) {
                 return Some(hit);
             }
-            // Missed at home. Final if the key cannot be elsewhere *and* it did not move while we
-            // looked: a move changes the version between writing the copy and clearing the original.
+            // A miss in the home bucket is final only if the key cannot be in its alternate *and* did not move
+            // meanwhile. A move changes the version between writing the copy and clearing the original.
             if before.overflows(key.class())
                 && let Some(hit) = probe(kernel, self.alternate(key), identity | ALTERNATE)
             {
                 return Some(hit);
             }
-            // Whatever was read above was read before this.
+            // Orders the probes above before the second read of the meta word.
             fence(Ordering::Acquire);
             if home.meta() == before {
                 return None;
@@ -159,7 +157,7 @@ impl MacTable {
         }
     }
 
-    /// What identifies a key in its home bucket.
+    /// Returns the bits that identify a key within its home bucket.
     #[inline]
     pub(super) fn identity(&self, key: Hashed) -> u64 {
         key.0 & !self.mask
@@ -185,7 +183,7 @@ impl MacTable {
         (key.0 ^ (offset | 1)) & self.mask
     }
 
-    /// The other bucket.
+    /// The alternate bucket of a key.
     #[inline]
     pub(super) fn alternate(&self, key: Hashed) -> &Bucket {
         self.buckets.lines().get(self.alternate_index(key))
@@ -208,20 +206,20 @@ impl MacTable {
         Hashed(remainder | home)
     }
 
-    /// What a permuted key was made from.
+    /// Recovers the fid and MAC from a permuted key.
     pub(super) fn restore(&self, key: Hashed) -> (Fid, u64) {
         let key = permute::restore(&self.seed, key.0);
         (Fid((key >> MAC_BITS) as u16), key & MAC_MASK)
     }
 }
 
-/// Octets in a bucket: one cache line.
-const BUCKET_OCTETS: u64 = 64;
+/// Size of a bucket in bytes: one cache line.
+const BUCKET_LEN: u64 = 64;
 
-/// The first slot that the kernel takes for that of `identity`, and what is in it now.
+/// Returns the first slot that the kernel matches to `identity`, and its current word.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
-fn suggested<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<(Word, &AtomicU64)> {
+fn candidate<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<(Word, &AtomicU64)> {
     let lanes = kernel.probe(BucketRef(bucket), identity);
     if lanes == 0 {
         return None;
@@ -233,7 +231,7 @@ fn suggested<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<(Wo
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
 fn probe<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<Hit<'_>> {
-    let (word, slot) = suggested(kernel, bucket, identity)?;
+    let (word, slot) = candidate(kernel, bucket, identity)?;
     if word.identity() == identity && word.0 != 0 {
         return Some(Hit { word, slot });
     }
@@ -248,7 +246,7 @@ fn recheck(bucket: &Bucket, identity: u64) -> Option<Hit<'_>> {
     Some(Hit { word, slot: bucket.slot(lane) })
 }
 
-/// An entry as it was found.
+/// A snapshot of an entry, returned by a lookup.
 #[derive(Clone, Copy, Debug)]
 pub struct Hit<'t> {
     word: Word,
@@ -256,10 +254,9 @@ pub struct Hit<'t> {
 }
 
 impl Hit<'_> {
-    /// Where the station is.
     #[inline]
-    pub fn member(&self) -> MemberId {
-        self.word.member()
+    pub fn bridge_port(&self) -> BridgePortId {
+        self.word.bridge_port()
     }
 
     /// Whether an administrator put the entry here: it neither moves nor ages.
@@ -268,32 +265,31 @@ impl Hit<'_> {
         self.word.is_static()
     }
 
-    /// When the station was last heard. Without meaning if static.
+    /// The step of the MAC's last frame. Meaningless for a static entry.
     #[inline]
     pub fn age(&self) -> AgeEpoch {
         self.word.age()
     }
 
-    /// Whether the station, heard now, needs a [`refresh`](Self::refresh).
+    /// Whether a frame at step `now` requires a [`refresh`](Self::refresh).
     #[inline]
     pub fn is_stale(&self, now: AgeEpoch) -> bool {
         !self.is_static() && self.age() != now
     }
 
-    /// Notes that the station was heard. If the entry changed since it was found, that change
-    /// stands. Call it only when [`is_stale`](Self::is_stale): a store takes the line from other
-    /// cores.
+    /// Resets the entry's age. A concurrent change of the entry wins. Call it only if [`is_stale`](Self::is_stale),
+    /// since a store takes the cache line from other cores.
     #[inline]
     pub fn refresh(&self, now: AgeEpoch) {
         self.replace(self.word.with_age(now));
     }
 
-    /// Points the entry at another member: effective for the next frame of any worker. False if the
-    /// entry is static or changed since it was found; then the next frame tries again. Report a
-    /// successful move to the writer, whose counts follow.
+    /// Moves the entry to another bridge port, effective for the next frame of any worker. Returns false if the entry
+    /// is static or has changed since the lookup; the next frame then retries. Report a successful move to the writer,
+    /// which updates its counts.
     #[inline]
-    pub fn move_to(&self, member: MemberId, now: AgeEpoch) -> bool {
-        self.replace(self.word.with_member(member).with_age(now))
+    pub fn move_to(&self, bridge_port: BridgePortId, now: AgeEpoch) -> bool {
+        self.replace(self.word.with_bridge_port(bridge_port).with_age(now))
     }
 
     #[inline]

@@ -1,8 +1,8 @@
-//! What the table as a whole promises.
+//! Tests of the MAC table as a whole.
 
 mod ageing;
 mod capacity;
-mod crafted;
+mod collisions;
 mod growth;
 mod kernels;
 mod model;

@@ -2,16 +2,15 @@
 //!
 //! ```text
 //! bit 63            b  b-1    17   16     15      14..12  11..0
-//!     [ remainder     |  zero    | alt | static |  age  | member ]
+//!     [ remainder     |  zero    | alt | static |  age  | bridge port ]
 //! ```
 //!
-//! `b` is the base-2 logarithm of the number of buckets, at least 17. The remainder is the permuted
-//! key without its low `b` bits, which are the number of the home bucket: kept in place, so that
-//! splitting a permuted key is one mask. An entry in its alternate bucket has the alt bit set, so
-//! (bucket, alt, remainder) identify the key exactly. Member 0 is never allotted: word 0 is an empty
-//! slot.
+//! `b` is the base-2 logarithm of the number of buckets, at least 17. The remainder is the permuted key without its low
+//! `b` bits, which number the home bucket. It is not shifted, so splitting a permuted key takes one mask. An entry in
+//! its alternate bucket has the alt bit set, so (bucket, alt, remainder) identify the key exactly. Bridge port 0 is
+//! never assigned, so word 0 is an empty slot.
 
-use bridge_model::types::MemberId;
+use bridge_model::types::BridgePortId;
 
 use super::age::AgeEpoch;
 
@@ -24,7 +23,7 @@ pub(super) const ALTERNATE: u64 = 1 << 16;
 const STATIC: u64 = 1 << 15;
 const AGE_SHIFT: u32 = 12;
 const AGE: u64 = 7 << AGE_SHIFT;
-const MEMBER: u64 = 0xfff;
+const BRIDGE_PORT: u64 = 0xfff;
 
 /// The word of an occupied slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,24 +32,24 @@ pub(super) struct Word(pub(super) u64);
 impl Word {
     /// A learned entry.
     #[inline]
-    pub(super) fn learned(identity: u64, member: MemberId, age: AgeEpoch) -> Self {
-        Self::heard(identity, member, age.number().into())
+    pub(super) fn learned(identity: u64, bridge_port: BridgePortId, age: AgeEpoch) -> Self {
+        Self::learned_at_step(identity, bridge_port, age.number().into())
     }
 
-    /// The same by the number of the step, 0 to 7.
+    /// A learned entry whose age is given as a step number, 0 to 7.
     #[inline]
-    pub(super) fn heard(identity: u64, member: MemberId, step: u64) -> Self {
-        Self(identity | step << AGE_SHIFT | u64::from(member.0) & MEMBER)
+    pub(super) fn learned_at_step(identity: u64, bridge_port: BridgePortId, step: u64) -> Self {
+        Self(identity | step << AGE_SHIFT | u64::from(bridge_port.0) & BRIDGE_PORT)
     }
 
     /// A static entry; it has no age.
-    pub(super) fn fixed(identity: u64, member: MemberId) -> Self {
-        Self(identity | STATIC | u64::from(member.0) & MEMBER)
+    pub(super) fn new_static(identity: u64, bridge_port: BridgePortId) -> Self {
+        Self(identity | STATIC | u64::from(bridge_port.0) & BRIDGE_PORT)
     }
 
     #[inline]
-    pub(super) fn member(self) -> MemberId {
-        MemberId((self.0 & MEMBER) as u16)
+    pub(super) fn bridge_port(self) -> BridgePortId {
+        BridgePortId((self.0 & BRIDGE_PORT) as u16)
     }
 
     #[inline]
@@ -79,13 +78,13 @@ impl Word {
     }
 
     #[inline]
-    pub(super) fn with_member(self, member: MemberId) -> Self {
-        Self(self.0 & !MEMBER | u64::from(member.0) & MEMBER)
+    pub(super) fn with_bridge_port(self, bridge_port: BridgePortId) -> Self {
+        Self(self.0 & !BRIDGE_PORT | u64::from(bridge_port.0) & BRIDGE_PORT)
     }
 
     /// The same key as a static entry.
-    pub(super) fn made_static(self, member: MemberId) -> Self {
-        Self::fixed(self.0 & (IDENTITY | ALTERNATE), member)
+    pub(super) fn made_static(self, bridge_port: BridgePortId) -> Self {
+        Self::new_static(self.0 & (IDENTITY | ALTERNATE), bridge_port)
     }
 
     /// The same entry as it reads in its other bucket.

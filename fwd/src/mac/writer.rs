@@ -1,4 +1,4 @@
-//! The one thread that inserts, removes, ages and grows.
+//! The single writer that inserts, removes and ages entries, and grows the table.
 
 mod growth;
 mod sweep;
@@ -6,7 +6,7 @@ mod sweep;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bridge_model::types::{Fid, MemberId, PortId};
+use bridge_model::types::{BridgePortId, Fid, PortId};
 
 use self::growth::Growth;
 pub use self::growth::GrowthStage;
@@ -18,43 +18,41 @@ use super::store::{Full, Store};
 use super::table::{Hashed, MacTable};
 use super::word::Word;
 
-/// What a worker saw of a station: a source address that is not in the table, or that it has just
-/// moved.
+/// A worker's report of a source MAC that is not in the table, or that the worker has just moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LearnEvent {
-    /// The station's address in the low 48 bits.
+    /// The MAC in the low 48 bits.
     pub mac: u64,
-    /// The learning domain.
     pub fid: Fid,
-    /// Where the station is.
-    pub member: MemberId,
-    /// Where it was, if the worker moved the entry ([`Hit::move_to`](super::Hit::move_to) was
-    /// true); `None` if it had found none.
-    pub moved_from: Option<MemberId>,
+    /// The ingress bridge port.
+    pub bridge_port: BridgePortId,
+    /// The previous bridge port, if the worker moved the entry ([`Hit::move_to`](super::Hit::move_to) returned true);
+    /// `None` if it found no entry.
+    pub moved_from: Option<BridgePortId>,
 }
 
 const _: () = assert!(size_of::<LearnEvent>() == 16);
 
-/// What became of a [`LearnEvent`].
+/// The result of applying a [`LearnEvent`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Learned {
-    /// The station is in the table now.
+    /// A new entry was inserted.
     New,
-    /// The station was known elsewhere. Also for a move that a worker had made already.
+    /// The MAC was known on another bridge port. Also returned for a move that a worker already made.
     Moved {
-        /// Where it was.
-        from: MemberId,
+        /// The previous bridge port.
+        from: BridgePortId,
     },
-    /// It was there already.
+    /// The entry already existed on this bridge port.
     Same,
-    /// It is not learned.
+    /// The MAC was not learned.
     Refused(Refusal),
 }
 
-/// Why an address is not taken in.
+/// The reason why a MAC is not inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A static entry names another member.
+    /// A static entry has another bridge port.
     #[error("a static entry places this MAC on another port")]
     Static,
     /// The table is full.
@@ -63,71 +61,68 @@ pub enum Refusal {
     /// The port, or the learning domain, holds more than its share of a table that fills up.
     #[error("the MAC table is filling up and this port or bridge has the most entries")]
     Share,
-    /// Group addresses, the zero address and member 0 name no place.
+    /// The MAC is a group address or zero, or the bridge port number is out of range.
     #[error("not a unicast MAC address, or not a bridge port")]
-    Nobody,
+    Invalid,
 }
 
-/// One entry, as shown and judged.
+/// A decoded MAC table entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryView {
-    /// The learning domain.
     pub fid: Fid,
     /// The address in the low 48 bits.
     pub mac: u64,
-    /// Where the station is.
-    pub member: MemberId,
-    /// Put here by an administrator: does not age.
+    pub bridge_port: BridgePortId,
+    /// Configured by an administrator; does not age.
     pub is_static: bool,
-    /// For how many steps of a sixth of the ageing time it has been idle, 0..=7; 0 if static.
+    /// Idle time in steps of a sixth of the ageing time, 0..=7; 0 if static.
     pub idle_steps: u8,
 }
 
 impl EntryView {
-    /// Whether the station has been idle for longer than the ageing time of its domain.
+    /// Whether the entry has been idle for longer than its domain's ageing time.
     pub fn is_expired(&self) -> bool {
         self.idle_steps == AgeEpoch::EXPIRED
     }
 }
 
-/// How full the table is.
+/// Occupancy statistics of the MAC table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// All entries.
+    /// Number of entries, including static ones.
     pub entries: u64,
-    /// Static ones among them.
+    /// Number of static entries.
     pub statics: u64,
-    /// The number of entries up to which learning goes on.
+    /// The number of entries at which learning stops.
     pub capacity: u64,
     /// Entries outside of their home bucket: they cost two cache lines a lookup.
     pub alternates: u64,
-    /// Entries moved to make room, ever.
+    /// Total number of entries moved to make room.
     pub displacements: u64,
-    /// Overflow counters that lost count (three keys of one home bucket and class were displaced at
-    /// once): misses of that class cost a second line until the table is rebuilt.
+    /// Saturated overflow counters (three keys of one home bucket and class were displaced at once). Misses of that
+    /// class cost a second cache line until the table is rebuilt.
     pub saturated: u64,
-    /// Events refused since the table was full.
+    /// Events refused because the table was full.
     pub refused_full: u64,
-    /// Events refused since the port or domain had the most entries.
+    /// Events refused because the port or domain had the most entries.
     pub refused_share: u64,
-    /// Memory of the table, in octets.
-    pub octets: u64,
-    /// How far a move into a larger table has come, if one is under way.
+    /// Memory of the table, in bytes.
+    pub size_bytes: u64,
+    /// The stage of a growth in progress.
     pub growth: Option<GrowthStage>,
 }
 
 impl Statistics {
-    /// Octets for each entry; `None` while there is none.
-    pub fn octets_per_entry(&self) -> Option<f64> {
+    /// Returns the bytes per entry, or `None` if the table is empty.
+    pub fn bytes_per_entry(&self) -> Option<f64> {
         #[expect(clippy::cast_precision_loss, reason = "a figure to show")]
-        (self.entries > 0).then(|| self.octets as f64 / self.entries as f64)
+        (self.entries > 0).then(|| self.size_bytes as f64 / self.entries as f64)
     }
 }
 
 /// The only inserter and remover of a [`MacTable`]; lives on a control thread.
 ///
-/// While the table grows there are two of them (see [`MacWriter::grow`]), and every change is made in
-/// both.
+/// During growth there are two tables (see [`MacWriter::grow`]), and every change is made in both.
 #[derive(Debug)]
 pub struct MacWriter {
     ages: Arc<AgeTable>,
@@ -139,12 +134,11 @@ pub struct MacWriter {
     refused_share: u64,
 }
 
-/// Learning stops when this many of each ten slots are taken.
+/// Learning stops at this load, in tenths of the slots.
 const LOAD_TENTHS: u64 = 9;
 
-/// A port or domain may hold up to this many times the number of free places. Alone it can take
-/// 20/21 of the capacity; two that want everything get 20/41 each, and so on: whoever has the most
-/// stops first.
+/// A port or domain may hold up to this many times the number of free slots. Alone it can take 20/21 of the capacity;
+/// two that compete get 20/41 each, and so on. The largest holder is refused first.
 const SHARE_OF_FREE: u64 = 20;
 
 impl MacWriter {
@@ -166,26 +160,26 @@ impl MacWriter {
         &self.newest().table
     }
 
-    /// Says which port the entries of a member count for, now and later. Call it for every member of
-    /// a new image; a member without a port has no share of its own, only its domain's.
-    pub fn assign_port(&mut self, fid: Fid, member: MemberId, port: PortId) {
-        self.counts.assign(fid, member, port);
+    /// Sets the port that a bridge port's current and future entries are counted for. Call it for every bridge port of
+    /// a new image. A bridge port without a port is limited only by its domain's share.
+    pub fn assign_port(&mut self, fid: Fid, bridge_port: BridgePortId, port: PortId) {
+        self.counts.assign(fid, bridge_port, port);
     }
 
-    /// Brings the memory near that [`learn`](Self::learn) will need: call it for a batch of events
-    /// first when the table is larger than the caches.
+    /// Prefetches the bucket that [`learn`](Self::learn) will need. Call it for a batch of events first if the table is
+    /// larger than the caches.
     #[inline]
     pub fn prefetch(&self, event: &LearnEvent) {
         self.newest().table.homes().of(self.live.table.hash(event.fid, event.mac)).prefetch();
     }
 
-    /// Takes in what a worker saw.
+    /// Applies a worker's learn event.
     pub fn learn(&mut self, event: &LearnEvent) -> Learned {
-        if !names_station(event.mac) || !is_member(event.member) {
-            return Learned::Refused(Refusal::Nobody);
+        if !is_unicast_mac(event.mac) || !is_valid_bridge_port(event.bridge_port) {
+            return Learned::Refused(Refusal::Invalid);
         }
         if let Some(from) = event.moved_from {
-            self.note_move(event, from);
+            self.replay_move(event, from);
             return Learned::Moved { from };
         }
         let key = self.live.table.hash(event.fid, event.mac);
@@ -193,11 +187,11 @@ impl MacWriter {
         if let Some((_, seen)) = self.newest().get(key) {
             return self.learn_known(event, key, seen, age);
         }
-        if let Err(refusal) = self.admit(event.fid, event.member) {
+        if let Err(refusal) = self.admit(event.fid, event.bridge_port) {
             return Learned::Refused(refusal);
         }
-        if self.insert(key, |identity| Word::learned(identity, event.member, age)).is_ok() {
-            self.counts.add(event.fid, event.member, 1);
+        if self.insert(key, |identity| Word::learned(identity, event.bridge_port, age)).is_ok() {
+            self.counts.add(event.fid, event.bridge_port, 1);
             Learned::New
         } else {
             self.refused_full += 1;
@@ -205,7 +199,7 @@ impl MacWriter {
         }
     }
 
-    /// An event "unknown" of a station that became known meanwhile.
+    /// Handles an "unknown MAC" event for a MAC that has been learned meanwhile.
     fn learn_known(
         &mut self,
         event: &LearnEvent,
@@ -213,44 +207,43 @@ impl MacWriter {
         seen: Word,
         age: AgeEpoch,
     ) -> Learned {
-        if seen.member() == event.member {
+        if seen.bridge_port() == event.bridge_port {
             return Learned::Same;
         }
         if seen.is_static() {
             return Learned::Refused(Refusal::Static);
         }
         let (newest, other) = self.pair_mut();
-        let Some(from) = newest.move_if(key, |_| true, event.member, age) else {
+        let Some(from) = newest.move_if(key, |_| true, event.bridge_port, age) else {
             return Learned::Same;
         };
         if let Some(other) = other {
-            other.move_if(key, |_| true, event.member, age);
+            other.move_if(key, |_| true, event.bridge_port, age);
         }
-        self.counts.transfer(event.fid, from, event.member);
+        self.counts.transfer(event.fid, from, event.bridge_port);
         Learned::Moved { from }
     }
 
-    /// A worker moved a station, in the table that it reads: do the same in the other one, if there
-    /// is one, unless that has moved on.
-    fn note_move(&mut self, event: &LearnEvent, from: MemberId) {
-        self.counts.transfer(event.fid, from, event.member);
+    /// Counts a worker's move. During growth, replays it in the other table unless the entry has moved again there.
+    fn replay_move(&mut self, event: &LearnEvent, from: BridgePortId) {
+        self.counts.transfer(event.fid, from, event.bridge_port);
         let Some(growth) = &self.growth else { return };
         let key = self.live.table.hash(event.fid, event.mac);
         let age = self.ages.epoch(event.fid, key);
-        growth.store.move_if(key, |word| word.member() == from, event.member, age);
+        growth.store.move_if(key, |word| word.bridge_port() == from, event.bridge_port, age);
         if growth.stage == GrowthStage::Ready {
-            self.live.move_if(key, |word| word.member() == from, event.member, age);
+            self.live.move_if(key, |word| word.bridge_port() == from, event.bridge_port, age);
         }
     }
 
-    /// Whether there is a place for one more learned entry of this domain and of the member's port.
-    fn admit(&mut self, fid: Fid, member: MemberId) -> Result<(), Refusal> {
+    /// Checks that the domain and the bridge port's port may learn one more MAC.
+    fn admit(&mut self, fid: Fid, bridge_port: BridgePortId) -> Result<(), Refusal> {
         let free = self.capacity().saturating_sub(self.newest().entries);
         if free == 0 {
             self.refused_full += 1;
             return Err(Refusal::Full);
         }
-        let held = self.counts.of_port_behind(fid, member).max(self.counts.of_fid(fid));
+        let held = self.counts.of_owning_port(fid, bridge_port).max(self.counts.of_fid(fid));
         if held >= free * SHARE_OF_FREE {
             self.refused_share += 1;
             return Err(Refusal::Share);
@@ -258,29 +251,35 @@ impl MacWriter {
         Ok(())
     }
 
-    /// Puts a static entry, over a learned one if there is one.
-    pub fn set_static(&mut self, fid: Fid, mac: u64, member: MemberId) -> Result<(), Refusal> {
-        if !names_station(mac) || !is_member(member) {
-            return Err(Refusal::Nobody);
+    /// Inserts a static entry, replacing any learned one.
+    pub fn set_static(
+        &mut self,
+        fid: Fid,
+        mac: u64,
+        bridge_port: BridgePortId,
+    ) -> Result<(), Refusal> {
+        if !is_unicast_mac(mac) || !is_valid_bridge_port(bridge_port) {
+            return Err(Refusal::Invalid);
         }
         let key = self.live.table.hash(fid, mac);
-        let before = self.take_over(key, member);
+        let before = self.make_static(key, bridge_port);
         match before {
             Some(before) if before.is_static() => return Ok(()),
-            Some(before) => self.counts.add(fid, before.member(), -1),
+            Some(before) => self.counts.add(fid, before.bridge_port(), -1),
             None => self
-                .insert(key, |identity| Word::fixed(identity, member))
+                .insert(key, |identity| Word::new_static(identity, bridge_port))
                 .map_err(|Full| Refusal::Full)?,
         }
         self.statics += 1;
         Ok(())
     }
 
-    /// Makes a present entry static; what it was before.
-    fn take_over(&mut self, key: Hashed, member: MemberId) -> Option<Word> {
+    /// Makes an existing entry static, and returns its previous word.
+    fn make_static(&mut self, key: Hashed, bridge_port: BridgePortId) -> Option<Word> {
         let fix = |store: &mut Store| {
-            let (place, mut seen) = store.get(key)?;
-            while let Err(Some(now)) = store.replace(place, seen, seen.made_static(member)) {
+            let (location, mut seen) = store.get(key)?;
+            while let Err(Some(now)) = store.replace(location, seen, seen.made_static(bridge_port))
+            {
                 seen = now;
             }
             Some(seen)
@@ -290,12 +289,12 @@ impl MacWriter {
         fix(newest)
     }
 
-    /// Removes an entry, learned or static; what it was.
+    /// Removes and returns an entry, learned or static.
     pub fn remove(&mut self, fid: Fid, mac: u64) -> Option<EntryView> {
         let key = self.live.table.hash(fid, mac);
         let take = |store: &mut Store| {
-            let (place, mut seen) = store.get(key)?;
-            while let Err(now) = store.remove(key, place, seen) {
+            let (location, mut seen) = store.get(key)?;
+            while let Err(now) = store.remove(key, location, seen) {
                 seen = now;
             }
             Some(seen)
@@ -312,11 +311,11 @@ impl MacWriter {
         if view.is_static {
             self.statics -= 1;
         } else {
-            self.counts.add(view.fid, view.member, -1);
+            self.counts.add(view.fid, view.bridge_port, -1);
         }
     }
 
-    /// The entry of a station.
+    /// Returns the entry of a MAC.
     pub fn get(&self, fid: Fid, mac: u64) -> Option<EntryView> {
         let key = self.live.table.hash(fid, mac);
         let (_, word) = self.newest().get(key)?;
@@ -328,7 +327,7 @@ impl MacWriter {
         self.entries_in(0..u64::MAX)
     }
 
-    /// Buckets of the table.
+    /// Returns the number of buckets.
     pub fn buckets(&self) -> u64 {
         self.newest().table.buckets()
     }
@@ -349,7 +348,7 @@ impl MacWriter {
         let is_static = word.is_static();
         let idle_steps =
             if is_static { 0 } else { self.ages.epoch(fid, key).steps_since(word.age()) };
-        EntryView { fid, mac, member: word.member(), is_static, idle_steps }
+        EntryView { fid, mac, bridge_port: word.bridge_port(), is_static, idle_steps }
     }
 
     /// Learned entries of a domain, static ones not counted. Always exact.
@@ -357,29 +356,28 @@ impl MacWriter {
         self.counts.of_fid(fid)
     }
 
-    /// Learned entries of a member, static ones not counted. After a growth it can be off by the
-    /// stations that moved at the instant of the change-over, so it is for limits and display. That
-    /// no entry names a retired member any more is known when a sweep that removes them has
-    /// completed which began after the last event that names it.
-    pub fn learned_by_member(&self, fid: Fid, member: MemberId) -> u64 {
-        self.counts.of_member(fid, member)
+    /// Learned entries of a bridge port, without static ones. After a growth it can be off by the MACs that moved
+    /// during the switch to the new table, so use it only for limits and display. A retired bridge port is known to
+    /// have no entries only after a complete sweep that began after its last event.
+    pub fn learned_by_bridge_port(&self, fid: Fid, bridge_port: BridgePortId) -> u64 {
+        self.counts.of_bridge_port(fid, bridge_port)
     }
 
     /// Learned entries of a port (see [`assign_port`](Self::assign_port)), as exact as
-    /// [`learned_by_member`](Self::learned_by_member).
+    /// [`learned_by_bridge_port`](Self::learned_by_member).
     pub fn learned_by_port(&self, port: PortId) -> u64 {
         self.counts.of_port(port)
     }
 
-    /// The number of entries up to which learning goes on: nine of ten slots.
+    /// The number of entries at which learning stops: 90 % of the slots.
     pub fn capacity(&self) -> u64 {
         self.newest().table.slots() * LOAD_TENTHS / 10
     }
 
-    /// Base-2 logarithm of the buckets of the smallest table in which so many stations are learned, even if all are
-    /// behind one port; of the largest table if there is none.
-    pub fn log2_for(stations: u64) -> u32 {
-        let slots = (stations + stations.div_ceil(SHARE_OF_FREE)) * 10 / LOAD_TENTHS + 1;
+    /// Returns the base-2 logarithm of the smallest bucket count that can learn `macs` MACs, even on a single port.
+    /// Capped at the largest table.
+    pub fn log2_for(macs: u64) -> u32 {
+        let slots = (macs + macs.div_ceil(SHARE_OF_FREE)) * 10 / LOAD_TENTHS + 1;
         let buckets = slots.div_ceil(super::table::SLOTS_PER_BUCKET as u64);
         buckets.next_power_of_two().ilog2().clamp(MacTable::LOG2_MIN, MacTable::LOG2_MAX)
     }
@@ -389,7 +387,7 @@ impl MacWriter {
         self.growth.is_none() && self.live.entries * 5 >= self.capacity() * 4
     }
 
-    /// How full the table is.
+    /// Returns the occupancy statistics.
     pub fn statistics(&self) -> Statistics {
         let store = self.newest();
         Statistics {
@@ -401,7 +399,7 @@ impl MacWriter {
             saturated: store.saturated,
             refused_full: self.refused_full,
             refused_share: self.refused_share,
-            octets: store.table.octets(),
+            size_bytes: store.table.size_bytes(),
             growth: self.stage(),
         }
     }
@@ -418,12 +416,12 @@ impl MacWriter {
         if other == Err(Full) && self.stage() == Some(GrowthStage::Copying) {
             self.abandon_growth();
         }
-        // If it is the old table that is full, the station floods until the new one is published.
-        self.take_back_lost_moves();
+        // If only the old table is full, frames to the MAC are flooded until the new table is published.
+        self.uncount_lost_moves();
         Ok(())
     }
 
-    fn take_back_lost_moves(&mut self) {
+    fn uncount_lost_moves(&mut self) {
         let Self { live, growth, counts, .. } = self;
         for store in std::iter::once(live).chain(growth.as_mut().map(|growth| &mut growth.store)) {
             for lost in store.lost_moves.drain(..) {
@@ -458,10 +456,10 @@ impl MacWriter {
     }
 }
 
-fn names_station(mac: u64) -> bool {
+fn is_unicast_mac(mac: u64) -> bool {
     mac != 0 && mac >> 40 & 1 == 0 && mac >> 48 == 0
 }
 
-fn is_member(member: MemberId) -> bool {
-    (1..=MemberId::MAX.0).contains(&member.0)
+fn is_valid_bridge_port(bridge_port: BridgePortId) -> bool {
+    (1..=BridgePortId::MAX.0).contains(&bridge_port.0)
 }

@@ -1,7 +1,7 @@
-//! The questions that workers have answered lately, so that a repeated one is flooded (rule S4).
+//! Remembers recently answered ARP/ND requests, so that a repeated request is flooded (rule S4).
 //!
-//! All workers write, without a lock. If two take the same slot at once, one question is forgotten
-//! and is answered once more.
+//! All workers write without a lock. If two take the same slot at once, one request is forgotten and is answered once
+//! more.
 
 use bridge_model::suppression::REPEAT_SECONDS;
 
@@ -9,9 +9,9 @@ use crate::sync::{AtomicU64, Ordering};
 
 /// Slots of one bucket: a cache line.
 const WIDTH: usize = 8;
-/// The part of a slot that holds the second of the answer; the rest is the question's hash.
+/// The bits of a slot that hold the time of the reply, in seconds. The rest is the request's hash.
 const SECOND: u64 = (1 << 24) - 1;
-/// Tells a slot in use from a new one.
+/// Set in a slot that has been used.
 const USED: u64 = 1 << 63;
 
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct Answered {
     second: AtomicU64,
 }
 
-/// The right to answer one question.
+/// Permission to answer one request.
 #[derive(Debug)]
 pub(crate) struct Ticket<'t> {
     slot: &'t AtomicU64,
@@ -32,16 +32,16 @@ pub(crate) struct Ticket<'t> {
 }
 
 impl Ticket<'_> {
-    /// The question is answered.
+    /// Records the request as answered.
     pub(crate) fn spend(self) {
         self.slot.store(self.word, Ordering::Relaxed);
     }
 }
 
 impl Answered {
-    /// With room for `questions`, a power of two.
-    pub(super) fn new(questions: usize) -> Self {
-        let buckets = (0..questions / WIDTH).map(|_| Bucket::default()).collect();
+    /// Allocates room for `requests` entries, a power of two.
+    pub(super) fn new(requests: usize) -> Self {
+        let buckets = (0..requests / WIDTH).map(|_| Bucket::default()).collect();
         Self { buckets, second: AtomicU64::new(0) }
     }
 
@@ -49,21 +49,21 @@ impl Answered {
         self.second.store(second, Ordering::Relaxed);
     }
 
-    /// `None` if the question with this hash was answered lately, or could not be remembered.
+    /// Returns `None` if the request with this hash was answered recently, or if there is no room to remember it.
     pub(super) fn ticket(&self, hash: u64) -> Option<Ticket<'_>> {
         let index = usize::try_from(hash & SECOND).ok()? & self.buckets.len().wrapping_sub(1);
         let now = self.second.load(Ordering::Relaxed);
-        let question = hash & !SECOND | USED;
+        let request = hash & !SECOND | USED;
         let mut free = None;
         for slot in &self.buckets.get(index)?.0 {
             let word = slot.load(Ordering::Relaxed);
             if word & USED == 0 || now.wrapping_sub(word) & SECOND >= REPEAT_SECONDS {
                 free = Some(slot);
-            } else if word & !SECOND == question {
+            } else if word & !SECOND == request {
                 return None;
             }
         }
-        free.map(|slot| Ticket { slot, word: question | now & SECOND })
+        free.map(|slot| Ticket { slot, word: request | now & SECOND })
     }
 }
 
@@ -73,12 +73,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s4_a_question_that_cannot_be_remembered_is_not_answered() {
+    fn s4_request_is_not_answered_when_the_repeat_table_is_full() {
         let answered = Answered::new(WIDTH);
-        // The stamp wraps meanwhile.
+        // The time stamp wraps during the test.
         answered.set_second(SECOND);
-        for question in 0..8 {
-            answered.ticket(question << 32).unwrap().spend();
+        for request in 0..8 {
+            answered.ticket(request << 32).unwrap().spend();
         }
         answered.set_second(SECOND + REPEAT_SECONDS - 1);
         assert!(answered.ticket(0).is_none() && answered.ticket(8 << 32).is_none());

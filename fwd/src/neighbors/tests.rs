@@ -19,7 +19,7 @@ fn mac(number: u64) -> MacAddr {
 }
 
 #[test]
-fn an_address_is_known_in_its_domain_until_it_is_removed() {
+fn address_is_known_in_its_domain_until_removed() {
     let table = table();
     assert!(table.insert(Fid(1), v4(1), mac(1), false));
     assert!(table.insert(Fid(1), v6(1), mac(2), true));
@@ -38,7 +38,7 @@ fn an_address_is_known_in_its_domain_until_it_is_removed() {
 }
 
 #[test]
-fn an_ipv4_address_and_the_same_number_in_ipv6_are_two() {
+fn ipv4_and_mapped_ipv6_addresses_are_distinct_keys() {
     let table = table();
     let mapped = Ipv4Addr::new(10, 0, 0, 1).to_ipv6_mapped();
     assert!(table.insert(Fid(1), v4(1), mac(1), false));
@@ -47,7 +47,7 @@ fn an_ipv4_address_and_the_same_number_in_ipv6_are_two() {
 }
 
 #[test]
-fn most_of_the_table_can_be_used_and_a_full_one_keeps_what_it_has() {
+fn neighbor_table_fills_beyond_three_quarters_and_evicts_nothing() {
     let table = table();
     let mut taken = Vec::new();
     for number in 0..90_000 {

@@ -1,11 +1,11 @@
-//! Admission and classification, complete (forwarding rules sections 2, 3 and 5).
+//! The slow path of admission and classification, covering every case (forwarding rules sections 2, 3 and 5).
 //!
-//! The burst takes a short cut for the common frame ([`super::parse`]) and comes here with every
-//! other; a property test holds the two against each other.
+//! Common frames take the fast path in [`super::parse`], and all others come here. A property test checks that the two
+//! agree.
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::ReservedAction;
-use bridge_model::types::{Fid, MacAddr, MemberId, Tpid, UnderlayId, VlanId, VlanTag};
+use bridge_model::types::{BridgePortId, Fid, MacAddr, Tpid, UnderlayId, VlanId, VlanTag};
 use wire::ethernet::Header;
 use wire::reserved::{self, ReservedClass};
 
@@ -14,7 +14,7 @@ use crate::image::{
     ClassEntry, ClassKind, ClassWord, Flood, Image, InterfaceImage, OtherTags, ReservedImage,
 };
 
-/// What is known of a frame that may be forwarded.
+/// The parsed and classified headers of a frame that may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Parsed {
     /// The destination address in the low 48 bits.
@@ -23,107 +23,108 @@ pub(crate) struct Parsed {
     pub(crate) src: u64,
     /// Always a forwarding class.
     pub(crate) class: ClassEntry,
-    pub(crate) shape: Shape,
+    pub(crate) rx_meta: RxMeta,
 }
 
-/// How a frame came in, beside its addresses and its class, in one word:
-/// `octets:24 | TCI:16 | port slot:16 | octets of tags that are taken off:4 | flags:4`.
+/// A frame's ingress metadata besides its addresses and class, in one word: `length:24 | TCI:16 | port slot:16 | bytes
+/// of tags to pop:4 | flags:4`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(transparent)]
-pub(crate) struct Shape(u64);
+pub(crate) struct RxMeta(u64);
 
-/// Flag: it counts for the interface's tagged port.
+/// Flag: the frame is counted for the interface's tagged port.
 const TAGGED: u64 = 1;
-/// Flag: it counts for the port slot in the word, whatever the interface says.
+/// Flag: the frame is counted for the port slot in this word, not for a port of the interface.
 const OWN_PORT: u64 = 2;
 
-impl Shape {
-    /// `pop` is 0, 4 or 8; of `tci` only PCP and DEI are used. A `tagged` frame counts for the
-    /// interface's tagged port.
+impl RxMeta {
+    /// `pop` is 0, 4 or 8. Only PCP and DEI of `tci` are used. A `tagged` frame is counted for the interface's tagged
+    /// port.
     #[inline]
-    pub(crate) const fn new(octets: usize, tci: u16, pop: u8, tagged: bool) -> Self {
-        // A frame of 16 MiB does not fit a buffer.
-        Self((octets as u64) << 40 | (tci as u64) << 24 | (pop as u64) << 4 | tagged as u64)
+    pub(crate) const fn new(len: usize, tci: u16, pop: u8, tagged: bool) -> Self {
+        // The length fits 24 bits, since no buffer holds 16 MiB.
+        Self((len as u64) << 40 | (tci as u64) << 24 | (pop as u64) << 4 | tagged as u64)
     }
 
-    /// Of a frame with one tag of this TCI to take off, or without any; in words as wide as its own, for vector code.
+    /// Returns the metadata of an untagged frame, or of one with a single tag to pop. Takes 64-bit arguments for vector
+    /// code.
     #[inline]
-    pub(super) const fn common(octets: u64, tci: Option<u64>) -> Self {
+    pub(super) const fn from_tag(len: u64, tci: Option<u64>) -> Self {
         let tag = match tci {
             Some(tci) => tci << 24 | Self::new(0, 0, 4, true).0,
             None => 0,
         };
-        Self(octets << 40 | tag)
+        Self(len << 40 | tag)
     }
 
-    /// Of a frame that counts for `port`, not for its interface's: it belongs to an underlay link, or
-    /// came in a tunnel.
+    /// Returns the metadata of an underlay or decapsulated frame, which is counted for `port` rather than for its
+    /// interface's port.
     #[inline]
-    pub(crate) const fn of_port(octets: usize, tci: u16, pop: u8, port: PortSlot) -> Self {
-        Self(Self::new(octets, tci, pop, false).0 | (port.0 as u64) << 8 | OWN_PORT)
+    pub(crate) const fn with_port(len: usize, tci: u16, pop: u8, port: PortSlot) -> Self {
+        Self(Self::new(len, tci, pop, false).0 | (port.0 as u64) << 8 | OWN_PORT)
     }
 
-    /// Octets of the frame as it was received.
+    /// The frame's length as received, in bytes.
     #[inline]
-    pub(crate) const fn octets(self) -> u64 {
+    pub(crate) const fn wire_len(self) -> u64 {
         self.0 >> 40
     }
 
-    /// The same of frames of one interface that count for the same port.
+    /// Returns a key that is equal for frames of one interface that are counted for the same port.
     #[inline]
-    pub(super) const fn origin(self) -> u64 {
+    pub(super) const fn port_key(self) -> u64 {
         self.0 & (0xffff << 8 | OWN_PORT | TAGGED)
     }
 
-    /// The tag whose PCP and DEI the frame keeps; 0 without.
+    /// The TCI whose PCP and DEI the frame keeps; 0 if untagged.
     #[inline]
     pub(crate) const fn tci(self) -> u16 {
         (self.0 >> 24 & 0xffff) as u16
     }
 
-    /// The same frame once its tags are off.
+    /// Returns the metadata after the tags have been popped.
     #[inline]
     pub(crate) const fn popped(self) -> Self {
         Self(self.0 & !(0xf << 4))
     }
 
-    /// The same of a fragment that has become its packet.
-    pub(super) const fn with_octets(self, octets: usize) -> Self {
-        Self(self.0 & ((1 << 40) - 1) | (octets as u64) << 40)
+    /// Replaces the length, for a fragment that has become its reassembled packet.
+    pub(super) const fn with_wire_len(self, len: usize) -> Self {
+        Self(self.0 & ((1 << 40) - 1) | (len as u64) << 40)
     }
 
-    /// The same frame without PCP and DEI.
+    /// Clears PCP and DEI.
     #[inline]
     pub(crate) const fn without_priority(self) -> Self {
         Self(self.0 & !(0xffff << 24))
     }
 
-    /// The same frame, which counts for `port`.
+    /// Counts the frame for `port`.
     #[inline]
     pub(crate) const fn for_port(self, port: PortSlot) -> Self {
         Self(self.0 & !(0xffff << 8 | TAGGED) | (port.0 as u64) << 8 | OWN_PORT)
     }
 
-    /// The port that it counts for, if that is not one of the interface's. Frames that are forwarded
-    /// and have one came in a tunnel.
+    /// Returns the port that the frame is counted for, unless it is a port of the interface. A forwarded frame has one
+    /// only if it was decapsulated.
     #[inline]
     pub(crate) const fn port(self) -> Option<PortSlot> {
         if self.has_own_port() { Some(PortSlot((self.0 >> 8 & 0xffff) as u16)) } else { None }
     }
 
-    /// It does not count for a port of the interface.
+    /// Whether the frame is counted for a port other than the interface's.
     #[inline]
     pub(crate) const fn has_own_port(self) -> bool {
         self.0 & OWN_PORT != 0
     }
 
-    /// Octets of tags that are taken off: 0, 4 or 8.
+    /// Bytes of tags to pop: 0, 4 or 8.
     #[inline]
     pub(crate) const fn pop(self) -> usize {
         (self.0 >> 4 & 0xf) as usize
     }
 
-    /// It counts for the interface's tagged port.
+    /// Whether the frame is counted for the interface's tagged port.
     #[inline]
     pub(crate) const fn tagged(self) -> bool {
         self.0 & TAGGED != 0
@@ -131,7 +132,8 @@ impl Shape {
 }
 
 impl Parsed {
-    pub(crate) const NONE: Self = Self { dst: 0, src: 0, class: ClassEntry::NONE, shape: Shape(0) };
+    pub(crate) const NONE: Self =
+        Self { dst: 0, src: 0, class: ClassEntry::NONE, rx_meta: RxMeta(0) };
 
     /// The destination is a group address.
     #[inline]
@@ -139,9 +141,9 @@ impl Parsed {
         self.dst >> 40 & 1 != 0
     }
 
-    /// The list that it is flooded by.
+    /// Returns the flood list that applies to the destination.
     #[inline]
-    pub(crate) const fn flood(&self) -> Flood {
+    pub(crate) const fn flood_list(&self) -> Flood {
         if self.is_group() { Flood::Group } else { Flood::UnknownUnicast }
     }
 
@@ -156,25 +158,25 @@ impl Parsed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Control {
     pub(crate) action: ReservedAction,
-    /// The VID of its outer tag, whatever it is; 0 without.
+    /// The VID of the outer tag, unvalidated; 0 if untagged.
     pub(crate) vid: u16,
     pub(crate) tagged: bool,
 }
 
-/// How admission ends.
+/// The result of admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Forward(Parsed),
     Control(Control),
-    /// A frame of an underlay link. So many octets of tag selected it.
+    /// A frame of an underlay link. `rx_meta` gives the bytes of the tag that selected the link.
     Underlay {
         link: UnderlayId,
-        shape: Shape,
+        rx_meta: RxMeta,
     },
-    /// A frame of the kernel, for an underlay link.
+    /// A frame from the kernel, to be sent on an underlay link.
     FromKernel {
         link: UnderlayId,
-        shape: Shape,
+        rx_meta: RxMeta,
     },
     Drop {
         reason: DropReason,
@@ -206,15 +208,15 @@ pub(crate) fn admit(
     }
     match classify(image, interface, &header) {
         Ok(class) => {
-            let shape = Shape::new(frame.len(), class.tci, class.pop, tagged);
+            let rx_meta = RxMeta::new(frame.len(), class.tci, class.pop, tagged);
             match class.entry.word.kind() {
-                ClassKind::Underlay(link) => Admission::Underlay { link, shape },
-                ClassKind::Kernel(link) => Admission::FromKernel { link, shape },
+                ClassKind::Underlay(link) => Admission::Underlay { link, rx_meta },
+                ClassKind::Kernel(link) => Admission::FromKernel { link, rx_meta },
                 _ => Admission::Forward(Parsed {
                     dst: header.destination.to_u64(),
                     src: header.source.to_u64(),
                     class: class.entry,
-                    shape,
+                    rx_meta,
                 }),
             }
         }
@@ -232,8 +234,12 @@ fn reserved_action(table: &ReservedImage, class: ReservedClass) -> ReservedActio
     }
 }
 
-/// What happens to a reserved destination inside a tunnel: it is dropped, whatever the table says.
-pub(super) fn reserved_inside(table: Option<&ReservedImage>, class: ReservedClass) -> DropReason {
+/// Returns the drop reason for a reserved destination inside a tunnel. Such frames are dropped whatever the table's
+/// action is.
+pub(super) fn inner_reserved_reason(
+    table: Option<&ReservedImage>,
+    class: ReservedClass,
+) -> DropReason {
     match table.map(|table| reserved_action(table, class)) {
         Some(ReservedAction::Drop(reason)) => reason,
         _ => DropReason::Reserved,
@@ -260,8 +266,8 @@ fn control(
     Admission::Control(Control { action, vid, tagged })
 }
 
-/// Reasons that come before a look at the VID: no port to look for it at, or no tag of ours.
-const WHATEVER_THE_VID: [DropReason; 4] =
+/// Drop reasons that take precedence over the VID check: the port is unusable, or the TPID is wrong.
+const VID_INDEPENDENT_DROPS: [DropReason; 4] =
     [DropReason::AdminDown, DropReason::PortUnbound, DropReason::RxLinkDown, DropReason::BadTpid];
 
 struct Classified {
@@ -287,25 +293,25 @@ fn classify(
         };
     }
     match interface.other_tags {
-        OtherTags::Transparent { base, member } if outer.vid_raw() <= VlanId::MAX => {
+        OtherTags::Transparent { base, bridge_port } if outer.vid_raw() <= VlanId::MAX => {
             let fid = Fid(base.saturating_add(outer.vid_raw()));
-            let word = ClassWord::forward(fid, MemberId(member));
-            forward(image.entry(word), outer.tci, 0)
+            let word = ClassWord::forward(fid, BridgePortId(bridge_port));
+            forward(image.class_entry(word), outer.tci, 0)
         }
         OtherTags::Payload if outer.vid_raw() <= VlanId::MAX => {
             forward(interface.untagged, outer.tci, 0)
         }
         OtherTags::Transparent { .. } | OtherTags::Payload => Err(DropReason::VlanReserved),
         OtherTags::All(word) => match (word.kind(), outer.vid_raw()) {
-            (ClassKind::Drop(reason), _) if WHATEVER_THE_VID.contains(&reason) => Err(reason),
+            (ClassKind::Drop(reason), _) if VID_INDEPENDENT_DROPS.contains(&reason) => Err(reason),
             (_, 0) => forward(interface.untagged, outer.tci, 4),
             (_, 4095) => Err(DropReason::VlanReserved),
-            _ => forward(image.entry(word), outer.tci, 4),
+            _ => forward(image.class_entry(word), outer.tci, 4),
         },
     }
 }
 
-/// A pair of tags selects the class; both are taken off.
+/// Classifies a QinQ frame by both tags, and pops both.
 fn stacked(
     image: &Image,
     table: u16,

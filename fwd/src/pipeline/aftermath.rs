@@ -1,42 +1,42 @@
-//! Shows frames to the [`Aftermath`] of a takeover.
+//! Feeds frames to the [`TakeoverMonitor`].
 
 use std::num::NonZeroU64;
 
 use bridge_model::switchover::Side;
 
 use super::admit::Parsed;
-use super::scratch::{Fate, Scratch};
-use crate::aftermath::Aftermath;
+use super::scratch::{Action, Scratch};
+use crate::takeover_monitor::TakeoverMonitor;
 
-/// So many frames of a burst are looked at. Bursts are longer when the worker has no time to spare, as one may not have that
-/// has just got the VLANs of another host; and a station that is overlooked is only announced once more.
+/// Frames sampled per burst. Bursts get longer when the worker is overloaded, as it may be just after a takeover, and a
+/// missed MAC only costs one more announcement.
 const SAMPLED: usize = 4;
 
 fn side(parsed: &Parsed) -> Side {
-    let is_of_trunk = parsed.class.vid() != 0 && !parsed.shape.has_own_port();
-    if is_of_trunk { Side::Fabric } else { Side::Bridge }
+    let is_from_trunk = parsed.class.vid() != 0 && !parsed.rx_meta.has_own_port();
+    if is_from_trunk { Side::Fabric } else { Side::Bridge }
 }
 
-/// So many frames have been classified.
+/// Samples the first of `count` classified frames for unicast from the fabric.
 #[cold]
 #[inline(never)]
-pub(super) fn arrived(aftermath: &Aftermath, scratch: &Scratch, count: usize) {
-    let taken = (0..count.min(SAMPLED)).filter(|index| scratch.fates[*index] == Fate::FLOOD);
+pub(super) fn sample_unicast(monitor: &TakeoverMonitor, scratch: &Scratch, count: usize) {
+    let taken = (0..count.min(SAMPLED)).filter(|index| scratch.actions[*index] == Action::FLOOD);
     for parsed in taken.map(|index| scratch.get(index)) {
         if side(&parsed) == Side::Fabric && !parsed.is_group() {
-            aftermath.arrived(parsed.class.word.fid(), parsed.dst);
+            monitor.record_unicast(parsed.class.word.fid(), parsed.dst);
         }
     }
 }
 
-/// A frame is about to be flooded.
+/// Records a frame that is about to be flooded.
 #[cold]
 #[inline(never)]
-pub(super) fn flooded(
-    aftermath: &Aftermath,
+pub(super) fn record_flood(
+    monitor: &TakeoverMonitor,
     (frame, parsed): (&[u8], &Parsed),
     (now, period): (u64, NonZeroU64),
 ) {
-    let place = (parsed.class.word.fid(), side(parsed));
-    aftermath.flooded(place, (frame, parsed.shape.pop()), now / period);
+    let source = (parsed.class.word.fid(), side(parsed));
+    monitor.record_flood(source, (frame, parsed.rx_meta.pop()), now / period);
 }

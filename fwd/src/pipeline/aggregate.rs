@@ -1,34 +1,34 @@
-//! Frames that leave by an aggregation.
+//! Egress over a LAG.
 
 use bridge_model::catalog::reason::DropReason;
 
-use super::egress::{Egress, Gate, Outgoing};
+use super::egress::{Egress, ForwardingDeadline, Outgoing};
 use super::tunnel::flow_of;
 use crate::frame::{Frame, Io};
-use crate::image::{LagImage, MemberImage};
+use crate::image::{BridgePortImage, LagImage};
 use crate::live::Lease;
 
-/// `out.to` on the member that the flow of `frame` leaves by. What was flooded, here or by another host,
-/// is for one host to send.
-fn member<F: Frame>(
-    gate: &mut Gate,
+/// Binds `out.to` to the LAG member that the flow of `frame` hashes to. On an MLAG only one host sends flooded frames,
+/// wherever they were flooded.
+fn select_member<F: Frame>(
+    deadline: &mut ForwardingDeadline,
     frame: &F,
     lag: &LagImage,
     out: &mut Outgoing<'_>,
-) -> Result<MemberImage, DropReason> {
+) -> Result<BridgePortImage, DropReason> {
     if out.mark().is_flooded()
-        && gate.rely_on(lag.floods_until(out.to), out.ingress.now) == Lease::Over
+        && deadline.rely_on(lag.floods_until(out.to), out.ingress.now) == Lease::Expired
     {
         return Err(DropReason::TrunkStandby);
     }
-    let hash = || out.flow.get_or_insert_with(|| flow_of(frame, out.shape.pop())).hash;
-    lag.on_member(out.to, hash).ok_or(DropReason::TxLinkDown)
+    let hash = || out.flow.get_or_insert_with(|| flow_of(frame, out.rx_meta.pop())).hash;
+    lag.select_member(out.to, hash).ok_or(DropReason::TxLinkDown)
 }
 
 impl<F: Frame> Egress<F> {
-    /// Sends a frame by an aggregation.
+    /// Sends a frame over a LAG.
     #[inline(never)]
-    pub(super) fn aggregate<I: Io<Frame = F>>(
+    pub(super) fn forward_to_lag<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: F,
@@ -36,32 +36,32 @@ impl<F: Frame> Egress<F> {
         out: &Outgoing<'_>,
     ) {
         let mut out = *out;
-        match member(&mut self.gate, &frame, lag, &mut out) {
-            Ok(to) => self.forward_long(io, frame, &Outgoing { to: &to, ..out }),
+        match select_member(&mut self.deadline, &frame, lag, &mut out) {
+            Ok(to) => self.forward_checking_mtu(io, frame, &Outgoing { to: &to, ..out }),
             Err(reason) => self.drop(io, frame, reason, origin(&out)),
         }
     }
 
-    /// The same for a copy of a frame, which is made only if it can be sent.
+    /// Sends a copy of a frame over a LAG. The copy is made only if it can be sent.
     #[inline(never)]
-    pub(super) fn aggregate_copy<I: Io<Frame = F>>(
+    pub(super) fn forward_copy_to_lag<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: &F,
         lag: &LagImage,
         out: &mut Outgoing<'_>,
     ) {
-        match member(&mut self.gate, frame, lag, out) {
+        match select_member(&mut self.deadline, frame, lag, out) {
             Ok(to) => self.forward_copy(io, frame, &mut Outgoing { to: &to, ..*out }),
             Err(reason) => {
-                self.counters.copied(1);
+                self.counters.count_copies(1);
                 self.count_drop(frame, reason, origin(out));
             }
         }
     }
 }
 
-/// What a frame counts for that no member takes.
+/// Returns the counter attribution for a frame that no LAG member can send.
 fn origin(out: &Outgoing<'_>) -> super::egress::Origin {
-    out.ingress.origin(out.shape).at(out.to)
+    out.ingress.origin(out.rx_meta).for_egress(out.to)
 }

@@ -1,24 +1,24 @@
-//! Lowering what TCP stations agree on as their segment size, so that segments fit a tunnel.
+//! TCP MSS clamping, so that segments fit a tunnel.
 
 use wire::ethernet::HEADER_LEN;
 use wire::inner::{InnerIp, mss_option};
 
-/// Octets of headers in front of a segment: IPv4 or IPv6 without options, and TCP.
+/// Bytes of IP and TCP headers without options, for IPv4 and IPv6.
 const HEADERS: [u16; 2] = [20 + 20, 40 + 20];
 /// The offset of the checksum in the TCP header.
 const CHECKSUM: usize = 16;
 
-/// Lowers the MSS option (RFC 9293 section 3.7.1) of a TCP SYN segment to what fits packets of `mtu`
-/// octets, and adjusts the checksum (RFC 1624). Anything else stays as it is. `frame` is as its bridge
-/// sees it. True if something was changed.
+/// Lowers the MSS option (RFC 9293 section 3.7.1) of a TCP SYN to fit packets of `mtu` bytes, and adjusts the checksum
+/// (RFC 1624). Other frames are unchanged. `frame` must have its classifying tags popped. Returns true if it was
+/// changed.
 #[inline]
 pub(crate) fn clamp_mss(frame: &mut [u8], mtu: u16) -> bool {
-    // TCP is rare enough where this is asked, and a SYN is rarer.
-    lower(frame, mtu).is_some()
+    // Out of line: TCP is uncommon on this path, and SYNs are rarer still.
+    lower_mss(frame, mtu).is_some()
 }
 
 #[inline(never)]
-fn lower(frame: &mut [u8], mtu: u16) -> Option<()> {
+fn lower_mss(frame: &mut [u8], mtu: u16) -> Option<()> {
     let ip = InnerIp::of(frame)?;
     let (at, announced) = mss_option(frame, &ip)?;
     let [v4, v6] = HEADERS;
@@ -32,10 +32,10 @@ fn lower(frame: &mut [u8], mtu: u16) -> Option<()> {
     let checksum_at = tcp + CHECKSUM;
     let checksum: [u8; 2] = *frame.get(checksum_at..)?.first_chunk()?;
     let checksum = if (at - tcp).is_multiple_of(2) {
-        adjust(u16::from_be_bytes(checksum), announced, fits)
+        adjust_checksum(u16::from_be_bytes(checksum), announced, fits)
     } else {
-        // An option may begin anywhere: at an odd place, it is halves of two words.
-        adjust(u16::from_be_bytes(checksum), announced.swap_bytes(), fits.swap_bytes())
+        // At an odd offset the MSS value straddles two checksum words, so swap its bytes.
+        adjust_checksum(u16::from_be_bytes(checksum), announced.swap_bytes(), fits.swap_bytes())
     };
     frame.get_mut(at..at + 2)?.copy_from_slice(&fits.to_be_bytes());
     frame.get_mut(checksum_at..checksum_at + 2)?.copy_from_slice(&checksum.to_be_bytes());
@@ -43,7 +43,7 @@ fn lower(frame: &mut [u8], mtu: u16) -> Option<()> {
 }
 
 /// The checksum after one word has changed (RFC 1624 equation 3).
-const fn adjust(checksum: u16, old: u16, new: u16) -> u16 {
+const fn adjust_checksum(checksum: u16, old: u16, new: u16) -> u16 {
     let sum = !checksum as u32 + !old as u32 + new as u32;
     let sum = (sum & 0xffff) + (sum >> 16);
     let sum = (sum & 0xffff) + (sum >> 16);

@@ -1,4 +1,4 @@
-//! Frames to reserved destinations: passed on between trunks, or taken by the control plane.
+//! Frames to reserved destinations: relayed between trunks, or punted to the control plane.
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::ReservedAction;
@@ -6,32 +6,32 @@ use rtrb::Producer;
 
 use super::admit::Control;
 use super::egress::{Egress, Origin};
-use super::protocol::Budget;
+use super::protocol::TokenBucket;
 use super::rewrite::fits;
 use crate::events::{self, PuntFrame};
 use crate::frame::{Frame, Io};
 use crate::image::{InterfaceImage, RelayImage};
 
-/// Control frames per second that one interface may send, at most. A trunk with 4094 VLANs in
-/// per-VLAN spanning tree sends about 2050.
+/// Rate limit for control frames per interface, per second. A trunk with 4094 VLANs in per-VLAN spanning tree sends
+/// about 2050.
 const FRAMES_PER_SECOND: u64 = 10_000;
 
-/// The way to the control plane.
+/// The rate-limited punt ring to the control plane.
 #[derive(Debug)]
 pub(super) struct Punt {
     ring: Producer<PuntFrame>,
-    budgets: Box<[Budget]>,
+    rate_limits: Box<[TokenBucket]>,
 }
 
 impl Punt {
     pub(super) fn new(ring: Producer<PuntFrame>, interfaces: usize, ticks_per_second: u64) -> Self {
-        let budget = Budget::new(FRAMES_PER_SECOND, ticks_per_second);
-        Self { ring, budgets: vec![budget; interfaces].into() }
+        let limit = TokenBucket::new(FRAMES_PER_SECOND, ticks_per_second);
+        Self { ring, rate_limits: vec![limit; interfaces].into() }
     }
 
-    /// Handles one control frame, which ends here.
+    /// Consumes, relays or drops one control frame.
     #[inline(never)]
-    pub(super) fn control<I: Io>(
+    pub(super) fn handle_control<I: Io>(
         &mut self,
         egress: &mut Egress<I::Frame>,
         io: &mut I,
@@ -39,12 +39,12 @@ impl Punt {
         (frame, control): (I::Frame, Control),
         origin: Origin,
     ) {
-        // It has a budget of its own: whoever floods anything else must not cost us a partner.
+        // LACP has its own rate limit, so that a flood of other control frames cannot take a LAG down.
         if interface.lag_member != 0
             && control.action == ReservedAction::Consume(PuntReason::SlowProtocol)
         {
-            if egress.protocol.lacp(frame.bytes(), (origin.interface, origin.now)) {
-                egress.counters.consumed(origin.port, PuntReason::SlowProtocol);
+            if egress.protocol.send_lacp(frame.bytes(), (origin.interface, origin.now)) {
+                egress.counters.count_consumed(origin.port, PuntReason::SlowProtocol);
                 return egress.discard(io, frame);
             }
             return egress.drop(io, frame, DropReason::BpduRateLimit, origin);
@@ -56,7 +56,7 @@ impl Punt {
             ReservedAction::Drop(reason) => egress.drop(io, frame, reason, origin),
             ReservedAction::Consume(reason) => {
                 if self.push(&frame, reason, false, origin) {
-                    egress.counters.consumed(origin.port, reason);
+                    egress.counters.count_consumed(origin.port, reason);
                     egress.discard(io, frame);
                 } else {
                     egress.drop(io, frame, DropReason::PuntFull, origin);
@@ -74,8 +74,8 @@ impl Punt {
     }
 
     fn admit(&mut self, origin: Origin) -> bool {
-        let budget = self.budgets.get_mut(origin.interface.index());
-        budget.is_some_and(|budget| budget.take(origin.now))
+        let limit = self.rate_limits.get_mut(origin.interface.index());
+        limit.is_some_and(|limit| limit.take(origin.now))
     }
 
     fn push<F: Frame>(
@@ -93,7 +93,7 @@ impl Punt {
             port: origin.port,
             interface: origin.interface,
             relayed,
-            octets: u32::try_from(frame.octets()).unwrap_or(u32::MAX),
+            len: u32::try_from(frame.pkt_len()).unwrap_or(u32::MAX),
             ticks: origin.now,
             bytes: events::head(frame.bytes()),
         };
@@ -101,7 +101,7 @@ impl Punt {
     }
 }
 
-/// Passes a frame on to the other trunks that carry its VLAN; the last one gets the frame itself.
+/// Relays a frame to the other trunks that carry its VLAN. The last trunk gets the original.
 fn relay<I: Io>(
     egress: &mut Egress<I::Frame>,
     io: &mut I,
@@ -116,14 +116,14 @@ fn relay<I: Io>(
         if let Some(to) = pending.replace(to)
             && let Some(copy) = egress.copy(io, &frame, &to, origin)
         {
-            egress.ahead(io, copy, (&to, control.vid), origin.now);
+            egress.send_priority(io, copy, (&to, control.vid), origin.now);
         }
     }
     match pending {
         Some(to) if !fits(&frame, 0, &to) => {
-            egress.drop(io, frame, DropReason::MtuExceeded, origin.at(&to));
+            egress.drop(io, frame, DropReason::MtuExceeded, origin.for_egress(&to));
         }
-        Some(to) => egress.ahead(io, frame, (&to, control.vid), origin.now),
+        Some(to) => egress.send_priority(io, frame, (&to, control.vid), origin.now),
         None => egress.drop(io, frame, DropReason::BpduNoRelay, origin),
     }
 }

@@ -1,5 +1,5 @@
-//! Stage 1 of a burst on an interface of the underlay: frames in tunnels are taken out, and are from
-//! then on frames of the burst like any others, at the place in it that they came at.
+//! Stage 1 on an underlay interface: decapsulates tunnel packets in place. The inner frames keep their positions in the
+//! burst, and later stages treat them like any other frame.
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::TUNNEL_GROUP;
@@ -7,22 +7,22 @@ use bridge_model::types::UnderlayId;
 use wire::ethernet::{ADDRESSES_LEN, MIN_FRAME_LEN, TAG_LEN};
 use wire::inner::inherit_ecn;
 
-use super::admit::{Admission, Shape, admit};
+use super::admit::{Admission, RxMeta, admit};
 use super::clamp::clamp_mss;
 use super::egress::{Egress, Ingress, Origin};
 use super::lanes::{Lanes, for_lanes};
-use super::parse::{HEAD, Head, Selector, classify_one, count_received, special, word};
-use super::quick::{Found, quick};
-use super::scratch::{Fate, Leaving, Scratch};
+use super::parse::{HEAD, Head, Selector, admit_slow, classify_one, count_received, load_le64};
+use super::quick::{DecapInfo, parse_outer};
+use super::scratch::{Action, Punted, Scratch};
 use super::underlay::{Received, Tunnelled, admit_inner, receive};
 use super::vxlan;
 use crate::events::ProtocolEvent;
 use crate::frame::{BURST, Frame, Io};
 use crate::image::{ClassEntry, Image, InterfaceImage, LinkImage, NO_TPID, UnderlayImage};
 
-/// Notes what each frame is and counts it for its port. The class of all, if they have one.
+/// Classifies each frame and counts it for its port. Returns the class if all frames share one.
 ///
-/// Whom the frames are from, what is in them, which bridges they are for: a loop each, so that it fits the registers.
+/// The peer lookup, inner header parsing and VNI lookup are separate loops, so that each fits in registers.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 pub(super) fn classify<F: Frame>(
@@ -34,40 +34,42 @@ pub(super) fn classify<F: Frame>(
     ingress: &Ingress,
 ) -> Option<ClassEntry> {
     let underlay = &image.underlay;
-    let mut found = [Found::NONE; BURST];
+    let mut decap_info = [DecapInfo::NONE; BURST];
     let link = underlay.links.iter().find(|link| link.interface == ingress.interface);
-    if let Some(link) = link.filter(|link| is_class_of(interface, link))
-        && !vxlan::senders(underlay, link, frames, scratch, &mut found)
+    if let Some(link) = link.filter(|link| is_classified_to(interface, link))
+        && !vxlan::parse_burst(underlay, link, frames, scratch, &mut decap_info)
     {
-        other_senders(underlay, link, frames, scratch, &mut found);
+        parse_other_tunnels(underlay, link, frames, scratch, &mut decap_info);
     }
     for_lanes(
         frames.len(),
         #[inline(always)]
         |index| {
-            let found = &mut found[index];
+            let decap_info = &mut decap_info[index];
             let inner = Head::read([scratch.words[0][index], scratch.words[1][index]], 0, NO_TPID);
             scratch.source_macs[index] = inner.src;
             scratch.destination_macs[index] = inner.dst;
-            scratch.shapes[index] =
-                Shape::common(scratch.octets[index], None).for_port(found.slot());
-            let class = ClassEntry { group: TUNNEL_GROUP, mark: found.mark(), ..ClassEntry::NONE };
+            scratch.rx_metas[index] =
+                RxMeta::from_tag(scratch.lens[index], None).for_port(decap_info.slot());
+            let class =
+                ClassEntry { group: TUNNEL_GROUP, mark: decap_info.mark(), ..ClassEntry::NONE };
             scratch.classes.0[1][index] = class.wide().0[1];
-            *found = if inner.selector == Selector::UNTAGGED { *found } else { Found::NONE };
+            *decap_info =
+                if inner.selector == Selector::UNTAGGED { *decap_info } else { DecapInfo::NONE };
         },
     );
-    let mut left = enter(underlay, frames, &found, &mut scratch.classes.0[0]);
-    while let Some(index) = left.pop()
+    let mut missed = decap_burst(underlay, frames, &decap_info, &mut scratch.classes.0[0]);
+    while let Some(index) = missed.pop()
         && let Some(frame) = frames.get_mut(index)
     {
-        other(image, interface, frame, scratch, index, (egress, ingress));
+        classify_other(image, interface, frame, scratch, index, (egress, ingress));
     }
-    count_received(interface, &scratch.shapes, frames.len(), &mut egress.counters);
-    scratch.one_class(frames.len())
+    count_received(interface, &scratch.rx_metas, frames.len(), &mut egress.counters);
+    scratch.common_class(frames.len())
 }
 
-/// Whether frames with the link's tag, of TPID 0x8100, are the link's.
-fn is_class_of(interface: &InterfaceImage, link: &LinkImage) -> bool {
+/// Whether the interface classifies the link's VLAN (TPID 0x8100) to the link.
+fn is_classified_to(interface: &InterfaceImage, link: &LinkImage) -> bool {
     let class = match link.vlan {
         0 => &interface.untagged,
         vlan if interface.tpid == 0x8100 => &interface.classes[usize::from(vlan & 0xfff)],
@@ -76,68 +78,72 @@ fn is_class_of(interface: &InterfaceImage, link: &LinkImage) -> bool {
     class.word.as_underlay() == Some(link.id)
 }
 
-/// Whom frames in other tunnels than the commonest came from, and the first words of what is in them.
+/// Parses the outer headers of packets that the VXLAN/IPv4 burst path skipped, and gathers the first words of their
+/// inner frames.
 #[inline(never)]
-fn other_senders<F: Frame>(
+fn parse_other_tunnels<F: Frame>(
     underlay: &UnderlayImage,
     link: &LinkImage,
     frames: &[F],
     scratch: &mut Scratch,
-    found: &mut [Found; BURST],
+    decap_info: &mut [DecapInfo; BURST],
 ) {
-    for (index, (frame, found)) in frames.iter().zip(found).enumerate() {
-        if *found == Found::NONE
+    for (index, (frame, decap_info)) in frames.iter().zip(decap_info).enumerate() {
+        if *decap_info == DecapInfo::NONE
             && frame.is_contiguous()
-            && let Some(from) = quick(underlay, link, frame)
+            && let Some(from) = parse_outer(underlay, link, frame)
             && let Some(inner) = frame.bytes().get(from.start()..from.start() + HEAD)
         {
-            *found = from;
-            (scratch.words[0][index], scratch.words[1][index]) = (word(inner, 0), word(inner, 8));
+            *decap_info = from;
+            (scratch.words[0][index], scratch.words[1][index]) =
+                (load_le64(inner, 0), load_le64(inner, 8));
         }
     }
 }
 
-/// Takes frames out of their tunnels whose senders have a part in their bridges, and notes the first words of their
-/// classes. Returns the others.
+/// Decapsulates the frames whose peer belongs to their bridge, and stores the first word of their classes. Returns the
+/// other frames.
 #[inline(never)]
-fn enter<F: Frame>(
+fn decap_burst<F: Frame>(
     underlay: &UnderlayImage,
     frames: &mut [F],
-    found: &[Found; BURST],
+    decap_info: &[DecapInfo; BURST],
     classes: &mut [u64; BURST],
 ) -> Lanes {
-    let (mut left, mut unfinished) = (Lanes::NONE, Lanes::NONE);
-    for (index, ((frame, found), class)) in frames.iter_mut().zip(found).zip(classes).enumerate() {
-        if let Some(vni) = underlay.vni_if_up(found.vni())
-            && let Some(member) = underlay.member(vni, found.column())
+    let (mut missed, mut unfinished) = (Lanes::NONE, Lanes::NONE);
+    for (index, ((frame, decap_info), class)) in
+        frames.iter_mut().zip(decap_info).zip(classes).enumerate()
+    {
+        if let Some(vni) = underlay.vni_if_up(decap_info.vni())
+            && let Some(bridge_port) = underlay.bridge_port(vni, decap_info.column())
         {
-            *class = vni.class(member).wide().0[0];
+            *class = vni.class(bridge_port).wide().0[0];
             if vni.clamp_mtu != 0 {
                 std::hint::cold_path();
                 unfinished.insert(index);
             }
-            frame.trim_front(found.start());
-            if frame.octets() < MIN_FRAME_LEN {
+            frame.trim_front(decap_info.start());
+            if frame.pkt_len() < MIN_FRAME_LEN {
                 std::hint::cold_path();
                 unfinished.insert(index);
             }
         } else {
             std::hint::cold_path();
-            left.insert(index);
+            missed.insert(index);
         }
     }
-    // A call would take registers from the loop above.
+    // Done afterwards, because a call would take registers from the loop above.
     while let Some(index) = unfinished.pop()
         && let Some(frame) = frames.get_mut(index)
     {
-        finish(frame, underlay.vni(found[index].vni()).map_or(0, |vni| vni.clamp_mtu));
+        pad_and_clamp(frame, underlay.vni(decap_info[index].vni()).map_or(0, |vni| vni.clamp_mtu));
     }
-    left
+    missed
 }
 
-/// A frame that is not the common one in a tunnel: mostly one of a trunk on the same interface.
+/// Classifies a frame that the tunnel fast path skipped, usually one from a trunk on the same interface.
 #[inline(never)]
-fn other<F: Frame>(
+fn classify_other<F: Frame>(
     image: &Image,
     interface: &InterfaceImage,
     frame: &mut F,
@@ -147,15 +153,15 @@ fn other<F: Frame>(
 ) {
     let bytes = frame.bytes();
     if !frame.is_contiguous() {
-        special(image, interface, frame, scratch, index);
+        admit_slow(image, interface, frame, scratch, index);
     } else if !classify_one(interface, bytes, scratch, index) {
-        closely(image, interface, frame, scratch, index, to);
+        classify_slow(image, interface, frame, scratch, index, to);
     }
 }
 
-/// A frame that neither short cut covers.
+/// Classifies a frame that neither fast path handles.
 #[inline(never)]
-fn closely<F: Frame>(
+fn classify_slow<F: Frame>(
     image: &Image,
     interface: &InterfaceImage,
     frame: &mut F,
@@ -164,118 +170,120 @@ fn closely<F: Frame>(
     (egress, ingress): (&mut Egress<F>, &Ingress),
 ) {
     match admit(image, interface, frame.bytes(), true) {
-        Admission::Underlay { link, shape } => {
+        Admission::Underlay { link, rx_meta } => {
             let Some(link) = image.underlay.link(link) else {
-                return scratch.put_fate(index, shape, Fate::drop(DropReason::VlanUnknown));
+                return scratch.put_action(index, rx_meta, Action::drop(DropReason::VlanUnknown));
             };
-            let mut shape = shape.for_port(link.slot);
-            let mut received = receive(image, link, frame.bytes(), shape.pop());
+            let mut rx_meta = rx_meta.for_port(link.slot);
+            let mut received = receive(image, link, frame.bytes(), rx_meta.pop());
             if received == Received::Fragment {
-                let origin = ingress.origin(shape);
-                received = egress.reassemble((image, link), frame, shape.pop(), origin);
-                shape = shape.with_octets(frame.octets());
+                let origin = ingress.origin(rx_meta);
+                received = egress.reassemble((image, link), frame, rx_meta.pop(), origin);
+                rx_meta = rx_meta.with_wire_len(frame.pkt_len());
             }
             match received {
                 Received::Fragment => {
-                    let dropped = Fate::drop(DropReason::TunnelFragment);
-                    scratch.put_fate(index, shape, link.kernel.map_or(dropped, Fate::send));
+                    let dropped = Action::drop(DropReason::TunnelFragment);
+                    scratch.put_action(index, rx_meta, link.kernel.map_or(dropped, Action::send));
                 }
-                Received::Tunnelled(tunnelled) => {
-                    unwrap(image, frame, &tunnelled, scratch, index);
+                Received::Tunnelled(tunnel_info) => {
+                    decap_one(image, frame, &tunnel_info, scratch, index);
                 }
                 Received::Kernel(kernel, copied) => {
                     if let Some(reason) = copied {
                         let event = ProtocolEvent::Copied(reason);
                         let from = (ingress.interface, ingress.now);
-                        let copy = (frame.bytes(), shape.pop());
-                        if !egress.protocol.packet(event, link.id, copy, from) {
+                        let copy = (frame.bytes(), rx_meta.pop());
+                        if !egress.protocol.send_packet(event, link.id, copy, from) {
                             egress.counters.lost().snoops += 1;
                         }
                     }
-                    scratch.put_fate(index, shape, Fate::send(kernel));
+                    scratch.put_action(index, rx_meta, Action::send(kernel));
                 }
                 Received::Consumed(reason) => {
-                    scratch.put_leaving(index, shape, Leaving::Packet(reason, link.id));
+                    scratch.put_punted(index, rx_meta, Punted::Packet(reason, link.id));
                 }
-                Received::Dropped(reason) => scratch.put_fate(index, shape, Fate::drop(reason)),
+                Received::Dropped(reason) => {
+                    scratch.put_action(index, rx_meta, Action::drop(reason))
+                }
             }
         }
-        Admission::FromKernel { link, shape } => {
+        Admission::FromKernel { link, rx_meta } => {
             let Some(link) = image.underlay.link(link) else {
-                return scratch.put_fate(index, shape, Fate::drop(DropReason::VlanUnknown));
+                return scratch.put_action(index, rx_meta, Action::drop(DropReason::VlanUnknown));
             };
-            // The tag of the link has no priority.
-            scratch.put_fate(index, shape.without_priority(), Fate::send(link.way_out));
+            // The link's VLAN tag carries no priority.
+            scratch.put_action(index, rx_meta.without_priority(), Action::send(link.egress));
         }
-        _ => special(image, interface, frame, scratch, index),
+        _ => admit_slow(image, interface, frame, scratch, index),
     }
 }
 
-/// Gives a packet to the protocol that it is for.
-pub(super) fn consume<I: Io>(
+/// Punts an underlay protocol packet to the protocol thread.
+pub(super) fn punt_packet<I: Io>(
     egress: &mut Egress<I::Frame>,
     io: &mut I,
     frame: I::Frame,
-    (reason, link, shape): (PuntReason, UnderlayId, Shape),
+    (reason, link, rx_meta): (PuntReason, UnderlayId, RxMeta),
     origin: Origin,
 ) {
     let event = ProtocolEvent::Consumed(reason);
     let from = (origin.interface, origin.now);
-    // Reassembly has its copy already.
+    // Reassembly has already copied a fragment.
     if reason == PuntReason::Fragment
-        || egress.protocol.packet(event, link, (frame.bytes(), shape.pop()), from)
+        || egress.protocol.send_packet(event, link, (frame.bytes(), rx_meta.pop()), from)
     {
-        egress.counters.consumed(origin.port, reason);
+        egress.counters.count_consumed(origin.port, reason);
         egress.discard(io, frame);
     } else {
         egress.drop(io, frame, DropReason::PuntFull, origin);
     }
 }
 
-/// Takes a frame out of its tunnel.
-fn unwrap<F: Frame>(
+/// Admits the inner frame of one tunnel packet and decapsulates it.
+fn decap_one<F: Frame>(
     image: &Image,
     frame: &mut F,
-    tunnelled: &Tunnelled,
+    tunnel_info: &Tunnelled,
     scratch: &mut Scratch,
     index: usize,
 ) {
-    let octets = frame.octets();
-    let inner = frame.bytes().get(tunnelled.start..tunnelled.end).unwrap_or_default();
-    match admit_inner(image, tunnelled, inner, octets) {
+    let len = frame.pkt_len();
+    let inner = frame.bytes().get(tunnel_info.start..tunnel_info.end).unwrap_or_default();
+    match admit_inner(image, tunnel_info, inner, len) {
         Ok(mut parsed) => {
-            open(frame, tunnelled, parsed.shape.pop());
-            parsed.shape = parsed.shape.popped();
+            strip_outer_headers(frame, tunnel_info, parsed.rx_meta.pop());
+            parsed.rx_meta = parsed.rx_meta.popped();
             scratch.put(index, parsed);
         }
         Err(reason) => {
             let port =
-                image.underlay.sources.get(usize::from(tunnelled.peer)).map(|peer| peer.slot);
-            let shape = Shape::of_port(octets, 0, 0, port.unwrap_or_default());
-            scratch.put_fate(index, shape, Fate::drop(reason));
+                image.underlay.sources.get(usize::from(tunnel_info.peer)).map(|peer| peer.slot);
+            let rx_meta = RxMeta::with_port(len, 0, 0, port.unwrap_or_default());
+            scratch.put_action(index, rx_meta, Action::drop(reason));
         }
     }
 }
 
-/// Leaves of a frame what is in its tunnel, without `pop` octets of a priority tag.
-pub(crate) fn open<F: Frame>(frame: &mut F, tunnelled: &Tunnelled, pop: usize) {
-    frame.truncate(tunnelled.end);
-    frame.trim_front(tunnelled.start);
-    if tunnelled.ecn != 0 {
-        inherit_ecn(frame.bytes_mut(), tunnelled.ecn);
+/// Strips the outer headers, and `pop` bytes of an inner priority tag.
+pub(crate) fn strip_outer_headers<F: Frame>(frame: &mut F, tunnel_info: &Tunnelled, pop: usize) {
+    frame.truncate(tunnel_info.end);
+    frame.trim_front(tunnel_info.start);
+    if tunnel_info.ecn != 0 {
+        inherit_ecn(frame.bytes_mut(), tunnel_info.ecn);
     }
     if pop == TAG_LEN {
         frame.bytes_mut().copy_within(..ADDRESSES_LEN, TAG_LEN);
         frame.trim_front(TAG_LEN);
     }
-    finish(frame, tunnelled.vni.clamp_mtu);
+    pad_and_clamp(frame, tunnel_info.vni.clamp_mtu);
 }
 
-/// What is done to every frame that came in a tunnel.
+/// Pads a decapsulated frame to the minimum length and clamps its TCP MSS.
 #[inline(never)]
-fn finish<F: Frame>(frame: &mut F, clamp_mtu: u16) {
-    if frame.octets() < MIN_FRAME_LEN {
-        // A buffer that held the outer headers, too, has room.
+fn pad_and_clamp<F: Frame>(frame: &mut F, clamp_mtu: u16) {
+    if frame.pkt_len() < MIN_FRAME_LEN {
+        // Padding cannot fail: the buffer also held the outer headers.
         frame.pad_to(MIN_FRAME_LEN);
     }
     if clamp_mtu != 0 {

@@ -1,4 +1,4 @@
-//! From "where to" to the device: rewrite, transmit bins, flooding.
+//! The egress stage: tag rewrite, flooding, and per-device TX buffers.
 
 mod end;
 mod gate;
@@ -11,46 +11,46 @@ use bridge_model::types::InterfaceId;
 use rtrb::Producer;
 use wire::tunnel::Mark;
 
-use super::admit::{Parsed, Shape};
+use super::admit::{Parsed, RxMeta};
 use super::encap::Flow;
 use super::fragment::PACKETS_PER_SECOND;
-use super::protocol::{Budget, Protocol};
+use super::protocol::{ProtocolSender, TokenBucket};
 use super::reassembly::Reassembly;
 use super::rewrite::{fits, rewrite};
 use super::taps::Taps;
 use super::tunnel::flow_of;
-use crate::counters::{CounterWriter, Note, PortSlot, WITHOUT_LEASE};
+use crate::counters::{CounterWriter, PortSlot, TxMeta, WITHOUT_LEASE};
 use crate::events::DropSample;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
-use crate::image::{ClassEntry, Image, MemberImage};
-use crate::storm::{StormBuckets, StormKind, StormWay};
+use crate::image::{BridgePortImage, ClassEntry, Image};
+use crate::storm::{StormBuckets, StormDirection, StormKind};
 
-pub(super) use gate::Gate;
-pub(super) use whole::retag_alike;
+pub(super) use gate::ForwardingDeadline;
+pub(super) use whole::retag_burst;
 
-/// Frames that wait for one device, with their notes at the same index.
+/// Frames queued for one device, with their metadata at the same index.
 #[derive(Debug)]
 struct Queue<F> {
     frames: FrameBurst<F>,
-    notes: [Note; BURST],
+    tx_metas: [TxMeta; BURST],
 }
 
 impl<F> Queue<F> {
     fn new() -> Self {
-        Self { frames: ArrayVec::new(), notes: [Note::default(); BURST] }
+        Self { frames: ArrayVec::new(), tx_metas: [TxMeta::default(); BURST] }
     }
 }
 
-/// The frames of one device: control frames go ahead of data.
+/// The TX buffer of one device. Control frames are sent before data.
 #[derive(Debug)]
-struct Bin<F> {
-    ahead: Queue<F>,
+struct TxBuffer<F> {
+    priority: Queue<F>,
     data: Queue<F>,
-    /// It is in the list of bins that hold something.
-    listed: bool,
+    /// The buffer is in the list of non-empty buffers.
+    is_listed: bool,
 }
 
-/// The place that a frame is counted and sampled for.
+/// The interface, port and time that a frame is counted and sampled for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     pub(super) interface: InterfaceId,
@@ -58,175 +58,175 @@ pub(super) struct Origin {
     pub(super) now: u64,
 }
 
-/// Where a burst came in.
+/// The ingress interface of a burst.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ingress {
     pub(super) interface: InterfaceId,
-    /// What untagged and tagged frames count for that do not [say themselves](Shape::port).
+    /// The ports that untagged and tagged frames are counted for, unless they have [their own](RxMeta::port).
     pub(super) ports: [PortSlot; 2],
     pub(super) now: u64,
 }
 
 impl Ingress {
-    /// The origin of one of its frames. Made only for frames that need it.
+    /// Returns the origin of one frame of the burst. Built only for frames that need it.
     #[inline]
-    pub(super) fn origin(&self, shape: Shape) -> Origin {
-        let port = shape.port().unwrap_or(self.ports[usize::from(shape.tagged())]);
+    pub(super) fn origin(&self, rx_meta: RxMeta) -> Origin {
+        let port = rx_meta.port().unwrap_or(self.ports[usize::from(rx_meta.tagged())]);
         Origin { interface: self.interface, port, now: self.now }
     }
 }
 
 impl Origin {
-    /// A frame that ends on its way out counts for the port where it should have left. A sample of it
-    /// still names the interface that it came by: that is where the sender is.
-    pub(super) fn at(self, to: &MemberImage) -> Self {
+    /// Attributes an egress drop to the egress port. A sample still names the ingress interface, where the sender is.
+    pub(super) fn for_egress(self, to: &BridgePortImage) -> Self {
         Self { port: to.port(), ..self }
     }
 }
 
-/// A frame on its way out, beside its octets.
+/// The egress context of one frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outgoing<'i> {
     pub(super) image: &'i Image,
-    pub(super) shape: Shape,
-    /// What it came in by.
+    pub(super) rx_meta: RxMeta,
+    /// The ingress class.
     pub(super) class: &'i ClassEntry,
-    pub(super) to: &'i MemberImage,
+    pub(super) to: &'i BridgePortImage,
     pub(super) ingress: &'i Ingress,
-    /// If it is known already.
+    /// The flow hash, if already computed.
     pub(super) flow: Option<Flow>,
-    pub(super) aim: Aim,
+    pub(super) delivery: Delivery,
 }
 
-/// What sends a frame where it goes.
+/// The reason why a frame is sent to its egress port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Aim {
-    /// Its destination is known to be there, and nowhere else: if the frame does not fit, its sender may be
-    /// told. An answer to a frame that is flooded could come in the name of a station that got the frame,
-    /// and teach switches a wrong place for it.
-    Station,
-    /// It goes to everybody.
+pub(super) enum Delivery {
+    /// Known unicast. If the frame exceeds the MTU, its sender may be notified. Flooded frames get no such reply: it
+    /// could carry the MAC of a host that did get the frame, and teach switches a wrong port for it.
+    Unicast,
+    /// The frame is flooded.
     Flood,
-    /// The control plane does.
-    Order,
+    /// The control plane injected the frame.
+    Injected,
 }
 
 impl Outgoing<'_> {
-    /// What another host is told of it.
+    /// Returns the mark to send to another host.
     pub(super) const fn mark(&self) -> Mark {
-        match self.aim {
-            Aim::Flood => self.class.mark.flooded(),
-            Aim::Station | Aim::Order => self.class.mark,
+        match self.delivery {
+            Delivery::Flood => self.class.mark.flooded(),
+            Delivery::Unicast | Delivery::Injected => self.class.mark,
         }
     }
 }
 
-/// Everything on the way out of one worker.
+/// The egress state of one worker.
 #[derive(Debug)]
 pub(super) struct Egress<F> {
     pub(super) counters: CounterWriter,
-    /// The way to the protocol thread.
-    pub(super) protocol: Protocol,
-    pub(super) gate: Gate,
-    /// Limits the packets that leave in fragments.
-    pub(super) fragmenting: Budget,
+    /// The ring to the protocol thread.
+    pub(super) protocol: ProtocolSender,
+    pub(super) deadline: ForwardingDeadline,
+    /// Rate limit for fragmented packets.
+    pub(super) fragment_limit: TokenBucket,
     pub(super) reassembly: Box<Reassembly>,
     pub(super) taps: Taps,
     samples: Producer<DropSample>,
-    bins: Box<[Bin<F>]>,
-    /// Bins that hold something, each once.
-    filled: Vec<InterfaceId>,
+    tx_buffers: Box<[TxBuffer<F>]>,
+    /// The interfaces with a non-empty TX buffer, each listed once.
+    pending: Vec<InterfaceId>,
     discard: FrameBurst<F>,
 }
 
 impl<F: Frame> Egress<F> {
-    /// For devices with numbers below `interfaces`.
+    /// Allocates TX buffers for interface numbers below `interfaces`.
     pub(super) fn new(
         interfaces: usize,
         counters: CounterWriter,
-        protocol: Protocol,
+        protocol: ProtocolSender,
         samples: Producer<DropSample>,
-        gate: Gate,
+        deadline: ForwardingDeadline,
         ticks_per_second: u64,
     ) -> Self {
-        let bin = |_| Bin { ahead: Queue::new(), data: Queue::new(), listed: false };
+        let tx_buffer =
+            |_| TxBuffer { priority: Queue::new(), data: Queue::new(), is_listed: false };
         Self {
             counters,
             protocol,
-            gate,
-            fragmenting: Budget::new(PACKETS_PER_SECOND, ticks_per_second),
+            deadline,
+            fragment_limit: TokenBucket::new(PACKETS_PER_SECOND, ticks_per_second),
             reassembly: Box::new(Reassembly::new(ticks_per_second)),
             taps: Taps::default(),
             samples,
-            bins: (0..interfaces).map(bin).collect(),
-            filled: Vec::with_capacity(interfaces),
+            tx_buffers: (0..interfaces).map(tx_buffer).collect(),
+            pending: Vec::with_capacity(interfaces),
             discard: ArrayVec::new(),
         }
     }
 
-    /// Sends a frame that [fits plainly](super::rewrite::fits_plainly) to a member: rewrite, bin.
+    /// Rewrites the tags of a frame that is [within the MTU](super::rewrite::fits_with_tags), and queues it for a
+    /// bridge port.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(super) fn forward<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         mut frame: F,
-        shape: Shape,
-        to: &MemberImage,
+        rx_meta: RxMeta,
+        to: &BridgePortImage,
         ingress: &Ingress,
     ) {
-        if !rewrite(&mut frame, shape.pop(), shape.tci(), to) {
-            return self.drop(io, frame, DropReason::NoBuffer, ingress.origin(shape));
+        if !rewrite(&mut frame, rx_meta.pop(), rx_meta.tci(), to) {
+            return self.drop(io, frame, DropReason::NoBuffer, ingress.origin(rx_meta));
         }
         self.queue_for(io, frame, to, to.interface(), ingress.now);
     }
 
-    /// Sends any other frame to a member: into a tunnel, or after a closer look at its length.
+    /// Sends a frame to any bridge port: encapsulates it, or checks its length exactly.
     #[inline]
-    pub(super) fn forward_closely<I: Io<Frame = F>>(
+    pub(super) fn forward_slow<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: F,
         out: &Outgoing<'_>,
     ) {
         if out.to.is_local() {
-            self.forward_long(io, frame, out);
+            self.forward_checking_mtu(io, frame, out);
         } else {
-            self.tunnel(io, frame, out);
+            self.forward_to_tunnel(io, frame, out);
         }
     }
 
     #[inline(never)]
-    pub(super) fn forward_long<I: Io<Frame = F>>(
+    pub(super) fn forward_checking_mtu<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: F,
         out: &Outgoing<'_>,
     ) {
         if let Some(lag) = out.image.lag(out.to) {
-            return self.aggregate(io, frame, lag, out);
+            return self.forward_to_lag(io, frame, lag, out);
         }
-        if fits(&frame, out.shape.pop(), out.to) {
-            return self.forward(io, frame, out.shape, out.to, out.ingress);
+        if fits(&frame, out.rx_meta.pop(), out.to) {
+            return self.forward(io, frame, out.rx_meta, out.to, out.ingress);
         }
-        self.tell_too_big(&frame, out.to.layer3_mtu(), out);
-        let origin = out.ingress.origin(out.shape).at(out.to);
+        self.report_too_big(&frame, out.to.layer3_mtu(), out);
+        let origin = out.ingress.origin(out.rx_meta).for_egress(out.to);
         self.drop(io, frame, DropReason::MtuExceeded, origin);
     }
 
-    /// Queues a frame that counts for `to`.
+    /// Queues a frame that is counted for `to`.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(super) fn queue_for<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: F,
-        to: &MemberImage,
+        to: &BridgePortImage,
         interface: InterfaceId,
         now: u64,
     ) {
-        let note = Note::new(to.counters(), octets(&frame));
-        self.queue(io, frame, note, interface, now);
+        let tx_meta = TxMeta::new(to.counters(), len_u16(&frame));
+        self.queue(io, frame, tx_meta, interface, now);
     }
 
     #[inline(always)]
@@ -235,97 +235,97 @@ impl<F: Frame> Egress<F> {
         &mut self,
         io: &mut I,
         frame: F,
-        note: Note,
+        tx_meta: TxMeta,
         interface: InterfaceId,
         now: u64,
     ) {
-        let Some(bin) = self.bins.get_mut(interface.index()) else {
-            let origin = Origin { interface, port: note.port(), now };
+        let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) else {
+            let origin = Origin { interface, port: tx_meta.port(), now };
             return self.drop(io, frame, DropReason::TxLinkDown, origin);
         };
-        if bin.data.frames.is_empty() || bin.data.frames.is_full() {
-            return self.queue_first(io, frame, note, interface, now);
+        if tx_buffer.data.frames.is_empty() || tx_buffer.data.frames.is_full() {
+            return self.queue_first(io, frame, tx_meta, interface, now);
         }
-        Self::put(&mut bin.data, frame, note);
+        Self::put(&mut tx_buffer.data, frame, tx_meta);
     }
 
-    /// A bin that is empty is listed now, one that is full sent first.
+    /// Queues a frame when the TX buffer is empty (and must be listed) or full (and must be sent first).
     #[inline(never)]
     fn queue_first<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: F,
-        note: Note,
+        tx_meta: TxMeta,
         interface: InterfaceId,
         now: u64,
     ) {
-        if let Some(bin) = self.bin_with_room(io, interface, 1, now) {
-            Self::put(&mut bin.data, frame, note);
+        if let Some(tx_buffer) = self.reserve(io, interface, 1, now) {
+            Self::put(&mut tx_buffer.data, frame, tx_meta);
         } else {
-            let origin = Origin { interface, port: note.port(), now };
+            let origin = Origin { interface, port: tx_meta.port(), now };
             self.drop(io, frame, DropReason::TxLinkDown, origin);
         }
     }
 
-    /// The bin of a device, listed, with room for so many frames of data: it is sent first if it has to be.
+    /// Returns a device's TX buffer with room for `frames` data frames, sending its contents first if needed.
     #[inline]
-    fn bin_with_room<I: Io<Frame = F>>(
+    fn reserve<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         interface: InterfaceId,
         frames: usize,
         now: u64,
-    ) -> Option<&mut Bin<F>> {
-        if self.bins.get(interface.index())?.data.frames.remaining_capacity() < frames {
+    ) -> Option<&mut TxBuffer<F>> {
+        if self.tx_buffers.get(interface.index())?.data.frames.remaining_capacity() < frames {
             self.send(io, interface, now);
         }
-        let bin = self.bins.get_mut(interface.index())?;
-        if !bin.listed {
-            bin.listed = true;
-            self.filled.push(interface);
+        let tx_buffer = self.tx_buffers.get_mut(interface.index())?;
+        if !tx_buffer.is_listed {
+            tx_buffer.is_listed = true;
+            self.pending.push(interface);
         }
-        Some(bin)
+        Some(tx_buffer)
     }
 
-    /// There is room: [`send`](Self::send) leaves every queue empty.
+    /// Appends to a queue. There is always room, since [`send`](Self::send) empties every queue.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "two stores")]
-    fn put(queue: &mut Queue<F>, frame: F, note: Note) {
-        if let Some(place) = queue.notes.get_mut(queue.frames.len()) {
-            *place = note;
+    fn put(queue: &mut Queue<F>, frame: F, tx_meta: TxMeta) {
+        if let Some(slot) = queue.tx_metas.get_mut(queue.frames.len()) {
+            *slot = tx_meta;
             let _ = queue.frames.try_push(frame);
         }
     }
 
-    /// Sends a frame unchanged, before any data that waits.
-    pub(super) fn ahead<I: Io<Frame = F>>(
+    /// Queues a frame unchanged, ahead of any waiting data.
+    pub(super) fn send_priority<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: F,
-        (to, vid): (&MemberImage, u16),
+        (to, vid): (&BridgePortImage, u16),
         now: u64,
     ) {
         let (interface, port) = (to.interface(), to.port());
-        // The counter of a relay is that of VID 0.
+        // A relay port stores the counter index of VID 0, so add the frame's VID.
         let counters = to.counters() | u64::from(WITHOUT_LEASE | u32::from(vid & 0xfff));
-        let note = Note::new(counters, octets(&frame));
-        let Some(bin) = self.bins.get_mut(interface.index()) else {
+        let tx_meta = TxMeta::new(counters, len_u16(&frame));
+        let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) else {
             return self.drop(io, frame, DropReason::TxLinkDown, Origin { interface, port, now });
         };
-        if !bin.listed {
-            bin.listed = true;
-            self.filled.push(interface);
+        if !tx_buffer.is_listed {
+            tx_buffer.is_listed = true;
+            self.pending.push(interface);
         }
-        if bin.ahead.frames.is_full() {
+        if tx_buffer.priority.frames.is_full() {
             self.send(io, interface, now);
         }
-        if let Some(bin) = self.bins.get_mut(interface.index()) {
-            Self::put(&mut bin.ahead, frame, note);
+        if let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) {
+            Self::put(&mut tx_buffer.priority, frame, tx_meta);
         }
     }
 
-    /// One copy to each member of the flood list but those that the frame may not return to; the
-    /// last one gets the frame itself. A port that floods too much gets none.
+    /// Sends a copy to each bridge port of the flood list that split horizon and egress storm control allow. The last
+    /// port gets the original.
     #[inline(never)]
     pub(super) fn flood<I: Io<Frame = F>>(
         &mut self,
@@ -335,43 +335,57 @@ impl<F: Frame> Egress<F> {
         parsed: &Parsed,
         ingress: &Ingress,
     ) {
-        let shape = parsed.shape;
-        let kind = (StormWay::Out, StormKind::of(parsed));
-        let mut admits = |to: &MemberImage| {
+        let rx_meta = parsed.rx_meta;
+        let kind = (StormDirection::Out, StormKind::of(parsed));
+        let mut admits = |to: &BridgePortImage| {
             let (limits, vid) = (image.storm_out(to), to.vid());
             limits == 0 || storm.admit(&image.storms, limits, kind, vid, ingress.now)
         };
         if image.has_flood_extras {
             self.flood_extras(io, (image, ingress), &frame, parsed);
         }
-        if let Some(period) = image.live.aftermath.period() {
+        if let Some(period) = image.live.takeover_monitor.period() {
             let time = (ingress.now, period);
-            super::aftermath::flooded(&image.live.aftermath, (frame.bytes(), parsed), time);
+            super::aftermath::record_flood(
+                &image.live.takeover_monitor,
+                (frame.bytes(), parsed),
+                time,
+            );
         }
         let class = &parsed.class;
-        let to = &MemberImage::UNUSED;
-        let mut out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Flood };
+        let to = &BridgePortImage::UNUSED;
+        let mut out =
+            Outgoing { image, rx_meta, class, to, ingress, flow: None, delivery: Delivery::Flood };
         let mut pending = None;
-        for member in image.flood(*class, parsed.flood()) {
-            let Some(to) = pending.replace(member) else { continue };
+        for bridge_port in image.flood_targets(*class, parsed.flood_list()) {
+            let Some(to) = pending.replace(bridge_port) else { continue };
             if admits(to) {
                 out.to = to;
                 self.forward_copy(io, &frame, &mut out);
             } else {
-                self.counters.copied(1);
-                self.counters.storm_vid(StormWay::Out, to.vid_counter(), 1);
-                self.count_drop(&frame, DropReason::StormEgress, ingress.origin(shape).at(to));
+                self.counters.count_copies(1);
+                self.counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
+                self.count_drop(
+                    &frame,
+                    DropReason::StormEgress,
+                    ingress.origin(rx_meta).for_egress(to),
+                );
             }
         }
         let Some(to) = pending else {
-            return self.drop(io, frame, image.why_no_flood(*class), ingress.origin(shape));
+            return self.drop(io, frame, image.no_flood_reason(*class), ingress.origin(rx_meta));
         };
         if !admits(to) {
-            self.counters.storm_vid(StormWay::Out, to.vid_counter(), 1);
-            return self.drop(io, frame, DropReason::StormEgress, ingress.origin(shape).at(to));
+            self.counters.count_storm_drops(StormDirection::Out, to.vid_counter(), 1);
+            return self.drop(
+                io,
+                frame,
+                DropReason::StormEgress,
+                ingress.origin(rx_meta).for_egress(to),
+            );
         }
         out.to = to;
-        self.forward_closely(io, frame, &out);
+        self.forward_slow(io, frame, &out);
     }
 
     #[inline(always)]
@@ -382,37 +396,37 @@ impl<F: Frame> Egress<F> {
         frame: &F,
         out: &mut Outgoing<'_>,
     ) {
-        let Outgoing { image, shape, to, ingress, .. } = *out;
+        let Outgoing { image, rx_meta, to, ingress, .. } = *out;
         if let Some(lag) = image.lag(to) {
-            return self.aggregate_copy(io, frame, lag, out);
+            return self.forward_copy_to_lag(io, frame, lag, out);
         }
         if !to.is_local() {
-            out.flow.get_or_insert_with(|| flow_of(frame, shape.pop()));
-            return self.tunnel_copy(io, frame, out);
+            out.flow.get_or_insert_with(|| flow_of(frame, rx_meta.pop()));
+            return self.forward_copy_to_tunnel(io, frame, out);
         }
-        self.counters.copied(1);
-        if !fits(frame, shape.pop(), to) {
-            self.tell_too_big(frame, to.layer3_mtu(), out);
-            let origin = ingress.origin(shape).at(to);
+        self.counters.count_copies(1);
+        if !fits(frame, rx_meta.pop(), to) {
+            self.report_too_big(frame, to.layer3_mtu(), out);
+            let origin = ingress.origin(rx_meta).for_egress(to);
             return self.count_drop(frame, DropReason::MtuExceeded, origin);
         }
-        match io.copy(frame).or_else(|| self.copy_after_sending(io, frame, ingress.now)) {
-            Some(copy) => self.forward(io, copy, shape, to, ingress),
-            None => self.count_drop(frame, DropReason::NoBuffer, ingress.origin(shape)),
+        match io.copy(frame).or_else(|| self.flush_and_copy(io, frame, ingress.now)) {
+            Some(copy) => self.forward(io, copy, rx_meta, to, ingress),
+            None => self.count_drop(frame, DropReason::NoBuffer, ingress.origin(rx_meta)),
         }
     }
 
-    /// A copy of `frame` that leaves as it is, or the drop that takes its place.
+    /// Copies `frame` for sending unchanged. Counts a drop if it exceeds the MTU or no buffer is free.
     pub(super) fn copy<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: &F,
-        to: &MemberImage,
+        to: &BridgePortImage,
         origin: Origin,
     ) -> Option<F> {
-        self.counters.copied(1);
+        self.counters.count_copies(1);
         if !fits(frame, 0, to) {
-            self.count_drop(frame, DropReason::MtuExceeded, origin.at(to));
+            self.count_drop(frame, DropReason::MtuExceeded, origin.for_egress(to));
             return None;
         }
         let copy = io.copy(frame);
@@ -425,6 +439,6 @@ impl<F: Frame> Egress<F> {
 
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "one instruction")]
-pub(super) fn octets<F: Frame>(frame: &F) -> u16 {
-    u16::try_from(frame.octets()).unwrap_or(u16::MAX)
+pub(super) fn len_u16<F: Frame>(frame: &F) -> u16 {
+    u16::try_from(frame.pkt_len()).unwrap_or(u16::MAX)
 }

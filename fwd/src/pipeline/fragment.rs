@@ -1,7 +1,7 @@
-//! Rule F10: a frame that is too long for its tunnel is wrapped whole, and the outer packet is cut.
+//! Rule F10: a frame that exceeds its tunnel's MTU is encapsulated whole, and the outer packet is fragmented.
 //!
-//! It begins where the frame would be dropped, so frames that fit pay nothing. Fragments wait in the same
-//! transmit bins as other frames, and leave under the same leases or not at all.
+//! This runs only where the frame would otherwise be dropped, so frames that fit pay nothing. Fragments share the TX
+//! buffers and lease checks of other frames.
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::topology::Fragmentation;
@@ -13,19 +13,19 @@ use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
 use wire::tunnel::Mark;
 
 use super::egress::{Egress, Outgoing};
-use super::encap::{Flow, Way, encapsulate, padded};
+use super::encap::{Flow, ResolvedPath, encapsulate, padded_len};
 use crate::frame::{BURST, Frame, FrameBurst, Io};
-use crate::image::{Image, MemberImage, PeerImage};
+use crate::image::{BridgePortImage, Image, PeerImage};
 
-/// Packets that one worker fragments in a second, at most, and that it reassembles. Each costs a copy
-/// or two, so this leaves the worker most of its time for other frames.
+/// Maximum packets per second that one worker fragments, and likewise reassembles. Each costs a copy or two, so this
+/// leaves most of the worker's time for other frames.
 pub(super) const PACKETS_PER_SECOND: u64 = 50_000;
 
 const _: () = assert!(MAX_FRAGMENTS <= BURST, "the fragments of a packet are held in one burst");
 
-/// How one frame is sent in fragments.
+/// The fragmentation plan for one frame.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cut<'i> {
+pub(crate) struct Fragmenter<'i> {
     pub(crate) peer: &'i PeerImage,
     vni: u32,
     pop: usize,
@@ -37,14 +37,19 @@ pub(crate) struct Cut<'i> {
     extension_len: usize,
 }
 
-impl<'i> Cut<'i> {
-    /// Of a frame that is too long for `to` without its `pop` octets of tags. `None` if it may not be
-    /// fragmented.
+impl<'i> Fragmenter<'i> {
+    /// Plans the fragments of a frame that exceeds the MTU of `to` after popping `pop` bytes of tags. Returns `None` if
+    /// it may not be fragmented.
     #[cold]
-    pub(crate) fn of(image: &'i Image, frame: &[u8], pop: usize, to: &MemberImage) -> Option<Self> {
+    pub(crate) fn of(
+        image: &'i Image,
+        frame: &[u8],
+        pop: usize,
+        to: &BridgePortImage,
+    ) -> Option<Self> {
         let (peer, vni) = image.peer(to)?;
         let is_group = frame.first()? & 1 != 0;
-        // Seen from here, the tags that come off are the end of the addresses.
+        // Skipping `pop` bytes puts the `EtherType` at its untagged offset.
         let ip = InnerIp::of(frame.get(pop..)?);
         let is_allowed = match peer.fragmentation {
             Fragmentation::Off => false,
@@ -56,36 +61,36 @@ impl<'i> Cut<'i> {
         } else {
             (IPV6_HEADER_LEN, IPV6_FRAGMENT_HEADER_LEN)
         };
-        let payload_len = padded(frame.len(), pop) + usize::from(peer.overhead) - header_len;
-        let cut = Self { peer, vni, pop, payload_len, header_len, extension_len };
-        (is_allowed && cut.parts().next().is_some()).then_some(cut)
+        let payload_len = padded_len(frame.len(), pop) + usize::from(peer.overhead) - header_len;
+        let fragmenter = Self { peer, vni, pop, payload_len, header_len, extension_len };
+        (is_allowed && fragmenter.parts().next().is_some()).then_some(fragmenter)
     }
 
-    /// What each fragment carries, in order.
+    /// Returns the payload range of each fragment, in order.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Part> + use<> {
         let room = usize::from(self.peer.mtu).saturating_sub(self.header_len + self.extension_len);
         fragment::parts(self.payload_len, room).into_iter().flatten()
     }
 
-    /// Wraps the frame as if it fitted, and says which device it leaves by.
-    pub(crate) fn wrap<F: Frame>(
+    /// Encapsulates the frame without an MTU check, and returns the egress interface.
+    pub(crate) fn encapsulate<F: Frame>(
         &self,
         image: &Image,
         frame: &mut F,
         (fid, mark): (Fid, Mark),
-        to: &MemberImage,
+        to: &BridgePortImage,
     ) -> Result<InterfaceId, DropReason> {
-        frame.pad_to(padded(frame.octets(), self.pop) + self.pop);
-        let way = Way::find(self.peer, Flow::of(frame.bytes(), self.pop), 0)?;
+        frame.pad_to(padded_len(frame.pkt_len(), self.pop) + self.pop);
+        let route = ResolvedPath::find(self.peer, Flow::of(frame.bytes(), self.pop), 0)?;
         let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
         let key = self.peer.key(self.vni, mark);
-        // A device cannot sum a datagram that it gets in parts.
-        let is_wrapped = encapsulate(frame, self.pop, (self.peer, key), &way, clamp, || false);
-        is_wrapped.then_some(way.path.interface).ok_or(DropReason::NoBuffer)
+        // A device cannot offload the checksum of a fragmented datagram.
+        let is_done = encapsulate(frame, self.pop, (self.peer, key), &route, clamp, || false);
+        is_done.then_some(route.path.interface).ok_or(DropReason::NoBuffer)
     }
 
-    /// Makes one fragment of a [wrapped](Self::wrap) frame. `None` if there is no headroom.
-    pub(crate) fn keep<F: Frame>(
+    /// Cuts an [encapsulated](Self::encapsulate) frame down to one fragment. Returns `None` if there is no headroom.
+    pub(crate) fn make_fragment<F: Frame>(
         &self,
         frame: &mut F,
         identification: u32,
@@ -112,46 +117,47 @@ impl<F: Frame> Egress<F> {
         &mut self,
         io: &mut I,
         mut frame: F,
-        cut: &Cut<'_>,
+        fragmenter: &Fragmenter<'_>,
         out: &Outgoing<'_>,
     ) {
         let now = out.ingress.now;
         let mut copies = FrameBurst::new();
-        match self.cut_up(io, (&mut frame, &mut copies), cut, out) {
+        match self.make_fragments(io, (&mut frame, &mut copies), fragmenter, out) {
             Ok(interface) => {
-                self.counters.copied(copies.len() as u64);
+                self.counters.count_copies(copies.len() as u64);
                 for fragment in copies.drain(..).chain([frame]) {
                     self.queue_for(io, fragment, out.to, interface, now);
                 }
             }
             Err(reason) => {
                 io.release(&mut copies);
-                self.drop(io, frame, reason, out.ingress.origin(out.shape).at(out.to));
+                self.drop(io, frame, reason, out.ingress.origin(out.rx_meta).for_egress(out.to));
             }
         }
     }
 
     /// Leaves the last fragment in `frame`, and those before it in `copies`.
-    fn cut_up<I: Io<Frame = F>>(
+    fn make_fragments<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         (frame, copies): (&mut F, &mut FrameBurst<F>),
-        cut: &Cut<'_>,
+        fragmenter: &Fragmenter<'_>,
         out: &Outgoing<'_>,
     ) -> Result<InterfaceId, DropReason> {
         let now = out.ingress.now;
-        if !self.fragmenting.take(now) {
+        if !self.fragment_limit.take(now) {
             return Err(DropReason::FragmentLimit);
         }
-        let interface = cut.wrap(out.image, frame, (out.class.word.fid(), out.mark()), out.to)?;
-        let identification = cut.peer.cell.take_identification();
-        for part in cut.parts() {
+        let interface =
+            fragmenter.encapsulate(out.image, frame, (out.class.word.fid(), out.mark()), out.to)?;
+        let identification = fragmenter.peer.state.take_identification();
+        for part in fragmenter.parts() {
             let kept = if part.is_last {
-                cut.keep(frame, identification, part)
+                fragmenter.make_fragment(frame, identification, part)
             } else {
-                let copy = io.copy(frame).or_else(|| self.copy_after_sending(io, frame, now));
+                let copy = io.copy(frame).or_else(|| self.flush_and_copy(io, frame, now));
                 copy.and_then(|mut copy| {
-                    cut.keep(&mut copy, identification, part)?;
+                    fragmenter.make_fragment(&mut copy, identification, part)?;
                     copies.try_push(copy).ok()
                 })
             };

@@ -6,7 +6,7 @@ use std::ops::{BitAnd, BitOr, BitXor, Sub};
 
 use crate::frame::BURST;
 
-/// Some frames of a burst, a bit each.
+/// A set of frames in a burst, as a bit mask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lanes(u64);
 
@@ -25,13 +25,14 @@ const BITS: &[u64; BURST] = &{
 impl Lanes {
     pub(super) const NONE: Self = Self(0);
 
-    /// The first `count`.
+    /// Returns the first `count` lanes.
     #[inline(always)]
     pub(super) const fn all(count: usize) -> Self {
         Self(if count < u64::BITS as usize { (1 << count) - 1 } else { u64::MAX })
     }
 
-    /// Those of the first `count` that pass a `test` without branches, which runs as in [`for_lanes`].
+    /// Returns the lanes among the first `count` that pass `test`, which must be branch-free and runs as in
+    /// [`for_lanes`].
     #[inline(always)]
     pub(super) fn select(count: usize, mut test: impl FnMut(usize) -> bool) -> Self {
         let mut bits = 0;
@@ -43,7 +44,7 @@ impl Lanes {
         Self(bits) & Self::all(count)
     }
 
-    /// Those for which `step` succeeds, which it mostly does. It runs for these lanes only, in order.
+    /// Runs `step` on each lane in order, and keeps those for which it succeeds. Success is the expected case.
     #[inline(always)]
     pub(super) fn retain(mut self, mut step: impl FnMut(usize) -> bool) -> Self {
         let mut rest = self;
@@ -56,7 +57,7 @@ impl Lanes {
         self
     }
 
-    /// The same for a step that needs its item of a column, which is as long as the burst.
+    /// Like [`retain`](Self::retain), and passes `step` the lane's item of `column`, which is as long as the burst.
     #[inline(always)]
     pub(super) fn retain_with<T>(
         mut self,
@@ -69,7 +70,7 @@ impl Lanes {
                 |index| column.get_mut(index).is_some_and(|item| step(index, item)),
             );
         }
-        // Counting is cheaper than finding bits.
+        // For a full set, a counted loop is cheaper than scanning bits.
         for (index, item) in (0..BURST).zip(column) {
             if !step(index, item) {
                 std::hint::cold_path();
@@ -84,13 +85,13 @@ impl Lanes {
         if self.0 == 0 { None } else { Some(self.0.trailing_zeros() as usize % BURST) }
     }
 
-    /// Those that come before all `others`.
+    /// Returns the lanes that precede the first lane of `others`.
     #[inline(always)]
     pub(super) const fn before(self, others: Self) -> Self {
         Self(self.0 & others.0.wrapping_sub(1) & !others.0)
     }
 
-    /// Takes the first one out.
+    /// Removes and returns the first lane.
     #[inline(always)]
     pub(super) fn pop(&mut self) -> Option<usize> {
         let first = self.first()?;
@@ -141,8 +142,8 @@ impl Sub for Lanes {
     }
 }
 
-/// Runs `step` for the first `count` lanes and up to three more, so that vector code has no remainder. What it makes
-/// of lanes without a frame means nothing.
+/// Runs `step` for the first `count` lanes and up to three more, so that vector code has no remainder loop. Results for
+/// lanes without a frame are garbage.
 #[inline(always)]
 pub(super) fn for_lanes(count: usize, mut step: impl FnMut(usize)) {
     for index in 0..(count.min(BURST) + 3) & !3 {
@@ -160,7 +161,7 @@ pub(super) fn fill<T: Copy>(lanes: &mut [T; BURST], count: usize, value: T) {
     }
 }
 
-/// Folds the first `count` lanes. Those of a full burst, which is what a busy worker gets, without a loop.
+/// Folds the first `count` lanes. A full burst, the usual case on a busy worker, is unrolled.
 #[inline(always)]
 pub(super) fn fold<T: Copy, A>(
     lanes: &[T; BURST],
@@ -175,9 +176,9 @@ pub(super) fn fold<T: Copy, A>(
     }
 }
 
-/// Whether the first `count` lanes have the same `part`. Without a way out of the loop, so that it is vector code.
+/// Whether the first `count` lanes have the same `part`. The loop has no early exit, so that it vectorises.
 #[inline(always)]
-pub(super) fn are_alike<T: Copy, W>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> W) -> bool
+pub(super) fn all_equal<T: Copy, W>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> W) -> bool
 where
     W: Copy + Default + Eq + BitOr<Output = W> + BitXor<Output = W>,
 {

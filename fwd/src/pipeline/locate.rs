@@ -1,7 +1,7 @@
 //! The port, VLAN and bridge of a frame as it is on the wire, for captures and mirrors.
 //!
-//! A port gives a frame the tags that it would accept the frame with, so admission classifies frames that
-//! leave, too. That is why the pipeline carries nothing along for a capture.
+//! A port sends frames with the same tags that it accepts, so admission can classify egress frames too. The pipeline
+//! therefore carries no extra state for captures.
 
 use bridge_model::types::{Fid, InterfaceId, VlanId};
 use wire::bytes::u16_at;
@@ -13,15 +13,15 @@ use super::admit::{Admission, admit};
 use crate::counters::PortSlot;
 use crate::image::{Image, UnderlayImage};
 
-/// Where a frame belongs.
+/// The port, VLAN and learning domain of a frame.
 pub(super) struct Location<'f> {
-    /// The port that it counts for if it was received.
+    /// The port that would count the frame as received.
     pub(super) port: PortSlot,
     /// The VID of its outer tag, or the native VLAN.
     pub(super) vid: Option<VlanId>,
-    /// Its learning domain, if it has one.
+    /// The frame's learning domain, if it has one.
     pub(super) fid: Option<Fid>,
-    /// The frame in it if it is a tunnel packet, else all of it.
+    /// The inner frame of a tunnel packet, or else the whole frame.
     pub(super) inner: &'f [u8],
 }
 
@@ -34,11 +34,11 @@ pub(super) fn locate<'f>(image: &Image, id: InterfaceId, frame: &'f [u8]) -> Loc
     let mut location = Location { port, vid, fid: None, inner: frame };
     match admit(image, interface, frame, true) {
         Admission::Forward(parsed) => location.fid = Some(parsed.class.word.fid()),
-        Admission::Underlay { link, shape } => {
+        Admission::Underlay { link, rx_meta } => {
             let underlay = &image.underlay;
             location.port = underlay.link(link).map_or(port, |link| link.slot);
-            if let Some(packet) = packet(frame, shape.pop())
-                && let Some(inner) = tunnelled(underlay, &packet)
+            if let Some(packet) = packet(frame, rx_meta.pop())
+                && let Some(inner) = inner_frame(underlay, &packet)
             {
                 let peer = underlay.peer(packet.source);
                 location.port = peer.map_or(location.port, |(_, peer)| peer.slot);
@@ -57,7 +57,7 @@ fn packet(frame: &[u8], tags_len: usize) -> Option<Packet<'_>> {
     Packet::parse(ether_type, frame.get(HEADER_LEN + tags_len..)?)?.ok()
 }
 
-fn tunnelled<'p>(underlay: &UnderlayImage, packet: &Packet<'p>) -> Option<Inner<'p>> {
+fn inner_frame<'p>(underlay: &UnderlayImage, packet: &Packet<'p>) -> Option<Inner<'p>> {
     match packet.protocol {
         PROTOCOL_UDP => {
             let datagram = Datagram::parse(packet.payload)?;

@@ -1,30 +1,29 @@
-//! Who sent it and where it goes.
+//! Source and destination MAC lookup for one frame, and learn events.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 use rtrb::Producer;
 
 use super::admit::Parsed;
 use super::lanes::Lanes;
-use super::recent::Recent;
+use super::recent::LearnFilter;
 use crate::counters::CounterWriter;
 use crate::frame::BURST;
-use crate::holds::Claim;
 use crate::image::{ClassEntry, Image, InterfaceImage};
 use crate::mac::{Hashed, Hit, Kernel, LearnEvent};
+use crate::pins::MoveRequest;
 
-/// What a destination means.
+/// The result of a destination lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Destination {
-    /// One member, by its index in the image.
-    Member(usize),
-    /// Nobody knows: to all.
+    /// Forward to the bridge port with this index in the image.
+    BridgePort(usize),
+    /// Unknown unicast: flood.
     Unknown,
-    /// Nowhere.
     Drop(DropReason),
 }
 
-/// Looks up an individual destination, for a frame that came in by `class`.
+/// Looks up the unicast destination of a frame of `class`.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 pub(crate) fn destination<K: Kernel>(
@@ -33,169 +32,178 @@ pub(crate) fn destination<K: Kernel>(
     class: &ClassEntry,
     (source, destination): (Hashed, Hashed),
 ) -> Destination {
-    // A station that talks to itself is where it sends from, learned or not.
+    // A frame addressed to its own source is a hairpin, whether or not the MAC is learned.
     if destination == source {
         return Destination::Drop(DropReason::Hairpin);
     }
     let Some(hit) = image.mac.find(kernel, destination) else { return Destination::Unknown };
-    toward(image, class, hit.member())
+    check_destination(image, class, hit.bridge_port())
 }
 
-/// What it means for a frame that came in by `class` that its destination is behind the member with this number.
+/// Applies the usability, hairpin and split horizon checks to a frame of `class` whose destination is on bridge port
+/// `number`.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-pub(super) fn toward(image: &Image, class: &ClassEntry, number: MemberId) -> Destination {
-    let index = class.members.index(number);
-    let Some(member) = image.members.get(index).filter(|to| image.member_is_usable(to)) else {
+pub(super) fn check_destination(
+    image: &Image,
+    class: &ClassEntry,
+    number: BridgePortId,
+) -> Destination {
+    let index = class.bridge_ports.index(number);
+    let Some(bridge_port) = image.bridge_ports.get(index).filter(|to| image.is_usable(to)) else {
         return Destination::Unknown;
     };
-    if number == class.word.member() {
+    if number == class.word.bridge_port() {
         return Destination::Drop(DropReason::Hairpin);
     }
-    if member.is_beyond_horizon(class) {
+    if bridge_port.violates_split_horizon(class) {
         return Destination::Drop(DropReason::SplitHorizon);
     }
-    Destination::Member(index)
+    Destination::BridgePort(index)
 }
 
-/// What a source means to the station's entry. Pure, so that a trace can ask as well.
+/// The result of checking a source MAC against its entry. The check has no side effects, so traces use it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// The entry says the same; its age may need a refresh.
+    /// The entry matches the ingress port. Its age may need a refresh.
     Same,
     /// There is no entry yet.
     New,
-    /// The entry names another place, or one that is no more.
-    Moved { from: MemberId },
-    /// A limit keeps the station from being learned.
+    /// The entry has another bridge port, possibly a removed one.
+    Moved { from: BridgePortId },
+    /// A limit prevents learning the MAC.
     Limited,
-    /// Learning is off where it came in.
-    Unlearned,
-    /// It flaps: the learner decides when the entry moves.
-    Held,
+    /// Learning is off on the ingress port.
+    LearningOff,
+    /// The MAC is pinned for flapping, so the learner decides when it moves.
+    Pinned,
     /// The frame may not pass.
     Drop(DropReason),
 }
 
-/// Judges a source whose entry is not the plain case.
-pub(crate) fn judge(
+/// Decides what to do with a source MAC whose entry is missing or may not match.
+pub(crate) fn check_source(
     image: &Image,
     interface: &InterfaceImage,
     parsed: &Parsed,
     hit: Option<&Hit<'_>>,
 ) -> Source {
-    let (fid, member) = (parsed.class.word.fid(), parsed.class.word.member());
+    let (fid, bridge_port) = (parsed.class.word.fid(), parsed.class.word.bridge_port());
     let fid_image = image.fid(fid);
-    // An entry whose member is retired, or a peer that is down, is void: as good as none.
+    // An entry on a retired bridge port or a down peer is stale, and counts as missing.
     let valid = hit.filter(|hit| {
-        let place = image.member(fid_image.members, hit.member());
-        place.is_some_and(|place| image.member_is_usable(place))
+        let port = image.bridge_port(fid_image.bridge_ports, hit.bridge_port());
+        port.is_some_and(|port| image.is_usable(port))
     });
     if let Some(hit) = valid {
-        if hit.member() == member {
+        if hit.bridge_port() == bridge_port {
             return Source::Same;
         }
         if hit.is_static() {
             return Source::Drop(DropReason::StaticMacViolation);
         }
-        let is_multihomed = |member| {
-            let peer = image.member(fid_image.members, member).and_then(|place| image.peer(place));
-            peer.is_some_and(|(peer, _)| peer.cell.is_multihomed())
+        let is_multihomed = |bridge_port| {
+            let peer = image
+                .bridge_port(fid_image.bridge_ports, bridge_port)
+                .and_then(|port| image.peer(port));
+            peer.is_some_and(|(peer, _)| peer.state.is_multihomed())
         };
-        if is_multihomed(member) && is_multihomed(hit.member()) {
+        if is_multihomed(bridge_port) && is_multihomed(hit.bridge_port()) {
             return Source::Same;
         }
     }
-    let policy = image.policy(fid_image.members, member);
+    let policy = image.policy(fid_image.bridge_ports, bridge_port);
     if !policy.learns() {
-        // At a flush, static entries get the numbers of the next image just before workers get that image.
+        // During a flush, static entries get the next image's numbers just before workers get that image.
         let is_renumbered = hit.is_some_and(|hit| {
-            hit.is_static() && image.member(fid_image.members, hit.member()).is_none()
+            hit.is_static()
+                && image.bridge_port(fid_image.bridge_ports, hit.bridge_port()).is_none()
         });
         let is_refused = policy.static_macs_only && !is_renumbered;
         return if is_refused {
             Source::Drop(DropReason::SourceNotStatic)
         } else {
-            Source::Unlearned
+            Source::LearningOff
         };
     }
-    if valid.is_some() && image.live.holds.contains(fid, parsed.src) {
-        return Source::Held;
+    if valid.is_some() && image.live.pins.contains(fid, parsed.src) {
+        return Source::Pinned;
     }
-    let (slot, port_drops) = match parsed.shape.port() {
+    let (slot, port_drops) = match parsed.rx_meta.port() {
         // A peer has no limit of its own.
         Some(slot) => (slot, false),
-        None => interface.port(parsed.shape.tagged()),
+        None => interface.port(parsed.rx_meta.tagged()),
     };
-    // A move within the domain does not add to it.
+    // A move within the domain does not increase its MAC count.
     let fid_full = valid.is_none() && image.live.fid_is_full(fid);
     let port_full = image.live.port_is_full(slot);
     if fid_full && fid_image.drops_over_limit || port_full && port_drops {
         return Source::Drop(DropReason::MacLimit);
     }
-    if fid_full || port_full || valid.is_none() && image.live.port_is_unfair(slot) {
+    if fid_full || port_full || valid.is_none() && image.live.port_is_paused(slot) {
         return Source::Limited;
     }
-    hit.map_or(Source::New, |hit| Source::Moved { from: hit.member() })
+    hit.map_or(Source::New, |hit| Source::Moved { from: hit.bridge_port() })
 }
 
-/// The way to the learner.
+/// Sends learn events to the learner.
 #[derive(Debug)]
-pub(super) struct Reporter {
+pub(super) struct LearnSender {
     ring: Producer<LearnEvent>,
-    recent: Recent,
+    recent: LearnFilter,
 }
 
-impl Reporter {
+impl LearnSender {
     pub(super) fn new(ring: Producer<LearnEvent>) -> Self {
-        Self { ring, recent: Recent::new() }
+        Self { ring, recent: LearnFilter::new() }
     }
 
-    /// Reports a station that has no entry, unless the learner, which has had so many turns, has yet to read the same.
+    /// Reports an unknown MAC, unless the same event is still pending at learner iteration `iteration`.
     #[inline]
-    fn newcomer(
+    fn report_new(
         &mut self,
-        (fid, member): (Fid, MemberId),
+        (fid, bridge_port): (Fid, BridgePortId),
         mac: u64,
-        turn: u32,
+        iteration: u32,
         counters: &mut CounterWriter,
     ) {
-        if !self.recent.contains(fid, mac, member, turn) {
-            match self.ring.push(LearnEvent { mac, fid, member, moved_from: None }) {
-                Ok(()) => self.recent.insert(fid, mac, member, turn),
+        if !self.recent.contains(fid, mac, bridge_port, iteration) {
+            match self.ring.push(LearnEvent { mac, fid, bridge_port, moved_from: None }) {
+                Ok(()) => self.recent.insert(fid, mac, bridge_port, iteration),
                 Err(_) => counters.lost().learn_events += 1,
             }
         }
     }
 
-    /// The same for the sources of several frames, in one write to the ring if it has room.
+    /// Reports the unknown sources of several frames, in one ring write if there is room.
     #[inline(never)]
-    pub(super) fn newcomers(
+    pub(super) fn report_new_burst(
         &mut self,
-        (fid, member): (Fid, MemberId),
+        (fid, bridge_port): (Fid, BridgePortId),
         (macs, mut lanes): (&[u64; BURST], Lanes),
-        turn: u32,
+        iteration: u32,
         counters: &mut CounterWriter,
     ) {
         let count = lanes.count() as usize;
         let macs = std::iter::from_fn(|| lanes.pop().map(|index| macs[index]));
         let Ok(chunk) = self.ring.write_chunk_uninit(count) else {
-            return macs.for_each(|mac| self.newcomer((fid, member), mac, turn, counters));
+            return macs
+                .for_each(|mac| self.report_new((fid, bridge_port), mac, iteration, counters));
         };
         chunk.fill_from_iter(macs.filter_map(|mac| {
-            if self.recent.contains(fid, mac, member, turn) {
+            if self.recent.contains(fid, mac, bridge_port, iteration) {
                 return None;
             }
-            self.recent.insert(fid, mac, member, turn);
-            Some(LearnEvent { mac, fid, member, moved_from: None })
+            self.recent.insert(fid, mac, bridge_port, iteration);
+            Some(LearnEvent { mac, fid, bridge_port, moved_from: None })
         }));
     }
 
-    /// The source of a frame whose entry is missing or names another place. A move takes effect at
-    /// once; a new station when the learner has had its turn. If the ring is full nothing changes:
-    /// the loss is counted and the station's next frame tries again.
+    /// Handles a source whose entry is missing or on another bridge port. A move takes effect at once, and a new MAC
+    /// after the learner's next iteration. If the ring is full, the lost event is counted and the MAC's next frame
+    /// retries.
     #[inline(never)]
-    pub(super) fn source(
+    pub(super) fn learn_source(
         &mut self,
         image: &Image,
         interface: &InterfaceImage,
@@ -203,36 +211,46 @@ impl Reporter {
         hit: Option<Hit<'_>>,
         counters: &mut CounterWriter,
     ) -> Option<DropReason> {
-        let source = judge(image, interface, parsed, hit.as_ref());
-        let (fid, member) = (parsed.class.word.fid(), parsed.class.word.member());
+        let source = check_source(image, interface, parsed, hit.as_ref());
+        let (fid, bridge_port) = (parsed.class.word.fid(), parsed.class.word.bridge_port());
         let mac = parsed.src;
         match (source, hit) {
             (Source::Drop(reason), _) => Some(reason),
             (Source::Moved { from }, Some(hit)) => {
                 if self.ring.is_full() {
                     counters.lost().learn_events += 1;
-                } else if hit.move_to(member, image.ages.epoch(fid, image.mac.hash(fid, mac))) {
-                    let _ = self.ring.push(LearnEvent { mac, fid, member, moved_from: Some(from) });
+                } else if hit.move_to(bridge_port, image.ages.epoch(fid, image.mac.hash(fid, mac)))
+                {
+                    let _ = self.ring.push(LearnEvent {
+                        mac,
+                        fid,
+                        bridge_port,
+                        moved_from: Some(from),
+                    });
                 }
                 None
             }
-            (Source::Held, Some(hit)) => {
+            (Source::Pinned, Some(hit)) => {
                 let now = image.ages.epoch(fid, image.mac.hash(fid, mac));
                 if hit.age() != now.previous() {
                     hit.refresh(now.previous());
                 }
-                image.live.holds.claim(fid, mac, Claim { member, is_new: hit.age() == now });
+                image.live.pins.request_move(
+                    fid,
+                    mac,
+                    MoveRequest { bridge_port, is_new: hit.age() == now },
+                );
                 None
             }
             (Source::New, _) => {
-                self.newcomer((fid, member), mac, image.live.turn(), counters);
+                self.report_new((fid, bridge_port), mac, image.live.iteration(), counters);
                 None
             }
             (
                 Source::Same
                 | Source::Limited
-                | Source::Unlearned
-                | Source::Held
+                | Source::LearningOff
+                | Source::Pinned
                 | Source::Moved { .. },
                 _,
             ) => None,

@@ -1,20 +1,18 @@
-//! One worker: takes bursts, forwards them.
+//! The forwarding pipeline of one worker.
 //!
-//! A burst of frames from one interface goes through in stages, each a loop over the burst, so that
-//! cache misses of different frames overlap and the instructions of a stage stay hot:
+//! A burst from one interface passes through these stages. Each is a loop over the burst, so that cache misses of
+//! different frames overlap and a stage's instructions stay hot:
 //!
-//! 1. parse and classify ([`parse`], [`admit`](mod@admit)).
-//!    On an interface of the underlay, frames in tunnels are taken out here ([`decap`], [`vxlan`], [`quick`],
-//!    [`underlay`], [`reassembly`]) and are frames like any others from then on;
-//! 2. control frames leave the burst, ahead of data ([`control`]), and so do packets of the underlay's
-//!    protocols ([`protocol`]);
+//! 1. parse and classify ([`parse`], [`admit`](mod@admit)). On an underlay interface, tunnel packets are decapsulated
+//!    here ([`decap`], [`vxlan`], [`quick`], [`underlay`], [`reassembly`]), and later stages see the inner frames;
+//! 2. punt or relay control frames ahead of data ([`control`]), and punt packets of underlay protocols ([`protocol`]);
 //! 3. both keys of every frame are hashed and their buckets prefetched ([`known`]);
-//! 4. frames between known stations are looked up together ([`known`]), and the others in the order of arrival:
-//!    storm control, source check, destination ([`unusual`], [`lookup`]). A station that moved is found at its new
-//!    place by the very next frame. Questions for known stations are answered ([`suppress`](mod@suppress));
-//! 5. rewrite ([`rewrite`](mod@rewrite)) or encapsulation ([`tunnel`], [`encap`], [`fragment`]), of most frames in one go
-//!    ([`ready`], [`wrap`]), and transmit bins ([`egress`]); flooded frames are copied here, and those for a trunk that has failed
-//!    passed on ([`redirect`]).
+//! 4. look up known unicast in bulk ([`known`]), and other frames in arrival order: storm control, source check,
+//!    destination ([`unusual`], [`lookup`]). A MAC move applies to the very next frame. ARP/ND requests for known
+//!    addresses are answered ([`suppress`](mod@suppress));
+//! 5. rewrite tags ([`rewrite`](mod@rewrite)) or encapsulate ([`tunnel`], [`encap`], [`fragment`]), mostly in bulk
+//!    ([`ready`], [`wrap`]), and queue in TX buffers ([`egress`]). Flooded frames are copied here, and frames for a
+//!    failed trunk are redirected ([`redirect`]).
 //!
 //! Captures and mirrors see a burst before stage 1 and after stage 5 ([`taps`]).
 //!
@@ -57,71 +55,71 @@ mod wrap;
 use std::sync::Arc;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId};
+use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId};
 use rtrb::Producer;
 
-use crate::counters::{CounterWriter, Note, PortSlot};
+use crate::counters::{CounterWriter, PortSlot, TxMeta};
 use crate::events::{DropSample, ProtocolFrame, PuntFrame};
 use crate::frame::{Frame, FrameBurst, Io, Stage};
-use crate::image::{ClassEntry, ClassWord, MemberImage, Push};
+use crate::image::{BridgePortImage, ClassEntry, ClassWord, Push};
 use crate::mac::{Isa, LearnEvent};
 use crate::pause::Pause;
 use crate::publication::ImageReceiver;
 
-pub(crate) use admit::{Admission, Control, Parsed, Shape, admit};
-pub(crate) use decap::open;
-pub(crate) use fragment::Cut;
-pub(crate) use lookup::{Destination, Source, destination, judge};
+pub(crate) use admit::{Admission, Control, Parsed, RxMeta, admit};
+pub(crate) use decap::strip_outer_headers;
+pub(crate) use fragment::Fragmenter;
+pub(crate) use lookup::{Destination, Source, check_source, destination};
 pub(crate) use parse::is_reserved;
 pub(crate) use reassembly::{begins_packet, reassembled, tunnel_fragment};
-pub(crate) use redirect::{redirected, siblings};
+pub(crate) use redirect::{redirect_target, siblings};
 pub(crate) use rewrite::{fits, rewrite};
-pub(crate) use suppress::answerable;
-pub(crate) use tunnel::{enter, flow_of};
+pub(crate) use suppress::lookup_request;
+pub(crate) use tunnel::{encap_for_peer, flow_of};
 pub(crate) use underlay::{Received, Tunnelled, admit_inner, receive};
 
-use burst::Job;
+use burst::BurstJob;
 use control::Punt;
-use egress::{Aim, Egress, Gate, Ingress, Origin, Outgoing};
-use lookup::Reporter;
-use protocol::Protocol;
+use egress::{Delivery, Egress, ForwardingDeadline, Ingress, Origin, Outgoing};
+use lookup::LearnSender;
+use protocol::ProtocolSender;
 use scratch::Scratch;
 
-/// Where frames of the control plane come in, for samples.
+/// The ingress interface shown in samples of frames from the control plane.
 const NO_INTERFACE: InterfaceId = InterfaceId(u16::MAX);
 
-/// What a worker is made of.
+/// The rings, counters and settings that a worker is built from.
 #[derive(Debug)]
 pub struct WorkerParts {
-    /// Where images come from.
+    /// Receives new images.
     pub receiver: ImageReceiver,
-    /// Stations that are new or have moved, to the learner: [`LEARN_RING`](crate::LEARN_RING) places.
+    /// Learn events for the learner: [`LEARN_RING`](crate::LEARN_RING) slots.
     pub learn: Producer<LearnEvent>,
-    /// Control frames, to the control plane. A place takes about 1.7 KiB; 256 are plenty.
+    /// Control frames for the control plane. A slot takes about 1.7 KiB; 256 are plenty.
     pub punt: Producer<PuntFrame>,
-    /// Packets of underlay protocols and frames that a protocol is about, to the protocol thread. A
-    /// place takes about 9.6 KiB; 256 are plenty.
+    /// Underlay protocol packets and copies of frames for the protocol thread. A slot takes about 9.6 KiB; 256 are
+    /// plenty.
     pub protocol: Producer<ProtocolFrame>,
-    /// Samples of dropped frames, to the control side. 256 places are plenty.
+    /// Samples of dropped frames for the control plane. 256 slots are plenty.
     pub samples: Producer<DropSample>,
     /// This worker's counters.
     pub counters: CounterWriter,
     /// The instruction set that bursts run with.
     pub isa: Isa,
-    /// How many slots for interfaces there are, on all workers: every number below may be sent to.
+    /// Number of interface slots across all workers. Any lower interface number may be sent to.
     pub interfaces: usize,
-    /// How many of the ticks that are passed in make a second.
+    /// The frequency of the clock that is passed to the worker.
     pub ticks_per_second: u64,
 }
 
 /// The forwarder of one thread.
 ///
-/// A turn is: [`poll_image`](Self::poll_image), a [`burst`](Self::burst) for every interface that has
-/// frames, then [`flush`](Self::flush). Counters become visible at the end of the turn.
+/// One iteration is [`poll_image`](Self::poll_image), a [`burst`](Self::burst) for every interface that has frames,
+/// then [`flush`](Self::flush). Counters become visible at the end of the iteration.
 #[derive(Debug)]
 pub struct Worker<F: Frame> {
     receiver: ImageReceiver,
-    reporter: Reporter,
+    learn: LearnSender,
     punt: Punt,
     egress: Egress<F>,
     scratch: Box<Scratch>,
@@ -130,41 +128,41 @@ pub struct Worker<F: Frame> {
 }
 
 impl<F: Frame> Worker<F> {
-    /// A worker that has not seen a frame yet. Allocates everything that it will ever need.
+    /// Creates a worker, and allocates everything that it will ever need.
     pub fn new(parts: WorkerParts) -> Self {
-        let gate = Gate::new(Arc::clone(&parts.receiver.current.image.live));
+        let deadline = ForwardingDeadline::new(Arc::clone(&parts.receiver.current.image.live));
         let mut worker = Self {
             receiver: parts.receiver,
-            reporter: Reporter::new(parts.learn),
+            learn: LearnSender::new(parts.learn),
             punt: Punt::new(parts.punt, parts.interfaces, parts.ticks_per_second),
             egress: Egress::new(
                 parts.interfaces,
                 parts.counters,
-                Protocol::new(parts.protocol, parts.interfaces, parts.ticks_per_second),
+                ProtocolSender::new(parts.protocol, parts.interfaces, parts.ticks_per_second),
                 parts.samples,
-                gate,
+                deadline,
                 parts.ticks_per_second,
             ),
             scratch: Box::new(Scratch::new()),
             isa: parts.isa,
             now: 0,
         };
-        worker.egress.taps.follow(&worker.receiver.current.image);
+        worker.egress.taps.update(&worker.receiver.current.image);
         worker
     }
 
-    /// Takes a new image if one was published. Call it when no frame waits in a transmit bin: at the
-    /// start of a turn. True if the image changed.
+    /// Installs a newly published image, and returns true if there was one. Call it at the start of an iteration, when
+    /// the TX buffers are empty.
     #[inline]
     pub fn poll_image(&mut self) -> bool {
-        self.receiver.has_news() && self.install_image()
+        self.receiver.has_new_image() && self.install_image()
     }
 
     #[inline(never)]
     fn install_image(&mut self) -> bool {
         self.egress.taps.release_image();
         let has_changed = self.receiver.install();
-        self.egress.taps.follow(&self.receiver.current.image);
+        self.egress.taps.update(&self.receiver.current.image);
         has_changed
     }
 
@@ -173,9 +171,8 @@ impl<F: Frame> Worker<F> {
         self.receiver.current.image.epoch()
     }
 
-    /// Forwards the frames that `interface` received, in order. `frames` is empty afterwards: every
-    /// frame is in a transmit bin, with the control plane, or dropped. `now` never decreases.
-    /// Returns how long their queue should pause.
+    /// Forwards the frames that `interface` received, in order. `frames` is empty afterwards: every frame is in a TX
+    /// buffer, punted or dropped. `now` must never decrease. Returns how long to pause the RX queue.
     #[inline]
     pub fn burst<I: Io<Frame = F>>(
         &mut self,
@@ -188,13 +185,13 @@ impl<F: Frame> Worker<F> {
         if frames.is_empty() {
             return Pause::NONE;
         }
-        if self.egress.taps.are_on() {
+        if self.egress.taps.is_active() {
             std::hint::cold_path();
             self.egress.tap_received(io, interface, frames, now);
         }
-        let job = Job {
+        let job = BurstJob {
             installed: &mut self.receiver.current,
-            reporter: &mut self.reporter,
+            learn: &mut self.learn,
             punt: &mut self.punt,
             egress: &mut self.egress,
             scratch: &mut self.scratch,
@@ -204,65 +201,64 @@ impl<F: Frame> Worker<F> {
             now,
         };
         let pause = self.isa.run(job);
-        io.passed(Stage::Rewrite);
+        io.stage_done(Stage::Rewrite);
         pause
     }
 
-    /// Ends the turn: sends what waits, gives buffers back, publishes counters. Whether a lease has ended since
-    /// `now` is for [`Io::now`] to say.
+    /// Ends the iteration: sends queued frames, frees buffers and publishes counters. Leases are checked against
+    /// [`Io::now`], not `now`.
     #[inline]
     pub fn flush<I: Io<Frame = F>>(&mut self, io: &mut I, now: u64) {
         self.now = now;
         self.egress.flush(io, now);
         self.egress.counters.publish();
-        io.passed(Stage::Send);
+        io.stage_done(Stage::Send);
     }
 
-    /// Makes counters visible after a turn, as those of frames of other workers. False if a reader
-    /// is at work: again later.
+    /// Publishes counters that changed after the flush, such as those of handed-over frames. Returns false if a reader
+    /// is active; retry later.
     #[inline]
     pub fn publish(&mut self) -> bool {
         self.egress.counters.publish()
     }
 
-    /// Counts frames that another worker [handed over](Io::hand_over) and that a device took.
-    pub fn sent_for_others(&mut self, notes: &[Note]) {
-        self.egress.sent_for_others(notes);
+    /// Counts frames that another worker [handed over](Io::hand_over) and that a device accepted.
+    pub fn count_handover_sent(&mut self, tx_metas: &[TxMeta]) {
+        self.egress.count_handover_sent(tx_metas);
     }
 
-    /// Whether frames that another worker [handed over](Io::hand_over) and that
-    /// [need a lease](Note::needs_lease) may not leave by `interface` any more.
+    /// Whether the lease has expired for [handed-over](Io::hand_over) frames that [need one](TxMeta::needs_lease) on
+    /// `interface`.
     #[inline]
     pub fn is_standby(&self, interface: InterfaceId, now: u64) -> bool {
-        self.egress.gate.is_closed(interface, || now)
+        self.egress.deadline.is_expired(interface, || now)
     }
 
-    /// Counts frames that another worker [handed over](Io::hand_over) and that cannot be sent by
-    /// `interface`. The caller gives them back.
-    pub fn dropped_for_others<'f>(
+    /// Counts frames that another worker [handed over](Io::hand_over) and that cannot be sent on `interface`. The
+    /// caller frees them.
+    pub fn count_handover_drops<'f>(
         &mut self,
         interface: InterfaceId,
-        frames: impl IntoIterator<Item = (&'f F, Note)>,
+        frames: impl IntoIterator<Item = (&'f F, TxMeta)>,
         reason: DropReason,
     ) where
         F: 'f,
     {
         for frame in frames {
-            self.egress.dropped_for_others(frame, reason, (interface, self.now));
+            self.egress.count_handover_drop(frame, reason, (interface, self.now));
         }
     }
 
-    /// Counts frames that were [handed over](Io::hand_over) to a worker that ended without them: of
-    /// these nothing is known but how many.
-    pub fn dropped_by_others(&mut self, frames: u64) {
-        self.egress.counters.taken_over(frames);
+    /// Counts frames that were [handed over](Io::hand_over) to a worker that exited before sending them. Only their
+    /// number is known.
+    pub fn count_handover_lost(&mut self, frames: u64) {
+        self.egress.counters.count_taken_over(frames);
         for _ in 0..frames {
-            self.egress.counters.dropped(PortSlot::UNATTRIBUTED, DropReason::Shutdown);
+            self.egress.counters.count_drop(PortSlot::UNATTRIBUTED, DropReason::Shutdown);
         }
     }
 
-    /// Sends a frame of the control plane by an interface, unchanged and ahead of data. It is
-    /// counted for `port`.
+    /// Sends a control plane frame on an interface, unchanged and ahead of data. It is counted for `port`.
     pub fn originate<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
@@ -270,34 +266,47 @@ impl<F: Frame> Worker<F> {
         port: PortSlot,
         frame: F,
     ) {
-        self.egress.counters.originated();
-        let to = MemberImage::new((interface, u16::MAX), (port, 0), Push::NONE, 0);
-        self.egress.ahead(io, frame, (&to, 0), self.now);
+        self.egress.counters.count_originated();
+        let to = BridgePortImage::new((interface, u16::MAX), (port, 0), Push::NONE, 0);
+        self.egress.send_priority(io, frame, (&to, 0), self.now);
     }
 
-    /// Sends a frame of the control plane to one member of a learning domain, as if the domain had
-    /// forwarded it: `frame` is as its bridge sees it, without tags that a port adds. It counts for the
-    /// member's port. If the member is not in use any more, or is a peer that is down, the frame is
+    /// Sends a control plane frame to one bridge port, as if the learning domain had forwarded it. `frame` must not
+    /// have the tags that the port pushes. If the bridge port is retired, or is a peer that is down, the frame is
     /// dropped as [`DropReason::NoDestination`].
-    pub fn inject<I: Io<Frame = F>>(&mut self, io: &mut I, fid: Fid, member: MemberId, frame: F) {
-        self.egress.counters.originated();
+    pub fn inject<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        fid: Fid,
+        bridge_port: BridgePortId,
+        frame: F,
+    ) {
+        self.egress.counters.count_originated();
         let image = &*self.receiver.current.image;
-        let to = image.member(image.fid(fid).members, member);
-        let Some(to) = to.filter(|to| image.member_is_usable(to)) else {
-            let port = to.map_or(PortSlot::UNATTRIBUTED, MemberImage::port);
+        let to = image.bridge_port(image.fid(fid).bridge_ports, bridge_port);
+        let Some(to) = to.filter(|to| image.is_usable(to)) else {
+            let port = to.map_or(PortSlot::UNATTRIBUTED, BridgePortImage::port);
             let origin = Origin { interface: NO_INTERFACE, port, now: self.now };
             return self.egress.drop(io, frame, DropReason::NoDestination, origin);
         };
         let ingress = Ingress { interface: NO_INTERFACE, ports: [to.port(); 2], now: self.now };
-        let shape = Shape::new(frame.octets(), 0, 0, false);
-        // Member 0: there is nobody to be told about it.
-        let class = ClassEntry::without(ClassWord::forward(fid, MemberId(0)));
+        let rx_meta = RxMeta::new(frame.pkt_len(), 0, 0, false);
+        // Ingress bridge port 0 means that there is no sender to notify of an MTU error.
+        let class = ClassEntry::without_domain(ClassWord::forward(fid, BridgePortId(0)));
         let (class, ingress) = (&class, &ingress);
-        let out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Order };
-        self.egress.forward_closely(io, frame, &out);
+        let out = Outgoing {
+            image,
+            rx_meta,
+            class,
+            to,
+            ingress,
+            flow: None,
+            delivery: Delivery::Injected,
+        };
+        self.egress.forward_slow(io, frame, &out);
     }
 
-    /// Whether no frame waits in this worker.
+    /// Whether no frame is queued in this worker.
     pub fn is_idle(&self) -> bool {
         self.egress.is_empty()
     }

@@ -1,8 +1,8 @@
-//! Frames whose checksum or TCP segmentation their sender has left to its NIC.
+//! Frames with a pending checksum or TCP segmentation offload (TSO).
 //!
-//! Such a frame passes as it is only in the plain case: from a known station to one local port whose device takes it.
-//! In any other case the caller gets it back, and forwards the frames of the wire that it stands for. So learning,
-//! flooding, storm control, tunnels, mirrors and captures never see one, and other frames pay nothing for it.
+//! Such a frame is forwarded as it is only from a known MAC to one local port whose device supports the offload.
+//! Otherwise the caller gets it back, does the offload in software, and forwards the resulting frames. So learning,
+//! flooding, storm control, tunnels, mirrors and captures never see such a frame, and other frames pay nothing.
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
@@ -12,59 +12,62 @@ use super::Worker;
 use super::admit::{Admission, Parsed, admit};
 use super::egress::{Ingress, Origin};
 use super::locate::locate;
-use super::lookup::{Destination, Source, destination, judge};
+use super::lookup::{Destination, Source, check_source, destination};
 use super::rewrite::bytes_fit;
 use crate::frame::{Frame, Io};
-use crate::image::{Image, InterfaceImage, MemberImage};
+use crate::image::{BridgePortImage, Image, InterfaceImage};
 use crate::live::Lease;
 use crate::mac::Scalar;
 
-/// The note of a frame that is sent has 16 bits for its length.
+/// Maximum length of an offloaded frame: its TX metadata has 16 bits for the length.
 const LEN_MAX: usize = u16::MAX as usize - MAX_TAGS * TAG_LEN;
 
 impl<F: Frame> Worker<F> {
-    /// Forwards such a frame as one, if it is for an interface that `takes` it. It need not be contiguous, but its
-    /// first part has `wire_len` bytes, the length of its longest segment.
+    /// Forwards an offloaded frame whole, if `supports_offload` accepts its egress interface. The frame may be chained,
+    /// but its first buffer must hold `wire_len` bytes, the length of its longest TCP segment.
     ///
     /// # Errors
-    /// The frame, unchanged and not counted.
+    /// Returns the frame, unchanged and not counted.
     pub fn forward_offloaded<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         interface: InterfaceId,
         (frame, wire_len): (F, usize),
-        takes: impl FnOnce(&I, InterfaceId) -> bool,
+        supports_offload: impl FnOnce(&I, InterfaceId) -> bool,
         now: u64,
     ) -> Result<(), F> {
         self.now = now;
         let (image, egress, len) =
-            (&*self.receiver.current.image, &mut self.egress, frame.octets());
-        if len > LEN_MAX || egress.gate.take(interface, now) == Lease::Over {
+            (&*self.receiver.current.image, &mut self.egress, frame.pkt_len());
+        if len > LEN_MAX || egress.deadline.check_ingress(interface, now) == Lease::Expired {
             return Err(frame);
         }
-        let arrival = image.ingress(interface, Lease::Valid);
-        let way = frame.bytes().get(..wire_len).and_then(|first| plain_way(image, arrival, first));
-        let Some((Parsed { dst, class, shape, .. }, to)) = way else { return Err(frame) };
-        let ports = [arrival.untagged_port, arrival.tagged_port];
+        let rx_interface = image.ingress(interface, Lease::Valid);
+        let route = frame
+            .bytes()
+            .get(..wire_len)
+            .and_then(|first| known_local_target(image, rx_interface, first));
+        let Some((Parsed { dst, class, rx_meta, .. }, to)) = route else { return Err(frame) };
+        let ports = [rx_interface.untagged_port, rx_interface.tagged_port];
         let ingress = Ingress { interface, ports, now };
-        let port = ingress.origin(shape).port;
-        let is_watched =
-            egress.taps.watch(port, interface) || egress.taps.watch(to.port(), to.interface());
-        if is_watched || !takes(io, to.interface()) {
+        let port = ingress.origin(rx_meta).port;
+        let is_watched = egress.taps.is_watching(port, interface)
+            || egress.taps.is_watching(to.port(), to.interface());
+        if is_watched || !supports_offload(io, to.interface()) {
             return Err(frame);
         }
-        egress.counters.received(port, 1, len as u64);
+        egress.counters.count_rx(port, 1, len as u64);
         if class.vid_counter != 0 {
-            egress.counters.received_vid(class.vid_counter, 1, len as u64);
+            egress.counters.count_vid_rx(class.vid_counter, 1, len as u64);
         }
-        if class.vid() != 0 && image.live.aftermath.is_watched() {
-            image.live.aftermath.arrived(class.word.fid(), dst);
+        if class.vid() != 0 && image.live.takeover_monitor.is_active() {
+            image.live.takeover_monitor.record_unicast(class.word.fid(), dst);
         }
-        egress.forward(io, frame, shape, to, &ingress);
+        egress.forward(io, frame, rx_meta, to, &ingress);
         Ok(())
     }
 
-    /// Counts such a frame as received and dropped, because its work cannot be done.
+    /// Counts an offloaded frame as received and dropped, because its offload cannot be done.
     #[cold]
     pub fn drop_offloaded<I: Io<Frame = F>>(
         &mut self,
@@ -75,37 +78,41 @@ impl<F: Frame> Worker<F> {
         now: u64,
     ) {
         let port = locate(&self.receiver.current.image, interface, frame.bytes()).port;
-        self.egress.counters.received(port, 1, frame.octets() as u64);
+        self.egress.counters.count_rx(port, 1, frame.pkt_len() as u64);
         self.egress.drop(io, frame, reason, Origin { interface, port, now });
     }
 }
 
-/// The one local member that `segment` goes to and fits, if the learner need not hear of its source.
-fn plain_way<'i>(
+/// Returns the local bridge port that `segment` goes to, if it fits there and its source needs no learn event.
+fn known_local_target<'i>(
     image: &'i Image,
-    arrival: &InterfaceImage,
+    rx_interface: &InterfaceImage,
     segment: &[u8],
-) -> Option<(Parsed, &'i MemberImage)> {
-    let parsed = match admit(image, arrival, segment, true) {
+) -> Option<(Parsed, &'i BridgePortImage)> {
+    let parsed = match admit(image, rx_interface, segment, true) {
         Admission::Forward(parsed) if !parsed.is_group() => parsed,
         _ => return None,
     };
     let fid = parsed.class.word.fid();
     let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
-    let Destination::Member(member) = destination(Scalar, image, &parsed.class, keys) else {
+    let Destination::BridgePort(bridge_port) = destination(Scalar, image, &parsed.class, keys)
+    else {
         return None;
     };
-    let to = image.members.get(member).filter(|to| to.is_local() && image.lag(to).is_none())?;
+    let to = image
+        .bridge_ports
+        .get(bridge_port)
+        .filter(|to| to.is_local() && image.lag(to).is_none())?;
     let hit = image.mac.find(Scalar, keys.0);
-    match (judge(image, arrival, &parsed, hit.as_ref()), hit) {
+    match (check_source(image, rx_interface, &parsed, hit.as_ref()), hit) {
         (Source::Same, Some(hit)) => {
             let age = image.ages.epoch(fid, keys.0);
             if hit.is_stale(age) {
                 hit.refresh(age);
             }
         }
-        (Source::Unlearned | Source::Limited, _) => {}
+        (Source::LearningOff | Source::Limited, _) => {}
         _ => return None,
     }
-    bytes_fit(segment, parsed.shape.pop(), to).then_some((parsed, to))
+    bytes_fit(segment, parsed.rx_meta.pop(), to).then_some((parsed, to))
 }

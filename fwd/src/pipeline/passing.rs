@@ -1,28 +1,28 @@
-//! VLANs that pass from one host to another in order: for some milliseconds the control side gets copies of
-//! their frames, so that it can send on what neither host has.
+//! Switchover support. For a few milliseconds the control plane gets copies of a moving VLAN's frames, so that it can
+//! relay those that neither host forwarded.
 //!
-//! All of it is on ways that frames take rarely: drops and floods, and only while some VLAN passes.
+//! This code runs only on the drop and flood paths, and only during a switchover.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{Fid, InterfaceId, MemberId};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId};
 use wire::tunnel::Mark;
 
-use super::admit::{Parsed, Shape};
-use super::egress::{Aim, Egress, Ingress, Origin, Outgoing};
+use super::admit::{Parsed, RxMeta};
+use super::egress::{Delivery, Egress, Ingress, Origin, Outgoing};
 use super::lookup::{Destination, destination};
 use super::{NO_INTERFACE, Worker};
-use crate::events::{Copies, Seen};
+use crate::events::{Copies, FrameOutcome};
 use crate::frame::{Frame, Io};
-use crate::image::{ClassEntry, ClassWord, Image, MemberImage, PeerImage};
+use crate::image::{BridgePortImage, ClassEntry, ClassWord, Image, PeerImage};
 use crate::mac::Scalar;
 use crate::publication::Installed;
 
-const NOWHERE: (Fid, MemberId) = (Fid(0), MemberId(0));
+const NO_BRIDGE_PORT: (Fid, BridgePortId) = (Fid(0), BridgePortId(0));
 
 impl<F: Frame> Egress<F> {
-    /// Tells of a frame that is about to be dropped.
+    /// Copies a frame that is about to be dropped to the protocol thread.
     #[cold]
-    pub(super) fn tell_dropped(
+    pub(super) fn report_switchover_drop(
         &mut self,
         image: &Image,
         frame: &F,
@@ -32,69 +32,84 @@ impl<F: Frame> Egress<F> {
         let bytes = frame.bytes();
         match reason {
             DropReason::TrunkStandby => {
-                let seen = (Seen::Standby(interface), image.epoch());
-                self.protocol.passing(seen, NOWHERE, (bytes, 0));
+                let seen = (FrameOutcome::Standby(interface), image.epoch());
+                self.protocol.send_switchover_copy(seen, NO_BRIDGE_PORT, (bytes, 0));
             }
             DropReason::SplitHorizon if !parsed.is_group() => {
                 let fid = parsed.class.word.fid();
                 let hit = image.mac.find(Scalar, image.mac.hash(fid, parsed.dst));
-                if let Some(hit) = hit.filter(|_| image.fid(fid).is_passing) {
+                if let Some(hit) = hit.filter(|_| image.fid(fid).in_switchover) {
                     let is_flooded = parsed.class.mark.is_flooded();
-                    let copies = if is_flooded { Copies::Elsewhere } else { Copies::HereAlone };
-                    let (seen, place) =
-                        ((Seen::Distant(copies), image.epoch()), (fid, hit.member()));
-                    self.protocol.passing(seen, place, (bytes, parsed.shape.pop()));
+                    let copies = if is_flooded { Copies::Elsewhere } else { Copies::OnlyHere };
+                    let (seen, bridge_port) = (
+                        (FrameOutcome::RemoteSegment(copies), image.epoch()),
+                        (fid, hit.bridge_port()),
+                    );
+                    self.protocol.send_switchover_copy(
+                        seen,
+                        bridge_port,
+                        (bytes, parsed.rx_meta.pop()),
+                    );
                 }
             }
             _ => {}
         }
     }
 
-    /// Tells of a frame that is about to be flooded, or dropped since nobody is there.
+    /// Copies a frame to the protocol thread before it is flooded, or dropped for lack of flood targets.
     #[cold]
-    pub(super) fn tell_flooded(&mut self, image: &Image, frame: &F, parsed: &Parsed) {
+    pub(super) fn report_switchover_flood(&mut self, image: &Image, frame: &F, parsed: &Parsed) {
         let word = parsed.class.word;
-        let place = (word.fid(), word.member());
-        let tunnel = image.member(parsed.class.members, word.member()).filter(|by| !by.is_local());
+        let bridge_port = (word.fid(), word.bridge_port());
+        let tunnel = image
+            .bridge_port(parsed.class.bridge_ports, word.bridge_port())
+            .filter(|by| !by.is_local());
         let sender = tunnel.and_then(|tunnel| image.peers.get(tunnel.as_tunnel().0));
         let is_alone = sender.is_some_and(PeerImage::is_host)
             && !parsed.class.mark.is_flooded()
             && !parsed.is_group();
-        let copies = if is_alone { Copies::HereAlone } else { Copies::Elsewhere };
-        let seen = (Seen::Flooded(copies), image.epoch());
-        self.protocol.passing(seen, place, (frame.bytes(), parsed.shape.pop()));
+        let copies = if is_alone { Copies::OnlyHere } else { Copies::Elsewhere };
+        let seen = (FrameOutcome::Flooded(copies), image.epoch());
+        self.protocol.send_switchover_copy(
+            seen,
+            bridge_port,
+            (frame.bytes(), parsed.rx_meta.pop()),
+        );
     }
 }
 
 impl<F: Frame> Worker<F> {
-    /// Forwards a frame of the control plane as if it had come from a member of a learning domain, without
-    /// learning anything. `frame` is as its bridge sees it, and other hosts are told of `mark`. One for a
-    /// station that nobody knows is dropped as [`DropReason::NoDestination`].
+    /// Forwards a control plane frame as if it had arrived on a bridge port, without learning. `frame` must have its
+    /// classifying tags popped, and `mark` is sent to other hosts. Unknown unicast is dropped as
+    /// [`DropReason::NoDestination`].
     pub fn relay<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
-        (fid, from): (Fid, MemberId),
+        (fid, from): (Fid, BridgePortId),
         mark: Mark,
         frame: F,
     ) {
-        self.egress.counters.originated();
+        self.egress.counters.count_originated();
         let Installed { image, storm } = &mut *self.receiver.current;
         let image: &Image = image;
         let address = |at: usize| {
-            let octets = frame.bytes().get(at..at + 6).unwrap_or_default();
-            octets.iter().fold(0, |address, octet| address << 8 | u64::from(*octet))
+            let bytes = frame.bytes().get(at..at + 6).unwrap_or_default();
+            bytes.iter().fold(0, |address, byte| address << 8 | u64::from(*byte))
         };
-        let (word, members) = (ClassWord::forward(fid, from), image.fid(fid).members);
-        let class = ClassEntry { members, mark, ..ClassEntry::without(word) };
-        let shape = Shape::new(frame.octets(), 0, 0, false);
-        let parsed = Parsed { dst: address(0), src: address(6), class, shape };
-        let port = image.member(members, from).map_or_else(Default::default, MemberImage::port);
+        let (word, bridge_ports) = (ClassWord::forward(fid, from), image.fid(fid).bridge_ports);
+        let class = ClassEntry { bridge_ports, mark, ..ClassEntry::without_domain(word) };
+        let rx_meta = RxMeta::new(frame.pkt_len(), 0, 0, false);
+        let parsed = Parsed { dst: address(0), src: address(6), class, rx_meta };
+        let port = image
+            .bridge_port(bridge_ports, from)
+            .map_or_else(Default::default, BridgePortImage::port);
         let ingress = Ingress { interface: NO_INTERFACE, ports: [port; 2], now: self.now };
         let origin = Origin { interface: NO_INTERFACE, port, now: self.now };
         let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
-        // The frame was copied on a standby trunk, before any look at its source. Such a member has only static entries.
-        if image.policy(members, from).static_macs_only
-            && image.mac.find(Scalar, keys.0).is_none_or(|hit| hit.member() != from)
+        // The frame was copied on a standby trunk, before its source was checked. A static-only bridge port has only
+        // static entries.
+        if image.policy(bridge_ports, from).static_macs_only
+            && image.mac.find(Scalar, keys.0).is_none_or(|hit| hit.bridge_port() != from)
         {
             return self.egress.drop(io, frame, DropReason::SourceNotStatic, origin);
         }
@@ -103,12 +118,19 @@ impl<F: Frame> Worker<F> {
         }
         let to = destination(Scalar, image, &class, keys);
         let reason = match to {
-            Destination::Member(index) => {
-                let to = image.members.get(index).unwrap_or(&MemberImage::UNUSED);
+            Destination::BridgePort(index) => {
+                let to = image.bridge_ports.get(index).unwrap_or(&BridgePortImage::UNUSED);
                 let (class, ingress) = (&class, &ingress);
-                let out =
-                    Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Station };
-                return self.egress.forward_closely(io, frame, &out);
+                let out = Outgoing {
+                    image,
+                    rx_meta,
+                    class,
+                    to,
+                    ingress,
+                    flow: None,
+                    delivery: Delivery::Unicast,
+                };
+                return self.egress.forward_slow(io, frame, &out);
             }
             Destination::Drop(reason) => reason,
             Destination::Unknown => DropReason::NoDestination,

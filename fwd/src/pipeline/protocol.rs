@@ -1,55 +1,54 @@
-//! The way to the protocol thread, which speaks the underlay's protocols and answers for the bridges.
+//! The rate-limited ring to the protocol thread, which runs the underlay protocols and replies on behalf of bridges.
 
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::PuntReason;
 use bridge_model::suppression::Handling;
-use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, UnderlayId};
+use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, UnderlayId};
 use rtrb::Producer;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN};
 use wire::ip::{ETHER_TYPE_IPV6, IPV6_HEADER_LEN};
 use wire::neighbor::{Arp, ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT};
 use wire::tunnel::Mark;
 
-use crate::events::{ProtocolEvent, ProtocolFrame, Seen, Sight};
+use crate::events::{FrameOutcome, FrameReport, ProtocolEvent, ProtocolFrame};
 
-/// Frames per second of which their senders are told that they were too big, at most. The protocol
-/// thread sends far fewer answers; this keeps the ring for others.
+/// Maximum oversized frames reported per second. The protocol thread sends far fewer replies; this limit keeps the ring
+/// free for other traffic.
 const TOO_BIG_PER_SECOND: u64 = 1000;
-/// BFD packets of one interface: those of 500 peers at 50 ms each.
-const SESSIONS_PER_SECOND: u64 = 10_000;
-/// Answers to our questions for next hops, on the underlay of one interface: a router or a peer each,
-/// asked once a second at most.
-const ANSWERS_PER_SECOND: u64 = 1_000;
-/// All other ARP and neighbour discovery on the underlay, of one interface. Every broadcast of the
-/// segment is one.
-const QUESTIONS_PER_SECOND: u64 = 2_000;
-/// ICMP and membership queries on the underlay, of one interface. It may come from anywhere.
-const MESSAGES_PER_SECOND: u64 = 1_000;
-/// Host messages of one interface: the heartbeats of all gateways, and the digests of a switchover.
+/// BFD packets per second and interface: enough for 500 peers at 50 ms.
+const BFD_PER_SECOND: u64 = 10_000;
+/// ARP/ND replies from next hops, per second and underlay interface. Each router or peer is solicited at most once a
+/// second.
+const REPLIES_PER_SECOND: u64 = 1_000;
+/// All other ARP and ND packets per second and underlay interface, including every broadcast on the segment.
+const REQUESTS_PER_SECOND: u64 = 2_000;
+/// ICMP packets and membership queries per second and underlay interface. They can come from any source.
+const ICMP_PER_SECOND: u64 = 1_000;
+/// Host messages per second and interface: the heartbeats of all gateways, and switchover digests.
 const HOST_MESSAGES_PER_SECOND: u64 = 20_000;
-/// Copies of ARP and neighbour discovery in bridges with `neighborSuppression`, of one interface.
+/// Copies of ARP and ND frames per second and interface, for bridges with `neighborSuppression`.
 const NEIGHBORS_PER_SECOND: u64 = 1_000;
-/// LACP and markers of one member of an aggregation: a partner sends few of either, and the ring has
-/// room for those of all members.
-const AGGREGATION_PER_SECOND: u64 = 50;
-/// Places of the ring that only BFD may take.
-const SESSION_RESERVE: usize = 64;
-/// Places of the ring that only BFD and answers for next hops may take. A peer is lost without either;
-/// whoever floods anything else takes none down.
-const RESERVE: usize = SESSION_RESERVE + 32;
-/// The place of a frame that belongs to no bridge.
-const NOWHERE: (Fid, MemberId) = (Fid(0), MemberId(0));
+/// LACP and marker frames per second and LAG member. A partner sends few, and the ring has room for those of all
+/// members.
+const LACP_PER_SECOND: u64 = 50;
+/// Ring slots reserved for BFD.
+const BFD_RESERVE: usize = 64;
+/// Ring slots reserved for BFD and next hop replies. A peer goes down without either, so a flood of other packets must
+/// not displace them.
+const RESERVE: usize = BFD_RESERVE + 32;
+/// Placeholder for a frame that belongs to no bridge.
+const NO_BRIDGE_PORT: (Fid, BridgePortId) = (Fid(0), BridgePortId(0));
 
-/// A bucket of as many tokens as are gained in a second.
+/// A token bucket whose depth is one second's worth of tokens.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Budget {
+pub(super) struct TokenBucket {
     tokens: u64,
     since: u64,
     per_second: u64,
     ticks_per_second: u64,
 }
 
-impl Budget {
+impl TokenBucket {
     /// A full bucket.
     pub(super) fn new(per_second: u64, ticks_per_second: u64) -> Self {
         let ticks_per_second = ticks_per_second.max(1);
@@ -74,146 +73,153 @@ impl Budget {
     }
 }
 
-/// What one interface may still send.
+/// The rate limits of one interface.
 #[derive(Clone, Copy, Debug)]
-struct Budgets {
-    sessions: Budget,
-    answers: Budget,
-    questions: Budget,
-    messages: Budget,
-    host_messages: Budget,
-    neighbors: Budget,
-    aggregation: Budget,
+struct RateLimits {
+    bfd: TokenBucket,
+    replies: TokenBucket,
+    requests: TokenBucket,
+    icmp: TokenBucket,
+    host_messages: TokenBucket,
+    neighbors: TokenBucket,
+    lacp: TokenBucket,
 }
 
 /// One worker's end of the ring.
 #[derive(Debug)]
-pub(super) struct Protocol {
+pub(super) struct ProtocolSender {
     ring: Producer<ProtocolFrame>,
-    by_interface: Box<[Budgets]>,
-    too_big: Budget,
-    /// A copy of a frame that passes was lost.
+    by_interface: Box<[RateLimits]>,
+    too_big: TokenBucket,
+    /// The last switchover copy was lost.
     missed: bool,
 }
 
-impl Protocol {
-    /// For interfaces with numbers below `interfaces`.
+impl ProtocolSender {
+    /// Creates rate limits for interface numbers below `interfaces`.
     pub(super) fn new(
         ring: Producer<ProtocolFrame>,
         interfaces: usize,
         ticks_per_second: u64,
     ) -> Self {
-        let budget = |per_second| Budget::new(per_second, ticks_per_second);
-        let budgets = Budgets {
-            sessions: budget(SESSIONS_PER_SECOND),
-            answers: budget(ANSWERS_PER_SECOND),
-            questions: budget(QUESTIONS_PER_SECOND),
-            messages: budget(MESSAGES_PER_SECOND),
-            host_messages: budget(HOST_MESSAGES_PER_SECOND),
-            neighbors: budget(NEIGHBORS_PER_SECOND),
-            aggregation: budget(AGGREGATION_PER_SECOND),
+        let limit = |per_second| TokenBucket::new(per_second, ticks_per_second);
+        let limits = RateLimits {
+            bfd: limit(BFD_PER_SECOND),
+            replies: limit(REPLIES_PER_SECOND),
+            requests: limit(REQUESTS_PER_SECOND),
+            icmp: limit(ICMP_PER_SECOND),
+            host_messages: limit(HOST_MESSAGES_PER_SECOND),
+            neighbors: limit(NEIGHBORS_PER_SECOND),
+            lacp: limit(LACP_PER_SECOND),
         };
-        let by_interface = vec![budgets; interfaces].into();
-        Self { ring, by_interface, too_big: budget(TOO_BIG_PER_SECOND), missed: false }
+        let by_interface = vec![limits; interfaces].into();
+        Self { ring, by_interface, too_big: limit(TOO_BIG_PER_SECOND), missed: false }
     }
 
-    /// Passes on a packet of an underlay protocol ([`ProtocolEvent::Consumed`],
-    /// [`ProtocolEvent::Copied`]) that came by `link` of `interface`, without the `pop` octets of the
-    /// tag that selected the link. False if the interface sends too many or the ring is full.
+    /// Sends an underlay protocol packet ([`ProtocolEvent::Consumed`], [`ProtocolEvent::Copied`]) received on `link` of
+    /// `interface`, without the `pop` bytes of the link's tag. Returns false if it is rate-limited or the ring is full.
     #[inline(never)]
-    pub(super) fn packet(
+    pub(super) fn send_packet(
         &mut self,
         event: ProtocolEvent,
         link: UnderlayId,
         (frame, pop): (&[u8], usize),
         (interface, now): (InterfaceId, u64),
     ) -> bool {
-        let Some(budgets) = self.by_interface.get_mut(interface.index()) else { return false };
+        let Some(limits) = self.by_interface.get_mut(interface.index()) else { return false };
         let (ProtocolEvent::Consumed(reason) | ProtocolEvent::Copied(reason)) = event else {
             return false;
         };
-        let (budget, reserve) = match reason {
-            PuntReason::Bfd => (&mut budgets.sessions, 0),
-            PuntReason::UnderlayNeighbor if is_answer(frame, pop) => {
-                (&mut budgets.answers, SESSION_RESERVE)
+        let (limit, reserve) = match reason {
+            PuntReason::Bfd => (&mut limits.bfd, 0),
+            PuntReason::UnderlayNeighbor if is_unicast_reply(frame, pop) => {
+                (&mut limits.replies, BFD_RESERVE)
             }
-            PuntReason::UnderlayNeighbor => (&mut budgets.questions, RESERVE),
-            PuntReason::HostMessage => (&mut budgets.host_messages, RESERVE),
-            _ => (&mut budgets.messages, RESERVE),
+            PuntReason::UnderlayNeighbor => (&mut limits.requests, RESERVE),
+            PuntReason::HostMessage => (&mut limits.host_messages, RESERVE),
+            _ => (&mut limits.icmp, RESERVE),
         };
         self.ring.slots() > reserve
-            && budget.take(now)
-            && self.push(event, (link, NOWHERE), frame, pop)
+            && limit.take(now)
+            && self.push(event, (link, NO_BRIDGE_PORT), frame, pop)
     }
 
-    /// Passes on a frame of a slow protocol that came by a member of an aggregation. False if it sends
-    /// too many or the ring is full. It may take any place: without it the link is lost.
+    /// Sends a slow protocol frame from a LAG member. Returns false if it is rate-limited or the ring is full. It may
+    /// use the reserved slots, since the link goes down without it.
     #[inline(never)]
-    pub(super) fn lacp(&mut self, frame: &[u8], (interface, now): (InterfaceId, u64)) -> bool {
-        let budgets = self.by_interface.get_mut(interface.index());
-        budgets.is_some_and(|budgets| budgets.aggregation.take(now))
-            && self.push(ProtocolEvent::Lacp { interface }, (UnderlayId(0), NOWHERE), frame, 0)
+    pub(super) fn send_lacp(&mut self, frame: &[u8], (interface, now): (InterfaceId, u64)) -> bool {
+        let limits = self.by_interface.get_mut(interface.index());
+        limits.is_some_and(|limits| limits.lacp.take(now))
+            && self.push(
+                ProtocolEvent::Lacp { interface },
+                (UnderlayId(0), NO_BRIDGE_PORT),
+                frame,
+                0,
+            )
     }
 
-    /// Passes on a copy of a frame that came by `place` of `interface`, to learn a neighbour from,
-    /// without the `pop` octets of tags that its class is keyed by. If nobody gets it, an entry that
-    /// it would have corrected lasts until it is verified (rule S6).
+    /// Sends a copy of an ARP or ND frame for neighbour learning, without the `pop` bytes of classifying tags. If the
+    /// copy is lost, an outdated entry lasts until it is verified (rule S6).
     #[inline(never)]
-    pub(super) fn neighbor(
+    pub(super) fn send_neighbor_copy(
         &mut self,
         (handling, mark): (Handling, Mark),
-        place: (Fid, MemberId),
+        bridge_port: (Fid, BridgePortId),
         (frame, pop): (&[u8], usize),
         (interface, now): (InterfaceId, u64),
     ) {
-        let Some(budgets) = self.by_interface.get_mut(interface.index()) else { return };
-        if self.ring.slots() > RESERVE && budgets.neighbors.take(now) {
-            self.push(ProtocolEvent::Neighbor(handling, mark), (UnderlayId(0), place), frame, pop);
+        let Some(limits) = self.by_interface.get_mut(interface.index()) else { return };
+        if self.ring.slots() > RESERVE && limits.neighbors.take(now) {
+            self.push(
+                ProtocolEvent::Neighbor(handling, mark),
+                (UnderlayId(0), bridge_port),
+                frame,
+                pop,
+            );
         }
     }
 
-    /// Passes on a copy of a frame of a VLAN that passes to another host, without `pop` octets of tags. If
-    /// there is no room, the next one tells.
+    /// Sends a copy of a frame of a VLAN in switchover, without `pop` bytes of tags. If the ring is full, the next copy
+    /// reports the loss.
     #[inline(never)]
-    pub(super) fn passing(
+    pub(super) fn send_switchover_copy(
         &mut self,
-        (seen, image): (Seen, Epoch),
-        place: (Fid, MemberId),
+        (outcome, image): (FrameOutcome, Epoch),
+        bridge_port: (Fid, BridgePortId),
         (frame, pop): (&[u8], usize),
     ) {
-        let event = ProtocolEvent::Passing(Sight { seen, image, missed: self.missed });
-        let is_there =
-            self.ring.slots() > RESERVE && self.push(event, (UnderlayId(0), place), frame, pop);
-        self.missed = !is_there;
+        let event = ProtocolEvent::Switchover(FrameReport { outcome, image, missed: self.missed });
+        let is_sent = self.ring.slots() > RESERVE
+            && self.push(event, (UnderlayId(0), bridge_port), frame, pop);
+        self.missed = !is_sent;
     }
 
-    /// A frame that `place` sent does not fit where it would have gone: only packets of `mtu` octets
-    /// do. Its first `pop` octets of tags are not what its bridge sees. Nothing is lost if nobody is
-    /// told: the sender tries again.
+    /// Reports a frame from `bridge_port` that exceeds the egress `mtu`, without its first `pop` bytes of tags. A lost
+    /// report is harmless, because the sender retries.
     #[inline(never)]
-    pub(super) fn too_big(
+    pub(super) fn send_too_big(
         &mut self,
         mtu: u16,
-        place: (Fid, MemberId),
+        bridge_port: (Fid, BridgePortId),
         (frame, pop): (&[u8], usize),
         now: u64,
     ) {
-        // Member 0 is the control plane itself.
-        let is_group = frame.first().is_none_or(|octet| octet & 1 != 0);
+        // Bridge port 0 marks a frame from the control plane itself.
+        let is_group = frame.first().is_none_or(|byte| byte & 1 != 0);
         if !is_group
-            && place.1 != MemberId(0)
+            && bridge_port.1 != BridgePortId(0)
             && self.ring.slots() > RESERVE
             && self.too_big.take(now)
         {
-            self.push(ProtocolEvent::TooBig { mtu }, (UnderlayId(0), place), frame, pop);
+            self.push(ProtocolEvent::TooBig { mtu }, (UnderlayId(0), bridge_port), frame, pop);
         }
     }
 
-    /// Without the `pop` octets behind the addresses. True if there was room.
+    /// Pushes a frame without the `pop` bytes after its MAC addresses. Returns false if the ring is full.
     fn push(
         &mut self,
         event: ProtocolEvent,
-        (link, place): (UnderlayId, (Fid, MemberId)),
+        (link, bridge_port): (UnderlayId, (Fid, BridgePortId)),
         frame: &[u8],
         pop: usize,
     ) -> bool {
@@ -222,24 +228,23 @@ impl Protocol {
         let mut bytes = ArrayVec::new();
         for part in [addresses, rest] {
             let part = part.get(..bytes.remaining_capacity()).unwrap_or(part);
-            // It fits: cut above.
+            // Cannot fail: the part was truncated above.
             let _ = bytes.try_extend_from_slice(part);
         }
-        let octets = u32::try_from(addresses.len() + rest.len()).unwrap_or(u32::MAX);
-        self.ring.push(ProtocolFrame { event, link, place, octets, bytes }).is_ok()
+        let len = u32::try_from(addresses.len() + rest.len()).unwrap_or(u32::MAX);
+        self.ring.push(ProtocolFrame { event, link, bridge_port, len, bytes }).is_ok()
     }
 }
 
-/// Whether this frame of ARP or neighbour discovery is a reply or an advertisement for us alone. It
-/// has `pop` octets of a tag. Broadcast replies and advertisements to a group are announcements, of
-/// which there may be as many as stations.
-fn is_answer(frame: &[u8], pop: usize) -> bool {
+/// Whether an ARP or ND frame with `pop` bytes of tags is a unicast reply or advertisement. Broadcast replies and
+/// multicast advertisements are announcements, which every end host may send.
+fn is_unicast_reply(frame: &[u8], pop: usize) -> bool {
     let u16_at = |at: usize| frame.get(at..at + 2).map(|two| u16::from_be_bytes([two[0], two[1]]));
-    let is_group = frame.first().is_none_or(|octet| octet & 1 != 0);
+    let is_group = frame.first().is_none_or(|byte| byte & 1 != 0);
     let packet = HEADER_LEN + pop;
     !is_group
         && match u16_at(ADDRESSES_LEN + pop) {
-            // RFC 826: ar$op follows six octets.
+            // RFC 826: ar$op is at offset 6.
             Some(ETHER_TYPE_ARP) => u16_at(packet + 6) == Some(Arp::REPLY),
             Some(ETHER_TYPE_IPV6) => {
                 frame.get(packet + IPV6_HEADER_LEN) == Some(&NEIGHBOR_ADVERTISEMENT)

@@ -1,32 +1,32 @@
-//! The short cut through the outer headers of one frame in a tunnel: IP without options, whole and exactly as long
-//! as its frame, VXLAN or GRE with nothing but a key. [`super::vxlan`] does the commonest of these by the burst.
+//! The per-packet fast path for outer headers: unfragmented IP without options or trailing bytes, carrying VXLAN, or
+//! GRE with only a key. [`super::parse_vxlan`] handles the most common case in bulk.
 //!
-//! Octets are compared eight at a time, as little-endian words, which is how they lie in memory where it matters.
+//! Bytes are compared eight at a time as little-endian words, which needs no swap on little-endian CPUs.
 
 use bridge_model::types::SegmentId;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::tunnel::Mark;
 
 use super::encap::{fold, native_sum};
-use super::parse::word;
+use super::parse::load_le64;
 use crate::counters::PortSlot;
 use crate::frame::Frame;
 use crate::image::{LinkImage, SourceImage, UnderlayImage};
 
-/// Octets of UDP and VXLAN.
+/// Bytes of the UDP and VXLAN headers.
 const VXLAN: usize = 16;
 const GRE: usize = 8;
-/// Octets of IPv4, UDP and VXLAN.
+/// Bytes of the IPv4, UDP and VXLAN headers.
 pub(super) const VXLAN_V4: usize = IPV4_HEADER_LEN + VXLAN;
 
-/// From where a frame came, for which bridge, and where in the outer one it begins, in one word that is
-/// written and read whole: `column:16 | port slot:16 | flooded:1 | start:7 | VNI:24`.
+/// The sender, VNI and inner frame offset of a tunnel packet, in one word: `column:16 | port slot:16 | flooded:1 |
+/// start:7 | VNI:24`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(transparent)]
-pub(super) struct Found(u64);
+pub(super) struct DecapInfo(u64);
 
-impl Found {
-    /// Nothing, or more than fits here: there is no VNI 0.
+impl DecapInfo {
+    /// The packet needs the slow path. VNI 0 is never valid.
     pub(super) const NONE: Self = Self(0);
 
     #[inline]
@@ -37,16 +37,17 @@ impl Found {
         start: usize,
     ) -> Self {
         let mark = Mark(if from.1.is_host { key.to_be_bytes()[0] } else { from.1.mark.0 });
-        if mark.is_redirected() || underlay.asks_for_segments && mark.segment() != SegmentId::NONE {
+        if mark.is_redirected() || underlay.needs_segment_mark && mark.segment() != SegmentId::NONE
+        {
             return Self::NONE;
         }
         let column = u64::from(underlay.column(from, mark)) << 48;
         let (slot, flooded) = (u64::from(from.1.slot.0) << 32, u64::from(mark.0 & 0x80) << 24);
-        // It starts at 18 + 40 + 16 at most.
+        // `start` is at most 18 + 40 + 16, so it fits 7 bits.
         Self(column | slot | flooded | (start as u64 & 0x7f) << 24 | u64::from(key) & 0xff_ffff)
     }
 
-    /// The same sender's frame for the bridge with the VNI in this key.
+    /// Replaces the VNI with that of `key`.
     #[inline]
     pub(super) const fn with_vni(self, key: u32) -> Self {
         Self(self.0 & !0xff_ffff | key as u64 & 0xff_ffff)
@@ -57,19 +58,19 @@ impl Found {
         (self.0 >> 48) as u16
     }
 
-    /// What its frames count for.
+    /// The counter slot of the sending peer.
     #[inline]
     pub(super) const fn slot(self) -> PortSlot {
         PortSlot((self.0 >> 32 & 0xffff) as u16)
     }
 
-    /// Where the inner frame begins.
+    /// The offset of the inner frame.
     #[inline]
     pub(super) const fn start(self) -> usize {
         (self.0 >> 24 & 0x7f) as usize
     }
 
-    /// What is left of the mark: whether other hosts have a copy.
+    /// Returns the mark's flooded bit, the only one kept: whether other hosts have a copy.
     #[inline]
     pub(super) const fn mark(self) -> Mark {
         Mark((self.0 >> 24 & 0x80) as u8)
@@ -81,24 +82,24 @@ impl Found {
     }
 }
 
-pub(super) const fn mask(octets: [u8; 8]) -> u64 {
-    u64::from_le_bytes(octets)
+pub(super) const fn mask(bytes: [u8; 8]) -> u64 {
+    u64::from_le_bytes(bytes)
 }
 
-/// Version, the lower bit of ECN, length and fragment of an IPv4 header.
+/// Mask for the version, low ECN bit, total length and fragment fields of an IPv4 header.
 const PLAIN: u64 = mask([0xff, 1, 0xff, 0xff, 0, 0, 0x3f, 0xff]);
 
-/// 0 if an IPv4 header with these words has no options, is of no fragment, has neither CE nor ECT(1) (which
-/// are handed on), says that the packet has so many `octets`, and has the right checksum. Vector code joins such
-/// words in fewer steps than it does comparisons.
+/// Returns 0 if the IPv4 header in these words has no options, is not a fragment, has neither CE nor ECT(1) (which must
+/// be propagated), has the given total length, and has a valid checksum. Vector code combines such words faster than
+/// comparisons.
 #[inline]
-pub(super) const fn ipv4_faults([a, b, c]: [u64; 3], octets: u64) -> u64 {
-    (a & PLAIN ^ (0x45 | be16(octets) << 16))
-        | octets >> 16
+pub(super) const fn ipv4_mismatch([a, b, c]: [u64; 3], bytes: u64) -> u64 {
+    (a & PLAIN ^ (0x45 | be16(bytes) << 16))
+        | bytes >> 16
         | (ipv4_sum(a, b, c & 0xffff_ffff) ^ 0xffff)
 }
 
-/// What frames for a link begin with.
+/// The expected Ethernet header of frames for an underlay link.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LinkPattern {
     raw_mac: u64,
@@ -118,55 +119,56 @@ impl LinkPattern {
         Self { raw_mac: link.raw_mac, tag_bits, tag }
     }
 
-    /// 0 if a frame that begins with these words is from a station to the link, with its tag, of any priority.
+    /// Returns 0 if a frame that begins with these words has a unicast source, the link's MAC as destination, and the
+    /// link's tag with any priority.
     #[inline]
-    pub(super) const fn faults(self, [first, second]: [u64; 2]) -> u64 {
+    pub(super) const fn mismatch(self, [first, second]: [u64; 2]) -> u64 {
         let source = first >> 48 | (second & 0xffff_ffff) << 16;
         let is_group_or_none = source & 1 | source.wrapping_sub(1) >> 48;
         (first << 16 ^ self.raw_mac) | is_group_or_none | (second & self.tag_bits ^ self.tag)
     }
 }
 
-/// Whom any frame in a tunnel came from and for which bridge, and where the inner frame begins, as
-/// [`super::underlay`] would say.
+/// Parses the outer headers of a tunnel packet, with the same result as [`super::underlay`]. Returns `None` if the
+/// packet needs the slow path.
 #[inline]
-pub(super) fn quick<F: Frame>(
+pub(super) fn parse_outer<F: Frame>(
     underlay: &UnderlayImage,
     link: &LinkImage,
     frame: &F,
-) -> Option<Found> {
+) -> Option<DecapInfo> {
     let (frame, is_verified) = (frame.bytes(), frame.is_checksum_verified());
-    if LinkPattern::of(link).faults([word(frame, 0), word(frame, 8)]) != 0 {
+    if LinkPattern::of(link).mismatch([load_le64(frame, 0), load_le64(frame, 8)]) != 0 {
         return None;
     }
-    let start = link.header_octets();
+    let start = link.header_len();
     let packet = frame.get(start..)?;
-    let (peer, source, protocol, octets) = match frame.get(start - 2..)?.first_chunk()? {
-        [0x08, 0x00, 0x45] => ipv4(underlay, packet)?,
-        [0x86, 0xdd, 0x60..=0x6f] => ipv6(underlay, packet)?,
+    let (peer, source, protocol, bytes) = match frame.get(start - 2..)?.first_chunk()? {
+        [0x08, 0x00, 0x45] => parse_ipv4(underlay, packet)?,
+        [0x86, 0xdd, 0x60..=0x6f] => parse_ipv6(underlay, packet)?,
         _ => return None,
     };
-    let payload = packet.get(octets..)?;
-    let (key, octets) = match protocol {
+    let payload = packet.get(bytes..)?;
+    let (key, bytes) = match protocol {
         PROTOCOL_UDP => {
-            let is_correct = || is_verified || udp_is_correct(packet, octets);
-            (vxlan(source, payload, is_correct)?, octets + VXLAN)
+            let is_correct = || is_verified || udp_is_correct(packet, bytes);
+            (parse_vxlan(source, payload, is_correct)?, bytes + VXLAN)
         }
-        PROTOCOL_GRE => (gre(source, payload)?, octets + GRE),
+        PROTOCOL_GRE => (parse_gre(source, payload)?, bytes + GRE),
         _ => return None,
     };
-    let found = || Found::new(underlay, (peer, source), key, start + octets);
-    source.cell.is_up().then(found)
+    let found = || DecapInfo::new(underlay, (peer, source), key, start + bytes);
+    source.state.is_up().then(found)
 }
 
-/// Peer, protocol and length of the header of a packet that is exactly as long as it says and for us.
+/// The peer, protocol and IP header length of a valid packet to the local address.
 type Outer<'u> = (u16, &'u SourceImage, u8, usize);
 
 #[inline]
-fn ipv4<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
+fn parse_ipv4<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
     let head: &[u8; IPV4_HEADER_LEN] = packet.first_chunk()?;
-    let (a, b, c) = (word(head, 0), word(head, 8), word(head, 12) >> 32);
-    if ipv4_faults([a, b, c], packet.len() as u64) != 0 {
+    let (a, b, c) = (load_le64(head, 0), load_le64(head, 8), load_le64(head, 12) >> 32);
+    if ipv4_mismatch([a, b, c], packet.len() as u64) != 0 {
         return None;
     }
     let (peer, source) = underlay.peer_v4((b >> 32) as u32)?;
@@ -174,7 +176,7 @@ fn ipv4<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
 }
 
 #[inline]
-fn ipv6<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
+fn parse_ipv6<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
     let head: &[u8; IPV6_HEADER_LEN] = packet.first_chunk()?;
     let length = u16::from_be_bytes([head[4], head[5]]);
     // CE or ECT(1).
@@ -184,74 +186,74 @@ fn ipv6<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
     }
     let source: &[u8; 16] = head[8..].first_chunk()?;
     let (peer, source) = underlay.peer_v6(u128::from_be_bytes(*source).into())?;
-    let local = [word(head, 24), word(head, 32)];
+    let local = [load_le64(head, 24), load_le64(head, 32)];
     (source.local == local).then_some((peer, source, head[6], IPV6_HEADER_LEN))
 }
 
-/// `mark:8 | VNI:24` of the last word of a VXLAN header, as it lies in memory.
+/// Extracts `mark:8 | VNI:24` from the last word of a VXLAN header, in wire order.
 #[inline]
 const fn vxlan_key(raw: u32) -> u32 {
     raw.swap_bytes().rotate_right(8)
 }
 
-/// Mark and VNI.
+/// Validates the UDP and VXLAN headers, and returns the mark and VNI.
 #[inline]
-fn vxlan(
+fn parse_vxlan(
     source: &SourceImage,
     payload: &[u8],
     checksum_is_correct: impl FnOnce() -> bool,
 ) -> Option<u32> {
     let head: &[u8; VXLAN] = payload.first_chunk()?;
-    // Ports, length, checksum; flags and VNI.
-    let (a, b) = (word(head, 0), word(head, 8));
+    // `a` holds the UDP ports, length and checksum; `b` the VXLAN flags and VNI.
+    let (a, b) = (load_le64(head, 0), load_le64(head, 8));
     let expected =
         u64::from(source.vxlan_port.swap_bytes()) << 16 | be16(payload.len() as u64) << 32;
-    // Port 0 is GRE.
+    // A VXLAN port of 0 marks a GRE peer.
     if a & mask([0, 0, 0xff, 0xff, 0xff, 0xff, 0, 0]) != expected
         || b & 0x08 == 0
         || source.vxlan_port == 0
     {
         return None;
     }
-    let is_correct = if a >> 48 == 0 { source.accepts_zero } else { checksum_is_correct() };
+    let is_correct =
+        if a >> 48 == 0 { source.accepts_zero_checksum } else { checksum_is_correct() };
     is_correct.then_some(vxlan_key((b >> 32) as u32))
 }
 
-/// Whether the checksum of UDP is right. `header` octets are those of the IP header.
+/// Whether the UDP checksum is valid. `header` is the IP header length in bytes.
 fn udp_is_correct(packet: &[u8], header: usize) -> bool {
     let addresses = if header == IPV4_HEADER_LEN { 12 } else { 8 };
     let length = u16::try_from(packet.len().saturating_sub(header)).unwrap_or(0);
-    // Both addresses and the datagram lie one behind the other.
-    let octets = packet.get(addresses..).unwrap_or_default();
-    let sum = u16::from_be(fold(native_sum(octets)));
+    // The pseudo header's addresses directly precede the datagram, so one sum covers both.
+    let bytes = packet.get(addresses..).unwrap_or_default();
+    let sum = u16::from_be(fold(native_sum(bytes)));
     fold(u32::from(sum) + u32::from(PROTOCOL_UDP) + u32::from(length)) == 0xffff
 }
 
-/// The key: mark and VNI.
+/// Validates the GRE header, and returns its key: the mark and VNI.
 #[inline]
-fn gre(source: &SourceImage, payload: &[u8]) -> Option<u32> {
-    let a = word(payload.first_chunk::<GRE>()?, 0);
-    // A key and nothing else, Ethernet, and nothing beside the VNI but of a host.
-    let octet = if source.is_host { 0 } else { 0xff };
-    let fixed = a & mask([0xff, 0xff, 0xff, 0xff, octet, 0, 0, 0]);
+fn parse_gre(source: &SourceImage, payload: &[u8]) -> Option<u32> {
+    let a = load_le64(payload.first_chunk::<GRE>()?, 0);
+    // Require only the key flag and an Ethernet payload. Only a host may set a mark beside the VNI.
+    let mark_mask = if source.is_host { 0 } else { 0xff };
+    let fixed = a & mask([0xff, 0xff, 0xff, 0xff, mark_mask, 0, 0, 0]);
     let is_plain = fixed == mask([0x20, 0, 0x65, 0x58, 0, 0, 0, 0]) && source.vxlan_port == 0;
     is_plain.then_some(((a >> 32) as u32).swap_bytes())
 }
 
-/// A length as a big-endian field looks in a little-endian word. The upper half of a longer one is
-/// lost.
+/// Encodes the low 16 bits of a length as a big-endian field in a little-endian word.
 #[inline]
-pub(super) const fn be16(octets: u64) -> u64 {
-    octets.swap_bytes() >> 48
+pub(super) const fn be16(bytes: u64) -> u64 {
+    bytes.swap_bytes() >> 48
 }
 
-/// 0xffff if the checksum of the header in `a`, `b` and the lower half of `c` is right. (A sum of words in
-/// any order of octets is right or wrong alike, RFC 1071 section 2(B).)
+/// Returns 0xffff if the header in `a`, `b` and the lower half of `c` has a valid checksum. The check is independent of
+/// byte order (RFC 1071 section 2(B)).
 #[inline]
 const fn ipv4_sum(a: u64, b: u64, c: u64) -> u64 {
     const HALF: u64 = 0xffff_ffff;
     let sum = (a & HALF) + (a >> 32) + (b & HALF) + (b >> 32) + c;
-    // 35 bits, then 20, then too few for another multiple of 0xffff.
+    // The sum has 35 bits, then 20, then too few to equal another multiple of 0xffff.
     let sum = (sum & 0xffff) + (sum >> 16);
     (sum & 0xffff) + (sum >> 16)
 }
@@ -262,21 +264,21 @@ mod tests {
     use wire::checksum::internet;
 
     #[test]
-    fn a_header_has_the_right_sum_exactly_if_its_checksum_says_so() {
+    fn ipv4_sum_accepts_valid_headers_and_detects_bit_flips() {
         let mut state = 1_u64;
         for _ in 0..2000 {
             let mut header = [0; 20];
-            for octet in &mut header {
+            for byte in &mut header {
                 state =
                     state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
-                *octet = if state >> 62 == 0 { 0xff } else { (state >> 40 & 0xff) as u8 };
+                *byte = if state >> 62 == 0 { 0xff } else { (state >> 40 & 0xff) as u8 };
             }
             header[10..12].fill(0);
             let sum = internet(&header).to_be_bytes();
             header[10..12].copy_from_slice(&sum);
             let check = |header: &[u8; 20]| {
-                let (a, b) = (word(header, 0), word(header, 8));
-                ipv4_sum(a, b, word(header, 12) >> 32) == 0xffff
+                let (a, b) = (load_le64(header, 0), load_le64(header, 8));
+                ipv4_sum(a, b, load_le64(header, 12) >> 32) == 0xffff
             };
             assert!(check(&header), "{header:02x?}");
             header[(state >> 33) as usize % 20] ^= 1 << (state >> 50 & 7);

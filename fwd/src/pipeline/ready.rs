@@ -1,27 +1,27 @@
-//! Stage 5 for frames that have one known place to go to and fit: they are rewritten or wrapped where they lie,
-//! so that a burst which leaves by one device can go there as a whole.
+//! Stage 5 in bulk: retags or encapsulates known unicast frames in place, so that a burst for one device can be queued
+//! as a whole.
 //!
-//! Each common change has a loop of its own over the burst, in which offsets are constants. Mostly one is needed.
+//! Each common tag change has its own loop over the burst, with constant offsets. Most bursts need only one.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set and each change")]
 
 use bridge_model::types::InterfaceId;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, TAG_LEN};
 use wire::tunnel::Mark;
 
-use super::egress::{octets, retag_alike};
+use super::egress::{len_u16, retag_burst};
 use super::encap::Flow;
 use super::lanes::{Lanes, for_lanes};
 use super::rewrite::retag;
 use super::scratch::Scratch;
-use super::wrap::wrap_all;
-use crate::counters::{Note, PortSlot};
+use super::wrap::encap_burst;
+use crate::counters::{PortSlot, TxMeta};
 use crate::frame::Frame;
-use crate::image::{Image, LagImage, MemberImage, Push};
+use crate::image::{BridgePortImage, Image, LagImage, Push};
 
-/// Makes frames ready, of those that are `waiting` with their members in `scratch`, notes by which device each leaves,
-/// and returns them. The others need a closer look, and are as they were, or padded.
+/// Rewrites the `waiting` frames for their bridge ports in `scratch`, stores their egress interfaces, and returns the
+/// rewritten frames. The others need the slow path, and are unchanged apart from padding.
 #[inline(always)]
-pub(super) fn make_ready<F: Frame>(
+pub(super) fn rewrite_burst<F: Frame>(
     image: &Image,
     frames: &mut [F],
     scratch: &mut Scratch,
@@ -29,25 +29,28 @@ pub(super) fn make_ready<F: Frame>(
     offloads: impl Fn(PortSlot, InterfaceId) -> bool + Copy,
 ) -> Lanes {
     let (count, mut ready) = (frames.len(), Lanes::NONE);
-    for_lanes(count, |index| scratch.exits[index] = scratch.member(index).image().interface());
+    for_lanes(count, |index| {
+        scratch.egress_ifs[index] = scratch.bridge_port(index).image().interface()
+    });
     while let Some(first) = waiting.first() {
-        let change = |index| scratch.member(index).kind() | scratch.shapes[index].pop() as u64;
+        let change =
+            |index| scratch.bridge_port(index).batch_key() | scratch.rx_metas[index].pop() as u64;
         let wanted = change(first);
         let mut lanes = waiting & Lanes::select(count, |index| change(index) == wanted);
         waiting = waiting - lanes;
-        let (to, pop) = (scratch.member(first).image(), scratch.shapes[first].pop());
+        let (to, pop) = (scratch.bridge_port(first).image(), scratch.rx_metas[first].pop());
         if to.push.count() == Push::TUNNEL {
-            ready = ready | wrap_all(image, frames, scratch, lanes, first, offloads);
+            ready = ready | encap_burst(image, frames, scratch, lanes, first, offloads);
             continue;
         }
         let mut lag_mtu = 0;
         if let Some(lag) = image.lag(&to) {
-            // What another host has flooded may be for a third one to send.
+            // On an MLAG, a frame that another host flooded may be a third host's to send.
             let flag = u64::from(Mark::NONE.flooded().0);
             lanes = lanes & Lanes::select(count, |index| scratch.class(index).mark() & flag == 0);
             lanes = match pop {
-                0 => distribute::<F, 0>(lag, frames, scratch, lanes),
-                4 => distribute::<F, 4>(lag, frames, scratch, lanes),
+                0 => select_lag_members::<F, 0>(lag, frames, scratch, lanes),
+                4 => select_lag_members::<F, 4>(lag, frames, scratch, lanes),
                 _ => continue,
             };
             lag_mtu = usize::from(lag.mtu);
@@ -57,7 +60,8 @@ pub(super) fn make_ready<F: Frame>(
                 count,
                 #[inline(always)]
                 |index| {
-                    scratch.tags[index] = scratch.member(index).tag(scratch.shapes[index].tci());
+                    scratch.tags[index] =
+                        scratch.bridge_port(index).tag(scratch.rx_metas[index].tci());
                 },
             );
         }
@@ -73,11 +77,11 @@ pub(super) fn make_ready<F: Frame>(
     ready
 }
 
-/// The same for frames that came in by one place, have as many tags to take off, and all go `to` one member behind an
-/// aggregation. None is made ready unless all have a link to leave by and the `longest` fits it.
+/// Rewrites a burst with one class and tag count for the bridge port `to` on a LAG. Rewrites nothing unless every frame
+/// has a LAG member and `longest` fits the MTU.
 #[inline(always)]
-pub(super) fn distribute_all<F: Frame>(
-    (lag, to): (&LagImage, &MemberImage),
+pub(super) fn rewrite_burst_for_lag<F: Frame>(
+    (lag, to): (&LagImage, &BridgePortImage),
     frames: &mut [F],
     scratch: &mut Scratch,
     longest: usize,
@@ -86,19 +90,19 @@ pub(super) fn distribute_all<F: Frame>(
     if longest > usize::from(lag.mtu) + HEADER_LEN || scratch.class(0).entry().mark.is_flooded() {
         return Lanes::NONE;
     }
-    let placed = match scratch.shapes[0].pop() {
-        0 => distribute::<F, 0>(lag, frames, scratch, all),
-        4 => distribute::<F, 4>(lag, frames, scratch, all),
+    let placed = match scratch.rx_metas[0].pop() {
+        0 => select_lag_members::<F, 0>(lag, frames, scratch, all),
+        4 => select_lag_members::<F, 4>(lag, frames, scratch, all),
         _ => return Lanes::NONE,
     };
     if placed != all {
         return Lanes::NONE;
     }
-    all - retag_alike(frames, &scratch.shapes, *to, &mut scratch.notes)
+    all - retag_burst(frames, &scratch.rx_metas, *to, &mut scratch.tx_metas)
 }
 
-/// Replaces `POP` octets of tags by `PUSH` tags. Behind an aggregation the MTU is `lag_mtu`, and that of members 0;
-/// elsewhere `lag_mtu` is 0.
+/// Replaces `POP` bytes of tags with `PUSH` tags. On a LAG the MTU is `lag_mtu` and the bridge port's is 0; elsewhere
+/// `lag_mtu` is 0.
 #[inline(never)]
 fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
     frames: &mut [F],
@@ -111,19 +115,19 @@ fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
         frames,
         #[inline(always)]
         |index, frame| {
-            let (to, before) = (scratch.member(index).image(), frame.octets());
+            let (to, before) = (scratch.bridge_port(index).image(), frame.pkt_len());
             if before > to.mtu() + beyond_mtu {
                 return false;
             }
             if PUSH == 0 {
                 let is_done = retag(frame, (POP, 0), 0, Push::NONE);
-                scratch.notes[index] = Note::new(to.counters(), octets(frame));
+                scratch.tx_metas[index] = TxMeta::new(to.counters(), len_u16(frame));
                 return is_done;
             }
             if POP == 0 && !frame.prepend(TAG_LEN) {
                 return false;
             }
-            scratch.notes[index] = Note::new(to.counters(), octets(frame));
+            scratch.tx_metas[index] = TxMeta::new(to.counters(), len_u16(frame));
             if let Some(head) = frame.bytes_mut().first_chunk_mut::<{ ADDRESSES_LEN + TAG_LEN }>() {
                 head.copy_within(TAG_LEN - POP.., 0);
                 head[ADDRESSES_LEN..]
@@ -136,26 +140,27 @@ fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
     )
 }
 
-/// Notes the members of an aggregation that frames leave by, and returns the frames that have one.
+/// Stores the egress LAG member of each frame, and returns the frames that have one.
 #[inline(never)]
-fn distribute<F: Frame, const POP: usize>(
+fn select_lag_members<F: Frame, const POP: usize>(
     lag: &LagImage,
     frames: &mut [F],
     scratch: &mut Scratch,
     lanes: Lanes,
 ) -> Lanes {
-    let cell = &*lag.cell;
-    let mut choose =
-        |index: usize, hash| cell.member(hash).map(|exit| scratch.exits[index] = exit).is_some();
-    if lag.has_choice {
+    let state = &*lag.state;
+    let mut choose = |index: usize, hash| {
+        state.select_member(hash).map(|egress_if| scratch.egress_ifs[index] = egress_if).is_some()
+    };
+    if lag.has_several_members {
         with_flows::<F, POP>(frames, lanes, |index, _, hash| choose(index, hash))
     } else {
         lanes.retain(|index| choose(index, 0))
     }
 }
 
-/// Returns the frames for which `step` succeeds with the hash of their flow. IPv4 has a loop to itself, which calls
-/// nothing and so keeps its constants in registers.
+/// Calls `step` with each frame's flow hash, and returns the frames for which it succeeds. IPv4 has its own loop, which
+/// makes no calls and so keeps its constants in registers.
 #[inline(always)]
 pub(super) fn with_flows<F: Frame, const POP: usize>(
     frames: &mut [F],

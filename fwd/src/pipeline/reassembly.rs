@@ -1,8 +1,8 @@
 //! Rule U14: fragments of tunnel packets are reassembled.
 //!
-//! A fragment's payload is copied into the worker's own memory and its buffer goes back at once, so no frame
-//! waits between two turns. The fragment that completes a packet becomes that packet, and from there on is a
-//! frame of its burst: tables and leases are those of that instant.
+//! A fragment's payload is copied into the worker's own memory and its buffer is freed at once, so no frame is held
+//! between iterations. The fragment that completes a packet becomes that packet and continues in its burst, under the
+//! tables and leases of that instant.
 
 use std::net::IpAddr;
 
@@ -11,13 +11,13 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::topology::Fragmentation;
 use wire::bytes::array;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN};
-use wire::fragment::{Fragment, MAX_FRAGMENTS, MAX_PAYLOAD_LEN, Part, Whole, combined_ecn};
+use wire::fragment::{Fragment, MAX_FRAGMENTS, MAX_PAYLOAD_LEN, Part, Reassembled, combined_ecn};
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN, PROTOCOL_GRE, PROTOCOL_UDP};
 
 use super::Worker;
 use super::egress::{Egress, Origin};
 use super::fragment::PACKETS_PER_SECOND;
-use super::protocol::Budget;
+use super::protocol::TokenBucket;
 use super::underlay::{Received, receive};
 use crate::counters::PortSlot;
 use crate::events::{self, DropSample};
@@ -25,11 +25,11 @@ use crate::frame::Frame;
 use crate::heap::HeapFrame;
 use crate::image::{Image, LinkImage};
 
-/// Packets take these places in turn, so an incomplete one is given up when so many others have begun.
-/// That is long before its identification returns and it could be completed wrongly (RFC 4963).
-const PLACES: usize = 64;
+/// Reassembly slots, used round-robin, so an incomplete packet is dropped after this many others have begun. That is
+/// long before its identification recurs and it could be misassembled (RFC 4963).
+const SLOTS: usize = 64;
 
-/// What the fragments of one packet share. The protocol follows from the source.
+/// Identifies the fragments of one packet. The source address implies the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Key {
     identification: u32,
@@ -51,12 +51,12 @@ struct Partial {
     deadline: u64,
     ecn: u8,
     parts: ArrayVec<Part, MAX_FRAGMENTS>,
-    /// Of the fragment that began it: what is counted if the packet is given up.
+    /// A sample of the first fragment received, reported if reassembly fails.
     sample: DropSample,
 }
 
 impl Partial {
-    /// Takes note of a fragment. `None` if it contradicts the others (RFC 5722), or is one too many.
+    /// Records a fragment. Returns `None` if it conflicts with the others (RFC 5722), or exceeds the fragment limit.
     fn add(&mut self, new: Part, ecn: u8) -> Option<()> {
         let precedes = |one: &Part, other: &Part| one.end <= other.start && !one.is_last;
         if !self.parts.iter().all(|old| precedes(old, &new) || precedes(&new, old)) {
@@ -77,71 +77,75 @@ impl Partial {
 #[derive(Debug)]
 pub(super) struct Reassembly {
     partials: Box<[Option<Partial>]>,
-    /// [`MAX_PAYLOAD_LEN`] bytes for each place.
+    /// [`MAX_PAYLOAD_LEN`] bytes per slot.
     payloads: Box<[u8]>,
-    /// The place of the next packet.
+    /// The slot for the next packet.
     next: usize,
     /// No packet has an earlier deadline.
     first_deadline: u64,
-    /// Ticks that a packet waits for its fragments: one second.
-    patience: u64,
-    budget: Budget,
+    /// The reassembly timeout in ticks: one second.
+    timeout: u64,
+    rate_limit: TokenBucket,
 }
 
 impl Reassembly {
     pub(super) fn new(ticks_per_second: u64) -> Self {
         Self {
-            partials: (0..PLACES).map(|_| None).collect(),
-            payloads: vec![0; PLACES * MAX_PAYLOAD_LEN].into(),
+            partials: (0..SLOTS).map(|_| None).collect(),
+            payloads: vec![0; SLOTS * MAX_PAYLOAD_LEN].into(),
             next: 0,
             first_deadline: u64::MAX,
-            patience: ticks_per_second,
-            budget: Budget::new(PACKETS_PER_SECOND, ticks_per_second),
+            timeout: ticks_per_second,
+            rate_limit: TokenBucket::new(PACKETS_PER_SECOND, ticks_per_second),
         }
     }
 
     fn find(&self, fragment: &Fragment<'_>, now: u64) -> Option<usize> {
-        // A packet's only fragment has nothing to do with others (RFC 6946).
+        // An atomic fragment is never combined with others (RFC 6946).
         if fragment.part.start == 0 && fragment.part.is_last {
             return None;
         }
         let key = Key::of(fragment);
-        let is_it = |partial: &Partial| partial.key == key && now < partial.deadline;
-        self.partials.iter().position(|partial| partial.as_ref().is_some_and(is_it))
+        let is_match = |partial: &Partial| partial.key == key && now < partial.deadline;
+        self.partials.iter().position(|partial| partial.as_ref().is_some_and(is_match))
     }
 
-    /// Adds a fragment to the packet at `place`. Once that is complete, the place is free again and its
-    /// payload is there to be read.
-    fn add(&mut self, place: usize, fragment: &Fragment<'_>) -> Result<Option<Whole>, DropReason> {
+    /// Adds a fragment to the packet in `slot`. Once the packet is complete, the slot is freed and its payload remains
+    /// readable.
+    fn add(
+        &mut self,
+        slot: usize,
+        fragment: &Fragment<'_>,
+    ) -> Result<Option<Reassembled>, DropReason> {
         const REFUSED: DropReason = DropReason::TunnelFragment;
         let Fragment { packet, part, .. } = *fragment;
-        let entry = self.partials.get_mut(place).ok_or(REFUSED)?;
+        let entry = self.partials.get_mut(slot).ok_or(REFUSED)?;
         let partial = entry.as_mut().filter(|it| !it.parts.contains(&part)).ok_or(REFUSED)?;
         if partial.add(part, packet.ecn).is_none() {
             *entry = None;
             return Err(REFUSED);
         }
         let (protocol, ecn) = (packet.protocol, partial.ecn);
-        let whole = partial.complete_len().map(|len| Whole { protocol, ecn, len });
+        let whole = partial.complete_len().map(|len| Reassembled { protocol, ecn, len });
         if whole.is_some() {
             *entry = None;
         }
-        let payload = self.payloads.chunks_exact_mut(MAX_PAYLOAD_LEN).nth(place);
+        let payload = self.payloads.chunks_exact_mut(MAX_PAYLOAD_LEN).nth(slot);
         let room = payload.and_then(|payload| payload.get_mut(part.start..part.end));
         room.ok_or(REFUSED)?.copy_from_slice(packet.payload);
         Ok(whole)
     }
 
-    /// Puts the packet of `place` into the frame of one of its fragments, which has the IP header at
-    /// `header`. `None` if the buffer is too small.
+    /// Writes the packet in `slot` into the buffer of one of its fragments, whose IP header is at `header`. Returns
+    /// `None` if the buffer is too small.
     fn fill<F: Frame>(
         &self,
         frame: &mut F,
         header: std::ops::Range<usize>,
-        place: usize,
-        whole: Whole,
+        slot: usize,
+        whole: Reassembled,
     ) -> Option<()> {
-        let payload = self.payloads.chunks_exact(MAX_PAYLOAD_LEN).nth(place)?.get(..whole.len)?;
+        let payload = self.payloads.chunks_exact(MAX_PAYLOAD_LEN).nth(slot)?.get(..whole.len)?;
         let end = header.end + whole.len;
         frame.pad_to(end).then_some(())?;
         frame.truncate(end);
@@ -151,7 +155,7 @@ impl Reassembly {
     }
 }
 
-/// The fragment in a frame with `pop` octets of a tag, if it can be part of a peer's tunnel packet.
+/// Parses a frame with `pop` bytes of tags as a fragment, if it can be part of a peer's tunnel packet.
 pub(crate) fn tunnel_fragment<'f>(
     image: &Image,
     frame: &'f [u8],
@@ -172,13 +176,13 @@ pub(crate) fn tunnel_fragment<'f>(
     (is_tunnel && is_allowed && part.end <= MAX_PAYLOAD_LEN).then_some(fragment)
 }
 
-/// Whether a fragment that belongs to no waiting packet begins one. Where the kernel shares the address, a
-/// later fragment may be part of one of its packets.
+/// Whether a fragment that matches no pending packet starts one. If the kernel shares the address, a non-initial
+/// fragment may belong to one of its packets.
 pub(crate) const fn begins_packet(link: &LinkImage, fragment: &Fragment<'_>) -> bool {
     fragment.part.start == 0 || link.kernel.is_none()
 }
 
-/// For a trace: the packet that a worker makes of these frames alone; `None` while a part of it is missing.
+/// Reassembles these frames as a worker would, for a trace. Returns `None` if a fragment is missing.
 pub(crate) fn reassembled(
     image: &Image,
     frames: &[&[u8]],
@@ -193,7 +197,7 @@ pub(crate) fn reassembled(
                 reason: REFUSED,
                 port: PortSlot::UNATTRIBUTED,
                 interface: super::NO_INTERFACE,
-                octets: 0,
+                len: 0,
                 ticks: 0,
                 head: ArrayVec::new(),
             };
@@ -216,8 +220,8 @@ pub(crate) fn reassembled(
 }
 
 impl<F: Frame> Egress<F> {
-    /// What becomes of a frame that is [`Received::Fragment`]: the same, if it is of no tunnel. If it
-    /// completes a packet, `frame` is that packet afterwards.
+    /// Handles a [`Received::Fragment`], and returns that value again if it is not part of a tunnel packet. If it
+    /// completes a packet, `frame` holds that packet afterwards.
     #[cold]
     #[inline(never)]
     pub(super) fn reassemble(
@@ -230,10 +234,10 @@ impl<F: Frame> Egress<F> {
         let Some(fragment) = tunnel_fragment(image, frame.bytes(), pop) else {
             return Received::Fragment;
         };
-        let place = match self.reassembly.find(&fragment, origin.now) {
-            Some(place) => place,
+        let slot = match self.reassembly.find(&fragment, origin.now) {
+            Some(slot) => slot,
             None if !begins_packet(link, &fragment) => return Received::Fragment,
-            None if self.reassembly.budget.take(origin.now) => {
+            None if self.reassembly.rate_limit.take(origin.now) => {
                 self.begin_packet(&fragment, frame.bytes(), origin)
             }
             None => return Received::Dropped(DropReason::FragmentLimit),
@@ -241,8 +245,8 @@ impl<F: Frame> Egress<F> {
         let is_ipv4 = fragment.packet.source.is_ipv4();
         let ip_at = HEADER_LEN + pop;
         let header = ip_at..ip_at + if is_ipv4 { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
-        match self.reassembly.add(place, &fragment) {
-            Ok(Some(whole)) => match self.reassembly.fill(frame, header, place, whole) {
+        match self.reassembly.add(slot, &fragment) {
+            Ok(Some(whole)) => match self.reassembly.fill(frame, header, slot, whole) {
                 Some(()) => receive(image, link, frame.bytes(), pop),
                 None => Received::Dropped(DropReason::RxTooLong),
             },
@@ -251,35 +255,35 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Gives a new packet the next place, whatever waits there.
+    /// Assigns the next slot to a new packet, evicting any incomplete one.
     fn begin_packet(&mut self, fragment: &Fragment<'_>, frame: &[u8], origin: Origin) -> usize {
         let table = &mut *self.reassembly;
-        let place = table.next;
-        let deadline = origin.now.saturating_add(table.patience);
-        table.next = (place + 1) % PLACES;
+        let slot = table.next;
+        let deadline = origin.now.saturating_add(table.timeout);
+        table.next = (slot + 1) % SLOTS;
         table.first_deadline = table.first_deadline.min(deadline);
         let sample = DropSample {
             reason: DropReason::TunnelFragment,
             port: origin.port,
             interface: origin.interface,
-            octets: u32::try_from(frame.len()).unwrap_or(u32::MAX),
+            len: u32::try_from(frame.len()).unwrap_or(u32::MAX),
             ticks: origin.now,
             head: events::head(frame),
         };
         let (key, ecn) = (Key::of(fragment), fragment.packet.ecn);
         let new = Partial { key, deadline, ecn, parts: ArrayVec::new(), sample };
-        if let Some(old) = table.partials.get_mut(place).and_then(|entry| entry.replace(new)) {
-            self.count_given_up(old.sample);
+        if let Some(old) = table.partials.get_mut(slot).and_then(|entry| entry.replace(new)) {
+            self.count_reassembly_failure(old.sample);
         }
-        place
+        slot
     }
 
     #[cold]
-    fn give_up_overdue(&mut self, now: u64) {
-        for place in 0..PLACES {
-            let entry = self.reassembly.partials.get_mut(place);
+    fn expire_overdue(&mut self, now: u64) {
+        for slot in 0..SLOTS {
+            let entry = self.reassembly.partials.get_mut(slot);
             if let Some(old) = entry.and_then(|entry| entry.take_if(|it| it.deadline <= now)) {
-                self.count_given_up(old.sample);
+                self.count_reassembly_failure(old.sample);
             }
         }
         let deadlines = self.reassembly.partials.iter().flatten().map(|partial| partial.deadline);
@@ -288,12 +292,12 @@ impl<F: Frame> Egress<F> {
 }
 
 impl<F: Frame> Worker<F> {
-    /// Counts the packets as dropped whose missing fragments are overdue. Call it in every turn, before
+    /// Drops and counts the packets whose reassembly has timed out. Call it in every iteration, before
     /// [`flush`](Self::flush).
     #[inline]
     pub fn expire_fragments(&mut self, now: u64) {
         if now >= self.egress.reassembly.first_deadline {
-            self.egress.give_up_overdue(now);
+            self.egress.expire_overdue(now);
         }
     }
 }

@@ -1,52 +1,59 @@
-//! Which stations were reported to the learner just now.
+//! Suppresses duplicate learn events.
 //!
-//! Between a station's first frame and the learner's next turn every further frame of it would be
-//! reported again. A small direct-mapped memory of what was reported keeps the ring for those that
-//! have not been. It forgets by the learner's turns: what was reported two turns ago has been
-//! handled, so a station that is still unknown then is reported again.
+//! Until the learner's next iteration, every frame from a new MAC would be reported again. A small direct-mapped cache
+//! of recent events keeps the ring free for other MACs. An event is handled within two learner iterations, so a MAC
+//! that is still unknown then is reported again.
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 
 const SLOTS: usize = 4096;
 
-/// The filter of one worker: 64 KiB, touched only by frames of unknown stations.
+/// One worker's filter: 64 KiB, touched only by frames from unknown MACs.
 #[derive(Debug)]
-pub(super) struct Recent(Box<[Report]>);
+pub(super) struct LearnFilter(Box<[Report]>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Report {
     key: u64,
-    member: u16,
-    turn: u32,
+    bridge_port: u16,
+    iteration: u32,
 }
 
-impl Recent {
+impl LearnFilter {
     pub(super) fn new() -> Self {
         Self(vec![Report::default(); SLOTS].into())
     }
 
     #[inline]
     fn slot(&mut self, key: u64) -> Option<&mut Report> {
-        // Fibonacci hashing. A collision costs a report too many, never one too few.
+        // Fibonacci hashing. A collision causes a duplicate event, never a missing one.
         let index = key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOTS.ilog2());
         self.0.get_mut(usize::try_from(index).unwrap_or(0))
     }
 
-    /// Whether the learner has yet to handle this very report.
+    /// Whether this exact event is still pending at the learner.
     #[inline]
-    pub(super) fn contains(&mut self, fid: Fid, mac: u64, member: MemberId, turn: u32) -> bool {
+    pub(super) fn contains(
+        &mut self,
+        fid: Fid,
+        mac: u64,
+        bridge_port: BridgePortId,
+        iteration: u32,
+    ) -> bool {
         let key = u64::from(fid.0) << 48 | mac;
         self.slot(key).is_some_and(|report| {
-            report.key == key && report.member == member.0 && turn.wrapping_sub(report.turn) < 2
+            report.key == key
+                && report.bridge_port == bridge_port.0
+                && iteration.wrapping_sub(report.iteration) < 2
         })
     }
 
-    /// Notes a report.
+    /// Records a sent event.
     #[inline]
-    pub(super) fn insert(&mut self, fid: Fid, mac: u64, member: MemberId, turn: u32) {
+    pub(super) fn insert(&mut self, fid: Fid, mac: u64, bridge_port: BridgePortId, iteration: u32) {
         let key = u64::from(fid.0) << 48 | mac;
         if let Some(slot) = self.slot(key) {
-            *slot = Report { key, member: member.0, turn };
+            *slot = Report { key, bridge_port: bridge_port.0, iteration };
         }
     }
 }
@@ -56,15 +63,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_is_remembered_for_two_turns_and_per_member() {
-        let mut recent = Recent::new();
+    fn learn_event_is_filtered_per_bridge_port_for_two_iterations() {
+        let mut recent = LearnFilter::new();
         let (fid, mac) = (Fid(3), 0x5254_0000_0001);
-        assert!(!recent.contains(fid, mac, MemberId(1), u32::MAX));
-        recent.insert(fid, mac, MemberId(1), u32::MAX);
-        assert!(recent.contains(fid, mac, MemberId(1), u32::MAX));
-        assert!(recent.contains(fid, mac, MemberId(1), 0));
-        assert!(!recent.contains(fid, mac, MemberId(1), 1));
-        assert!(!recent.contains(fid, mac, MemberId(2), 0));
-        assert!(!recent.contains(Fid(4), mac, MemberId(1), 0));
+        assert!(!recent.contains(fid, mac, BridgePortId(1), u32::MAX));
+        recent.insert(fid, mac, BridgePortId(1), u32::MAX);
+        assert!(recent.contains(fid, mac, BridgePortId(1), u32::MAX));
+        assert!(recent.contains(fid, mac, BridgePortId(1), 0));
+        assert!(!recent.contains(fid, mac, BridgePortId(1), 1));
+        assert!(!recent.contains(fid, mac, BridgePortId(2), 0));
+        assert!(!recent.contains(Fid(4), mac, BridgePortId(1), 0));
     }
 }

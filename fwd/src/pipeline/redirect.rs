@@ -1,68 +1,70 @@
-//! The one way from a tunnel into another (redundancy rule 6): a trunk of this host has failed, and peers that do not know
-//! yet, or never will, send frames for its segment here. They go on to the host that has the segment, once.
-//! So does what an external VTEP sends to an anycast address, of which only one sibling gets a copy.
+//! The only tunnel-to-tunnel forwarding (redundancy rule 6). After a local trunk fails, peers that have not learned of
+//! it still send its segment's frames here. Those frames are redirected, once, to the host that has the segment. So are
+//! frames that an external VTEP sends to an anycast address, since only one sibling receives them.
 //!
-//! It begins where split horizon would drop the frame, so that frames which have a way are not asked.
+//! This runs only where split horizon would drop the frame, so normally forwarded frames pay nothing.
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::Redirect;
 use wire::tunnel::Mark;
 
 use super::admit::Parsed;
-use super::egress::{Aim, Egress, Ingress, Outgoing};
+use super::egress::{Delivery, Egress, Ingress, Outgoing};
 use crate::frame::{Frame, Io};
-use crate::image::{ClassEntry, Image, MemberImage};
+use crate::image::{BridgePortImage, ClassEntry, Image};
 use crate::mac::Scalar;
 
-/// Where a frame goes after all that would be dropped for this reason.
-pub(crate) fn redirected<'i>(
+/// Returns the tunnel that a frame is redirected to instead of being dropped for `reason`.
+pub(crate) fn redirect_target<'i>(
     image: &'i Image,
     reason: DropReason,
     parsed: &Parsed,
-) -> Option<&'i MemberImage> {
+) -> Option<&'i BridgePortImage> {
     let class = &parsed.class;
     if reason != DropReason::SplitHorizon || class.mark != Mark::NONE {
         return None;
     }
-    let from = image.member(class.members, class.word.member())?;
+    let from = image.bridge_port(class.bridge_ports, class.word.bridge_port())?;
     let hit = image.mac.find(Scalar, image.mac.hash(class.word.fid(), parsed.dst))?;
-    let to = image.member(class.members, hit.member())?;
+    let to = image.bridge_port(class.bridge_ports, hit.bridge_port())?;
     let (sender, _) = image.peer(from)?;
-    let counts = match to.redirect() {
+    let is_allowed = match to.redirect() {
         _ if sender.anycast.is_some() && is_sibling(image, to) => true,
         Redirect::Never => false,
         Redirect::FromHosts => sender.is_host(),
         Redirect::FromAll => true,
     };
-    (counts && to.as_tunnel() != from.as_tunnel()).then_some(to)
+    (is_allowed && to.as_tunnel() != from.as_tunnel()).then_some(to)
 }
 
-fn is_sibling(image: &Image, member: &MemberImage) -> bool {
-    image.peer(member).is_some_and(|(peer, _)| peer.is_sibling)
+fn is_sibling(image: &Image, bridge_port: &BridgePortImage) -> bool {
+    image.peer(bridge_port).is_some_and(|(peer, _)| peer.is_sibling)
 }
 
-/// The siblings that get a flooded frame from this host, because it came to their anycast address.
+/// Returns the siblings that need a copy of a flooded frame that was sent to their anycast address.
 pub(crate) fn siblings<'i>(
     image: &'i Image,
     parsed: &Parsed,
-) -> impl Iterator<Item = &'i MemberImage> {
+) -> impl Iterator<Item = &'i BridgePortImage> {
     let class = parsed.class;
-    let sender = image.member(class.members, class.word.member()).and_then(|from| image.peer(from));
+    let sender = image
+        .bridge_port(class.bridge_ports, class.word.bridge_port())
+        .and_then(|from| image.peer(from));
     let is_only_copy =
         class.mark == Mark::NONE && sender.is_some_and(|(peer, _)| peer.anycast.is_some());
-    let list = is_only_copy.then(|| image.others(class, parsed.flood()));
+    let list = is_only_copy.then(|| image.flood_candidates(class, parsed.flood_list()));
     list.into_iter().flatten().filter(|to| is_sibling(image, to))
 }
 
 impl Parsed {
-    /// Its source is not where it came from: nothing is learned of it.
+    /// Whether another host redirected the frame, so that its source must not be learned.
     pub(crate) fn is_redirected(&self) -> bool {
         self.class.mark.is_redirected()
     }
 }
 
 impl<F: Frame> Egress<F> {
-    /// The copies of a flooded frame beyond its flood list: for a switchover, and for siblings.
+    /// Sends the copies of a flooded frame beyond its flood list: for a switchover, and for siblings.
     #[cold]
     pub(super) fn flood_extras<I: Io<Frame = F>>(
         &mut self,
@@ -71,17 +73,26 @@ impl<F: Frame> Egress<F> {
         frame: &F,
         parsed: &Parsed,
     ) {
-        if image.fid(parsed.class.word.fid()).is_passing {
-            self.tell_flooded(image, frame, parsed);
+        if image.fid(parsed.class.word.fid()).in_switchover {
+            self.report_switchover_flood(image, frame, parsed);
         }
-        let (shape, class) = (parsed.shape, &ClassEntry { mark: Mark::REDIRECTED, ..parsed.class });
+        let (rx_meta, class) =
+            (parsed.rx_meta, &ClassEntry { mark: Mark::REDIRECTED, ..parsed.class });
         for to in siblings(image, parsed) {
-            let out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Flood };
-            self.tunnel_copy(io, frame, &out);
+            let out = Outgoing {
+                image,
+                rx_meta,
+                class,
+                to,
+                ingress,
+                flow: None,
+                delivery: Delivery::Flood,
+            };
+            self.forward_copy_to_tunnel(io, frame, &out);
         }
     }
 
-    /// The end of a frame that has no way by the tables.
+    /// Redirects a frame whose lookup ended in a drop, or else drops it.
     #[inline(never)]
     pub(super) fn redirect_or_drop<I: Io<Frame = F>>(
         &mut self,
@@ -90,16 +101,24 @@ impl<F: Frame> Egress<F> {
         frame: F,
         (reason, parsed): (DropReason, &Parsed),
     ) {
-        let shape = parsed.shape;
-        if let Some(to) = redirected(image, reason, parsed) {
+        let rx_meta = parsed.rx_meta;
+        if let Some(to) = redirect_target(image, reason, parsed) {
             let class = &ClassEntry { mark: Mark::REDIRECTED, ..parsed.class };
-            let out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Station };
-            return self.tunnel(io, frame, &out);
+            let out = Outgoing {
+                image,
+                rx_meta,
+                class,
+                to,
+                ingress,
+                flow: None,
+                delivery: Delivery::Unicast,
+            };
+            return self.forward_to_tunnel(io, frame, &out);
         }
-        if image.has_passing {
-            self.tell_dropped(image, &frame, (reason, parsed), ingress.interface);
+        if image.has_switchover {
+            self.report_switchover_drop(image, &frame, (reason, parsed), ingress.interface);
         }
-        let origin = ingress.origin(shape);
+        let origin = ingress.origin(rx_meta);
         if reason == DropReason::VlanUnknown {
             self.count_unknown_vlan(image, &frame, origin.port);
         }

@@ -1,41 +1,45 @@
-//! Taking tags off and putting tags on.
+//! VLAN tag pop and push, and the egress MTU check.
 
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MAX_TAGS, MIN_FRAME_LEN, TAG_LEN};
 
 use crate::frame::Frame;
-use crate::image::{MemberImage, Push};
+use crate::image::{BridgePortImage, Push};
 
-/// Whether the frame, with `pop` octets of tags taken off and the member's put on, is within the
-/// egress MTU.
+/// Whether the frame fits the egress MTU after popping `pop` bytes of tags and pushing those of `to`.
 #[inline]
-pub(crate) fn fits<F: Frame>(frame: &F, pop: usize, to: &MemberImage) -> bool {
+pub(crate) fn fits<F: Frame>(frame: &F, pop: usize, to: &BridgePortImage) -> bool {
     let change = (pop, to.push.count());
-    fits_plainly(frame, change, to)
-        || fits_without_tags(frame.bytes(), pop, after(frame, change), to)
+    fits_with_tags(frame, change, to)
+        || fits_without_tags(frame.bytes(), pop, len_after(frame, change), to)
 }
 
-/// The same for a segment that has no buffer of its own.
-pub(super) fn bytes_fit(frame: &[u8], pop: usize, to: &MemberImage) -> bool {
+/// Like [`fits`], for a TCP segment that has no buffer of its own.
+pub(super) fn bytes_fit(frame: &[u8], pop: usize, to: &BridgePortImage) -> bool {
     fits_without_tags(frame, pop, frame.len() + to.push.count() * TAG_LEN - pop, to)
 }
 
-/// The same for a frame that fits even if its tags count. Never of a tunnel, whose MTU is 0.
+/// Fast check: whether the frame fits even with its tags counted against the MTU. Never true for a tunnel, whose MTU
+/// is 0.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-pub(super) fn fits_plainly<F: Frame>(frame: &F, change: (usize, usize), to: &MemberImage) -> bool {
-    after(frame, change) <= to.mtu() + HEADER_LEN
+pub(super) fn fits_with_tags<F: Frame>(
+    frame: &F,
+    change: (usize, usize),
+    to: &BridgePortImage,
+) -> bool {
+    len_after(frame, change) <= to.mtu() + HEADER_LEN
 }
 
-/// Octets of the frame with `pop` octets of tags taken off and `tags` put on.
+/// Returns the frame's length after popping `pop` bytes and pushing `tags` tags.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "a few instructions")]
-fn after<F: Frame>(frame: &F, (pop, tags): (usize, usize)) -> usize {
-    frame.octets() + tags * TAG_LEN - pop
+fn len_after<F: Frame>(frame: &F, (pop, tags): (usize, usize)) -> usize {
+    frame.pkt_len() + tags * TAG_LEN - pop
 }
 
 #[inline(never)]
-fn fits_without_tags(frame: &[u8], pop: usize, after: usize, to: &MemberImage) -> bool {
-    // Of the tags that came in two count, those taken off among them.
+fn fits_without_tags(frame: &[u8], pop: usize, after: usize, to: &BridgePortImage) -> bool {
+    // At most two ingress tags are exempt from the MTU, including the popped ones.
     let kept = (ADDRESSES_LEN + pop..ADDRESSES_LEN + MAX_TAGS * TAG_LEN)
         .step_by(TAG_LEN)
         .take_while(|at| matches!(frame.get(*at..at + 2), Some([0x81, 0x00] | [0x88, 0xa8])))
@@ -44,25 +48,25 @@ fn fits_without_tags(frame: &[u8], pop: usize, after: usize, to: &MemberImage) -
     if after <= longest(to.push.count()) {
         return true;
     }
-    // A native VLAN was counted with more tags than it gets.
+    // A native VLAN was counted as two tags above, so recheck with its real tag count.
     std::hint::cold_path();
-    let pushed = to.push.settled(frame, pop).count();
+    let pushed = to.push.resolve_native(frame, pop).count();
     frame.len() + pushed * TAG_LEN - pop <= longest(pushed)
 }
 
-/// Replaces `pop` octets of tags by those of `to`, with PCP and DEI from `tci`, and pads a frame
-/// that became shorter. False if there is no headroom; the frame is then as it was.
+/// Replaces `pop` bytes of tags with those of `to`, taking PCP and DEI from `tci`, and pads a frame that became too
+/// short. Returns false and changes nothing if there is no headroom.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-pub(crate) fn rewrite<F: Frame>(frame: &mut F, pop: usize, tci: u16, to: &MemberImage) -> bool {
+pub(crate) fn rewrite<F: Frame>(frame: &mut F, pop: usize, tci: u16, to: &BridgePortImage) -> bool {
     retag(frame, (pop, to.push.count()), tci, to.push)
 }
 
-/// The same where the `change`, octets that go and tags that come, may be known to the compiler.
+/// Like [`rewrite`], with a `change` (bytes popped, tags pushed) that may be a compile-time constant.
 #[inline(always)]
 pub(super) fn retag<F: Frame>(frame: &mut F, change: (usize, usize), tci: u16, push: Push) -> bool {
     const TAGGED: usize = ADDRESSES_LEN + TAG_LEN;
-    // The buffer's header changes before the frame does, or it would be read again.
+    // Update the buffer's header before writing the frame, or the compiler would reload it.
     match change {
         (0, 0) => true,
         (4, 0) => {
@@ -94,25 +98,25 @@ pub(super) fn retag<F: Frame>(frame: &mut F, change: (usize, usize), tci: u16, p
     }
 }
 
-/// Any combination, one step after the other.
+/// The slow path for any combination of popped and pushed tags.
 #[inline(never)]
 fn rewrite_any<F: Frame>(frame: &mut F, pop: usize, tci: u16, new: Push) -> bool {
-    let new = new.settled(frame.bytes(), pop);
+    let new = new.resolve_native(frame.bytes(), pop);
     let push = new.count() * TAG_LEN;
     if push > pop && !frame.prepend(push - pop) {
         return false;
     }
-    // Where the addresses are now.
+    // The current offset of the MAC addresses.
     let from = push.saturating_sub(pop);
-    // Where they have to be.
+    // The new offset of the MAC addresses.
     let start = pop.saturating_sub(push);
     let bytes = frame.bytes_mut();
     if bytes.len() >= start + ADDRESSES_LEN + push {
         bytes.copy_within(from..from + ADDRESSES_LEN, start);
         let tags = &mut bytes[start + ADDRESSES_LEN..][..push];
         let pair = [new.outer(tci), new.inner(tci)];
-        for (place, tag) in tags.chunks_exact_mut(TAG_LEN).zip(pair) {
-            place.copy_from_slice(&tag);
+        for (slot, tag) in tags.chunks_exact_mut(TAG_LEN).zip(pair) {
+            slot.copy_from_slice(&tag);
         }
     }
     if start > 0 {
@@ -124,11 +128,11 @@ fn rewrite_any<F: Frame>(frame: &mut F, pop: usize, tci: u16, new: Push) -> bool
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 fn pad<F: Frame>(frame: &mut F) -> bool {
-    frame.octets() >= MIN_FRAME_LEN || pad_short(frame)
+    frame.pkt_len() >= MIN_FRAME_LEN || pad_short(frame)
 }
 
-/// A driver that gives no tailroom in a buffer that holds less than 60 octets does not exist; the
-/// frame goes out short rather than not at all, as it came.
+/// Pads a frame to 60 bytes. Every driver leaves enough tailroom; if padding fails anyway, the frame is sent short
+/// rather than dropped.
 #[cold]
 fn pad_short<F: Frame>(frame: &mut F) -> bool {
     frame.pad_to(MIN_FRAME_LEN);

@@ -1,39 +1,39 @@
-//! What the stages of a burst tell each other.
+//! Per-burst scratch state that the pipeline stages share.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::types::{InterfaceId, UnderlayId};
 
-use super::admit::{Control, Parsed, Shape};
-use super::lanes::{are_alike, fill, fold};
+use super::admit::{Control, Parsed, RxMeta};
+use super::lanes::{all_equal, fill, fold};
 use super::parse::Selector;
-use crate::counters::Note;
+use crate::counters::TxMeta;
 use crate::frame::BURST;
-use crate::image::{ClassEntry, WideClass, WideMember};
-use crate::mac::{Clock, Hashed, Identity, Suggestion, Unchanged};
+use crate::image::{ClassEntry, WideBridgePort, WideClass};
+use crate::mac::{Candidate, Clock, FreshEntry, Hashed, Identity};
 
-/// A frame that leaves the burst before its data is looked at.
+/// A control frame that is removed from the burst before the lookup stages.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Leaving {
+pub(super) enum Punted {
     /// To a reserved destination.
     Control(Control),
     /// A packet of an underlay protocol.
     Packet(PuntReason, UnderlayId),
 }
 
-/// The bits of an address in a word.
+/// Mask of a MAC address in a word.
 pub(super) const ADDRESS: u64 = (1 << 48) - 1;
-/// That of a group address.
+/// The group (I/G) bit of a MAC address.
 pub(super) const GROUP: u64 = 1 << 40;
 
-/// What becomes of a frame: the index of a member in the image, or one of the others, which are
-/// greater than any index.
+/// The forwarding action for a frame: a bridge port's index in the image, or a drop or flood code that is greater than
+/// any index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fate(u32);
+pub(super) struct Action(u32);
 
-impl Fate {
-    /// To all, if nothing is known.
+impl Action {
+    /// Flood. This is also the initial action, before the lookup.
     pub(super) const FLOOD: Self = Self(u32::MAX);
     const DROP: u32 = 0xffff_0000;
 
@@ -43,8 +43,8 @@ impl Fate {
 
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "below 2^21: the image is built so")]
-    pub(super) const fn send(member: usize) -> Self {
-        Self(member as u32)
+    pub(super) const fn send(bridge_port: usize) -> Self {
+        Self(bridge_port as u32)
     }
 
     #[inline]
@@ -52,9 +52,9 @@ impl Fate {
         self.0 < Self::DROP
     }
 
-    /// The member that it is sent to.
+    /// The index of the egress bridge port.
     #[inline]
-    pub(super) const fn member(self) -> usize {
+    pub(super) const fn bridge_port(self) -> usize {
         self.0 as usize
     }
 
@@ -86,71 +86,71 @@ impl Pairs {
     }
 }
 
-/// Words of each frame that stage 1 looks at, at most.
+/// Maximum number of words that stage 1 gathers per frame.
 const WORDS: usize = 10;
 
-/// What the stages tell each other about a burst, field by field, so that a stage reads only what it
-/// needs and simple loops over one field become vector code.
+/// Per-frame state of a burst as a struct of arrays, so that a stage reads only what it needs and simple loops over one
+/// field vectorise.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(super) struct Scratch {
-    /// Words of the frames as they lie in memory, and their lengths. Stage 5 has those of outer headers here.
+    /// Raw header words of the frames; `lens` holds their lengths. Stage 5 reuses these for outer header fields.
     pub(super) words: [[u64; BURST]; WORDS],
-    pub(super) octets: [u64; BURST],
+    pub(super) lens: [u64; BURST],
     pub(super) selectors: [Selector; BURST],
-    pub(super) fates: [Fate; BURST],
+    pub(super) actions: [Action; BURST],
     pub(super) classes: Pairs,
-    pub(super) shapes: [Shape; BURST],
+    pub(super) rx_metas: [RxMeta; BURST],
     pub(super) source_macs: [u64; BURST],
     pub(super) destination_macs: [u64; BURST],
     /// The age clocks of the learning domains.
     pub(super) clocks: [Clock; BURST],
     pub(super) sources: [Hashed; BURST],
     pub(super) destinations: [Hashed; BURST],
-    /// What the entries of the sources say if they need no change.
-    pub(super) unchanged: [Unchanged; BURST],
-    /// What the entries of the destinations are known by, and what may be those entries.
+    /// The words that the source entries hold if they need no update.
+    pub(super) fresh_entries: [FreshEntry; BURST],
+    /// The identities of the destination keys. `candidates` holds the slots that may match them.
     pub(super) identities: [Identity; BURST],
-    pub(super) suggestions: [Suggestion; BURST],
-    /// The numbers of the members that the destinations are behind, and then their indices in the image.
+    pub(super) candidates: [Candidate; BURST],
+    /// The destination bridge port numbers, later replaced by their indices in the image.
     pub(super) found: [u64; BURST],
-    /// The members that frames are sent to.
-    pub(super) members: Pairs,
-    /// Of frames that go into a tunnel: the hash of their flow.
+    /// The egress bridge ports.
+    pub(super) bridge_ports: Pairs,
+    /// The flow hashes of frames to be encapsulated.
     pub(super) flows: [u64; BURST],
-    /// Of frames that get one tag: that, as it lies in memory.
+    /// The tag to push, in wire order, for frames that get one tag.
     pub(super) tags: [u64; BURST],
-    /// Of frames that are ready to leave: what is noted of them, and by which device they do.
-    pub(super) notes: [Note; BURST],
-    pub(super) exits: [InterfaceId; BURST],
-    /// Frames that leave the burst, ascending.
-    pub(super) leaving: ArrayVec<(usize, Leaving), BURST>,
+    /// The TX metadata of rewritten frames. `egress_ifs` holds their egress interfaces.
+    pub(super) tx_metas: [TxMeta; BURST],
+    pub(super) egress_ifs: [InterfaceId; BURST],
+    /// Control frames to remove from the burst, by ascending index.
+    pub(super) punted: ArrayVec<(usize, Punted), BURST>,
 }
 
 impl Scratch {
     pub(super) fn new() -> Self {
         Self {
             words: [[0; BURST]; WORDS],
-            octets: [0; BURST],
-            selectors: [Selector::SPECIAL; BURST],
-            fates: [Fate::FLOOD; BURST],
+            lens: [0; BURST],
+            selectors: [Selector::SLOW_PATH; BURST],
+            actions: [Action::FLOOD; BURST],
             classes: Pairs([[0; BURST]; 2]),
-            shapes: [Shape::default(); BURST],
+            rx_metas: [RxMeta::default(); BURST],
             source_macs: [0; BURST],
             destination_macs: [0; BURST],
             clocks: [Clock::default(); BURST],
             sources: [Hashed::default(); BURST],
             destinations: [Hashed::default(); BURST],
-            unchanged: [Unchanged::default(); BURST],
+            fresh_entries: [FreshEntry::default(); BURST],
             identities: [Identity::default(); BURST],
-            suggestions: [Suggestion::default(); BURST],
+            candidates: [Candidate::default(); BURST],
             found: [0; BURST],
-            members: Pairs([[0; BURST]; 2]),
+            bridge_ports: Pairs([[0; BURST]; 2]),
             flows: [0; BURST],
             tags: [0; BURST],
-            notes: [Note::default(); BURST],
-            exits: [InterfaceId(0); BURST],
-            leaving: ArrayVec::new(),
+            tx_metas: [TxMeta::default(); BURST],
+            egress_ifs: [InterfaceId(0); BURST],
+            punted: ArrayVec::new(),
         }
     }
 
@@ -159,7 +159,7 @@ impl Scratch {
         self.source_macs[index] = parsed.src;
         self.destination_macs[index] = parsed.dst;
         self.classes.set(index, parsed.class.wide().0);
-        self.shapes[index] = parsed.shape;
+        self.rx_metas[index] = parsed.rx_meta;
     }
 
     #[inline(always)]
@@ -168,7 +168,7 @@ impl Scratch {
             dst: self.destination_macs[index],
             src: self.source_macs[index],
             class: self.class(index).entry(),
-            shape: self.shapes[index],
+            rx_meta: self.rx_metas[index],
         }
     }
 
@@ -178,73 +178,74 @@ impl Scratch {
     }
 
     #[inline(always)]
-    pub(super) fn member(&self, index: usize) -> WideMember {
-        WideMember(self.members.get(index))
+    pub(super) fn bridge_port(&self, index: usize) -> WideBridgePort {
+        WideBridgePort(self.bridge_ports.get(index))
     }
 
-    /// What all of so many frames came in by, if that is one place.
+    /// Returns the class of the first `frames` frames, if they all share one.
     #[inline(always)]
-    pub(super) fn one_class(&self, frames: usize) -> Option<ClassEntry> {
+    pub(super) fn common_class(&self, frames: usize) -> Option<ClassEntry> {
         let [first, second] = &self.classes.0;
-        // Mostly the second frame tells already.
+        // The second frame usually differs already, so check it first.
         let is_one = (frames == 1 || first[0] == first[1])
-            && are_alike(first, frames, |word| word)
-            && are_alike(second, frames, |word| word);
+            && all_equal(first, frames, |word| word)
+            && all_equal(second, frames, |word| word);
         is_one.then(|| self.class(0).entry())
     }
 
-    /// Whether so many frames, which came in by one place, are from one station to one other, as those of a
-    /// large transfer are: what holds for the first holds for all.
+    /// Whether the first `frames` frames, which share a class, have the same source and destination, as in a bulk
+    /// transfer. One lookup then serves them all.
     #[inline(always)]
-    pub(super) fn is_train(&self, frames: usize) -> bool {
-        // Mostly the second frame tells already. Frames that need no lookup have no addresses.
+    pub(super) fn is_single_mac_pair(&self, frames: usize) -> bool {
+        // The second frame usually differs already. Frames that need no lookup have zero addresses.
         (frames == 1 || self.destination_macs[0] == self.destination_macs[1])
             && self.source_macs[0] != 0
-            && are_alike(&self.destination_macs, frames, |mac| mac)
-            && are_alike(&self.source_macs, frames, |mac| mac)
+            && all_equal(&self.destination_macs, frames, |mac| mac)
+            && all_equal(&self.source_macs, frames, |mac| mac)
     }
 
-    /// The octets of the longest of so many frames without the tags that are taken off, if each loses as many. One
-    /// place takes frames with and without a tag: priority-tagged ones, and those of a native VLAN.
+    /// Returns the maximum frame length after popping tags, if all frames pop the same number. One class can mix tagged
+    /// and untagged frames: priority-tagged ones, and those of a native VLAN.
     #[inline(always)]
     pub(super) fn longest(&self, frames: usize) -> Option<usize> {
-        if !are_alike(&self.shapes, frames, Shape::pop) {
+        if !all_equal(&self.rx_metas, frames, RxMeta::pop) {
             return None;
         }
-        let longest = fold(&self.shapes, frames, 0, |longest, shape| shape.octets().max(longest));
-        usize::try_from(longest).ok()?.checked_sub(self.shapes[0].pop())
+        let longest =
+            fold(&self.rx_metas, frames, 0, |longest, rx_meta| rx_meta.wire_len().max(longest));
+        usize::try_from(longest).ok()?.checked_sub(self.rx_metas[0].pop())
     }
 
-    /// Notes a frame that needs no lookup: it is dropped, or goes to a place that is known already.
-    pub(super) fn put_fate(&mut self, index: usize, shape: Shape, fate: Fate) {
-        self.fates[index] = fate;
-        self.put(index, Parsed { shape, ..Parsed::NONE });
+    /// Records a frame that needs no lookup, because it is dropped or its egress is already known.
+    pub(super) fn put_action(&mut self, index: usize, rx_meta: RxMeta, action: Action) {
+        self.actions[index] = action;
+        self.put(index, Parsed { rx_meta, ..Parsed::NONE });
     }
 
-    /// Notes a frame that leaves the burst.
-    pub(super) fn put_leaving(&mut self, index: usize, shape: Shape, leaving: Leaving) {
-        let _ = self.leaving.try_push((index, leaving));
-        self.put(index, Parsed { shape, ..Parsed::NONE });
+    /// Records a control frame for removal from the burst.
+    pub(super) fn put_punted(&mut self, index: usize, rx_meta: RxMeta, punted: Punted) {
+        let _ = self.punted.try_push((index, punted));
+        self.put(index, Parsed { rx_meta, ..Parsed::NONE });
     }
 
-    /// Has data dropped that came by a VID of a trunk, before anything is learned from it. Control frames
-    /// have left the burst by now.
+    /// Marks data received on a trunk VID as dropped (standby), before anything is learned from it. Control frames have
+    /// already been removed.
     #[cold]
-    pub(super) fn stand_by(&mut self, frames: usize) {
+    pub(super) fn drop_trunk_data(&mut self, frames: usize) {
         for index in 0..frames.min(BURST) {
-            if self.fates[index] == Fate::FLOOD && self.class(index).entry().vid() != 0 {
-                self.fates[index] = Fate::drop(DropReason::TrunkStandby);
+            if self.actions[index] == Action::FLOOD && self.class(index).entry().vid() != 0 {
+                self.actions[index] = Action::drop(DropReason::TrunkStandby);
             }
         }
     }
 
-    /// Moves everything after `index` one place forward: that frame has left the burst.
+    /// Removes the frame at `index` by shifting the later entries down.
     pub(super) fn remove(&mut self, index: usize) {
-        self.fates.copy_within(index + 1.., index);
+        self.actions.copy_within(index + 1.., index);
         for column in &mut self.classes.0 {
             column.copy_within(index + 1.., index);
         }
-        self.shapes.copy_within(index + 1.., index);
+        self.rx_metas.copy_within(index + 1.., index);
         self.source_macs.copy_within(index + 1.., index);
         self.destination_macs.copy_within(index + 1.., index);
     }

@@ -1,8 +1,7 @@
-//! Between lookup and flooding, in bridges with `neighborSuppression`: a question for an address that
-//! is known is answered where it was asked, and whoever learns addresses gets copies of what stations
-//! say about theirs.
+//! ARP/ND suppression, between lookup and flooding, in bridges with `neighborSuppression`. A request for a known
+//! address is answered on its ingress port, and the protocol thread gets copies of ARP and ND frames to learn from.
 //!
-//! A frame whose tags are payload is somebody else's network and is left alone.
+//! Frames whose tags are payload belong to a tenant's own VLANs and are not touched.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -20,40 +19,40 @@ use wire::neighbor::{
 use super::admit::Parsed;
 use super::egress::{Egress, Ingress};
 use super::lanes::Lanes;
-use super::scratch::{Fate, Scratch};
+use super::scratch::{Action, Scratch};
 use crate::frame::Frame;
 use crate::image::{ClassEntry, Image};
 use crate::mac::Kernel;
-use crate::neighbors::{Found, Neighbor};
+use crate::neighbors::{Neighbor, NeighborMatch};
 
-/// Octets of an ARP message for IPv4.
+/// Bytes of an ARP message for IPv4.
 const ARP_LEN: usize = 28;
-/// Octets of an advertisement with the link-layer address of its target.
+/// Bytes of an advertisement with the link-layer address of its target.
 const ADVERTISEMENT_LEN: u16 = 32;
 /// Bytes of a solicitation whose only option is the link-layer address of its sender.
 const SOLICITATION_LEN: usize = 32;
 const IPV6_FIXED: [u8; 4] = [0x60, 0, 0, 0];
 
-/// What is asked, by whom.
-pub(crate) enum Question {
+/// An ARP request or a neighbour solicitation.
+pub(crate) enum NeighborRequest {
     Arp(Arp),
     Solicitation(Discovery),
 }
 
-/// The frames that say something about an address.
+/// Returns the ARP and ND frames of a burst.
 #[inline(never)]
-pub(super) fn about_addresses<F: Frame>(frames: &[F], scratch: &Scratch) -> Lanes {
+pub(super) fn select_arp_nd<F: Frame>(frames: &[F], scratch: &Scratch) -> Lanes {
     let mut lanes = Lanes::NONE;
-    for (index, (frame, shape)) in frames.iter().zip(&scratch.shapes).enumerate() {
-        if is_about_addresses(frame.bytes(), shape.pop()) {
+    for (index, (frame, rx_meta)) in frames.iter().zip(&scratch.rx_metas).enumerate() {
+        if is_arp_or_nd(frame.bytes(), rx_meta.pop()) {
             lanes.insert(index);
         }
     }
     lanes
 }
 
-/// Reports a frame that is [about an address](about_addresses), and answers it if it can: the frame has the
-/// answer in its place then, and goes back.
+/// Copies an [ARP or ND frame](select_arp_nd) to the protocol thread. If the request can be answered, rewrites the
+/// frame into the reply and sends it back.
 #[inline(never)]
 pub(super) fn suppress<K: Kernel, F: Frame>(
     kernel: K,
@@ -63,43 +62,50 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
     egress: &mut Egress<F>,
     ingress: &Ingress,
 ) {
-    let fate = scratch.fates[index];
+    let action = scratch.actions[index];
     let parsed = scratch.get(index);
-    let pop = parsed.shape.pop();
-    let goes_on = fate == Fate::FLOOD || fate.is_send();
-    if !goes_on {
+    let pop = parsed.rx_meta.pop();
+    let is_forwarded = action == Action::FLOOD || action.is_send();
+    if !is_forwarded {
         return;
     }
-    let place = (parsed.class.word.fid(), parsed.class.word.member());
-    if !image.fid(place.0).suppresses {
+    let bridge_port = (parsed.class.word.fid(), parsed.class.word.bridge_port());
+    if !image.fid(bridge_port.0).suppresses {
         return;
     }
-    // What came in a tunnel has been through this on its host.
-    let asks_here = fate == Fate::FLOOD && parsed.is_group() && !parsed.shape.has_own_port();
-    let known = if asks_here { answerable(kernel, image, &parsed, frame.bytes()) } else { None };
+    // A decapsulated request has already passed suppression on its ingress host.
+    let is_local_request =
+        action == Action::FLOOD && parsed.is_group() && !parsed.rx_meta.has_own_port();
+    let known =
+        if is_local_request { lookup_request(kernel, image, &parsed, frame.bytes()) } else { None };
     let handling = match &known {
         None => Handling::Bridged,
-        Some((_, Found { ticket: None, .. })) => Handling::Repeated,
+        Some((_, NeighborMatch { ticket: None, .. })) => Handling::Repeated,
         Some(_) => Handling::Answered,
     };
     let arrival = (ingress.interface, ingress.now);
-    egress.protocol.neighbor((handling, parsed.class.mark), place, (frame.bytes(), pop), arrival);
-    if let Some((question, Found { neighbor, ticket: Some(ticket) })) = known
-        && question.answer(frame, pop, parsed.src, neighbor)
+    egress.protocol.send_neighbor_copy(
+        (handling, parsed.class.mark),
+        bridge_port,
+        (frame.bytes(), pop),
+        arrival,
+    );
+    if let Some((request, NeighborMatch { neighbor, ticket: Some(ticket) })) = known
+        && request.write_reply(frame, pop, parsed.src, neighbor)
     {
         ticket.spend();
-        let port = ingress.origin(parsed.shape).port;
-        egress.counters.consumed(port, PuntReason::NeighborSuppressed);
-        egress.counters.originated();
-        scratch.fates[index] = Fate::send(parsed.class.members.index(place.1));
-        // Nobody is to be told if it is too long.
+        let port = ingress.origin(parsed.rx_meta).port;
+        egress.counters.count_consumed(port, PuntReason::NeighborSuppressed);
+        egress.counters.count_originated();
+        scratch.actions[index] = Action::send(parsed.class.bridge_ports.index(bridge_port.1));
+        // Clear the class, so that an oversized reply triggers no MTU notification.
         scratch.classes.set(index, ClassEntry::NONE.wide().0);
     }
 }
 
 /// ARP, or neighbour discovery over IPv6.
 #[inline]
-fn is_about_addresses(frame: &[u8], pop: usize) -> bool {
+fn is_arp_or_nd(frame: &[u8], pop: usize) -> bool {
     let Some([high, low, rest @ ..]) = frame.get(ADDRESSES_LEN + pop..) else { return false };
     match u16::from_be_bytes([*high, *low]) {
         ETHER_TYPE_ARP => true,
@@ -114,55 +120,55 @@ fn is_about_addresses(frame: &[u8], pop: usize) -> bool {
     }
 }
 
-/// The question in a frame that would flood, and the answer to it, if the station that it asks for is
-/// known, elsewhere, and not the one who asks (rule S3).
-pub(crate) fn answerable<'i, K: Kernel>(
+/// Returns the request in a frame that would be flooded, and its answer, if the target's MAC is known on another bridge
+/// port and is not the requester (rule S3).
+pub(crate) fn lookup_request<'i, K: Kernel>(
     kernel: K,
     image: &'i Image,
     parsed: &Parsed,
     frame: &[u8],
-) -> Option<(Question, Found<'i>)> {
-    let question = Question::parse(frame, parsed)?;
+) -> Option<(NeighborRequest, NeighborMatch<'i>)> {
+    let request = NeighborRequest::parse(frame, parsed)?;
     let fid = parsed.class.word.fid();
-    let found = image.live.neighbors.ask(fid, question.target(), parsed.src)?;
-    let station = found.neighbor.mac.to_u64();
-    let hit = image.mac.find(kernel, image.mac.hash(fid, station))?;
-    let member = image.member(parsed.class.members, hit.member())?;
-    let is_elsewhere = image.member_is_usable(member)
-        && hit.member() != parsed.class.word.member()
-        && !member.is_beyond_horizon(&parsed.class);
-    (is_elsewhere && station != parsed.src).then_some((question, found))
+    let found = image.live.neighbors.lookup_for_request(fid, request.target(), parsed.src)?;
+    let owner = found.neighbor.mac.to_u64();
+    let hit = image.mac.find(kernel, image.mac.hash(fid, owner))?;
+    let bridge_port = image.bridge_port(parsed.class.bridge_ports, hit.bridge_port())?;
+    let is_elsewhere = image.is_usable(bridge_port)
+        && hit.bridge_port() != parsed.class.word.bridge_port()
+        && !bridge_port.violates_split_horizon(&parsed.class);
+    (is_elsewhere && owner != parsed.src).then_some((request, found))
 }
 
-impl Question {
-    /// Rule S2: only ordinary address resolution is a question. What the owner makes of a probe, an
-    /// announcement or an unusual request, only the owner knows.
+impl NeighborRequest {
+    /// Rule S2: parses only ordinary address resolution. Probes, announcements and unusual requests are left to the
+    /// address's owner.
     fn parse(frame: &[u8], parsed: &Parsed) -> Option<Self> {
-        let at = ADDRESSES_LEN + parsed.shape.pop();
+        let at = ADDRESSES_LEN + parsed.rx_meta.pop();
         let ether_type = u16::from_be_bytes(*frame.get(at..)?.first_chunk()?);
         let packet = frame.get(at + 2..)?;
-        let asker = MacAddr::from_u64(parsed.src);
+        let requester = MacAddr::from_u64(parsed.src);
         match ether_type {
             ETHER_TYPE_ARP if parsed.is_broadcast() => {
                 let arp = Arp::parse(packet)?;
-                let asks = arp.operation == Arp::REQUEST
-                    && arp.sender_mac == asker
+                let is_request = arp.operation == Arp::REQUEST
+                    && arp.sender_mac == requester
                     && arp.target != arp.sender
                     && is_host_address(arp.sender.into());
-                asks.then_some(Self::Arp(arp))
+                is_request.then_some(Self::Arp(arp))
             }
             ETHER_TYPE_IPV6 => {
                 let packet = Packet::parse(ether_type, packet)?.ok()?;
                 let message = Discovery::parse(&packet)?;
                 let group = solicited_node(message.target);
-                let asks = !message.is_advertisement
+                let is_request = !message.is_advertisement
                     && packet.payload.len() == SOLICITATION_LEN
-                    && message.link_address == Some(asker)
+                    && message.link_address == Some(requester)
                     && message.destination == group
                     && parsed.dst == multicast_mac(group).to_u64()
                     && message.target != message.source
                     && is_host_address(packet.source);
-                asks.then_some(Self::Solicitation(message))
+                is_request.then_some(Self::Solicitation(message))
             }
             _ => None,
         }
@@ -175,28 +181,28 @@ impl Question {
         }
     }
 
-    /// Turns the frame into the answer, behind the `pop` octets of tags that it has. False, and the
-    /// frame is as it was, if the buffer has no room for it.
-    pub(crate) fn answer<F: Frame>(
+    /// Rewrites the frame into the reply, keeping its `pop` bytes of tags. Returns false and changes nothing if the
+    /// buffer has no room.
+    pub(crate) fn write_reply<F: Frame>(
         &self,
         frame: &mut F,
         pop: usize,
-        asker: u64,
+        requester: u64,
         neighbor: Neighbor,
     ) -> bool {
         let payload = match self {
             Self::Arp(_) => ARP_LEN,
             Self::Solicitation(_) => IPV6_HEADER_LEN + usize::from(ADVERTISEMENT_LEN),
         };
-        let octets = pop + MIN_FRAME_LEN.max(HEADER_LEN + payload);
-        if frame.octets() < octets && !frame.pad_to(octets) {
+        let len = pop + MIN_FRAME_LEN.max(HEADER_LEN + payload);
+        if frame.pkt_len() < len && !frame.pad_to(len) {
             return false;
         }
-        frame.truncate(octets);
+        frame.truncate(len);
         let mut out = Writer(frame.bytes_mut());
-        out.put(&MacAddr::from_u64(asker).octets());
+        out.put(&MacAddr::from_u64(requester).octets());
         out.put(&neighbor.mac.octets());
-        // The tags, whose priority the answer keeps, and the type stay.
+        // Keep the tags, including their priority, and the `EtherType`.
         out.skip(pop + 2);
         match self {
             Self::Arp(arp) => arp_reply(&mut out, arp, neighbor.mac),
@@ -216,32 +222,32 @@ fn arp_reply(out: &mut Writer<'_>, request: &Arp, mac: MacAddr) {
     out.put(&Ipv4Addr::octets(&request.sender));
 }
 
-fn advertisement(out: &mut Writer<'_>, question: &Discovery, neighbor: Neighbor) {
+fn advertisement(out: &mut Writer<'_>, request: &Discovery, neighbor: Neighbor) {
     let router = if neighbor.is_router { Discovery::ROUTER } else { 0 };
     let flags = Discovery::SOLICITED | Discovery::OVERRIDE | router;
-    let (target, mac) = (Ipv6Addr::octets(&question.target), neighbor.mac.octets());
+    let (target, mac) = (Ipv6Addr::octets(&request.target), neighbor.mac.octets());
     let mut message = [0; ADVERTISEMENT_LEN as usize];
     message[0] = NEIGHBOR_ADVERTISEMENT;
     message[4] = flags;
     message[8..24].copy_from_slice(&target);
-    // The option with the target's address: type 2, 8 octets.
+    // The target link-layer address option: type 2, 8 bytes.
     message[24..26].copy_from_slice(&[2, 1]);
     message[26..].copy_from_slice(&mac);
-    let (from, to) = (question.target.into(), question.source.into());
+    let (from, to) = (request.target.into(), request.source.into());
     let sum = Sum::default()
         .pseudo(from, to, PROTOCOL_ICMPV6, u32::from(ADVERTISEMENT_LEN))
-        .octets(&message)
+        .bytes(&message)
         .checksum();
     message[2..4].copy_from_slice(&sum.to_be_bytes());
     out.put(&IPV6_FIXED);
     out.put(&ADVERTISEMENT_LEN.to_be_bytes());
     out.put(&[PROTOCOL_ICMPV6, 255]);
     out.put(&target);
-    out.put(&Ipv6Addr::octets(&question.source));
+    out.put(&Ipv6Addr::octets(&request.source));
     out.put(&message);
 }
 
-/// Writes one part after the other; what has no room is left out.
+/// Writes consecutive parts into a buffer, and skips those that do not fit.
 struct Writer<'b>(&'b mut [u8]);
 
 impl Writer<'_> {
@@ -252,12 +258,12 @@ impl Writer<'_> {
         }
     }
 
-    fn skip(&mut self, octets: usize) {
+    fn skip(&mut self, len: usize) {
         let all = std::mem::take(&mut self.0);
-        self.0 = all.get_mut(octets..).unwrap_or_default();
+        self.0 = all.get_mut(len..).unwrap_or_default();
     }
 
-    /// Zeros to the end.
+    /// Fills the rest with zeros.
     fn fill(&mut self) {
         self.0.fill(0);
     }

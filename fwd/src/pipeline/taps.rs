@@ -1,4 +1,4 @@
-//! The captures of one worker, and whether it has to look at frames for them or for a mirror.
+//! One worker's packet captures and mirror lookups.
 
 use std::sync::Arc;
 
@@ -8,65 +8,75 @@ use bridge_model::types::InterfaceId;
 use super::Worker;
 use super::egress::Origin;
 use super::locate::{Location, locate};
-use crate::capture::{CAPTURES, CaptureId, Event, Record, Selection, Tap};
+use crate::capture::{CAPTURES, CaptureId, CaptureWriter, Event, Record, Selection};
 use crate::counters::PortSlot;
 use crate::frame::Frame;
-use crate::image::{Image, MemberImage};
+use crate::image::{BridgePortImage, Image};
 
-/// What watches the frames of a worker.
+/// The captures and mirrors that observe a worker's frames.
 #[derive(Debug, Default)]
 pub(super) struct Taps {
-    /// The worker's image, while there is a capture or a mirror. Nothing else here is read without it.
+    /// The worker's image, set only while there is a capture or a mirror. Otherwise no other field is read.
     image: Option<Arc<Image>>,
-    captures: ArrayVec<Box<Tap>, CAPTURES>,
+    captures: ArrayVec<Box<CaptureWriter>, CAPTURES>,
 }
 
 impl Taps {
-    /// Asked once for each burst that arrives or leaves, and for each drop.
+    /// Whether there is a capture or a mirror. Checked once per RX burst, TX burst and drop.
     #[inline]
-    pub(super) const fn are_on(&self) -> bool {
+    pub(super) const fn is_active(&self) -> bool {
         self.image.is_some()
     }
 
-    /// Call it whenever the worker's image or the captures have changed.
-    pub(super) fn follow(&mut self, image: &Arc<Image>) {
-        let are_on = image.has_mirrors() || !self.captures.is_empty();
-        self.image = are_on.then(|| Arc::clone(image));
+    /// Must be called whenever the worker's image or the captures change.
+    pub(super) fn update(&mut self, image: &Arc<Image>) {
+        let is_active = image.has_mirrors() || !self.captures.is_empty();
+        self.image = is_active.then(|| Arc::clone(image));
     }
 
-    /// Call it before the worker returns its image, so that the worker is never the one to free it.
+    /// Must be called before the worker returns its image, so that the worker never frees it.
     pub(super) fn release_image(&mut self) {
         self.image = None;
     }
 
     /// Whether a capture or a mirror may want frames of this port.
-    pub(super) fn watch(&self, port: PortSlot, interface: InterfaceId) -> bool {
+    pub(super) fn is_watching(&self, port: PortSlot, interface: InterfaceId) -> bool {
         self.image.as_deref().is_some_and(|image| {
-            [Event::Received, Event::Sent].into_iter().any(|way| image.mirror(port, way).is_some())
-                || self.captures.iter().any(|tap| tap.selection.has_place(port, interface))
+            [Event::Received, Event::Sent]
+                .into_iter()
+                .any(|event| image.mirror(port, event).is_some())
+                || self
+                    .captures
+                    .iter()
+                    .any(|tap| tap.selection.has_port_or_interface(port, interface))
         })
     }
 
     /// Offers a burst that has arrived to the captures.
-    pub(super) fn received<F: Frame>(&mut self, interface: InterfaceId, frames: &[F], ticks: u64) {
+    pub(super) fn capture_received<F: Frame>(
+        &mut self,
+        interface: InterfaceId,
+        frames: &[F],
+        ticks: u64,
+    ) {
         let Some(image) = self.image.as_deref() else { return };
-        let arrival = image.interface(interface);
+        let rx_interface = image.interface(interface);
         for tap in &mut self.captures {
-            let has_port = |port| tap.selection.has_place(port, interface);
-            // An underlay link brings frames of every peer.
-            let may_match = arrival.has_underlay
-                || has_port(arrival.untagged_port)
-                || has_port(arrival.tagged_port);
+            let has_port = |port| tap.selection.has_port_or_interface(port, interface);
+            // An underlay link carries frames for the port of any peer.
+            let may_match = rx_interface.has_underlay
+                || has_port(rx_interface.untagged_port)
+                || has_port(rx_interface.tagged_port);
             if !may_match || !tap.selection.has_event(Event::Received) {
                 continue;
             }
             for frame in frames {
                 let location = locate(image, interface, frame.bytes());
                 let port = location.port;
-                if tap.selection.has_place(port, interface)
+                if tap.selection.has_port_or_interface(port, interface)
                     && matches(&tap.selection, &location, frame.bytes())
                 {
-                    let len = u32::try_from(frame.octets()).unwrap_or(u32::MAX);
+                    let len = u32::try_from(frame.pkt_len()).unwrap_or(u32::MAX);
                     tap.push(Record { event: Event::Received, port, ticks, len }, frame.bytes());
                 }
             }
@@ -75,21 +85,21 @@ impl Taps {
 
     /// Offers a frame that is sent or dropped to the captures.
     #[inline]
-    pub(super) fn ended<F: Frame>(&mut self, event: Event, frame: &F, origin: Origin) {
-        if self.are_on() {
-            let len = u32::try_from(frame.octets()).unwrap_or(u32::MAX);
+    pub(super) fn capture<F: Frame>(&mut self, event: Event, frame: &F, origin: Origin) {
+        if self.is_active() {
+            let len = u32::try_from(frame.pkt_len()).unwrap_or(u32::MAX);
             let record = Record { event, port: origin.port, ticks: origin.now, len };
             self.offer(record, origin.interface, frame.bytes());
         }
     }
 
-    /// The same for a frame of which `bytes` may be only the beginning.
+    /// Offers a frame to the captures. `bytes` may be truncated.
     #[inline(never)]
     pub(super) fn offer(&mut self, record: Record, interface: InterfaceId, bytes: &[u8]) {
         let Some(image) = self.image.as_deref() else { return };
         for tap in &mut self.captures {
             if tap.selection.has_event(record.event)
-                && tap.selection.has_place(record.port, interface)
+                && tap.selection.has_port_or_interface(record.port, interface)
                 && matches(&tap.selection, &locate(image, interface, bytes), bytes)
             {
                 tap.push(record, bytes);
@@ -97,32 +107,32 @@ impl Taps {
         }
     }
 
-    /// Where a copy goes of a frame that has arrived.
+    /// Returns the mirror destination of a received frame.
     pub(super) fn mirror_of_received(
         &self,
         interface: InterfaceId,
         frame: &[u8],
-    ) -> Option<MemberImage> {
+    ) -> Option<BridgePortImage> {
         let image = self.image.as_deref()?;
         image.mirror(locate(image, interface, frame).port, Event::Received)
     }
 
     /// Whether any frame that arrives on `interface` can be mirrored.
-    pub(super) fn mirror_arrivals(&self, interface: InterfaceId) -> bool {
+    pub(super) fn mirrors_ingress(&self, interface: InterfaceId) -> bool {
         self.image.as_deref().is_some_and(|image| {
-            let arrival = image.interface(interface);
-            let ports = [arrival.untagged_port, arrival.tagged_port];
+            let rx_interface = image.interface(interface);
+            let ports = [rx_interface.untagged_port, rx_interface.tagged_port];
             ports.into_iter().any(|port| image.mirror(port, Event::Received).is_some())
         })
     }
 
-    /// Where a copy goes of a frame that `port` sends.
-    pub(super) fn mirror_of_sent(&self, port: PortSlot) -> Option<MemberImage> {
+    /// Returns the mirror destination of frames that `port` sends.
+    pub(super) fn mirror_of_sent(&self, port: PortSlot) -> Option<BridgePortImage> {
         self.image.as_deref()?.mirror(port, Event::Sent)
     }
 }
 
-/// Whether the VLAN, the bridge and the contents of a frame are wanted.
+/// Whether a frame matches a capture's VLANs, bridge and filter.
 fn matches(selection: &Selection, location: &Location<'_>, frame: &[u8]) -> bool {
     let Selection { vids, bridge, filter, .. } = selection;
     let filtered = if bridge.is_some() { location.inner } else { frame };
@@ -132,20 +142,20 @@ fn matches(selection: &Selection, location: &Location<'_>, frame: &[u8]) -> bool
 }
 
 impl<F: Frame> Worker<F> {
-    /// Starts a capture. It comes back if [`CAPTURES`] run already.
-    pub fn start_capture(&mut self, tap: Box<Tap>) -> Result<(), Box<Tap>> {
+    /// Starts a capture. Returns it as an error if [`CAPTURES`] are already running.
+    pub fn start_capture(&mut self, tap: Box<CaptureWriter>) -> Result<(), Box<CaptureWriter>> {
         let taps = &mut self.egress.taps;
         taps.captures.try_push(tap).map_err(arrayvec::CapacityError::element)?;
-        taps.follow(&self.receiver.current.image);
+        taps.update(&self.receiver.current.image);
         Ok(())
     }
 
     /// Stops a capture, and returns its rings for another thread to free.
-    pub fn stop_capture(&mut self, id: CaptureId) -> Option<Box<Tap>> {
+    pub fn stop_capture(&mut self, id: CaptureId) -> Option<Box<CaptureWriter>> {
         let taps = &mut self.egress.taps;
         let at = taps.captures.iter().position(|tap| tap.id == id)?;
         let tap = taps.captures.swap_pop(at);
-        taps.follow(&self.receiver.current.image);
+        taps.update(&self.receiver.current.image);
         tap
     }
 }

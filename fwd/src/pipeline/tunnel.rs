@@ -1,156 +1,157 @@
-//! Frames that leave in a tunnel, and those that are too long for where they should go.
+//! Per-frame egress into a tunnel, and the handling of frames that exceed the MTU.
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::{Fid, InterfaceId};
 use wire::ethernet::MIN_FRAME_LEN;
 use wire::tunnel::Mark;
 
-use super::egress::{Aim, Egress, Origin, Outgoing};
-use super::encap::{Flow, Way, encapsulate, layer3_mtu, padded};
-use super::fragment::Cut;
+use super::egress::{Delivery, Egress, Origin, Outgoing};
+use super::encap::{Flow, ResolvedPath, encapsulate, layer3_mtu, padded_len};
+use super::fragment::Fragmenter;
 use crate::counters::PortSlot;
 use crate::frame::{Frame, Io};
-use crate::image::{Image, MemberImage};
+use crate::image::{BridgePortImage, Image};
 
-/// The flow of a single frame: of the control plane, or one that is flooded.
+/// Computes the flow of a single flooded or control plane frame.
 #[inline(never)]
 pub(crate) fn flow_of<F: Frame>(frame: &F, pop: usize) -> Flow {
     Flow::of(frame.bytes(), pop)
 }
 
-/// As for other frames: one that there is no room to pad goes out short.
+/// Pads a frame. As elsewhere, a frame without tailroom is sent short.
 #[inline(never)]
-fn pad<F: Frame>(frame: &mut F, octets: usize) {
-    frame.pad_to(octets);
+fn pad<F: Frame>(frame: &mut F, len: usize) {
+    frame.pad_to(len);
 }
 
-/// Wraps a frame of a learning domain for a peer, and says which device it leaves by. A frame that is
-/// refused may have been padded. `offloads` is as [`Egress::offloads`].
+/// Encapsulates a frame for a peer, and returns the egress interface. On error the frame may have been padded.
+/// `offloads` is [`Egress::offloads`].
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "two calls on the packet path")]
-pub(crate) fn enter<F: Frame>(
+pub(crate) fn encap_for_peer<F: Frame>(
     image: &Image,
     frame: &mut F,
     (pop, flow): (usize, Flow),
     (fid, mark): (Fid, Mark),
-    to: &MemberImage,
+    to: &BridgePortImage,
     offloads: impl Fn(PortSlot, InterfaceId) -> bool,
 ) -> Result<InterfaceId, DropReason> {
     let (peer, vni) = image.peer(to).ok_or(DropReason::NoDestination)?;
-    if pop > 0 && frame.octets() < pop + MIN_FRAME_LEN {
+    if pop > 0 && frame.pkt_len() < pop + MIN_FRAME_LEN {
         pad(frame, pop + MIN_FRAME_LEN);
     }
-    let way = Way::find(peer, flow, frame.octets() - pop)?;
+    let route = ResolvedPath::find(peer, flow, frame.pkt_len() - pop)?;
     let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
     let key = peer.key(vni, mark);
-    let is_offloaded = || offloads(to.port(), way.path.interface);
-    if !encapsulate(frame, pop, (peer, key), &way, clamp, is_offloaded) {
+    let is_offloaded = || offloads(to.port(), route.path.interface);
+    if !encapsulate(frame, pop, (peer, key), &route, clamp, is_offloaded) {
         return Err(DropReason::NoBuffer);
     }
-    Ok(way.path.interface)
+    Ok(route.path.interface)
 }
 
-/// How a frame that was refused for this reason leaves after all.
+/// Returns a fragmentation plan if the frame failed only the MTU check and may be fragmented.
 #[cold]
-fn in_fragments<'i, F: Frame>(
+fn plan_fragments<'i, F: Frame>(
     frame: &F,
     reason: DropReason,
     out: &Outgoing<'i>,
-) -> Option<Cut<'i>> {
+) -> Option<Fragmenter<'i>> {
     if reason != DropReason::MtuExceeded {
         return None;
     }
-    Cut::of(out.image, frame.bytes(), out.shape.pop(), out.to)
+    Fragmenter::of(out.image, frame.bytes(), out.rx_meta.pop(), out.to)
 }
 
 impl<F: Frame> Egress<F> {
-    /// Whether the UDP checksum of a packet for `port` is left to `interface`. Not while a capture may see the
-    /// packet, which it has to show as on the wire.
+    /// Whether `interface` computes the UDP checksum of a packet for `port`. Offload is off while a capture may see the
+    /// packet, which must appear as on the wire.
     #[inline]
     pub(super) fn offloads(&self, io: &impl Io, port: PortSlot, interface: InterfaceId) -> bool {
-        io.computes_checksums(interface)
-            && !(self.taps.are_on() && self.taps.watch(port, interface))
+        io.has_checksum_offload(interface)
+            && !(self.taps.is_active() && self.taps.is_watching(port, interface))
     }
 
     /// Sends a frame to a peer.
     #[inline(never)]
-    pub(super) fn tunnel<I: Io<Frame = F>>(
+    pub(super) fn forward_to_tunnel<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         mut frame: F,
         out: &Outgoing<'_>,
     ) {
-        let Outgoing { image, shape, class, to, ingress, flow, .. } = *out;
-        let about = (class.word.fid(), out.mark());
-        let flow = flow.unwrap_or_else(|| flow_of(&frame, shape.pop()));
-        let offloads = |port, exit| self.offloads(io, port, exit);
-        match enter(image, &mut frame, (shape.pop(), flow), about, to, offloads) {
+        let Outgoing { image, rx_meta, class, to, ingress, flow, .. } = *out;
+        let fid_mark = (class.word.fid(), out.mark());
+        let flow = flow.unwrap_or_else(|| flow_of(&frame, rx_meta.pop()));
+        let offloads = |port, egress_if| self.offloads(io, port, egress_if);
+        match encap_for_peer(image, &mut frame, (rx_meta.pop(), flow), fid_mark, to, offloads) {
             Ok(interface) => self.queue_for(io, frame, to, interface, ingress.now),
             Err(reason) => {
-                if let Some(cut) = in_fragments(&frame, reason, out) {
-                    return self.fragment(io, frame, &cut, out);
+                if let Some(fragmenter) = plan_fragments(&frame, reason, out) {
+                    return self.fragment(io, frame, &fragmenter, out);
                 }
-                let origin = self.refused(&frame, reason, out);
+                let origin = self.handle_encap_error(&frame, reason, out);
                 self.drop(io, frame, reason, origin);
             }
         }
     }
 
-    /// The same for a copy of a frame, which is made only if it can be sent.
+    /// Sends a copy of a frame to a peer. The copy is made only if it can be sent.
     #[inline(never)]
-    pub(super) fn tunnel_copy<I: Io<Frame = F>>(
+    pub(super) fn forward_copy_to_tunnel<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: &F,
         out: &Outgoing<'_>,
     ) {
-        self.counters.copied(1);
-        let pop = out.shape.pop();
-        let octets = padded(frame.octets(), pop);
+        self.counters.count_copies(1);
+        let pop = out.rx_meta.pop();
+        let len = padded_len(frame.pkt_len(), pop);
         if let Some((peer, _)) = out.image.peer(out.to)
-            && !Way::surely_exists(peer, octets)
-            && let Err(reason) = Way::find(peer, flow_of(frame, pop), octets)
-            && in_fragments(frame, reason, out).is_none()
+            && !ResolvedPath::is_surely_resolved(peer, len)
+            && let Err(reason) = ResolvedPath::find(peer, flow_of(frame, pop), len)
+            && plan_fragments(frame, reason, out).is_none()
         {
-            let origin = self.refused(frame, reason, out);
+            let origin = self.handle_encap_error(frame, reason, out);
             return self.count_drop(frame, reason, origin);
         }
-        let copy = io.copy(frame).or_else(|| self.copy_after_sending(io, frame, out.ingress.now));
+        let copy = io.copy(frame).or_else(|| self.flush_and_copy(io, frame, out.ingress.now));
         if let Some(copy) = copy {
-            self.tunnel(io, copy, out);
+            self.forward_to_tunnel(io, copy, out);
         } else {
-            self.count_drop(frame, DropReason::NoBuffer, out.ingress.origin(out.shape));
+            self.count_drop(frame, DropReason::NoBuffer, out.ingress.origin(out.rx_meta));
         }
     }
 
-    /// What a frame counts for that does not leave, and whose sender may be told.
+    /// Returns the counter attribution for a frame that cannot be encapsulated, and reports an MTU error for its
+    /// sender.
     #[cold]
-    fn refused(&mut self, frame: &F, reason: DropReason, out: &Outgoing<'_>) -> Origin {
-        let origin = out.ingress.origin(out.shape);
+    fn handle_encap_error(&mut self, frame: &F, reason: DropReason, out: &Outgoing<'_>) -> Origin {
+        let origin = out.ingress.origin(out.rx_meta);
         match reason {
             DropReason::NoBuffer | DropReason::NoDestination => return origin,
             DropReason::MtuExceeded => {
                 let peer = out.image.peer(out.to);
                 let max_frame = peer.map_or(0, |(peer, _)| peer.max_frame);
-                self.tell_too_big(
+                self.report_too_big(
                     frame,
-                    layer3_mtu(frame.bytes(), out.shape.pop(), max_frame),
+                    layer3_mtu(frame.bytes(), out.rx_meta.pop(), max_frame),
                     out,
                 );
             }
             _ => {}
         }
-        origin.at(out.to)
+        origin.for_egress(out.to)
     }
 
-    /// The sender of a frame that does not fit may be told that packets of `mtu` octets do.
+    /// Asks the protocol thread to notify the sender of a known unicast frame that the MTU is `mtu` bytes.
     #[cold]
-    pub(super) fn tell_too_big(&mut self, frame: &F, mtu: u16, out: &Outgoing<'_>) {
-        if out.aim != Aim::Station {
+    pub(super) fn report_too_big(&mut self, frame: &F, mtu: u16, out: &Outgoing<'_>) {
+        if out.delivery != Delivery::Unicast {
             return;
         }
         let word = out.class.word;
-        let part = (frame.bytes(), out.shape.pop());
-        self.protocol.too_big(mtu, (word.fid(), word.member()), part, out.ingress.now);
+        let part = (frame.bytes(), out.rx_meta.pop());
+        self.protocol.send_too_big(mtu, (word.fid(), word.bridge_port()), part, out.ingress.now);
     }
 }

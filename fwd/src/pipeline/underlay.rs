@@ -1,8 +1,8 @@
-//! What arrives on an underlay link (rules U1 to U11): packets in tunnels, packets of protocols, and
-//! what is not for us.
+//! The slow path for frames on an underlay link (rules U1 to U11): tunnel packets, protocol packets, and packets for
+//! other destinations.
 //!
-//! Complete and slow enough to be read. The burst takes a short cut for the common packet
-//! ([`super::quick`]) and comes here with every other; tests hold the two against each other.
+//! This path covers every case and favours readability. Common packets take the fast path in [`super::quick`], and
+//! tests check that the two agree.
 
 use std::net::IpAddr;
 
@@ -22,47 +22,47 @@ use wire::neighbor::{ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATI
 use wire::reserved;
 use wire::tunnel::{Inner, Mark, TunnelError, VXLAN_HEADER_LEN, gre, vxlan};
 
-use super::admit::{self, Parsed, Shape};
+use super::admit::{self, Parsed, RxMeta};
 use crate::image::{ClassEntry, ClassWord, Image, LinkImage, SourceImage, UnderlayImage, VniImage};
 
-/// What becomes of a frame of an underlay link.
+/// The disposition of a frame received on an underlay link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Received {
-    /// It carries a frame for one of our bridges.
+    /// A tunnel packet for a local bridge.
     Tunnelled(Tunnelled),
-    /// It goes to the kernel, a place of the image, and a protocol gets a copy.
+    /// Send to the kernel's entry with this index among the bridge ports, and optionally copy to a protocol.
     Kernel(usize, Option<PuntReason>),
-    /// A protocol takes it.
+    /// Punt to the protocol thread.
     Consumed(PuntReason),
-    /// A fragment of a packet for us. Unless it is [reassembled](super::reassembly), it goes to the kernel
-    /// or is dropped.
+    /// A fragment of a packet for this host. Unless it is [reassembled](super::reassembly), it goes to the kernel or is
+    /// dropped.
     Fragment,
     Dropped(DropReason),
 }
 
-/// A frame in a tunnel whose outer headers are in order.
+/// A tunnel packet whose outer headers are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tunnelled {
-    /// The number of the peer that it came from.
+    /// The number of the sending peer.
     pub(crate) peer: u16,
-    /// The bridge that it is for.
+    /// The destination bridge.
     pub(crate) vni: VniImage,
-    /// The class of an untagged frame in it.
+    /// The class of an untagged inner frame.
     pub(crate) class: ClassEntry,
-    /// Where the inner frame begins.
+    /// The start offset of the inner frame.
     pub(crate) start: usize,
-    /// Where it ends.
+    /// The end offset of the inner frame.
     pub(crate) end: usize,
     /// The ECN field of the outer packet.
     pub(crate) ecn: u8,
 }
 
-/// Judges a frame of `link`, of which `pop` octets are the tag that selected the link.
+/// Classifies a frame received on `link`, whose VLAN tag takes `pop` bytes.
 pub(crate) fn receive(image: &Image, link: &LinkImage, frame: &[u8], pop: usize) -> Received {
-    judge(image, link, frame, pop).unwrap_or_else(Received::Dropped)
+    classify_packet(image, link, frame, pop).unwrap_or_else(Received::Dropped)
 }
 
-fn judge(
+fn classify_packet(
     image: &Image,
     link: &LinkImage,
     frame: &[u8],
@@ -77,32 +77,31 @@ fn judge(
         Some(kernel) => Received::Kernel(kernel, Some(reason)),
         None => Received::Consumed(reason),
     };
-    let octets = |from, to| frame.get(from..to).unwrap_or_default();
-    let destination =
-        octets(0, 6).iter().fold(0, |address, octet| address << 8 | u64::from(*octet));
+    let slice = |from, to| frame.get(from..to).unwrap_or_default();
+    let destination = slice(0, 6).iter().fold(0, |address, byte| address << 8 | u64::from(*byte));
     let is_group = destination >> 40 & 1 != 0;
-    // U1
+    // U1: unicast must be addressed to the link's MAC.
     if !is_group && destination != link.mac {
         return Err(DropReason::NotForUs);
     }
-    // U2
+    // U2: ARP goes to the protocol thread.
     let type_at = ADDRESSES_LEN + pop;
     let ether_type =
-        octets(type_at, type_at + 2).iter().fold(0, |t, octet| t << 8 | u16::from(*octet));
+        slice(type_at, type_at + 2).iter().fold(0, |t, byte| t << 8 | u16::from(*byte));
     if ether_type == ETHER_TYPE_ARP {
         return Ok(control(PuntReason::UnderlayNeighbor));
     }
-    // U3
+    // U3: anything else must be a valid IP packet.
     let not_ours = if is_group { DropReason::NotForUs } else { DropReason::TunnelUnexpected };
     let is_ours = |from, to| {
         if is_group { is_vtep_to_group(underlay, link, from, to) } else { underlay.is_local(to) }
     };
-    let bytes = octets(HEADER_LEN + pop, frame.len());
+    let bytes = slice(HEADER_LEN + pop, frame.len());
     let packet = match Packet::parse(ether_type, bytes) {
         None => return to_kernel(not_ours),
         Some(Err(IpError::Header)) => return Err(DropReason::TunnelBadHeader),
         Some(Err(IpError::Checksum)) => return Err(DropReason::TunnelBadChecksum),
-        // U4 to U6
+        // U4 to U6, for an IPv4 fragment.
         Some(Err(IpError::Fragment)) => {
             let address = |at| array::<4>(bytes, at).map(IpAddr::from);
             let is_ours = address(12).zip(address(16)).is_some_and(|(from, to)| is_ours(from, to));
@@ -110,33 +109,35 @@ fn judge(
         }
         Some(Ok(packet)) => packet,
     };
-    // U4
+    // U4: neighbour discovery and membership queries, then multicast.
     if let Some(reason) = link_protocol(&packet) {
         return Ok(control(reason));
     }
     let is_v6 = packet.destination.is_ipv6();
-    let start = frame.len() - bytes.len() + header_octets(bytes, is_v6);
+    let start = frame.len() - bytes.len() + ip_header_len(bytes, is_v6);
     if is_group && !(is_v6 && packet.protocol == PROTOCOL_IPV6_FRAGMENT) {
-        return sent_to_group(underlay, link, &packet, start).or_else(to_kernel);
+        return receive_multicast(underlay, link, &packet, start).or_else(to_kernel);
     }
-    // U5
+    // U5: the destination address must be local.
     if !is_ours(packet.source, packet.destination) {
         return to_kernel(not_ours);
     }
     let received = match packet.protocol {
-        // U6
+        // U6: IPv6 fragments.
         PROTOCOL_IPV6_FRAGMENT if is_v6 => Ok(Received::Fragment),
-        // U7
+        // U7: ICMP.
         PROTOCOL_ICMP if !is_v6 => Ok(control(PuntReason::UnderlayIcmp)),
         PROTOCOL_ICMPV6 if is_v6 => Ok(control(PuntReason::UnderlayIcmp)),
-        // U8
+        // U8: VXLAN and BFD.
         PROTOCOL_UDP => {
             let Some(datagram) = Datagram::parse(packet.payload) else {
                 return to_kernel(DropReason::TunnelBadHeader);
             };
             match datagram.destination {
-                port if underlay.is_vxlan(port) => from_vxlan(underlay, &packet, &datagram, start)
-                    .and_then(|inner| addressed(image, &packet, inner)),
+                port if underlay.is_vxlan(port) => {
+                    validate_vxlan(underlay, &packet, &datagram, start)
+                        .and_then(|inner| check_anycast(image, &packet, inner))
+                }
                 PORT_SINGLE_HOP | PORT_MULTIHOP
                     if underlay.peer(packet.source).is_some_and(|(_, peer)| peer.has_bfd) =>
                 {
@@ -145,10 +146,9 @@ fn judge(
                 _ => to_kernel(DropReason::TunnelUnexpected),
             }
         }
-        // U9
-        PROTOCOL_GRE if underlay.has_gre => {
-            from_gre(underlay, &packet, start).and_then(|inner| addressed(image, &packet, inner))
-        }
+        // U9: GRE.
+        PROTOCOL_GRE if underlay.has_gre => validate_gre(underlay, &packet, start)
+            .and_then(|inner| check_anycast(image, &packet, inner)),
         _ => to_kernel(DropReason::TunnelUnexpected),
     };
     // No bridge has the VNI of a host message, so tunnelled frames need not pay for this check.
@@ -158,7 +158,7 @@ fn judge(
     received
 }
 
-/// U7.
+/// U7: whether the packet is a host-to-host control message.
 #[cold]
 fn is_host_message(underlay: &UnderlayImage, packet: &Packet<'_>) -> bool {
     host_message::parse(packet).is_some_and(|(carrier, _)| match carrier {
@@ -167,15 +167,20 @@ fn is_host_message(underlay: &UnderlayImage, packet: &Packet<'_>) -> bool {
     })
 }
 
-/// A VTEP that should use the anycast address and sends to a host's own may have sent to its siblings too.
-fn addressed(image: &Image, packet: &Packet<'_>, inner: Tunnelled) -> Result<Received, DropReason> {
+/// Rejects a packet from an anycast VTEP to this host's own address, since the VTEP may have sent it to the siblings
+/// too.
+fn check_anycast(
+    image: &Image,
+    packet: &Packet<'_>,
+    inner: Tunnelled,
+) -> Result<Received, DropReason> {
     match image.peers.get(usize::from(inner.peer)).and_then(|peer| peer.anycast) {
         Some(anycast) if anycast != packet.destination => Err(DropReason::TunnelUnexpected),
         _ => Ok(Received::Tunnelled(inner)),
     }
 }
 
-/// U4: the protocol of a packet that is ours whatever its destination.
+/// U4: returns the protocol of a packet that is consumed regardless of its destination.
 fn link_protocol(packet: &Packet<'_>) -> Option<PuntReason> {
     let is_icmpv6 = packet.destination.is_ipv6() && packet.protocol == PROTOCOL_ICMPV6;
     match packet.payload.first() {
@@ -186,15 +191,15 @@ fn link_protocol(packet: &Packet<'_>) -> Option<PuntReason> {
     }
 }
 
-/// G4 for a fragment, which does not show its VNI.
+/// G4 for a fragment, whose VNI is not visible: whether an external VTEP sent it to a joined group.
 fn is_vtep_to_group(underlay: &UnderlayImage, link: &LinkImage, from: IpAddr, to: IpAddr) -> bool {
     underlay.groups.is_joined(link.id, to)
         && underlay.peer(from).is_some_and(|(_, peer)| !peer.is_host)
 }
 
-/// G4 and G5: what becomes of a packet to a group MAC, or why it is not ours.
+/// G4 and G5: classifies a packet to a group MAC. An error gives the reason why it is not for this host.
 #[cold]
-fn sent_to_group(
+fn receive_multicast(
     underlay: &UnderlayImage,
     link: &LinkImage,
     packet: &Packet<'_>,
@@ -205,41 +210,42 @@ fn sent_to_group(
         .filter(|datagram| is_udp && underlay.is_vxlan(datagram.destination))
         .ok_or(DropReason::NotForUs)?;
     let vni = vxlan(datagram.payload).map_err(|_| DropReason::NotForUs)?.vni;
-    let group = underlay.groups.of(vni).filter(|(_, group)| *group == packet.destination);
+    let group = underlay.groups.by_vni(vni).filter(|(_, group)| *group == packet.destination);
     let Some((joined_on, _)) = group else {
-        let sender = known(underlay, packet.source, datagram.destination).ok();
+        let sender = lookup_peer(underlay, packet.source, datagram.destination).ok();
         let sender = sender.filter(|(_, source)| !source.is_host).zip(underlay.vni(vni));
-        let is_missed = sender.is_some_and(|((peer, _), vni)| underlay.member(vni, peer).is_some());
+        let is_missed =
+            sender.is_some_and(|((peer, _), vni)| underlay.bridge_port(vni, peer).is_some());
         return Err(if is_missed { DropReason::GroupUnknown } else { DropReason::NotForUs });
     };
     if joined_on != link.id || underlay.groups.is_host(packet.source) {
         return Err(DropReason::NotForUs);
     }
-    Ok(match from_vxlan(underlay, packet, &datagram, start) {
-        Ok(mut tunnelled) => {
-            tunnelled.class.mark = Mark::NONE.flooded();
-            Received::Tunnelled(tunnelled)
+    Ok(match validate_vxlan(underlay, packet, &datagram, start) {
+        Ok(mut tunnel_info) => {
+            tunnel_info.class.mark = Mark::NONE.flooded();
+            Received::Tunnelled(tunnel_info)
         }
         Err(reason) => Received::Dropped(reason),
     })
 }
 
-/// Octets of the IP header that `bytes` begin with, which was parsed.
-fn header_octets(bytes: &[u8], is_v6: bool) -> usize {
-    if is_v6 { 40 } else { usize::from(bytes.first().map_or(5, |octet| octet & 15)) * 4 }
+/// Returns the length in bytes of the validated IP header at the start of `bytes`.
+fn ip_header_len(bytes: &[u8], is_v6: bool) -> usize {
+    if is_v6 { 40 } else { usize::from(bytes.first().map_or(5, |byte| byte & 15)) * 4 }
 }
 
-/// U10 of VXLAN. The payload of the packet begins at `start`.
-fn from_vxlan(
+/// U10 for VXLAN. The IP payload begins at offset `start`.
+fn validate_vxlan(
     underlay: &UnderlayImage,
     packet: &Packet<'_>,
     datagram: &Datagram<'_>,
     start: usize,
 ) -> Result<Tunnelled, DropReason> {
     let inner = vxlan(datagram.payload).map_err(|_| DropReason::TunnelBadHeader)?;
-    let (peer, source) = known(underlay, packet.source, datagram.destination)?;
+    let (peer, source) = lookup_peer(underlay, packet.source, datagram.destination)?;
     let is_correct = if datagram.checksum == 0 {
-        source.accepts_zero
+        source.accepts_zero_checksum
     } else {
         Datagram::checksum_is_correct(packet)
     };
@@ -248,11 +254,11 @@ fn from_vxlan(
     }
     let start = start + UDP_HEADER_LEN + VXLAN_HEADER_LEN;
     let end = start + inner.frame.len();
-    into_bridge(underlay, (peer, source), &inner, packet.ecn, (start, end))
+    resolve_bridge(underlay, (peer, source), &inner, packet.ecn, (start, end))
 }
 
-/// U10 of GRE.
-fn from_gre(
+/// U10 for GRE. The IP payload begins at offset `start`.
+fn validate_gre(
     underlay: &UnderlayImage,
     packet: &Packet<'_>,
     start: usize,
@@ -261,18 +267,18 @@ fn from_gre(
     if inner == Err(TunnelError::Header) {
         return Err(DropReason::TunnelBadHeader);
     }
-    let from = known(underlay, packet.source, 0)?;
+    let from = lookup_peer(underlay, packet.source, 0)?;
     let inner = inner.map_err(|_| DropReason::TunnelBadChecksum)?;
     let end = start + packet.payload.len();
-    // Nobody but a host has anything beside the VNI.
+    // Only a host may set a mark beside the VNI.
     if inner.mark != Mark::NONE && !from.1.is_host {
         return Err(DropReason::VniUnknown);
     }
-    into_bridge(underlay, from, &inner, packet.ecn, (end - inner.frame.len(), end))
+    resolve_bridge(underlay, from, &inner, packet.ecn, (end - inner.frame.len(), end))
 }
 
-/// The peer at this address, if it is up and uses VXLAN at this port, or GRE (0).
-fn known(
+/// Returns the peer at this address, if it is up and uses VXLAN on `port`, or GRE if `port` is 0.
+fn lookup_peer(
     underlay: &UnderlayImage,
     address: IpAddr,
     port: u16,
@@ -281,13 +287,13 @@ fn known(
     if source.vxlan_port != port {
         return Err(DropReason::TunnelUnexpected);
     }
-    if !source.cell.is_up() {
+    if !source.state.is_up() {
         return Err(DropReason::PeerDown);
     }
     Ok((peer, source))
 }
 
-fn into_bridge(
+fn resolve_bridge(
     underlay: &UnderlayImage,
     from: (u16, &SourceImage),
     inner: &Inner<'_>,
@@ -299,53 +305,52 @@ fn into_bridge(
         return Err(DropReason::AdminDown);
     }
     let peer = from.0;
-    let member = underlay.member(vni, underlay.column(from, inner.mark));
-    let member = member.ok_or(DropReason::VtepUnknown)?;
+    let bridge_port = underlay.bridge_port(vni, underlay.column(from, inner.mark));
+    let bridge_port = bridge_port.ok_or(DropReason::VtepUnknown)?;
     let mark = if from.1.is_host { inner.mark } else { from.1.mark };
-    let class = ClassEntry { mark, ..vni.class(member) };
+    let class = ClassEntry { mark, ..vni.class(bridge_port) };
     Ok(Tunnelled { peer, vni: *vni, class, start, end, ecn })
 }
 
-/// Rule U11: admission of the inner frame. The frame counts for the peer, with the `octets` of the
-/// outer frame.
+/// Rule U11: admits the inner frame. It is counted for the peer, with the outer frame's length `len`.
 pub(crate) fn admit_inner(
     image: &Image,
-    tunnelled: &Tunnelled,
+    tunnel_info: &Tunnelled,
     inner: &[u8],
-    octets: usize,
+    len: usize,
 ) -> Result<Parsed, DropReason> {
     let header = Header::parse(inner).map_err(|_| DropReason::Malformed)?;
     if header.source.is_group() || header.source == MacAddr::ZERO {
         return Err(DropReason::BadSource);
     }
     if let Some(class) = reserved::classify(inner, &header) {
-        return Err(admit::reserved_inside(image.underlay.reserved.as_deref(), class));
+        return Err(admit::inner_reserved_reason(image.underlay.reserved.as_deref(), class));
     }
-    let (vni, class) = (&tunnelled.vni, tunnelled.class);
+    let (vni, class) = (&tunnel_info.vni, tunnel_info.class);
     let (class, tci, pop) = match header.outer {
         None => (class, 0, 0),
         Some(tag) if tag.vid_raw() > VlanId::MAX => return Err(DropReason::VlanReserved),
         Some(tag) if vni.is_transparent() => {
             let fid = Fid(vni.fid.0.saturating_add(tag.vid_raw()));
-            // In all domains of the bridge the member has the same number.
-            let word = ClassWord::forward(fid, class.word.member());
-            let members = image.fid(fid).members;
-            (ClassEntry { word, members, ..class }, tag.tci, 0)
+            // A bridge port has the same number in all domains of a transparent bridge.
+            let word = ClassWord::forward(fid, class.word.bridge_port());
+            let bridge_ports = image.fid(fid).bridge_ports;
+            (ClassEntry { word, bridge_ports, ..class }, tag.tci, 0)
         }
         Some(tag) if vni.is_dot1q_tunnel() => (class, tag.tci, 0),
         Some(tag) if tag.vid_raw() == 0 => (class, tag.tci, TAG_LEN),
         Some(_) => return Err(DropReason::TunnelTagged),
     };
-    if tunnelled.ecn == ECN_CONGESTED && !may_be_congested(inner) {
+    if tunnel_info.ecn == ECN_CONGESTED && !may_be_congested(inner) {
         return Err(DropReason::TunnelCongested);
     }
-    let port = image.underlay.sources.get(usize::from(tunnelled.peer)).map(|peer| peer.slot);
+    let port = image.underlay.sources.get(usize::from(tunnel_info.peer)).map(|peer| peer.slot);
     Ok(Parsed {
         dst: header.destination.to_u64(),
         src: header.source.to_u64(),
         class,
-        shape: Shape::of_port(
-            octets,
+        rx_meta: RxMeta::with_port(
+            len,
             tci,
             u8::try_from(pop).unwrap_or(0),
             port.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! Stage 4 for frames of which something is unusual, one by one in the order of arrival.
+//! Stage 4, slow path: per-frame lookup in arrival order, for frames that the bulk lookup left out.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
 use bridge_model::catalog::reason::DropReason;
@@ -6,63 +6,63 @@ use bridge_model::catalog::reason::DropReason;
 use super::admit::Parsed;
 use super::egress::{Egress, Ingress};
 use super::lanes::Lanes;
-use super::lookup::{self, Destination, Reporter, Source, judge};
-use super::scratch::{Fate, GROUP, Scratch};
+use super::lookup::{self, Destination, LearnSender, Source, check_source};
+use super::scratch::{Action, GROUP, Scratch};
 use super::suppress::suppress;
 use crate::frame::{BURST, Frame};
 use crate::image::{Image, InterfaceImage};
 use crate::mac::{Hashed, Kernel};
-use crate::storm::{StormBuckets, StormKind, StormWay};
+use crate::storm::{StormBuckets, StormDirection, StormKind};
 
-/// The stage for one burst.
-pub(super) struct Lookup<'s, F> {
+/// The state of the slow lookup for one burst.
+pub(super) struct SlowLookup<'s, F> {
     image: &'s Image,
     interface: &'s InterfaceImage,
     storm: &'s mut StormBuckets,
-    reporter: &'s mut Reporter,
+    learn: &'s mut LearnSender,
     egress: &'s mut Egress<F>,
     ingress: &'s Ingress,
-    /// The entry of a source named another place, so what was looked up ahead may be out of date.
+    /// A source entry had another bridge port, so the bulk lookup's results may be outdated.
     may_have_moved: bool,
-    /// The frames that storm control has refused.
-    pub(super) refused: Lanes,
+    /// The frames that storm control dropped.
+    pub(super) storm_dropped: Lanes,
 }
 
-impl<'s, F: Frame> Lookup<'s, F> {
+impl<'s, F: Frame> SlowLookup<'s, F> {
     #[inline(always)]
     pub(super) const fn new(
         image: &'s Image,
         interface: &'s InterfaceImage,
         storm: &'s mut StormBuckets,
-        reporter: &'s mut Reporter,
+        learn: &'s mut LearnSender,
         egress: &'s mut Egress<F>,
         ingress: &'s Ingress,
     ) -> Self {
-        let (may_have_moved, refused) = (false, Lanes::NONE);
-        Self { image, interface, storm, reporter, egress, ingress, may_have_moved, refused }
+        let (may_have_moved, storm_dropped) = (false, Lanes::NONE);
+        Self { image, interface, storm, learn, egress, ingress, may_have_moved, storm_dropped }
     }
 
-    /// Gives fates to the `open` frames but those that are `known`, and answers `questions`. Returns the known frames
-    /// whose fates stand.
+    /// Sets the actions of the `undecided` frames that are not `known`, and answers the ARP/ND `requests`. Returns the
+    /// known frames whose actions remain valid.
     #[inline(always)]
     pub(super) fn run<K: Kernel>(
         &mut self,
         kernel: K,
         frames: &mut [F],
         scratch: &mut Scratch,
-        (open, mut known): (Lanes, Lanes),
-        questions: Lanes,
+        (undecided, mut known): (Lanes, Lanes),
+        requests: Lanes,
     ) -> Lanes {
-        let mut waiting = open - known;
+        let mut waiting = undecided - known;
         while let Some(index) = waiting.pop() {
-            scratch.fates[index] = self.lookup(kernel, scratch, index);
+            scratch.actions[index] = self.lookup(kernel, scratch, index);
             if self.may_have_moved {
                 let later = known - Lanes::all(index);
                 (waiting, known) = (waiting | later, known - later);
             }
-            if self.refused.contains(index) {
-                waiting = self.refuse_alike(kernel, scratch, index, waiting);
-            } else if questions.contains(index)
+            if self.storm_dropped.contains(index) {
+                waiting = self.drop_similar(kernel, scratch, index, waiting);
+            } else if requests.contains(index)
                 && let Some(frame) = frames.get_mut(index)
             {
                 suppress(kernel, self.image, frame, (scratch, index), self.egress, self.ingress);
@@ -71,40 +71,43 @@ impl<'s, F: Frame> Lookup<'s, F> {
         known
     }
 
-    /// What becomes of a frame that nothing has stopped yet.
+    /// Runs storm control, the source check and the destination lookup for one frame.
     #[inline(always)]
-    fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Fate {
+    fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Action {
         let is_group = scratch.destination_macs[index] & GROUP != 0;
-        if is_group && let Some(reason) = self.storm(scratch, index) {
-            return Fate::drop(reason);
+        if is_group && let Some(reason) = self.check_storm(scratch, index) {
+            return Action::drop(reason);
         }
-        if let Some(reason) = self.source(kernel, scratch, index) {
-            return Fate::drop(reason);
+        if let Some(reason) = self.check_source(kernel, scratch, index) {
+            return Action::drop(reason);
         }
         if is_group {
-            return Fate::FLOOD;
+            return Action::FLOOD;
         }
         let keys = (scratch.sources[index], scratch.destinations[index]);
         match lookup::destination(kernel, self.image, &scratch.class(index).entry(), keys) {
-            Destination::Member(member) => Fate::send(member),
-            Destination::Drop(reason) => Fate::drop(reason),
-            Destination::Unknown => self.storm(scratch, index).map_or(Fate::FLOOD, Fate::drop),
+            Destination::BridgePort(bridge_port) => Action::send(bridge_port),
+            Destination::Drop(reason) => Action::drop(reason),
+            Destination::Unknown => {
+                self.check_storm(scratch, index).map_or(Action::FLOOD, Action::drop)
+            }
         }
     }
 
-    /// Storm control has refused frame `first`, and no time passes within a burst. So it refuses the `waiting` frames
-    /// too, up to one that needs another bucket or a closer look. Returns those that still wait.
+    /// After storm control dropped frame `first`, drops the `waiting` frames that use the same token bucket, since no
+    /// time passes within a burst. Stops at a frame that needs another bucket or a full lookup. Returns the frames that
+    /// still wait.
     #[inline(always)]
     #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
-    fn refuse_alike<K: Kernel>(
+    fn drop_similar<K: Kernel>(
         &mut self,
         kernel: K,
         scratch: &mut Scratch,
         first: usize,
         waiting: Lanes,
     ) -> Lanes {
-        let (parsed, class, fate) =
-            (scratch.get(first), scratch.class(first), scratch.fates[first]);
+        let (parsed, class, action) =
+            (scratch.get(first), scratch.class(first), scratch.actions[first]);
         if waiting.first().is_none_or(|next| scratch.class(next) != class) {
             return waiting;
         }
@@ -114,29 +117,33 @@ impl<'s, F: Frame> Lookup<'s, F> {
             |index| {
                 let other = scratch.get(index);
                 (scratch.class(index).0[0] != class.0[0])
-                    | (other.shape.origin() != parsed.shape.origin())
+                    | (other.rx_meta.port_key() != parsed.rx_meta.port_key())
                     | (other.is_group() != parsed.is_group())
                     | (other.is_broadcast() != parsed.is_broadcast())
                     | (other.src == other.dst)
             },
         );
         let refused = if parsed.is_group() {
-            // Nothing is learned from these, so their order does not matter.
+            // Nothing is learned from dropped multicast, so order does not matter.
             waiting - others
         } else {
             self.learn_from_unknown(kernel, scratch, &parsed, waiting.before(waiting & others))
         };
         let mut rest = refused;
         while let Some(index) = rest.pop() {
-            scratch.fates[index] = fate;
+            scratch.actions[index] = action;
         }
-        self.egress.counters.storm_vid(StormWay::In, parsed.class.vid_counter, refused.count());
-        self.refused = self.refused | refused;
+        self.egress.counters.count_storm_drops(
+            StormDirection::In,
+            parsed.class.vid_counter,
+            refused.count(),
+        );
+        self.storm_dropped = self.storm_dropped | refused;
         waiting - refused
     }
 
-    /// Goes through frames that came in as `parsed` did, as long as the destination is unknown and the source is new or
-    /// unchanged, and reports the new ones. Returns those frames.
+    /// Scans frames of the same class as `parsed` while their destination is unknown and their source is new or
+    /// unchanged. Reports the new sources, and returns the scanned frames.
     #[inline(always)]
     fn learn_from_unknown<K: Kernel>(
         &mut self,
@@ -145,49 +152,49 @@ impl<'s, F: Frame> Lookup<'s, F> {
         parsed: &Parsed,
         lanes: Lanes,
     ) -> Lanes {
-        let (homes, turn) = (self.image.mac.homes(), self.image.live.turn());
-        let place = (parsed.class.word.fid(), parsed.class.word.member());
-        // Without an entry, the address has no part in the verdict.
-        let newcomer = judge(self.image, self.interface, parsed, None);
-        let passes = !matches!(newcomer, Source::Drop(_));
+        let (homes, iteration) = (self.image.mac.homes(), self.image.live.iteration());
+        let bridge_port = (parsed.class.word.fid(), parsed.class.word.bridge_port());
+        // Without an entry the result does not depend on the MAC, so check it once.
+        let if_new = check_source(self.image, self.interface, parsed, None);
+        let passes = !matches!(if_new, Source::Drop(_));
         let (mut rest, mut unchanged) = (lanes, Lanes::NONE);
         while let Some(index) = rest.first()
-            && homes.lack(kernel, scratch.destinations[index])
+            && homes.is_definite_miss(kernel, scratch.destinations[index])
         {
             let source = scratch.sources[index];
-            if !(passes && homes.lack(kernel, source)) {
-                if !homes.of(source).says(kernel, scratch.unchanged[index]) {
+            if !(passes && homes.is_definite_miss(kernel, source)) {
+                if !homes.of(source).contains(kernel, scratch.fresh_entries[index]) {
                     break;
                 }
                 unchanged.insert(index);
             }
             rest.pop();
         }
-        if newcomer == Source::New {
+        if if_new == Source::New {
             let macs = (&scratch.source_macs, lanes - rest - unchanged);
-            self.reporter.newcomers(place, macs, turn, &mut self.egress.counters);
+            self.learn.report_new_burst(bridge_port, macs, iteration, &mut self.egress.counters);
         }
         lanes - rest
     }
 
-    /// Notes that a station was heard. Of one that talks, that changes its entry once in many seconds.
+    /// Checks a source MAC and refreshes its entry. An active MAC needs a store only once in many seconds.
     #[inline(always)]
-    fn source<K: Kernel>(
+    fn check_source<K: Kernel>(
         &mut self,
         kernel: K,
         scratch: &Scratch,
         index: usize,
     ) -> Option<DropReason> {
-        let (source, unchanged) = (scratch.sources[index], scratch.unchanged[index]);
-        if self.image.mac.homes().of(source).says(kernel, unchanged) {
+        let (source, unchanged) = (scratch.sources[index], scratch.fresh_entries[index]);
+        if self.image.mac.homes().of(source).contains(kernel, unchanged) {
             return None;
         }
-        self.changed_source(kernel, &scratch.get(index), source)
+        self.update_source(kernel, &scratch.get(index), source)
     }
 
-    /// A source whose entry may have to change.
+    /// Handles a source whose entry may need to be created, moved or refreshed.
     #[inline(never)]
-    fn changed_source<K: Kernel>(
+    fn update_source<K: Kernel>(
         &mut self,
         kernel: K,
         parsed: &Parsed,
@@ -195,7 +202,7 @@ impl<'s, F: Frame> Lookup<'s, F> {
     ) -> Option<DropReason> {
         match self.image.mac.find(kernel, source) {
             _ if parsed.is_redirected() => None,
-            Some(hit) if hit.member() == parsed.class.word.member() => {
+            Some(hit) if hit.bridge_port() == parsed.class.word.bridge_port() => {
                 let age = self.image.ages.epoch(parsed.class.word.fid(), source);
                 if hit.is_stale(age) {
                     hit.refresh(age);
@@ -205,30 +212,31 @@ impl<'s, F: Frame> Lookup<'s, F> {
             hit => {
                 self.may_have_moved |= hit.is_some();
                 let counters = &mut self.egress.counters;
-                self.reporter.source(self.image, self.interface, parsed, hit, counters)
+                self.learn.learn_source(self.image, self.interface, parsed, hit, counters)
             }
         }
     }
 
-    /// The reason to drop a frame that would be flooded beyond a limit.
+    /// Applies ingress storm control to a frame that would be flooded, and returns the drop reason if it exceeds a
+    /// limit.
     #[inline(never)]
-    fn storm(&mut self, scratch: &Scratch, index: usize) -> Option<DropReason> {
+    fn check_storm(&mut self, scratch: &Scratch, index: usize) -> Option<DropReason> {
         let parsed = &scratch.get(index);
-        // Frames in tunnels have their limit where they leave.
-        let limits = if parsed.shape.has_own_port() {
+        // Decapsulated frames are limited on egress only.
+        let limits = if parsed.rx_meta.has_own_port() {
             0
         } else {
-            self.interface.storm(parsed.shape.tagged())
+            self.interface.storm(parsed.rx_meta.tagged())
         };
         let (kind, class) = (StormKind::of(parsed), &parsed.class);
-        let way = (StormWay::In, kind);
+        let route = (StormDirection::In, kind);
         if limits == 0
-            || self.storm.admit(&self.image.storms, limits, way, class.vid(), self.ingress.now)
+            || self.storm.admit(&self.image.storms, limits, route, class.vid(), self.ingress.now)
         {
             return None;
         }
-        self.egress.counters.storm_vid(StormWay::In, class.vid_counter, 1);
-        self.refused.insert(index);
+        self.egress.counters.count_storm_drops(StormDirection::In, class.vid_counter, 1);
+        self.storm_dropped.insert(index);
         Some(match kind {
             StormKind::Broadcast => DropReason::StormBroadcast,
             StormKind::Multicast => DropReason::StormMulticast,

@@ -1,166 +1,151 @@
-//! What a trace finds, in the numbers of the image that was asked.
+//! The result of a trace. Its numbers refer to the traced image.
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::ReservedAction;
-use bridge_model::types::{Fid, InterfaceId, MacAddr, MemberId, PeerId, UnderlayId};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId, MacAddr, PeerId, UnderlayId};
 
 use crate::counters::PortSlot;
 
-/// A frame's way.
+/// A frame's path through the pipeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trace {
-    /// In order. A frame that is not admitted or not classified has none.
+    /// The steps in order. Empty for a frame that is not admitted or not classified.
     pub steps: Vec<Step>,
     /// The port that counts the frame as received, and as dropped or consumed.
     pub port: PortSlot,
-    /// The end.
     pub verdict: Verdict,
 }
 
-/// One thing that the pipeline finds out or decides.
+/// One decision of the pipeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The destination is reserved: what the interface does with it.
+    /// The destination is reserved, and the interface takes this action.
     Reserved(ReservedAction),
-    /// It belongs to an underlay link.
-    Underlay {
-        /// The link.
-        link: UnderlayId,
-    },
-    /// It comes from the kernel, for an underlay link.
-    FromKernel {
-        /// The link.
-        link: UnderlayId,
-    },
-    /// It goes to the kernel, which has the link's addresses.
+    /// The frame belongs to an underlay link.
+    Underlay { link: UnderlayId },
+    /// The frame comes from the kernel, for an underlay link.
+    FromKernel { link: UnderlayId },
+    /// The frame goes to the kernel, which owns the link's addresses.
     ToKernel {
-        /// Our own protocol gets a copy.
+        /// The protocol that also gets a copy.
         copied: Option<PuntReason>,
     },
-    /// It is a fragment whose packet is not complete. Fragments that wait in a worker are not looked at.
+    /// The frame is a fragment of an incomplete packet. Fragments that wait in a worker are not considered.
     Fragment,
     /// The fragments make a whole packet.
     Reassembled {
-        /// How many there are.
+        /// The number of fragments.
         fragments: usize,
     },
-    /// It came in a tunnel whose outer headers are in order; later steps are about the inner frame.
+    /// The frame is a tunnel packet with valid outer headers. Later steps concern the inner frame.
     Tunnelled {
-        /// Who sent it.
+        /// The sending peer.
         peer: PeerId,
         /// The inner frame.
         inner: Vec<u8>,
     },
-    /// It belongs to a learning domain.
+    /// The frame is classified to a learning domain.
     Classified {
-        /// The domain.
         fid: Fid,
         /// The bridge port that the frame came from.
-        member: MemberId,
-        /// How many tags are popped.
+        bridge_port: BridgePortId,
+        /// The number of tags popped.
         popped: usize,
     },
-    /// The lease under which its trunk forwards has expired.
-    LeaseOver,
+    /// The lease of the ingress trunk has expired.
+    LeaseExpired,
     /// The source is looked up.
     Source {
-        /// The source.
         mac: MacAddr,
-        /// Its entry before the frame.
+        /// The source's entry before the frame.
         entry: Option<Entry>,
-        /// What the frame would do to the entry.
+        /// The effect that the frame would have on the entry.
         learning: Learning,
     },
     /// The destination is known.
     Destination {
-        /// The destination.
         mac: MacAddr,
-        /// Its entry; `None` if it is known only as the frame's own source.
+        /// The destination's entry; `None` if it is known only as the frame's own source.
         entry: Option<Entry>,
     },
     /// The trunk to the destination's segment has failed, and the frame goes from its tunnel into another.
     Redirected,
-    /// It asks for an address that is known; the answer takes its place.
+    /// The frame is an ARP/ND request for a known address, and is replaced by the reply.
     Answered {
         /// The MAC that has the address.
         owner: MacAddr,
     },
-    /// It repeats a question that was answered lately, so the owner gets it (rule S4).
-    AskedAgain,
+    /// The frame repeats a recently answered request, so it goes to the address's owner (rule S4).
+    RepeatedRequest,
     /// The destination is a group or unknown.
-    Floods {
-        /// The destination.
-        destination: MacAddr,
-    },
+    Floods { destination: MacAddr },
 }
 
 /// An entry of the MAC table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The bridge port that it points at.
-    pub member: MemberId,
-    /// It comes from the site.
+    pub bridge_port: BridgePortId,
+    /// The entry is configured in the site.
     pub is_static: bool,
 }
 
-/// What a frame does to the entry of its source.
+/// The effect of a frame on the entry of its source MAC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Learning {
     /// The entry already points at the ingress port.
     Known,
     /// The entry is made, or moved to the ingress port.
     Learned,
-    /// Nothing: a MAC limit is reached.
+    /// Not learned: a MAC limit is reached.
     Limited,
-    /// Nothing: the port does not learn.
+    /// Not learned: learning is off on the port.
     Off,
     /// The MAC flaps, so its entry moves only when its port is quiet.
-    Held,
-    /// Nothing: a host whose trunk has failed has passed the frame on.
+    Pinned,
+    /// Not learned: a host with a failed trunk redirected the frame.
     Redirected,
-    /// Nothing, and the frame is dropped.
+    /// Not learned, and the frame is dropped.
     Refused(DropReason),
 }
 
-/// How it ends.
+/// The final disposition of a traced frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Copies, at least one.
+    /// The frame is sent as these copies, at least one.
     Send(Vec<Copy>),
-    /// The control plane takes it.
+    /// The frame is punted to the control plane.
     Punt(PuntReason),
-    /// It is consumed, and this answer goes back.
+    /// The frame is consumed, and this reply is sent back.
     Answered(Copy),
-    /// Nowhere.
     Drop(DropReason),
 }
 
-/// One copy on its way out.
+/// One egress copy of a traced frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Copy {
-    /// The port that it counts for.
+    /// The port that the copy is counted for.
     pub port: PortSlot,
-    /// How that port is reached.
-    pub way: Way,
+    /// The route to that port.
+    pub route: Route,
     /// The device; `None` if the copy is dropped before a path or a LAG member is chosen.
     pub interface: Option<InterfaceId>,
-    /// What would be on the wire, one frame or the fragments of a tunnel packet, or why nothing would.
+    /// The frame or tunnel fragments as they would be on the wire, or the drop reason.
     pub frames: Result<Vec<Vec<u8>>, DropReason>,
 }
 
-/// How a copy leaves.
+/// The egress route of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// By a port of this host.
+pub enum Route {
+    /// Through a port of this host.
     Local {
-        /// How many tags are pushed.
+        /// The number of tags pushed.
         pushed: usize,
         /// The largest layer 3 packet that the port takes, in bytes; 0 for a LAG on which no member is chosen.
         mtu: u16,
     },
-    /// In a tunnel.
+    /// Through a tunnel.
     Tunnel {
-        /// To whom. A number beyond the host's peers is the flood group of the VNI.
+        /// The remote peer. A number beyond the host's peers denotes the VNI's flood group.
         peer: PeerId,
         /// The VNI, or the key of GRE.
         vni: u32,

@@ -1,4 +1,4 @@
-//! Every buffer ends exactly once, at any instant and whatever arrives.
+//! Frame accounting: every buffer is sent or freed exactly once, at any instant and for any input.
 //!
 //! `SLUICE_FRAMES` sets the number of generated frames; the release run is
 //! `SLUICE_FRAMES=10000000 cargo test --release -p fwd --test it accounting`.
@@ -22,13 +22,13 @@ fn frames() -> u64 {
     std::env::var("SLUICE_FRAMES").ok().and_then(|text| text.parse().ok()).unwrap_or(40_000)
 }
 
-/// Of one host, or with bridges that span hosts.
+/// Returns a single-host topology or, with `spans`, one whose bridges span hosts.
 fn any_topology(random: &mut Random, seed: u64, spans: bool) -> Topology {
     if spans { overlay::topology(random, seed) } else { generate::topology(random, seed) }
 }
 
-/// Generating costs more than forwarding: a stock of frames, drawn in random order.
-fn stock(random: &mut Random, bench: &Bench) -> Vec<Vec<u8>> {
+/// Pre-generates frames to draw from, since generating costs more than forwarding.
+fn frame_pool(random: &mut Random, bench: &Bench) -> Vec<Vec<u8>> {
     let kind = |random: &mut Random| match random.below(2) {
         0 if !bench.underlay.links.is_empty() => overlay::frame(random, bench),
         _ => generate::frame(random),
@@ -36,24 +36,24 @@ fn stock(random: &mut Random, bench: &Bench) -> Vec<Vec<u8>> {
     (0..2048).map(|_| kind(random)).collect()
 }
 
-/// Frames of every kind in bursts of every length, on devices that lose carrier, fill up and run out
-/// of buffers, under changing topologies.
+/// Forwards random frames in bursts of every length, while devices lose carrier, fill up and run out of buffers, and
+/// the topology changes.
 fn soak(seed: u64, isa: Isa, frames: u64, spans: bool) -> Snapshot {
     let mut random = Random::new(seed);
     let topology = any_topology(&mut random, seed, spans);
     let mut bench = Bench::new(topology, generate::random_view(&mut random), isa);
-    let mut stock = stock(&mut random, &bench);
+    let mut pool = frame_pool(&mut random, &bench);
     let mut now = Duration::from_secs(1);
     let (mut offered, mut sent) = (0, 0);
     while offered < frames {
         now += Duration::from_micros(random.below(2000) as u64);
         bench.io.copies_left = random.one_in(4).then(|| random.below(40));
-        bench.io.room.clear();
+        bench.io.tx_room.clear();
         bench.io.down.clear();
         for interface in (0..generate::INTERFACES).map(InterfaceId) {
             match random.below(16) {
                 0 => bench.io.down.push(interface),
-                1 => drop(bench.io.room.insert(interface, random.below(24))),
+                1 => drop(bench.io.tx_room.insert(interface, random.below(24))),
                 _ => {}
             }
         }
@@ -63,7 +63,7 @@ fn soak(seed: u64, isa: Isa, frames: u64, spans: bool) -> Snapshot {
             let until = if random.one_in(2) { u64::MAX } else { ticks + random.below(2000) as u64 };
             bench.learner.live().set_lease(interface, until);
         }
-        // Several bursts in a turn, so that transmit bins overflow within it.
+        // Run several bursts per iteration, so that TX buffers overflow within it.
         for _ in 0..=random.below(4) {
             let mut interface = InterfaceId(random.below(8) as u16);
             if let Some(link) = bench.underlay.links.first()
@@ -72,7 +72,7 @@ fn soak(seed: u64, isa: Isa, frames: u64, spans: bool) -> Snapshot {
                 interface = link.interface;
             }
             let mut burst: FrameBurst<HeapFrame> = (0..random.below(BURST + 1))
-                .map(|_| HeapFrame::new(&stock[random.below(stock.len())]))
+                .map(|_| HeapFrame::new(&pool[random.below(pool.len())]))
                 .collect();
             offered += burst.len() as u64;
             bench.worker.burst(&mut bench.io, interface, &mut burst, ticks);
@@ -82,7 +82,7 @@ fn soak(seed: u64, isa: Isa, frames: u64, spans: bool) -> Snapshot {
         let accounting = bench.counters.snapshot().accounting();
         assert_eq!(accounting.difference(), 0, "seed {seed} after {offered}: {accounting:?}");
         assert_eq!((accounting.received, accounting.sent), (offered, sent), "seed {seed}");
-        // Buffers: what came in or was copied went out or came back.
+        // Every received or copied buffer was sent or freed.
         let buffers = offered + bench.io.copied - sent - bench.io.released;
         assert_eq!(buffers, 0, "seed {seed} after {offered}");
         assert!(bench.io.copied <= accounting.copied);
@@ -91,13 +91,13 @@ fn soak(seed: u64, isa: Isa, frames: u64, spans: bool) -> Snapshot {
             while bench.punts.pop().is_ok() {}
             while bench.protocols.pop().is_ok() {}
             while bench.samples.pop().is_ok() {}
-            overlay::shake(&mut random, &bench);
+            overlay::perturb(&mut random, &bench);
         }
         if random.one_in(200) {
             let topology = any_topology(&mut random, seed, spans);
             bench.reconfigure(topology, generate::random_view(&mut random), now);
-            stock = self::stock(&mut random, &bench);
-            // Numbers that were retired come back, or the domains run out.
+            pool = self::frame_pool(&mut random, &bench);
+            // Wait for retired numbers to be released, or the fids run out.
             let later = now + Duration::from_secs(3);
             bench.wait(now, later, Duration::from_millis(500));
             now = later;
@@ -107,7 +107,7 @@ fn soak(seed: u64, isa: Isa, frames: u64, spans: bool) -> Snapshot {
 }
 
 #[test]
-fn accounting_adds_up_after_every_burst_of_frames_of_every_kind() {
+fn accounting_balances_after_every_random_burst() {
     let kernels: Vec<Isa> = Isa::available().collect();
     let share = frames() / (8 * kernels.len() as u64);
     let mut sum = Snapshot::default();
@@ -117,10 +117,11 @@ fn accounting_adds_up_after_every_burst_of_frames_of_every_kind() {
             sum += &soak(0xacd ^ (seed << 12), *isa, share / 2, true);
         }
     }
-    // Every kind of end was met, most reasons among them.
+    // The run must have covered every outcome and most drop reasons.
     let all = sum.accounting();
     assert!(all.sent > 0 && all.consumed > 0 && all.copied > 0, "{all:?}");
-    let met = |reason: &&DropReason| sum.ports.iter().any(|port| port.drops[reason.index()] > 0);
-    let met: Vec<&DropReason> = DropReason::ALL.iter().filter(met).collect();
-    assert!(met.len() >= 32, "only {met:?}");
+    let coverage =
+        |reason: &&DropReason| sum.ports.iter().any(|port| port.drops[reason.index()] > 0);
+    let coverage: Vec<&DropReason> = DropReason::ALL.iter().filter(coverage).collect();
+    assert!(coverage.len() >= 32, "only {coverage:?}");
 }

@@ -1,4 +1,4 @@
-//! A daemon in small: compiles, builds, publishes, and runs one worker and the learner by hand.
+//! A minimal daemon for tests: compiles, builds and publishes images, and steps one worker and the learner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,14 +23,14 @@ pub(crate) const LAYOUT: CounterLayout = CounterLayout { ports: 64, trunks: 8 };
 pub(crate) const HZ: u64 = 1_000_000_000;
 pub(crate) const INTERFACES: usize = 16;
 
-/// What became of the frames of one burst.
+/// The observed outcome of the frames of one burst.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
-    /// By interface and in order.
+pub(crate) struct Observed {
+    /// Sent frames by interface, in order.
     pub(crate) sent: Vec<(InterfaceId, Vec<u8>)>,
-    /// Sorted.
+    /// Drop reasons, sorted.
     pub(crate) dropped: Vec<DropReason>,
-    /// Sorted.
+    /// Punt reasons, sorted.
     pub(crate) consumed: Vec<PuntReason>,
 }
 
@@ -76,10 +76,10 @@ impl Bench {
         topology: Topology,
         view: HostView,
         isa: Isa,
-        learn_places: usize,
-        punt_places: usize,
+        learn_slots: usize,
+        punt_slots: usize,
     ) -> Self {
-        Self::with(topology, view, isa, LAYOUT, (learn_places, punt_places))
+        Self::with(topology, view, isa, LAYOUT, (learn_slots, punt_slots))
     }
 
     fn with(
@@ -87,7 +87,7 @@ impl Bench {
         view: HostView,
         isa: Isa,
         layout: CounterLayout,
-        (learn_places, punt_places): (usize, usize),
+        (learn_slots, punt_slots): (usize, usize),
     ) -> Self {
         let mut learner = Learner::new(&LearnerOptions {
             log2_buckets: 17,
@@ -103,9 +103,9 @@ impl Bench {
         let image = Arc::new(Image::build(&compiled.tables, parts).unwrap());
         assert_eq!(learner.install(&image, &compiled.static_macs, Duration::ZERO), vec![]);
         let (publisher, mut receivers) = publication(1, &image);
-        let (learn, ring) = RingBuffer::new(learn_places);
+        let (learn, ring) = RingBuffer::new(learn_slots);
         learner.add_ring(ring);
-        let (punt, punts) = RingBuffer::new(punt_places);
+        let (punt, punts) = RingBuffer::new(punt_slots);
         let (protocol, protocols) = RingBuffer::new(256);
         let (sample, samples) = RingBuffer::new(64);
         let (writer, counters) = counters(layout);
@@ -120,8 +120,8 @@ impl Bench {
             interfaces: INTERFACES,
             ticks_per_second: HZ,
         });
-        learner.turn(Duration::ZERO);
-        // So the oracle sees tunnels leave by both kinds of device.
+        learner.poll(Duration::ZERO);
+        // Enable checksum offload on every other interface, so that the oracle checks both kinds.
         let offloading = (0..).map(InterfaceId).take(INTERFACES).skip(1).step_by(2).collect();
         Self {
             topology,
@@ -144,7 +144,7 @@ impl Bench {
         }
     }
 
-    /// Publishes another topology or other links; everything learned elsewhere stays.
+    /// Publishes a new topology or link state. MACs on unaffected bridge ports stay learned.
     pub(crate) fn reconfigure(&mut self, topology: Topology, view: HostView, now: Duration) {
         (self.topology, self.view) = (topology, view);
         let compiled = compiled(&self.topology, &self.view, &mut self.numbering);
@@ -158,7 +158,7 @@ impl Bench {
         assert!(self.worker.poll_image());
         self.publisher.poll();
         assert!(self.publisher.is_quiescent());
-        self.learner.quiesced();
+        self.learner.mark_quiescent();
     }
 
     pub(crate) fn flush(&mut self, scope: &Scope, now: Duration) {
@@ -166,11 +166,11 @@ impl Bench {
         self.reconfigure(self.topology.clone(), self.view.clone(), now);
     }
 
-    /// The learner's turns until all that was reported is handled.
+    /// Polls the learner until all learn events are handled.
     pub(crate) fn learn(&mut self, now: Duration) {
         for _ in 0..2 {
-            if let Some(released) = self.learner.turn(now).released {
-                self.numbering.release(&released.members, &released.fids);
+            if let Some(released) = self.learner.poll(now).released {
+                self.numbering.release(&released.bridge_ports, &released.fids);
             }
         }
     }
@@ -184,17 +184,22 @@ impl Bench {
         }
     }
 
-    pub(crate) fn frame(&mut self, now: Duration, interface: InterfaceId, frame: &[u8]) -> Seen {
+    pub(crate) fn frame(
+        &mut self,
+        now: Duration,
+        interface: InterfaceId,
+        frame: &[u8],
+    ) -> Observed {
         self.burst(now, interface, &[frame])
     }
 
-    /// One burst, one turn of the worker; then the learner's.
+    /// Runs one burst and one flush on the worker, then polls the learner.
     pub(crate) fn burst(
         &mut self,
         now: Duration,
         interface: InterfaceId,
         frames: &[&[u8]],
-    ) -> Seen {
+    ) -> Observed {
         assert!(frames.len() <= BURST);
         let ticks = u64::try_from(now.as_nanos()).unwrap();
         let mut burst: FrameBurst<HeapFrame> = frames.iter().map(|f| HeapFrame::new(f)).collect();
@@ -203,14 +208,13 @@ impl Bench {
         assert!(burst.is_empty());
         self.worker.flush(&mut self.io, ticks);
         assert!(self.worker.is_idle());
-        let seen = self.seen();
+        let seen = self.observe();
         self.learn(now);
         seen
     }
 
-    /// What happened since the last look, according to the devices and the counters; they have to
-    /// agree.
-    pub(crate) fn seen(&mut self) -> Seen {
+    /// Returns the outcomes since the last call, and asserts that the devices and counters agree.
+    pub(crate) fn observe(&mut self) -> Observed {
         let after = self.counters.snapshot();
         assert_eq!(after.accounting().difference(), 0, "{:?}", after.accounting());
         let sent = self.io.take();
@@ -232,10 +236,10 @@ impl Bench {
         dropped.sort_unstable();
         consumed.sort_unstable();
         self.before = after;
-        Seen { sent, dropped, consumed }
+        Observed { sent, dropped, consumed }
     }
 
-    /// Every learned entry in force, by name, as the oracle tells it.
+    /// Returns every valid learned entry by name, in the oracle's format.
     pub(crate) fn learned(&self) -> Vec<Learned> {
         let mut learned: Vec<Learned> = self
             .learner
@@ -248,11 +252,11 @@ impl Bench {
                     Domain::Transparent(_) => vid_in_domain,
                     Domain::Transit(_, vid) => Some(*vid),
                 };
-                let place = self.numbering.locate(entry.fid, entry.member).unwrap();
-                let is_trunk = self.topology.trunks.contains_key(&place.port);
-                let vid = place.vid.filter(|_| is_trunk).map(|vid| (vid, place.inner_vid));
+                let location = self.numbering.locate(entry.fid, entry.bridge_port).unwrap();
+                let is_trunk = self.topology.trunks.contains_key(&location.port);
+                let vid = location.vid.filter(|_| is_trunk).map(|vid| (vid, location.inner_vid));
                 let mac = IndividualMac::try_from(MacAddr::from_u64(entry.mac)).unwrap();
-                Learned { owner: domain.owner().clone(), domain_vid, mac, port: place.port, vid }
+                Learned { owner: domain.owner().clone(), domain_vid, mac, port: location.port, vid }
             })
             .collect();
         learned.sort();

@@ -1,5 +1,5 @@
-//! Generated topologies and frames: whatever the oracle says of a frame, the pipeline does, with
-//! every kernel, and both have learned the same afterwards.
+//! Differential tests on generated topologies and frames: with every kernel, the pipeline forwards and learns as the
+//! oracle does.
 //!
 //! `SLUICE_CASES` sets the number of topologies (each with some hundred frames); a failure names
 //! its seed.
@@ -10,10 +10,10 @@ use bridge_model::catalog::reason::PuntReason;
 use bridge_model::compile::Scope;
 use bridge_model::types::{InterfaceId, Name};
 use fwd::mac::Isa;
-use fwd::{BURST, PUNT_OCTETS};
+use fwd::{BURST, PUNT_LEN};
 use oracle::{Oracle, Outcome};
 
-use crate::bench::{Bench, Seen};
+use crate::bench::{Bench, Observed};
 use crate::generate;
 use crate::random::Random;
 
@@ -21,13 +21,13 @@ pub(crate) fn cases() -> u64 {
     std::env::var("SLUICE_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(10)
 }
 
-/// What the pipeline is expected to show for this outcome; copies are sorted.
-pub(crate) fn expected(outcome: &Outcome) -> Seen {
+/// Converts an oracle outcome to the expected observation, with sorted copies.
+pub(crate) fn expected(outcome: &Outcome) -> Observed {
     let mut dropped = outcome.drops();
     dropped.sort_unstable();
     let consumed = outcome.consumed().into_iter().collect();
     let sent = outcome.copies().iter().map(|c| (c.interface, c.bytes.clone())).collect();
-    Seen { sent, dropped, consumed }
+    Observed { sent, dropped, consumed }
 }
 
 pub(crate) fn scope(random: &mut Random, bench: &Bench) -> Scope {
@@ -49,19 +49,19 @@ pub(crate) fn scope(random: &mut Random, bench: &Bench) -> Scope {
 }
 
 fn interface(random: &mut Random) -> InterfaceId {
-    // One more than there are.
+    // Include one interface that does not exist.
     InterfaceId(random.below(usize::from(generate::INTERFACES) + 1) as u16)
 }
 
-fn walk(seed: u64, isa: Isa, steps: usize) {
+fn run_random_frames(seed: u64, isa: Isa, steps: usize) {
     let mut random = Random::new(seed);
     let topology = generate::topology(&mut random, seed);
     let view = generate::random_view(&mut random);
     let mut oracle = Oracle::new(topology.clone(), view.clone());
     let mut bench = Bench::new(topology, view, isa);
-    // The oracle holds no station.
+    // The oracle has no flap damping.
     bench.learner.set_max_moves(u32::MAX);
-    // All of a run together stays below the shortest ageing time.
+    // A whole run stays below the shortest ageing time.
     let mut now = Duration::from_millis(1);
     for step in 0..steps {
         let at = format!("seed {seed}, step {step}, {}", isa.name());
@@ -101,11 +101,11 @@ fn walk(seed: u64, isa: Isa, steps: usize) {
     assert_eq!(bench.learned(), oracle.learned(), "seed {seed}, {}", isa.name());
 }
 
-/// A consumed frame is with the control plane as it came; so is a copy of a relayed BPDU.
+/// Asserts that a consumed frame, or a copy of a relayed BPDU, reached the control plane unchanged.
 pub(crate) fn check_punts(bench: &mut Bench, outcome: &Outcome, frame: &[u8], at: &str) {
     let punt = bench.punts.pop().ok();
-    let octets = frame.len();
-    let frame = &frame[..octets.min(PUNT_OCTETS)];
+    let len = frame.len();
+    let frame = &frame[..len.min(PUNT_LEN)];
     match (outcome, punt) {
         (
             Outcome::Consumed(
@@ -119,7 +119,7 @@ pub(crate) fn check_punts(bench: &mut Bench, outcome: &Outcome, frame: &[u8], at
             None,
         ) => {}
         (Outcome::Consumed(reason), Some(punt)) => {
-            assert_eq!((punt.reason, punt.octets as usize), (*reason, octets), "{at}");
+            assert_eq!((punt.reason, punt.len as usize), (*reason, len), "{at}");
             assert_eq!((&*punt.bytes, punt.relayed), (frame, false), "{at}");
         }
         (Outcome::Sent { .. } | Outcome::Dropped(_) | Outcome::Answered(_), Some(punt)) => {
@@ -133,58 +133,58 @@ pub(crate) fn check_punts(bench: &mut Bench, outcome: &Outcome, frame: &[u8], at
 }
 
 #[test]
-fn the_pipeline_does_with_every_frame_what_the_oracle_says() {
+fn pipeline_matches_the_oracle_on_random_frames() {
     for seed in 0..cases() {
         for isa in Isa::available() {
-            walk(seed, isa, 400);
+            run_random_frames(seed, isa, 400);
         }
     }
 }
 
-/// The next frame of a burst: any, or in a `train` mostly the one before it once more.
+/// Returns the next frame of a burst: a random one or, with `repeat`, usually the previous one.
 pub(crate) fn next_frame(
     random: &mut Random,
-    train: bool,
+    repeat: bool,
     frames: &[Vec<u8>],
     any: impl FnOnce(&mut Random) -> Vec<u8>,
 ) -> Vec<u8> {
     match frames.last() {
-        Some(last) if train && !random.one_in(100) => last.clone(),
+        Some(last) if repeat && !random.one_in(100) => last.clone(),
         _ => any(random),
     }
 }
 
-/// Whether a full burst went to one place as a whole.
-pub(crate) fn is_delivered_train(frames: &[Vec<u8>], outcomes: &[Outcome]) -> bool {
+/// Whether a full burst of identical frames was forwarded to a single port.
+pub(crate) fn is_uniform_unicast_burst(frames: &[Vec<u8>], outcomes: &[Outcome]) -> bool {
     frames.len() == BURST
         && frames.iter().all(|frame| *frame == frames[0])
         && outcomes.iter().all(|outcome| outcome.copies().len() == 1)
 }
 
-/// Frames by the hundred on one interface, in bursts that end where a new station appears (it is
-/// known from the learner's next turn on, not within the burst). How many were delivered trains.
-fn burst_walk(seed: u64, isa: Isa) -> usize {
+/// Compares bursts on one interface with the oracle. A burst ends at a new MAC, which is learned only after the burst.
+/// Returns the number of full bursts of identical unicast frames.
+fn run_random_bursts(seed: u64, isa: Isa) -> usize {
     let mut random = Random::new(seed ^ 0xb0_5757);
     let topology = generate::topology(&mut random, seed);
     let view = generate::random_view(&mut random);
     let mut oracle = Oracle::new(topology.clone(), view.clone());
     let mut bench = Bench::new(topology, view, isa);
-    // The oracle holds no station.
+    // The oracle has no flap damping.
     bench.learner.set_max_moves(u32::MAX);
-    // Limits, too, are looked at again when the learner has its turn.
+    // MAC limits are also updated only when the learner is polled.
     let limited = bench.topology.trunks.values().any(|trunk| trunk.mac_limit.is_some())
         || bench.topology.access_ports.values().any(|port| port.mac_limit.is_some());
     let mut now = Duration::from_millis(1);
-    let mut trains = 0;
+    let mut uniform_bursts = 0;
     for round in 0..60 {
         let at = format!("seed {seed}, round {round}, {}", isa.name());
         now += Duration::from_micros(random.below(100_000) as u64);
         let interface = interface(&mut random);
-        let train = random.one_in(3);
+        let repeat = random.one_in(3);
         let mut frames = Vec::new();
         let mut outcomes = Vec::new();
         while frames.len() < BURST {
-            let frame = next_frame(&mut random, train, &frames, generate::frame);
+            let frame = next_frame(&mut random, repeat, &frames, generate::frame);
             let known = oracle.learned();
             outcomes.push(oracle.frame(now, interface, &frame));
             frames.push(frame);
@@ -197,10 +197,10 @@ fn burst_walk(seed: u64, isa: Isa) -> usize {
         let seen = bench.burst(now, interface, &slices);
         while bench.punts.pop().is_ok() {}
         check_burst(&seen, &frames, &outcomes, &at);
-        trains += usize::from(is_delivered_train(&frames, &outcomes));
+        uniform_bursts += usize::from(is_uniform_unicast_burst(&frames, &outcomes));
     }
     assert_eq!(bench.learned(), oracle.learned(), "seed {seed}, {}", isa.name());
-    trains
+    uniform_bursts
 }
 
 fn is_control(frame: &[u8]) -> bool {
@@ -208,9 +208,9 @@ fn is_control(frame: &[u8]) -> bool {
     Header::parse(frame).is_ok_and(|header| reserved::classify(frame, &header).is_some())
 }
 
-/// All together the same drops, and by interface the same copies in the same order: control frames
-/// first, then data. (Copies of one frame to one interface have no order among them.)
-pub(crate) fn check_burst(seen: &Seen, frames: &[Vec<u8>], outcomes: &[Outcome], at: &str) {
+/// Asserts that a burst had the oracle's drops, and per interface the same copies in the same order: control frames
+/// first, then data. Copies of one frame on one interface may be in any order.
+pub(crate) fn check_burst(seen: &Observed, frames: &[Vec<u8>], outcomes: &[Outcome], at: &str) {
     let mut dropped: Vec<_> = outcomes.iter().flat_map(Outcome::drops).collect();
     dropped.sort_unstable();
     assert_eq!(seen.dropped, dropped, "{at}");
@@ -235,9 +235,9 @@ pub(crate) fn check_burst(seen: &Seen, frames: &[Vec<u8>], outcomes: &[Outcome],
 }
 
 #[test]
-fn a_burst_does_what_its_frames_do_one_by_one_and_keeps_their_order() {
+fn burst_matches_frame_by_frame_forwarding_and_keeps_order() {
     for isa in Isa::available() {
-        let trains: usize = (0..cases()).map(|seed| burst_walk(seed, isa)).sum();
-        assert!(trains > 0, "no train was delivered, {}", isa.name());
+        let uniform_bursts: usize = (0..cases()).map(|seed| run_random_bursts(seed, isa)).sum();
+        assert!(uniform_bursts > 0, "no train was delivered, {}", isa.name());
     }
 }

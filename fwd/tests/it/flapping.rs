@@ -1,10 +1,10 @@
-//! Flap damping (rules M5 to M8): a MAC that flaps comes to rest, and is never cut off.
+//! Flap damping (rules M5 to M8): a flapping MAC settles on one port, and its frames are never dropped.
 
 use std::time::Duration;
 
-use bridge_model::compile::{Domain, Place, Scope};
+use bridge_model::compile::{BridgePortKey, Domain, Scope};
 use bridge_model::site;
-use bridge_model::types::{Fid, InterfaceId, MemberId, Name};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId, Name};
 use fwd::heap::HeapFrame;
 use fwd::mac::{Isa, LearnEvent};
 use fwd::{MAX_MOVES, QUIET};
@@ -12,7 +12,7 @@ use oracle::Oracle;
 use rtrb::RingBuffer;
 
 use crate::bench::Bench;
-use crate::generate::{self, name, station};
+use crate::generate::{self, end_host, name};
 use crate::random::Random;
 
 const SITE: &str = "
@@ -37,19 +37,19 @@ const MS: Duration = Duration::from_millis(1);
 
 fn broadcast() -> Vec<u8> {
     let mut frame = vec![0xff; 6];
-    frame.extend(&station(ROUTER).get().to_u64().to_be_bytes()[2..]);
+    frame.extend(&end_host(ROUTER).get().to_u64().to_be_bytes()[2..]);
     frame.extend([0x88, 0xb6]);
     frame.resize(60, 0);
     frame
 }
 
 /// A host on which [`ROUTER`] sends from several ports.
-struct Scene {
+struct Fixture {
     bench: Bench,
     now: Duration,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         let topology = site::parse("site.yaml", SITE).unwrap();
         let mut bench = Bench::new(topology, generate::view(), Isa::detect());
@@ -57,20 +57,20 @@ impl Scene {
         Self { bench, now: MS }
     }
 
-    /// The MAC is held at `a2`, and `a1` is the other side.
-    fn held() -> Self {
-        let mut scene = Self::new();
-        // The first frame is no move.
+    /// Returns a fixture with the MAC pinned to `a2`, after flapping with `a1`.
+    fn pinned() -> Self {
+        let mut fixture = Self::new();
+        // The first frame is not a move.
         for port in [A1, A2].into_iter().cycle().take(MAX_MOVES as usize + 2) {
-            assert!(!scene.is_held());
-            scene.says(port);
+            assert!(!fixture.is_pinned());
+            fixture.send_from(port);
         }
-        assert!(scene.is_held());
-        scene.bench.learner.drain_changes();
-        scene
+        assert!(fixture.is_pinned());
+        fixture.bench.learner.drain_changes();
+        fixture
     }
 
-    fn says(&mut self, port: InterfaceId) {
+    fn send_from(&mut self, port: InterfaceId) {
         self.now += MS;
         let seen = self.bench.frame(self.now, port, &broadcast());
         assert_eq!(seen.sent.len(), 2, "its frames pass, wherever it is held");
@@ -81,177 +81,178 @@ impl Scene {
         self.now += time;
     }
 
-    fn is_held(&self) -> bool {
-        !self.bench.learner.held().is_empty()
+    fn is_pinned(&self) -> bool {
+        !self.bench.learner.pinned().is_empty()
     }
 
-    fn at(&self) -> String {
+    fn learned_port(&self) -> String {
         let (fid, _) = self.peer();
-        let entry = self.bench.learner.get(fid, station(ROUTER)).unwrap();
-        self.bench.numbering.locate(fid, entry.member).unwrap().port.to_string()
+        let entry = self.bench.learner.get(fid, end_host(ROUTER)).unwrap();
+        self.bench.numbering.locate(fid, entry.bridge_port).unwrap().port.to_string()
     }
 
-    fn peer(&self) -> (Fid, MemberId) {
+    fn peer(&self) -> (Fid, BridgePortId) {
         let (domain, numbering) = (Domain::Bridge(name("web")), &self.bench.numbering);
-        let member = numbering.member_of(&domain, &Place::Peer(Name::of_peer(&name("h2"))));
-        (numbering.fid_of(&domain).unwrap(), member.unwrap())
+        let bridge_port =
+            numbering.bridge_port_id(&domain, &BridgePortKey::Peer(Name::of_peer(&name("h2"))));
+        (numbering.fid_of(&domain).unwrap(), bridge_port.unwrap())
     }
 
-    fn is_announced_by_peer(&mut self) {
-        let (fid, member) = self.peer();
-        self.bench.learner.share(fid, station(ROUTER), Some(member));
+    fn announce_from_peer(&mut self) {
+        let (fid, bridge_port) = self.peer();
+        self.bench.learner.apply_announcement(fid, end_host(ROUTER), Some(bridge_port));
         self.wait(MS);
     }
 
-    /// Of each change that other hosts are told: whether the MAC is on this host.
-    fn told(&mut self) -> Vec<bool> {
+    /// Returns, for each change reported to MAC sync, whether the MAC is on this host.
+    fn sync_changes(&mut self) -> Vec<bool> {
         let changes = self.bench.learner.drain_changes().list;
-        changes.iter().map(|change| change.member.is_some()).collect()
+        changes.iter().map(|change| change.bridge_port.is_some()).collect()
     }
 }
 
 #[test]
-fn m5_case_64_a_mac_that_flaps_stays_at_one_port_while_it_is_heard_there() {
-    let mut scene = Scene::held();
-    // For longer than a hold, and over several steps of the age clock.
+fn m5_case_64_flapping_mac_stays_pinned_while_its_port_is_active() {
+    let mut fixture = Fixture::pinned();
+    // Flap for longer than the pin time, and over several steps of the age clock.
     for _ in 0..170 {
         for port in [A1, A2] {
-            scene.says(port);
-            scene.wait(100 * MS);
-            assert_eq!(scene.at(), "a2");
+            fixture.send_from(port);
+            fixture.wait(100 * MS);
+            assert_eq!(fixture.learned_port(), "a2");
         }
     }
-    assert!(scene.is_held());
-    scene.wait(QUIET);
-    assert!(!scene.is_held());
-    scene.says(A1);
-    assert_eq!(scene.at(), "a1");
+    assert!(fixture.is_pinned());
+    fixture.wait(QUIET);
+    assert!(!fixture.is_pinned());
+    fixture.send_from(A1);
+    assert_eq!(fixture.learned_port(), "a1");
 }
 
 #[test]
-fn m6_a_held_mac_follows_a_single_frame_once_its_port_is_quiet() {
-    let mut scene = Scene::held();
+fn m6_pinned_mac_moves_once_its_port_is_quiet() {
+    let mut fixture = Fixture::pinned();
     for (port, from, to) in [(A1, "a2", "a1"), (A3, "a1", "a3"), (A2, "a3", "a2")] {
-        scene.says(port);
-        scene.wait(QUIET.saturating_sub(MS));
-        assert_eq!(scene.at(), from);
-        scene.wait(MS);
-        assert_eq!(scene.at(), to);
-        assert_eq!(scene.told(), [true]);
+        fixture.send_from(port);
+        fixture.wait(QUIET.saturating_sub(MS));
+        assert_eq!(fixture.learned_port(), from);
+        fixture.wait(MS);
+        assert_eq!(fixture.learned_port(), to);
+        assert_eq!(fixture.sync_changes(), [true]);
     }
 }
 
 #[test]
-fn m6_more_frames_from_the_other_side_do_not_put_the_move_off() {
-    let mut scene = Scene::held();
+fn m6_frames_from_the_other_port_do_not_delay_the_move() {
+    let mut fixture = Fixture::pinned();
     for _ in 0..=QUIET.as_millis() {
-        scene.says(A1);
+        fixture.send_from(A1);
     }
-    assert_eq!(scene.at(), "a1");
+    assert_eq!(fixture.learned_port(), "a1");
 }
 
 #[test]
-fn m6_after_any_flapping_and_a_pause_the_table_is_the_oracles() {
-    let mut scene = Scene::held();
-    let mut oracle = Oracle::new(scene.bench.topology.clone(), generate::view());
+fn m6_mac_table_matches_the_oracle_after_flapping_stops() {
+    let mut fixture = Fixture::pinned();
+    let mut oracle = Oracle::new(fixture.bench.topology.clone(), generate::view());
     let mut random = Random::new(6);
     for round in 0..60 {
         for _ in 0..=random.below(20) {
             let port = random.pick(&[A1, A2, A3]);
-            scene.now += MS * random.pick(&[0, 0, 1, 30]);
-            oracle.frame(scene.now, port, &broadcast());
-            let ticks = u64::try_from(scene.now.as_nanos()).unwrap();
-            let bench = &mut scene.bench;
+            fixture.now += MS * random.pick(&[0, 0, 1, 30]);
+            oracle.frame(fixture.now, port, &broadcast());
+            let ticks = u64::try_from(fixture.now.as_nanos()).unwrap();
+            let bench = &mut fixture.bench;
             let mut burst = [HeapFrame::new(&broadcast())].into_iter().collect();
             bench.worker.burst(&mut bench.io, port, &mut burst, ticks);
             bench.worker.flush(&mut bench.io, ticks);
-            // The learner does not see every frame by itself.
+            // Poll the learner only after some frames, so that it sees them in batches.
             if random.one_in(3) {
-                bench.learn(scene.now);
+                bench.learn(fixture.now);
             }
         }
-        scene.bench.learn(scene.now);
-        scene.wait(QUIET);
-        assert_eq!(scene.bench.learned(), oracle.learned(), "round {round}");
+        fixture.bench.learn(fixture.now);
+        fixture.wait(QUIET);
+        assert_eq!(fixture.bench.learned(), oracle.learned(), "round {round}");
     }
 }
 
 #[test]
-fn m7_a_flush_of_either_side_or_a_deletion_ends_the_hold() {
+fn m7_flush_or_deletion_unpins_the_mac() {
     let port = |port| Some(Scope::Port(name(port)));
     for scope in [Some(Scope::All), port("a1"), port("a2"), None] {
-        let mut scene = Scene::held();
-        scene.bench.flush(&Scope::Port(name("a3")), scene.now);
-        assert!(scene.is_held(), "that port has no part in it");
+        let mut fixture = Fixture::pinned();
+        fixture.bench.flush(&Scope::Port(name("a3")), fixture.now);
+        assert!(fixture.is_pinned(), "that port has no part in it");
         if let Some(scope) = &scope {
-            scene.bench.flush(scope, scene.now);
+            fixture.bench.flush(scope, fixture.now);
         } else {
-            let (fid, _) = scene.peer();
-            assert!(scene.bench.learner.forget(fid, station(ROUTER)));
+            let (fid, _) = fixture.peer();
+            assert!(fixture.bench.learner.forget(fid, end_host(ROUTER)));
         }
         for (port, at) in [(A1, "a1"), (A2, "a2"), (A1, "a1")] {
-            assert!(!scene.is_held(), "{scope:?}");
-            scene.says(port);
-            assert_eq!(scene.at(), at, "{scope:?}");
+            assert!(!fixture.is_pinned(), "{scope:?}");
+            fixture.send_from(port);
+            assert_eq!(fixture.learned_port(), at, "{scope:?}");
         }
     }
 }
 
 #[test]
-fn m7_learning_again_after_a_flush_is_no_move() {
-    let mut scene = Scene::new();
-    scene.says(A1);
+fn m7_relearning_after_a_flush_is_not_counted_as_a_move() {
+    let mut fixture = Fixture::new();
+    fixture.send_from(A1);
     for _ in 0..2 * MAX_MOVES {
-        let bench = &mut scene.bench;
-        bench.flush(&Scope::All, scene.now);
+        let bench = &mut fixture.bench;
+        bench.flush(&Scope::All, fixture.now);
         let mut burst = [HeapFrame::new(&broadcast())].into_iter().collect();
         bench.worker.burst(&mut bench.io, A1, &mut burst, 0);
         bench.worker.flush(&mut bench.io, 0);
-        let turn = bench.learner.turn(scene.now);
+        let turn = bench.learner.poll(fixture.now);
         assert_eq!((turn.learned, turn.moved, turn.moves), (1, 0, vec![]));
-        assert!(!scene.is_held());
+        assert!(!fixture.is_pinned());
     }
 }
 
 #[test]
-fn m8_a_held_mac_follows_an_announcement_and_comes_back_with_a_frame() {
-    let mut scene = Scene::held();
-    scene.is_announced_by_peer();
-    assert_eq!(scene.at(), "@h2");
-    scene.says(A2);
-    // A claim of this host is one that no other host would make in its place.
-    scene.is_announced_by_peer();
-    assert_eq!(scene.at(), "@h2");
-    scene.wait(QUIET);
-    assert_eq!(scene.at(), "a2");
-    assert_eq!(scene.told(), [true]);
+fn m8_pinned_mac_follows_an_announcement_and_returns_on_a_local_frame() {
+    let mut fixture = Fixture::pinned();
+    fixture.announce_from_peer();
+    assert_eq!(fixture.learned_port(), "@h2");
+    fixture.send_from(A2);
+    // An announcement does not cancel a local move request, since no other host would repeat it.
+    fixture.announce_from_peer();
+    assert_eq!(fixture.learned_port(), "@h2");
+    fixture.wait(QUIET);
+    assert_eq!(fixture.learned_port(), "a2");
+    assert_eq!(fixture.sync_changes(), [true]);
 }
 
 #[test]
-fn m8_a_mac_is_not_held_behind_a_peer_that_does_not_announce_it() {
-    let mut scene = Scene::held();
+fn m8_mac_is_not_pinned_to_a_peer_that_does_not_announce_it() {
+    let mut fixture = Fixture::pinned();
     let (mut events, ring) = RingBuffer::new(1);
-    scene.bench.learner.add_ring(ring);
-    // A move that was under way when the hold began.
-    let ((fid, member), mac) = (scene.peer(), station(ROUTER).get().to_u64());
-    events.push(LearnEvent { mac, fid, member, moved_from: None }).unwrap();
-    scene.wait(MS);
-    assert_eq!(scene.at(), "@h2");
-    scene.says(A1);
-    assert_eq!(scene.at(), "a1");
-    assert_eq!(scene.told(), [false, true]);
+    fixture.bench.learner.add_ring(ring);
+    // Simulate a move that was in flight when the MAC was pinned.
+    let ((fid, bridge_port), mac) = (fixture.peer(), end_host(ROUTER).get().to_u64());
+    events.push(LearnEvent { mac, fid, bridge_port, moved_from: None }).unwrap();
+    fixture.wait(MS);
+    assert_eq!(fixture.learned_port(), "@h2");
+    fixture.send_from(A1);
+    assert_eq!(fixture.learned_port(), "a1");
+    assert_eq!(fixture.sync_changes(), [false, true]);
 }
 
 #[test]
-fn m8_the_side_that_stays_is_announced_again_once_the_other_one_is_quiet() {
-    let mut scene = Scene::held();
+fn m8_pinned_mac_is_reannounced_once_the_other_port_is_quiet() {
+    let mut fixture = Fixture::pinned();
     for port in [A1, A2, A1, A2] {
-        scene.says(port);
+        fixture.send_from(port);
     }
-    scene.wait(QUIET.saturating_sub(MS));
-    assert!(scene.told().is_empty());
-    scene.wait(MS);
-    assert_eq!(scene.told(), [false, true]);
-    scene.wait(5 * QUIET);
-    assert!(scene.told().is_empty());
+    fixture.wait(QUIET.saturating_sub(MS));
+    assert!(fixture.sync_changes().is_empty());
+    fixture.wait(MS);
+    assert_eq!(fixture.sync_changes(), [false, true]);
+    fixture.wait(5 * QUIET);
+    assert!(fixture.sync_changes().is_empty());
 }

@@ -1,4 +1,4 @@
-//! Topologies and frames of every kind, from a seed.
+//! Generates random topologies and frames from a seed.
 
 use bridge_model::compile::{
     HostView, InterfaceView, Link, MacLimit, OverLimit, StormLimits, StormRate,
@@ -23,8 +23,8 @@ pub(crate) fn vid(raw: u16) -> VlanId {
     VlanId::new(raw).unwrap()
 }
 
-/// Stations 0.. as addresses.
-pub(crate) fn station(number: u64) -> IndividualMac {
+/// Returns the MAC of the end host with this number.
+pub(crate) fn end_host(number: u64) -> IndividualMac {
     IndividualMac::try_from(MacAddr::from_u64(0x0200_0000_0000 | number)).unwrap()
 }
 
@@ -61,8 +61,8 @@ fn admin(random: &mut Random) -> AdminState {
     if random.one_in(12) { AdminState::Down } else { AdminState::Up }
 }
 
-/// The same for a port of this name in every topology of a run: limits that come and go would
-/// have to forget their buckets in the same way on both sides.
+/// Returns storm limits that depend only on the port's name and the seed. If limits changed within a run, oracle and
+/// pipeline would have to reset their buckets identically.
 fn storm(port: &str, seed: u64) -> StormLimits {
     let mut random = Random::new(seed ^ port.bytes().fold(7, |hash, b| hash * 31 + u64::from(b)));
     let mut rate = || {
@@ -89,8 +89,7 @@ fn mac_policy(random: &mut Random) -> MacPolicy {
     }
 }
 
-/// A topology that passes its own check. `seed` fixes what has to be the same in all topologies of
-/// a run.
+/// Returns a random valid topology. `seed` fixes the settings that must be equal in all topologies of a run.
 pub(crate) fn topology(random: &mut Random, seed: u64) -> Topology {
     loop {
         let topology = attempt(random, seed);
@@ -183,7 +182,7 @@ fn links(random: &mut Random, topology: &mut Topology) {
                 vid: vid(random.pick(&VIDS)),
                 inner_vid,
             };
-            // One VID is linked by itself or by pairs, and once.
+            // A VID is linked either alone or in QinQ pairs, and each key only once.
             let taken = topology.vlan_links.keys().any(|other| {
                 other.gateway_bridge == key.gateway_bridge
                     && other.vid == key.vid
@@ -199,7 +198,7 @@ fn links(random: &mut Random, topology: &mut Topology) {
 
 fn statics(random: &mut Random, topology: &mut Topology) {
     for _ in 0..random.below(3) {
-        let mac = station(random.below(4) as u64);
+        let mac = end_host(random.below(4) as u64);
         let links: Vec<VlanLink> = topology.vlan_links.values().cloned().collect();
         let accesses: Vec<AccessPort> = topology.access_ports.values().cloned().collect();
         let entry = if random.one_in(2) && !links.is_empty() {
@@ -249,17 +248,17 @@ const RESERVED: [u64; 13] = [
     PROBE,
 ];
 const PROBE: u64 = 0x0353_4c50_5242;
-/// Neighbours of reserved addresses that are ordinary.
-const NEARLY: [u64; 5] =
+/// Ordinary addresses that are adjacent to reserved ones.
+const NEARLY_RESERVED: [u64; 5] =
     [0x0180_c200_0010, 0x0180_c200_0030, 0x0100_0ccc_ccce, 0x00e0_2b00_0005, 0x0353_4c50_5243];
 
 fn destination(random: &mut Random) -> u64 {
     match random.below(16) {
-        0..=8 => station(random.below(8) as u64).get().to_u64(),
+        0..=8 => end_host(random.below(8) as u64).get().to_u64(),
         9 => 0xffff_ffff_ffff,
         10 => 0x0100_5e00_0001 + random.below(4) as u64,
         11 => random.word() & 0xfeff_ffff_ffff,
-        12 => random.pick(&NEARLY),
+        12 => random.pick(&NEARLY_RESERVED),
         _ => random.pick(&RESERVED),
     }
 }
@@ -269,7 +268,7 @@ fn source(random: &mut Random) -> u64 {
         0 => 0,
         1 => 0x0300_0000_0001,
         2 => random.word() & 0xfeff_ffff_ffff,
-        _ => station(random.below(8) as u64).get().to_u64(),
+        _ => end_host(random.below(8) as u64).get().to_u64(),
     }
 }
 
@@ -291,7 +290,7 @@ fn tags(random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-/// One frame of any kind.
+/// Returns a random frame, valid or malformed.
 pub(crate) fn frame(random: &mut Random) -> Vec<u8> {
     let destination = destination(random);
     let mut frame = destination.to_be_bytes()[2..].to_vec();
@@ -308,7 +307,7 @@ pub(crate) fn frame(random: &mut Random) -> Vec<u8> {
     if is_pvst {
         frame.extend([0xaa, 0xaa, 0x03, 0x00, 0x00, 0x0c, 0x01, 0x0b]);
     }
-    let octets = match random.below(20) {
+    let len = match random.below(20) {
         0 => 14 + random.below(46),
         1 => 1500 + 14 - 6 + random.below(16),
         2 => 1400 + 14 - 6 + random.below(16),
@@ -317,7 +316,7 @@ pub(crate) fn frame(random: &mut Random) -> Vec<u8> {
         _ => 60 + random.below(40),
     };
     let salt = random.word();
-    let missing = octets.saturating_sub(frame.len());
+    let missing = len.saturating_sub(frame.len());
     frame.extend((0..missing).map(|at| (salt >> (at % 8 * 8)) as u8 ^ at as u8));
     if random.one_in(25) {
         frame.truncate(random.below(26));

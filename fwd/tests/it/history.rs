@@ -1,4 +1,4 @@
-//! What the learner records of each entry.
+//! Tests of the learner's history of MAC table entries.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use bridge_model::compile::Scope;
 use bridge_model::site;
 use bridge_model::types::InterfaceId;
 use fwd::mac::Isa;
-use fwd::{Evidence, MAX_MOVES, Step};
+use fwd::{LearnCause, MAX_MOVES, Step};
 
 use crate::bench::Bench;
-use crate::generate::{self, name, station};
+use crate::generate::{self, end_host, name};
 
 const SITE: &str = "
 hosts: [{name: gw}]
@@ -21,7 +21,7 @@ accessPorts:
 const A1: InterfaceId = InterfaceId(1);
 const A2: InterfaceId = InterfaceId(2);
 const NOW: Duration = Duration::from_secs(1);
-const LEARNED: Step = Step::Learned(Evidence::Frame);
+const LEARNED: Step = Step::Learned(LearnCause::Frame);
 
 fn bench(capacity: usize) -> Bench {
     let topology = site::parse("site.yaml", SITE).unwrap();
@@ -30,9 +30,9 @@ fn bench(capacity: usize) -> Bench {
     bench
 }
 
-fn says(bench: &mut Bench, number: u64, port: InterfaceId) {
+fn send_from(bench: &mut Bench, number: u64, port: InterfaceId) {
     let mut frame = vec![0xff; 6];
-    frame.extend(station(number).get().octets());
+    frame.extend(end_host(number).get().octets());
     frame.extend([0x88, 0xb6]);
     frame.resize(60, 0);
     bench.frame(NOW, port, &frame);
@@ -43,48 +43,51 @@ fn steps(bench: &mut Bench) -> Vec<Step> {
 }
 
 #[test]
-fn a_mac_is_recorded_from_its_first_frame_until_it_goes() {
+fn history_records_a_mac_from_learning_to_removal() {
     let mut bench = bench(64);
-    says(&mut bench, 1, A1);
+    send_from(&mut bench, 1, A1);
     let first = bench.learner.take_history().records[0];
-    assert_eq!((first.mac, first.step), (station(1).get().to_u64(), LEARNED));
+    assert_eq!((first.mac, first.step), (end_host(1).get().to_u64(), LEARNED));
 
-    says(&mut bench, 1, A1);
-    says(&mut bench, 1, A2);
-    assert!(bench.learner.forget(first.fid, station(1)));
-    assert_eq!(steps(&mut bench), [Step::Moved(first.member, Evidence::Frame), Step::Deleted]);
+    send_from(&mut bench, 1, A1);
+    send_from(&mut bench, 1, A2);
+    assert!(bench.learner.forget(first.fid, end_host(1)));
+    assert_eq!(
+        steps(&mut bench),
+        [Step::Moved(first.bridge_port, LearnCause::Frame), Step::Deleted]
+    );
 
-    bench.learner.share(first.fid, station(2), Some(first.member));
-    bench.learner.share(first.fid, station(2), None);
-    assert_eq!(steps(&mut bench), [Step::Learned(Evidence::Announcement), Step::Withdrawn]);
+    bench.learner.apply_announcement(first.fid, end_host(2), Some(first.bridge_port));
+    bench.learner.apply_announcement(first.fid, end_host(2), None);
+    assert_eq!(steps(&mut bench), [Step::Learned(LearnCause::Announcement), Step::Withdrawn]);
 
-    says(&mut bench, 1, A1);
+    send_from(&mut bench, 1, A1);
     bench.wait(NOW, 15 * NOW, NOW / 2);
     assert_eq!(steps(&mut bench), [LEARNED, Step::Aged]);
 }
 
 #[test]
-fn a_flushed_mac_is_recorded_once_whether_the_sweep_or_its_next_frame_comes_first() {
+fn flushed_mac_is_recorded_once_whether_swept_or_relearned() {
     let mut bench = bench(64);
-    says(&mut bench, 1, A1);
-    says(&mut bench, 2, A1);
-    let member = bench.learner.take_history().records[0].member;
+    send_from(&mut bench, 1, A1);
+    send_from(&mut bench, 2, A1);
+    let bridge_port = bench.learner.take_history().records[0].bridge_port;
 
     bench.flush(&Scope::Bridge(name("web")), NOW);
     let flushed = bench.learner.take_flushed();
-    assert!(flushed.iter().map(|place| (place.member, place.entries)).eq([(member, 2)]));
-    says(&mut bench, 1, A1);
+    assert!(flushed.iter().map(|port| (port.bridge_port, port.entries)).eq([(bridge_port, 2)]));
+    send_from(&mut bench, 1, A1);
     bench.wait(NOW, 4 * NOW, NOW / 2);
 
     assert_eq!(steps(&mut bench), [Step::Flushed, LEARNED, Step::Flushed]);
 }
 
 #[test]
-fn what_does_not_fit_is_counted_and_learned_all_the_same_and_moves_keep_their_room() {
+fn full_history_counts_lost_records_and_keeps_room_for_moves() {
     let mut bench = bench(64);
-    (1..=100).for_each(|number| says(&mut bench, number, A1));
+    (1..=100).for_each(|number| send_from(&mut bench, number, A1));
     for port in [A2, A1].into_iter().cycle().take(MAX_MOVES as usize + 1) {
-        says(&mut bench, 100, port);
+        send_from(&mut bench, 100, port);
     }
 
     let history = bench.learner.take_history();

@@ -1,4 +1,4 @@
-//! The data plane as its users see it, judged by the oracle.
+//! Integration tests of the data plane, checked against the oracle.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -8,27 +8,27 @@
 )]
 
 mod accounting;
-mod aftermath;
-mod aggregation;
 mod bench;
-mod budgets;
+mod capture_mirror;
 mod differential;
-mod external;
+mod edge_cases;
+mod external_vteps;
 mod flapping;
+mod flood_groups;
 mod generate;
-mod groups;
 mod history;
+mod lag;
 mod leases;
+mod mac_sync;
 mod offloaded;
 mod overlay;
 mod port_modes;
 mod publication;
 mod random;
+mod rate_limits;
 mod redirect;
-mod rules;
 mod scale;
-mod sharing;
-mod taps;
+mod takeover_monitor;
 mod transit;
 mod tunnels;
 mod underlay;

@@ -1,4 +1,4 @@
-//! A super-frame passes whole only where its segments would have gone the same way.
+//! A TSO frame is forwarded whole only if its segments would have been forwarded identically.
 
 use std::time::Duration;
 
@@ -8,30 +8,35 @@ use fwd::Frame;
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
 
-use crate::bench::{Bench, HZ, Seen};
+use crate::bench::{Bench, HZ, Observed};
 use crate::random::Random;
 use crate::{generate, overlay};
 
 const NOW: Duration = Duration::from_secs(1);
 const TRUNK: InterfaceId = InterfaceId(0);
 const VM: InterfaceId = InterfaceId(1);
-/// What follows the first segment.
+/// The payload after the first segment.
 const REST: [u8; 200] = [0x77; 200];
 
-/// What becomes of a super-frame that begins with `segment`. `None` if it comes back.
-fn whole(bench: &mut Bench, from: InterfaceId, segment: &[u8], is_taken: bool) -> Option<Seen> {
+/// Forwards a TSO frame that begins with `segment`. Returns `None` if the worker hands it back.
+fn forward_whole(
+    bench: &mut Bench,
+    from: InterfaceId,
+    segment: &[u8],
+    is_supported: bool,
+) -> Option<Observed> {
     let bytes = [segment, &REST].concat();
     let frame = (HeapFrame::new(&bytes), segment.len());
-    let back = bench.worker.forward_offloaded(&mut bench.io, from, frame, |_, _| is_taken, HZ);
+    let back = bench.worker.forward_offloaded(&mut bench.io, from, frame, |_, _| is_supported, HZ);
     bench.worker.flush(&mut bench.io, HZ);
-    let seen = bench.seen();
+    let seen = bench.observe();
     let Err(back) = back else { return Some(seen) };
-    assert_eq!((back.bytes(), seen), (&bytes[..], Seen::default()));
+    assert_eq!((back.bytes(), seen), (&bytes[..], Observed::default()));
     None
 }
 
 #[test]
-fn what_passes_whole_leaves_as_its_first_segment_does() {
+fn tso_frame_is_forwarded_like_its_first_segment() {
     let mut passed = 0;
     for seed in 0..12 {
         let mut random = Random::new(seed);
@@ -41,9 +46,9 @@ fn what_passes_whole_leaves_as_its_first_segment_does() {
             let mut segment = generate::frame(&mut random);
             segment.resize(segment.len().max(80), 0);
             let from = InterfaceId(random.below(generate::INTERFACES.into()) as u16);
-            // Before and after its source is learned.
+            // Try before and after the source is learned.
             for _ in 0..2 {
-                let whole = whole(&mut bench, from, &segment, true);
+                let whole = forward_whole(&mut bench, from, &segment, true);
                 let mut expected = bench.frame(NOW, from, &segment);
                 let Some(whole) = whole else { continue };
                 expected.sent[0].1.extend(REST);
@@ -59,7 +64,7 @@ fn segment(to: u8, from: u8, tag: &[u8], packet_len: usize) -> Vec<u8> {
     [&[2, 0, 0, 0, 0, to, 2, 0, 0, 0, 0, from], tag, &[8, 0], &vec![0; packet_len]].concat()
 }
 
-/// Station 1 is known behind the VM's port, and station 2 behind the trunk.
+/// Returns a bench with MAC 1 learned on the VM's port and MAC 2 on the trunk.
 fn bench(trunk_keys: &str) -> Bench {
     let site = "
 hosts: [{name: gw}]
@@ -76,16 +81,16 @@ accessPorts: [{name: vm, bridge: web, host: gw, interface: eth1}]";
 }
 
 #[test]
-fn a_super_frame_comes_back_unless_its_case_is_plain() {
+fn tso_frame_is_returned_for_segmentation_unless_on_the_fast_path() {
     let full = segment(2, 1, &[], 1500);
-    assert!(whole(&mut bench(""), VM, &full, true).is_some());
-    for (why, keys, segment, is_taken) in [
+    assert!(forward_whole(&mut bench(""), VM, &full, true).is_some());
+    for (why, keys, segment, is_supported) in [
         ("the device does not take it", "", &full, false),
         ("its segments exceed the MTU", "", &segment(2, 1, &[], 1501), true),
         ("its destination is unknown", "", &segment(3, 1, &[], 1500), true),
         ("its source is new", "", &segment(2, 3, &[], 1500), true),
         ("the trunk is mirrored", "mirrorTo: eth5", &full, true),
     ] {
-        assert_eq!(whole(&mut bench(keys), VM, segment, is_taken), None, "{why}");
+        assert_eq!(forward_whole(&mut bench(keys), VM, segment, is_supported), None, "{why}");
     }
 }

@@ -1,17 +1,17 @@
-//! Bridges that span hosts: on generated sites with peers, whatever the oracle says of a frame of any
-//! kind, the pipeline does, octet by octet, with every instruction set, while next hops are resolved
-//! and lost, peers go down before anything is compiled anew, and stations' addresses come and go.
+//! Differential tests for bridges that span hosts. On generated sites with peers, the pipeline matches the oracle byte
+//! for byte with every instruction set, while next hops are resolved and lost, peers go down before a recompile, and
+//! neighbour entries change.
 
 mod corpus;
 mod fragments;
-mod increments;
+mod incremental_build;
 mod inner;
+mod known_unicast;
 mod outer;
-mod questions;
 mod site;
 mod standby;
-mod steady;
 mod storms;
+mod suppression;
 mod traces;
 
 use std::collections::BTreeMap;
@@ -29,16 +29,16 @@ use oracle::{Notice, Oracle, Outcome};
 
 use crate::bench::Bench;
 use crate::differential::{
-    cases, check_burst, check_punts, expected, is_delivered_train, next_frame, scope,
+    cases, check_burst, check_punts, expected, is_uniform_unicast_burst, next_frame, scope,
 };
-use crate::generate::{self, INTERFACES, name, station, vid};
+use crate::generate::{self, INTERFACES, end_host, name, vid};
 use crate::random::Random;
 use inner::ADDRESSES;
 use site::{PEERS, REMOTES, ROUTERS};
 
 pub(crate) use site::topology;
 
-/// A frame of the underlay, or one of a station, for the site of this bench.
+/// Returns a random underlay packet or end host frame for this bench's site.
 pub(crate) fn frame(random: &mut Random, bench: &Bench) -> Vec<u8> {
     if random.one_in(3) {
         return inner::frame(random);
@@ -46,8 +46,8 @@ pub(crate) fn frame(random: &mut Random, bench: &Bench) -> Vec<u8> {
     outer::frame(random, &bench.underlay, &bench.view).1
 }
 
-/// Some next hop is resolved or lost, some peer goes down or comes back, some address is known.
-pub(crate) fn shake(random: &mut Random, bench: &Bench) {
+/// Randomly resolves or loses next hops, takes a peer down or up, and adds a neighbour entry.
+pub(crate) fn perturb(random: &mut Random, bench: &Bench) {
     let live = bench.learner.live();
     for link in &bench.underlay.links {
         let next_hop: IpAddr = random.pick(&[&REMOTES[..], &ROUTERS[..]].concat()).parse().unwrap();
@@ -58,20 +58,20 @@ pub(crate) fn shake(random: &mut Random, bench: &Bench) {
     let fid = bench.numbering.fid_of_bridge(&name(random.pick(&["b0", "b1", "b2"])), None);
     let address: IpAddr = random.pick(&ADDRESSES).parse().unwrap();
     if let Some(fid) = fid {
-        live.neighbors().insert(fid, address, station(random.below(8) as u64).get(), false);
+        live.neighbors().insert(fid, address, end_host(random.below(8) as u64).get(), false);
     }
 }
 
-/// Oracle and pipeline, told the same.
+/// An oracle and a pipeline that get the same inputs.
 struct Pair {
     oracle: Oracle,
     bench: Bench,
     now: Duration,
     known: BTreeMap<(Name, IpAddr), (MacAddr, bool)>,
-    /// What the table of neighbours was told.
-    told: Vec<(Fid, IpAddr)>,
-    /// A peer went down, and the image with it in is still in force.
-    is_behind: bool,
+    /// The entries inserted into the neighbour table.
+    installed: Vec<(Fid, IpAddr)>,
+    /// A peer went down, but the installed image still has it.
+    image_is_stale: bool,
 }
 
 impl Pair {
@@ -86,55 +86,55 @@ impl Pair {
         pair
     }
 
-    /// Nothing resolved, nothing known.
+    /// Returns a pair without resolved next hops or known neighbours.
     fn of(topology: Topology, view: HostView, isa: Isa) -> Self {
         Self {
             oracle: Oracle::new(topology.clone(), view.clone()),
             bench: Bench::new(topology, view, isa),
             now: Duration::from_millis(1),
             known: BTreeMap::new(),
-            told: Vec::new(),
-            is_behind: false,
+            installed: Vec::new(),
+            image_is_stale: false,
         }
     }
 
     fn resolve(&mut self, next_hop: &str, mac: Option<MacAddr>) {
         let next_hop: IpAddr = next_hop.parse().unwrap();
         self.oracle.set_neighbor(next_hop, mac);
-        let cells = self.bench.learner.live().underlay();
+        let registry = self.bench.learner.live().underlay();
         for interface in (0..INTERFACES).map(InterfaceId) {
             for vlan in [None, Some(vid(40)), Some(vid(41)), Some(vid(10))] {
-                cells.next_hop((interface, vlan, next_hop)).set(mac);
+                registry.next_hop((interface, vlan, next_hop)).set(mac);
             }
         }
     }
 
-    fn set_known(&mut self, bridge: &str, address: &str, station: Option<(MacAddr, bool)>) {
+    fn set_known(&mut self, bridge: &str, address: &str, host_mac: Option<(MacAddr, bool)>) {
         let (bridge, address) = (name(bridge), address.parse().unwrap());
-        if let Some((mac, is_router)) = station {
+        if let Some((mac, is_router)) = host_mac {
             self.known.insert((bridge, address), (mac, is_router));
         } else {
             self.oracle.forget_neighbor(&bridge, address);
             self.known.remove(&(bridge, address));
         }
-        self.tell_known();
+        self.sync_neighbors();
     }
 
-    /// The table goes by numbers of domains, which may be others now. Every entry is a new one then,
-    /// for the oracle too.
-    fn tell_known(&mut self) {
+    /// Reinserts all neighbours, since the table is keyed by fid and fids may have changed. Each entry is then new, for
+    /// the oracle too.
+    fn sync_neighbors(&mut self) {
         let table = self.bench.learner.live().neighbors();
-        for (fid, address) in self.told.drain(..) {
+        for (fid, address) in self.installed.drain(..) {
             assert!(table.remove(fid, address));
         }
         for ((bridge, address), (mac, is_router)) in &self.known {
             self.oracle.set_known_neighbor(bridge, *address, *mac, *is_router);
             if let Some(fid) = self.bench.numbering.fid_of_bridge(bridge, None) {
                 assert!(table.insert(fid, *address, *mac, *is_router));
-                self.told.push((fid, *address));
+                self.installed.push((fid, *address));
             }
         }
-        assert_eq!(table.len(), self.told.len());
+        assert_eq!(table.len(), self.installed.len());
     }
 
     fn reconfigure(&mut self, topology: Topology, view: HostView) {
@@ -144,29 +144,29 @@ impl Pair {
         self.catch_up();
     }
 
-    /// The image is what the oracle has.
+    /// Updates the shared state after the image has caught up with the oracle.
     fn catch_up(&mut self) {
-        self.is_behind = false;
-        self.set_cells();
-        self.tell_known();
+        self.image_is_stale = false;
+        self.set_peer_states();
+        self.sync_neighbors();
     }
 
-    fn set_cells(&self) {
+    fn set_peer_states(&self) {
         for peer in PEERS.map(name) {
             let is_up = !self.bench.view.peers_down.contains(&peer);
             self.bench.learner.live().underlay().peer(&peer).set_up(is_up);
         }
     }
 
-    /// A peer goes down, or comes back. That it is down shows at once, whatever is compiled when.
-    fn flip(&mut self, random: &mut Random, peer: &Name) {
+    /// Takes a peer down or up. Going down must take effect at once, even without a recompile.
+    fn toggle_peer(&mut self, random: &mut Random, peer: &Name) {
         let mut view = self.bench.view.clone();
         let goes_down = view.peers_down.insert(peer.clone());
         if !goes_down {
             view.peers_down.remove(peer);
         }
         let topology = self.bench.topology.clone();
-        // What an image must be compiled anew for.
+        // With these features, a peer going down requires a new image.
         let is_compiled = !topology.static_macs.is_empty()
             || topology
                 .bridges
@@ -176,16 +176,16 @@ impl Pair {
             self.oracle.tick(self.now);
             self.oracle.reconfigure(topology, view.clone());
             self.bench.view = view;
-            self.set_cells();
-            self.is_behind = true;
+            self.set_peer_states();
+            self.image_is_stale = true;
         } else {
             self.reconfigure(topology, view);
         }
     }
 
-    /// Something else than a frame.
+    /// Applies a random change: a flush, or new configuration, peer or neighbour state.
     fn change(&mut self, random: &mut Random, seed: u64) {
-        if self.is_behind {
+        if self.image_is_stale {
             let (topology, view) = (self.bench.topology.clone(), self.bench.view.clone());
             self.bench.reconfigure(topology, view, self.now);
             self.catch_up();
@@ -216,7 +216,7 @@ impl Pair {
             }
             4..=6 => {
                 let peer = name(random.pick(&PEERS));
-                self.flip(random, &peer);
+                self.toggle_peer(random, &peer);
             }
             7..=11 => {
                 let mac = (!random.one_in(4))
@@ -226,7 +226,7 @@ impl Pair {
             }
             _ => {
                 let known = (!random.one_in(4))
-                    .then(|| (station(random.below(8) as u64).get(), random.one_in(2)));
+                    .then(|| (end_host(random.below(8) as u64).get(), random.one_in(2)));
                 let address = random.pick(&ADDRESSES);
                 self.set_known(random.pick(&["b0", "b1", "b2"]), address, known);
             }
@@ -240,7 +240,7 @@ impl Pair {
         (InterfaceId(random.below(usize::from(INTERFACES) + 1) as u16), inner::frame(random))
     }
 
-    /// Both give up the same incomplete packets; how many.
+    /// Expires incomplete packets on both sides, checks that the counts match, and returns the count.
     fn expire(&mut self) -> usize {
         let Self { oracle, bench, now, .. } = self;
         let ticks = u64::try_from(now.as_nanos()).unwrap();
@@ -248,20 +248,20 @@ impl Pair {
         bench.worker.expire_fragments(ticks);
         bench.worker.flush(&mut bench.io, ticks);
         let given_up = oracle.take_given_up();
-        assert_eq!(bench.seen().dropped, vec![DropReason::TunnelFragment; given_up]);
+        assert_eq!(bench.observe().dropped, vec![DropReason::TunnelFragment; given_up]);
         given_up
     }
 
     fn check_learned(&self, at: &str) {
-        if !self.is_behind {
+        if !self.image_is_stale {
             assert_eq!(self.bench.learned(), self.oracle.learned(), "{at}");
         }
     }
 }
 
-/// What became of frames, to see that everything was met.
+/// Counts of outcomes, to check that a run covered every case.
 #[derive(Default)]
-struct Met {
+struct Coverage {
     drops: BTreeMap<DropReason, u64>,
     consumed: BTreeMap<PuntReason, u64>,
     out_of_tunnels: u64,
@@ -271,8 +271,8 @@ struct Met {
     copied: u64,
 }
 
-impl Met {
-    fn note(&mut self, frame: &[u8], outcome: &Outcome) {
+impl Coverage {
+    fn record(&mut self, frame: &[u8], outcome: &Outcome) {
         for reason in outcome.drops() {
             *self.drops.entry(reason).or_default() += 1;
         }
@@ -288,7 +288,7 @@ impl Met {
     }
 }
 
-fn walk(seed: u64, isa: Isa, steps: usize, met: &mut Met) {
+fn run_random_frames(seed: u64, isa: Isa, steps: usize, coverage: &mut Coverage) {
     let mut random = Random::new(seed ^ 0x07e2_1a75);
     let mut pair = Pair::new(&mut random, seed, isa);
     for step in 0..steps {
@@ -311,9 +311,9 @@ fn walk(seed: u64, isa: Isa, steps: usize, met: &mut Met) {
                     pair.bench.topology,
                     pair.bench.view,
                 );
-                check_events(&mut pair, interface, &outcome, &frame, met, &at);
+                check_events(&mut pair, interface, &outcome, &frame, coverage, &at);
                 check_punts(&mut pair.bench, &outcome, &frame, &at);
-                met.note(&frame, &outcome);
+                coverage.record(&frame, &outcome);
             }
         }
         if step % 64 == 63 {
@@ -323,18 +323,18 @@ fn walk(seed: u64, isa: Isa, steps: usize, met: &mut Met) {
     pair.check_learned(&format!("seed {seed}, {}", isa.name()));
 }
 
-/// The protocol thread gets what the oracle says, and copies to learn neighbours from.
+/// Asserts that the protocol thread got the oracle's notices, and valid copies for neighbour learning.
 fn check_events(
     pair: &mut Pair,
     interface: InterfaceId,
     outcome: &Outcome,
     frame: &[u8],
-    met: &mut Met,
+    coverage: &mut Coverage,
     at: &str,
 ) {
     let mut wanted: Vec<ProtocolEvent> = Vec::new();
     if let Outcome::Consumed(reason) = outcome
-        && is_of_underlay(*reason)
+        && is_underlay_protocol(*reason)
     {
         wanted.push(ProtocolEvent::Consumed(*reason));
     }
@@ -349,18 +349,19 @@ fn check_events(
             ProtocolEvent::Neighbor(handling, _) => {
                 let is_answered = matches!(outcome, Outcome::Answered(_));
                 assert_eq!(handling == Handling::Answered, is_answered, "{at}");
-                met.neighbors += 1;
+                coverage.neighbors += 1;
             }
-            ProtocolEvent::TooBig { .. } => met.too_big += 1,
-            ProtocolEvent::Copied(_) => met.copied += 1,
-            ProtocolEvent::Consumed(_) | ProtocolEvent::Lacp { .. } | ProtocolEvent::Passing(_) => {
-            }
+            ProtocolEvent::TooBig { .. } => coverage.too_big += 1,
+            ProtocolEvent::Copied(_) => coverage.copied += 1,
+            ProtocolEvent::Consumed(_)
+            | ProtocolEvent::Lacp { .. }
+            | ProtocolEvent::Switchover(_) => {}
         }
         if !matches!(event.event, ProtocolEvent::Neighbor(..)) {
             got.push(event.event);
         }
     }
-    // Copies of one frame have no order among them.
+    // Copies of one frame may be in any order.
     let order = |event: &ProtocolEvent| match event {
         ProtocolEvent::TooBig { mtu } => *mtu,
         _ => 0,
@@ -370,7 +371,7 @@ fn check_events(
     assert_eq!(got, wanted, "{at}: {frame:02x?}");
 }
 
-const fn is_of_underlay(reason: PuntReason) -> bool {
+const fn is_underlay_protocol(reason: PuntReason) -> bool {
     matches!(
         reason,
         PuntReason::UnderlayNeighbor
@@ -391,54 +392,60 @@ fn check_event(pair: &Pair, interface: InterfaceId, event: &ProtocolFrame, frame
             assert_eq!(*event.bytes, *untagged, "{at}");
         }
         ProtocolEvent::Lacp { .. } => panic!("{at}: there are no aggregations"),
-        ProtocolEvent::Passing(_) => panic!("{at}: no VLAN passes"),
+        ProtocolEvent::Switchover(_) => panic!("{at}: no VLAN passes"),
         ProtocolEvent::TooBig { .. } | ProtocolEvent::Neighbor(..) => {
-            let (fid, member) = event.place;
-            let place = pair.bench.numbering.locate(fid, member).expect("a place");
-            let bridge = pair.bench.topology.bridges.get(&place.owner);
+            let (fid, bridge_port) = event.bridge_port;
+            let location = pair.bench.numbering.locate(fid, bridge_port).expect("a place");
+            let bridge = pair.bench.topology.bridges.get(&location.owner);
             if matches!(event.event, ProtocolEvent::Neighbor(..)) {
                 assert!(bridge.unwrap().neighbor_suppression, "{at}");
                 assert!(matches!(event.bytes[12..14], [8, 6] | [0x86, 0xdd]), "{at}");
             } else {
                 assert_eq!(event.bytes[0] & 1, 0, "{at}: told of a group");
             }
-            // What came in a tunnel begins later.
+            // The MACs of a decapsulated frame are at a later offset.
             let inner = frame.windows(12).any(|part| *part == event.bytes[..12]);
             assert!(inner, "{at}: the frame's own addresses");
         }
     }
-    assert_eq!(event.bytes.len(), event.octets as usize, "{at}");
+    assert_eq!(event.bytes.len(), event.len as usize, "{at}");
 }
 
 #[test]
-fn the_pipeline_does_with_frames_in_and_out_of_tunnels_what_the_oracle_says() {
-    let mut met = Met::default();
+fn pipeline_matches_the_oracle_on_tunnel_traffic() {
+    let mut coverage = Coverage::default();
     let first = std::env::var("SLUICE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(0);
     for seed in first..first + cases() * 3 {
         for isa in Isa::available() {
-            walk(seed, isa, 400, &mut met);
+            run_random_frames(seed, isa, 400, &mut coverage);
         }
     }
     let tunnel = |reason: &&DropReason| {
-        // Congestion and the rate of fragments have tests of their own; few of these frames meet them.
+        // Congestion and the fragment rate limit have their own tests; random frames rarely trigger them.
         reason.stage() == bridge_model::catalog::reason::Stage::Tunnel
             && !matches!(reason, DropReason::TunnelCongested | DropReason::FragmentLimit)
-            && !met.drops.contains_key(reason)
+            && !coverage.drops.contains_key(reason)
     };
     let missing: Vec<&DropReason> = DropReason::ALL.iter().filter(tunnel).collect();
-    assert!(missing.is_empty(), "never met: {missing:?} but {:?}", met.drops);
-    for reason in PuntReason::ALL.iter().filter(|reason| is_of_underlay(**reason)) {
-        assert!(met.consumed.contains_key(reason), "never met {reason}");
+    assert!(missing.is_empty(), "never met: {missing:?} but {:?}", coverage.drops);
+    for reason in PuntReason::ALL.iter().filter(|reason| is_underlay_protocol(**reason)) {
+        assert!(coverage.consumed.contains_key(reason), "never met {reason}");
     }
-    // Rare: only a run of many cases is sure to meet one.
-    assert!(cases() < 20 || met.consumed.contains_key(&PuntReason::NeighborSuppressed));
-    let counts = [met.out_of_tunnels, met.into_tunnels, met.neighbors, met.too_big, met.copied];
+    // Suppression is rare, so only a long run is sure to cover it.
+    assert!(cases() < 20 || coverage.consumed.contains_key(&PuntReason::NeighborSuppressed));
+    let counts = [
+        coverage.out_of_tunnels,
+        coverage.into_tunnels,
+        coverage.neighbors,
+        coverage.too_big,
+        coverage.copied,
+    ];
     assert!(counts.iter().all(|count| *count > 5), "{counts:?}");
 }
 
-/// Frames in bursts on one interface, which end where a station is learned. How many bursts were delivered
-/// trains.
-fn burst_walk(seed: u64, isa: Isa) -> usize {
+/// Compares bursts on one interface with the oracle, ending each at a new MAC. Returns the number of full bursts of
+/// identical unicast frames.
+fn run_random_bursts(seed: u64, isa: Isa) -> usize {
     let mut random = Random::new(seed ^ 0x00b0_5757);
     let mut pair = Pair::new(&mut random, seed, isa);
     let topology = &pair.bench.topology;
@@ -446,15 +453,15 @@ fn burst_walk(seed: u64, isa: Isa) -> usize {
         || topology.access_ports.values().any(|port| port.mac_limit.is_some())
         || topology.bridges.values().any(|bridge| bridge.mac_limit.is_some());
     for (index, address) in ADDRESSES.iter().enumerate() {
-        let known = (station(index as u64 % 8).get(), index % 2 == 0);
+        let known = (end_host(index as u64 % 8).get(), index % 2 == 0);
         pair.set_known("b0", address, Some(known));
     }
-    let mut trains = 0;
+    let mut uniform_bursts = 0;
     for round in 0..60 {
         let at = format!("seed {seed}, round {round}, {}", isa.name());
         pair.now += Duration::from_micros(random.below(100_000) as u64);
         pair.expire();
-        let train = random.one_in(3);
+        let repeat = random.one_in(3);
         let mut interface = InterfaceId(random.below(usize::from(INTERFACES)) as u16);
         if let Some(link) = pair.bench.underlay.links.first()
             && !random.one_in(3)
@@ -463,7 +470,7 @@ fn burst_walk(seed: u64, isa: Isa) -> usize {
         }
         let (mut frames, mut outcomes) = (Vec::new(), Vec::new());
         while frames.len() < BURST {
-            let frame = next_frame(&mut random, train, &frames, |random| {
+            let frame = next_frame(&mut random, repeat, &frames, |random| {
                 let frame = (0..20).find_map(|_| {
                     let (at, frame) = outer::frame(random, &pair.bench.underlay, &pair.bench.view);
                     (at == interface).then_some(frame)
@@ -484,23 +491,23 @@ fn burst_walk(seed: u64, isa: Isa) -> usize {
         while pair.bench.punts.pop().is_ok() {}
         while pair.bench.protocols.pop().is_ok() {}
         check_burst(&seen, &frames, &outcomes, &at);
-        trains += usize::from(is_delivered_train(&frames, &outcomes));
+        uniform_bursts += usize::from(is_uniform_unicast_burst(&frames, &outcomes));
     }
     pair.check_learned(&format!("seed {seed}, {}", isa.name()));
-    trains
+    uniform_bursts
 }
 
 #[test]
-fn a_burst_of_tunnels_does_what_its_frames_do_one_by_one_and_keeps_their_order() {
-    let mut trains = 0;
+fn tunnel_burst_matches_frame_by_frame_forwarding_and_keeps_order() {
+    let mut uniform_bursts = 0;
     for seed in 0..cases() * 2 + 40 {
-        // Few sites deliver a train, so a short run goes on until some have.
-        if seed >= cases() * 2 && trains > 2 {
+        // Few sites forward a uniform burst, so a short run continues until some have.
+        if seed >= cases() * 2 && uniform_bursts > 2 {
             break;
         }
         for isa in Isa::available() {
-            trains += burst_walk(seed, isa);
+            uniform_bursts += run_random_bursts(seed, isa);
         }
     }
-    assert!(trains > 2, "only {trains} trains were delivered");
+    assert!(uniform_bursts > 2, "only {uniform_bursts} trains were delivered");
 }

@@ -1,5 +1,5 @@
-//! Untagged native VLANs and tags as payload: every stack of tags on every way between ports, at the lengths that
-//! matter, judged by the oracle.
+//! Untagged native VLANs and tags as payload: every tag stack between every pair of ports, at the boundary lengths,
+//! checked against the oracle.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::mac::Isa;
 use oracle::Oracle;
 
-use crate::bench::{Bench, Seen};
+use crate::bench::{Bench, Observed};
 use crate::differential::expected;
 use crate::generate;
 
@@ -37,7 +37,7 @@ const STACKS: [&[u32]; 8] = [
     &[0x8100_0014, 0x8100_0007, 0x8100_004d],
 ];
 
-const fn station(port: u16) -> u64 {
+const fn end_host(port: u16) -> u64 {
     0x0200_0000_0001 + port as u64
 }
 
@@ -50,12 +50,12 @@ fn frame(to: u64, from: u64, tags: &[u32], len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn f11_and_3_7_the_pipeline_tags_pads_and_refuses_as_the_oracle_does() {
+fn f11_and_3_7_tagging_padding_and_mtu_match_the_oracle() {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut oracle = Oracle::new(topology.clone(), generate::view());
     let mut bench = Bench::new(topology, generate::view(), Isa::detect());
     let mut check = |port: u16, frames: &[Vec<u8>]| {
-        let mut wanted = Seen::default();
+        let mut wanted = Observed::default();
         for frame in frames {
             let one = expected(&oracle.frame(NOW, InterfaceId(port), frame));
             wanted.sent.extend(one.sent);
@@ -69,11 +69,11 @@ fn f11_and_3_7_the_pipeline_tags_pads_and_refuses_as_the_oracle_does() {
         assert_eq!(seen, wanted, "from port {port}");
     };
     for port in 0..3 {
-        check(port, &[frame(BROADCAST, station(port), &[0x8100_000a], 64)]);
+        check(port, &[frame(BROADCAST, end_host(port), &[0x8100_000a], 64)]);
     }
-    let ways = (0..3).flat_map(|port| [BROADCAST, station(0), station(2)].map(|to| (port, to)));
-    for (port, to) in ways {
-        let from = station(port + 8);
+    let pairs = (0..3).flat_map(|port| [BROADCAST, end_host(0), end_host(2)].map(|to| (port, to)));
+    for (port, to) in pairs {
+        let from = end_host(port + 8);
         for tags in STACKS {
             let lengths = [60, 64, 1514, 1515, 1518, 1519, 1522, 1523];
             check(port, &lengths.map(|len| frame(to, from, tags, len)));

@@ -47,7 +47,7 @@ fn frame(worker: u64, count: u64) -> Vec<u8> {
 /// Bridge b10 stays as it is in every image, so each of its broadcasts arrives at both access
 /// ports, in order, whatever is published meanwhile.
 #[test]
-fn no_frame_is_lost_while_images_are_swapped_and_old_images_come_back() {
+fn image_swaps_lose_no_frame_and_free_old_images() {
     let mut learner = Learner::new(&LearnerOptions {
         log2_buckets: 17,
         max_log2_buckets: 17,
@@ -99,11 +99,11 @@ fn no_frame_is_lost_while_images_are_swapped_and_old_images_come_back() {
         epoch += 1;
         let image = build(1 + (epoch % 7) as u16, epoch, &mut learner);
         publisher.publish(&image);
-        // Some are published over the heads of workers that have not taken the last one yet.
+        // Publish some images before the workers have taken the previous one.
         let target = if epoch % 3 == 0 { 0 } else { epoch };
         while publisher.applied().any(|applied| applied.0 < target) {
             publisher.poll();
-            learner.turn(Duration::from_millis(epoch));
+            learner.poll(Duration::from_millis(epoch));
             let mut sum = Snapshot::default();
             for block in &blocks {
                 sum += &block.snapshot();
@@ -112,7 +112,7 @@ fn no_frame_is_lost_while_images_are_swapped_and_old_images_come_back() {
             thread::yield_now();
         }
         if publisher.is_quiescent() {
-            learner.quiesced();
+            learner.mark_quiescent();
         }
     }
     // Every worker has run bursts under the last image.

@@ -1,4 +1,4 @@
-//! A generator of numbers that repeat: `SplitMix64` (Steele, Lea, Flood 2014).
+//! A deterministic random number generator: `SplitMix64` (Steele, Lea, Flood 2014).
 
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
@@ -16,12 +16,12 @@ impl Random {
         word ^ (word >> 31)
     }
 
-    /// 0..bound.
+    /// Returns a number in `0..bound`.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         (self.word() % bound.max(1) as u64) as usize
     }
 
-    /// True once in `n`.
+    /// Returns true with probability 1/`n`.
     pub(crate) fn one_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }

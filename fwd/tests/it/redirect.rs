@@ -1,5 +1,5 @@
-//! Frames for a trunk that has failed (redundancy rule 6): too rare in generated sites, so every sender, mark and destination
-//! is tried against the oracle here.
+//! Redirection of frames for a failed trunk (redundancy rule 6). Generated sites rarely cover it, so every sender, mark
+//! and destination is checked against the oracle here.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::BURST;
 use fwd::mac::Isa;
-use fwd::trace::{Learning, Step, what_if};
+use fwd::trace::{Learning, Step, trace_frame};
 use oracle::Oracle;
 use wire::tunnel::Mark;
 
@@ -21,12 +21,12 @@ use crate::underlay::marked;
 const NOW: Duration = Duration::from_secs(1);
 const UP: InterfaceId = InterfaceId(6);
 const BROADCAST: u64 = 0xffff_ffff_ffff;
-/// The first of the stations: one in each segment and one behind each peer.
-const STATION: u64 = 0x0200_0000_0010;
+/// The first of five consecutive MACs: one in each segment and one behind each peer.
+const FIRST_MAC: u64 = 0x0200_0000_0010;
 const PEERS: [&str; 3] = ["192.0.2.2", "192.0.2.3", "192.0.2.9"];
 const MARKS: [u8; 7] = [0, 1, 2, 9, 0x7f, 0x80, 0xff];
 
-/// Two joined VLANs: 10 by an aggregation that is shared with h2, 20 by h3 alone.
+/// Two joined VLANs: 10 on an MLAG shared with h2, and 20 on a trunk of h3.
 const SITE: &str = "
 hosts:
 - {name: gw, vtep: 192.0.2.1, underlay: [{interface: eth6, addresses: [192.0.2.1/24]}]}
@@ -46,7 +46,7 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw, h2, h3], bfd: off}]
 tunnels: [{name: leaf, zone: dc, remote: 192.0.2.9, bridges: [web]}]
 ";
 
-/// By sender, mark and station.
+/// Returns the (sender, mark, destination) combinations that are redirected.
 fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
     let topology = site::parse("site.yaml", site).unwrap();
     let mut view = generate::view();
@@ -61,17 +61,17 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
         oracle.set_neighbor(peer, Some(address));
     }
     let homes = [(0, 1), (1, 2), (0, 0), (1, 0), (2, 0)];
-    for ((peer, mark), station) in homes.into_iter().zip(STATION..) {
+    for ((peer, mark), host_mac) in homes.into_iter().zip(FIRST_MAC..) {
         let sent =
-            marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(BROADCAST, station, None));
+            marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(BROADCAST, host_mac, None));
         assert_eq!(bench.frame(NOW, UP, &sent), expected(&oracle.frame(NOW, UP, &sent)));
     }
     let mut redirected = Vec::new();
     for (peer, mark) in (0..3).flat_map(|peer| MARKS.map(|mark| (peer, mark))) {
-        for to in STATION..STATION + 6 {
+        for to in FIRST_MAC..FIRST_MAC + 6 {
             let sent =
-                marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(to, STATION + 9, None));
-            let steps = what_if(&bench.image, UP, &[&sent], 0).steps;
+                marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(to, FIRST_MAC + 9, None));
+            let steps = trace_frame(&bench.image, UP, &[&sent], 0).steps;
             let outcome = oracle.frame(NOW, UP, &sent);
             assert_eq!(bench.frame(NOW, UP, &sent), expected(&outcome), "{peer} {mark} {to:x}");
             assert_eq!(bench.learned(), oracle.learned(), "{peer} {mark} {to:x}");
@@ -85,7 +85,7 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
             let was_redirected = is_taken && peer < 2 && Mark(mark).is_redirected();
             assert_eq!(steps.iter().any(is_elsewhere), was_redirected, "{mark} {steps:?}");
             if is_redirected {
-                redirected.push((peer, mark, to - STATION));
+                redirected.push((peer, mark, to - FIRST_MAC));
             }
         }
     }
@@ -93,16 +93,16 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
 }
 
 #[test]
-fn case_66_the_pipeline_redirects_what_the_oracle_does() {
+fn case_66_redirects_after_trunk_failure_match_the_oracle() {
     for isa in Isa::available() {
-        // Nothing of h2, which has the segment; and a foreign endpoint means nothing by its marks.
-        let foreign = MARKS.map(|mark| (2, mark, 0));
-        assert_eq!(redirected(SITE, isa), [&[(1, 0, 0)][..], &foreign].concat());
+        // Frames from h2, which has the segment, are not redirected. An external VTEP's marks are ignored.
+        let external = MARKS.map(|mark| (2, mark, 0));
+        assert_eq!(redirected(SITE, isa), [&[(1, 0, 0)][..], &external].concat());
     }
 }
 
 #[test]
-fn from_a_foreign_endpoint_nothing_is_redirected_to_a_plain_trunk() {
+fn external_vtep_frames_are_not_redirected_to_a_plain_trunk() {
     let plain = |ours, theirs| {
         let trunks = format!(
             "{{name: {ours}, gatewayBridge: g, host: gw, interface: eth0}}
@@ -112,6 +112,6 @@ fn from_a_foreign_endpoint_nothing_is_redirected_to_a_plain_trunk() {
         let lines = site.lines().filter(|line| !line.starts_with("lags"));
         redirected(&lines.collect::<Vec<_>>().join("\n").replace("mlag", "lease"), Isa::detect())
     };
-    // By one pair of names the trunk of h2 is elected; by the other the segment is nowhere.
+    // With one pair of trunk names h2's trunk is elected; with the other the segment has no forwarder.
     assert_eq!([plain("s", "t"), plain("t", "s")].concat(), [(1, 0, 0)]);
 }

@@ -1,4 +1,4 @@
-//! The sizes that are promised.
+//! Tests at the documented maximum sizes.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use crate::generate;
 
 const NOW: Duration = Duration::from_secs(1);
 
-/// A trunk with all 4094 VLANs, each linked to a bridge of its own, and a second trunk of another
-/// gateway bridge whose VID n leads to the bridge of VID n too.
-fn everything() -> Bench {
+/// Returns a bench with two trunks of different gateway bridges, each with all 4094 VLANs. VID n of the first and VID
+/// 4095 - n of the second are linked to the same bridge.
+fn all_vlans() -> Bench {
     let mut text = String::from(
         "hosts: [{name: gw}]\ngatewayBridges: [{name: g}, {name: h}]\n\
          trunks:\n- {name: t0, gatewayBridge: g, host: gw, interface: eth0}\n\
@@ -46,8 +46,8 @@ fn frame(to: u64, from: u64, vid: u16) -> Vec<u8> {
 
 #[test]
 fn each_of_4094_links_forwards_into_its_own_bridge_and_no_other() {
-    let mut bench = everything();
-    // The same two stations in every VLAN: the bridges must not mix them up.
+    let mut bench = all_vlans();
+    // Use the same two MACs in every VLAN: the bridges must keep them apart.
     for vid in 1..=4094 {
         let seen =
             bench.frame(NOW, InterfaceId(0), &frame(0x0200_0000_0001, 0x0200_0000_0002, vid));
@@ -65,8 +65,8 @@ fn each_of_4094_links_forwards_into_its_own_bridge_and_no_other() {
     }
 }
 
-/// 4094 bridges with VNIs all over the range, an access port in one of them, and a foreign endpoint
-/// that has all of them.
+/// Returns a bench with 4094 bridges, each linked to a VLAN, with VNIs from the whole range, and one external VTEP that
+/// has all of them.
 fn every_vni() -> (Bench, Vec<u32>) {
     let vnis: Vec<u32> =
         (0..4094_u32).map(|n| 1 + n.wrapping_mul(0x9e37_79b1) % 0xff_fffe).collect();
@@ -91,7 +91,7 @@ fn every_vni() -> (Bench, Vec<u32>) {
 }
 
 #[test]
-fn each_of_4094_vnis_leads_into_its_own_bridge_and_every_other_number_into_none() {
+fn each_of_4094_vnis_maps_to_its_bridge_and_other_vnis_are_dropped() {
     let (mut bench, vnis) = every_vni();
     let own = bench.underlay.links[0].mac;
     let ends = ("192.0.2.9".parse().unwrap(), "192.0.2.1".parse().unwrap());

@@ -1,9 +1,9 @@
-//! Data that passes from trunk to trunk needs no lease; what crosses between trunks and a bridge does.
+//! Trunk-to-trunk transit needs no lease; traffic between trunks and a bridge does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bridge_model::assignment::{Assignment, Assignments, Line, Table};
+use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{HostView, Leases};
 use bridge_model::replicated::NodeId;
@@ -14,7 +14,7 @@ use wire::tunnel::Mark;
 
 use crate::bench::Bench;
 use crate::generate::{self, name, vid};
-use crate::leases::{frame, places, turn};
+use crate::leases::{egress_vids, frame, run_iteration};
 use crate::underlay::marked;
 
 pub(crate) const NOW: u64 = 1_000_000_000;
@@ -44,14 +44,14 @@ accessPorts: [{name: a2, bridge: web, host: gw, interface: eth2}]
 tunnelZones: [{name: dc, kind: vxlan, hosts: [gw, h2]}]
 ";
 
-/// This host forwards VLAN 10, and h2 is its backup.
+/// Returns a bench in which this host is the DF of VLAN 10, and h2 its backup.
 pub(crate) fn bench() -> Bench {
     let hosts = BTreeMap::from([(NodeId(1), name("gw")), (NodeId(2), name("h2"))]);
-    let line = Line { designated: NodeId(1), backup: Some(NodeId(2)) };
-    let table = Table::new([(vid(10), line)]).unwrap();
-    let term = Assignment { segments: [(name("g"), table)].into(), ..Assignment::default() };
+    let line = DfPair { designated: NodeId(1), backup: Some(NodeId(2)) };
+    let table = DfTable::new([(vid(10), line)]).unwrap();
+    let assignment = Assignment { segments: [(name("g"), table)].into(), ..Assignment::default() };
     let leases = Leases {
-        assignments: Arc::new(Assignments::new(term, None)),
+        assignments: Arc::new(Assignments::new(assignment, None)),
         hosts,
         open: [(name("g"), [vid(10)].into_iter().collect())].into(),
         ..Leases::none()
@@ -71,46 +71,46 @@ fn lease(bench: &Bench, until: u64) {
 }
 
 #[test]
-fn f7_without_a_lease_a_frame_of_the_fabric_passes_to_the_other_trunk_and_to_no_bridge() {
+fn f7_without_a_lease_trunk_frames_transit_but_enter_no_bridge() {
     let mut bench = bench();
     let data = [frame(BROADCAST, ANN, Some(10))];
-    let mut sent = places(&turn(&mut bench, (NOW, NOW), T0, &data));
+    let mut sent = egress_vids(&run_iteration(&mut bench, (NOW, NOW), T0, &data));
     sent.sort_unstable();
     assert_eq!(sent, [(T1, Some(10)), (A2, None), (UP, None)]);
     assert_eq!(bench.learned().len(), 1);
 
     lease(&bench, NOW);
-    let seen = turn(&mut bench, (NOW, NOW), T0, &data);
-    assert_eq!((places(&seen), seen.dropped), (vec![(T1, Some(10))], vec![]));
-    // Where a station is in transit says nothing about where the bridge finds it.
-    let seen = turn(&mut bench, (NOW, NOW), T1, &[frame(ANN, BOB, Some(10))]);
-    assert_eq!((places(&seen), seen.dropped), (vec![(T0, Some(10))], vec![]));
-    let seen = turn(&mut bench, (NOW, NOW), T0, &[frame(BOB, ANN, Some(10))]);
-    assert_eq!((places(&seen), seen.dropped), (vec![(T1, Some(10))], vec![]));
+    let seen = run_iteration(&mut bench, (NOW, NOW), T0, &data);
+    assert_eq!((egress_vids(&seen), seen.dropped), (vec![(T1, Some(10))], vec![]));
+    // MACs learned in transit are separate from those of the bridge.
+    let seen = run_iteration(&mut bench, (NOW, NOW), T1, &[frame(ANN, BOB, Some(10))]);
+    assert_eq!((egress_vids(&seen), seen.dropped), (vec![(T0, Some(10))], vec![]));
+    let seen = run_iteration(&mut bench, (NOW, NOW), T0, &[frame(BOB, ANN, Some(10))]);
+    assert_eq!((egress_vids(&seen), seen.dropped), (vec![(T1, Some(10))], vec![]));
 
-    // It is back, and so is the way to the bridge.
+    // With the lease back, frames reach the bridge again.
     lease(&bench, NOW + 10);
-    assert_eq!(turn(&mut bench, (NOW, NOW), T0, &data).sent.len(), 3);
+    assert_eq!(run_iteration(&mut bench, (NOW, NOW), T0, &data).sent.len(), 3);
 }
 
 #[test]
-fn l2_without_a_lease_a_frame_of_the_bridge_gets_to_other_hosts_and_not_to_the_fabric() {
+fn l2_without_a_lease_bridge_frames_reach_peers_but_not_trunks() {
     let mut bench = bench();
     let data = [frame(BROADCAST, BOB, None)];
-    assert_eq!(turn(&mut bench, (NOW, NOW), A2, &data).sent.len(), 3);
+    assert_eq!(run_iteration(&mut bench, (NOW, NOW), A2, &data).sent.len(), 3);
     lease(&bench, NOW);
-    let seen = turn(&mut bench, (NOW, NOW), A2, &data);
-    assert_eq!((places(&seen), seen.dropped), (vec![(UP, None)], vec![STANDBY; 2]));
+    let seen = run_iteration(&mut bench, (NOW, NOW), A2, &data);
+    assert_eq!((egress_vids(&seen), seen.dropped), (vec![(UP, None)], vec![STANDBY; 2]));
 }
 
 #[test]
-fn no_frame_returns_to_the_fabric_that_another_gateway_took_from_it() {
+fn frame_from_another_gateways_trunk_is_not_sent_back_to_the_fabric() {
     let mut bench = bench();
     let inner = frame(BROADCAST, ANN, None);
     let from_fabric = marked(&bench, "192.0.2.2", (5001, Mark::from(SegmentId(1))), &inner);
-    let seen = turn(&mut bench, (NOW, NOW), UP, &[from_fabric]);
-    assert_eq!((places(&seen), seen.dropped), (vec![(A2, None)], vec![]));
+    let seen = run_iteration(&mut bench, (NOW, NOW), UP, &[from_fabric]);
+    assert_eq!((egress_vids(&seen), seen.dropped), (vec![(A2, None)], vec![]));
     let from_machine = marked(&bench, "192.0.2.2", (5001, Mark::NONE), &inner);
-    let seen = turn(&mut bench, (NOW, NOW), UP, &[from_machine]);
+    let seen = run_iteration(&mut bench, (NOW, NOW), UP, &[from_machine]);
     assert_eq!(seen.sent.len(), 3, "both trunks and the port");
 }

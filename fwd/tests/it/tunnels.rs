@@ -1,38 +1,37 @@
-//! Frames that leave in tunnels: who gets one, what a drop counts for, who is told, and what the
-//! control plane sends by itself. (What stands in front of a frame is tested beside the code that
-//! puts it there.)
+//! Tunnel egress: which peers get a copy, drop attribution, MTU reports, and injected frames. The header bytes are
+//! tested beside the encapsulation code.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::site;
-use bridge_model::types::{Fid, InterfaceId, MacAddr, MemberId, Name};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId, MacAddr, Name};
 use fwd::counters::{Owner, PortSnapshot};
 use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
 use fwd::{Frame as _, ProtocolEvent};
 use wire::inner::{InnerIp, mss_option};
 
-use crate::bench::{Bench, Seen};
+use crate::bench::{Bench, Observed};
 use crate::generate::{self, name, vid};
 
 const NOW: Duration = Duration::from_secs(1);
 const BROADCAST: u64 = 0xffff_ffff_ffff;
 const ANN: u64 = 0x0200_0000_000a;
-/// Static behind the tunnel `far`.
+/// A static MAC behind the tunnel `far`.
 const FAR: u64 = 0x0200_0000_00fa;
-/// Static behind a port of the host `h2`.
+/// A static MAC on a port of the host `h2`.
 const AWAY: u64 = 0x0200_0000_00aa;
 
 const TRUNK: InterfaceId = InterfaceId(0);
 const A2: InterfaceId = InterfaceId(2);
 const A3: InterfaceId = InterfaceId(3);
-/// VLAN 40 of it is the underlay.
+/// The interface whose VLAN 40 is the underlay.
 pub(crate) const UP: InterfaceId = InterfaceId(6);
 
-/// Trunk 0, access ports 2 and 3; the host h2 with three ports in the bridge, h3 with one in
-/// another, and two foreign endpoints, one of them beyond a router.
+/// Trunk 0 and access ports 2 and 3; the host h2 with three ports in the bridge, h3 with one in another bridge, and two
+/// external VTEPs, one of them behind a router.
 const SITE: &str = "
 hosts:
 - name: gw
@@ -84,7 +83,7 @@ fn set_up(bench: &Bench, peer: &str, up: bool) {
     bench.learner.live().underlay().peer(&name(peer)).set_up(up);
 }
 
-fn frame(to: u64, tag: Option<u16>, octets: usize) -> Vec<u8> {
+fn frame(to: u64, tag: Option<u16>, len: usize) -> Vec<u8> {
     let mut frame = to.to_be_bytes()[2..].to_vec();
     frame.extend(&ANN.to_be_bytes()[2..]);
     if let Some(tci) = tag {
@@ -92,15 +91,16 @@ fn frame(to: u64, tag: Option<u16>, octets: usize) -> Vec<u8> {
         frame.extend(tci.to_be_bytes());
     }
     frame.extend([0x08, 0x00]);
-    frame.resize(octets, 0x5a);
+    frame.resize(len, 0x5a);
     frame
 }
 
-/// Where copies went: the interface, and the outer destination address of those in tunnels.
-fn places(seen: &Seen) -> Vec<(InterfaceId, Option<[u8; 4]>)> {
+/// Returns the egress interface of each copy, and the outer destination of tunnel packets.
+fn destinations(seen: &Observed) -> Vec<(InterfaceId, Option<[u8; 4]>)> {
     let remote = |frame: &[u8]| <[u8; 4]>::try_from(&frame[34..38]).unwrap();
-    let place = |(to, frame): &(InterfaceId, Vec<u8>)| (*to, (*to == UP).then(|| remote(frame)));
-    seen.sent.iter().map(place).collect()
+    let destination =
+        |(to, frame): &(InterfaceId, Vec<u8>)| (*to, (*to == UP).then(|| remote(frame)));
+    seen.sent.iter().map(destination).collect()
 }
 
 const H2: (InterfaceId, Option<[u8; 4]>) = (UP, Some([192, 0, 2, 2]));
@@ -120,64 +120,63 @@ fn drops(port: &PortSnapshot, reason: DropReason) -> u64 {
     port.drops[reason.index()]
 }
 
-/// The numbers of a port of the bridge `web`.
-fn place(bench: &Bench, port: &Name) -> (Fid, MemberId) {
+/// Returns the fid and bridge port number of a port of the bridge `web`.
+fn bridge_port(bench: &Bench, port: &Name) -> (Fid, BridgePortId) {
     let slot = bench.slots.find(&Owner::Port(port.clone())).unwrap();
-    let all = bench
-        .image
-        .fids()
-        .flat_map(|fid| bench.image.members(fid).map(move |(member, slot)| (fid, member, slot)));
+    let all = bench.image.fids().flat_map(|fid| {
+        bench.image.bridge_ports(fid).map(move |(bridge_port, slot)| (fid, bridge_port, slot))
+    });
     let found: Vec<_> = all.filter(|(.., other)| *other == slot).collect();
-    let [(fid, member, _)] = found[..] else { panic!("{found:?}") };
-    (fid, member)
+    let [(fid, bridge_port, _)] = found[..] else { panic!("{found:?}") };
+    (fid, bridge_port)
 }
 
 #[test]
-fn f5_a_flooded_frame_leaves_once_for_each_host_and_endpoint_however_many_ports_it_has_there() {
+fn f5_flood_sends_one_copy_per_peer() {
     let mut bench = bench();
     let seen = bench.frame(NOW, A2, &frame(BROADCAST, None, 100));
-    assert_eq!(places(&seen), [(TRUNK, None), (A3, None), FAR_END, H2, NEAR_END]);
+    assert_eq!(destinations(&seen), [(TRUNK, None), (A3, None), FAR_END, H2, NEAR_END]);
     assert_eq!(seen.dropped, []);
-    // One payload copy for every further place, and none for the last.
+    // Every destination but the last needs one copy.
     assert_eq!(bench.io.copied, 4);
     let seen = bench.frame(NOW, TRUNK, &frame(BROADCAST, Some(10), 104));
-    assert_eq!(places(&seen), [(A2, None), (A3, None), FAR_END, H2, NEAR_END]);
-    // The tag is off, whatever stands in front.
+    assert_eq!(destinations(&seen), [(A2, None), (A3, None), FAR_END, H2, NEAR_END]);
+    // The inner frame has its tag popped.
     let inner = frame(BROADCAST, None, 100);
     for (_, sent) in seen.sent.iter().filter(|(to, _)| *to == UP) {
         assert_eq!(sent[54..], inner);
     }
     let sent = peer(&bench, "h2").tx;
-    assert_eq!((sent.frames, sent.octets), (2, 2 * 154));
+    assert_eq!((sent.frames, sent.bytes), (2, 2 * 154));
     assert_eq!(peer(&bench, "h3").tx.frames, 0);
 }
 
 #[test]
-fn f3_a_known_destination_on_another_host_or_behind_a_tunnel_gets_exactly_one_copy() {
+fn f3_known_remote_unicast_gets_exactly_one_copy() {
     let mut bench = bench();
     let seen = bench.frame(NOW, A2, &frame(AWAY, None, 100));
-    assert_eq!(places(&seen), [H2]);
+    assert_eq!(destinations(&seen), [H2]);
     let seen = bench.frame(NOW, TRUNK, &frame(FAR, Some(0xe00a), 104));
-    assert_eq!(places(&seen), [FAR_END]);
+    assert_eq!(destinations(&seen), [FAR_END]);
     assert_eq!(seen.sent[0].1[54..], frame(FAR, None, 100));
     assert_eq!(bench.io.copied, 0);
 }
 
 #[test]
-fn a_peer_that_goes_down_is_no_member_from_the_next_frame_on_and_one_that_returns_is_one_again() {
+fn peer_down_and_up_take_effect_with_the_next_frame() {
     let mut bench = bench();
     set_up(&bench, "h2", false);
     let seen = bench.frame(NOW, A2, &frame(BROADCAST, None, 100));
-    assert_eq!(places(&seen), [(TRUNK, None), (A3, None), FAR_END, NEAR_END]);
-    // What is known behind it is unknown.
+    assert_eq!(destinations(&seen), [(TRUNK, None), (A3, None), FAR_END, NEAR_END]);
+    // MACs behind the down peer count as unknown.
     let seen = bench.frame(NOW, A2, &frame(AWAY, None, 100));
-    assert_eq!(places(&seen), [(TRUNK, None), (A3, None), FAR_END, NEAR_END]);
+    assert_eq!(destinations(&seen), [(TRUNK, None), (A3, None), FAR_END, NEAR_END]);
     set_up(&bench, "h2", true);
-    assert_eq!(places(&bench.frame(NOW, A2, &frame(AWAY, None, 100))), [H2]);
+    assert_eq!(destinations(&bench.frame(NOW, A2, &frame(AWAY, None, 100))), [H2]);
 }
 
 #[test]
-fn a_bridge_whose_only_other_members_are_peers_that_are_down_has_no_destination() {
+fn flood_is_dropped_as_no_destination_when_all_peers_are_down() {
     let mut bench = bench();
     let a4 = InterfaceId(4);
     set_up(&bench, "h3", false);
@@ -191,11 +190,11 @@ fn a_bridge_whose_only_other_members_are_peers_that_are_down_has_no_destination(
 }
 
 #[test]
-fn an_unresolved_next_hop_costs_a_flood_that_copy_alone_and_no_buffer() {
+fn unresolved_next_hop_drops_only_its_flood_copy_and_uses_no_buffer() {
     let mut bench = bench();
     resolve(&bench, "192.0.2.2", false);
     let seen = bench.frame(NOW, A2, &frame(BROADCAST, None, 100));
-    assert_eq!(places(&seen), [(TRUNK, None), (A3, None), FAR_END, NEAR_END]);
+    assert_eq!(destinations(&seen), [(TRUNK, None), (A3, None), FAR_END, NEAR_END]);
     assert_eq!(seen.dropped, [DropReason::NeighborUnresolved]);
     assert_eq!(drops(&peer(&bench, "h2"), DropReason::NeighborUnresolved), 1);
     assert_eq!(bench.io.copied, 3);
@@ -207,14 +206,14 @@ fn routers(bench: &mut Bench) -> BTreeSet<Vec<u8>> {
         let mut data = frame(FAR, None, 100);
         data[11] = flow;
         let seen = bench.frame(NOW, A2, &data);
-        assert_eq!(places(&seen), [FAR_END]);
+        assert_eq!(destinations(&seen), [FAR_END]);
         seen.sent[0].1[..6].to_vec()
     });
     flows.collect()
 }
 
 #[test]
-fn flows_use_both_routers_and_only_the_one_that_answers() {
+fn flows_use_only_resolved_routers() {
     let mut bench = bench();
     assert_eq!(routers(&mut bench).len(), 1);
     let other = (UP, Some(vid(40)), "192.0.2.251".parse().unwrap());
@@ -224,7 +223,7 @@ fn flows_use_both_routers_and_only_the_one_that_answers() {
 }
 
 #[test]
-fn a_peer_without_a_route_drops_everything_as_such_and_counts_it() {
+fn peer_without_a_route_counts_tunnel_no_route() {
     let topology =
         site::parse("site.yaml", &SITE.replace("198.51.100.0/24", "10.0.0.0/8")).unwrap();
     let mut bench = Bench::new(topology, generate::view(), Isa::detect());
@@ -234,30 +233,30 @@ fn a_peer_without_a_route_drops_everything_as_such_and_counts_it() {
 }
 
 #[test]
-fn a_frame_too_long_for_a_tunnel_counts_for_the_peer_and_its_sender_can_be_told() {
+fn frame_over_tunnel_mtu_is_counted_for_the_peer_and_reported() {
     let mut bench = bench();
-    // 1500 - 20 - 8 - 8 octets of frame.
+    // The longest inner frame is 1500 - 20 - 8 - 8 bytes.
     let seen = bench.frame(NOW, TRUNK, &frame(FAR, Some(10), 1464 + 4));
-    assert_eq!(places(&seen), [FAR_END]);
+    assert_eq!(destinations(&seen), [FAR_END]);
     assert!(bench.protocols.is_empty());
     let data = frame(FAR, Some(10), 1465 + 4);
     let seen = bench.frame(NOW, TRUNK, &data);
     assert_eq!((seen.sent, seen.dropped), (vec![], vec![DropReason::MtuExceeded]));
     assert_eq!(drops(&peer(&bench, "far"), DropReason::MtuExceeded), 1);
-    let told = bench.protocols.pop().unwrap();
-    assert_eq!(told.event, ProtocolEvent::TooBig { mtu: 1450 });
-    assert_eq!(told.place, place(&bench, &name("t0")));
-    // As the bridge sees it.
-    assert_eq!(told.bytes[..], frame(FAR, None, 1465));
-    assert_eq!(told.octets, 1465);
-    // Nobody is told about a group.
+    let reported = bench.protocols.pop().unwrap();
+    assert_eq!(reported.event, ProtocolEvent::TooBig { mtu: 1450 });
+    assert_eq!(reported.bridge_port, bridge_port(&bench, &name("t0")));
+    // The reported frame has its tag popped.
+    assert_eq!(reported.bytes[..], frame(FAR, None, 1465));
+    assert_eq!(reported.len, 1465);
+    // Oversized broadcasts are not reported.
     let seen = bench.frame(NOW, TRUNK, &frame(BROADCAST, Some(10), 1465 + 4));
     assert_eq!(seen.dropped, [DropReason::MtuExceeded; 3]);
     assert!(bench.protocols.is_empty());
 }
 
 #[test]
-fn nobody_is_told_about_a_station_that_nobody_knows() {
+fn oversized_unknown_unicast_is_not_reported_as_too_big() {
     let mut bench = bench();
     let seen = bench.frame(NOW, TRUNK, &frame(0x0200_0000_0077, Some(10), 1465 + 4));
     assert_eq!(seen.dropped, [DropReason::MtuExceeded; 3], "{seen:?}");
@@ -266,7 +265,7 @@ fn nobody_is_told_about_a_station_that_nobody_knows() {
 }
 
 #[test]
-fn a_frame_too_long_for_a_local_port_can_be_told_as_well() {
+fn frame_over_local_port_mtu_is_reported_as_too_big() {
     let mut bench = bench();
     let mut view = bench.view.clone();
     view.interfaces[usize::from(A3.0)].mtu = 1400;
@@ -279,33 +278,33 @@ fn a_frame_too_long_for_a_local_port_can_be_told_as_well() {
     assert_eq!((seen.sent.len(), seen.dropped), (1, vec![]));
     let seen = bench.frame(NOW, A2, &frame(bob, None, 1415));
     assert_eq!(seen.dropped, [DropReason::MtuExceeded]);
-    let told = bench.protocols.pop().unwrap();
-    assert_eq!(told.event, ProtocolEvent::TooBig { mtu: 1400 });
-    assert_eq!(told.place, place(&bench, &name("a2")));
-    assert_eq!(told.bytes.len(), 1415);
+    let reported = bench.protocols.pop().unwrap();
+    assert_eq!(reported.event, ProtocolEvent::TooBig { mtu: 1400 });
+    assert_eq!(reported.bridge_port, bridge_port(&bench, &name("a2")));
+    assert_eq!(reported.bytes.len(), 1415);
 }
 
 #[test]
-fn senders_are_told_a_thousand_times_a_second_at_most() {
+fn too_big_reports_are_limited_to_1000_per_second() {
     let mut bench = bench();
     let data = frame(FAR, None, 1500);
-    let mut told = 0;
-    for turn in 0..50 {
+    let mut reported = 0;
+    for round in 0..50 {
         bench.burst(NOW, A2, &[&data[..]; 32]);
         while bench.protocols.pop().is_ok() {
-            told += 1;
+            reported += 1;
         }
-        assert!(told <= 1000, "turn {turn}");
+        assert!(reported <= 1000, "turn {round}");
     }
-    assert_eq!(told, 1000);
+    assert_eq!(reported, 1000);
     bench.burst(NOW + Duration::from_millis(10), A2, &[&data[..]; 32]);
     while bench.protocols.pop().is_ok() {
-        told += 1;
+        reported += 1;
     }
-    assert_eq!(told, 1010);
+    assert_eq!(reported, 1010);
 }
 
-/// A TCP SYN that announces segments of 1460 octets.
+/// Builds a TCP SYN with an MSS of 1460 bytes.
 fn syn(to: u64) -> Vec<u8> {
     let mut frame = frame(to, None, 14);
     frame.extend([0x45, 0, 0, 44, 0, 0, 0x40, 0, 64, 6, 0, 0, 10, 0, 0, 1, 10, 0, 0, 2]);
@@ -316,7 +315,7 @@ fn syn(to: u64) -> Vec<u8> {
 }
 
 #[test]
-fn a_syn_into_a_tunnel_announces_what_fits_and_the_one_to_a_local_port_is_left_alone() {
+fn mss_is_clamped_for_tunnels_but_not_for_local_ports() {
     let mut bench = bench();
     let mss = |frame: &[u8]| mss_option(frame, &InnerIp::of(frame).unwrap()).unwrap().1;
     let seen = bench.frame(NOW, A2, &syn(BROADCAST));
@@ -325,7 +324,7 @@ fn a_syn_into_a_tunnel_announces_what_fits_and_the_one_to_a_local_port_is_left_a
         .iter()
         .map(|(to, frame)| (*to, mss(if *to == UP { &frame[54..] } else { frame })))
         .collect();
-    // 1500 octets less 50 of headers in the underlay and 40 of IP and TCP.
+    // 1500 bytes minus 50 of tunnel headers and 40 of IP and TCP.
     assert_eq!(announced, [(TRUNK, 1460), (A3, 1460), (UP, 1410), (UP, 1410), (UP, 1410)]);
     // The bridge `db` does not clamp.
     resolve(&bench, "192.0.2.3", true);
@@ -334,25 +333,25 @@ fn a_syn_into_a_tunnel_announces_what_fits_and_the_one_to_a_local_port_is_left_a
     assert_eq!(mss(&seen.sent[0].1[54..]), 1460);
 }
 
-fn inject(bench: &mut Bench, (fid, member): (Fid, MemberId), data: &[u8]) -> Seen {
-    bench.worker.inject(&mut bench.io, fid, member, HeapFrame::new(data));
+fn inject(bench: &mut Bench, (fid, bridge_port): (Fid, BridgePortId), data: &[u8]) -> Observed {
+    bench.worker.inject(&mut bench.io, fid, bridge_port, HeapFrame::new(data));
     bench.worker.flush(&mut bench.io, 1);
     assert!(bench.worker.is_idle());
-    bench.seen()
+    bench.observe()
 }
 
 #[test]
-fn an_injected_frame_leaves_as_one_that_its_bridge_forwarded() {
+fn injected_frame_is_tagged_or_encapsulated_like_a_forwarded_one() {
     let mut bench = bench();
     let data = frame(ANN, None, 60);
-    let to_port = place(&bench, &name("a2"));
+    let to_port = bridge_port(&bench, &name("a2"));
     assert_eq!(inject(&mut bench, to_port, &data).sent, [(A2, data.clone())]);
-    let to_trunk = place(&bench, &name("t0"));
+    let to_trunk = bridge_port(&bench, &name("t0"));
     let tagged = frame(ANN, Some(10), 64);
     assert_eq!(inject(&mut bench, to_trunk, &data).sent, [(TRUNK, tagged)]);
-    let to_peer = place(&bench, &Name::of_peer(&name("h2")));
+    let to_peer = bridge_port(&bench, &Name::of_peer(&name("h2")));
     let seen = inject(&mut bench, to_peer, &data);
-    assert_eq!(places(&seen), [H2]);
+    assert_eq!(destinations(&seen), [H2]);
     assert_eq!(seen.sent[0].1[54..], data);
     let snapshot = bench.counters.snapshot();
     assert_eq!((snapshot.originated, snapshot.accounting().sent), (3, 3));
@@ -360,14 +359,16 @@ fn an_injected_frame_leaves_as_one_that_its_bridge_forwarded() {
 }
 
 #[test]
-fn an_injected_frame_for_nobody_or_that_cannot_leave_is_dropped_and_tells_nobody() {
+fn undeliverable_injected_frame_is_dropped_without_a_report() {
     let mut bench = bench();
     let data = frame(ANN, None, 60);
-    let (fid, _) = place(&bench, &name("a2"));
-    for nobody in [(fid, MemberId(4000)), (fid, MemberId(0)), (Fid(60_000), MemberId(1))] {
-        assert_eq!(inject(&mut bench, nobody, &data).dropped, [DropReason::NoDestination]);
+    let (fid, _) = bridge_port(&bench, &name("a2"));
+    for missing in
+        [(fid, BridgePortId(4000)), (fid, BridgePortId(0)), (Fid(60_000), BridgePortId(1))]
+    {
+        assert_eq!(inject(&mut bench, missing, &data).dropped, [DropReason::NoDestination]);
     }
-    let to_peer = place(&bench, &Name::of_peer(&name("h2")));
+    let to_peer = bridge_port(&bench, &Name::of_peer(&name("h2")));
     let long = inject(&mut bench, to_peer, &frame(ANN, None, 1500));
     assert_eq!(long.dropped, [DropReason::MtuExceeded]);
     assert!(bench.protocols.is_empty());
@@ -377,7 +378,7 @@ fn an_injected_frame_for_nobody_or_that_cannot_leave_is_dropped_and_tells_nobody
 }
 
 #[test]
-fn without_headroom_for_the_headers_a_frame_is_dropped_for_want_of_a_buffer() {
+fn frame_without_headroom_for_encap_is_dropped_as_no_buffer() {
     let mut bench = bench();
     let mut burst = fwd::FrameBurst::new();
     let mut data = HeapFrame::new(&frame(FAR, None, 100));
@@ -386,6 +387,6 @@ fn without_headroom_for_the_headers_a_frame_is_dropped_for_want_of_a_buffer() {
     burst.push(data);
     bench.worker.burst(&mut bench.io, A2, &mut burst, 1);
     bench.worker.flush(&mut bench.io, 1);
-    let seen = bench.seen();
+    let seen = bench.observe();
     assert_eq!((seen.sent, seen.dropped), (vec![], vec![DropReason::NoBuffer]));
 }

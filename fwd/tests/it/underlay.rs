@@ -1,5 +1,4 @@
-//! Frames that come in by the underlay: whom they count for, what goes to the kernel, who is heard,
-//! and questions that are answered.
+//! Underlay ingress: counter attribution, the kernel path, peer state, and ARP suppression.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -54,8 +53,8 @@ fn bench() -> Bench {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let bench = Bench::new(topology, generate::view(), Isa::detect());
     for peer in ["192.0.2.2", "192.0.2.3"] {
-        let cell = bench.learner.live().underlay().next_hop((UP, None, peer.parse().unwrap()));
-        cell.set(Some(ROUTER));
+        let state = bench.learner.live().underlay().next_hop((UP, None, peer.parse().unwrap()));
+        state.set(Some(ROUTER));
     }
     bench
 }
@@ -69,23 +68,23 @@ fn address(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-/// A packet from `from` for us, as it arrives.
+/// Builds an underlay frame from `from` to the local address.
 fn arriving(bench: &Bench, from: &str, protocol: u8, payload: &[u8]) -> Vec<u8> {
     let header = ip::Header::new(address(from), address("192.0.2.1"), protocol, 64);
     let own = bench.underlay.links[0].mac;
     ethernet::build(own, ROUTER, &[], 0x0800, &header.packet(payload).unwrap())
 }
 
-/// How a frame is wrapped; the last two are for the long way round.
+/// The encapsulation of a test packet. The last two miss the bulk VXLAN path.
 #[derive(Clone, Copy)]
-enum Wrapping {
+enum Encap {
     Vxlan,
     Gre,
     WithChecksum,
     WithOptions,
 }
 
-/// In VXLAN from a host that says this of the frame.
+/// Builds a VXLAN packet from a host, with this VNI and mark.
 pub(crate) fn marked(bench: &Bench, from: &str, (vni, mark): (u32, Mark), inner: &[u8]) -> Vec<u8> {
     arriving(bench, from, 17, &vxlan(from, (vni, mark), false, inner))
 }
@@ -96,16 +95,16 @@ fn vxlan(from: &str, (vni, mark): (u32, Mark), checksum: bool, inner: &[u8]) -> 
     Datagram::build(ends, (50_000, 4789), &payload, checksum).unwrap()
 }
 
-fn wrapped(bench: &Bench, from: &str, wrapping: Wrapping, vni: u32, inner: &[u8]) -> Vec<u8> {
+fn encapsulated(bench: &Bench, from: &str, encap: Encap, vni: u32, inner: &[u8]) -> Vec<u8> {
     let vxlan = |checksum| vxlan(from, (vni, Mark::NONE), checksum, inner);
     let vni = Vni::new(vni).unwrap();
-    match wrapping {
-        Wrapping::Vxlan => arriving(bench, from, 17, &vxlan(false)),
-        Wrapping::WithChecksum => arriving(bench, from, 17, &vxlan(true)),
-        Wrapping::Gre => {
+    match encap {
+        Encap::Vxlan => arriving(bench, from, 17, &vxlan(false)),
+        Encap::WithChecksum => arriving(bench, from, 17, &vxlan(true)),
+        Encap::Gre => {
             arriving(bench, from, 47, &[&gre_header(vni, Mark::NONE)[..], inner].concat())
         }
-        Wrapping::WithOptions => {
+        Encap::WithOptions => {
             let mut frame = arriving(bench, from, 17, &vxlan(false));
             frame.splice(34..34, [1, 1, 1, 0]);
             frame[14] = 0x46;
@@ -140,7 +139,7 @@ fn drops(port: &PortSnapshot, reason: DropReason) -> u64 {
 }
 
 #[test]
-fn u7_a_host_message_is_consumed_from_any_underlay_address_and_from_no_bridge() {
+fn u7_host_message_is_consumed_from_the_underlay_but_not_from_bridges() {
     for carrier in [Carrier::Vxlan(4789), Carrier::Gre] {
         for from in ["192.0.2.2", "192.0.2.3", "192.0.2.99"] {
             let mut bench = bench();
@@ -149,7 +148,7 @@ fn u7_a_host_message_is_consumed_from_any_underlay_address_and_from_no_bridge() 
                     .unwrap();
             let message =
                 ethernet::build(bench.underlay.links[0].mac, ROUTER, &[], 0x0800, &packet);
-            let tunnelled = wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &message);
+            let tunnelled = encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &message);
             assert!(!bench.frame(NOW, UP, &tunnelled).sent.is_empty());
             assert!(!bench.frame(NOW, A2, &message).sent.is_empty());
             assert!(bench.frame(NOW, UP, &message).sent.is_empty());
@@ -159,32 +158,32 @@ fn u7_a_host_message_is_consumed_from_any_underlay_address_and_from_no_bridge() 
 }
 
 #[test]
-fn u10_a_frame_out_of_a_tunnel_counts_for_its_peer_with_its_outer_octets() {
+fn u10_decapsulated_frame_is_counted_for_its_peer_with_outer_length() {
     let mut bench = bench();
     let inner = frame(BROADCAST, BOB, 1);
-    let outer = wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &inner);
+    let outer = encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &inner);
     let seen = bench.frame(NOW, UP, &outer);
     assert_eq!(seen.sent, [(A2, inner.clone()), (A3, inner)]);
-    let octets = outer.len() as u64;
-    assert_eq!(peer(&bench, "h2").rx, Traffic { frames: 1, octets });
+    let bytes = outer.len() as u64;
+    assert_eq!(peer(&bench, "h2").rx, Traffic { frames: 1, bytes });
     assert_eq!(link(&bench).rx, Traffic::default());
-    // What is wrong with the inner frame is the peer's fault, too.
-    let bad = wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &frame(BROADCAST, 0, 1));
+    // A bad inner frame is also counted for the peer.
+    let bad = encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &frame(BROADCAST, 0, 1));
     assert_eq!(bench.frame(NOW, UP, &bad).dropped, [DropReason::BadSource]);
     assert_eq!(drops(&peer(&bench, "h2"), DropReason::BadSource), 1);
     assert_eq!(peer(&bench, "h2").rx.frames, 2);
 }
 
 #[test]
-fn u10_a_tunnel_that_is_not_taken_counts_for_the_link() {
+fn u10_rejected_tunnel_packet_is_counted_for_the_link() {
     let mut bench = bench();
     let inner = frame(BROADCAST, BOB, 1);
-    for (from, wrapping, vni, reason) in [
-        ("192.0.2.99", Wrapping::Vxlan, 5001, DropReason::VtepUnknown),
-        ("192.0.2.2", Wrapping::Gre, 5001, DropReason::TunnelUnexpected),
-        ("192.0.2.3", Wrapping::Gre, 77, DropReason::VniUnknown),
+    for (from, encap, vni, reason) in [
+        ("192.0.2.99", Encap::Vxlan, 5001, DropReason::VtepUnknown),
+        ("192.0.2.2", Encap::Gre, 5001, DropReason::TunnelUnexpected),
+        ("192.0.2.3", Encap::Gre, 77, DropReason::VniUnknown),
     ] {
-        let outer = wrapped(&bench, from, wrapping, vni, &inner);
+        let outer = encapsulated(&bench, from, encap, vni, &inner);
         assert_eq!(bench.frame(NOW, UP, &outer).dropped, [reason]);
         assert_eq!(drops(&link(&bench), reason), 1);
     }
@@ -193,29 +192,29 @@ fn u10_a_tunnel_that_is_not_taken_counts_for_the_link() {
 }
 
 #[test]
-fn u10_who_is_down_is_not_heard_from_the_next_frame_on() {
+fn u10_packets_from_a_down_peer_are_dropped_at_once() {
     let mut bench = bench();
-    let outer = wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &frame(BROADCAST, BOB, 1));
+    let outer = encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &frame(BROADCAST, BOB, 1));
     assert_eq!(bench.frame(NOW, UP, &outer).sent.len(), 2);
-    let cell = bench.learner.live().underlay().peer(&name("h2"));
-    cell.set_up(false);
+    let state = bench.learner.live().underlay().peer(&name("h2"));
+    state.set_up(false);
     assert_eq!(bench.frame(NOW, UP, &outer).dropped, [DropReason::PeerDown]);
-    cell.set_up(true);
+    state.set_up(true);
     assert_eq!(bench.frame(NOW, UP, &outer).sent.len(), 2);
 }
 
 #[test]
-fn what_is_not_ours_goes_to_the_kernel_and_what_the_kernel_sends_leaves_by_the_link() {
+fn other_underlay_traffic_passes_to_and_from_the_kernel() {
     let mut bench = bench();
     let ssh = arriving(&bench, "203.0.113.9", 6, &[0; 40]);
     assert_eq!(bench.frame(NOW, UP, &ssh).sent, [(KERNEL, ssh.clone())]);
     assert_eq!(bench.frame(NOW, KERNEL, &ssh).sent, [(UP, ssh.clone())]);
-    let octets = ssh.len() as u64;
-    let once = Traffic { frames: 1, octets };
+    let bytes = ssh.len() as u64;
+    let once = Traffic { frames: 1, bytes };
     let kernel = counters(&bench, &Owner::Interface(name("eth5")));
     assert_eq!((link(&bench).rx, link(&bench).tx), (once, once));
     assert_eq!((kernel.rx, kernel.tx), (once, once));
-    // A ping is the kernel's, and our own protocols hear of it.
+    // A ping goes to the kernel, and the protocol thread gets a copy.
     let ping = arriving(&bench, "192.0.2.2", 1, &[8, 0, 0xf7, 0xff, 0, 0, 0, 0]);
     assert_eq!(bench.frame(NOW, UP, &ping).sent, [(KERNEL, ping.clone())]);
     let event = bench.protocols.pop().unwrap();
@@ -224,17 +223,21 @@ fn what_is_not_ours_goes_to_the_kernel_and_what_the_kernel_sends_leaves_by_the_l
 }
 
 #[test]
-fn f9_frames_of_one_flow_keep_their_order_whatever_way_through_the_code_they_take() {
+fn f9_flow_keeps_its_order_across_fast_and_slow_decap_paths() {
     let mut bench = bench();
     bench.frame(NOW, A2, &frame(BROADCAST, ANN, 0));
-    bench.frame(NOW, UP, &wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &frame(ANN, BOB, 0)));
-    let ways = [Wrapping::Vxlan, Wrapping::WithOptions, Wrapping::WithChecksum];
+    bench.frame(
+        NOW,
+        UP,
+        &encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &frame(ANN, BOB, 0)),
+    );
+    let encaps = [Encap::Vxlan, Encap::WithOptions, Encap::WithChecksum];
     let numbers = 0..u8::try_from(BURST).unwrap();
     let frames: Vec<Vec<u8>> = numbers
         .clone()
         .map(|number| {
-            let way = ways[usize::from(number) * 7 % 3];
-            wrapped(&bench, "192.0.2.2", way, 5001, &frame(ANN, BOB, number))
+            let encap = encaps[usize::from(number) * 7 % 3];
+            encapsulated(&bench, "192.0.2.2", encap, 5001, &frame(ANN, BOB, number))
         })
         .collect();
     let slices: Vec<&[u8]> = frames.iter().map(Vec::as_slice).collect();
@@ -244,12 +247,12 @@ fn f9_frames_of_one_flow_keep_their_order_whatever_way_through_the_code_they_tak
 }
 
 #[test]
-fn a_station_that_moves_between_a_port_and_peers_is_found_at_its_new_place_by_the_next_frame() {
+fn mac_move_between_ports_and_peers_applies_to_the_next_frame() {
     let mut bench = bench();
     bench.frame(NOW, A2, &frame(BROADCAST, ANN, 0));
     let to_bob = |bench: &mut Bench| bench.frame(NOW, A2, &frame(BOB, ANN, 1)).sent;
-    let from_h2 = wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &frame(ANN, BOB, 2));
-    let from_h3 = wrapped(&bench, "192.0.2.3", Wrapping::Gre, 5001, &frame(ANN, BOB, 2));
+    let from_h2 = encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &frame(ANN, BOB, 2));
+    let from_h3 = encapsulated(&bench, "192.0.2.3", Encap::Gre, 5001, &frame(ANN, BOB, 2));
     bench.frame(NOW, UP, &from_h2);
     let sent = to_bob(&mut bench);
     assert_eq!((sent.len(), sent[0].0, &sent[0].1[30..34]), (1, UP, &[192, 0, 2, 2][..]));
@@ -263,36 +266,36 @@ fn a_station_that_moves_between_a_port_and_peers_is_found_at_its_new_place_by_th
 }
 
 #[test]
-fn a_question_for_a_known_station_is_answered_where_it_was_asked_and_goes_nowhere_else() {
+fn arp_request_for_a_known_address_is_answered_and_not_flooded() {
     let mut bench = bench();
-    let outer = wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &frame(BROADCAST, BOB, 0));
+    let outer = encapsulated(&bench, "192.0.2.2", Encap::Vxlan, 5001, &frame(BROADCAST, BOB, 0));
     bench.frame(NOW, UP, &outer);
     let (ann, bob) = (MacAddr::from_u64(ANN), MacAddr::from_u64(BOB));
-    let question = Arp {
+    let request = Arp {
         operation: Arp::REQUEST,
         sender_mac: ann,
         sender: [10, 0, 0, 1].into(),
         target_mac: MacAddr::ZERO,
         target: [10, 0, 0, 2].into(),
     };
-    let asked = question.frame(MacAddr::BROADCAST, ann);
+    let asked = request.frame(MacAddr::BROADCAST, ann);
     assert_eq!(bench.frame(NOW, A2, &asked).sent.len(), 3, "nobody knows: flooded");
-    let heard: Vec<_> = std::iter::from_fn(|| bench.protocols.pop().ok()).collect();
-    assert_eq!(heard.len(), 1);
+    let copies: Vec<_> = std::iter::from_fn(|| bench.protocols.pop().ok()).collect();
+    assert_eq!(copies.len(), 1);
     let bridged = ProtocolEvent::Neighbor(Handling::Bridged, Mark::NONE);
-    assert_eq!((heard[0].event, &*heard[0].bytes), (bridged, &*asked));
+    assert_eq!((copies[0].event, &*copies[0].bytes), (bridged, &*asked));
     let fid = bench.numbering.fid_of_bridge(&name("web"), None).unwrap();
-    assert_eq!(heard[0].place.0, fid);
+    assert_eq!(copies[0].bridge_port.0, fid);
     let neighbors = bench.learner.live().neighbors();
-    assert!(neighbors.insert(fid, question.target.into(), bob, false));
+    assert!(neighbors.insert(fid, request.target.into(), bob, false));
     let (before, sent) = (bench.counters.snapshot().accounting().originated, port(&bench, "a2").tx);
     let seen = bench.frame(NOW, A2, &asked);
     let answer = Arp {
         operation: Arp::REPLY,
         sender_mac: bob,
-        sender: question.target,
+        sender: request.target,
         target_mac: ann,
-        target: question.sender,
+        target: request.sender,
     };
     let mut answer = answer.frame(ann, bob);
     answer.resize(60, 0);
@@ -302,17 +305,17 @@ fn a_question_for_a_known_station_is_answered_where_it_was_asked_and_goes_nowher
     assert_eq!(a2.consumed[PuntReason::NeighborSuppressed.index()], 1);
     assert_eq!(a2.tx.frames, sent.frames + 1);
     assert_eq!(bench.counters.snapshot().accounting().originated, before + 1);
-    // Rule S4: asked again within a minute, it is flooded.
+    // Rule S4: a request that is repeated within a minute is flooded.
     let later = |seconds| NOW + Duration::from_secs(seconds);
     assert_eq!(bench.frame(later(59), A2, &asked).sent.len(), 3);
     assert_eq!(bench.frame(later(60), A2, &asked).consumed, [PuntReason::NeighborSuppressed]);
-    let told: Vec<_> = std::iter::from_fn(|| Some(bench.protocols.pop().ok()?.event)).collect();
+    let reported: Vec<_> = std::iter::from_fn(|| Some(bench.protocols.pop().ok()?.event)).collect();
     let handled = [Handling::Answered, Handling::Repeated, Handling::Answered];
-    assert_eq!(told, handled.map(|handling| ProtocolEvent::Neighbor(handling, Mark::NONE)));
-    // The same question from a tunnel has been asked there already.
-    let outer = wrapped(&bench, "192.0.2.3", Wrapping::Gre, 5001, &asked);
+    assert_eq!(reported, handled.map(|handling| ProtocolEvent::Neighbor(handling, Mark::NONE)));
+    // A request from a tunnel is not answered, since it passed suppression on its own host.
+    let outer = encapsulated(&bench, "192.0.2.3", Encap::Gre, 5001, &asked);
     assert_eq!(bench.frame(later(120), UP, &outer).sent.len(), 2);
-    // Nor is anything answered for a station that nobody has heard of.
+    // A request is not answered if the target's MAC is not in the MAC table.
     bench.flush(&bridge_model::compile::Scope::Bridge(name("web")), later(120));
     bench.frame(later(120), A2, &frame(BROADCAST, ANN, 0));
     assert_eq!(bench.frame(later(120), A2, &asked).sent.len(), 3);

@@ -1,76 +1,73 @@
-//! What a worker does when there is nothing to do.
+//! Idle backoff: when a worker without frames sleeps, and for how long.
 
 use std::time::{Duration, Instant};
 
-/// Whether a worker has its core for itself.
+/// Whether a worker has its core to itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sharing {
-    /// Nothing else runs there: poll without pause, never give the core away.
+    /// The core is dedicated: busy-poll and never sleep.
     Dedicated,
-    /// Others need the core: sleep a little when nothing has come for a while.
+    /// The core is shared: sleep briefly after a while without frames.
     Shared,
-    /// Others need the core more than frames need a low latency: sleep this long whenever nothing has come.
+    /// The core is shared and latency is secondary: sleep this long after every empty iteration.
     Sleeping(Duration),
 }
 
-/// Empty turns before the first sleep: some 50 us of polling, so that a steady stream is never
-/// slept through.
-const PATIENCE: u32 = 512;
+/// Empty iterations before the first sleep: about 50 us of polling, so that a steady stream never causes one.
+const SPIN_ITERATIONS: u32 = 512;
 
-/// How long a worker asks to sleep. The kernel adds the time that it takes to wake a thread: 20 to
-/// 25 us in a virtual machine, once the timer slack is gone. So a frame waits for some 45 us at most
-/// on a core that is free when the worker wants it back, and longer by what [`nap`] adds only after a
-/// pause.
-const NAP: Duration = Duration::from_micros(20);
+/// The initial sleep time. The kernel adds its wake-up latency: 20 to 25 us in a virtual machine, without timer slack.
+/// So on a free core a frame waits about 45 us at most, and longer only after an idle period (see [`nap`]).
+const MIN_SLEEP: Duration = Duration::from_micros(20);
 
-/// Naps after which the next ones are twice as long, as far as [`LONGEST`]: some 20 ms in which
-/// nothing came. A worker that wakes all the time for nothing takes a core from somebody who needs it.
-const NAPS_TO_DOUBLE: u32 = 512;
+/// Sleeps after which the sleep time doubles, up to [`MAX_SLEEP`]: about 20 ms without frames. Frequent useless
+/// wake-ups take the core from other threads.
+const SLEEPS_TO_DOUBLE: u32 = 512;
 
-/// The longest nap, after some 150 ms without a frame.
-const LONGEST: Duration = Duration::from_micros(160);
+/// The longest sleep, reached after about 150 ms without a frame.
+const MAX_SLEEP: Duration = Duration::from_micros(160);
 
-/// A worker that gets its core back later than this after a nap has it in common with somebody who is busy.
-const KEPT_WAITING: Duration = Duration::from_millis(1);
+/// A wake-up that is later than this shows that a busy thread competes for the core.
+const LATE_WAKEUP: Duration = Duration::from_millis(1);
 
-/// From then on it sleeps as soon as nothing is there, for this long, [`CROWDED_NAPS`] times. To poll and wake in vain
-/// would use up its share of the core, and the scheduler would have it wait for tens of milliseconds when frames come.
-const CROWDED_NAP: Duration = Duration::from_micros(500);
-const CROWDED_NAPS: u32 = 256;
+/// After a late wake-up, the worker sleeps this long as soon as it is idle, [`CONTENDED_SLEEPS`] times. Useless polling
+/// would use up its CPU share, and the scheduler would then delay it by tens of milliseconds when frames arrive.
+const CONTENDED_SLEEP: Duration = Duration::from_micros(500);
+const CONTENDED_SLEEPS: u32 = 256;
 
-/// How long to sleep after so many naps in a row.
-fn nap(naps: u32) -> Duration {
-    let doubled = (naps / NAPS_TO_DOUBLE).min(u32::BITS - 1);
-    NAP.saturating_mul(1 << doubled).min(LONGEST)
+/// Returns the sleep time after `sleeps` consecutive sleeps.
+fn sleep_time(sleeps: u32) -> Duration {
+    let doubled = (sleeps / SLEEPS_TO_DOUBLE).min(u32::BITS - 1);
+    MIN_SLEEP.saturating_mul(1 << doubled).min(MAX_SLEEP)
 }
 
-/// Counts empty turns.
+/// Counts empty iterations and decides when to sleep.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     sharing: Sharing,
     empty: u32,
-    /// How many of [`CROWDED_NAPS`] are left.
-    crowded: u32,
+    /// The remaining number of [`CONTENDED_SLEEPS`].
+    contended: u32,
 }
 
 impl Backoff {
     pub(crate) fn new(sharing: Sharing) -> Self {
         if sharing != Sharing::Dedicated {
             // By default the kernel adds up to 50 us to every sleep to save wake-ups.
-            rte_rs::sleep_precisely();
+            rte_rs::minimize_timer_slack();
         }
-        Self { sharing, empty: 0, crowded: 0 }
+        Self { sharing, empty: 0, contended: 0 }
     }
 
-    /// Called after every turn. True if it slept.
+    /// Called after every iteration. Returns true if the worker slept.
     #[inline]
-    pub(crate) fn turn(&mut self, busy: bool) -> bool {
+    pub(crate) fn end_iteration(&mut self, busy: bool) -> bool {
         if busy {
             self.empty = 0;
             return false;
         }
         self.empty = self.empty.saturating_add(1);
-        let Some(nap) = self.next_nap() else {
+        let Some(time) = self.next_sleep() else {
             std::hint::spin_loop();
             return false;
         };
@@ -79,24 +76,24 @@ impl Backoff {
             reason = "the worker's own clock, off the packet path"
         )]
         let begin = Instant::now();
-        std::thread::sleep(nap);
-        self.woke(begin.elapsed().saturating_sub(nap));
+        std::thread::sleep(time);
+        self.record_wakeup(begin.elapsed().saturating_sub(time));
         true
     }
 
     #[inline]
-    fn next_nap(&self) -> Option<Duration> {
+    fn next_sleep(&self) -> Option<Duration> {
         match self.sharing {
             Sharing::Dedicated => None,
-            Sharing::Sleeping(nap) => Some(nap),
-            Sharing::Shared if self.crowded > 0 => Some(CROWDED_NAP),
-            Sharing::Shared => self.empty.checked_sub(PATIENCE).map(nap),
+            Sharing::Sleeping(time) => Some(time),
+            Sharing::Shared if self.contended > 0 => Some(CONTENDED_SLEEP),
+            Sharing::Shared => self.empty.checked_sub(SPIN_ITERATIONS).map(sleep_time),
         }
     }
 
-    fn woke(&mut self, late: Duration) {
-        self.crowded =
-            if late >= KEPT_WAITING { CROWDED_NAPS } else { self.crowded.saturating_sub(1) };
+    fn record_wakeup(&mut self, late: Duration) {
+        self.contended =
+            if late >= LATE_WAKEUP { CONTENDED_SLEEPS } else { self.contended.saturating_sub(1) };
     }
 }
 
@@ -105,31 +102,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_worker_that_had_to_wait_for_its_core_leaves_it_to_others_for_a_while() {
+    fn late_wakeup_switches_to_longer_sleeps_for_a_while() {
         let mut backoff = Backoff::new(Sharing::Shared);
-        backoff.woke(KEPT_WAITING / 2);
-        assert_eq!(backoff.next_nap(), None);
-        backoff.woke(KEPT_WAITING);
-        assert!(!backoff.turn(true), "frames that are there do not wait");
-        for _ in 0..CROWDED_NAPS {
-            assert_eq!(backoff.next_nap(), Some(CROWDED_NAP));
-            backoff.woke(Duration::ZERO);
+        backoff.record_wakeup(LATE_WAKEUP / 2);
+        assert_eq!(backoff.next_sleep(), None);
+        backoff.record_wakeup(LATE_WAKEUP);
+        assert!(!backoff.end_iteration(true), "frames that are there do not wait");
+        for _ in 0..CONTENDED_SLEEPS {
+            assert_eq!(backoff.next_sleep(), Some(CONTENDED_SLEEP));
+            backoff.record_wakeup(Duration::ZERO);
         }
-        assert_eq!(backoff.next_nap(), None);
+        assert_eq!(backoff.next_sleep(), None);
     }
 
     #[test]
-    fn a_configured_sleep_follows_every_empty_turn_and_no_busy_one() {
+    fn configured_sleep_follows_only_empty_iterations() {
         let sleep = Duration::from_millis(1);
         let mut backoff = Backoff::new(Sharing::Sleeping(sleep));
-        assert_eq!([false, true, false].map(|busy| backoff.turn(busy)), [true, false, true]);
-        backoff.woke(KEPT_WAITING);
-        assert_eq!(backoff.next_nap(), Some(sleep));
+        assert_eq!(
+            [false, true, false].map(|busy| backoff.end_iteration(busy)),
+            [true, false, true]
+        );
+        backoff.record_wakeup(LATE_WAKEUP);
+        assert_eq!(backoff.next_sleep(), Some(sleep));
     }
 
     #[test]
-    fn naps_grow_while_nothing_comes_and_have_an_end() {
-        let at = |naps| nap(naps).as_micros();
+    fn idle_sleep_doubles_up_to_a_maximum() {
+        let at = |sleeps| sleep_time(sleeps).as_micros();
         assert_eq!([0, 511, 512, 1023, 1024, 1536].map(at), [20, 20, 40, 40, 80, 160]);
         assert_eq!([2048, u32::MAX].map(at), [160, 160]);
     }

@@ -1,9 +1,9 @@
-//! A DPDK buffer as the pipeline sees it.
+//! Implements the pipeline's frame trait for DPDK mbufs.
 
 use fwd::Frame;
 use rte_rs::Mbuf;
 
-/// A frame in a DPDK buffer. (A type of its own because neither the trait nor the buffer is ours.)
+/// A frame in a DPDK mbuf. A newtype, because both the trait and `Mbuf` are from other crates.
 #[derive(Debug)]
 #[repr(transparent)]
 pub struct MbufFrame(Mbuf);
@@ -30,21 +30,21 @@ impl AsRef<Mbuf> for MbufFrame {
 }
 
 impl MbufFrame {
-    /// Makes an empty buffer a copy of `frame`, which lies in one part. False if it does not fit.
+    /// Copies the single-segment `frame` into this empty mbuf. Returns false if it does not fit.
     #[inline]
     pub(crate) fn fill_from(&mut self, frame: &Self) -> bool {
         frame.0.segments() == 1 && self.0.append(frame.0.bytes())
     }
 }
 
-/// The pipeline asks for tags or the headers of a tunnel, at most 96 octets, and for room for a
-/// reassembled packet, below 10,000. Fresh buffers and those that drivers fill have [`rte_rs::HEADROOM`].
+/// Converts a length to 16 bits. The pipeline asks for at most 96 bytes of tags or tunnel headers, and for fewer than
+/// 10,000 for a reassembled packet. Fresh and received mbufs have [`rte_rs::HEADROOM`].
 #[inline]
-fn narrow(octets: usize) -> u16 {
-    u16::try_from(octets).unwrap_or(u16::MAX)
+fn narrow(len: usize) -> u16 {
+    u16::try_from(len).unwrap_or(u16::MAX)
 }
 
-/// The longest headers of a tunnel are pushed onto a frame that had a tag put back in by its driver.
+/// The headroom must fit the longest tunnel headers plus a tag that the driver reinserted.
 const _: () = assert!(rte_rs::HEADROOM >= 96 + 4);
 
 impl Frame for MbufFrame {
@@ -59,7 +59,7 @@ impl Frame for MbufFrame {
     }
 
     #[inline]
-    fn octets(&self) -> usize {
+    fn pkt_len(&self) -> usize {
         self.0.frame_len() as usize
     }
 
@@ -78,28 +78,28 @@ impl Frame for MbufFrame {
     }
 
     #[inline]
-    fn leave_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
-        self.0.leave_udp_checksum(ethernet_len, ip_len);
+    fn offload_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
+        self.0.offload_udp_checksum(ethernet_len, ip_len);
     }
 
     #[inline]
-    fn prepend(&mut self, octets: usize) -> bool {
-        self.0.prepend(narrow(octets))
+    fn prepend(&mut self, len: usize) -> bool {
+        self.0.prepend(narrow(len))
     }
 
     #[inline]
-    fn trim_front(&mut self, octets: usize) {
-        self.0.trim_front(narrow(octets));
+    fn trim_front(&mut self, len: usize) {
+        self.0.trim_front(narrow(len));
     }
 
     #[inline]
-    fn truncate(&mut self, octets: usize) {
-        self.0.truncate(narrow(octets));
+    fn truncate(&mut self, len: usize) {
+        self.0.truncate(narrow(len));
     }
 
     #[inline]
-    fn pad_to(&mut self, octets: usize) -> bool {
-        match octets.checked_sub(self.0.bytes().len()) {
+    fn pad_to(&mut self, len: usize) -> bool {
+        match len.checked_sub(self.0.bytes().len()) {
             None | Some(0) => true,
             Some(missing) => self.0.append_zeros(narrow(missing)),
         }

@@ -1,14 +1,14 @@
 //! Starting, watching, changing and stopping a worker.
 
 use crate::backoff::Sharing;
+use crate::capture::{self, CaptureControl};
 use crate::io::DpdkIo;
 use crate::links::Links;
 use crate::originate::{Originator, channel};
 use crate::ports::{Attachment, WorkerPorts};
 use crate::run::{Change, Loop, Rings};
 use crate::schedule::Pace;
-use crate::stall::{self, Counted, Judge, STALL, Stalls};
-use crate::tapper::{self, Tapper};
+use crate::stall::{self, STALL, StallClassifier, StallCounts, Stalls};
 use bridge_model::types::InterfaceId;
 use fwd::{Worker, WorkerParts};
 use rte_rs::{Eal, LcoreError, LcoreThread, Mempool};
@@ -19,67 +19,65 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::JoinHandle;
 
-/// What a worker is made of.
+/// The inputs for starting a worker.
 #[derive(Debug)]
 pub struct WorkerPlan {
-    /// Name of the thread, at most 15 octets, such as `worker-0`.
+    /// Name of the thread, at most 15 bytes, such as `worker-0`.
     pub name: String,
-    /// The CPU to run on; `None`: wherever the kernel likes.
+    /// The CPU to pin the thread to; `None` leaves it unpinned.
     pub cpu: Option<u16>,
     /// Whether that CPU is the worker's alone.
     pub sharing: Sharing,
-    /// Its share of the devices.
+    /// The worker's RX and TX queues.
     pub ports: WorkerPorts,
     /// The state of all links.
     pub links: Links,
-    /// Buffers for copies and for frames of the control plane.
+    /// The mempool for copies and for control plane frames.
     pub pool: Mempool,
-    /// The pipeline.
+    /// The inputs of the pipeline.
     pub parts: WorkerParts,
 }
 
-/// Why a worker did not start.
+/// An error in starting a worker.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
-    /// The operating system has no thread for it.
+    /// The thread could not be created.
     #[error("cannot start the thread of {name}: {source}")]
     Thread {
-        /// The worker.
+        /// The worker's name.
         name: String,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// Its CPU or lcore number was refused.
+    /// CPU pinning or lcore registration failed.
     #[error("cannot start {name}: {source}")]
     Lcore {
-        /// The worker.
+        /// The worker's name.
         name: String,
-        /// Why.
         #[source]
         source: LcoreError,
     },
 }
 
-/// What a worker shows of itself. One writer, so no locked instruction.
+/// The state that a worker shares with its handle. Each counter has one writer, so no locked instruction is needed.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub(crate) struct Shared {
     pub(crate) stop: AtomicBool,
-    /// The next turn is to poll idle queues, too.
+    /// Requests that the next iteration also polls idle queues.
     sweep: AtomicBool,
     alive: AtomicU64,
-    turns: AtomicU64,
-    empty_turns: AtomicU64,
+    iterations: AtomicU64,
+    empty_iterations: AtomicU64,
     busy: AtomicU64,
     idle: AtomicU64,
     slept: AtomicU64,
-    naps: AtomicU64,
+    sleeps: AtomicU64,
     gap_max: AtomicU64,
     stalls: AtomicU64,
     stalls_changed: AtomicU64,
     pub(crate) hand_over_lost: AtomicU64,
-    /// Where the kernel tells about the worker's thread.
+    /// The path of the worker thread's `/proc` status file.
     status: OnceLock<PathBuf>,
 }
 
@@ -90,112 +88,112 @@ fn add(counter: &AtomicU64, amount: u64) {
 
 impl Shared {
     #[inline]
-    pub(crate) fn begin_turn(&self, now: u64, gap: u64) {
+    pub(crate) fn begin_iteration(&self, now: u64, gap: u64) {
         self.alive.store(now, Ordering::Relaxed);
         if gap > self.gap_max.load(Ordering::Relaxed) {
             self.gap_max.store(gap, Ordering::Relaxed);
         }
     }
 
-    /// True once after a sweep was asked for.
+    /// Returns true once after a sweep was requested.
     #[inline]
     pub(crate) fn take_sweep(&self) -> bool {
         self.sweep.load(Ordering::Relaxed) && self.sweep.swap(false, Ordering::Relaxed)
     }
 
-    /// The last turn came to its end late.
+    /// Counts a stall: the last iteration took too long.
     #[cold]
-    pub(crate) fn stalled(&self, has_changed: bool) {
+    pub(crate) fn record_stall(&self, has_changed: bool) {
         add(&self.stalls, 1);
         add(&self.stalls_changed, u64::from(has_changed));
     }
 
     #[inline]
-    pub(crate) fn end_turn(&self, busy: bool, ticks: u64) {
-        add(&self.turns, 1);
-        add(&self.empty_turns, u64::from(!busy));
+    pub(crate) fn end_iteration(&self, busy: bool, ticks: u64) {
+        add(&self.iterations, 1);
+        add(&self.empty_iterations, u64::from(!busy));
         add(if busy { &self.busy } else { &self.idle }, ticks);
     }
 
-    pub(crate) fn turns(&self) -> u64 {
-        self.turns.load(Ordering::Acquire)
+    pub(crate) fn iterations(&self) -> u64 {
+        self.iterations.load(Ordering::Acquire)
     }
 
     #[inline]
-    pub(crate) fn slept(&self, ticks: u64) {
-        add(&self.naps, 1);
+    pub(crate) fn record_sleep(&self, ticks: u64) {
+        add(&self.sleeps, 1);
         add(&self.slept, ticks);
     }
 }
 
-/// What a worker has done, in ticks of [`rte_rs::ticks`].
+/// A worker's activity statistics. Times are in ticks of [`rte_rs::ticks`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Observation {
-    /// When its last turn began.
+    /// The start time of the last iteration.
     pub alive_at: u64,
-    /// Turns so far.
-    pub turns: u64,
-    /// Time in turns that had frames.
+    /// Number of iterations so far.
+    pub iterations: u64,
+    /// Time in iterations that had frames.
     pub busy_ticks: u64,
-    /// Time in turns that had none.
+    /// Time in iterations without frames.
     pub idle_ticks: u64,
     /// Time asleep, on a shared core.
     pub slept_ticks: u64,
-    /// How often it slept.
-    pub naps: u64,
-    /// The longest time between the beginnings of two turns since the last observation, sleep left
-    /// out.
+    /// Number of sleeps.
+    pub sleeps: u64,
+    /// The longest time between the starts of two iterations since the last observation, excluding sleep.
     pub poll_gap_max_ticks: u64,
-    /// How often it did not poll for more than 250 µs.
+    /// Counts of poll gaps longer than 250 µs.
     pub stalls: Stalls,
-    /// Frames that other workers handed over and that could not be sent, known once the worker has
-    /// stopped. They are among the dropped ones.
+    /// Frames from other workers that could not be sent, known once the worker has stopped. They are included in the
+    /// drop counters.
     pub hand_over_lost: u64,
 }
 
-/// How far a worker is, for comparison with an earlier time.
+/// A worker's iteration counts, for comparison with an earlier reading.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    turns: u64,
-    empty_turns: u64,
+    iterations: u64,
+    empty_iterations: u64,
 }
 
-/// Turns after which a worker that is never idle has passed on what waited before, too.
+/// Iterations after which a worker that is never idle is assumed to have drained its earlier backlog.
 const BACKLOG: u64 = 8;
 
 impl Progress {
-    /// Whether the worker has passed on by now what waited in its queues `before`: it has found them empty in a turn that
-    /// began later, or has taken turns enough.
+    /// Whether the worker has forwarded the frames that were queued at `before`: a later iteration found the queues
+    /// empty, or enough iterations have passed.
     pub const fn is_past(self, before: Self) -> bool {
-        // The first empty one may have begun before.
-        self.empty_turns >= before.empty_turns + 2 || self.turns >= before.turns + BACKLOG
+        // The first empty iteration may have begun before the reading, so require two.
+        self.empty_iterations >= before.empty_iterations + 2
+            || self.iterations >= before.iterations + BACKLOG
     }
 }
 
-/// By which others see how far a worker is, without its handle.
+/// Lets other threads watch a worker's progress without its handle.
 #[derive(Clone, Debug, Default)]
 pub struct Heartbeat(Arc<Shared>);
 
 impl Heartbeat {
-    /// When the worker's last turn began, in ticks of [`rte_rs::ticks`]; 0 before the first.
-    pub fn turned_at(&self) -> u64 {
+    /// Returns the start time of the worker's last iteration, in ticks of [`rte_rs::ticks`]; 0 before the first.
+    pub fn last_iteration_at(&self) -> u64 {
         self.0.alive.load(Ordering::Relaxed)
     }
 
-    /// How far the worker is.
+    /// Returns the worker's current iteration counts.
     pub fn progress(&self) -> Progress {
-        let empty_turns = self.0.empty_turns.load(Ordering::Acquire);
-        Progress { turns: self.0.turns(), empty_turns }
+        let empty_iterations = self.0.empty_iterations.load(Ordering::Acquire);
+        Progress { iterations: self.0.iterations(), empty_iterations }
     }
 
-    /// How far it is, for [`Progress::is_past`] to compare with: its next turn polls idle VMs, too.
+    /// Returns a baseline for [`Progress::is_past`], and makes the next iteration poll idle VMs too.
     pub fn mark(&self) -> Progress {
         self.0.sweep.store(true, Ordering::SeqCst);
         self.progress()
     }
 }
 
-/// Changes of devices that can wait for a worker, which makes one in each turn.
+/// Capacity of the ring of device changes. A worker applies one per iteration.
 const CHANGES: usize = 64;
 
 /// A running worker. It stops when asked, or when this is dropped.
@@ -204,40 +202,40 @@ pub struct WorkerHandle {
     name: String,
     shared: Arc<Shared>,
     thread: Option<JoinHandle<Stopped>>,
-    judge: Cell<Judge>,
+    classifier: Cell<StallClassifier>,
     originator: Option<Originator>,
-    tapper: Option<Tapper>,
+    capture_control: Option<CaptureControl>,
     changes: Producer<Change>,
     returned: Consumer<Box<Attachment>>,
-    /// How many changes have come back.
+    /// Number of changes that the worker has completed.
     changes_made: u64,
 }
 
-/// What is left of a worker: its share of the devices. Dropped queues let their device stop.
+/// The remains of a stopped worker. Dropping its queues lets their devices stop.
 #[derive(Debug)]
 pub struct Stopped {
-    /// Its queues.
+    /// The worker's RX and TX queues.
     pub ports: WorkerPorts,
-    /// What it did.
+    /// The worker's final statistics.
     pub observation: Observation,
 }
 
-/// Starts a worker and returns once it polls, or says why it does not.
+/// Starts a worker, and returns once it is polling or has failed to start.
 pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
     let WorkerPlan { name, cpu, sharing, ports, links, pool, parts } = plan;
     let stall_ticks = rte_rs::ticks_per_second(eal) / u64::from(1_000_000 / STALL.subsec_micros());
     let shared = Arc::new(Shared::default());
     let (originator, originated) = channel(pool.clone(), Arc::clone(&shared));
-    // Each change comes back, so that the worker frees nothing.
+    // Each change is returned to the control thread, so that the worker frees nothing.
     let (changes, change) = RingBuffer::new(CHANGES);
     let (back, returned) = RingBuffer::new(CHANGES);
-    let (tapper, taps) = tapper::channel();
+    let (capture_control, taps) = capture::channel();
     let rings = Rings { originated, changes: change, returned: back, taps };
     let (started, report) = mpsc::sync_channel(1);
     let body = {
         let (shared, eal) = (Arc::clone(&shared), eal.clone());
         move || {
-            let ready = enter(&eal, cpu);
+            let ready = register_lcore(&eal, cpu);
             let lcore = match ready {
                 Ok(lcore) => {
                     let _ = started.send(Ok(()));
@@ -253,8 +251,8 @@ pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
             for mut attachment in ports.attachments {
                 running.attach(&mut attachment);
             }
-            if let Some(status) = stall::own_status() {
-                // The first and only time.
+            if let Some(status) = stall::own_status_path() {
+                // This is the only `set`, so it cannot fail.
                 let _ = shared.status.set(status);
             }
             running.run(sharing, &shared, stall_ticks);
@@ -270,23 +268,24 @@ pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
     if let Ok(Err(source)) = report.recv() {
         return Err(SpawnError::Lcore { name, source });
     }
-    let (thread, originator, tapper) = (Some(thread), Some(originator), Some(tapper));
-    let judge = Cell::default();
+    let (thread, originator, capture_control) =
+        (Some(thread), Some(originator), Some(capture_control));
+    let classifier = Cell::default();
     Ok(WorkerHandle {
         name,
         shared,
         thread,
-        judge,
+        classifier,
         originator,
-        tapper,
+        capture_control,
         changes,
         returned,
         changes_made: 0,
     })
 }
 
-/// Makes the calling thread a worker's.
-fn enter(eal: &Eal, cpu: Option<u16>) -> Result<LcoreThread, LcoreError> {
+/// Pins the calling thread and registers it as a DPDK lcore.
+fn register_lcore(eal: &Eal, cpu: Option<u16>) -> Result<LcoreThread, LcoreError> {
     if let Some(cpu) = cpu {
         rte_rs::pin_to_cpu(cpu)?;
     }
@@ -297,11 +296,11 @@ fn observe(shared: &Shared) -> Observation {
     let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     Observation {
         alive_at: get(&shared.alive),
-        turns: get(&shared.turns),
+        iterations: get(&shared.iterations),
         busy_ticks: get(&shared.busy),
         idle_ticks: get(&shared.idle),
         slept_ticks: get(&shared.slept),
-        naps: get(&shared.naps),
+        sleeps: get(&shared.sleeps),
         poll_gap_max_ticks: shared.gap_max.swap(0, Ordering::Relaxed),
         stalls: Stalls::default(),
         hand_over_lost: get(&shared.hand_over_lost),
@@ -309,49 +308,47 @@ fn observe(shared: &Shared) -> Observation {
 }
 
 impl WorkerHandle {
-    /// The worker's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// What it has done so far. The longest poll gap starts anew.
+    /// Returns the worker's statistics, and resets the longest poll gap.
     pub fn observe(&self) -> Observation {
         let shared = &self.shared;
         let changed = shared.stalls_changed.load(Ordering::Relaxed);
-        let counted = Counted { all: shared.stalls.load(Ordering::Relaxed), changed };
-        let mut judge = self.judge.get();
-        let stalls = judge.judge(counted, || {
-            stall::switches(&std::fs::read_to_string(shared.status.get()?).ok()?)
+        let counted = StallCounts { all: shared.stalls.load(Ordering::Relaxed), changed };
+        let mut classifier = self.classifier.get();
+        let stalls = classifier.classify(counted, || {
+            stall::involuntary_switches(&std::fs::read_to_string(shared.status.get()?).ok()?)
         });
-        self.judge.set(judge);
+        self.classifier.set(classifier);
         Observation { stalls, ..observe(shared) }
     }
 
-    /// For whoever has to notice at once that it stands still.
+    /// Returns a handle for detecting a stalled worker from another thread.
     pub fn heartbeat(&self) -> Heartbeat {
         Heartbeat(Arc::clone(&self.shared))
     }
 
-    /// Whether its thread has ended, which it does only when asked.
+    /// Whether the thread has exited, which it does only on request.
     pub fn is_finished(&self) -> bool {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// The control plane's way to send by this worker, for whichever thread speaks the protocols;
-    /// `None` if it was taken already. A worker that ends sends first what it still has.
+    /// Takes the handle by which the protocol thread sends frames through this worker; `None` if it was already taken.
+    /// A stopping worker first sends the frames still queued.
     pub const fn take_originator(&mut self) -> Option<Originator> {
         self.originator.take()
     }
 
-    /// The way to capture on this worker; `None` if it was taken already.
-    pub const fn take_tapper(&mut self) -> Option<Tapper> {
-        self.tapper.take()
+    /// Takes the handle that starts and stops captures on this worker; `None` if it was already taken.
+    pub const fn take_capture_control(&mut self) -> Option<CaptureControl> {
+        self.capture_control.take()
     }
 
-    /// Ends a system call that the worker has been in for longer than `limit_ticks`, if it is in
-    /// one: `net_pcap` waits for room in a pipe. Call it with every link check.
-    /// True if the worker had made no turn for that long.
-    pub fn nudge(&self, limit_ticks: u64) -> bool {
+    /// Interrupts the worker's system call if it has begun no iteration for `limit_ticks`: `net_pcap` can block on a
+    /// full pipe. Call it with every link check. Returns true if the worker was stuck.
+    pub fn interrupt_if_stuck(&self, limit_ticks: u64) -> bool {
         let alive = self.shared.alive.load(Ordering::Relaxed);
         let stuck = rte_rs::ticks().saturating_sub(alive) > limit_ticks;
         if stuck && let Some(thread) = &self.thread {
@@ -360,8 +357,8 @@ impl WorkerHandle {
         stuck
     }
 
-    /// Gives the worker its share of one more device. Every worker must get its own, as
-    /// [`distribute`](crate::distribute) made them. Returns the share if too many changes wait.
+    /// Gives the worker its queues of one more device. Every worker must get its own attachment from
+    /// [`distribute`](crate::distribute). Returns the attachment if too many changes are pending.
     pub fn attach(&mut self, attachment: Attachment) -> Result<(), Attachment> {
         self.reclaim();
         match self.changes.push(Change::Attach(Box::new(attachment))) {
@@ -370,10 +367,10 @@ impl WorkerHandle {
         }
     }
 
-    /// Asks for the worker's share of a device; [`reclaim`](Self::reclaim) gives it. False if too
-    /// many changes wait: ask again.
+    /// Requests the worker's queues of a device, which [`reclaim`](Self::reclaim) then returns. Returns false if too
+    /// many changes are pending; retry later.
     pub fn detach(&mut self, interface: InterfaceId) -> bool {
-        // Room for the queues is made here: the worker allocates nothing.
+        // Preallocate room for the queues, since the worker must not allocate.
         let empty = Attachment {
             interface,
             receive: Vec::with_capacity(16),
@@ -384,7 +381,7 @@ impl WorkerHandle {
         self.changes.push(Change::Detach(Box::new(empty))).is_ok()
     }
 
-    /// What the worker has given back, if anything: the share of a device that was to be detached.
+    /// Returns the queues of a detached device, if the worker has given any back.
     pub fn reclaim(&mut self) -> Option<Attachment> {
         let back = std::iter::from_fn(|| self.returned.pop().ok());
         back.inspect(|_| self.changes_made += 1)
@@ -392,20 +389,20 @@ impl WorkerHandle {
             .find(|one| !one.receive.is_empty() || one.transmit.is_some())
     }
 
-    /// Drops what the worker has given back, and says how many changes it has made since its start.
+    /// Drops all returned attachments, and returns the number of changes completed since the start.
     pub(crate) fn changes_made(&mut self) -> u64 {
         while self.reclaim().is_some() {}
         self.changes_made
     }
 
-    /// Asks the worker to stop, without waiting. Ask all workers before joining the first: each
-    /// sends what the others still hand over.
+    /// Asks the worker to stop, without waiting. Ask all workers before joining the first, since each keeps sending the
+    /// frames that the others hand over.
     pub fn request_stop(&self) {
         self.shared.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Stops the worker: it receives no more, sends what waits, and gives its queues back. `None` if
-    /// its thread died.
+    /// Stops the worker: it stops receiving, sends queued frames, and returns its queues. Returns `None` if its thread
+    /// panicked.
     pub fn stop(mut self) -> Option<Stopped> {
         self.end()
     }

@@ -1,25 +1,25 @@
-//! The pipeline's devices and buffers, over DPDK.
+//! Implements the pipeline's `Io` trait on DPDK queues and mempools.
 
 use crate::frame::MbufFrame;
 use crate::links::Links;
 use crate::ports::{Attachment, HAND_OVER, HandedOver, Inbound, Transmit};
-use crate::schedule::{Polling, Schedule, Turn};
+use crate::schedule::{Iteration, Polling, Schedule};
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
-use fwd::counters::Note;
+use fwd::counters::TxMeta;
 use fwd::{BURST, FrameBurst, Io, Worker};
 use rte_rs::{AcceptedOffloads, Mempool, Offload, free_bulk};
 use wire::inner::flow_hash;
 
-/// A worker's transmit side: a queue or a way to one for each interface, and buffers for copies.
+/// A worker's transmit side: a TX queue or hand-over ring per interface, and mbufs for copies.
 #[derive(Debug)]
 pub(crate) struct DpdkIo {
     transmit: Box<[Option<Transmit>]>,
     offloads: Box<[Option<AcceptedOffloads>]>,
     inbound: Schedule<Inbound>,
-    /// Frames of others that a queue of ours did not take yet, by interface.
-    stuck: Box<[Stuck]>,
+    /// Handed-over frames that a TX queue has not accepted yet, by interface.
+    unsent: Box<[Unsent]>,
     links: Links,
     pool: Mempool,
     /// Empty buffers for copies, allocated a burst at a time.
@@ -28,24 +28,24 @@ pub(crate) struct DpdkIo {
     pub(crate) hand_over_lost: u64,
 }
 
-/// Frames of others for one device, with their notes at the same index.
+/// Handed-over frames for one device, with their metadata at the same index.
 #[derive(Debug, Default)]
-struct Stuck {
+struct Unsent {
     frames: FrameBurst<MbufFrame>,
-    notes: ArrayVec<Note, BURST>,
+    tx_metas: ArrayVec<TxMeta, BURST>,
 }
 
-impl Stuck {
-    /// Takes what there is room for.
+impl Unsent {
+    /// Takes frames from the ring until the burst is full.
     fn fill(&mut self, inbound: &mut Inbound) {
         while !self.frames.is_full() {
-            let Ok(HandedOver { frame, note }) = inbound.ring.pop() else { return };
+            let Ok(HandedOver { frame, tx_meta }) = inbound.ring.pop() else { return };
             self.frames.push(frame);
-            self.notes.push(note);
+            self.tx_metas.push(tx_meta);
         }
     }
 
-    /// Drops everything and says how many that were.
+    /// Drops all frames, and returns their number.
     fn drop_all(
         &mut self,
         worker: &mut Worker<MbufFrame>,
@@ -53,37 +53,37 @@ impl Stuck {
         reason: DropReason,
     ) -> u64 {
         let dropped = self.frames.len() as u64;
-        let notes = self.notes.drain(..);
-        worker.dropped_for_others(interface, self.frames.iter().zip(notes), reason);
+        let tx_metas = self.tx_metas.drain(..);
+        worker.count_handover_drops(interface, self.frames.iter().zip(tx_metas), reason);
         free_bulk(&mut self.frames);
         dropped
     }
 
-    /// Drops what needs a lease and says how much that was.
+    /// Drops the frames that need a lease, and returns their number.
     #[cold]
-    fn stand_by(&mut self, worker: &mut Worker<MbufFrame>, interface: InterfaceId) -> u64 {
+    fn drop_leased(&mut self, worker: &mut Worker<MbufFrame>, interface: InterfaceId) -> u64 {
         let mut standby = Self::default();
         let mut at = 0;
-        while let Some(note) = self.notes.get(at) {
-            if !note.needs_lease() {
+        while let Some(tx_meta) = self.tx_metas.get(at) {
+            if !tx_meta.needs_lease() {
                 at += 1;
                 continue;
             }
-            standby.notes.extend(self.notes.pop_at(at));
+            standby.tx_metas.extend(self.tx_metas.pop_at(at));
             standby.frames.extend(self.frames.pop_at(at));
         }
         standby.drop_all(worker, interface, DropReason::TrunkStandby)
     }
 }
 
-/// Hand-over rings per worker that never need memory, beside two for each interface: 32 ethdevs of as many other workers.
+/// Hand-over rings preallocated per worker, besides two per interface: 32 ethdevs times 32 other workers.
 const INBOUND: usize = 1024;
 
-/// Idle hand-over rings that are polled for each idle VM: a ring is one cache line of our own memory, and
-/// what waits in it holds buffers.
+/// Idle hand-over rings polled per idle VM. Polling a ring costs only one cache line of local memory, and its frames
+/// hold mbufs.
 const RINGS_PER_VM: usize = 8;
 
-/// Chained super-frames that hold as many buffers as a full hand-over ring does.
+/// Ring occupancy above which no chained TSO frame is handed over. This many chains hold as many mbufs as a full ring.
 const HAND_OVER_CHAINS: usize = HAND_OVER / 32;
 
 impl DpdkIo {
@@ -93,7 +93,7 @@ impl DpdkIo {
             transmit: (0..interfaces).map(|_| None).collect(),
             offloads: vec![None; interfaces].into(),
             inbound: Schedule::new(2 * interfaces + INBOUND).cheaper_by(RINGS_PER_VM),
-            stuck: (0..interfaces).map(|_| Stuck::default()).collect(),
+            unsent: (0..interfaces).map(|_| Unsent::default()).collect(),
             links,
             pool,
             spares: ArrayVec::new(),
@@ -101,11 +101,9 @@ impl DpdkIo {
         }
     }
 
-    /// Takes the sending half of an attachment. What it leaves there is the control thread's to
-    /// free.
+    /// Takes the transmit half of an attachment. The control thread frees whatever remains in it.
     pub(crate) fn attach(&mut self, attachment: &mut Attachment) {
-        let is_of_vm =
-            matches!(&attachment.transmit, Some(Transmit::Own(queue)) if queue.is_of_vm());
+        let is_vm = matches!(&attachment.transmit, Some(Transmit::Own(queue)) if queue.is_vhost());
         if let Some(slot) = self.transmit.get_mut(attachment.interface.index()) {
             *slot = attachment.transmit.take();
         }
@@ -113,27 +111,27 @@ impl DpdkIo {
             *slot = attachment.offloads.take();
         }
         for inbound in attachment.inbound.drain(..) {
-            self.inbound.add(inbound, Polling::paced_if(is_of_vm));
+            self.inbound.add(inbound, Polling::paced_if(is_vm));
         }
         self.retire(attachment);
     }
 
-    /// Gives the sending half back, without what waited in it. Rings from other workers stay until
-    /// those have given their ends back, so that a frame on its way is counted.
+    /// Returns the transmit half of a device, and drops its unsent frames. Rings from other workers stay until their
+    /// producers are gone, so that frames in flight are counted.
     pub(crate) fn detach(&mut self, attachment: &mut Attachment, worker: &mut Worker<MbufFrame>) {
         let interface = attachment.interface;
-        self.settle(interface, worker);
+        self.count_abandoned(interface, worker);
         if let Some(slot) = self.transmit.get_mut(interface.index()) {
             attachment.transmit = slot.take();
         }
         attachment.offloads = self.offloads.get_mut(interface.index()).and_then(Option::take);
-        if let Some(stuck) = self.stuck.get_mut(interface.index()) {
-            self.hand_over_lost += stuck.drop_all(worker, interface, DropReason::TxLinkDown);
+        if let Some(unsent) = self.unsent.get_mut(interface.index()) {
+            self.hand_over_lost += unsent.drop_all(worker, interface, DropReason::TxLinkDown);
         }
         self.retire(attachment);
     }
 
-    /// Moves rings that nobody fills any more into the attachment, as far as it has room.
+    /// Moves abandoned, empty rings into the attachment, as far as its capacity allows.
     fn retire(&mut self, attachment: &mut Attachment) {
         let is_done = |Inbound { ring, .. }: &Inbound| ring.is_abandoned() && ring.is_empty();
         while attachment.inbound.len() < attachment.inbound.capacity()
@@ -143,61 +141,65 @@ impl DpdkIo {
         }
     }
 
-    /// Counts what the worker that sends by an interface has left in the ring, if it has ended. True
-    /// if it has.
-    fn settle(&self, interface: InterfaceId, worker: &mut Worker<MbufFrame>) -> bool {
+    /// If the worker that owns an interface's TX queue has exited, counts the frames left in the ring to it and returns
+    /// true.
+    fn count_abandoned(&self, interface: InterfaceId, worker: &mut Worker<MbufFrame>) -> bool {
         match self.transmit.get(interface.index()) {
             Some(Some(Transmit::HandOver(ring))) if ring.is_abandoned() => {
-                worker.dropped_by_others((HAND_OVER - ring.slots().min(HAND_OVER)) as u64);
+                worker.count_handover_lost((HAND_OVER - ring.slots().min(HAND_OVER)) as u64);
                 true
             }
             _ => false,
         }
     }
 
-    /// Sends what other workers have handed over. True if there was anything.
+    /// Sends the frames that other workers handed over. Returns true if there were any.
     ///
-    /// What came from a trunk and leaves by another kind of port was last looked at by the worker that
-    /// took it: if this one does not run for as long as a lease, such frames may be late.
+    /// For frames from a trunk to another kind of port, only the receiving worker checks the lease. If this worker
+    /// stalls for the length of a lease, such frames may be sent late.
     #[inline]
-    pub(crate) fn send_for_others(&mut self, worker: &mut Worker<MbufFrame>, turn: &Turn) -> bool {
-        self.inbound.poll(turn, |inbound| {
+    pub(crate) fn send_handed_over(
+        &mut self,
+        worker: &mut Worker<MbufFrame>,
+        iteration: &Iteration,
+    ) -> bool {
+        self.inbound.poll(iteration, |inbound| {
             let interface = inbound.interface;
-            let Some(stuck) = self.stuck.get_mut(interface.index()) else { return false };
-            // What the device does not take stays, and behind it the ring: its producer sees that
-            // there is no room and counts what it cannot send.
-            stuck.fill(inbound);
-            if stuck.frames.is_empty() {
+            let Some(unsent) = self.unsent.get_mut(interface.index()) else { return false };
+            // Frames that the device does not accept stay here and back up the ring, so that its producer counts the
+            // drops.
+            unsent.fill(inbound);
+            if unsent.frames.is_empty() {
                 return false;
             }
             if worker.is_standby(interface, rte_rs::ticks()) {
-                self.hand_over_lost += stuck.stand_by(worker, interface);
+                self.hand_over_lost += unsent.drop_leased(worker, interface);
             }
             match self.transmit.get_mut(interface.index()) {
                 Some(Some(Transmit::Own(queue))) if self.links.is_up(interface) => {
-                    let sent = queue.transmit_by_flow(&mut stuck.frames, flow_hash);
-                    let sent = sent.min(stuck.notes.len());
-                    worker.sent_for_others(&stuck.notes[..sent]);
-                    drop(stuck.notes.drain(..sent));
-                    // VMs that hang would keep all buffers of the host.
-                    if sent == 0 && queue.is_of_vm() {
+                    let sent = queue.transmit_by_flow(&mut unsent.frames, flow_hash);
+                    let sent = sent.min(unsent.tx_metas.len());
+                    worker.count_handover_sent(&unsent.tx_metas[..sent]);
+                    drop(unsent.tx_metas.drain(..sent));
+                    // Drop instead of queueing, or hung VMs would hold all of the host's mbufs.
+                    if sent == 0 && queue.is_vhost() {
                         self.hand_over_lost +=
-                            stuck.drop_all(worker, interface, DropReason::TxFull);
+                            unsent.drop_all(worker, interface, DropReason::TxFull);
                     }
                 }
                 _ => {
                     let reason = DropReason::TxLinkDown;
-                    self.hand_over_lost += stuck.drop_all(worker, interface, reason);
+                    self.hand_over_lost += unsent.drop_all(worker, interface, reason);
                 }
             }
             true
         })
     }
 
-    /// Ends handing over: the owners of the queues see that nothing more comes.
+    /// Closes the outgoing hand-over rings, so that the queue owners know that no more frames come.
     pub(crate) fn close_hand_over(&mut self, worker: &mut Worker<MbufFrame>) {
         for interface in (0..).map(InterfaceId).take(self.transmit.len()) {
-            self.settle(interface, worker);
+            self.count_abandoned(interface, worker);
             if let Some(slot @ Some(Transmit::HandOver(_))) =
                 self.transmit.get_mut(interface.index())
             {
@@ -206,37 +208,36 @@ impl DpdkIo {
         }
     }
 
-    /// Whether every worker that handed frames over has ended.
-    pub(crate) fn nobody_hands_over(&self) -> bool {
+    /// Whether all incoming hand-over rings are closed and empty.
+    pub(crate) fn is_hand_over_done(&self) -> bool {
         self.inbound.iter().all(|inbound| inbound.ring.is_abandoned() && inbound.ring.is_empty())
     }
 
-    /// The interfaces that this can send by.
+    /// Returns the interfaces that this worker can send on.
     pub(crate) fn interfaces(&self) -> impl Iterator<Item = InterfaceId> {
         let attached = self.transmit.iter().zip(0..).filter(|(slot, _)| slot.is_some());
         attached.map(|(_, index)| InterfaceId(index))
     }
 
-    /// Gives back whatever this holds. Used when the worker ends. A worker that still hands frames
-    /// over sees that their ring has no other end any more.
+    /// Frees all held mbufs when the worker stops. A worker that still hands frames over then sees its ring abandoned.
     pub(crate) fn clear(&mut self, worker: &mut Worker<MbufFrame>) {
-        for (stuck, interface) in self.stuck.iter_mut().zip((0..).map(InterfaceId)) {
-            self.hand_over_lost += stuck.drop_all(worker, interface, DropReason::Shutdown);
+        for (unsent, interface) in self.unsent.iter_mut().zip((0..).map(InterfaceId)) {
+            self.hand_over_lost += unsent.drop_all(worker, interface, DropReason::Shutdown);
         }
         while let Some(mut inbound) = self.inbound.take(|_| true) {
             let interface = inbound.interface;
-            let Some(stuck) = self.stuck.get_mut(interface.index()) else { continue };
+            let Some(unsent) = self.unsent.get_mut(interface.index()) else { continue };
             while !inbound.ring.is_empty() {
-                stuck.fill(&mut inbound);
-                self.hand_over_lost += stuck.drop_all(worker, interface, DropReason::Shutdown);
+                unsent.fill(&mut inbound);
+                self.hand_over_lost += unsent.drop_all(worker, interface, DropReason::Shutdown);
             }
         }
         free_bulk(&mut self.spares);
     }
 
-    /// Whether a frame can leave by `interface` with this work left in it.
+    /// Whether a frame with this pending offload can be sent on `interface`.
     #[inline]
-    pub(crate) fn takes(&self, interface: InterfaceId, offload: &Offload) -> bool {
+    pub(crate) fn supports_offload(&self, interface: InterfaceId, offload: &Offload) -> bool {
         let Some(Some(accepted)) = self.offloads.get(interface.index()) else { return false };
         let waiting = match self.transmit.get(interface.index()) {
             Some(Some(Transmit::HandOver(ring))) if offload.is_chained() => {
@@ -244,7 +245,7 @@ impl DpdkIo {
             }
             _ => 0,
         };
-        waiting < HAND_OVER_CHAINS && accepted.cover(offload)
+        waiting < HAND_OVER_CHAINS && accepted.accepts(offload)
     }
 
     pub(crate) const fn pool(&self) -> &Mempool {
@@ -253,7 +254,7 @@ impl DpdkIo {
 
     fn spare(&mut self) -> Option<MbufFrame> {
         if self.spares.is_empty() && !self.pool.allocate_bulk(&mut self.spares, BURST) {
-            // Fewer than a burst are left: share out what there is.
+            // Less than a burst is left in the pool, so allocate singly.
             return self.pool.allocate().map(MbufFrame::from);
         }
         self.spares.pop()
@@ -283,12 +284,12 @@ impl Io for DpdkIo {
             Some(Some(Transmit::Own(queue))) => {
                 queue.transmit_by_flow(frames, flow_hash);
             }
-            // What `hand_over` left does not fit.
+            // Frames that `hand_over` left did not fit in the ring.
             Some(Some(Transmit::HandOver(_)) | None) | None => {}
         }
     }
 
-    fn transmit_ahead(&mut self, interface: InterfaceId, frames: &mut FrameBurst<MbufFrame>) {
+    fn transmit_priority(&mut self, interface: InterfaceId, frames: &mut FrameBurst<MbufFrame>) {
         if self.links.is_up(interface)
             && let Some(Some(Transmit::Own(queue))) = self.transmit.get_mut(interface.index())
         {
@@ -301,16 +302,16 @@ impl Io for DpdkIo {
         &mut self,
         interface: InterfaceId,
         frames: &mut FrameBurst<MbufFrame>,
-        notes: &[Note],
+        tx_metas: &[TxMeta],
     ) -> usize {
         match self.transmit.get_mut(interface.index()) {
             Some(Some(Transmit::HandOver(ring)))
                 if self.links.is_up(interface) && !ring.is_abandoned() =>
             {
-                let room = ring.slots().min(frames.len()).min(notes.len());
-                for (frame, &note) in frames.drain(..room).zip(notes) {
-                    // There is room: this end is the only one that pushes.
-                    drop(ring.push(HandedOver { frame, note }));
+                let room = ring.slots().min(frames.len()).min(tx_metas.len());
+                for (frame, &tx_meta) in frames.drain(..room).zip(tx_metas) {
+                    // Cannot fail: there was room, and this is the only producer.
+                    drop(ring.push(HandedOver { frame, tx_meta }));
                 }
                 room
             }
@@ -318,9 +319,9 @@ impl Io for DpdkIo {
         }
     }
 
-    /// Never for frames that are handed over: the device may be replaced while they wait in the ring.
+    /// Always false for handed-over frames: the device may be replaced while they wait in the ring.
     #[inline]
-    fn computes_checksums(&self, interface: InterfaceId) -> bool {
+    fn has_checksum_offload(&self, interface: InterfaceId) -> bool {
         let transmit = self.transmit.get(interface.index());
         matches!(transmit, Some(Some(Transmit::Own(queue))) if queue.computes_checksums())
     }

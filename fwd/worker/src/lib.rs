@@ -4,19 +4,20 @@
 //! ```text
 //!   control thread                        worker 0                    worker 1
 //!   Publisher ---- images ------------->  poll_image                  poll_image
-//!   LinkMonitor -- link flags --------->  rx queues -> burst -> bins  (the same)
+//!   LinkMonitor -- link flags --------->  rx queues -> burst          (the same)
 //!   Originator --- frames ------------->  originate, inject
-//!   Tapper ------- captures ----------->  start_capture, stop_capture
+//!   CaptureControl - captures --------->  start_capture, stop_capture
 //!   WorkerHandle <- stamp, cycles ------  flush -> tx queues <- hand-over ring
 //! ```
 //!
-//! **Architecture invariant:** no policy, and a worker never waits: no lock, no allocation, no log
-//! line; on a dedicated core no system call either beside those of a driver. A queue has one owner.
-//! Where a device has fewer transmit queues than there are workers, the owner of a queue sends for
-//! the others, which hand it frames through rings.
+//! **Architecture invariant:** this crate has no policy, and a worker never waits: no lock, allocation or logging, and
+//! on a dedicated core no system call except those of a driver. Each queue has one owner. If a device has fewer TX
+//! queues than there are workers, the other workers hand their frames to a queue's owner through rings.
 #![forbid(unsafe_code)]
 
+mod assignment;
 mod backoff;
+mod capture;
 mod frame;
 mod handle;
 mod io;
@@ -24,13 +25,13 @@ mod links;
 mod offload;
 mod originate;
 mod ports;
-mod roster;
 mod run;
 mod schedule;
 mod stall;
-mod tapper;
 
+pub use assignment::DeviceAssignment;
 pub use backoff::Sharing;
+pub use capture::CaptureControl;
 pub use frame::MbufFrame;
 pub use handle::{
     Heartbeat, Observation, Progress, SpawnError, Stopped, WorkerHandle, WorkerPlan, spawn,
@@ -38,6 +39,4 @@ pub use handle::{
 pub use links::{LinkChange, LinkMonitor, Links};
 pub use originate::{OriginateError, Originator};
 pub use ports::{Attachment, PortPlan, WorkerPorts, distribute};
-pub use roster::Roster;
 pub use stall::Stalls;
-pub use tapper::Tapper;

@@ -1,4 +1,4 @@
-//! Bursts from a VM that may leave checksums and TCP segmentation to its NIC.
+//! Bursts from a VM that may use checksum offload and TSO.
 
 use crate::frame::MbufFrame;
 use crate::io::DpdkIo;
@@ -7,7 +7,8 @@ use bridge_model::types::InterfaceId;
 use fwd::{FrameBurst, Pause, Worker};
 use rte_rs::{Mbuf, Offload, OffloadError};
 
-/// As [`Worker::burst`]. A frame with work left in it passes as it is if it can, and is finished otherwise.
+/// Like [`Worker::burst`]. A frame with a pending offload is forwarded as it is if possible, and is otherwise completed
+/// in software.
 #[inline(never)]
 pub(crate) fn forward(
     worker: &mut Worker<MbufFrame>,
@@ -16,44 +17,50 @@ pub(crate) fn forward(
     frames: &mut FrameBurst<MbufFrame>,
     now: u64,
 ) -> Pause {
-    if !frames.iter().any(|frame| Offload::is_in(frame.as_ref())) {
+    if !frames.iter().any(|frame| Offload::is_pending(frame.as_ref())) {
         return worker.burst(io, interface, frames, now);
     }
-    let mut arrival = Arrival { worker, io, interface, now, finished: FrameBurst::new() };
+    let mut burst = OffloadBurst { worker, io, interface, now, finished: FrameBurst::new() };
     for frame in frames.drain(..).map(Mbuf::from) {
-        if !Offload::is_in(&frame) {
-            arrival.push(frame);
-        } else if let Err((frame, error)) = arrival.pass_or_finish(frame) {
-            arrival.worker.drop_offloaded(arrival.io, interface, frame.into(), reason(error), now);
+        if !Offload::is_pending(&frame) {
+            burst.push(frame);
+        } else if let Err((frame, error)) = burst.forward_or_complete(frame) {
+            burst.worker.drop_offloaded(burst.io, interface, frame.into(), reason(error), now);
         }
     }
-    arrival.forward_finished();
-    // Super-frames leave while they are in the cache, and their buffers serve the next VM.
+    burst.forward_finished();
+    // Flush now, so that TSO frames leave while they are cached and their mbufs serve the next VM.
     worker.flush(io, now);
     Pause::NONE
 }
 
-/// One burst on its way into the pipeline.
-struct Arrival<'a> {
+/// The state of one burst while its offloads are resolved.
+struct OffloadBurst<'a> {
     worker: &'a mut Worker<MbufFrame>,
     io: &'a mut DpdkIo,
     interface: InterfaceId,
     now: u64,
-    /// Frames as a wire would carry them.
+    /// Frames without pending offloads, waiting to be forwarded.
     finished: FrameBurst<MbufFrame>,
 }
 
-impl Arrival<'_> {
-    fn pass_or_finish(&mut self, frame: Mbuf) -> Result<(), (Mbuf, OffloadError)> {
+impl OffloadBurst<'_> {
+    fn forward_or_complete(&mut self, frame: Mbuf) -> Result<(), (Mbuf, OffloadError)> {
         let offload = match Offload::of(&frame) {
             Ok(offload) => offload,
             Err(error) => return Err((frame, error)),
         };
-        // It must not overtake them.
+        // Forward the earlier frames first, to keep the order.
         self.forward_finished();
-        let takes = |io: &DpdkIo, exit| io.takes(exit, &offload);
+        let supports_offload = |io: &DpdkIo, exit| io.supports_offload(exit, &offload);
         let frame = (frame.into(), offload.wire_len());
-        let passed = self.worker.forward_offloaded(self.io, self.interface, frame, takes, self.now);
+        let passed = self.worker.forward_offloaded(
+            self.io,
+            self.interface,
+            frame,
+            supports_offload,
+            self.now,
+        );
         passed.or_else(|frame| {
             let pool = self.io.pool().clone();
             offload.finish(frame.into(), &pool, |frame| self.push(frame))

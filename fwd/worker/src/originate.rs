@@ -1,57 +1,47 @@
-//! Frames of the control plane on their way to a worker.
+//! The ring that carries control plane frames to a worker.
 
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
-use bridge_model::types::{Fid, InterfaceId, MemberId};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId};
 use fwd::counters::PortSlot;
 use rte_rs::Mempool;
 use rtrb::{Consumer, Producer, RingBuffer};
 use std::sync::Arc;
 use wire::tunnel::Mark;
 
-/// Frames that can wait: a packet of liveness to each of some hundred peers, and an ARP request for
-/// each.
+/// Ring capacity: enough for a BFD packet and an ARP request to each of several hundred peers.
 const RING: usize = 1024;
 
 /// A frame to send.
 #[derive(Debug)]
 pub(crate) enum Originated {
-    /// As it is.
-    By {
-        /// The device.
+    /// Send unchanged on an interface.
+    Send {
         interface: InterfaceId,
-        /// What it is counted for.
+        /// The port that the frame is counted for.
         port: PortSlot,
         /// The frame with all its tags.
         frame: MbufFrame,
     },
-    /// As its bridge sees it: the pipeline gives it the tags, or the tunnel, of the place it goes to.
-    Into {
-        /// The learning domain.
-        fid: Fid,
-        /// The member of it.
-        member: MemberId,
-        /// The frame.
-        frame: MbufFrame,
-    },
-    /// As its bridge sees it, to where its destination is.
-    From {
-        /// The learning domain, and the member that it comes from.
-        place: (Fid, MemberId),
-        /// What other hosts are told of it.
+    /// Send to a bridge port. The pipeline adds that port's tags or tunnel headers.
+    Inject { fid: Fid, bridge_port: BridgePortId, frame: MbufFrame },
+    /// Forward by destination MAC, as if received on a bridge port.
+    Relay {
+        /// The learning domain and ingress bridge port.
+        source: (Fid, BridgePortId),
+        /// The mark to send to other hosts.
         mark: Mark,
-        /// The frame.
         frame: MbufFrame,
     },
 }
 
-/// Why a frame of the control plane was not taken. Try again later, or let it go: protocols repeat.
+/// The reason why a control plane frame was not queued. Retry later or ignore it, since protocols retransmit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OriginateError {
-    /// The worker has not taken the frames before it.
+    /// The ring is full: the worker has not taken the earlier frames.
     #[error("{RING} frames are already waiting for the worker: is it running?")]
     Full,
-    /// The pool has run dry or the frame is longer than a buffer.
+    /// The mempool is empty, or the frame is longer than an mbuf.
     #[error("no buffer for a frame of {octets} bytes: make the pool larger")]
     NoBuffer {
         /// The frame's length.
@@ -59,8 +49,8 @@ pub enum OriginateError {
     },
 }
 
-/// The control plane's way to send by one worker. The frame is copied into a buffer here, so that
-/// the worker only passes it on.
+/// The control plane's handle for sending through one worker. Frames are copied into mbufs here, so that the worker
+/// only forwards them.
 #[derive(Debug)]
 pub struct Originator {
     ring: Producer<Originated>,
@@ -74,42 +64,41 @@ pub(crate) fn channel(pool: Mempool, worker: Arc<Shared>) -> (Originator, Consum
 }
 
 impl Originator {
-    /// How many turns the worker has ended. Two more, and it has polled each of its queues since, and
-    /// passed on what was in them; those of idle VMs follow within their pace.
-    pub fn turns(&self) -> u64 {
-        self.worker.turns()
+    /// Returns the number of completed worker iterations. After two more, the worker has polled each queue and
+    /// forwarded its frames. Queues of idle VMs follow at their slower pace.
+    pub fn iterations(&self) -> u64 {
+        self.worker.iterations()
     }
 
-    /// Has the worker send a frame by an interface, unchanged; it is counted for `port`.
+    /// Queues a frame for sending unchanged on an interface. It is counted for `port`.
     pub fn send(
         &mut self,
         interface: InterfaceId,
         port: PortSlot,
         frame: &[u8],
     ) -> Result<(), OriginateError> {
-        self.push(frame, |frame| Originated::By { interface, port, frame })
+        self.push(frame, |frame| Originated::Send { interface, port, frame })
     }
 
-    /// Has the worker send a frame to one member of a learning domain, tagged or in a tunnel as any
-    /// other frame to it. One to a member that is no more is dropped and counted.
+    /// Queues a frame for one bridge port, tagged or encapsulated like any other. If the bridge port is gone, the frame
+    /// is dropped and counted.
     pub fn inject(
         &mut self,
         fid: Fid,
-        member: MemberId,
+        bridge_port: BridgePortId,
         frame: &[u8],
     ) -> Result<(), OriginateError> {
-        self.push(frame, |frame| Originated::Into { fid, member, frame })
+        self.push(frame, |frame| Originated::Inject { fid, bridge_port, frame })
     }
 
-    /// Has the worker forward a frame as if it had come from a member of a learning domain: see
-    /// [`fwd::Worker::relay`].
+    /// Queues a frame for forwarding as if it had arrived on a bridge port: see [`fwd::Worker::relay`].
     pub fn relay(
         &mut self,
-        place: (Fid, MemberId),
+        source: (Fid, BridgePortId),
         mark: Mark,
         frame: &[u8],
     ) -> Result<(), OriginateError> {
-        self.push(frame, |frame| Originated::From { place, mark, frame })
+        self.push(frame, |frame| Originated::Relay { source, mark, frame })
     }
 
     fn push(

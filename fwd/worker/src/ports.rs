@@ -1,48 +1,45 @@
-//! Which worker polls which queue, and who sends for whom.
+//! Assigns RX and TX queues to workers, with hand-over rings where TX queues are scarce.
 
 use crate::frame::MbufFrame;
 use bridge_model::types::InterfaceId;
-use fwd::counters::Note;
+use fwd::counters::TxMeta;
 use rte_rs::{AcceptedOffloads, Queues, RxQueue, TxQueue};
 use rtrb::{Consumer, Producer, RingBuffer};
 
-/// Frames that can wait for the owner of a transmit queue: as many as one turn of a worker makes for
-/// one device several times over.
+/// Capacity of a hand-over ring: several times what one worker iteration produces for one device.
 pub(crate) const HAND_OVER: usize = 512;
 
 /// A started device with its queues.
 #[derive(Debug)]
 pub struct PortPlan {
-    /// Its number.
     pub interface: InterfaceId,
-    /// All its queues.
     pub queues: Queues,
 }
 
-/// How a worker sends by one device.
+/// A worker's transmit path to one device.
 #[derive(Debug)]
 pub(crate) enum Transmit {
-    /// By a queue of its own.
+    /// The worker owns a TX queue.
     Own(TxQueue),
-    /// By handing the frames to the queue's owner.
+    /// The worker hands frames to a queue's owner.
     HandOver(Producer<HandedOver>),
 }
 
-/// A frame on its way to the owner of a transmit queue, which counts its end as the note says.
+/// A frame for the owner of a TX queue, with the metadata for counting it.
 #[derive(Debug)]
 pub(crate) struct HandedOver {
     pub(crate) frame: MbufFrame,
-    pub(crate) note: Note,
+    pub(crate) tx_meta: TxMeta,
 }
 
-/// Frames that other workers want sent by a queue of ours.
+/// A ring of frames that another worker hands to this worker's TX queue.
 #[derive(Debug)]
 pub(crate) struct Inbound {
     pub(crate) interface: InterfaceId,
     pub(crate) ring: Consumer<HandedOver>,
 }
 
-/// One worker's share of one device.
+/// One worker's queues and rings for one device.
 #[derive(Debug)]
 pub struct Attachment {
     pub(crate) interface: InterfaceId,
@@ -57,34 +54,33 @@ impl Attachment {
         Self { interface, receive: vec![], transmit: None, offloads: None, inbound: vec![] }
     }
 
-    /// The device's number.
     pub const fn interface(&self) -> InterfaceId {
         self.interface
     }
 }
 
-/// Everything that one worker polls and sends by.
+/// All queues and rings of one worker.
 #[derive(Debug, Default)]
 pub struct WorkerPorts {
     pub(crate) attachments: Vec<Attachment>,
 }
 
 impl WorkerPorts {
-    /// Its share of each device, to be given to a running worker.
+    /// Returns the attachment for each device, for giving to a running worker.
     pub fn into_attachments(self) -> Vec<Attachment> {
         self.attachments
     }
 }
 
-/// Shares devices out among `workers` workers: receive queues in turn, so that each worker polls
-/// about as many; a transmit queue for each worker where the device has enough, hand-over rings to
-/// their owners where it has not.
+/// Distributes devices over `workers` workers. RX queues are assigned round-robin. Each worker gets a TX queue if the
+/// device has enough, and otherwise a hand-over ring to a queue's owner.
 pub fn distribute(workers: usize, devices: Vec<PortPlan>) -> Vec<WorkerPorts> {
     let workers = workers.max(1);
     let mut shares: Vec<WorkerPorts> = (0..workers).map(|_| WorkerPorts::default()).collect();
     let mut next = 0;
     for device in devices {
-        for (worker, attachment) in share(workers, &mut next, device).into_iter().enumerate() {
+        for (worker, attachment) in split_device(workers, &mut next, device).into_iter().enumerate()
+        {
             if let Some(ports) = shares.get_mut(worker) {
                 ports.attachments.push(attachment);
             }
@@ -93,8 +89,8 @@ pub fn distribute(workers: usize, devices: Vec<PortPlan>) -> Vec<WorkerPorts> {
     shares
 }
 
-/// One device's attachments, one for each worker. `next` is the worker whose turn it is to poll.
-pub(crate) fn share(workers: usize, next: &mut usize, device: PortPlan) -> Vec<Attachment> {
+/// Splits a device into one attachment per worker. `next` is the worker that gets the next RX queue.
+pub(crate) fn split_device(workers: usize, next: &mut usize, device: PortPlan) -> Vec<Attachment> {
     let interface = device.interface;
     let offloads = device.queues.transmit.first().and_then(TxQueue::accepted_offloads);
     let empty = |_| Attachment { offloads: offloads.clone(), ..Attachment::empty(interface) };
@@ -106,17 +102,17 @@ pub(crate) fn share(workers: usize, next: &mut usize, device: PortPlan) -> Vec<A
         }
         *next += 1;
     }
-    // The workers that poll the device own its transmit queues: their caches know its buffers.
+    // Give the TX queues to the workers that poll the device, since they have its mbufs cached.
     let owners = device.queues.transmit.len().min(workers);
-    for (turn, queue) in device.queues.transmit.into_iter().take(workers).enumerate() {
-        if let Some(attachment) = attachments.get_mut((first + turn) % workers) {
+    for (offset, queue) in device.queues.transmit.into_iter().take(workers).enumerate() {
+        if let Some(attachment) = attachments.get_mut((first + offset) % workers) {
             attachment.transmit = Some(Transmit::Own(queue));
         }
     }
-    for turn in owners..workers {
-        let Some(owner) = (turn - owners).checked_rem(owners) else { break };
+    for offset in owners..workers {
+        let Some(owner) = (offset - owners).checked_rem(owners) else { break };
         let (producer, ring) = RingBuffer::new(HAND_OVER);
-        if let Some(attachment) = attachments.get_mut((first + turn) % workers) {
+        if let Some(attachment) = attachments.get_mut((first + offset) % workers) {
             attachment.transmit = Some(Transmit::HandOver(producer));
         }
         if let Some(attachment) = attachments.get_mut((first + owner) % workers) {

@@ -1,14 +1,14 @@
 //! The run-to-completion loop.
 
 use crate::backoff::{Backoff, Sharing};
+use crate::capture::CaptureCommands;
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
 use crate::io::DpdkIo;
 use crate::offload;
 use crate::originate::Originated;
 use crate::ports::Attachment;
-use crate::schedule::{Pace, Polling, Schedule, Sweep, Turn};
-use crate::tapper::TapOrders;
+use crate::schedule::{Iteration, Pace, Polling, Schedule, Sweep};
 use arrayvec::ArrayVec;
 use bridge_model::types::InterfaceId;
 use fwd::{BURST, FrameBurst, Pause, Worker};
@@ -17,12 +17,12 @@ use rtrb::{Consumer, Producer};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Frames of the control plane sent in one turn, at most, so that data does not wait for them.
-const ORIGINATE_PER_TURN: usize = 8;
-/// Receive queues that a worker takes without allocating: one of every interface that a host can have.
+/// Maximum control plane frames sent per iteration, so that they do not delay data.
+const ORIGINATE_BURST: usize = 8;
+/// RX queues preallocated per worker: one for every interface that a host can have.
 const QUEUES: usize = 2048;
-/// How long a worker that stops waits for others to end that still hand it frames.
-const LAST_FRAMES: Duration = Duration::from_millis(100);
+/// The time for which a stopping worker waits for others that still hand it frames.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A change of the devices of a running worker.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(crate) struct Rings {
     pub(crate) originated: Consumer<Originated>,
     pub(crate) changes: Consumer<Change>,
     pub(crate) returned: Producer<Box<Attachment>>,
-    pub(crate) taps: TapOrders,
+    pub(crate) taps: CaptureCommands,
 }
 
 /// A receive queue of a worker.
@@ -57,7 +57,7 @@ pub(crate) struct Loop {
     receive: Schedule<Polled>,
     pace: Pace,
     rings: Rings,
-    /// The turn took new tables or devices.
+    /// This iteration installed a new image or changed devices.
     has_changed: bool,
 }
 
@@ -69,7 +69,7 @@ impl Loop {
     pub(crate) fn attach(&mut self, attachment: &mut Attachment) {
         let interface = attachment.interface;
         for queue in attachment.receive.drain(..) {
-            let polling = Polling::paced_if(queue.is_of_vm());
+            let polling = Polling::paced_if(queue.is_vhost());
             self.receive.add(Polled { interface, queue, pause: Pause::NONE }, polling);
         }
         self.io.attach(attachment);
@@ -83,9 +83,9 @@ impl Loop {
         self.io.detach(attachment, &mut self.worker);
     }
 
-    /// Takes at most one change, between two turns: no frame waits in a transmit bin then.
+    /// Applies at most one device change. Called between iterations, when the TX buffers are empty.
     #[inline]
-    fn change(&mut self) {
+    fn poll_change(&mut self) {
         if !self.rings.changes.is_empty() && !self.rings.returned.is_full() {
             self.apply_change();
         }
@@ -105,26 +105,26 @@ impl Loop {
             Err(_) => return,
         };
         self.has_changed = true;
-        // Back to the control thread, which frees the box and what is in it. There is room.
+        // Return the attachment, so that the control thread frees it. The caller checked for room.
         drop(self.rings.returned.push(attachment));
     }
 
-    /// Sends what the control plane has. True if there was anything.
+    /// Sends queued control plane frames. Returns true if there were any.
     #[inline]
     fn originate(&mut self) -> bool {
         if self.rings.originated.is_empty() {
             return false;
         }
-        for _ in 0..ORIGINATE_PER_TURN {
+        for _ in 0..ORIGINATE_BURST {
             match self.rings.originated.pop() {
-                Ok(Originated::By { interface, port, frame }) => {
+                Ok(Originated::Send { interface, port, frame }) => {
                     self.worker.originate(&mut self.io, interface, port, frame);
                 }
-                Ok(Originated::Into { fid, member, frame }) => {
-                    self.worker.inject(&mut self.io, fid, member, frame);
+                Ok(Originated::Inject { fid, bridge_port, frame }) => {
+                    self.worker.inject(&mut self.io, fid, bridge_port, frame);
                 }
-                Ok(Originated::From { place, mark, frame }) => {
-                    self.worker.relay(&mut self.io, place, mark, frame);
+                Ok(Originated::Relay { source, mark, frame }) => {
+                    self.worker.relay(&mut self.io, source, mark, frame);
                 }
                 Err(_) => break,
             }
@@ -132,18 +132,18 @@ impl Loop {
         true
     }
 
-    /// Receives and forwards one burst from each queue whose turn it is, sends, and makes the counters
-    /// visible. True if there was anything to do.
+    /// Runs one iteration: receives and forwards a burst from each due queue, flushes, and publishes counters. Returns
+    /// true if there was any work.
     #[inline]
-    fn turn(&mut self, now: u64, sweep: Sweep) -> bool {
+    fn run_once(&mut self, now: u64, sweep: Sweep) -> bool {
         self.has_changed = self.worker.poll_image();
-        self.change();
+        self.poll_change();
         self.rings.taps.poll(&mut self.worker);
-        let turn = Turn { now, pace: self.pace, sweep };
+        let iteration = Iteration { now, pace: self.pace, sweep };
         let mut burst: FrameBurst<MbufFrame> = ArrayVec::new();
-        let mut busy = self.receive.poll(&turn, |Polled { interface, queue, pause }| {
-            if pause.skips_turn() && sweep != Sweep::All {
-                // Frames wait, so the worker must not sleep.
+        let mut busy = self.receive.poll(&iteration, |Polled { interface, queue, pause }| {
+            if pause.skip_poll() && sweep != Sweep::All {
+                // The paused queue has a backlog, so report it as busy to prevent a sleep.
                 return true;
             }
             let has_frames = queue.receive(&mut burst) > 0;
@@ -158,72 +158,72 @@ impl Loop {
         busy |= self.originate();
         self.worker.expire_fragments(now);
         self.worker.flush(&mut self.io, now);
-        if self.io.send_for_others(&mut self.worker, &turn) {
+        if self.io.send_handed_over(&mut self.worker, &iteration) {
             busy = true;
             self.worker.publish();
         }
         busy
     }
 
-    /// Runs until asked to stop, then sends what waits. A gap of more than `stall` ticks between two turns
-    /// is counted.
+    /// Runs until asked to stop, then sends the queued frames. A gap of more than `stall` ticks between iterations
+    /// counts as a stall.
     pub(crate) fn run(&mut self, sharing: Sharing, shared: &Shared, stall: u64) {
         let mut backoff = Backoff::new(sharing);
         let (mut now, mut gap) = (rte_rs::ticks(), 0);
         let mut sweep = Sweep::Spare;
         while !shared.stop.load(Ordering::Relaxed) {
-            shared.begin_turn(now, gap);
+            shared.begin_iteration(now, gap);
             if gap > stall {
-                shared.stalled(self.has_changed);
+                shared.record_stall(self.has_changed);
             }
-            let busy = self.turn(now, if shared.take_sweep() { Sweep::All } else { sweep });
+            let busy = self.run_once(now, if shared.take_sweep() { Sweep::All } else { sweep });
             sweep = if busy { Sweep::Due } else { Sweep::Spare };
-            // The end of one turn is the start of the next. The check of a lease before a transmit
-            // (L2) does not rely on this: it reads the clock itself, through `Io::now`.
+            // The end of one iteration is the start of the next. The lease check before a transmit (L2) does not rely
+            // on this: it reads the clock itself, through `Io::now`.
             let end = rte_rs::ticks();
             (now, gap) = (end, end.wrapping_sub(now));
-            shared.end_turn(busy, gap);
-            if backoff.turn(busy) {
-                // A sleep is no gap.
+            shared.end_iteration(busy, gap);
+            if backoff.end_iteration(busy) {
+                // A sleep does not count as a poll gap.
                 (now, gap) = (rte_rs::ticks(), 0);
-                shared.slept(now.wrapping_sub(end));
+                shared.record_sleep(now.wrapping_sub(end));
             }
         }
         self.finish(shared);
     }
 
-    /// Sends what the control plane and other workers still have, and gives every buffer back.
+    /// Sends the remaining frames of the control plane and of other workers, and frees every mbuf.
     fn finish(&mut self, shared: &Shared) {
         while self.originate() {
             self.worker.flush(&mut self.io, rte_rs::ticks());
         }
         self.worker.flush(&mut self.io, rte_rs::ticks());
-        // Frames for others are on their way: they may stop waiting for ours.
+        // All frames for other workers are handed over, so close the rings and let those workers stop.
         self.io.close_hand_over(&mut self.worker);
         #[expect(
             clippy::disallowed_methods,
             reason = "the worker's own clock, off the packet path"
         )]
-        let deadline = Instant::now() + LAST_FRAMES;
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
         loop {
-            let turn = Turn { now: rte_rs::ticks(), pace: self.pace, sweep: Sweep::All };
-            let busy = self.io.send_for_others(&mut self.worker, &turn);
+            let iteration = Iteration { now: rte_rs::ticks(), pace: self.pace, sweep: Sweep::All };
+            let busy = self.io.send_handed_over(&mut self.worker, &iteration);
             #[expect(clippy::disallowed_methods, reason = "as above")]
             let late = Instant::now() >= deadline;
-            if late || (!busy && self.io.nobody_hands_over()) {
+            if late || (!busy && self.io.is_hand_over_done()) {
                 break;
             }
             std::thread::yield_now();
         }
         self.io.clear(&mut self.worker);
-        // Nothing publishes after this: outlast a reader.
+        // This is the last publication, so retry until no reader is active.
         while !self.worker.publish() {
             std::thread::yield_now();
         }
         shared.hand_over_lost.store(self.io.hand_over_lost, Ordering::Relaxed);
     }
 
-    /// The attachments that the loop has, for whoever ends it.
+    /// Detaches all devices and returns their attachments.
     pub(crate) fn into_attachments(mut self) -> Vec<Attachment> {
         let mut interfaces: Vec<InterfaceId> = self.io.interfaces().collect();
         interfaces.extend(self.receive.iter().map(|polled| polled.interface));
@@ -240,5 +240,5 @@ impl Loop {
     }
 }
 
-/// A queue must take a whole transmit bin.
+/// One `tx_burst` call must be able to take a whole TX buffer.
 const _: () = assert!(BURST <= rte_rs::BURST);

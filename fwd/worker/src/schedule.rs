@@ -1,23 +1,23 @@
-//! Which queues a turn polls. Knows neither DPDK nor the clock.
+//! Selects the queues to poll in each iteration. Independent of DPDK and of the clock.
 //!
-//! A host may have a thousand VMs, most of them silent, and a look into a silent one's ring misses
-//! every cache. So the queues of VMs are *paced*: one that had a frame lately is polled in every turn,
-//! and the idle ones take turns, one for each [`IDLE_INTERVAL`] that passes. What they cost a busy
-//! worker does not depend on their number; how long a frame waits in one does: for each idle
-//! queue an interval, or a quarter of a turn if that is longer.
+//! A host may have a thousand VMs, most of them silent, and polling a silent one's ring misses every cache. So VM
+//! queues are *paced*: a recently active one is polled in every iteration, and idle ones are polled round-robin, one
+//! per [`IDLE_INTERVAL`]. Their cost to a busy worker is independent of their number, but a frame's latency is not: one
+//! interval per idle queue, or a quarter of an iteration if that is longer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The time that a busy worker lets pass for each idle VM that it polls. Among a thousand, with
-/// ordinary pages and in a VM itself, a poll was measured at 1.5 us.
+/// The interval at which a busy worker polls one idle VM. One poll was measured at 1.5 us, with a thousand VMs,
+/// ordinary pages, and the host itself in a VM.
 const IDLE_INTERVAL: Duration = Duration::from_micros(32);
-/// How long after its last frame a queue is still polled in every turn: longer than a round trip in a rack.
+/// The time after its last frame for which a queue is still polled in every iteration. Longer than a round trip within
+/// a rack.
 const LINGER: Duration = Duration::from_millis(1);
-/// Idle VMs that can be polled in a row while a NIC waits.
+/// Maximum idle VMs polled in a row while a NIC waits.
 const BATCH: usize = 4;
 
-/// The times above in ticks.
+/// [`IDLE_INTERVAL`] and [`LINGER`] in ticks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
     idle_interval: u64,
@@ -31,53 +31,53 @@ impl Pace {
     }
 }
 
-/// How many idle queues a turn polls.
+/// Selects how many idle queues an iteration polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sweep {
-    /// Those whose time has come, at most [`BATCH`]: the worker is busy. One that had lost its CPU
-    /// does not make up for it, since its NICs are fullest then.
+    /// The due queues, at most [`BATCH`], for a busy worker. It does not catch up after being descheduled, since its
+    /// NIC rings are fullest then.
     Due,
-    /// All whose time has come, at least [`BATCH`]: the last turn found nothing to do.
+    /// All due queues, at least [`BATCH`], after an iteration without work.
     Spare,
-    /// All: somebody has to know that no frame waits.
+    /// All queues, when a caller must know that no frame is waiting.
     All,
 }
 
-/// What a schedule is told of a turn.
+/// The parameters of one iteration.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Turn {
-    /// When it began, in ticks.
+pub(crate) struct Iteration {
+    /// The iteration's start time, in ticks.
     pub(crate) now: u64,
     pub(crate) pace: Pace,
     pub(crate) sweep: Sweep,
 }
 
-/// How often a queue is polled.
+/// The polling policy of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Polling {
-    EveryTurn,
+    Always,
     /// Less often while it is idle.
     Paced,
 }
 
 impl Polling {
-    pub(crate) const fn paced_if(is_of_vm: bool) -> Self {
-        if is_of_vm { Self::Paced } else { Self::EveryTurn }
+    pub(crate) const fn paced_if(is_vm: bool) -> Self {
+        if is_vm { Self::Paced } else { Self::Always }
     }
 }
 
 /// A worker's queues of type `Q`.
 #[derive(Debug)]
 pub(crate) struct Schedule<Q> {
-    every_turn: Vec<Q>,
-    /// How many are `active` or `idle`. Each of the two has room for all, so polling never allocates.
+    always: Vec<Q>,
+    /// Number of `active` and `idle` queues together. Each list has capacity for all, so polling never allocates.
     paced: usize,
     active: Vec<Active<Q>>,
-    /// The one that has waited longest is at the front.
+    /// The idle queues, least recently polled first.
     idle: VecDeque<Q>,
-    /// The time up to which idle queues have had their intervals.
+    /// The time up to which idle polling intervals have been used.
     swept_until: u64,
-    /// How many of these queues can be polled for the price of one VM.
+    /// Number of these queues that can be polled for the cost of one VM.
     per_interval: usize,
 }
 
@@ -88,10 +88,10 @@ struct Active<Q> {
 }
 
 impl<Q> Schedule<Q> {
-    /// One that takes `room` queues without allocating, and any number with.
+    /// Creates a schedule with preallocated capacity for `room` queues.
     pub(crate) fn new(room: usize) -> Self {
         Self {
-            every_turn: Vec::with_capacity(room),
+            always: Vec::with_capacity(room),
             paced: 0,
             active: Vec::with_capacity(room),
             idle: VecDeque::with_capacity(room),
@@ -100,14 +100,14 @@ impl<Q> Schedule<Q> {
         }
     }
 
-    /// For queues that cost so many times less to poll than a VM.
+    /// Polls `factor` idle queues per interval, for queues that are that much cheaper to poll than a VM.
     pub(crate) fn cheaper_by(self, factor: usize) -> Self {
         Self { per_interval: factor, ..self }
     }
 
     pub(crate) fn add(&mut self, queue: Q, polling: Polling) {
         match polling {
-            Polling::EveryTurn => self.every_turn.push(queue),
+            Polling::Always => self.always.push(queue),
             Polling::Paced => {
                 self.paced += 1;
                 self.active.reserve(self.paced - self.active.len());
@@ -117,10 +117,10 @@ impl<Q> Schedule<Q> {
         }
     }
 
-    /// Removes one of the queues that `is_wanted`, if there is any.
+    /// Removes and returns one queue that matches `is_wanted`.
     pub(crate) fn take(&mut self, is_wanted: impl Fn(&Q) -> bool) -> Option<Q> {
-        if let Some(at) = self.every_turn.iter().position(&is_wanted) {
-            return Some(self.every_turn.remove(at));
+        if let Some(at) = self.always.iter().position(&is_wanted) {
+            return Some(self.always.remove(at));
         }
         let queue = match self.active.iter().position(|active| is_wanted(&active.queue)) {
             Some(at) => self.active.swap_remove(at).queue,
@@ -132,34 +132,38 @@ impl<Q> Schedule<Q> {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Q> {
         let active = self.active.iter().map(|active| &active.queue);
-        self.every_turn.iter().chain(active).chain(&self.idle)
+        self.always.iter().chain(active).chain(&self.idle)
     }
 
-    /// Calls `poll`, which says whether there were frames, at most once for each queue whose turn it
-    /// is. True if any had frames.
+    /// Calls `poll` at most once for each due queue. `poll` returns whether the queue had frames, and so does this
+    /// function for any queue.
     #[inline]
-    pub(crate) fn poll(&mut self, turn: &Turn, mut poll: impl FnMut(&mut Q) -> bool) -> bool {
+    pub(crate) fn poll(
+        &mut self,
+        iteration: &Iteration,
+        mut poll: impl FnMut(&mut Q) -> bool,
+    ) -> bool {
         let mut busy = false;
-        for queue in &mut self.every_turn {
+        for queue in &mut self.always {
             busy |= poll(queue);
         }
         if self.paced > 0 {
-            busy |= self.poll_paced(turn, poll);
+            busy |= self.poll_paced(iteration, poll);
         }
         busy
     }
 
     #[inline(never)]
-    fn poll_paced(&mut self, turn: &Turn, mut poll: impl FnMut(&mut Q) -> bool) -> bool {
-        let due = self.due(turn);
+    fn poll_paced(&mut self, iteration: &Iteration, mut poll: impl FnMut(&mut Q) -> bool) -> bool {
+        let due = self.due(iteration);
         let mut busy = false;
         let mut at = 0;
         while let Some(active) = self.active.get_mut(at) {
             if poll(&mut active.queue) {
                 busy = true;
-                active.last_frame = turn.now;
+                active.last_frame = iteration.now;
             }
-            if turn.now.saturating_sub(active.last_frame) > turn.pace.linger {
+            if iteration.now.saturating_sub(active.last_frame) > iteration.pace.linger {
                 self.idle.push_back(self.active.swap_remove(at).queue);
             } else {
                 at += 1;
@@ -169,7 +173,7 @@ impl<Q> Schedule<Q> {
             let Some(mut queue) = self.idle.pop_front() else { break };
             if poll(&mut queue) {
                 busy = true;
-                self.active.push(Active { queue, last_frame: turn.now });
+                self.active.push(Active { queue, last_frame: iteration.now });
             } else {
                 self.idle.push_back(queue);
             }
@@ -177,16 +181,16 @@ impl<Q> Schedule<Q> {
         busy
     }
 
-    /// How many idle queues to poll in this turn.
+    /// Returns the number of idle queues to poll in this iteration.
     #[inline]
-    fn due(&mut self, turn: &Turn) -> usize {
-        let elapsed = turn.now.saturating_sub(self.swept_until);
-        let interval = turn.pace.idle_interval;
-        // Most turns are shorter than an interval, and a division takes time.
+    fn due(&mut self, iteration: &Iteration) -> usize {
+        let elapsed = iteration.now.saturating_sub(self.swept_until);
+        let interval = iteration.pace.idle_interval;
+        // Skip the slow division, since most iterations are shorter than an interval.
         let intervals = if elapsed < interval { 0 } else { elapsed / interval };
         self.swept_until += intervals * interval;
         let intervals = usize::try_from(intervals).unwrap_or(usize::MAX);
-        let due = match turn.sweep {
+        let due = match iteration.sweep {
             Sweep::Due => intervals.min(BATCH),
             Sweep::Spare => intervals.max(BATCH),
             Sweep::All => usize::MAX,

@@ -1,53 +1,57 @@
-//! Stalls: times in which a worker did not poll, long enough for a busy receive ring to overflow.
+//! Stalls: poll gaps long enough for a busy RX ring to overflow.
 //!
-//! The worker only counts them, by the time stamps that it takes anyway. What probably caused them is worked out by
-//! whoever observes it, from what the kernel counts for its thread.
+//! The worker only counts them, using the time stamps that it takes anyway. The observer estimates their causes from
+//! the kernel's context switch count for the thread.
 
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Two polls that begin so far apart are a stall. At four million frames a second 1000 have arrived by then.
+/// A poll gap longer than this is a stall. At 4 Mpps, 1000 frames arrive in that time.
 pub(crate) const STALL: Duration = Duration::from_micros(250);
 
-/// Stalls so far, by what probably caused them.
+/// Stall counts by probable cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stalls {
-    /// Something else ran on the worker's CPU.
+    /// Another thread ran on the worker's CPU.
     pub preempted: u64,
-    /// The worker took new tables or devices in that turn.
+    /// The worker installed a new image or changed devices in that iteration.
     pub changed: u64,
-    /// Neither: a driver took that long, or whatever the machine itself runs on.
+    /// Any other cause: a slow driver, or the hypervisor or hardware.
     pub driver: u64,
 }
 
 impl Stalls {
-    /// All of them.
+    /// Returns the total number of stalls.
     pub const fn all(&self) -> u64 {
         self.preempted + self.changed + self.driver
     }
 }
 
-/// What a worker has counted.
+/// The raw stall counts of a worker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counted {
+pub(crate) struct StallCounts {
     pub(crate) all: u64,
-    /// Of these, in turns with new tables or devices.
+    /// The stalls in iterations with a new image or device change.
     pub(crate) changed: u64,
 }
 
-/// Finds the causes.
+/// Attributes stalls to their probable causes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Judge {
-    counted: Counted,
-    /// How often the kernel had taken the CPU from the thread.
+pub(crate) struct StallClassifier {
+    counted: StallCounts,
+    /// The thread's involuntary context switches at the last stall.
     switches: u64,
     stalls: Stalls,
 }
 
-impl Judge {
-    /// Takes what the worker has counted; `switches` is asked for only if there was a stall.
-    pub(crate) fn judge(&mut self, now: Counted, switches: impl FnOnce() -> Option<u64>) -> Stalls {
+impl StallClassifier {
+    /// Attributes the stalls since the last call. `switches` is called only if there was one.
+    pub(crate) fn classify(
+        &mut self,
+        now: StallCounts,
+        switches: impl FnOnce() -> Option<u64>,
+    ) -> Stalls {
         let new = now.all.saturating_sub(self.counted.all);
         if new > 0 {
             let changed = now.changed.saturating_sub(self.counted.changed).min(new);
@@ -62,14 +66,14 @@ impl Judge {
     }
 }
 
-/// Where the kernel tells about the calling thread.
-pub(crate) fn own_status() -> Option<PathBuf> {
+/// Returns the path of the calling thread's `/proc` status file.
+pub(crate) fn own_status_path() -> Option<PathBuf> {
     let thread = fs::read_link("/proc/thread-self").ok()?;
     Some(PathBuf::from("/proc").join(thread).join("status"))
 }
 
-/// How often the CPU was taken from a thread, by the text of its status.
-pub(crate) fn switches(status: &str) -> Option<u64> {
+/// Parses the number of involuntary context switches from a `/proc` status file.
+pub(crate) fn involuntary_switches(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("nonvoluntary_ctxt_switches:"));
     line?.trim().parse().ok()
 }
@@ -79,24 +83,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stall_is_put_down_to_a_change_then_to_the_scheduler_then_to_the_driver() {
-        let mut judge = Judge::default();
-        let counted = |all, changed| Counted { all, changed };
-        assert_eq!(judge.judge(counted(0, 0), || unreachable!()), Stalls::default());
-        let first = judge.judge(counted(5, 1), || Some(3));
+    fn stalls_are_attributed_to_changes_then_preemption_then_the_driver() {
+        let mut classifier = StallClassifier::default();
+        let counted = |all, changed| StallCounts { all, changed };
+        assert_eq!(classifier.classify(counted(0, 0), || unreachable!()), Stalls::default());
+        let first = classifier.classify(counted(5, 1), || Some(3));
         assert_eq!(first, Stalls { preempted: 3, changed: 1, driver: 1 });
-        // More switches than stalls: most are short.
-        let second = judge.judge(counted(6, 1), || Some(90));
+        // There are more switches than stalls, since most switches are short.
+        let second = classifier.classify(counted(6, 1), || Some(90));
         assert_eq!(second, Stalls { preempted: 4, ..first });
-        // The kernel says nothing.
-        let third = judge.judge(counted(7, 1), || None);
+        // The switch count is unavailable.
+        let third = classifier.classify(counted(7, 1), || None);
         assert_eq!((third.driver, third.all()), (2, 7));
     }
 
     #[test]
-    fn the_kernel_counts_the_switches_of_this_thread() {
-        let status = fs::read_to_string(own_status().unwrap()).unwrap();
-        assert!(switches(&status).is_some(), "{status}");
-        assert_eq!(switches("nonvoluntary_ctxt_switches:\t17\n"), Some(17));
+    fn involuntary_context_switches_are_parsed_from_proc() {
+        let status = fs::read_to_string(own_status_path().unwrap()).unwrap();
+        assert!(involuntary_switches(&status).is_some(), "{status}");
+        assert_eq!(involuntary_switches("nonvoluntary_ctxt_switches:\t17\n"), Some(17));
     }
 }

@@ -1,4 +1,4 @@
-//! A DPDK device as a port.
+//! Adapts a DPDK device to the generator's port interface.
 
 use arrayvec::ArrayVec;
 use rte_rs::direct::{BATCH, Port, Reader, Writer};
@@ -13,18 +13,18 @@ pub(super) struct DevicePort {
     receive: RxQueue,
     transmit: TxQueue,
     pool: Mempool,
-    /// Where frames are made: an mbuf shows only bytes that were written.
-    workbench: LoopBack,
-    /// Made, and not yet taken by the device.
+    /// Scratch buffers in which frames are built, because an mbuf exposes only bytes that were already written.
+    scratch: LoopBack,
+    /// Frames that are built but not yet accepted by the device.
     waiting: ArrayVec<Mbuf, BURST>,
 }
 
 impl DevicePort {
     pub(super) fn new((receive, transmit): (RxQueue, TxQueue), pool: Mempool) -> Self {
-        Self { receive, transmit, pool, workbench: LoopBack::default(), waiting: ArrayVec::new() }
+        Self { receive, transmit, pool, scratch: LoopBack::default(), waiting: ArrayVec::new() }
     }
 
-    /// Whether nothing is left waiting.
+    /// Sends the waiting frames. Returns whether none is left.
     fn flush(&mut self) -> bool {
         if !self.waiting.is_empty() {
             self.transmit.transmit(&mut self.waiting);
@@ -41,10 +41,10 @@ impl Port for DevicePort {
             && self.pool.allocate_bulk(&mut self.waiting, most - count)
         {
             count += self.waiting.len();
-            self.workbench.send(self.waiting.len(), room, write);
-            self.workbench.receive(&mut |frames| {
+            self.scratch.send(self.waiting.len(), room, write);
+            self.scratch.receive(&mut |frames| {
                 for (mbuf, frame) in self.waiting.iter_mut().zip(frames) {
-                    // Buffers are made for the largest MTU.
+                    // Cannot fail: buffers are sized for the largest MTU.
                     let _ = mbuf.append(frame);
                 }
             });
@@ -53,7 +53,7 @@ impl Port for DevicePort {
     }
 
     fn receive(&mut self, read: Reader<'_>) -> usize {
-        // The last frames of a run have no `send` behind them.
+        // Flush here too, because no `send` follows the last frames of a run.
         self.flush();
         let (mut burst, mut count) = (ArrayVec::<Mbuf, BURST>::new(), 0);
         while count < BATCH && self.receive.receive(&mut burst) > 0 {

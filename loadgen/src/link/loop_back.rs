@@ -1,14 +1,14 @@
-//! A link whose frames come straight back.
+//! An in-memory port that receives the frames that it sends.
 
 use arrayvec::ArrayVec;
 use rte_rs::direct::{BATCH, Port, Reader, Writer};
 
 use crate::template::Template;
 
-/// An odd number of cache lines, which spreads the buffers over the cache's sets.
+/// Distance between buffers: an odd number of cache lines, which spreads them over the cache sets.
 const STRIDE: usize = (Template::ROOM_MAX.div_ceil(64) | 1) * 64;
 
-/// Holds one batch.
+/// A loopback port that holds one batch of frames.
 #[derive(Debug)]
 pub struct LoopBack {
     memory: Box<[u8]>,

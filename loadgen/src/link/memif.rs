@@ -17,10 +17,10 @@ use rte_rs::memif::{self, HandshakeError, Link};
 
 use super::is_quiet;
 
-/// The longest wait for a message of a handshake.
-const ANSWER: Duration = Duration::from_secs(5);
-/// How long a client with zero copy waits for the other links. DPDK's closes the file of its
-/// buffers when its first link is up, so the others have to get that file before.
+/// Timeout for each handshake message.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to delay confirming a zero-copy client while other links connect. A DPDK client closes its buffer file when
+/// its first link is up, so the others must get that file before.
 const HOLD_MS: u16 = 300;
 
 /// The packet loop's side of a server.
@@ -49,7 +49,7 @@ impl Port for ServerPort {
     }
 }
 
-/// The session's side. Dropping it removes the socket.
+/// The session's handle to a server's link state. Dropping it removes the socket.
 #[derive(Debug)]
 pub(super) struct Carrier {
     is_up: Arc<AtomicBool>,
@@ -68,12 +68,12 @@ impl Drop for Carrier {
     }
 }
 
-/// The thread's side.
+/// The listener thread's state of one server.
 struct Server {
     socket: PathBuf,
     id: u32,
     client: Option<UnixStream>,
-    /// Negotiated, and not yet confirmed.
+    /// A link that is negotiated but not yet confirmed.
     held: Option<Link>,
     is_up: Arc<AtomicBool>,
     port: rtrb::Producer<MemifServer>,
@@ -109,22 +109,22 @@ impl Listener {
         Ok((ServerPort { rings: None, next }, carrier))
     }
 
-    /// Serves until the process ends.
+    /// Spawns the thread that serves clients until the process exits.
     pub(super) fn start(mut self) {
         if !self.servers.is_empty() {
             thread::spawn(move || {
                 loop {
-                    self.turn();
+                    self.poll_once();
                 }
             });
         }
     }
 
-    fn turn(&mut self) {
+    fn poll_once(&mut self) {
         let has_waited = self.wait();
         for (path, listener) in &self.sockets {
             let client = listener.accept();
-            // Now, so that a client that has left and is back finds its place free.
+            // Remove disconnected clients first, so that a reconnecting client finds its ID free.
             for server in &mut self.servers {
                 if server.client.take_if(|client| !is_quiet(client)).is_some() {
                     server.is_up.store(false, Ordering::Release);
@@ -148,7 +148,8 @@ impl Listener {
         }
     }
 
-    /// Sleeps until a client comes or goes; true if a link has been held long enough instead.
+    /// Blocks until a client connects or disconnects. Returns `true` if instead the hold time of an unconfirmed link
+    /// expired.
     fn wait(&self) -> bool {
         let listeners = self.sockets.iter().map(|(_, listener)| listener.as_fd());
         let clients =
@@ -161,7 +162,7 @@ impl Listener {
 }
 
 fn admit(servers: &mut [Server], path: &Path, client: UnixStream) -> Result<(), HandshakeError> {
-    client.set_read_timeout(Some(ANSWER))?;
+    client.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
     let mut found = None;
     let link = memif::negotiate(client.as_fd(), |id| {
         found = servers.iter_mut().find(|server| server.socket == path && server.id == id);

@@ -1,5 +1,5 @@
-//! The interfaces of a profile, opened. The generator works the rings of memif servers and of
-//! `virtio-user` itself; DPDK is started only if there is an interface of another kind.
+//! Opens the interfaces of a profile. The generator drives the rings of memif servers and `virtio-user` itself; DPDK is
+//! started only for other kinds.
 
 mod device;
 mod loop_back;
@@ -21,51 +21,37 @@ use rte_rs::{Eal, LinkState};
 use self::device::DevicePort;
 pub use self::loop_back::LoopBack;
 
-/// Why an interface cannot be opened.
+/// Errors from opening an interface.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
-    /// DPDK or one of its devices.
+    /// DPDK or one of its devices failed to start.
     #[error(transparent)]
     BringUp(#[from] BringUpError),
-    /// The socket of a memif server.
+    /// Listening on a memif server's socket failed.
     #[error(
         "interface {interface}: cannot listen on {}: {source}; name a free path in a writable folder",
         socket.display()
     )]
-    Listen {
-        /// The interface.
-        interface: ObjectName,
-        /// Its socket.
-        socket: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// The device behind a vhost-user socket.
+    Listen { interface: ObjectName, socket: PathBuf, source: io::Error },
+    /// Attaching to a vhost-user device failed.
     #[error(
         "interface {interface}: cannot attach to {}: {source}; start the device under test first, \
          as the vhost-user server",
         socket.display()
     )]
-    Attach {
-        /// The interface.
-        interface: ObjectName,
-        /// Its socket.
-        socket: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Attach { interface: ObjectName, socket: PathBuf, source: io::Error },
 }
 
-/// What tells whether an interface has a link.
+/// The source of an interface's link state.
 #[derive(Debug)]
 enum Carrier {
-    /// By its position among DPDK's.
+    /// A DPDK device, by its index among the DPDK interfaces.
     Device(usize),
     Memif(memif::Carrier),
     Virtio(UnixStream),
 }
 
-/// The control side of all interfaces, by their position in the profile.
+/// Link state and names of all interfaces, by their index in the profile.
 #[derive(Debug)]
 pub struct Links {
     names: Vec<ObjectName>,
@@ -79,7 +65,7 @@ impl Links {
         mut plan: Plan,
         lock: &InstanceLock,
     ) -> Result<(Self, Vec<Box<dyn Port>>), LinkError> {
-        // Servers before their clients: a profile may have both ends of a link.
+        // Open servers before clients, because a profile may have both ends of a link.
         let mut opened: BTreeMap<usize, (Carrier, Box<dyn Port>)> = BTreeMap::new();
         let mut listener = memif::Listener::default();
         let (mut devices, mut guests) = (Vec::new(), Vec::new());
@@ -121,7 +107,7 @@ impl Links {
         Ok((Self { names, carriers, dpdk }, ports))
     }
 
-    /// DPDK, if it runs.
+    /// The EAL, if DPDK was started.
     pub fn eal(&self) -> Option<&Eal> {
         self.dpdk.as_ref().map(|running| &running.eal)
     }
@@ -144,7 +130,7 @@ impl Links {
     }
 }
 
-/// Whether there is nothing to read. After the handshake, a peer has nothing to say but goodbye.
+/// Whether the socket has nothing to read. After the handshake, a peer sends only a disconnect.
 fn is_quiet(socket: &impl std::os::fd::AsFd) -> bool {
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
     poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) != Ok(1)

@@ -1,4 +1,4 @@
-//! The generator as a guest: tells a vhost-user device where its rings are, as QEMU would.
+//! The generator as a virtio guest: sets up its rings on a vhost-user device, as QEMU would.
 
 use std::io;
 use std::net::Shutdown;
@@ -14,14 +14,15 @@ use vhost::vhost_user::Frontend;
 use vhost::{VhostBackend as _, VhostUserMemoryRegionInfo, VringConfigData};
 use vmm_sys_util::eventfd::{EFD_CLOEXEC, EFD_NONBLOCK, EventFd};
 
-/// `VIRTIO_F_VERSION_1`, the only feature asked for. Without protocol features, a queue runs once it has its `eventfd`s.
+/// `VIRTIO_F_VERSION_1`, the only feature requested. Without protocol features, a queue starts once it has its
+/// `eventfd`s.
 const VERSION_1: u64 = 1 << 32;
 /// Room beyond the MTU: for an Ethernet header, tags and a tunnel's headers.
 const HEADERS_LEN: u16 = 128;
-/// The longest wait for the device.
-const ANSWER: Duration = Duration::from_secs(10);
+/// Timeout for the vhost-user handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The driver, and the socket that keeps the link up.
+/// Attaches to a vhost-user device. Returns the driver, and the socket that must stay open to keep the link up.
 pub(super) fn attach(socket: &Path, mtu: u16) -> io::Result<(VirtioDriver, UnixStream)> {
     let stream = UnixStream::connect(socket)?;
     let kicks = [event()?, event()?];
@@ -29,11 +30,11 @@ pub(super) fn attach(socket: &Path, mtu: u16) -> io::Result<(VirtioDriver, UnixS
     let (driver, layout) = VirtioDriver::new(mtu.saturating_add(HEADERS_LEN), wakers)?;
     let device = Frontend::from_stream(stream.try_clone()?, 2);
 
-    // The library reads again after a socket's time-out.
+    // The `vhost` crate retries after a socket timeout, so a watchdog thread shuts the socket down instead.
     let (_pending, done) = mpsc::channel::<()>();
     let watched = stream.try_clone()?;
     thread::spawn(move || {
-        if done.recv_timeout(ANSWER) == Err(RecvTimeoutError::Timeout) {
+        if done.recv_timeout(HANDSHAKE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             let _ = watched.shutdown(Shutdown::Both);
         }
     });
@@ -72,7 +73,7 @@ fn configure(
         device.set_vring_call(index, call)?;
         device.set_vring_kick(index, kick)?;
     }
-    // None of those has a reply. This one shows that the device has taken them.
+    // None of the messages above has a reply. This request has one, which shows that the device has processed them.
     device.get_features().map(drop)
 }
 
@@ -82,6 +83,6 @@ fn event() -> io::Result<EventFd> {
 
 fn waker(kick: &EventFd) -> io::Result<Kick> {
     let kick = kick.try_clone()?;
-    // It fails when the counter is full, and then the device has been woken.
+    // The write fails only if the `eventfd` counter is full, and then the device is already signalled.
     Ok(Kick(Box::new(move || drop(kick.write(1)))))
 }

@@ -1,7 +1,7 @@
-//! What to send where: a TOML text of interfaces and streams.
+//! The load profile: a TOML text of interfaces and streams.
 //!
-//! Interfaces are written as in a gateway's node file and read by the same code. Flags of the
-//! command line are turned into the same text, so that there is one reader and one set of errors.
+//! Interfaces are written as in a gateway's node file and parsed by the same code. Command-line flags are converted to
+//! the same text, so that there is one parser and one set of errors.
 
 mod stream;
 #[cfg(test)]
@@ -16,50 +16,50 @@ use toml::{Table, Value};
 
 pub use self::stream::Stream;
 
-/// The most streams: each has a window and a histogram that should stay in the cache.
+/// Maximum number of streams. Each has a window and a histogram that should stay in the cache.
 pub const STREAMS_MAX: usize = 16;
 
-/// Interfaces and streams.
+/// A parsed profile of interfaces and streams.
 #[derive(Clone, Debug)]
 pub struct Profile {
-    /// The devices.
+    /// The interfaces, as a node file.
     pub node: NodeFile,
-    /// At least one.
+    /// The streams; at least one.
     pub streams: Vec<Stream>,
 }
 
-/// Why a profile cannot be used.
+/// Errors in a profile.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    /// Not TOML, or a key that does not exist.
+    /// The text is not valid TOML, or has an unknown key.
     #[error("the profile cannot be read: {0}")]
     Syntax(#[from] toml::de::Error),
-    /// An interface that the node file's reader refuses.
+    /// The node file parser rejects an interface.
     #[error("{}", by_key(.0))]
     Interfaces(#[from] NodeErrors),
-    /// A value that makes no sense.
+    /// A value is invalid.
     #[error("{object}: {problem}; {remedy}")]
     Value {
-        /// Where it stands, such as `streams.up.vlan`.
+        /// The value's key, such as `streams.up.vlan`.
         object: String,
-        /// What is wrong with it.
+        /// Description of the error.
         problem: String,
-        /// What to write instead.
+        /// Suggested correction.
         remedy: String,
     },
-    /// A flag that is no section.
+    /// A flag's value is not of the form `NAME:key=value,...`.
     #[error("--{flag} {value:?} is not NAME:key=value,...; write for example --{flag} {example}")]
     Flag {
         /// The flag's name.
         flag: &'static str,
-        /// What was given.
+        /// The flag's value.
         value: String,
-        /// What it should look like.
+        /// An example of a valid value.
         example: &'static str,
     },
 }
 
-/// Without lines and excerpts: they are those of a node file that the user has never seen.
+/// Formats errors without line numbers and excerpts, which refer to a generated node file that the user has never seen.
 fn by_key(errors: &NodeErrors) -> String {
     let lines = errors.iter().map(|error| format!("{}; {}", error.message, error.help));
     lines.collect::<Vec<_>>().join("\n")
@@ -75,7 +75,7 @@ impl ProfileError {
     }
 }
 
-/// The text's sections.
+/// The top-level sections of a profile.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Sections {
@@ -88,8 +88,8 @@ struct Sections {
 }
 
 impl Profile {
-    /// Reads a profile. `folder` is for the lock files of the devices' owner; `cores` are the CPUs that
-    /// the generator may poll on, as a node file writes them.
+    /// Parses a profile. `folder` holds the instance's lock files; `cores` lists the CPUs that the generator may poll
+    /// on, in node file syntax.
     pub fn parse(text: &str, folder: &Path, cores: &str) -> Result<Self, ProfileError> {
         let Sections { interfaces, tunnels, streams } = toml::from_str(text)?;
         let mut node = node(interfaces, folder, cores)?;
@@ -115,8 +115,8 @@ const fn is_memif_client(interface: &Interface) -> bool {
     matches!(interface.kind, Kind::Memif { role: Role::Client, .. })
 }
 
-/// The number of an interface in default MACs. Devices may have those as static entries, so they stay as in
-/// release 0.1.0, which counted loop-back interfaces of these names too.
+/// Returns an interface's number in default MACs. Devices may have those MACs as static entries, so the numbers stay as
+/// in release 0.1.0, which also counted loop-back interfaces of these names.
 fn mac_number(interfaces: &[Interface], index: usize) -> u64 {
     let has_memif = interfaces.iter().any(|one| matches!(one.kind, Kind::Memif { .. }));
     let reserved: &[_] = if has_memif {
@@ -124,11 +124,11 @@ fn mac_number(interfaces: &[Interface], index: usize) -> u64 {
     } else {
         &[(false, "loop-back.ring")]
     };
-    let place = interfaces.get(index).map(|one| (is_memif_client(one), one.name.as_str()));
-    (index + reserved.iter().filter(|reserved| Some(**reserved) < place).count()) as u64
+    let sort_key = interfaces.get(index).map(|one| (is_memif_client(one), one.name.as_str()));
+    (index + reserved.iter().filter(|reserved| Some(**reserved) < sort_key).count()) as u64
 }
 
-/// The node file of a generator: nothing but devices.
+/// Builds the generator's node file, which has only interfaces.
 fn node(interfaces: Table, folder: &Path, cores: &str) -> Result<NodeFile, ProfileError> {
     let folder = folder.display();
     let control = Table::from_iter([("socket".to_owned(), format!("{folder}/socket").into())]);
@@ -142,7 +142,7 @@ fn node(interfaces: Table, folder: &Path, cores: &str) -> Result<NodeFile, Profi
     Ok(NodeFile::parse("profile", &node.to_string())?)
 }
 
-/// The section that a flag such as `--stream up:from=a,to=b` stands for.
+/// Converts a flag such as `--stream up:from=a,to=b` to its TOML section.
 pub fn section(
     flag: &'static str,
     example: &'static str,

@@ -6,61 +6,61 @@ use serde::Deserialize;
 use toml::Value;
 
 use super::{ProfileError, mac_number};
-use crate::flow::{Flows, Order, Stations, Tagging};
+use crate::flow::{Flows, MacRange, Order, Tagging};
 use crate::probe::Probe;
 use crate::template::Template;
 use crate::tunnel::Tunnel;
 
-/// The most stations on one side of a stream.
-pub(super) const STATIONS_MAX: u32 = 10_000_000;
+/// Maximum number of MACs on one side of a stream.
+pub(super) const MACS_MAX: u32 = 10_000_000;
 
-/// Frames of 64, 570 and 1518 octets with their check sequence, 7 : 4 : 1, as common as on the
-/// Internet; the long ones are spread out.
+/// The simple IMIX: frames of 64, 570 and 1518 bytes including FCS, in the ratio 7 : 4 : 1, with the long ones spread
+/// out.
 const IMIX: [u16; 12] = [60, 566, 60, 60, 566, 60, 1514, 60, 566, 60, 566, 60];
 
-/// Frames that go from one interface to another.
+/// A stream of frames from one interface to another.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stream {
-    /// By which reports call it.
+    /// The stream's name in reports.
     pub name: String,
-    /// The interface that sends it, by position.
+    /// Index of the sending interface.
     pub from: usize,
-    /// The interface that should receive it, by position.
+    /// Index of the interface that should receive the frames.
     pub to: usize,
-    /// Octets of its frames, in turn: tag included, without frame check sequence.
-    pub octets: Vec<u16>,
-    /// How frames are tagged when they leave.
+    /// Frame lengths in bytes, used round robin; including the tag, excluding the FCS.
+    pub frame_lens: Vec<u16>,
+    /// The tagging of sent frames.
     pub sends: Tagging,
-    /// How they should be tagged when they arrive.
+    /// The expected tagging of received frames.
     pub arrives: Tagging,
-    /// Who sends.
-    pub source: Stations,
-    /// Who receives.
-    pub destination: Stations,
-    /// In which order they take turns.
+    /// The source MACs.
+    pub source: MacRange,
+    /// The destination MACs.
+    pub destination: MacRange,
+    /// The order in which the flows are used.
     pub order: Order,
-    /// The share of frames for everybody, 0 to 1.
+    /// The fraction of broadcast frames, 0 to 1.
     pub broadcast: f64,
-    /// The share of frames that nobody may forward, 0 to 1.
+    /// The fraction of malformed frames, which no bridge may forward, 0 to 1.
     pub malformed: f64,
-    /// The share of long frames whose payload is written and verified, 0 to 1.
+    /// The fraction of long frames whose payload is written and verified, 0 to 1.
     pub payloads: f64,
     /// Frames per second; `None`: as fast as possible.
     pub rate: Option<f64>,
 }
 
 impl Stream {
-    /// Its flows, from the first on.
+    /// The stream's flows, positioned at the first.
     pub fn flows(&self) -> Flows {
         Flows::new(self.source, self.destination, self.sends.count(), self.order)
     }
 
-    /// The same stations and VLANs, each flow in turn, by short frames and nothing special among them.
+    /// A stream that lets the device learn this stream's MACs: the same flows in order, with short unicast frames only.
     #[must_use]
-    pub fn introduction(&self, rate: f64) -> Self {
+    pub fn for_learning(&self, rate: f64) -> Self {
         Self {
             order: Order::Incremental,
-            octets: vec![TAGGED_OCTETS_MIN],
+            frame_lens: vec![MIN_TAGGED_LEN],
             broadcast: 0.0,
             malformed: 0.0,
             rate: Some(rate),
@@ -68,7 +68,7 @@ impl Stream {
         }
     }
 
-    /// What the other side would answer.
+    /// The same stream in the opposite direction.
     #[must_use]
     pub fn reversed(&self) -> Self {
         Self {
@@ -83,13 +83,13 @@ impl Stream {
     }
 }
 
-/// A frame that still has the shortest length when its tag is taken off.
-const TAGGED_OCTETS_MIN: u16 = 64;
+/// The shortest tagged frame that still has Ethernet's minimum length without its tag.
+const MIN_TAGGED_LEN: u16 = 64;
 
-/// The most that a tunnel puts in front of a frame.
-const TUNNEL_OCTETS: u16 = 50;
+/// Maximum length of a tunnel's headers in bytes.
+const TUNNEL_OVERHEAD: u16 = 50;
 
-/// The keys of a section.
+/// The keys of a `[streams.NAME]` section.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Section {
@@ -110,11 +110,11 @@ struct Section {
     rate: Option<f64>,
 }
 
-/// A section while it is read: gives errors the name of their key.
+/// Context for validating a section, which adds the key's name to errors.
 struct Keys<'a> {
     stream: &'a str,
     interfaces: &'a [Interface],
-    /// By interface.
+    /// The tunnel of each interface, by index.
     tunnels: &'a [Option<Tunnel>],
 }
 
@@ -149,11 +149,11 @@ pub(super) fn read(
         name: name.to_owned(),
         from,
         to,
-        octets: keys.octets(section.octets.as_ref(), [from, to])?,
+        frame_lens: keys.frame_lens(section.octets.as_ref(), [from, to])?,
         sends,
         arrives,
-        source: keys.stations("source", section.source.as_deref(), from, sources)?,
-        destination: keys.stations(
+        source: keys.mac_range("source", section.source.as_deref(), from, sources)?,
+        destination: keys.mac_range(
             "destination",
             section.destination.as_deref(),
             to,
@@ -190,7 +190,7 @@ impl Keys<'_> {
         })
     }
 
-    /// VLANs, or the VNIs of a tunnel if there is one at the interface.
+    /// Parses a range of VIDs, or of VNIs if the interface has a tunnel.
     fn tagging(&self, key: &str, value: &Value, interface: usize) -> Result<Tagging, ProfileError> {
         if let Some(by) = self.tunnels.get(interface).copied().flatten() {
             return self.tunnelled(key, value, by);
@@ -234,22 +234,22 @@ impl Keys<'_> {
 
     fn count(&self, key: &str, count: Option<i64>) -> Result<u32, ProfileError> {
         let count = count.unwrap_or(1);
-        let in_range = u32::try_from(count).ok().filter(|count| (1..=STATIONS_MAX).contains(count));
+        let in_range = u32::try_from(count).ok().filter(|count| (1..=MACS_MAX).contains(count));
         in_range.ok_or_else(|| {
-            let remedy = format!("write a number from 1 to {STATIONS_MAX}");
+            let remedy = format!("write a number from 1 to {MACS_MAX}");
             self.error(key, format!("{count} is not a valid number of stations"), remedy)
         })
     }
 
-    /// Stations of an interface have its position in their addresses, unless told otherwise: so both
-    /// directions between two interfaces are between the same stations.
-    fn stations(
+    /// Builds a MAC range. By default its addresses derive from the interface's index, so that both directions between
+    /// two interfaces use the same MACs.
+    fn mac_range(
         &self,
         key: &str,
         first: Option<&str>,
         interface: usize,
         count: u32,
-    ) -> Result<Stations, ProfileError> {
+    ) -> Result<MacRange, ProfileError> {
         let refused = |problem: String| {
             let remedy = "write a unicast MAC address, such as \"02:00:00:00:00:01\"";
             self.error(key, problem, remedy)
@@ -270,17 +270,21 @@ impl Keys<'_> {
             let remedy = "start lower: the first byte must be the same for all stations";
             return Err(self.error(key, format!("{count} stations from {first} on"), remedy));
         }
-        Ok(Stations { first, count })
+        Ok(MacRange { first, count })
     }
 
-    fn octets(&self, value: Option<&Value>, ends: [usize; 2]) -> Result<Vec<u16>, ProfileError> {
+    fn frame_lens(
+        &self,
+        value: Option<&Value>,
+        ends: [usize; 2],
+    ) -> Result<Vec<u16>, ProfileError> {
         let mtu = ends.iter().filter_map(|end| self.interfaces.get(*end)).map(|end| end.mtu).min();
         let in_tunnel = |end: &usize| self.tunnels.get(*end).is_some_and(Option::is_some);
-        let headers = if ends.iter().any(in_tunnel) { TUNNEL_OCTETS } else { 0 };
-        // An Ethernet header and a tag.
+        let headers = if ends.iter().any(in_tunnel) { TUNNEL_OVERHEAD } else { 0 };
+        // A frame may exceed the MTU by an Ethernet header and a tag.
         let most = mtu.unwrap_or(1500) + 18 - headers;
         let refused = |value: &Value| {
-            let least = Template::OCTETS_MIN;
+            let least = Template::MIN_LEN;
             let remedy = format!(
                 "write a length from {least} to {most}, a list of them, or \"imix\"; a longer frame \
                  needs a larger mtu of its interfaces"
@@ -290,11 +294,11 @@ impl Keys<'_> {
         let length = |value: &Value| {
             let length = value.as_integer().and_then(|length| u16::try_from(length).ok());
             let in_range =
-                |length: &u16| usize::from(*length) >= Template::OCTETS_MIN && *length <= most;
+                |length: &u16| usize::from(*length) >= Template::MIN_LEN && *length <= most;
             length.filter(in_range).ok_or_else(|| refused(value))
         };
         match value {
-            None => Ok(vec![TAGGED_OCTETS_MIN]),
+            None => Ok(vec![MIN_TAGGED_LEN]),
             Some(Value::String(text)) if text == "imix" => Ok(IMIX.to_vec()),
             Some(Value::Array(list)) if !list.is_empty() => list.iter().map(length).collect(),
             Some(value) => Ok(vec![length(value)?]),
@@ -332,4 +336,4 @@ impl Keys<'_> {
     }
 }
 
-const _: () = assert!(Template::OCTETS_MIN >= 18 + Probe::LEN);
+const _: () = assert!(Template::MIN_LEN >= 18 + Probe::LEN);

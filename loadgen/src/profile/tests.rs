@@ -8,18 +8,18 @@ fn parse(streams: &str) -> Result<Profile, ProfileError> {
     Profile::parse(&format!("{RINGS}{streams}"), Path::new("/run/generator"), "auto")
 }
 
-/// What a section `[streams.up]` from a to b with these keys is refused for.
+/// Returns the error for a stream `up` from `a` to `b` with these keys.
 #[track_caller]
 fn refusal(keys: &str) -> String {
     parse(&format!("[streams.up]\nfrom = \"a\"\nto = \"b\"\n{keys}\n")).unwrap_err().to_string()
 }
 
 #[test]
-fn a_stream_has_everything_but_its_ends_by_default() {
+fn stream_needs_only_from_and_to() {
     let profile = parse("[streams.up]\nfrom = \"a\"\nto = \"b\"\n").unwrap();
     let [stream] = profile.streams.as_slice() else { panic!("{profile:?}") };
     assert_eq!((stream.from, stream.to), (0, 1));
-    assert_eq!(stream.octets, [64]);
+    assert_eq!(stream.frame_lens, [64]);
     assert_eq!((stream.sends, stream.arrives), (Tagging::Untagged, Tagging::Untagged));
     assert_eq!(stream.rate, None);
 }
@@ -50,7 +50,7 @@ fn every_key_of_a_stream_is_read() {
     let profile = parse(text).unwrap();
     let stream = &profile.streams[0];
     assert_eq!((stream.from, stream.to), (1, 0));
-    assert_eq!(stream.octets.len(), 12);
+    assert_eq!(stream.frame_lens.len(), 12);
     assert_eq!((stream.sends.number(0), stream.sends.number(99)), (Some(100), Some(199)));
     assert_eq!(stream.arrives, Tagging::Untagged);
     assert_eq!((stream.source.count, stream.destination.count), (500, 1000));
@@ -60,7 +60,7 @@ fn every_key_of_a_stream_is_read() {
 }
 
 #[test]
-fn both_directions_are_between_the_same_stations_by_default() {
+fn opposite_streams_use_same_macs_by_default() {
     let text = "[streams.up]\nfrom = \"a\"\nto = \"b\"\n[streams.down]\nfrom = \"b\"\nto = \"a\"\n";
     let profile = parse(text).unwrap();
     let [down, up] = profile.streams.as_slice() else { panic!("{profile:?}") };
@@ -68,7 +68,7 @@ fn both_directions_are_between_the_same_stations_by_default() {
 }
 
 #[test]
-fn at_the_end_of_a_tunnel_numbers_are_vnis() {
+fn vlan_numbers_are_vnis_on_tunnel_interface() {
     let tunnel = "[tunnels.b]\nkind = \"gre\"\nlocal = \"192.0.2.2\"\nremote = \"192.0.2.1\"\n";
     let stream = "[streams.up]\nfrom = \"a\"\nto = \"b\"\nvlan = \"5-6\"\narrives = ";
     let profile = parse(&format!("{tunnel}{stream}\"70005-70006\"\n")).unwrap();
@@ -86,7 +86,7 @@ fn at_the_end_of_a_tunnel_numbers_are_vnis() {
 }
 
 #[test]
-fn a_refused_value_is_named_with_its_key_and_what_to_write() {
+fn invalid_stream_value_error_has_key_and_remedy() {
     let cases = [
         ("vlan = 4095", "streams.up.vlan: 4095 names no VLAN; write a VID from 1 to 4094"),
         ("vlan = \"20-10\"", "streams.up.vlan: \"20-10\" names no VLAN"),
@@ -120,25 +120,25 @@ fn a_refused_value_is_named_with_its_key_and_what_to_write() {
 }
 
 #[test]
-fn an_interface_that_does_not_exist_is_named_with_those_that_do() {
+fn unknown_interface_error_lists_known_ones() {
     let error = parse("[streams.up]\nfrom = \"a\"\nto = \"c\"\n").unwrap_err().to_string();
     assert_eq!(error, "streams.up.to: there is no interface \"c\"; write one of: a, b");
 }
 
 #[test]
-fn an_interface_is_refused_as_in_a_node_file() {
+fn invalid_interface_gets_node_file_error() {
     let text = "[interfaces.a]\nkind = \"rong\"\n[streams.up]\nfrom = \"a\"\nto = \"a\"\n";
     let error = Profile::parse(text, Path::new("/run/generator"), "auto").unwrap_err().to_string();
     assert_eq!(error, "interfaces.a: unknown kind \"rong\"; did you mean \"ring\"?");
 }
 
 #[test]
-fn flags_are_sections_of_the_same_text() {
+fn stream_flag_converts_to_profile_section() {
     let stream = section("stream", "", "up:from=a,to=b,vlan=100,rate=2.5,octets=imix").unwrap();
     let profile = parse(&stream).unwrap();
     assert_eq!(profile.streams[0].sends.number(0), Some(100));
     assert_eq!(profile.streams[0].rate, Some(2.5));
-    assert_eq!(profile.streams[0].octets.len(), 12);
+    assert_eq!(profile.streams[0].frame_lens.len(), 12);
 
     let error = section("stream", "up:from=a,to=b", "up").unwrap_err().to_string();
     assert!(error.contains("--stream \"up\" is not NAME:key=value"), "{error}");
@@ -146,7 +146,7 @@ fn flags_are_sections_of_the_same_text() {
 
 proptest! {
     #[test]
-    fn no_text_makes_the_reader_panic(text in "\\PC{0,80}", value in "[a-z0-9:=,.\\[\\]\"-]{0,40}") {
+    fn profile_parser_never_panics(text in "\\PC{0,80}", value in "[a-z0-9:=,.\\[\\]\"-]{0,40}") {
         let _ = parse(&text);
         let _ = section("stream", "", &value);
         let _ = parse(&format!("[streams.up]\nfrom = \"a\"\nto = \"b\"\nvlan = \"{text}\"\n"));

@@ -1,4 +1,4 @@
-//! One `[tunnels.INTERFACE]` section: this generator is the far end of a tunnel there.
+//! Parses `[tunnels.INTERFACE]` sections, which make the generator a tunnel endpoint on that interface.
 
 use std::net::Ipv4Addr;
 
@@ -10,7 +10,7 @@ use toml::{Table, Value};
 use super::{ProfileError, mac_number};
 use crate::tunnel::{Kind, Tunnel};
 
-/// The keys of a section.
+/// The keys of a `[tunnels.INTERFACE]` section.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Section {
@@ -19,7 +19,7 @@ struct Section {
     remote: Ipv4Addr,
 }
 
-/// The tunnel of each interface that has one, by position.
+/// Returns the tunnel, if any, of each interface by index.
 pub(super) fn read(
     sections: Table,
     interfaces: &[Interface],
@@ -27,13 +27,13 @@ pub(super) fn read(
     let mut tunnels = vec![None; interfaces.len()];
     for (name, value) in sections {
         let index = interfaces.iter().position(|interface| interface.name.as_str() == name);
-        let place = index.and_then(|index| Some((index, tunnels.get_mut(index)?)));
-        let Some((index, place)) = place else {
+        let slot = index.and_then(|index| Some((index, tunnels.get_mut(index)?)));
+        let Some((index, slot)) = slot else {
             let problem = format!("there is no interface {name:?}");
             let remedy = format!("add a section [interfaces.{name}], or name one that is there");
             return Err(ProfileError::value(format!("tunnels.{name}"), problem, remedy));
         };
-        *place = Some(tunnel(&name, mac_number(interfaces, index), value)?);
+        *slot = Some(tunnel(&name, mac_number(interfaces, index), value)?);
     }
     Ok(tunnels)
 }
@@ -57,7 +57,7 @@ fn tunnel(name: &str, number: u64, value: Value) -> Result<Tunnel, ProfileError>
         let remedy = "write the address of the device under test";
         return Err(ProfileError::value(format!("tunnels.{name}.remote"), problem, remedy));
     }
-    // A station that no stream has.
+    // A MAC that no stream uses by default.
     let mac = MacAddr::from_u64(0x02fd_0000_0000 | number);
     Ok(Tunnel { kind, ours: local, theirs: remote, mac, peer: MacAddr::ZERO })
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::flow::{Order, Stations};
+use crate::flow::{MacRange, Order};
 use crate::source::Source;
 use crate::template::Patch;
 use crate::tunnel::Kind;
@@ -7,18 +7,18 @@ use bridge_model::types::{MacAddr, VlanId, Vni};
 
 const TAGGED: Tagging = Tagging::Tagged { first: VlanId::MIN, count: 2 };
 
-/// Tagged from interface 0 to 1, where it should arrive without tag.
+/// A stream that is sent tagged on interface 0, and expected untagged on interface 1.
 fn stream() -> Stream {
-    let stations = Stations { first: MacAddr::from_u64(0x0200_0000_0000), count: 1 };
+    let macs = MacRange { first: MacAddr::from_u64(0x0200_0000_0000), count: 1 };
     Stream {
         name: "up".to_owned(),
         from: 0,
         to: 1,
-        octets: vec![64],
+        frame_lens: vec![64],
         sends: TAGGED,
         arrives: Tagging::Untagged,
-        source: stations,
-        destination: stations,
+        source: macs,
+        destination: macs,
         order: Order::Incremental,
         broadcast: 0.0,
         malformed: 0.0,
@@ -27,40 +27,40 @@ fn stream() -> Stream {
     }
 }
 
-fn frame(tagging: Tagging, octets: usize, sequence: u64) -> Vec<u8> {
-    let probe = Probe { run: 7, stream: 0, lane: 1, octets: 0, sequence, stamp: 5 };
+fn frame(tagging: Tagging, bytes: usize, sequence: u64) -> Vec<u8> {
+    let probe = Probe { run: 7, stream: 0, lane: 1, data_len: 0, sequence, stamp: 5 };
     let patch = Patch { destination: 2, source: 4, number: tagging.number(1), probe };
-    Template::new(octets, tagging).octets_of(&patch)
+    Template::new(bytes, tagging).to_frame(&patch)
 }
 
-/// What a sink counts when these frames arrive at these interfaces.
-fn judged(stream: &Stream, frames: &[(usize, Vec<u8>)]) -> (Tally, u64, u64) {
+/// Returns a sink's tally and its counts of corrupt and unrelated frames, after `frames` arrive at their interfaces.
+fn count_frames(stream: &Stream, frames: &[(usize, Vec<u8>)]) -> (Tally, u64, u64) {
     let mut sink = Sink::new(std::slice::from_ref(stream), 7, 1_000_000).unwrap();
     for (port, frame) in frames {
-        assert_eq!(sink.judge(*port, &[frame], 100), None);
+        assert_eq!(sink.verify(*port, &[frame], 100), None);
     }
     (sink.tallies[0], sink.corrupt, sink.foreign)
 }
 
 #[test]
-fn a_frame_counts_once_where_it_should_arrive() {
+fn reordered_and_duplicate_frames_are_counted() {
     let frames = [0, 2, 1, 1].map(|sequence| (1, frame(Tagging::Untagged, 60, sequence)));
     let expected = Tally { received: 3, reordered: 1, duplicates: 1, ..Tally::default() };
-    assert_eq!(judged(&stream(), &frames), (expected, 0, 0));
+    assert_eq!(count_frames(&stream(), &frames), (expected, 0, 0));
 }
 
 #[test]
-fn a_frame_at_another_interface_or_with_another_tag_does_not_count_as_received() {
+fn wrong_port_or_vlan_is_not_counted_as_received() {
     let frames = [(0, frame(Tagging::Untagged, 60, 0)), (1, frame(TAGGED, 64, 0))];
     let expected = Tally { wrong_port: 1, wrong_vlan: 1, ..Tally::default() };
-    assert_eq!(judged(&stream(), &frames), (expected, 0, 0));
+    assert_eq!(count_frames(&stream(), &frames), (expected, 0, 0));
 
-    // Each VLAN has its own VID.
+    // A frame with the VID of another VLAN of the stream is in a wrong VLAN too.
     let tagged = Stream { arrives: TAGGED, ..stream() };
     let mut other = frame(TAGGED, 64, 1);
     other[15] = 1;
     let expected = Tally { received: 1, wrong_vlan: 1, ..Tally::default() };
-    assert_eq!(judged(&tagged, &[(1, frame(TAGGED, 64, 0)), (1, other)]), (expected, 0, 0));
+    assert_eq!(count_frames(&tagged, &[(1, frame(TAGGED, 64, 0)), (1, other)]), (expected, 0, 0));
 }
 
 fn tunnel() -> Tunnel {
@@ -74,7 +74,7 @@ fn tunnel() -> Tunnel {
 }
 
 #[test]
-fn a_batch_is_judged_like_its_frames_one_by_one() {
+fn batch_verification_matches_frame_by_frame() {
     let vxlan = Tagging::Tunnelled { by: tunnel(), first: Vni::new(9).unwrap(), count: 2 };
     for (tagging, len) in [(Tagging::Untagged, 60), (TAGGED, 64), (TAGGED, 140), (vxlan, 60)] {
         let stream = Stream { arrives: tagging.reversed(), ..stream() };
@@ -86,16 +86,16 @@ fn a_batch_is_judged_like_its_frames_one_by_one() {
                 None => frames[2].push(0),
             }
             let mut sink = Sink::new(std::slice::from_ref(&stream), 7, 1_000_000).unwrap();
-            sink.judge(1, &frames.each_ref().map(Vec::as_slice), 100);
-            let singly = judged(&stream, &frames.map(|frame| (1, frame)));
+            sink.verify(1, &frames.each_ref().map(Vec::as_slice), 100);
+            let singly = count_frames(&stream, &frames.map(|frame| (1, frame)));
             assert_eq!((sink.tallies[0], sink.corrupt, sink.foreign), singly, "{tagging:?} {at}");
         }
     }
 }
 
 #[test]
-fn a_frame_without_its_payload_is_still_held_to_its_length() {
-    let stream = Stream { octets: vec![500], payloads: 0.5, arrives: TAGGED, ..stream() };
+fn length_is_verified_even_without_payload() {
+    let stream = Stream { frame_lens: vec![500], payloads: 0.5, arrives: TAGGED, ..stream() };
     let mut frames = [(); 4].map(|()| vec![0xee; 500]);
     Source::new(&stream, 0, 7, 4, 1).fill(&mut frames.each_mut().map(Vec::as_mut_slice), 0);
     assert_eq!(
@@ -104,12 +104,12 @@ fn a_frame_without_its_payload_is_still_held_to_its_length() {
     );
     frames[2].pop();
     frames[3][499] ^= 1;
-    let (tally, corrupt, _) = judged(&stream, &frames.map(|frame| (1, frame)));
+    let (tally, corrupt, _) = count_frames(&stream, &frames.map(|frame| (1, frame)));
     assert_eq!((tally.received, corrupt), (2, 2));
 }
 
 #[test]
-fn a_frame_in_a_tunnel_is_judged_by_its_vni_and_everything_inside() {
+fn tunnelled_frame_is_verified_by_vni_and_contents() {
     for kind in [Kind::Vxlan, Kind::Gre] {
         let by = Tunnel { kind, ..tunnel() };
         let wrapped = |first| Tagging::Tunnelled { by, first: Vni::new(first).unwrap(), count: 2 };
@@ -121,49 +121,49 @@ fn a_frame_in_a_tunnel_is_judged_by_its_vni_and_everything_inside() {
         let frames =
             [(1, whole), (1, frame(wrapped(5001), 60, 1)), (1, changed), (1, vec![0xff; 60])];
         let expected = Tally { received: 1, wrong_vlan: 1, ..Tally::default() };
-        assert_eq!(judged(&tunnelled, &frames), (expected, 1, 1), "{kind:?}");
+        assert_eq!(count_frames(&tunnelled, &frames), (expected, 1, 1), "{kind:?}");
     }
 }
 
 #[test]
-fn any_changed_octet_makes_a_frame_corrupt_or_somebody_elses() {
+fn any_changed_byte_makes_frame_corrupt_or_unrecognized() {
     let whole = frame(Tagging::Untagged, 100, 0);
     for at in 0..whole.len() {
         let mut changed = whole.clone();
         changed[at] ^= 0x10;
-        let (tally, corrupt, foreign) = judged(&stream(), &[(1, changed)]);
+        let (tally, corrupt, foreign) = count_frames(&stream(), &[(1, changed)]);
         assert_eq!((tally, corrupt + foreign), (Tally::default(), 1), "octet {at}");
     }
 }
 
 #[test]
-fn probes_for_loops_are_somebody_elses() {
+fn loop_probes_are_not_counted_as_corrupt() {
     let mut probe = frame(Tagging::Untagged, 100, 0);
     probe[..6].copy_from_slice(&PROBE.octets());
     probe[30] ^= 1;
-    assert_eq!(judged(&stream(), &[(1, probe)]), (Tally::default(), 0, 1));
+    assert_eq!(count_frames(&stream(), &[(1, probe)]), (Tally::default(), 0, 1));
 }
 
 #[test]
-fn padding_is_right_in_the_shortest_frame_only() {
-    // A tag taken off a frame of 60 octets leaves 56, which Ethernet pads.
+fn padding_is_accepted_only_in_minimum_length_frames() {
+    // Removing the tag from a 60-byte frame leaves 56 bytes, which Ethernet pads.
     let mut short = frame(TAGGED, 60, 0);
     short.drain(12..16);
     short.resize(60, 0);
-    assert_eq!(judged(&stream(), &[(1, short)]).0.received, 1);
+    assert_eq!(count_frames(&stream(), &[(1, short)]).0.received, 1);
 
     let mut long = frame(Tagging::Untagged, 60, 0);
     long.push(0);
-    assert_eq!(judged(&stream(), &[(1, long)]).1, 1);
+    assert_eq!(count_frames(&stream(), &[(1, long)]).1, 1);
 }
 
 #[test]
-fn frames_of_an_earlier_run_are_not_counted_and_others_are_foreign() {
+fn stale_frames_are_ignored_and_unrelated_ones_counted() {
     let mut sink = Sink::new(&[stream()], 8, 1_000_000).unwrap();
-    let _ = sink.judge(1, &[&frame(Tagging::Untagged, 60, 0)], 100);
+    let _ = sink.verify(1, &[&frame(Tagging::Untagged, 60, 0)], 100);
     assert_eq!((sink.tallies[0], sink.corrupt, sink.foreign), (Tally::default(), 0, 0));
-    for octets in [&[][..], &[0; 13], &[0xff; 60]] {
-        let _ = sink.judge(1, &[octets], 100);
+    for bytes in [&[][..], &[0; 13], &[0xff; 60]] {
+        let _ = sink.verify(1, &[bytes], 100);
     }
     assert_eq!(sink.foreign, 3);
 }

@@ -1,4 +1,4 @@
-//! The program over real DPDK devices. Each run is a process of its own, as DPDK needs it.
+//! Tests of the program over real DPDK devices. Each run is a separate process, as DPDK requires.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -28,7 +28,7 @@ fn succeeds(output: &Output) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// A profile with both ends of a memif link, and a stream each way.
+/// Writes a profile with both ends of a memif link and a stream in each direction, and returns its path.
 fn memif_link(folder: &Path) -> String {
     let socket = folder.join("link.sock");
     let socket = socket.display();
@@ -65,11 +65,11 @@ fn every_frame_crosses_a_memif_link_and_is_verified() {
         assert!(stream["latency_us"]["p50"].as_f64().unwrap() > 0.0, "{result}");
     }
     let count = |stream: &Value, key: &str| stream[key].as_u64().unwrap();
-    // Exactly one frame an interval. A busy machine may keep the last ones from being sent.
+    // Exactly one frame is due per interval. On a busy machine the last ones may stay unsent.
     assert_eq!(count(up, "sent") + count(up, "unsent"), 22_000, "{result}");
     let all = count(down, "sent") + count(down, "malformed_sent") + count(down, "unsent");
     assert_eq!(all, 11_000, "{result}");
-    // A link carries what a bridge must not.
+    // A plain link delivers the malformed frames that a bridge must drop.
     assert_eq!(down["malformed_received"], down["malformed_sent"], "{result}");
 
     let text = String::from_utf8(output.stdout).unwrap();
@@ -80,7 +80,7 @@ fn every_frame_crosses_a_memif_link_and_is_verified() {
 }
 
 #[test]
-fn frames_in_tunnels_are_opened_and_verified_with_what_is_inside() {
+fn tunnelled_frames_are_decapsulated_and_verified() {
     for kind in ["vxlan", "gre"] {
         let folder = tempfile::tempdir().unwrap();
         let end = |name: &str, role: &str| {
@@ -122,7 +122,7 @@ fn every_frame_crosses_between_our_virtio_rings_and_the_vhost_library() {
     let socket = folder.path().join("link.sock");
     let [guest, host] = ["guest:kind=virtio-user", "host:kind=vhost-user,role=server"]
         .map(|end| format!("--interface={end},socket={}", socket.display()));
-    // Introducing these MACs takes every ring round twice.
+    // Learning this many MACs wraps every ring twice.
     let up = "--stream=up:from=guest,to=host,vlan=7,octets=imix,stations=1100";
     let down = "--stream=down:from=host,to=guest,octets=imix,stations=1100";
     let arguments =
@@ -138,7 +138,7 @@ fn every_frame_crosses_between_our_virtio_rings_and_the_vhost_library() {
 }
 
 #[test]
-fn a_search_ends_with_rates_and_latencies_at_parts_of_them() {
+fn search_reports_rates_and_latency_loads() {
     let folder = tempfile::tempdir().unwrap();
     let ring = ["--interface", "r:kind=ring", "--stream", "loop:from=r,to=r", "--search"];
     let arguments = [&ring[..], &["--seconds", "0.1", "--warm-up", "0"]].concat();
@@ -161,7 +161,7 @@ fn wait_for(file: &Path) {
     }));
 }
 
-/// Waits for the program to be at work, which it shows by its first line.
+/// Waits for the program's first progress line, which shows that it is measuring.
 fn first_line(child: &mut Child) {
     use std::io::{BufRead as _, BufReader};
     let mut line = String::new();
@@ -170,7 +170,7 @@ fn first_line(child: &mut Child) {
 }
 
 #[test]
-fn a_signal_ends_the_run_with_what_was_measured_until_then() {
+fn sigint_ends_run_with_partial_results() {
     let folder = tempfile::tempdir().unwrap();
     let ring = ["--interface", "r:kind=ring", "--stream", "loop:from=r,to=r,rate=1000"];
     let arguments = [&ring[..], &["--seconds", "600", "--warm-up", "0", "--ndjson"]].concat();
@@ -190,7 +190,7 @@ fn a_signal_ends_the_run_with_what_was_measured_until_then() {
 }
 
 #[test]
-fn a_peer_that_dies_fails_the_run_and_the_counts_are_kept() {
+fn peer_death_fails_run_but_keeps_counts() {
     let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let socket = ours.path().join("link.sock");
     let start = |folder: &Path, role: &str, seconds: &str| {
@@ -214,7 +214,7 @@ fn a_peer_that_dies_fails_the_run_and_the_counts_are_kept() {
 }
 
 #[test]
-fn an_error_is_told_and_is_in_the_result() {
+fn errors_appear_on_stderr_and_in_result_file() {
     let folder = tempfile::tempdir().unwrap();
     let socket = format!("m:kind=memif,socket={}", folder.path().join("nobody.sock").display());
     let cases = [
@@ -245,7 +245,7 @@ fn an_error_is_told_and_is_in_the_result() {
 }
 
 #[test]
-fn a_mistake_in_a_profile_is_named_by_file_and_key() {
+fn profile_error_names_file_and_key() {
     let folder = tempfile::tempdir().unwrap();
     let profile = folder.path().join("load.toml");
     fs::write(&profile, "[interfaces.a]\nkind = 'af_xdp'\nmtu = 9000\n").unwrap();

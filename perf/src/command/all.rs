@@ -1,4 +1,4 @@
-//! `sluice-perf all`: every row into one folder.
+//! `sluice-perf all`: runs the whole benchmark suite and writes the results into one folder.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -55,7 +55,7 @@ fn row(text: &str) -> Result<String, String> {
 }
 
 impl All {
-    /// Fails if a row that should have run did not; one that cannot run here is no failure.
+    /// Runs the suite. Fails if a benchmark failed, but not if one cannot run on this machine.
     pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         let plan = Plan {
             size: match (self.smoke, self.quick) {
@@ -81,7 +81,7 @@ impl All {
             writeln!(out, "{}", perf::page::tables(&result))?;
         }
         let (mut passed, mut failed) = (0, 0);
-        for row in result.rows.iter().filter(|row| plan.asks_for(&row.id)) {
+        for row in result.rows.iter().filter(|row| plan.includes(&row.id)) {
             writeln!(out, "{:<8} {}", row.id, row.status)?;
             passed += u32::from(row.status == Status::Measured);
             failed += u32::from(matches!(row.status, Status::Failed(_)));

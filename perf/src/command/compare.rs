@@ -1,4 +1,4 @@
-//! `sluice-perf compare`: two results of `all`.
+//! `sluice-perf compare`: compares the results of two runs of `all`.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -37,7 +37,7 @@ pub(crate) enum Failure {
 }
 
 impl Compare {
-    /// Exit code 13 if anything became worse.
+    /// Prints the comparison; exit code 13 on a regression.
     pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         let comparison =
             Comparison::new(&read(&self.old)?, &read(&self.new)?, self.tolerance / 100.0);

@@ -1,4 +1,5 @@
-//! `sluice-perf instructions`: counts, compares with the budget, says where instructions went.
+//! `sluice-perf instructions`: counts instructions per frame, checks them against the budget, and optionally lists them
+//! by function.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ pub(crate) struct Instructions {
     budget: PathBuf,
 }
 
-/// What `instructions` runs under valgrind.
+/// Arguments of the hidden `count` command, which `instructions` runs under valgrind.
 #[derive(Debug, Args)]
 pub(crate) struct Counted {
     #[arg(value_enum)]
@@ -52,11 +53,12 @@ pub(crate) enum Failure {
     Print(#[from] io::Error),
 }
 
-/// Functions of a scene that are shown.
-const PLACES: usize = 25;
+/// Number of functions listed per scene with `--functions`.
+const FUNCTIONS_SHOWN: usize = 25;
 
 impl Instructions {
-    /// The last line counts scenes within their budget and above it, as every test does.
+    /// Counts each scene and prints a table. The last line has the "N passed, M failed" form that all test suites
+    /// print.
     pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         let mut budget = match Budget::read(&self.budget) {
             Err(BudgetError::File { error, .. })
@@ -90,7 +92,7 @@ impl Instructions {
                 }
                 let verdict = budget.judge(kernel, &name, spent);
                 let allowed = budget.get(kernel, &name).unwrap_or_default();
-                let word = word(verdict);
+                let word = verdict_text(verdict);
                 writeln!(out, "| {name} | {kernel} | {spent:.1} | {allowed:.1} | {word} |")?;
                 if matches!(verdict, Verdict::Within | Verdict::Below) {
                     within += 1;
@@ -98,7 +100,7 @@ impl Instructions {
                     above += 1;
                 }
                 if self.functions {
-                    places(&mut out, &costs, frames)?;
+                    print_functions(&mut out, &costs, frames)?;
                 }
             }
         }
@@ -110,7 +112,7 @@ impl Instructions {
     }
 }
 
-const fn word(verdict: Verdict) -> &'static str {
+const fn verdict_text(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Within => "ok",
         Verdict::Below => "ok, far below: lower the budget by --record",
@@ -119,11 +121,11 @@ const fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-fn places(out: &mut impl io::Write, costs: &Costs, frames: u64) -> io::Result<()> {
+fn print_functions(out: &mut impl io::Write, costs: &Costs, frames: u64) -> io::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new("."));
-    for place in costs.places(root).iter().take(PLACES) {
-        let spent = per_frame(place.cost, frames);
-        writeln!(out, "    {spent:6.1}  {} {}", place.file, place.function)?;
+    for entry in costs.by_function(root).iter().take(FUNCTIONS_SHOWN) {
+        let spent = per_frame(entry.cost, frames);
+        writeln!(out, "    {spent:6.1}  {} {}", entry.file, entry.function)?;
     }
     Ok(())
 }
@@ -133,7 +135,7 @@ fn per_frame(instructions: u64, frames: u64) -> f64 {
 }
 
 impl Counted {
-    /// Prints how many frames left.
+    /// Runs the scene and prints the number of frames sent.
     pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         let Some(isa) = Isa::available().find(|isa| isa.name() == self.kernel) else {
             return Ok(ExitCode::from(instructions::NO_SUCH_KERNEL));

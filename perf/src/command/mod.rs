@@ -4,5 +4,5 @@ pub(crate) mod all;
 pub(crate) mod compare;
 pub(crate) mod instructions;
 
-/// The exit code when something became slower: no error, and no success either.
+/// Exit code for a performance regression, distinct from both success and error.
 pub(crate) const REGRESSION: u8 = 13;

@@ -22,7 +22,7 @@ fn run(figures: Vec<Figure>) -> RunResult {
     }
 }
 
-/// Eleven samples around a value, with an outlier as a busy machine has it.
+/// Eleven samples around a value, including one outlier as on a busy machine.
 fn samples(around: f64) -> Summary {
     let offsets = [0.0, 0.2, -0.3, 0.1, 0.4, -0.1, 0.3, -0.2, 0.0, 0.1, 70.0];
     Summary::of(offsets.map(|offset| around + offset).to_vec())
@@ -40,7 +40,7 @@ fn check(unit: Unit, old: Summary, new: Summary, expected: Verdict) -> Compariso
 }
 
 #[test]
-fn a_row_that_fails_now_is_a_regression_and_one_that_was_left_out_proves_nothing() {
+fn newly_failing_row_is_a_regression_and_skipped_row_is_inconclusive() {
     let old = run(vec![Figure::new("push", "1 station", Unit::CyclesPerFrame, samples(100.0))]);
     for (status, is_worse) in
         [(Status::Failed(String::new()), true), (Status::NotRun(String::new()), false)]
@@ -53,7 +53,7 @@ fn a_row_that_fails_now_is_a_regression_and_one_that_was_left_out_proves_nothing
 }
 
 #[test]
-fn five_per_cent_are_tolerated_and_six_are_a_regression() {
+fn five_percent_slowdown_is_tolerated_and_six_is_a_regression() {
     let cycles = Unit::CyclesPerFrame;
     check(cycles, samples(100.0), samples(105.0), Verdict::Same);
     check(cycles, samples(100.0), samples(106.0), Verdict::Worse);
@@ -61,20 +61,20 @@ fn five_per_cent_are_tolerated_and_six_are_a_regression() {
 }
 
 #[test]
-fn less_is_worse_where_more_is_better() {
+fn lower_throughput_is_a_regression() {
     let rate = Unit::MillionFramesPerSecond;
     check(rate, samples(100.0), samples(106.0), Verdict::Better);
     check(rate, samples(100.0), samples(94.0), Verdict::Worse);
 }
 
 #[test]
-fn samples_that_spread_widely_prove_nothing() {
+fn shift_within_wide_spread_is_not_significant() {
     let wide = |around: f64| Summary::of((0..11).map(|n| around + 10.0 * f64::from(n)).collect());
     check(Unit::CyclesPerFrame, wide(100.0), wide(110.0), Verdict::Same);
 }
 
 #[test]
-fn four_samples_are_too_few_and_five_are_enough() {
+fn comparison_needs_at_least_five_samples() {
     let some = |count: usize, value: f64| Summary::of(vec![value; count]);
     let cycles = Unit::CyclesPerFrame;
     check(cycles, some(4, 1.0), some(4, 2.0), Verdict::TooFew);
@@ -82,14 +82,14 @@ fn four_samples_are_too_few_and_five_are_enough() {
 }
 
 #[test]
-fn the_first_lost_frame_is_a_regression() {
+fn loss_rising_from_zero_to_one_frame_is_a_regression() {
     let lost = |frames: f64| Summary::of(vec![frames; 6]);
     check(Unit::BadFrames, lost(0.0), lost(0.0), Verdict::Same);
     check(Unit::BadFrames, lost(0.0), lost(1.0), Verdict::Worse);
 }
 
 #[test]
-fn figures_of_one_run_only_are_counted_and_other_machines_are_named() {
+fn comparison_reports_unmatched_figures_and_different_machines() {
     let figure = |at: &str| Figure::new("push", at, Unit::CyclesPerFrame, samples(1.0));
     let (old, mut new) = (run(vec![figure("a"), figure("b")]), run(vec![figure("a")]));
     new.manifest.cpus = 64;
@@ -100,14 +100,14 @@ fn figures_of_one_run_only_are_counted_and_other_machines_are_named() {
 }
 
 #[test]
-fn u_is_distributed_as_in_the_tables() {
+fn mann_whitney_u_distribution_matches_published_tables() {
     let probabilities = distribution(4, 4);
     let expected = [1.0, 1.0, 2.0, 3.0, 5.0, 5.0, 7.0, 7.0, 8.0].map(|count| count / 70.0);
     for (found, expected) in probabilities.iter().zip(expected) {
         assert!((found - expected).abs() < 1e-12, "{probabilities:?}");
     }
     assert!((distribution(41, 41).iter().sum::<f64>() - 1.0).abs() < 1e-6);
-    // Critical values for 1 % on two sides: the greatest U that is still significant, for 5, 8, 10 and 20 of each.
+    // Two-sided 1 % critical values: the largest significant U for 5, 8, 10 and 20 samples per run.
     let critical = [5, 8, 10, 20].map(|count| cut(count, count));
     assert_eq!(critical, [0, 7, 16, 105].map(Some));
     assert_eq!(cut(4, 4), None);

@@ -1,19 +1,19 @@
-//! Where the cycles of a frame go, and what each choice of the design is worth: one thing is changed at a time.
+//! Ablation benchmarks: cycles per pipeline stage, and the effect of changing one design choice at a time.
 //!
-//! A shared machine changes its speed within seconds, so all variants take turns, a run each.
+//! The speed of a shared machine varies within seconds, so the variants are interleaved, one run each.
 
 use bridge_model::types::InterfaceId;
 use fwd::frame::{BURST, FrameBurst, Io, Stage};
 use fwd::mac::Isa;
 
 use super::buffer::{PoolFrame, Sink};
-use super::rig::{Hand, Room, SceneError};
+use super::rig::{Forwarder, SceneError, TableSize};
 use super::traffic::{BATCH, Direction, Order, frames};
-use super::tunnel::{self, Way, Wrapping};
+use super::tunnel::{self, Encap, Operation};
 use super::{Effort, Scene};
 use crate::stats::{Summary, as_float, undisturbed};
 
-/// The stages, as reports call them.
+/// The pipeline stages, with their names in reports.
 const STAGES: [(Stage, &str); 5] = [
     (Stage::Classify, "read, check and classify"),
     (Stage::Hash, "hash both addresses"),
@@ -22,35 +22,35 @@ const STAGES: [(Stage, &str); 5] = [
     (Stage::Send, "send and count"),
 ];
 
-/// What workers have.
+/// The prefetch distance that real workers use, in frames.
 const AHEAD: usize = <Sink as Io>::PREFETCH_AHEAD;
 
-/// Frames that were received and wait for the forwarder.
+/// Received frames that are ready to be forwarded.
 pub(super) struct Batch<'s> {
-    pub(super) hand: &'s mut Hand,
+    pub(super) forwarder: &'s mut Forwarder,
     pub(super) bursts: &'s mut [FrameBurst<PoolFrame>],
-    /// Where they came in, and where they have to leave.
+    /// The ingress interface and the expected egress interface.
     pub(super) ends: (InterfaceId, InterfaceId),
-    /// Gets their buffers back.
+    /// The sink to which the buffers are returned.
     pub(super) sink: &'s mut Sink,
 }
 
-/// Ticks for each stage of a batch; without a clock in between, all count for the last.
+/// TSC ticks per stage for one batch. Without per-stage timing, all ticks count for the last stage.
 type Ticks = [u64; STAGES.len()];
 
-/// How a batch is forwarded.
+/// Burst size and timing mode for forwarding a batch.
 #[derive(Clone, Copy, Debug)]
-enum Manner {
-    /// In bursts of so many frames.
+enum Mode {
+    /// Forward in bursts of this many frames.
     Bursts(usize),
-    /// In whole bursts, and the clock is read after each stage.
+    /// Forward in full bursts, and read the TSC after each stage.
     Staged,
 }
 
-/// A sink with a clock, for a forwarder that asks for buckets `AHEAD` frames early.
+/// A sink that times the stages, with a prefetch distance of `AHEAD` frames for MAC table buckets.
 struct Meter<const AHEAD: usize> {
     sink: Sink,
-    manner: Manner,
+    mode: Mode,
     last: u64,
     ticks: Ticks,
 }
@@ -68,8 +68,8 @@ impl<const AHEAD: usize> Io for Meter<AHEAD> {
     const PREFETCH_AHEAD: usize = AHEAD;
 
     #[inline]
-    fn passed(&mut self, stage: Stage) {
-        if matches!(self.manner, Manner::Staged) {
+    fn stage_done(&mut self, stage: Stage) {
+        if matches!(self.mode, Mode::Staged) {
             self.stamp(stage);
         }
     }
@@ -96,32 +96,30 @@ impl<const AHEAD: usize> Io for Meter<AHEAD> {
     }
 }
 
-/// The same frames in bursts of another size.
+/// Regroups the frames into bursts of `size`.
 fn regrouped(bursts: &mut [FrameBurst<PoolFrame>], size: usize) -> Vec<FrameBurst<PoolFrame>> {
     let mut frames = bursts.iter_mut().flat_map(|burst| burst.drain(..));
     let next = || frames.by_ref().take(size).collect::<FrameBurst<_>>();
     std::iter::repeat_with(next).take_while(|burst| !burst.is_empty()).collect()
 }
 
-/// Forwards a batch, of which every frame has to leave where it should.
-fn forward<const AHEAD: usize>(batch: Batch<'_>, manner: Manner) -> Result<Ticks, SceneError> {
-    let Batch { hand, bursts, ends: (ingress, egress), sink: home } = batch;
-    let mut bursts =
-        regrouped(bursts, if let Manner::Bursts(size) = manner { size } else { BURST });
+/// Forwards a batch. Fails unless every frame leaves on the expected interface.
+fn forward<const AHEAD: usize>(batch: Batch<'_>, mode: Mode) -> Result<Ticks, SceneError> {
+    let Batch { forwarder, bursts, ends: (ingress, egress), sink: home } = batch;
+    let mut bursts = regrouped(bursts, if let Mode::Bursts(size) = mode { size } else { BURST });
     let sink = Sink { pool: bursts.iter().map(|_| FrameBurst::new()).collect(), ..Sink::default() };
-    let mut meter =
-        Meter::<AHEAD> { sink, manner, ticks: Ticks::default(), last: fwd::time_stamp() };
-    hand.forward(&mut meter, ingress, &mut bursts);
+    let mut meter = Meter::<AHEAD> { sink, mode, ticks: Ticks::default(), last: fwd::time_stamp() };
+    forwarder.forward(&mut meter, ingress, &mut bursts);
     meter.stamp(Stage::Send);
     for mut burst in regrouped(&mut meter.sink.pool, BURST) {
         home.take_back(&mut burst);
     }
-    SceneError::unless_all_left(frames(1), meter.sink.sent[egress.index()], meter.sink.copies)?;
+    SceneError::check_all_sent(frames(1), meter.sink.sent[egress.index()], meter.sink.copies)?;
     Ok(meter.ticks)
 }
 
-/// Cycles per frame of each stage in one run of batches, after half a run in which the caches and the clock
-/// rate of the core recover from the one before.
+/// Measures the cycles per frame of each stage over one run. Half a run of warm-up lets the caches and core frequency
+/// recover from the previous variant.
 fn run(
     effort: Effort,
     mut batch: impl FnMut() -> Result<Ticks, SceneError>,
@@ -135,16 +133,17 @@ fn run(
     Ok(std::array::from_fn(|stage| of(stage) / as_float(frames(1))))
 }
 
-/// Cycles per frame of something.
+/// Cycles per frame of one stage or variant.
 #[derive(Clone, Debug)]
 pub struct Cost {
-    /// Of what: a stage, or a variant.
+    /// Name of the stage or variant.
     pub name: String,
     /// A sample for each run.
     pub cycles: Summary,
 }
 
-/// The stages of VLAN, encapsulation and decapsulation with so many stations, each by the name of its way.
+/// Measures the stages of VLAN forwarding, encapsulation and decapsulation with `macs` MACs. Each result is labelled
+/// with its direction.
 pub fn stages(
     macs: usize,
     isa: Isa,
@@ -152,27 +151,27 @@ pub fn stages(
 ) -> Result<Vec<(&'static str, Vec<Cost>)>, SceneError> {
     let direction = Direction::TrunkToAccess;
     let mut vlan = Scene::new(macs, Order::Random, isa)?;
-    let costs = staged(effort, |manner| forward::<AHEAD>(vlan.batch(direction), manner))?;
+    let costs = staged(effort, |mode| forward::<AHEAD>(vlan.batch(direction), mode))?;
     let mut all = vec![(direction.name(), costs)];
-    let mut vxlan = tunnel::Scene::new(Wrapping::VxlanV4, (100, macs), isa)?;
-    for way in Way::ALL {
+    let mut vxlan = tunnel::Scene::new(Encap::VxlanV4, (100, macs), isa)?;
+    for operation in Operation::ALL {
         all.push((
-            way.name(),
-            staged(effort, |manner| forward::<AHEAD>(vxlan.batch(way), manner))?,
+            operation.name(),
+            staged(effort, |mode| forward::<AHEAD>(vxlan.batch(operation), mode))?,
         ));
     }
     Ok(all)
 }
 
-/// Each stage, and all of them without the clock in between, which keeps them from overlapping.
+/// Measures each stage, and also the total without per-stage time stamps, which keep the stages from overlapping.
 fn staged(
     effort: Effort,
-    mut batch: impl FnMut(Manner) -> Result<Ticks, SceneError>,
+    mut batch: impl FnMut(Mode) -> Result<Ticks, SceneError>,
 ) -> Result<Vec<Cost>, SceneError> {
     let (mut runs, mut wholes) = (Vec::new(), Vec::new());
     for _ in 0..effort.runs {
-        runs.push(run(effort, || batch(Manner::Staged))?);
-        wholes.push(run(effort, || batch(Manner::Bursts(BURST)))?.iter().sum());
+        runs.push(run(effort, || batch(Mode::Staged))?);
+        wholes.push(run(effort, || batch(Mode::Bursts(BURST)))?.iter().sum());
     }
     let cost = |name: &str, samples| Cost { name: name.to_owned(), cycles: Summary::of(samples) };
     let stages = STAGES
@@ -183,24 +182,25 @@ fn staged(
 /// The design with one thing changed.
 struct Variant {
     name: String,
-    /// By its position; the first is as built.
+    /// Index of the scene to use; 0 is the unmodified design.
     scene: usize,
     burst: usize,
-    forward: fn(Batch<'_>, Manner) -> Result<Ticks, SceneError>,
+    forward: fn(Batch<'_>, Mode) -> Result<Ticks, SceneError>,
 }
 
-/// From a trunk to an access port with so many stations: as it is built, and then with each change.
+/// Measures trunk-to-access forwarding with `macs` MACs: first unmodified, then with each variant.
 pub fn variants(macs: usize, isa: Isa, effort: Effort) -> Result<Vec<Cost>, SceneError> {
-    let room = Room::for_stations(macs);
-    let scene = |isa, room| Scene::with_room(macs, Order::Random, isa, room);
+    let room = TableSize::for_macs(macs);
+    let scene = |isa, room| Scene::with_table_size(macs, Order::Random, isa, room);
     let mut scenes =
         vec![(format!("as built ({}, {AHEAD} frames ahead)", isa.name()), scene(isa, room)?)];
     for other in Isa::available().filter(|other| other.name() != isa.name()) {
         scenes.push((format!("{} kernel", other.name()), scene(other, room)?));
     }
-    scenes.push(("table 8 times as large".to_owned(), scene(isa, Room::fixed(room.log2 + 3))?));
-    // Last, and for as long as it is measured: the kernel would join small pages behind our back.
-    let _small = SmallPages::from_now_on()?;
+    scenes
+        .push(("table 8 times as large".to_owned(), scene(isa, TableSize::fixed(room.log2 + 3))?));
+    // Disable THP last, and until the measurement ends, or the kernel would merge the small pages in the background.
+    let _small = SmallPages::enable()?;
     scenes.push(("table in pages of 4 KiB".to_owned(), scene(isa, room)?));
 
     let usual = |name| Variant { name, scene: 0, burst: BURST, forward: forward::<AHEAD> };
@@ -220,8 +220,8 @@ pub fn variants(macs: usize, isa: Isa, effort: Effort) -> Result<Vec<Cost>, Scen
     let mut samples = vec![Vec::new(); variants.len()];
     for _ in 0..effort.runs {
         for (variant, samples) in variants.iter().zip(&mut samples) {
-            let (scene, manner) = (&mut scenes[variant.scene].1, Manner::Bursts(variant.burst));
-            let batch = || (variant.forward)(scene.batch(Direction::TrunkToAccess), manner);
+            let (scene, mode) = (&mut scenes[variant.scene].1, Mode::Bursts(variant.burst));
+            let batch = || (variant.forward)(scene.batch(Direction::TrunkToAccess), mode);
             samples.push(run(effort, batch)?.iter().sum());
         }
     }
@@ -229,18 +229,18 @@ pub fn variants(macs: usize, isa: Isa, effort: Effort) -> Result<Vec<Cost>, Scen
     Ok(variants.into_iter().zip(samples).map(cost).collect())
 }
 
-/// While it lives, the process gets no more transparent huge pages.
+/// Guard that disables transparent huge pages for the process until it is dropped.
 struct SmallPages;
 
 impl SmallPages {
-    fn from_now_on() -> Result<Self, SceneError> {
+    fn enable() -> Result<Self, SceneError> {
         nix::sys::prctl::set_thp_disable(true).map(|()| Self).map_err(SceneError::Pages)
     }
 }
 
 impl Drop for SmallPages {
     fn drop(&mut self) {
-        // The kernel took the same call before.
+        // The result is ignored, because the same call succeeded before.
         let _ = nix::sys::prctl::set_thp_disable(false);
     }
 }

@@ -1,27 +1,27 @@
-//! Buffers laid out as a driver's: a handle of one pointer, a metadata line, headroom, data.
+//! Packet buffers laid out like a driver's: a one-pointer handle, a metadata cache line, headroom and data.
 
 use fwd::frame::{BURST, Frame, FrameBurst, Io};
 
 use bridge_model::types::InterfaceId;
 
 const HEADROOM: u8 = 128;
-const DATA_OCTETS: usize = 2048 - 64;
-const MAX_OCTETS: usize = DATA_OCTETS - u8::MAX as usize;
+const DATA_BYTES: usize = 2048 - 64;
+const MAX_BYTES: usize = DATA_BYTES - u8::MAX as usize;
 
 #[derive(Debug)]
 #[repr(C, align(64))]
 struct Buffer {
-    /// Where the frame begins; always within the data, so that no check is needed, as in a driver.
+    /// Offset of the frame. A `u8` always lies within the data, so no bounds check is needed, as in a driver.
     start: u8,
     segments: u8,
-    octets: u16,
-    // The data begins on the next line.
+    len: u16,
+    // The data begins on the next cache line.
     data: Line,
 }
 
 #[derive(Debug)]
 #[repr(C, align(64))]
-struct Line([u8; DATA_OCTETS]);
+struct Line([u8; DATA_BYTES]);
 
 /// A frame in a buffer of 2 KiB; the handle is one pointer.
 #[derive(Debug)]
@@ -29,59 +29,59 @@ pub(super) struct PoolFrame(Box<Buffer>);
 
 impl PoolFrame {
     pub(super) fn new() -> Self {
-        let data = Line([0; DATA_OCTETS]);
-        Self(Box::new(Buffer { start: HEADROOM, octets: 0, segments: 1, data }))
+        let data = Line([0; DATA_BYTES]);
+        Self(Box::new(Buffer { start: HEADROOM, len: 0, segments: 1, data }))
     }
 
-    /// Receives a frame whose first octets are `head` and whose length is `octets`.
+    /// Simulates receiving a frame of `len` bytes that begins with `head`.
     #[inline]
-    pub(super) fn receive<const N: usize>(&mut self, head: [u8; N], octets: u16) {
+    pub(super) fn receive<const N: usize>(&mut self, head: [u8; N], len: u16) {
         self.0.start = HEADROOM;
-        self.0.octets = octets;
-        if let Some(place) =
+        self.0.len = len;
+        if let Some(target) =
             self.0.data.0.get_mut(usize::from(HEADROOM)..).and_then(|data| data.first_chunk_mut())
         {
-            *place = head;
+            *target = head;
         }
     }
 
-    /// Receives a whole frame, which fits.
+    /// Simulates receiving the whole frame `content`, which must fit the buffer.
     #[inline]
     pub(super) fn fill(&mut self, content: &[u8]) {
         self.0.start = HEADROOM;
-        self.0.octets = 0;
+        self.0.len = 0;
         let room = self.0.data.0.get_mut(usize::from(HEADROOM)..);
-        let place = room.and_then(|room| room.get_mut(..content.len()));
-        if let (Some(place), Ok(octets)) = (place, u16::try_from(content.len())) {
-            place.copy_from_slice(content);
-            self.0.octets = octets;
+        let target = room.and_then(|room| room.get_mut(..content.len()));
+        if let (Some(target), Ok(len)) = (target, u16::try_from(content.len())) {
+            target.copy_from_slice(content);
+            self.0.len = len;
         }
     }
 
     #[inline]
     fn range(&self) -> std::ops::Range<usize> {
         let start = usize::from(self.0.start);
-        start..start + usize::from(self.0.octets)
+        start..start + usize::from(self.0.len)
     }
 }
 
 impl Frame for PoolFrame {
     #[inline]
     fn bytes(&self) -> &[u8] {
-        // No more than there is behind the farthest start: a check that costs no branch.
-        let octets = usize::from(self.0.octets).min(MAX_OCTETS);
-        &self.0.data.0[usize::from(self.0.start)..][..octets]
+        // Clamp to the space after the largest possible offset, so that slicing needs no branch.
+        let len = usize::from(self.0.len).min(MAX_BYTES);
+        &self.0.data.0[usize::from(self.0.start)..][..len]
     }
 
     #[inline]
     fn bytes_mut(&mut self) -> &mut [u8] {
-        let octets = usize::from(self.0.octets).min(MAX_OCTETS);
-        &mut self.0.data.0[usize::from(self.0.start)..][..octets]
+        let len = usize::from(self.0.len).min(MAX_BYTES);
+        &mut self.0.data.0[usize::from(self.0.start)..][..len]
     }
 
     #[inline]
-    fn octets(&self) -> usize {
-        usize::from(self.0.octets)
+    fn pkt_len(&self) -> usize {
+        usize::from(self.0.len)
     }
 
     #[inline]
@@ -90,36 +90,34 @@ impl Frame for PoolFrame {
     }
 
     #[inline]
-    fn prepend(&mut self, octets: usize) -> bool {
-        let Some(start) = u8::try_from(octets).ok().and_then(|o| self.0.start.checked_sub(o))
-        else {
+    fn prepend(&mut self, len: usize) -> bool {
+        let Some(start) = u8::try_from(len).ok().and_then(|o| self.0.start.checked_sub(o)) else {
             return false;
         };
-        self.0.octets += u16::from(self.0.start - start);
+        self.0.len += u16::from(self.0.start - start);
         self.0.start = start;
         true
     }
 
     #[inline]
-    fn trim_front(&mut self, octets: usize) {
-        let octets = u8::try_from(octets).unwrap_or(0);
-        self.0.start = self.0.start.wrapping_add(octets);
-        self.0.octets = self.0.octets.wrapping_sub(octets.into());
+    fn trim_front(&mut self, len: usize) {
+        let len = u8::try_from(len).unwrap_or(0);
+        self.0.start = self.0.start.wrapping_add(len);
+        self.0.len = self.0.len.wrapping_sub(len.into());
     }
 
     #[inline]
-    fn truncate(&mut self, octets: usize) {
-        self.0.octets =
-            u16::try_from(octets).map_or(self.0.octets, |octets| octets.min(self.0.octets));
+    fn truncate(&mut self, len: usize) {
+        self.0.len = u16::try_from(len).map_or(self.0.len, |len| len.min(self.0.len));
     }
 
-    fn pad_to(&mut self, octets: usize) -> bool {
+    fn pad_to(&mut self, len: usize) -> bool {
         let end = self.range().end;
-        let wanted = usize::from(self.0.start) + octets;
+        let wanted = usize::from(self.0.start) + len;
         match self.0.data.0.get_mut(end..wanted) {
             Some(pad) => {
                 pad.fill(0);
-                self.0.octets = u16::try_from(octets).unwrap_or(u16::MAX);
+                self.0.len = u16::try_from(len).unwrap_or(u16::MAX);
                 true
             }
             None => false,
@@ -127,15 +125,15 @@ impl Frame for PoolFrame {
     }
 }
 
-/// A sink that takes every buffer back, and the source's store of them.
+/// An `Io` that counts transmitted frames and returns their buffers to the source's pool.
 #[derive(Debug, Default)]
 pub(super) struct Sink {
-    /// Bursts that came back, oldest first; from `filled` on empty.
+    /// Returned bursts, oldest first. The entries from index `filled` on are empty.
     pub(super) pool: Vec<FrameBurst<PoolFrame>>,
     pub(super) filled: usize,
     pub(super) sent: [u64; 2],
     pub(super) released: u64,
-    /// Copies that flooding asked for: none may be made when everything is known.
+    /// Number of copies requested for flooding; must be zero when all MACs are known.
     pub(super) copies: u64,
 }
 
@@ -170,14 +168,14 @@ impl Io for Sink {
 }
 
 impl Sink {
-    /// With buffers for so many bursts.
+    /// Creates a sink with buffers for `bursts` bursts.
     pub(super) fn new(bursts: usize) -> Self {
         let burst = |_| (0..BURST).map(|_| PoolFrame::new()).collect();
         Self { pool: (0..bursts).map(burst).collect(), filled: bursts, ..Self::default() }
     }
 
-    /// Starts a fresh count.
-    pub(super) fn forget(&mut self) {
+    /// Resets the counters.
+    pub(super) fn reset_counters(&mut self) {
         (self.sent, self.released, self.copies) = ([0; 2], 0, 0);
     }
 

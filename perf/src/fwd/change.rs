@@ -1,5 +1,5 @@
-//! Changes while a worker forwards as fast as it can: is anything lost, how long does the worker stand still, and
-//! when does the change work?
+//! Measures changes made under full load: frames lost, the longest worker stall, and the time until the change takes
+//! effect.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,27 +10,27 @@ use bridge_model::compile::Scope;
 use fwd::mac::{Isa, LearnEvent};
 use serde::Serialize;
 
-use super::rig::{Control, Hand, Room, SceneError};
+use super::rig::{Control, Forwarder, SceneError, TableSize};
 use super::scene::{self, SITE};
 use super::traffic::{Direction, Order, Traffic, frames};
 use crate::clock::Clock;
 use crate::report::grouped;
 use crate::stats::{Summary, as_float};
 
-/// What is changed.
+/// The change to make during forwarding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
-    /// So many bridges are added by one change of the site.
+    /// Adds this many bridges in one change of the site.
     AddBridges(u32),
-    /// A port forgets its stations, of which there are so many.
+    /// Flushes a port that has this many learned MACs.
     FlushPort(u32),
-    /// The MAC table is full and becomes one of twice the size.
+    /// Fills the MAC table so that it doubles in size.
     GrowTable,
 }
 
 impl Change {
-    /// As printed.
+    /// Returns the name used in reports.
     pub fn name(self) -> String {
         match self {
             Self::AddBridges(count) => format!("add {} bridges", grouped(count as usize)),
@@ -41,7 +41,7 @@ impl Change {
         }
     }
 
-    const fn stations(self) -> usize {
+    const fn macs(self) -> usize {
         match self {
             Self::FlushPort(count) => count as usize,
             _ => 1000,
@@ -49,20 +49,19 @@ impl Change {
     }
 }
 
-/// What a change did, each sample one trial.
+/// The effect of a change, with one sample per trial.
 #[derive(Clone, Debug, Serialize)]
 pub struct ChangePoint {
-    /// Which.
     pub change: Change,
-    /// Frames that did not leave by the interface that they should leave by.
+    /// Frames that were offered but not sent.
     pub lost: Summary,
-    /// Microseconds from the request until the worker forwards by it.
+    /// Microseconds from the request until the worker runs the change.
     pub effect_us: Summary,
-    /// Microseconds that the worker took longest for 512 frames.
+    /// The worker's longest time for a batch of 512 frames, in microseconds.
     pub longest_us: Summary,
 }
 
-/// Makes the change `runs` times, each time to a gateway of its own.
+/// Makes the change `runs` times, each time on a fresh gateway.
 pub fn measure(change: Change, isa: Isa, runs: usize) -> Result<ChangePoint, SceneError> {
     let (mut lost, mut effect_us, mut longest_us) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..runs {
@@ -81,91 +80,99 @@ struct Outcome {
     longest: f64,
 }
 
-/// What the worker's thread and the control thread tell each other.
+/// State shared between the worker thread and the control thread.
 #[derive(Debug, Default)]
-struct Signs {
+struct Shared {
     stop: AtomicBool,
     batches: AtomicU64,
 }
 
 fn trial(change: Change, isa: Isa) -> Result<Outcome, SceneError> {
-    let stations = change.stations();
+    let end_hosts = change.macs();
     let room = match change {
-        Change::GrowTable => Room { log2: 17, max_log2: 18 },
-        _ => Room::for_stations(2 * stations),
+        Change::GrowTable => TableSize { log2: 17, max_log2: 18 },
+        _ => TableSize::for_macs(2 * end_hosts),
     };
-    let (mut control, hands) = Control::start(SITE, scene::interfaces(), room, isa, 1)?;
-    let mut hand = hands.into_iter().next().ok_or(SceneError::Thread)?;
-    let mut traffic = Traffic::new(Order::Random.of(stations));
-    scene::learn(&mut control, &mut hand, &mut traffic)?;
-    let (signs, clock) = (Signs::default(), Clock::new());
+    let (mut control, forwarders) = Control::start(SITE, scene::interfaces(), room, isa, 1)?;
+    let mut forwarder = forwarders.into_iter().next().ok_or(SceneError::Thread)?;
+    let mut traffic = Traffic::new(Order::Random.of(end_hosts));
+    scene::learn(&mut control, &mut forwarder, &mut traffic)?;
+    let (shared, clock) = (Shared::default(), Clock::new());
     thread::scope(|scope| {
-        let worker = scope.spawn(|| forward(&mut hand, &mut traffic, &signs, &clock));
-        let effect = make(change, &mut control, &signs, &clock);
-        signs.stop.store(true, Ordering::Relaxed);
+        let worker = scope.spawn(|| forward(&mut forwarder, &mut traffic, &shared, &clock));
+        let effect = apply_change(change, &mut control, &shared, &clock);
+        shared.stop.store(true, Ordering::Relaxed);
         let (lost, longest) = worker.join().map_err(|_| SceneError::Thread)?;
         Ok(Outcome { lost, effect: effect?, longest })
     })
 }
 
-/// Forwards both ways until told to stop; frames lost, and the longest time for a batch in seconds.
-fn forward(hand: &mut Hand, traffic: &mut Traffic, signs: &Signs, clock: &Clock) -> (f64, f64) {
+/// Forwards in both directions until stopped. Returns the frames lost, and the longest batch time in seconds.
+fn forward(
+    forwarder: &mut Forwarder,
+    traffic: &mut Traffic,
+    shared: &Shared,
+    clock: &Clock,
+) -> (f64, f64) {
     let (mut offered, mut longest) = (0, 0);
-    while !signs.stop.load(Ordering::Relaxed) {
+    while !shared.stop.load(Ordering::Relaxed) {
         for direction in Direction::ALL {
             traffic.fill(direction);
             let begin = clock.ticks();
-            traffic.forward(hand, direction);
+            traffic.forward(forwarder, direction);
             longest = longest.max(clock.ticks() - begin);
             offered += frames(1);
         }
-        signs.batches.fetch_add(1, Ordering::Release);
+        shared.batches.fetch_add(1, Ordering::Release);
     }
-    // With two ports in the bridge a flood is one frame by the other one: no copy is made.
+    // The bridge has two ports, so a flooded frame leaves once and is not copied.
     let sent: u64 = traffic.sink.sent.iter().sum();
     (as_float(offered - sent.min(offered)), clock.seconds(longest))
 }
 
-/// Makes the change once the worker is at work, and lets it forward for a while by it.
-fn make(
+/// Makes the change while the worker is forwarding, and returns the time until it took effect. Forwarding continues for
+/// a while afterwards.
+fn apply_change(
     change: Change,
     control: &mut Control,
-    signs: &Signs,
+    shared: &Shared,
     clock: &Clock,
 ) -> Result<Duration, SceneError> {
-    let turns = |control: &mut Control, batches| -> Result<(), SceneError> {
-        let end = signs.batches.load(Ordering::Acquire) + batches;
-        until("the worker forwarded", clock, || {
-            control.turn(clock.elapsed())?;
-            Ok(signs.batches.load(Ordering::Acquire) >= end)
+    let run_batches = |control: &mut Control, batches| -> Result<(), SceneError> {
+        let end = shared.batches.load(Ordering::Acquire) + batches;
+        wait_until("the worker forwarded", clock, || {
+            control.poll(clock.elapsed())?;
+            Ok(shared.batches.load(Ordering::Acquire) >= end)
         })
     };
-    turns(control, 100)?;
+    run_batches(control, 100)?;
     let now = clock.elapsed();
     let begin = match change {
         Change::AddBridges(count) => control.apply(&with_bridges(count), now).map(|()| now),
         Change::FlushPort(_) => control.flush(&Scope::Port("access".parse()?), now).map(|()| now),
         Change::GrowTable => grow(control, clock),
     }?;
-    until("the worker ran the change", clock, || Ok(control.is_programmed()))?;
+    wait_until("the worker ran the change", clock, || Ok(control.is_programmed()))?;
     let effect = clock.elapsed().saturating_sub(begin);
-    turns(control, 100)?;
+    run_batches(control, 100)?;
     Ok(effect)
 }
 
-/// Reports stations until a larger table is published. When the turn began that took in one too many.
+/// Injects learn events until a larger table is published. Returns the start time of the learner iteration that
+/// triggered the growth.
 fn grow(control: &mut Control, clock: &Clock) -> Result<Duration, SceneError> {
-    let (fid, member) = control.place().ok_or(SceneError::Frame("place of a station"))?;
+    let (fid, bridge_port) =
+        control.first_bridge_port().ok_or(SceneError::Frame("place of a station"))?;
     let size = control.image.mac_table().log2();
-    let (mut informant, mut mac, mut begin) = (control.informant(), 0x0a00_0000_0000, None);
-    until("the MAC table had grown", clock, || {
-        while begin.is_none() && !informant.is_full() {
+    let (mut learn_ring, mut mac, mut begin) = (control.add_learn_ring(), 0x0a00_0000_0000, None);
+    wait_until("the MAC table had grown", clock, || {
+        while begin.is_none() && !learn_ring.is_full() {
             mac += 1;
-            // There is room.
-            let _ = informant.push(LearnEvent { mac, fid, member, moved_from: None });
+            // The push cannot fail: the ring is not full.
+            let _ = learn_ring.push(LearnEvent { mac, fid, bridge_port, moved_from: None });
         }
         let now = clock.elapsed();
-        control.turn(now)?;
+        control.poll(now)?;
         if control.learner.statistics().growth.is_some() {
             begin.get_or_insert(now);
         }
@@ -174,22 +181,22 @@ fn grow(control: &mut Control, clock: &Clock) -> Result<Duration, SceneError> {
     Ok(begin.unwrap_or_default())
 }
 
-fn until(
+fn wait_until(
     what: &'static str,
     clock: &Clock,
-    mut is_so: impl FnMut() -> Result<bool, SceneError>,
+    mut is_done: impl FnMut() -> Result<bool, SceneError>,
 ) -> Result<(), SceneError> {
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
     let begin = clock.elapsed();
-    while !is_so()? {
-        if clock.elapsed().saturating_sub(begin) > PATIENCE {
+    while !is_done()? {
+        if clock.elapsed().saturating_sub(begin) > TIMEOUT {
             return Err(SceneError::Late(what));
         }
     }
     Ok(())
 }
 
-/// The site with so many bridges more.
+/// Returns the site with `count` additional bridges.
 fn with_bridges(count: u32) -> String {
     let mut bridges = String::new();
     for number in 0..count {

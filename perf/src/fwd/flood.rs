@@ -1,4 +1,4 @@
-//! Flooding: one broadcast in, a copy for every other port or for every peer out.
+//! Flooding benchmark: each received broadcast is copied to every other port or to every peer.
 
 use std::time::Duration;
 
@@ -16,21 +16,20 @@ use crate::stats::{Summary, as_float, undisturbed};
 const INGRESS: InterfaceId = InterfaceId(0);
 const UNDERLAY: InterfaceId = InterfaceId(1);
 
-/// Where copies go.
+/// Destination of the flood copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
     /// Access ports, each on an interface of its own.
     Ports,
-    /// VXLAN over IPv4 to as many endpoints by one interface (head-end replication).
+    /// One VXLAN over IPv4 tunnel per copy, all on one interface (head-end replication).
     Tunnels,
 }
 
 impl Target {
-    /// Both.
     pub const ALL: [Self; 2] = [Self::Ports, Self::Tunnels];
 
-    /// As printed.
+    /// Returns the name used in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ports => "ports",
@@ -39,33 +38,31 @@ impl Target {
     }
 }
 
-/// One measured point.
+/// Result of one flooding measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct FloodPoint {
-    /// How many copies leave for one frame.
+    /// Number of copies sent per received frame.
     pub copies: u16,
-    /// Where to.
     pub target: Target,
-    /// Octets of the frame that is flooded, without frame check sequence.
+    /// Length of the flooded frame in bytes, without FCS.
     pub octets: usize,
     /// The instruction set.
     pub kernel: &'static str,
-    /// Cycles per copy that leaves, what the device set needs for copying included.
+    /// Cycles per copy sent, including the cost of copying the buffer.
     pub forward: Summary,
-    /// Cycles per copy of the same number of copies made and given back without the forwarder, source
-    /// included.
+    /// Baseline: cycles per copy to generate, copy and return the same frames without the forwarder.
     pub empty: Summary,
 }
 
-/// Measures floods of frames of `octets` to `copies` places.
+/// Measures flooding frames of `len` bytes to `copies` destinations.
 pub fn measure(
     target: Target,
-    (copies, octets): (u16, usize),
+    (copies, len): (u16, usize),
     isa: Isa,
     effort: Effort,
 ) -> Result<FloodPoint, SceneError> {
-    let mut scene = Scene::new(target, (copies, octets), isa)?;
-    // So many copies take so much longer.
+    let mut scene = Scene::new(target, (copies, len), isa)?;
+    // Scale the number of bursts down, since the time grows with the number of copies.
     let bursts = (effort.bursts / usize::from(copies)).max(4);
     scene.run(bursts / 4 + 1)?;
     let (mut forward, mut empty) = (Vec::new(), Vec::new());
@@ -74,10 +71,10 @@ pub fn measure(
         empty.push(scene.run_empty(bursts));
     }
     let (forward, empty) = (Summary::of(forward), Summary::of(empty));
-    Ok(FloodPoint { copies, target, octets, kernel: isa.name(), forward, empty })
+    Ok(FloodPoint { copies, target, octets: len, kernel: isa.name(), forward, empty })
 }
 
-/// Floods `bursts` bursts through the function that `instructions` counts in; how many copies left.
+/// Floods `bursts` bursts for instruction counting. Returns the number of copies sent.
 pub fn count(target: Target, copies: u16, isa: Isa, bursts: usize) -> Result<u64, SceneError> {
     let mut scene = Scene::new(target, (copies, ethernet::MIN_FRAME_LEN), isa)?;
     scene.run(1)?;
@@ -85,7 +82,7 @@ pub fn count(target: Target, copies: u16, isa: Isa, bursts: usize) -> Result<u64
     Ok(scene.devices.sent)
 }
 
-/// What is measured is not what may pass.
+/// Storm control is disabled, so that it does not limit the measurement.
 const UNLIMITED: &str = "{broadcast: unlimited, multicast: unlimited, unknownUnicast: unlimited}";
 
 fn site(target: Target, copies: u16) -> (String, Vec<String>) {
@@ -99,8 +96,8 @@ accessPorts:
     match target {
         Target::Ports => {
             let port = |n| {
-                let place = format!("bridge: b, host: gw, interface: out{n}");
-                format!("- {{name: p{n}, {place}, stormControl: {UNLIMITED}}}\n")
+                let binding = format!("bridge: b, host: gw, interface: out{n}");
+                format!("- {{name: p{n}, {binding}, stormControl: {UNLIMITED}}}\n")
             };
             let ports: String = (1..=copies).map(port).collect();
             let out = (1..=copies).map(|n| format!("out{n}"));
@@ -123,8 +120,7 @@ tunnels:
     }
 }
 
-/// Devices that give back what they send, and copy from what was given back last, as a pool with a
-/// cache does.
+/// An `Io` that recycles sent buffers in LIFO order, like a mempool with a per-core cache.
 #[derive(Debug)]
 pub(super) struct Devices {
     pub(super) free: Vec<PoolFrame>,
@@ -133,7 +129,7 @@ pub(super) struct Devices {
 }
 
 impl Devices {
-    /// With so many buffers.
+    /// Creates a pool of `buffers` buffers.
     pub(super) fn new(buffers: usize) -> Self {
         Self { free: (0..buffers).map(|_| PoolFrame::new()).collect(), sent: 0, copies: 0 }
     }
@@ -180,7 +176,7 @@ struct Scene {
 }
 
 impl Scene {
-    fn new(target: Target, (copies, octets): (u16, usize), isa: Isa) -> Result<Self, SceneError> {
+    fn new(target: Target, (copies, len): (u16, usize), isa: Isa) -> Result<Self, SceneError> {
         let (text, interfaces) = site(target, copies);
         let rig = Rig::new(&text, interfaces, 16, isa)?;
         for number in 0..copies {
@@ -191,13 +187,13 @@ impl Scene {
         }
         let from = MacAddr::from_u64(0x0200_0000_0001);
         let mut frame = ethernet::build(MacAddr::from_u64(u64::MAX >> 16), from, &[], 0x0806, &[]);
-        frame.resize(octets, 0);
+        frame.resize(len, 0);
         let buffers = BURST * (usize::from(copies) + 1);
         let devices = Devices::new(buffers);
         let burst = FrameBurst::new();
         let mut scene = Self { rig, devices, burst, frame, copies, ticks: 0 };
-        scene.turn(Self::forward);
-        scene.rig.control.learner.turn(Duration::ZERO);
+        scene.run_burst(Self::forward);
+        scene.rig.control.learner.poll(Duration::ZERO);
         let learned = scene.rig.control.learned();
         if learned != 1 {
             return Err(SceneError::NotLearned { learned, stations: 1 });
@@ -216,20 +212,20 @@ impl Scene {
 
     #[inline]
     fn forward(&mut self) {
-        self.rig.hand.worker.poll_image();
-        self.rig.hand.worker.burst(&mut self.devices, INGRESS, &mut self.burst, self.ticks);
-        self.rig.hand.worker.flush(&mut self.devices, self.ticks);
+        self.rig.forwarder.worker.poll_image();
+        self.rig.forwarder.worker.burst(&mut self.devices, INGRESS, &mut self.burst, self.ticks);
+        self.rig.forwarder.worker.flush(&mut self.devices, self.ticks);
     }
 
-    /// The forwarder and nothing else: what runs in here is what `instructions` counts.
+    /// Runs only the forwarder. Callgrind counts the instructions inside functions of this name.
     #[inline(never)]
     fn counted_forwarding(&mut self) {
         self.forward();
     }
 
-    /// The cycles between the source and the last frame that left.
+    /// Generates and forwards one burst, and returns the cycles spent forwarding.
     #[inline]
-    fn turn(&mut self, forward: impl Fn(&mut Self)) -> u64 {
+    fn run_burst(&mut self, forward: impl Fn(&mut Self)) -> u64 {
         self.fill();
         self.ticks += 1;
         let begin = fwd::time_stamp();
@@ -243,19 +239,19 @@ impl Scene {
 
     fn run_by(&mut self, bursts: usize, forward: impl Fn(&mut Self)) -> Result<f64, SceneError> {
         (self.devices.sent, self.devices.copies) = (0, 0);
-        let cycles = (0..bursts).map(|_| self.turn(&forward)).collect();
+        let cycles = (0..bursts).map(|_| self.run_burst(&forward)).collect();
         let (sent, copies) = (self.devices.sent, self.devices.copies);
         let offered = (bursts * BURST) as u64;
         let expected = offered * u64::from(self.copies);
-        // One payload copy for every place but the last.
+        // The last destination takes the original buffer, so it needs no copy.
         let expected_copies = expected - offered;
-        if sent != expected || copies != expected_copies || !self.rig.hand.is_balanced() {
+        if sent != expected || copies != expected_copies || !self.rig.forwarder.is_balanced() {
             return Err(SceneError::Lost { offered, sent, expected, copies, expected_copies });
         }
         Ok(self.per_copy(cycles))
     }
 
-    /// As many copies, made and given back.
+    /// Measures the baseline: makes and returns the same number of copies without the forwarder.
     fn run_empty(&mut self, bursts: usize) -> f64 {
         let (mut out, mut cycles) = (FrameBurst::new(), Vec::with_capacity(bursts));
         for _ in 0..bursts {

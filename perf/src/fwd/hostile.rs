@@ -1,8 +1,8 @@
-//! Good traffic beside hostile traffic: two ports are polled in turn, and one of them is an attacker's who never
-//! pauses. What the attacker's frames cost is missing for the others.
+//! Measures good traffic next to hostile traffic. Two ports are polled alternately, and an attacker sends continuously
+//! on one, taking cycles from the other.
 //!
-//! The measure is what good traffic keeps of its rate, compared with a neighbour who sends as much ordinary traffic.
-//! The learner takes its turns between measurements, as if it had a core of its own.
+//! The metric is the fraction of its rate that good traffic keeps, compared with a neighbour that sends the same amount
+//! of ordinary traffic. The learner runs between measurements, as if it had its own core.
 
 use std::time::Duration;
 
@@ -20,23 +20,23 @@ use crate::stats::{Summary, as_float, undisturbed};
 
 const GOOD: InterfaceId = InterfaceId(0);
 const HOSTILE: InterfaceId = InterfaceId(1);
-/// Stations behind the good port; as many are behind each of the others.
-const STATIONS: u32 = 1000;
+/// Number of end hosts behind each port.
+const MACS_PER_PORT: u32 = 1000;
 /// Bursts of each port in a run.
 const BURSTS: usize = 8192 / BURST;
 
-/// What the second port sends.
+/// The traffic on the second port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Neighbor {
-    /// Frames between known stations, as the good port does.
+    /// Frames between known MACs, as on the good port.
     Ordinary,
-    /// Each frame from another address that nobody has heard of, to one that nobody knows.
+    /// Each frame has a new random source MAC and an unknown destination.
     RandomSources,
-    /// The same, and the port has storm control.
+    /// Random sources, with storm control on the port.
     LimitedRandomSources,
-    /// The same, and the port is left out for as many turns as the forwarder asks. Workers do that with an access port.
-    /// The other cases poll it in every turn, as they do a trunk.
+    /// Random sources with storm control, and the port is skipped for as many polls as the forwarder requests, as
+    /// workers do for an access port. The other cases poll it every time, like a trunk.
     PausedRandomSources,
     /// Without storm control, and with addresses that a table hashed by CRC32 would put into one bucket.
     Colliding,
@@ -47,7 +47,7 @@ pub enum Neighbor {
 }
 
 impl Neighbor {
-    /// Those that are hostile.
+    /// All cases except `Ordinary`.
     pub const HOSTILE: [Self; 6] = [
         Self::RandomSources,
         Self::LimitedRandomSources,
@@ -57,7 +57,7 @@ impl Neighbor {
         Self::LimitedBroadcasts,
     ];
 
-    /// As printed.
+    /// Returns the name used in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ordinary => "ordinary traffic",
@@ -71,20 +71,20 @@ impl Neighbor {
     }
 }
 
-/// What good traffic keeps.
+/// Result for good traffic under one kind of attack.
 #[derive(Clone, Debug, Serialize)]
 pub struct HostilePoint {
-    /// What the other port sends.
+    /// The traffic on the other port.
     pub neighbor: Neighbor,
     /// Cycles per good frame.
     pub good: Summary,
-    /// Cycles that the other port takes, per good frame.
+    /// Cycles spent on the other port, per good frame.
     pub hostile: Summary,
-    /// The rate of good frames as a part of that beside ordinary traffic.
+    /// The rate of good frames, as a fraction of their rate next to ordinary traffic.
     pub kept: Summary,
 }
 
-/// Measures every kind of attack, `runs` times in turn with ordinary traffic.
+/// Measures every kind of attack `runs` times, alternating with ordinary traffic.
 pub fn measure(isa: Isa, runs: usize) -> Result<Vec<HostilePoint>, SceneError> {
     let mut points = Vec::new();
     for neighbor in Neighbor::HOSTILE {
@@ -106,10 +106,10 @@ pub fn measure(isa: Isa, runs: usize) -> Result<Vec<HostilePoint>, SceneError> {
     Ok(points)
 }
 
-/// Sends `bursts` bursts of each port through the function that `instructions` counts in; how many frames left.
+/// Sends `bursts` bursts on each port for instruction counting. Returns the number of frames sent.
 pub fn count(neighbor: Neighbor, isa: Isa, bursts: usize) -> Result<u64, SceneError> {
     let mut scene = Scene::new(neighbor, isa)?;
-    // Storm control has no tokens left after this.
+    // This run exhausts the storm control tokens.
     scene.run()?;
     let before = scene.devices.sent;
     scene.run_by(bursts, Scene::counted_forwarding)?;
@@ -142,16 +142,16 @@ struct Scene {
     devices: Devices,
     burst: FrameBurst<PoolFrame>,
     colliding: Colliding,
-    /// Frames made so far.
+    /// Number of frames generated so far.
     made: u64,
-    /// What the last burst asked for.
+    /// The back-pressure that the last burst requested.
     pause: Pause,
     ticks: u64,
-    turns: u64,
+    learner_steps: u64,
 }
 
-/// A station of a port.
-fn station(port: InterfaceId, number: u64) -> u64 {
+/// Returns the MAC of end host `number` behind `port`.
+fn host_mac(port: InterfaceId, number: u64) -> u64 {
     0x0200_0000_0000 | (u64::from(port.0) + 1) << 32 | number
 }
 
@@ -160,7 +160,7 @@ const SERVER: InterfaceId = InterfaceId(2);
 impl Scene {
     fn new(neighbor: Neighbor, isa: Isa) -> Result<Self, SceneError> {
         let interfaces = ["good", "other", "server", "more"].map(String::from);
-        let rig = Rig::new(&site(neighbor), interfaces, 8 * STATIONS as usize, isa)?;
+        let rig = Rig::new(&site(neighbor), interfaces, 8 * MACS_PER_PORT as usize, isa)?;
         let mut scene = Self {
             neighbor,
             rig,
@@ -170,11 +170,11 @@ impl Scene {
             made: 0,
             pause: Pause::NONE,
             ticks: 0,
-            turns: 0,
+            learner_steps: 0,
         };
         for port in [GOOD, HOSTILE, SERVER] {
-            for number in 0..u64::from(STATIONS) {
-                scene.push((station(port, number), station(GOOD, 0)));
+            for number in 0..u64::from(MACS_PER_PORT) {
+                scene.push((host_mac(port, number), host_mac(GOOD, 0)));
                 if scene.burst.is_full() {
                     scene.forward(port);
                 }
@@ -182,9 +182,9 @@ impl Scene {
             scene.forward(port);
             scene.learn();
         }
-        let (learned, stations) = (scene.rig.control.learned(), 3 * u64::from(STATIONS));
-        if learned != stations {
-            return Err(SceneError::NotLearned { learned, stations });
+        let (learned, end_hosts) = (scene.rig.control.learned(), 3 * u64::from(MACS_PER_PORT));
+        if learned != end_hosts {
+            return Err(SceneError::NotLearned { learned, stations: end_hosts });
         }
         Ok(scene)
     }
@@ -193,17 +193,17 @@ impl Scene {
         let Some(mut frame) = self.devices.free.pop() else { return };
         let [_, _, a, b, c, d, e, f] = destination.to_be_bytes();
         let [_, _, g, h, i, j, k, l] = source.to_be_bytes();
-        let octets = u16::try_from(ethernet::MIN_FRAME_LEN).unwrap_or(60);
-        frame.receive([a, b, c, d, e, f, g, h, i, j, k, l, 0x08, 0x00], octets);
+        let bytes = u16::try_from(ethernet::MIN_FRAME_LEN).unwrap_or(60);
+        frame.receive([a, b, c, d, e, f, g, h, i, j, k, l, 0x08, 0x00], bytes);
         let _ = self.burst.try_push(frame);
     }
 
-    /// The addresses of the next frame of a port.
+    /// Returns the source and destination MACs of a port's next frame.
     fn addresses(&mut self, port: InterfaceId) -> (u64, u64) {
         self.made = self.made.wrapping_add(1);
         let word = scatter(self.made);
-        let number = |word: u64| word % u64::from(STATIONS);
-        let known = (station(port, number(word)), station(SERVER, number(word >> 32)));
+        let number = |word: u64| word % u64::from(MACS_PER_PORT);
+        let known = (host_mac(port, number(word)), host_mac(SERVER, number(word >> 32)));
         if port == GOOD {
             return known;
         }
@@ -223,26 +223,27 @@ impl Scene {
     fn forward(&mut self, port: InterfaceId) -> u64 {
         self.ticks += 1;
         let begin = fwd::time_stamp();
-        self.rig.hand.worker.poll_image();
+        self.rig.forwarder.worker.poll_image();
         self.pause =
-            self.rig.hand.worker.burst(&mut self.devices, port, &mut self.burst, self.ticks);
-        self.rig.hand.worker.flush(&mut self.devices, self.ticks);
+            self.rig.forwarder.worker.burst(&mut self.devices, port, &mut self.burst, self.ticks);
+        self.rig.forwarder.worker.flush(&mut self.devices, self.ticks);
         fwd::time_stamp() - begin
     }
 
-    /// The forwarder and nothing else: what runs in here is what `instructions` counts.
+    /// Runs only the forwarder. Callgrind counts the instructions inside functions of this name.
     #[inline(never)]
     fn counted_forwarding(&mut self, port: InterfaceId) -> u64 {
         self.forward(port)
     }
 
-    /// The learner's turn; the table does not age while a measurement lasts.
+    /// Runs one learner iteration. Time advances by only 1 ns, so that entries do not age during a measurement.
     fn learn(&mut self) {
-        self.turns += 1;
-        self.rig.control.learner.turn(Duration::from_nanos(self.turns));
+        self.learner_steps += 1;
+        self.rig.control.learner.poll(Duration::from_nanos(self.learner_steps));
     }
 
-    /// Cycles per good frame that the good port takes, and the other one. Every good frame has to leave once.
+    /// Returns the cycles per good frame spent on the good port and on the other port. Fails unless every good frame is
+    /// sent once.
     fn run(&mut self) -> Result<(f64, f64), SceneError> {
         self.run_by(BURSTS, Self::forward)
     }
@@ -263,7 +264,7 @@ impl Scene {
             good.push(forward(self, GOOD));
             sent += self.devices.sent - before.0;
             copies += self.devices.copies - before.1;
-            if self.neighbor == Neighbor::PausedRandomSources && pause.skips_turn() {
+            if self.neighbor == Neighbor::PausedRandomSources && pause.skip_poll() {
                 continue;
             }
             for _ in 0..BURST {
@@ -275,7 +276,7 @@ impl Scene {
             self.learn();
         }
         let offered = (bursts * BURST) as u64;
-        if sent != offered || copies != 0 || !self.rig.hand.is_balanced() {
+        if sent != offered || copies != 0 || !self.rig.forwarder.is_balanced() {
             let (expected, expected_copies) = (offered, 0);
             return Err(SceneError::Lost { offered, sent, expected, copies, expected_copies });
         }
@@ -285,7 +286,7 @@ impl Scene {
     }
 }
 
-/// The address of a station, any.
+/// Derives a unicast MAC from a random word.
 const fn individual(word: u64) -> u64 {
     0x0200_0000_0000 | word & 0x00ff_ffff_ffff
 }
@@ -298,23 +299,23 @@ const fn scatter(word: u64) -> u64 {
     word ^ (word >> 31)
 }
 
-/// Addresses whose CRC32 ends in the same 17 bits. CRC32 is linear, so whoever knows that a table uses it knows
-/// such addresses whatever the table's seed is: they are the sums of those that change none of these bits.
+/// Generates MACs whose CRC32 values share their low 17 bits. CRC32 is linear, so an attacker can find such addresses
+/// regardless of the table's seed: they are XOR combinations of bit patterns that leave those bits unchanged.
 #[derive(Debug)]
 struct Colliding(Vec<u64>);
 
 impl Colliding {
-    /// The bits of an address that may be chosen: the first octet says that it is a station.
+    /// Number of freely chosen address bits. The first byte is fixed, to keep the address unicast.
     const BITS: u32 = 40;
     const MASK: u32 = 0x1_ffff;
 
-    /// A basis of them, by Gaussian elimination.
+    /// Computes a basis of the colliding bit patterns by Gaussian elimination.
     fn new() -> Self {
-        // By the highest bit that each changes.
+        // Pivots, indexed by the highest CRC bit that each changes.
         let mut pivots = [None; u32::BITS as usize];
         let mut basis = Vec::new();
         for bit in 0..Self::BITS {
-            let (mut sum, mut address) = (change(1 << bit) & Self::MASK, 1_u64 << bit);
+            let (mut sum, mut address) = (crc_delta(1 << bit) & Self::MASK, 1_u64 << bit);
             while let Some(highest) = sum.checked_ilog2() {
                 let Some(pivot) = pivots.get_mut(highest as usize) else { break };
                 let Some((its_sum, its_address)) = *pivot else {
@@ -330,7 +331,7 @@ impl Colliding {
         Self(basis)
     }
 
-    /// One of them.
+    /// Returns the colliding MAC that the bits of `word` select.
     fn address(&self, word: u64) -> u64 {
         let chosen = self.0.iter().enumerate().filter(|(bit, _)| word >> bit & 1 != 0);
         0x0200_0000_0000 ^ chosen.fold(0, |sum, (_, address)| sum ^ address)
@@ -339,10 +340,10 @@ impl Colliding {
 
 /// The CRC32 (IEEE 802.3) of an address.
 fn crc32(address: u64) -> u32 {
-    let [_, _, octets @ ..] = address.to_be_bytes();
+    let [_, _, bytes @ ..] = address.to_be_bytes();
     let mut crc = u32::MAX;
-    for octet in octets {
-        crc ^= u32::from(octet);
+    for byte in bytes {
+        crc ^= u32::from(byte);
         for _ in 0..8 {
             crc = crc >> 1 ^ (0xedb8_8320 & (crc & 1).wrapping_neg());
         }
@@ -350,8 +351,8 @@ fn crc32(address: u64) -> u32 {
     !crc
 }
 
-/// How the CRC32 of an address changes with these bits of it.
-fn change(bits: u64) -> u32 {
+/// Returns the CRC32 bits that flip when these address bits flip.
+fn crc_delta(bits: u64) -> u32 {
     crc32(bits) ^ crc32(0)
 }
 
@@ -361,13 +362,13 @@ mod tests {
     use bridge_model::types::MacAddr;
 
     #[test]
-    fn the_crc_is_that_of_ethernet() {
-        // The check value of "123456789" needs nine octets; this one is of 31:32:33:34:35:36.
+    fn crc32_matches_ieee_802_3() {
+        // The standard check value of "123456789" needs nine bytes; this is the CRC of its first six.
         assert_eq!(crc32(0x3132_3334_3536), 0x0972_d361);
     }
 
     #[test]
-    fn colliding_addresses_are_many_and_agree_where_a_table_would_look() {
+    fn colliding_macs_are_distinct_and_share_low_crc_bits() {
         let colliding = Colliding::new();
         let addresses: std::collections::BTreeSet<u64> =
             (0..10_000).map(|number| colliding.address(scatter(number))).collect();

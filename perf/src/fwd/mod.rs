@@ -1,10 +1,9 @@
-//! The forwarding pipeline in process: no device, one core.
+//! In-process benchmarks of the forwarding pipeline, on one core and without devices.
 //!
-//! A source writes frames into buffers, the real burst function forwards them, a sink takes the
-//! buffers back. Buffers are 2 KiB apart with their own metadata line, as those of a driver, and go
-//! round first in, first out. Time stamps are taken around every 16 bursts; what the source and the sink cost
-//! is measured in the same run with the forwarder left out (*empty*) and printed beside the result,
-//! never subtracted.
+//! A source writes frames into buffers, the real burst function forwards them, and a sink takes the buffers back. As in
+//! a driver, buffers are 2 KiB apart, have their own metadata cache line, and are reused in FIFO order. Time stamps are
+//! taken around each batch of 512 frames. The cost of source and sink alone (*empty*) is measured in the same run and
+//! printed beside the result, never subtracted.
 
 pub mod ablation;
 mod buffer;
@@ -29,10 +28,10 @@ pub use rig::SceneError;
 pub use scene::Scene;
 pub use traffic::{Direction, Order};
 
-/// Stations where instructions are counted.
+/// Number of MACs in the scenes that count instructions.
 pub(crate) const COUNTED_MACS: usize = 200;
 
-/// How much to measure.
+/// Number and length of the measurement runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
     /// Runs of each point.
@@ -42,24 +41,23 @@ pub struct Effort {
 }
 
 impl Effort {
-    /// For figures.
+    /// The effort for reported results.
     pub const FULL: Self = Self { runs: 41, bursts: 4096 };
-    /// To see that it works.
+    /// Minimal effort, for smoke tests.
     pub const SMOKE: Self = Self { runs: 3, bursts: 64 };
 }
 
-/// One measured point.
+/// Result of one VLAN forwarding measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct Point {
-    /// Stations in the MAC table, half of them on each side.
+    /// Number of MACs in the table, half of them on each side.
     pub macs: usize,
-    /// The memory of the table.
+    /// Size of the MAC table in bytes.
     pub table_octets: u64,
-    /// In which order they take turns.
+    /// The order in which the MACs send.
     pub order: Order,
     /// The instruction set.
     pub kernel: &'static str,
-    /// Which way.
     pub direction: Direction,
     /// Cycles per packet of the forwarder: burst and transmission.
     pub forward: Summary,
@@ -69,8 +67,8 @@ pub struct Point {
     pub empty: Summary,
 }
 
-/// Measures one number of stations with every instruction set that this processor has, or only with
-/// the one called `kernel`.
+/// Measures forwarding with `macs` MACs on every instruction set that this processor has, or only on the one called
+/// `kernel`.
 pub fn measure(
     macs: usize,
     order: Order,
@@ -87,7 +85,7 @@ pub fn measure(
     Ok(points)
 }
 
-/// Sends `bursts` bursts through the function that `instructions` counts in; how many frames left.
+/// Sends `bursts` bursts for instruction counting. Returns the number of frames sent.
 pub fn count(mut scene: Scene, direction: Direction, bursts: usize) -> Result<u64, SceneError> {
     scene.run(direction, traffic::BATCH)?;
     Ok(scene.run_counted(direction, bursts)?.sent)
@@ -99,7 +97,7 @@ fn point(
     direction: Direction,
     effort: Effort,
 ) -> Result<Point, SceneError> {
-    // Warm: caches, branch predictors, and the page tables of everything touched.
+    // Warm up the caches, branch predictors and page tables.
     scene.run(direction, effort.bursts / 4 + 1)?;
     let (mut forward, mut whole, mut empty) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..effort.runs {
@@ -110,7 +108,7 @@ fn point(
     }
     Ok(Point {
         macs: scene.macs(),
-        table_octets: scene.table_octets(),
+        table_octets: scene.table_bytes(),
         order,
         kernel: isa.name(),
         direction,

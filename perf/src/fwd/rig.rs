@@ -1,4 +1,4 @@
-//! A gateway without devices: the control side as the daemon has it, and workers that forward frames in memory.
+//! A gateway without devices: the daemon's control plane, and workers that forward frames in memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use bridge_model::compile::{
 };
 use bridge_model::site;
 use bridge_model::topology::Topology;
-use bridge_model::types::{Epoch, Fid, InterfaceId, InvalidName, MacAddr, MemberId, Name};
+use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, InvalidName, MacAddr, Name};
 use fwd::counters::{CounterLayout, CounterSlots, WorkerCounters, counters};
 use fwd::mac::{Isa, LearnEvent, MacWriter, Seed, TableError};
 use fwd::{
@@ -19,13 +19,13 @@ use rtrb::{Producer, RingBuffer};
 
 use super::buffer::PoolFrame;
 
-/// The scene could not be set up, or does not behave as a scene of known stations has to.
+/// A benchmark scene could not be set up, or did not forward as expected.
 #[derive(Debug, thiserror::Error)]
 pub enum SceneError {
-    /// The site's text is refused.
+    /// The site document is invalid.
     #[error("the site of the scene is wrong:\n{0}")]
     Site(String),
-    /// The site does not fit one host.
+    /// The site could not be compiled for the host.
     #[error(transparent)]
     Compile(#[from] CompileError),
     /// The tables do not fit the image.
@@ -34,13 +34,13 @@ pub enum SceneError {
     /// No memory for the MAC table.
     #[error(transparent)]
     Table(#[from] TableError),
-    /// A name of the scene is no name.
+    /// A name in the scene is invalid.
     #[error(transparent)]
     Name(#[from] InvalidName),
     /// A frame of the scene cannot be built.
     #[error("a frame of the scene cannot be built: {0}")]
     Frame(&'static str),
-    /// The figure would be one of something else.
+    /// Frame or copy counts differ from the expected ones, so the measurement is invalid.
     #[error(
         "{sent} frames were sent and {copies} copies made of {offered} frames offered: expected {expected} and {expected_copies}"
     )]
@@ -49,38 +49,38 @@ pub enum SceneError {
         offered: u64,
         /// Frames sent by the expected interface.
         sent: u64,
-        /// Frames that had to be sent.
+        /// Frames expected to be sent.
         expected: u64,
-        /// Copies called for.
+        /// Copies requested.
         copies: u64,
-        /// Copies that had to be made.
+        /// Copies expected.
         expected_copies: u64,
     },
-    /// Frames vanished, or came from nowhere.
+    /// The frame accounting does not balance.
     #[error("the counters of the forwarder do not add up")]
     Unbalanced,
-    /// Learning took longer than it may.
+    /// Not all MACs were learned in time.
     #[error("{learned} of {stations} stations were learned")]
     NotLearned {
-        /// Stations in the table.
+        /// MACs in the table.
         learned: u64,
-        /// Stations that sent.
+        /// MACs that sent frames.
         stations: u64,
     },
     /// A thread of the scene died.
     #[error("a thread of the scene ended before its time")]
     Thread,
-    /// Something that takes microseconds did not happen within seconds.
+    /// A wait timed out after seconds, although it normally takes microseconds.
     #[error("waited in vain until {0}")]
     Late(&'static str),
-    /// The kernel would not leave out huge pages.
+    /// Transparent huge pages could not be disabled.
     #[error("cannot turn transparent huge pages off for this process: {0}")]
     Pages(nix::Error),
 }
 
 impl SceneError {
-    /// Between known stations every frame is sent, and none is copied.
-    pub(super) const fn unless_all_left(offered: u64, sent: u64, copies: u64) -> Result<(), Self> {
+    /// Fails unless every offered frame was sent and none was copied, as expected between known MACs.
+    pub(super) const fn check_all_sent(offered: u64, sent: u64, copies: u64) -> Result<(), Self> {
         if sent == offered && copies == 0 {
             return Ok(());
         }
@@ -88,29 +88,29 @@ impl SceneError {
     }
 }
 
-/// How large the MAC table is.
+/// Initial and maximum size of the MAC table.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
-    /// Base-2 logarithm of the buckets to begin with.
+pub(super) struct TableSize {
+    /// Base-2 logarithm of the initial number of buckets.
     pub(super) log2: u32,
-    /// It grows up to here.
+    /// Base-2 logarithm of the maximum number of buckets.
     pub(super) max_log2: u32,
 }
 
-impl Room {
-    /// Of a table that does not grow.
+impl TableSize {
+    /// Returns the size of a table that does not grow.
     pub(super) const fn fixed(log2: u32) -> Self {
         Self { log2, max_log2: log2 }
     }
 
-    /// What a table has grown to when it holds so many stations, in a daemon that is told to expect 100 million.
-    pub(super) fn for_stations(stations: usize) -> Self {
-        let most = MacWriter::log2_for(stations.max(100_000_000) as u64);
-        Self::fixed(MacWriter::log2_for(stations as u64 * 5 / 4).min(most))
+    /// Returns the size that a table grows to for `end_hosts` MACs, in a daemon configured for 100 million.
+    pub(super) fn for_macs(end_hosts: usize) -> Self {
+        let most = MacWriter::log2_for(end_hosts.max(100_000_000) as u64);
+        Self::fixed(MacWriter::log2_for(end_hosts as u64 * 5 / 4).min(most))
     }
 }
 
-/// What compiles, publishes and learns.
+/// The control plane: compiles the site, publishes images and learns MACs.
 #[derive(Debug)]
 pub(super) struct Control {
     pub(super) learner: Learner,
@@ -124,17 +124,17 @@ pub(super) struct Control {
     is_quiesced: bool,
 }
 
-/// What forwards.
+/// A worker with its counters and simulated clock.
 #[derive(Debug)]
-pub(super) struct Hand {
+pub(super) struct Forwarder {
     pub(super) worker: Worker<PoolFrame>,
     pub(super) counters: Arc<WorkerCounters>,
-    /// Its time: a count of turns.
+    /// Simulated time: one tick per burst.
     ticks: u64,
 }
 
-impl Hand {
-    /// A turn of the worker for each burst.
+impl Forwarder {
+    /// Runs one worker iteration for each burst.
     #[inline]
     pub(super) fn forward(
         &mut self,
@@ -150,7 +150,7 @@ impl Hand {
         }
     }
 
-    /// Every frame ended somewhere.
+    /// Whether the frame accounting balances.
     pub(super) fn is_balanced(&self) -> bool {
         self.counters.snapshot().accounting().difference() == 0
     }
@@ -171,24 +171,24 @@ fn parse(text: &str) -> Result<Topology, SceneError> {
 }
 
 impl Control {
-    /// The host `gw` of this site, with these interfaces and so many workers.
+    /// Starts the host `gw` of `site` with the given interfaces and number of workers.
     pub(super) fn start(
         site: &str,
         interfaces: impl IntoIterator<Item = String>,
-        room: Room,
+        table_size: TableSize,
         isa: Isa,
         workers: usize,
-    ) -> Result<(Self, Vec<Hand>), SceneError> {
+    ) -> Result<(Self, Vec<Forwarder>), SceneError> {
         let (topology, mut view) = (parse(site)?, view(interfaces)?);
         view.lags_up.extend(topology.lags.keys().cloned());
         let mut numbering = Numbering::default();
         let tables = compile(&topology, &view, &mut numbering)?.tables;
-        // Room for what later sites have.
+        // Reserve counters for ports that later changes add.
         let ports = u16::try_from(tables.ports.len() + tables.interfaces.len() + 4096);
         let layout = CounterLayout { ports: ports.unwrap_or(u16::MAX), trunks: 2 };
         let mut learner = Learner::new(&LearnerOptions {
-            log2_buckets: room.log2,
-            max_log2_buckets: room.max_log2,
+            log2_buckets: table_size.log2,
+            max_log2_buckets: table_size.max_log2,
             seed: Seed::predictable(7),
             layout,
         })?;
@@ -197,7 +197,7 @@ impl Control {
         let image = Arc::new(Image::build(&tables, parts)?);
         learner.install(&image, &StaticMacs::new(), Duration::ZERO);
         let (publisher, receivers) = publication(workers, &image);
-        let hand = |receiver| {
+        let forwarder = |receiver| {
             let (learn, ring) = RingBuffer::new(LEARN_RING);
             learner.add_ring(ring);
             let (writer, counters) = counters(layout);
@@ -212,9 +212,9 @@ impl Control {
                 interfaces: tables.interfaces.len(),
                 ticks_per_second: TICKS_PER_SECOND,
             });
-            Hand { worker, counters, ticks: 0 }
+            Forwarder { worker, counters, ticks: 0 }
         };
-        let hands = receivers.into_iter().map(hand).collect();
+        let forwarders = receivers.into_iter().map(forwarder).collect();
         let is_quiesced = false;
         let control = Self {
             learner,
@@ -227,34 +227,34 @@ impl Control {
             publisher,
             is_quiesced,
         };
-        Ok((control, hands))
+        Ok((control, forwarders))
     }
 
-    /// Stations in the MAC table.
+    /// Returns the number of learned MACs.
     pub(super) fn learned(&self) -> u64 {
         self.image.fids().map(|fid| self.learner.learned_in_fid(fid)).sum()
     }
 
-    /// Some place where stations can be.
-    pub(super) fn place(&self) -> Option<(Fid, MemberId)> {
+    /// Returns the first learning domain and its first bridge port.
+    pub(super) fn first_bridge_port(&self) -> Option<(Fid, BridgePortId)> {
         let fid = self.image.fids().next()?;
-        Some((fid, self.image.members(fid).next()?.0))
+        Some((fid, self.image.bridge_ports(fid).next()?.0))
     }
 
-    /// A way to report stations beside the workers.
-    pub(super) fn informant(&mut self) -> Producer<LearnEvent> {
+    /// Adds a learn ring, to inject learn events without a worker.
+    pub(super) fn add_learn_ring(&mut self) -> Producer<LearnEvent> {
         let (learn, ring) = RingBuffer::new(LEARN_RING);
         self.learner.add_ring(ring);
         learn
     }
 
-    /// Has all workers run another site.
+    /// Compiles `site` and publishes it to all workers.
     pub(super) fn apply(&mut self, site: &str, now: Duration) -> Result<(), SceneError> {
         self.topology = parse(site)?;
         self.publish(now)
     }
 
-    /// Has all workers forget the stations of a scope.
+    /// Flushes the MACs of `scope` on all workers.
     pub(super) fn flush(&mut self, scope: &Scope, now: Duration) -> Result<(), SceneError> {
         self.numbering.retire(&self.topology, scope);
         self.publish(now)
@@ -273,61 +273,61 @@ impl Control {
         Ok(())
     }
 
-    /// Every worker runs what was published last.
+    /// Whether every worker runs the last published image.
     pub(super) fn is_programmed(&mut self) -> bool {
         self.publisher.poll();
         self.publisher.is_quiescent()
     }
 
-    /// What the daemon's threads do all the time. How long the learner would rest now.
-    pub(super) fn turn(&mut self, now: Duration) -> Result<Duration, SceneError> {
-        let turn = self.learner.turn(now);
-        let pause = turn.pause();
-        if let Some(released) = turn.released {
-            self.numbering.release(&released.members, &released.fids);
+    /// Runs one iteration of the daemon's control loop. Returns how long the learner would sleep.
+    pub(super) fn poll(&mut self, now: Duration) -> Result<Duration, SceneError> {
+        let outcome = self.learner.poll(now);
+        let pause = outcome.pause();
+        if let Some(released) = outcome.released {
+            self.numbering.release(&released.bridge_ports, &released.fids);
         }
-        if turn.rebuild {
+        if outcome.rebuild {
             self.publish(now)?;
         }
         self.publisher.poll();
         if !self.is_quiesced && self.publisher.is_quiescent() {
-            self.learner.quiesced();
+            self.learner.mark_quiescent();
             self.is_quiesced = true;
         }
         Ok(pause)
     }
 }
 
-/// What workers are told that a second has: their time is a count of bursts.
+/// Nominal tick rate given to the workers, whose clock counts bursts.
 const TICKS_PER_SECOND: u64 = 1_000_000_000;
 
 /// A gateway with one worker, on one thread.
 #[derive(Debug)]
 pub(super) struct Rig {
     pub(super) control: Control,
-    pub(super) hand: Hand,
+    pub(super) forwarder: Forwarder,
 }
 
 impl Rig {
-    /// With a MAC table for so many stations.
+    /// Creates a gateway with a MAC table sized for `end_hosts` MACs.
     pub(super) fn new(
         site: &str,
         interfaces: impl IntoIterator<Item = String>,
-        stations: usize,
+        end_hosts: usize,
         isa: Isa,
     ) -> Result<Self, SceneError> {
-        Self::with_room(site, interfaces, Room::for_stations(stations), isa)
+        Self::with_table_size(site, interfaces, TableSize::for_macs(end_hosts), isa)
     }
 
-    pub(super) fn with_room(
+    pub(super) fn with_table_size(
         site: &str,
         interfaces: impl IntoIterator<Item = String>,
-        room: Room,
+        table_size: TableSize,
         isa: Isa,
     ) -> Result<Self, SceneError> {
-        let (control, hands) = Control::start(site, interfaces, room, isa, 1)?;
-        let hand = hands.into_iter().next().ok_or(SceneError::Thread)?;
-        Ok(Self { control, hand })
+        let (control, forwarders) = Control::start(site, interfaces, table_size, isa, 1)?;
+        let forwarder = forwarders.into_iter().next().ok_or(SceneError::Thread)?;
+        Ok(Self { control, forwarder })
     }
 }
 

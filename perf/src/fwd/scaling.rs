@@ -1,4 +1,4 @@
-//! One worker and two workers that share the MAC table, each on a core of its own.
+//! Compares one worker with two workers that share the MAC table, each on its own core.
 
 use std::sync::Barrier;
 use std::thread;
@@ -6,21 +6,21 @@ use std::thread;
 use fwd::mac::Isa;
 use serde::Serialize;
 
-use super::rig::{Hand, SceneError};
+use super::rig::{Forwarder, SceneError};
 use super::scene;
 use super::traffic::{Direction, Traffic, frames};
 use crate::stats::{Summary, as_float, undisturbed};
 
-/// How much two workers forward compared with one.
+/// Throughput of two workers relative to one.
 #[derive(Clone, Debug, Serialize)]
 pub struct ScalingPoint {
-    /// Stations in the MAC table.
+    /// Number of MACs in the table.
     pub macs: usize,
     /// Cycles per packet of a worker alone.
     pub alone: Summary,
-    /// Cycles per packet of each of two.
+    /// Cycles per packet of each worker when two run together.
     pub together: Summary,
-    /// How many times as much two forward as one: 2 is best.
+    /// Speed-up of two workers over one; 2 is ideal.
     pub factor: Summary,
 }
 
@@ -31,12 +31,12 @@ pub fn measure(
     runs: usize,
     batches: usize,
 ) -> Result<ScalingPoint, SceneError> {
-    let (_control, crew) = scene::crew(macs, isa, 2)?;
-    let mut crew: Vec<_> = crew.into_iter().collect();
+    let (_control, workers) = scene::start_workers(macs, isa, 2)?;
+    let mut workers: Vec<_> = workers.into_iter().collect();
     let (mut alone, mut together, mut factor) = (Vec::new(), Vec::new(), Vec::new());
     for run in 0..=runs {
-        let one = forward(crew.get_mut(run % 2..=run % 2).unwrap_or_default(), batches)?;
-        let two = forward(&mut crew, batches)?;
+        let one = forward(workers.get_mut(run % 2..=run % 2).unwrap_or_default(), batches)?;
+        let two = forward(&mut workers, batches)?;
         // The first run warms everything up.
         if run > 0 {
             let rate = |costs: &[f64]| costs.iter().map(|cost| 1.0 / cost).sum::<f64>();
@@ -49,17 +49,17 @@ pub fn measure(
     Ok(ScalingPoint { macs, alone, together, factor: Summary::of(factor) })
 }
 
-/// Has these workers forward at the same time; the cycles per packet of each.
-fn forward(crew: &mut [(Hand, Traffic)], batches: usize) -> Result<Vec<f64>, SceneError> {
-    let start = Barrier::new(crew.len());
+/// Runs the workers concurrently, and returns the cycles per packet of each.
+fn forward(workers: &mut [(Forwarder, Traffic)], batches: usize) -> Result<Vec<f64>, SceneError> {
+    let start = Barrier::new(workers.len());
     thread::scope(|scope| {
-        let threads: Vec<_> = crew
+        let threads: Vec<_> = workers
             .iter_mut()
-            .map(|(hand, traffic)| {
+            .map(|(forwarder, traffic)| {
                 let start = &start;
                 scope.spawn(move || {
                     start.wait();
-                    cost(hand, traffic, batches)
+                    cost(forwarder, traffic, batches)
                 })
             })
             .collect();
@@ -68,14 +68,18 @@ fn forward(crew: &mut [(Hand, Traffic)], batches: usize) -> Result<Vec<f64>, Sce
 }
 
 /// Cycles per packet of a worker.
-fn cost(hand: &mut Hand, traffic: &mut Traffic, batches: usize) -> Result<f64, SceneError> {
+fn cost(
+    forwarder: &mut Forwarder,
+    traffic: &mut Traffic,
+    batches: usize,
+) -> Result<f64, SceneError> {
     let mut costs = Vec::with_capacity(batches);
     let sent: u64 = traffic.sink.sent.iter().sum();
     for batch in 0..batches {
         let direction = Direction::ALL[batch % 2];
         traffic.fill(direction);
         let begin = fwd::time_stamp();
-        traffic.forward(hand, direction);
+        traffic.forward(forwarder, direction);
         costs.push(fwd::time_stamp() - begin);
     }
     let sent = traffic.sink.sent.iter().sum::<u64>() - sent;

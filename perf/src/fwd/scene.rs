@@ -1,4 +1,4 @@
-//! A trunk, an access port, and stations behind both.
+//! The basic benchmark scene: a trunk and an access port, with end hosts behind both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,11 @@ use fwd::frame::BURST;
 use fwd::mac::Isa;
 
 use super::ablation::Batch;
-use super::rig::{Control, Hand, Rig, Room, SceneError};
+use super::rig::{Control, Forwarder, Rig, SceneError, TableSize};
 use super::traffic::{Direction, Order, Run, Traffic};
 
-/// Trunk and access port of one bridge. A flush makes every station unknown at once, which is not to be limited here.
+/// A trunk and an access port on one bridge. Storm control is off, because a flush makes every destination unknown at
+/// once.
 pub(super) const SITE: &str = "
 hosts: [{name: gw}]
 bridges: [{name: bridge}]
@@ -35,123 +36,125 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// A forwarder that has learned `macs` stations, half on each side (at least one).
+    /// Creates a forwarder that has learned `macs` MACs, half on each side (at least one).
     pub fn new(macs: usize, order: Order, isa: Isa) -> Result<Self, SceneError> {
-        Self::with_room(macs, order, isa, Room::for_stations(macs))
+        Self::with_table_size(macs, order, isa, TableSize::for_macs(macs))
     }
 
-    pub(super) fn with_room(
+    pub(super) fn with_table_size(
         macs: usize,
         order: Order,
         isa: Isa,
-        room: Room,
+        table_size: TableSize,
     ) -> Result<Self, SceneError> {
-        Self::of(Rig::with_room(SITE, interfaces(), room, isa)?, macs, order)
+        Self::of(Rig::with_table_size(SITE, interfaces(), table_size, isa)?, macs, order)
     }
 
-    /// The same with the trunk on an aggregation of two links, so that flows are hashed. All leave by the first.
-    pub fn aggregated(macs: usize, isa: Isa) -> Result<Self, SceneError> {
+    /// Like `new`, but with the trunk on a LAG of two links, so that flows are hashed. All frames leave on the first
+    /// link.
+    pub fn with_lag(macs: usize, isa: Isa) -> Result<Self, SceneError> {
         let site = SITE.replace("host: gw, interface: trunk", "lag: bond")
             + "lags: [{name: bond, members: [{host: gw, interface: trunk}, {host: gw, interface: spare}]}]";
         let rig = Rig::new(&site, interfaces().into_iter().chain(["spare".to_owned()]), macs, isa)?;
-        let (cells, name, first) =
+        let (lags, name, first) =
             (rig.control.learner.live().lags(), "bond".parse()?, InterfaceId(0));
         let mut distribution = Distribution::default();
         distribution.set(&[first]);
-        cells.lag(&name).distribute(&distribution);
-        cells.member(&name, first).collect(true);
+        lags.lag(&name).distribute(&distribution);
+        lags.member(&name, first).set_collecting(true);
         Self::of(rig, macs, Order::Random)
     }
 
     fn of(mut rig: Rig, macs: usize, order: Order) -> Result<Self, SceneError> {
         let mut traffic = Traffic::new(order.of((macs / 2).max(1)));
-        learn(&mut rig.control, &mut rig.hand, &mut traffic)?;
+        learn(&mut rig.control, &mut rig.forwarder, &mut traffic)?;
         Ok(Self { rig, traffic })
     }
 
-    /// Stations in the table.
+    /// Returns the number of MACs in the table.
     pub fn macs(&self) -> usize {
         2 * self.traffic.order.len()
     }
 
-    /// The memory of the table.
-    pub(super) fn table_octets(&self) -> u64 {
-        self.rig.control.image.mac_table().octets()
+    /// Returns the size of the MAC table in bytes.
+    pub(super) fn table_bytes(&self) -> u64 {
+        self.rig.control.image.mac_table().size_bytes()
     }
 
-    /// Makes a batch for somebody else to forward.
+    /// Generates a batch for the caller to forward.
     pub(super) fn batch(&mut self, direction: Direction) -> Batch<'_> {
-        self.traffic.batch(&mut self.rig.hand, direction)
+        self.traffic.batch(&mut self.rig.forwarder, direction)
     }
 
     /// Forwards `bursts` bursts.
     pub(super) fn run(&mut self, direction: Direction, bursts: usize) -> Result<Run, SceneError> {
-        self.traffic.run(&mut self.rig.hand, direction, bursts, Traffic::forward)
+        self.traffic.run(&mut self.rig.forwarder, direction, bursts, Traffic::forward)
     }
 
-    /// The same where `instructions` counts.
+    /// Forwards `bursts` bursts inside the function whose instructions callgrind counts.
     pub(super) fn run_counted(
         &mut self,
         direction: Direction,
         bursts: usize,
     ) -> Result<Run, SceneError> {
-        self.traffic.run(&mut self.rig.hand, direction, bursts, Traffic::counted_forwarding)
+        self.traffic.run(&mut self.rig.forwarder, direction, bursts, Traffic::counted_forwarding)
     }
 
-    /// The same without the forwarder.
+    /// Measures the baseline: source and sink without the forwarder.
     pub(super) fn run_empty(&mut self, direction: Direction, bursts: usize) -> f64 {
         self.traffic.run_empty(direction, bursts)
     }
 }
 
-/// Every station sends until all are known; the learner takes its turn often enough for the ring.
+/// Sends from every MAC until all are learned. The learner runs often enough that the ring does not overflow.
 pub(super) fn learn(
     control: &mut Control,
-    hand: &mut Hand,
+    forwarder: &mut Forwarder,
     traffic: &mut Traffic,
 ) -> Result<(), SceneError> {
     let bursts = traffic.order.len().div_ceil(BURST);
-    let stations = 2 * traffic.order.len() as u64;
+    let end_hosts = 2 * traffic.order.len() as u64;
     let before = control.learned();
     let mut now = Duration::ZERO;
     for direction in Direction::ALL {
         traffic.next = 0;
         for _ in 0..bursts.div_ceil(128) {
-            traffic.turns(hand, direction, 128);
+            traffic.send_bursts(forwarder, direction, 128);
             now += Duration::from_nanos(1);
-            control.learner.turn(now);
+            control.learner.poll(now);
         }
-        // The filter of recent reports may have kept one back.
-        traffic.turns(hand, direction, bursts.min(128));
-        control.learner.turn(now);
+        // Send again, in case the filter of recent learn events suppressed one.
+        traffic.send_bursts(forwarder, direction, bursts.min(128));
+        control.learner.poll(now);
     }
     let learned = control.learned() - before;
-    if learned != stations {
-        return Err(SceneError::NotLearned { learned, stations });
+    if learned != end_hosts {
+        return Err(SceneError::NotLearned { learned, stations: end_hosts });
     }
-    // What follows is a fresh count.
-    traffic.sink.forget();
+    // Exclude the learning traffic from the counters.
+    traffic.sink.reset_counters();
     Ok(())
 }
 
-/// A gateway with `workers` workers that share what they know, and traffic for each of them.
-pub(super) fn crew(
+/// Starts a gateway with `workers` workers that share one MAC table, and a traffic source for each.
+pub(super) fn start_workers(
     macs: usize,
     isa: Isa,
     workers: usize,
-) -> Result<(Control, Vec<(Hand, Traffic)>), SceneError> {
-    let stations = (macs / 2).max(1);
-    let room = Room::for_stations(2 * stations);
-    let (mut control, mut hands) = Control::start(SITE, interfaces(), room, isa, workers)?;
-    let order = Order::Random.of(stations);
-    if let Some(first) = hands.first_mut() {
+) -> Result<(Control, Vec<(Forwarder, Traffic)>), SceneError> {
+    let end_hosts = (macs / 2).max(1);
+    let table_size = TableSize::for_macs(2 * end_hosts);
+    let (mut control, mut forwarders) =
+        Control::start(SITE, interfaces(), table_size, isa, workers)?;
+    let order = Order::Random.of(end_hosts);
+    if let Some(first) = forwarders.first_mut() {
         learn(&mut control, first, &mut Traffic::new(Arc::clone(&order)))?;
     }
-    let each = hands.into_iter().enumerate().map(|(number, hand)| {
+    let each = forwarders.into_iter().enumerate().map(|(number, forwarder)| {
         let mut traffic = Traffic::new(Arc::clone(&order));
-        // Each somewhere else, so that they do not follow one another through the table.
-        traffic.next = number * stations / workers;
-        (hand, traffic)
+        // Start each worker at a different offset, so that they do not follow one another through the table.
+        traffic.next = number * end_hosts / workers;
+        (forwarder, traffic)
     });
     Ok((control, each.collect()))
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn every_kernel_forwards_every_frame_both_ways_and_says_what_it_cost() {
+fn every_isa_forwards_both_directions_and_reports_cycles() {
     let points = measure(200, Order::Random, None, Effort::SMOKE).unwrap();
     assert_eq!(points.len(), 2 * Isa::available().count());
     for point in points {
@@ -12,26 +12,26 @@ fn every_kernel_forwards_every_frame_both_ways_and_says_what_it_cost() {
 }
 
 #[test]
-fn more_stations_than_a_ring_holds_are_all_learned() {
+fn scene_learns_more_macs_than_the_learn_ring_holds() {
     assert_eq!(Scene::new(40_000, Order::Incremental, Isa::detect()).unwrap().macs(), 40_000);
 }
 
 #[test]
-fn every_kind_of_tunnel_takes_and_gives_every_frame() {
-    for wrapping in tunnel::Wrapping::ALL {
+fn every_tunnel_kind_encapsulates_and_decapsulates_without_loss() {
+    for wrapping in tunnel::Encap::ALL {
         for vlans in [1, 30] {
             let points = tunnel::measure(wrapping, (vlans, 20), Isa::detect(), Effort::SMOKE);
             let points = points.unwrap();
-            assert_eq!(points.len(), tunnel::Way::ALL.len());
-            // Two stations for each VLAN at least.
+            assert_eq!(points.len(), tunnel::Operation::ALL.len());
+            // There are at least two MACs per VLAN.
             assert!(points.iter().all(|point| point.macs == (2 * usize::from(vlans)).max(20)));
         }
     }
 }
 
 #[test]
-fn a_flood_makes_one_payload_copy_for_every_place_but_the_last() {
-    // A scene that made another number is an error.
+fn flood_copies_payload_for_all_but_the_last_destination() {
+    // `measure` fails if the number of copies is wrong.
     for target in flood::Target::ALL {
         for copies in [1, 2, 7] {
             flood::measure(target, (copies, 60), Isa::detect(), Effort::SMOKE).unwrap();

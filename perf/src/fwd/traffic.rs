@@ -1,4 +1,4 @@
-//! Frames between stations of a trunk and stations of an access port, and where they end up.
+//! Traffic source and sink for frames between end hosts on a trunk and on an access port.
 
 use std::sync::Arc;
 
@@ -8,33 +8,32 @@ use serde::Serialize;
 
 use super::ablation::Batch;
 use super::buffer::{PoolFrame, Sink};
-use super::rig::{Hand, SceneError, shuffled};
+use super::rig::{Forwarder, SceneError, shuffled};
 use crate::stats::{as_float, undisturbed};
 
 pub(super) const TRUNK: InterfaceId = InterfaceId(0);
 pub(super) const ACCESS: InterfaceId = InterfaceId(1);
-/// Octets of a tagged frame without frame check sequence: 64 on the wire.
-const TAGGED_OCTETS: u16 = 60 + 4;
-const UNTAGGED_OCTETS: u16 = 60;
-/// Bursts between two time stamps, so that reading the clock costs next to nothing per packet. Their
-/// buffers go round.
+/// Length of a tagged frame without FCS: a minimum 64-byte frame plus its tag.
+const TAGGED_BYTES: u16 = 60 + 4;
+const UNTAGGED_BYTES: u16 = 60;
+/// Bursts between two time stamps, so that reading the clock adds almost nothing per packet. Each batch reuses the same
+/// buffers.
 pub(super) const BATCH: usize = 512 / BURST;
 
-/// Which way frames go.
+/// Direction of the benchmark traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// In by the trunk, tag popped, out by the access port.
+    /// From the trunk to the access port, popping the tag.
     TrunkToAccess,
-    /// In by the access port, tag pushed, out by the trunk.
+    /// From the access port to the trunk, pushing the tag.
     AccessToTrunk,
 }
 
 impl Direction {
-    /// Both.
     pub const ALL: [Self; 2] = [Self::TrunkToAccess, Self::AccessToTrunk];
 
-    /// As printed.
+    /// Returns the name used in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::TrunkToAccess => "trunk -> access (pop)",
@@ -57,7 +56,7 @@ impl Direction {
     }
 }
 
-/// In which order stations take turns.
+/// The order in which end hosts send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
@@ -68,7 +67,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// As printed.
+    /// Returns the name used in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Random => "random",
@@ -76,22 +75,22 @@ impl Order {
         }
     }
 
-    /// The numbers of so many stations.
-    pub(super) fn of(self, stations: usize) -> Arc<[u32]> {
+    /// Returns the numbers of `end_hosts` end hosts in this order.
+    pub(super) fn of(self, end_hosts: usize) -> Arc<[u32]> {
         match self {
-            Self::Random => shuffled(stations).into(),
-            Self::Incremental => (0..u32::try_from(stations).unwrap_or(u32::MAX)).collect(),
+            Self::Random => shuffled(end_hosts).into(),
+            Self::Incremental => (0..u32::try_from(end_hosts).unwrap_or(u32::MAX)).collect(),
         }
     }
 }
 
-/// A frame of a station of one side to one of the other.
+/// Returns the header and length of a frame from end host `from` to end host `to` on the other side.
 #[inline]
 fn head(direction: Direction, from: u32, to: u32) -> ([u8; 18], u16) {
     let (trunk, access) = (0x02_u8, 0x06_u8);
-    let (source, destination, octets) = match direction {
-        Direction::TrunkToAccess => (trunk, access, TAGGED_OCTETS),
-        Direction::AccessToTrunk => (access, trunk, UNTAGGED_OCTETS),
+    let (source, destination, len) = match direction {
+        Direction::TrunkToAccess => (trunk, access, TAGGED_BYTES),
+        Direction::AccessToTrunk => (access, trunk, UNTAGGED_BYTES),
     };
     let ([f0, f1, f2, f3], [t0, t1, t2, t3]) = (from.to_be_bytes(), to.to_be_bytes());
     let tag: [u8; 6] = match direction {
@@ -100,10 +99,10 @@ fn head(direction: Direction, from: u32, to: u32) -> ([u8; 18], u16) {
     };
     let [a, b, c, d, e, f] = tag;
     let head = [destination, 0, t0, t1, t2, t3, source, 0, f0, f1, f2, f3, a, b, c, d, e, f];
-    (head, octets)
+    (head, len)
 }
 
-/// Cycles per packet of one run, and how many packets left.
+/// Cycles per packet of one run, and the number of packets sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     pub(super) forward: f64,
@@ -111,7 +110,7 @@ pub(super) struct Run {
     pub(super) sent: u64,
 }
 
-/// How long each batch took.
+/// Duration of each batch, in TSC ticks.
 #[derive(Debug)]
 pub(super) struct Times {
     forward: Vec<u64>,
@@ -119,54 +118,54 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// For so many batches: while they run nothing is allocated.
+    /// Preallocates for `batches` batches, so that nothing is allocated during the measurement.
     pub(super) fn new(batches: usize) -> Self {
         Self { forward: Vec::with_capacity(batches), whole: Vec::with_capacity(batches) }
     }
 
-    /// A batch ends now; the source began to fill it then, and it was handed over then.
+    /// Records a batch that ends now. The source started at `begin`, and forwarding started at `before`.
     #[inline]
-    pub(super) fn note(&mut self, begin: u64, before: u64) {
+    pub(super) fn record(&mut self, begin: u64, before: u64) {
         let end = fwd::time_stamp();
         self.forward.push(end - before);
         self.whole.push(end - begin);
     }
 
-    /// Cycles per packet of those that had the core all the time.
+    /// Returns the cycles per packet over the batches that were not preempted.
     pub(super) fn run(self, sent: u64) -> Run {
         let each = |times| undisturbed(times) / as_float(frames(1));
         Run { forward: each(self.forward), whole: each(self.whole), sent }
     }
 }
 
-/// Who talks to whom.
+/// The pattern of source and destination pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pairs {
-    /// Each station to another one, as far away in the table as can be.
+    /// Each end host sends to another one, as far away in the order as possible.
     Spread,
-    /// All to one station.
+    /// All end hosts send to one.
     ToOne,
-    /// One station to all.
+    /// One end host sends to all.
     FromOne,
 }
 
-/// Who it is, if one station talks to all.
-const THE_ONE: u32 = u32::MAX;
+/// Number of the single end host in `ToOne` and `FromOne`.
+const SINGLE_HOST: u32 = u32::MAX;
 
 /// A source and a sink for one worker.
 #[derive(Debug)]
 pub(super) struct Traffic {
     pub(super) sink: Sink,
-    /// Received, not yet forwarded.
+    /// Frames that are received but not yet forwarded.
     waiting: Vec<FrameBurst<PoolFrame>>,
-    /// Stations of each side.
+    /// The end host numbers of each side, in sending order.
     pub(super) order: Arc<[u32]>,
     pub(super) next: usize,
     pub(super) pairs: Pairs,
 }
 
 impl Traffic {
-    /// Between the stations with these numbers on either side.
+    /// Creates traffic between the end hosts that have these numbers on each side.
     pub(super) fn new(order: Arc<[u32]>) -> Self {
         let waiting = (0..BATCH).map(|_| FrameBurst::new()).collect();
         Self { sink: Sink::new(BATCH), waiting, order, next: 0, pairs: Pairs::Spread }
@@ -183,59 +182,68 @@ impl Traffic {
             if self.next >= self.order.len() {
                 self.next = 0;
             }
-            let station = self.order.get(self.next).copied().unwrap_or(0);
+            let end_host = self.order.get(self.next).copied().unwrap_or(0);
             let (from, to) = match self.pairs {
                 Pairs::Spread => {
                     let opposite = self.order.len() - 1 - self.next;
-                    (station, self.order.get(opposite).copied().unwrap_or(0))
+                    (end_host, self.order.get(opposite).copied().unwrap_or(0))
                 }
-                Pairs::ToOne => (station, THE_ONE),
-                Pairs::FromOne => (THE_ONE, station),
+                Pairs::ToOne => (end_host, SINGLE_HOST),
+                Pairs::FromOne => (SINGLE_HOST, end_host),
             };
             self.next += 1;
-            let (head, octets) = head(direction, from, to);
-            frame.receive(head, octets);
+            let (head, len) = head(direction, from, to);
+            frame.receive(head, len);
         }
     }
 
     /// Forwards the batch.
     #[inline]
-    pub(super) fn forward(&mut self, hand: &mut Hand, direction: Direction) {
-        hand.forward(&mut self.sink, direction.ingress(), &mut self.waiting);
+    pub(super) fn forward(&mut self, forwarder: &mut Forwarder, direction: Direction) {
+        forwarder.forward(&mut self.sink, direction.ingress(), &mut self.waiting);
     }
 
-    /// Makes a batch for somebody else to forward.
-    pub(super) fn batch<'s>(&'s mut self, hand: &'s mut Hand, direction: Direction) -> Batch<'s> {
+    /// Generates a batch for the caller to forward.
+    pub(super) fn batch<'s>(
+        &'s mut self,
+        forwarder: &'s mut Forwarder,
+        direction: Direction,
+    ) -> Batch<'s> {
         self.fill(direction);
         let ends = (direction.ingress(), direction.egress());
-        Batch { hand, bursts: &mut self.waiting, ends, sink: &mut self.sink }
+        Batch { forwarder, bursts: &mut self.waiting, ends, sink: &mut self.sink }
     }
 
-    /// The forwarder and nothing else: what runs in here is what `instructions` counts.
+    /// Runs only the forwarder. Callgrind counts the instructions inside functions of this name.
     #[inline(never)]
-    pub(super) fn counted_forwarding(&mut self, hand: &mut Hand, direction: Direction) {
-        self.forward(hand, direction);
+    pub(super) fn counted_forwarding(&mut self, forwarder: &mut Forwarder, direction: Direction) {
+        self.forward(forwarder, direction);
     }
 
-    /// At least `bursts` bursts, in whole batches; how many frames were offered.
-    pub(super) fn turns(&mut self, hand: &mut Hand, direction: Direction, bursts: usize) -> u64 {
+    /// Forwards at least `bursts` bursts, in whole batches. Returns the number of frames offered.
+    pub(super) fn send_bursts(
+        &mut self,
+        forwarder: &mut Forwarder,
+        direction: Direction,
+        bursts: usize,
+    ) -> u64 {
         let batches = bursts.div_ceil(BATCH);
         for _ in 0..batches {
             self.fill(direction);
-            self.forward(hand, direction);
+            self.forward(forwarder, direction);
         }
         frames(batches)
     }
 
-    /// Forwards `bursts` bursts by `forward`, with time stamps around each batch. Every frame has to leave
-    /// by the interface that it should leave by, and nothing may be flooded.
+    /// Forwards `bursts` bursts with `forward`, timing each batch. Fails if a frame is flooded or does not leave on the
+    /// expected interface.
     #[inline]
     pub(super) fn run(
         &mut self,
-        hand: &mut Hand,
+        forwarder: &mut Forwarder,
         direction: Direction,
         bursts: usize,
-        forward: impl Fn(&mut Self, &mut Hand, Direction),
+        forward: impl Fn(&mut Self, &mut Forwarder, Direction),
     ) -> Result<Run, SceneError> {
         let sent = self.sink.sent;
         let batches = bursts.div_ceil(BATCH);
@@ -244,17 +252,17 @@ impl Traffic {
             let begin = fwd::time_stamp();
             self.fill(direction);
             let before = fwd::time_stamp();
-            forward(self, hand, direction);
-            times.note(begin, before);
+            forward(self, forwarder, direction);
+            times.record(begin, before);
         }
         let offered = frames(batches);
         let egress = direction.egress().index();
         let (sent, copies) = (self.sink.sent[egress] - sent[egress], self.sink.copies);
-        SceneError::unless_all_left(offered, sent, copies)?;
-        hand.is_balanced().then(|| times.run(sent)).ok_or(SceneError::Unbalanced)
+        SceneError::check_all_sent(offered, sent, copies)?;
+        forwarder.is_balanced().then(|| times.run(sent)).ok_or(SceneError::Unbalanced)
     }
 
-    /// The same without the forwarder: the source fills, the sink takes back.
+    /// Measures the baseline: source and sink without the forwarder.
     pub(super) fn run_empty(&mut self, direction: Direction, bursts: usize) -> f64 {
         let batches = bursts.div_ceil(BATCH);
         let mut times = Times::new(batches);
@@ -265,13 +273,13 @@ impl Traffic {
             for burst in &mut self.waiting {
                 self.sink.transmit(direction.ingress(), std::hint::black_box(burst));
             }
-            times.note(begin, before);
+            times.record(begin, before);
         }
         times.run(0).whole
     }
 }
 
-/// Frames in so many batches.
+/// Returns the number of frames in `batches` batches.
 pub(super) const fn frames(batches: usize) -> u64 {
     (batches * BATCH * BURST) as u64
 }

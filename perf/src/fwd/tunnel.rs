@@ -1,4 +1,4 @@
-//! VLANs of a trunk, each in a bridge of its own, that lead into tunnels and come out of them.
+//! Encapsulation and decapsulation benchmark: each VLAN of a trunk has its own bridge and VNI.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -19,33 +19,32 @@ use crate::stats::Summary;
 
 const TRUNK: InterfaceId = InterfaceId(0);
 const UNDERLAY: InterfaceId = InterfaceId(1);
-/// Who every packet of the underlay comes from and goes to.
+/// MAC of the underlay next hop.
 const NEIGHBOR: MacAddr = MacAddr::from_u64(0x0200_0000_fe01);
 const FIRST_VNI: u32 = 10_000;
-/// Octets of a tagged frame without frame check sequence: 64 on the wire before its tag is off.
-const TAGGED_OCTETS: usize = 64;
-/// VLANs where instructions are counted: more than one, so that nothing remembers the last one.
+/// Length of a tagged frame without FCS: a minimum 64-byte frame plus its tag.
+const TAGGED_BYTES: usize = 64;
+/// Number of VLANs when counting instructions: more than one, so that caching the last VLAN does not help.
 const COUNTED_VLANS: u16 = 32;
 
-/// How frames are wrapped.
+/// Tunnel protocol and IP version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wrapping {
-    /// VXLAN without checksum.
+pub enum Encap {
+    /// VXLAN over IPv4, without UDP checksum.
     VxlanV4,
-    /// VXLAN with a checksum, as it is the default there.
+    /// VXLAN over IPv6, with the UDP checksum that is the default for IPv6.
     VxlanV6,
-    /// GRE with a key.
+    /// GRE over IPv4, with a key.
     GreV4,
-    /// The same.
+    /// GRE over IPv6, with a key.
     GreV6,
 }
 
-impl Wrapping {
-    /// All four.
+impl Encap {
     pub const ALL: [Self; 4] = [Self::VxlanV4, Self::VxlanV6, Self::GreV4, Self::GreV6];
 
-    /// As printed.
+    /// Returns the name used in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::VxlanV4 => "VXLAN, IPv4",
@@ -67,7 +66,7 @@ impl Wrapping {
         if self.is_vxlan() { "vxlan" } else { "gre" }
     }
 
-    /// Our address, the other end's and the length of their prefix.
+    /// Returns the local address, the remote address and their prefix length.
     const fn addresses(self) -> (&'static str, &'static str, u8) {
         if self.is_v4() {
             ("192.0.2.1", "192.0.2.2", 24)
@@ -77,21 +76,20 @@ impl Wrapping {
     }
 }
 
-/// Which way frames go.
+/// The tunnel operation to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Way {
-    /// In by the trunk, tag off, headers on.
+pub enum Operation {
+    /// From the trunk to the underlay: pops the tag and adds the tunnel headers.
     Encapsulate,
-    /// In by the underlay, headers off, tag on.
+    /// From the underlay to the trunk: removes the tunnel headers and pushes the tag.
     Decapsulate,
 }
 
-impl Way {
-    /// Both.
+impl Operation {
     pub const ALL: [Self; 2] = [Self::Encapsulate, Self::Decapsulate];
 
-    /// As printed.
+    /// Returns the name used in reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Encapsulate => "VLAN -> tunnel",
@@ -107,17 +105,15 @@ impl Way {
     }
 }
 
-/// One measured point.
+/// Result of one tunnel measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct TunnelPoint {
     /// VLANs, and as many bridges and VNIs.
     pub vlans: u16,
-    /// Stations in the MAC table, half of them on each side.
+    /// Number of MACs in the table, half of them on each side.
     pub macs: usize,
-    /// How frames are wrapped.
-    pub wrapping: Wrapping,
-    /// Which way they go.
-    pub way: Way,
+    pub wrapping: Encap,
+    pub way: Operation,
     /// The instruction set.
     pub kernel: &'static str,
     /// Cycles per packet of the forwarder: burst and transmission.
@@ -128,30 +124,29 @@ pub struct TunnelPoint {
     pub empty: Summary,
 }
 
-/// Measures both ways with so many VLANs. There are `macs` stations, or two for each VLAN if that is
-/// more.
+/// Measures both operations with `vlans` VLANs. There are `macs` MACs, or two per VLAN if that is more.
 pub fn measure(
-    wrapping: Wrapping,
+    encap: Encap,
     (vlans, macs): (u16, usize),
     isa: Isa,
     effort: Effort,
 ) -> Result<Vec<TunnelPoint>, SceneError> {
-    let mut scene = Scene::new(wrapping, (vlans, macs), isa)?;
+    let mut scene = Scene::new(encap, (vlans, macs), isa)?;
     let mut points = Vec::new();
-    for way in Way::ALL {
-        scene.run(way, effort.bursts / 4 + 1)?;
+    for operation in Operation::ALL {
+        scene.run(operation, effort.bursts / 4 + 1)?;
         let (mut forward, mut whole, mut empty) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..effort.runs {
-            let run = scene.run(way, effort.bursts)?;
+            let run = scene.run(operation, effort.bursts)?;
             forward.push(run.forward);
             whole.push(run.whole);
-            empty.push(scene.run_empty(way, effort.bursts));
+            empty.push(scene.run_empty(operation, effort.bursts));
         }
         points.push(TunnelPoint {
             vlans,
             macs: 2 * scene.order.len(),
-            wrapping,
-            way,
+            wrapping: encap,
+            way: operation,
             kernel: isa.name(),
             forward: Summary::of(forward),
             whole: Summary::of(whole),
@@ -161,15 +156,20 @@ pub fn measure(
     Ok(points)
 }
 
-/// Sends `bursts` bursts through the function that `instructions` counts in; how many frames left.
-pub fn count(wrapping: Wrapping, way: Way, isa: Isa, bursts: usize) -> Result<u64, SceneError> {
-    let mut scene = Scene::new(wrapping, (COUNTED_VLANS, 0), isa)?;
-    scene.run(way, BATCH)?;
-    Ok(scene.run_by(way, bursts, Scene::counted_forwarding)?.sent)
+/// Sends `bursts` bursts for instruction counting. Returns the number of frames sent.
+pub fn count(
+    encap: Encap,
+    operation: Operation,
+    isa: Isa,
+    bursts: usize,
+) -> Result<u64, SceneError> {
+    let mut scene = Scene::new(encap, (COUNTED_VLANS, 0), isa)?;
+    scene.run(operation, BATCH)?;
+    Ok(scene.run_by(operation, bursts, Scene::counted_forwarding)?.sent)
 }
 
-fn site(wrapping: Wrapping, vlans: u16) -> String {
-    let (local, remote, prefix) = wrapping.addresses();
+fn site(encap: Encap, vlans: u16) -> String {
+    let (local, remote, prefix) = encap.addresses();
     let list = |line: &dyn Fn(u16) -> String| (1..=vlans).map(line).collect::<String>();
     format!(
         "
@@ -184,50 +184,50 @@ tunnels: [{{name: far, zone: z, remote: \"{remote}\", bridges: [{names}]}}]
         bridges =
             list(&|vid| format!("- {{name: b{vid}, vni: {}}}\n", FIRST_VNI + u32::from(vid))),
         links = list(&|vid| format!("- {{gatewayBridge: g, vid: {vid}, bridge: b{vid}}}\n")),
-        kind = wrapping.kind(),
+        kind = encap.kind(),
         names = list(&|vid| format!("b{vid}, ")),
     )
 }
 
-/// Frames of equal length, one behind the other.
+/// Frames of equal length, stored contiguously.
 #[derive(Debug)]
 struct Frames {
-    octets: usize,
+    frame_len: usize,
     bytes: Vec<u8>,
 }
 
 impl Frames {
     fn new(frames: impl Iterator<Item = Result<Vec<u8>, SceneError>>) -> Result<Self, SceneError> {
-        let (mut octets, mut bytes) = (0, Vec::new());
+        let (mut frame_len, mut bytes) = (0, Vec::new());
         for frame in frames {
             let frame = frame?;
-            octets = frame.len();
+            frame_len = frame.len();
             bytes.extend(frame);
         }
-        Ok(Self { octets, bytes })
+        Ok(Self { frame_len, bytes })
     }
 
     #[inline]
     fn get(&self, index: usize) -> &[u8] {
-        self.bytes.get(index * self.octets..(index + 1) * self.octets).unwrap_or_default()
+        self.bytes.get(index * self.frame_len..(index + 1) * self.frame_len).unwrap_or_default()
     }
 }
 
-/// A station on one side: trunk 02, tunnel 06.
-fn station(side: u64, number: u32) -> MacAddr {
+/// Returns an end host's MAC. `side` is its first byte: 02 for the trunk, 06 for the tunnel.
+fn host_mac(side: u64, number: u32) -> MacAddr {
     MacAddr::from_u64(side << 40 | u64::from(number))
 }
 
-/// A UDP packet in a frame between the two stations of a number.
-fn plain(number: u32, way: Way, tag: Option<VlanTag>) -> Result<Vec<u8>, SceneError> {
-    let pair = [station(0x02, number), station(0x06, number)];
-    let ([from, to], addresses) = match way {
-        Way::Encapsulate => (pair, ["10.0.0.1", "10.0.0.2"]),
-        Way::Decapsulate => ([pair[1], pair[0]], ["10.0.0.2", "10.0.0.1"]),
+/// Builds a frame with a UDP packet between the two end hosts numbered `number`.
+fn plain(number: u32, operation: Operation, tag: Option<VlanTag>) -> Result<Vec<u8>, SceneError> {
+    let pair = [host_mac(0x02, number), host_mac(0x06, number)];
+    let ([from, to], addresses) = match operation {
+        Operation::Encapsulate => (pair, ["10.0.0.1", "10.0.0.2"]),
+        Operation::Decapsulate => ([pair[1], pair[0]], ["10.0.0.2", "10.0.0.1"]),
     };
     let ends = ends(addresses)?;
-    // Room for the headers, and the tag whether it is there or not: both ways carry the same.
-    let payload = vec![0; TAGGED_OCTETS - 18 - 28];
+    // Always subtract the tag along with the headers, so that both directions carry the same payload.
+    let payload = vec![0; TAGGED_BYTES - 18 - 28];
     let datagram = Datagram::build(ends, (7000, 7000), &payload, true);
     let packet = datagram
         .and_then(|datagram| {
@@ -235,7 +235,7 @@ fn plain(number: u32, way: Way, tag: Option<VlanTag>) -> Result<Vec<u8>, SceneEr
         })
         .ok_or(SceneError::Frame("inner packet"))?;
     let mut frame = ethernet::build(to, from, tag.as_slice(), 0x0800, &packet);
-    frame.resize(if tag.is_some() { TAGGED_OCTETS } else { TAGGED_OCTETS - 4 }, 0);
+    frame.resize(if tag.is_some() { TAGGED_BYTES } else { TAGGED_BYTES - 4 }, 0);
     Ok(frame)
 }
 
@@ -244,22 +244,17 @@ fn ends([from, to]: [&str; 2]) -> Result<(IpAddr, IpAddr), SceneError> {
     Ok((address(from)?, address(to)?))
 }
 
-/// What arrives on the underlay for a station.
-fn wrapped(
-    number: u32,
-    vid: u16,
-    wrapping: Wrapping,
-    ours: MacAddr,
-) -> Result<Vec<u8>, SceneError> {
-    let frame = plain(number, Way::Decapsulate, None)?;
+/// Builds the encapsulated packet that arrives on the underlay for end host `number`.
+fn encapsulated(number: u32, vid: u16, encap: Encap, ours: MacAddr) -> Result<Vec<u8>, SceneError> {
+    let frame = plain(number, Operation::Decapsulate, None)?;
     let vni = Vni::new(FIRST_VNI + u32::from(vid)).map_err(|_| SceneError::Frame("VNI"))?;
-    let (local, remote, _) = wrapping.addresses();
+    let (local, remote, _) = encap.addresses();
     let ends = ends([remote, local])?;
     let hash = inner::flow_hash(&frame);
-    let (protocol, payload) = if wrapping.is_vxlan() {
+    let (protocol, payload) = if encap.is_vxlan() {
         let payload = [&tunnel::vxlan_header(vni, tunnel::Mark::NONE), &frame[..]].concat();
         let ports = (inner::source_port(hash), 4789);
-        let datagram = Datagram::build(ends, ports, &payload, !wrapping.is_v4());
+        let datagram = Datagram::build(ends, ports, &payload, !encap.is_v4());
         (PROTOCOL_UDP, datagram.ok_or(SceneError::Frame("datagram"))?)
     } else {
         (PROTOCOL_GRE, [&tunnel::gre_header(vni, tunnel::Mark::NONE), &frame[..]].concat())
@@ -275,80 +270,80 @@ fn wrapped(
 pub(super) struct Scene {
     rig: Rig,
     sink: Sink,
-    /// Received, not yet forwarded.
+    /// Frames that are received but not yet forwarded.
     waiting: Vec<FrameBurst<PoolFrame>>,
-    /// By [`Way`].
+    /// Prebuilt frames, indexed by [`Operation`].
     frames: [Frames; 2],
-    /// Stations of each side, in random order.
+    /// The end host numbers of each side, in random order.
     order: Box<[u32]>,
     next: usize,
 }
 
 impl Scene {
     pub(super) fn new(
-        wrapping: Wrapping,
+        encap: Encap,
         (vlans, macs): (u16, usize),
         isa: Isa,
     ) -> Result<Self, SceneError> {
         let vlans = vlans.clamp(1, 4094);
-        let stations = (macs / 2).max(usize::from(vlans));
+        let end_hosts = (macs / 2).max(usize::from(vlans));
         let interfaces = ["trunk", "up"].map(String::from);
-        let rig = Rig::new(&site(wrapping, vlans), interfaces, 2 * stations, isa)?;
+        let rig = Rig::new(&site(encap, vlans), interfaces, 2 * end_hosts, isa)?;
         let Some(link) = rig.control.tables.underlay.links.first() else {
             return Err(SceneError::Frame("underlay link"));
         };
-        let (_, remote) = ends([wrapping.addresses().0, wrapping.addresses().1])?;
+        let (_, remote) = ends([encap.addresses().0, encap.addresses().1])?;
         let neighbor = rig.control.learner.live().underlay().next_hop((UNDERLAY, None, remote));
         neighbor.set(Some(NEIGHBOR));
-        let numbers = || (0..u32::try_from(stations).unwrap_or(u32::MAX)).zip((1..=vlans).cycle());
+        let numbers = || (0..u32::try_from(end_hosts).unwrap_or(u32::MAX)).zip((1..=vlans).cycle());
         let tagged = |(number, vid)| {
-            plain(number, Way::Encapsulate, Some(VlanTag { tpid: Tpid::CTag, tci: vid }))
+            plain(number, Operation::Encapsulate, Some(VlanTag { tpid: Tpid::CTag, tci: vid }))
         };
         let frames = [
             Frames::new(numbers().map(tagged))?,
-            Frames::new(numbers().map(|(number, vid)| wrapped(number, vid, wrapping, link.mac)))?,
+            Frames::new(numbers().map(|(number, vid)| encapsulated(number, vid, encap, link.mac)))?,
         ];
         let mut scene = Self {
             rig,
             sink: Sink::new(BATCH),
             waiting: (0..BATCH).map(|_| FrameBurst::new()).collect(),
             frames,
-            order: rig::shuffled(stations),
+            order: rig::shuffled(end_hosts),
             next: 0,
         };
         scene.learn()?;
         Ok(scene)
     }
 
-    /// Every station sends until all are known.
+    /// Sends from every MAC until all are learned.
     fn learn(&mut self) -> Result<(), SceneError> {
-        let stations = 2 * self.order.len() as u64;
+        let end_hosts = 2 * self.order.len() as u64;
         let mut now = Duration::ZERO;
         for _ in 0..4 {
-            for way in Way::ALL {
+            for operation in Operation::ALL {
                 self.next = 0;
                 for _ in 0..self.order.len().div_ceil(BATCH * BURST) {
-                    self.fill(way);
-                    self.forward(way);
+                    self.fill(operation);
+                    self.forward(operation);
                     now += Duration::from_nanos(1);
-                    self.rig.control.learner.turn(now);
+                    self.rig.control.learner.poll(now);
                 }
             }
-            if self.rig.control.learned() == stations {
-                self.sink.forget();
+            if self.rig.control.learned() == end_hosts {
+                self.sink.reset_counters();
                 return Ok(());
             }
         }
-        Err(SceneError::NotLearned { learned: self.rig.control.learned(), stations })
+        Err(SceneError::NotLearned { learned: self.rig.control.learned(), stations: end_hosts })
     }
 
     #[inline]
-    fn fill(&mut self, way: Way) {
+    fn fill(&mut self, operation: Operation) {
         self.sink.filled = 0;
         for (burst, home) in self.waiting.iter_mut().zip(&mut self.sink.pool) {
             std::mem::swap(burst, home);
         }
-        let frames = &self.frames[way as usize];
+        let frames = &self.frames[operation as usize];
         for frame in self.waiting.iter_mut().flatten() {
             if self.next >= self.order.len() {
                 self.next = 0;
@@ -360,63 +355,63 @@ impl Scene {
     }
 
     #[inline]
-    fn forward(&mut self, way: Way) {
-        self.rig.hand.forward(&mut self.sink, way.ends().0, &mut self.waiting);
+    fn forward(&mut self, operation: Operation) {
+        self.rig.forwarder.forward(&mut self.sink, operation.ends().0, &mut self.waiting);
     }
 
-    /// Makes a batch for somebody else to forward.
-    pub(super) fn batch(&mut self, way: Way) -> Batch<'_> {
-        self.fill(way);
-        let (hand, ends) = (&mut self.rig.hand, way.ends());
-        Batch { hand, bursts: &mut self.waiting, ends, sink: &mut self.sink }
+    /// Generates a batch for the caller to forward.
+    pub(super) fn batch(&mut self, operation: Operation) -> Batch<'_> {
+        self.fill(operation);
+        let (forwarder, ends) = (&mut self.rig.forwarder, operation.ends());
+        Batch { forwarder, bursts: &mut self.waiting, ends, sink: &mut self.sink }
     }
 
-    /// The forwarder and nothing else: what runs in here is what `instructions` counts.
+    /// Runs only the forwarder. Callgrind counts the instructions inside functions of this name.
     #[inline(never)]
-    fn counted_forwarding(&mut self, way: Way) {
-        self.forward(way);
+    fn counted_forwarding(&mut self, operation: Operation) {
+        self.forward(operation);
     }
 
-    fn run(&mut self, way: Way, bursts: usize) -> Result<Run, SceneError> {
-        self.run_by(way, bursts, Self::forward)
+    fn run(&mut self, operation: Operation, bursts: usize) -> Result<Run, SceneError> {
+        self.run_by(operation, bursts, Self::forward)
     }
 
     #[inline]
     fn run_by(
         &mut self,
-        way: Way,
+        operation: Operation,
         bursts: usize,
-        forward: impl Fn(&mut Self, Way),
+        forward: impl Fn(&mut Self, Operation),
     ) -> Result<Run, SceneError> {
         let sent = self.sink.sent;
         let batches = bursts.div_ceil(BATCH);
         let mut times = Times::new(batches);
         for _ in 0..batches {
             let begin = fwd::time_stamp();
-            self.fill(way);
+            self.fill(operation);
             let before = fwd::time_stamp();
-            forward(self, way);
-            times.note(begin, before);
+            forward(self, operation);
+            times.record(begin, before);
         }
         let offered = frames(batches);
-        let egress = way.ends().1.index();
+        let egress = operation.ends().1.index();
         let (sent, copies) = (self.sink.sent[egress] - sent[egress], self.sink.copies);
-        SceneError::unless_all_left(offered, sent, copies)?;
-        self.rig.hand.is_balanced().then(|| times.run(sent)).ok_or(SceneError::Unbalanced)
+        SceneError::check_all_sent(offered, sent, copies)?;
+        self.rig.forwarder.is_balanced().then(|| times.run(sent)).ok_or(SceneError::Unbalanced)
     }
 
-    /// The same without the forwarder: the source fills, the sink takes back.
-    fn run_empty(&mut self, way: Way, bursts: usize) -> f64 {
+    /// Measures the baseline: source and sink without the forwarder.
+    fn run_empty(&mut self, operation: Operation, bursts: usize) -> f64 {
         let batches = bursts.div_ceil(BATCH);
         let mut times = Times::new(batches);
         for _ in 0..batches {
             let begin = fwd::time_stamp();
-            self.fill(way);
+            self.fill(operation);
             let before = fwd::time_stamp();
             for burst in &mut self.waiting {
-                self.sink.transmit(way.ends().0, std::hint::black_box(burst));
+                self.sink.transmit(operation.ends().0, std::hint::black_box(burst));
             }
-            times.note(begin, before);
+            times.record(begin, before);
         }
         times.run(0).whole
     }

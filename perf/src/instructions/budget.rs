@@ -1,55 +1,45 @@
-//! What the pipeline may cost, as the tree records it.
+//! The instruction budget of the pipeline, which is checked into the repository.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Instructions per frame that leaves, by instruction set and scene.
+/// Allowed instructions per sent frame, by instruction set and scene.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Budget(BTreeMap<String, BTreeMap<String, f64>>);
 
-/// Why a budget cannot be used.
+/// Errors in reading or writing the budget.
 #[derive(Debug, thiserror::Error)]
 pub enum BudgetError {
     /// The file cannot be read or written.
     #[error("{}: {error}", file.display())]
-    File {
-        /// Which.
-        file: PathBuf,
-        /// Why.
-        error: io::Error,
-    },
-    /// It is no budget.
+    File { file: PathBuf, error: io::Error },
+    /// The file is not a valid budget.
     #[error("{}: {error}", file.display())]
-    Text {
-        /// Which.
-        file: PathBuf,
-        /// Where and why.
-        error: toml::de::Error,
-    },
-    /// It cannot be written as text.
+    Text { file: PathBuf, error: toml::de::Error },
+    /// The budget cannot be serialised as TOML.
     #[error("cannot write the budget: {0}")]
     Write(#[from] toml::ser::Error),
 }
 
-/// How a count compares with the budget.
+/// Result of comparing a count with the budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Not more than it may be.
+    /// Within the tolerance of the budget.
     Within,
-    /// So much less that the budget should be lowered, or it guards nothing.
+    /// So far below the budget that it should be lowered, or it would miss regressions.
     Below,
-    /// Too much.
+    /// Above the budget by more than the tolerance.
     Above,
-    /// The budget does not know this scene.
+    /// The budget has no entry for this scene.
     Unknown,
 }
 
 impl Budget {
-    /// How far above the budget a count may be: another order of functions changes a few instructions.
+    /// Fraction by which a count may exceed the budget, since function layout changes a few instructions.
     pub const TOLERANCE: f64 = 0.05;
-    /// How far below the budget a count is before that is said.
+    /// Fraction below the budget from which a count is reported as too low.
     const SLACK: f64 = 0.05;
 
     const HEADER: &'static str = "\
@@ -58,7 +48,7 @@ impl Budget {
 
 ";
 
-    /// From a file.
+    /// Reads the budget from a TOML file.
     pub fn read(file: &Path) -> Result<Self, BudgetError> {
         let text = fs::read_to_string(file)
             .map_err(|error| BudgetError::File { file: file.to_owned(), error })?;
@@ -67,13 +57,13 @@ impl Budget {
         Ok(Self(budget))
     }
 
-    /// Into a file.
+    /// Writes the budget to a TOML file.
     pub fn write(&self, file: &Path) -> Result<(), BudgetError> {
         let text = format!("{}{}", Self::HEADER, toml::to_string(&self.0)?);
         fs::write(file, text).map_err(|error| BudgetError::File { file: file.to_owned(), error })
     }
 
-    /// What a scene may cost.
+    /// Returns the allowed instructions per frame for a scene.
     pub fn get(&self, kernel: &str, scene: &str) -> Option<f64> {
         self.0.get(kernel)?.get(scene).copied()
     }
@@ -84,7 +74,7 @@ impl Budget {
         scenes.insert(scene.to_owned(), (instructions * 10.0).round() / 10.0);
     }
 
-    /// Whether so many instructions are allowed.
+    /// Compares a count of instructions per frame with the budget.
     pub fn judge(&self, kernel: &str, scene: &str, instructions: f64) -> Verdict {
         match self.get(kernel, scene) {
             None => Verdict::Unknown,

@@ -1,4 +1,4 @@
-//! What callgrind writes: cost lines below the file and function that they belong to.
+//! Parser for callgrind profiles, in which cost lines follow their file and function.
 //!
 //! Format: "Callgrind Format Specification" in the manual of valgrind, here with addresses, and with neither strings
 //! nor positions compressed.
@@ -7,37 +7,36 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-/// What one instruction cost, and where it was compiled from.
+/// The execution count and source location of one instruction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Spent {
+struct InstructionCost {
     file: String,
     number: u32,
-    /// The function of the program; the source may have inlined others into it.
+    /// The compiled function, into which others may have been inlined.
     symbol: String,
     cost: u64,
 }
 
-/// Instructions by address. Functions that were inlined keep their lines.
+/// Instruction costs by address. Inlined functions keep their own source lines.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Costs(BTreeMap<u64, Spent>);
+pub struct Costs(BTreeMap<u64, InstructionCost>);
 
-/// A function as the source has it, and the instructions of its own lines.
+/// The instructions attributed to one source function.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// Below the root of the tree, or the path of another one.
+pub struct FunctionCost {
+    /// Source path, relative to the repository root if the file is inside it.
     pub file: String,
-    /// The function.
     pub function: String,
-    /// Instructions.
+    /// Number of instructions executed.
     pub cost: u64,
 }
 
 impl Costs {
-    /// Of the text of a profile.
+    /// Parses the text of a callgrind profile.
     pub fn parse(profile: &str) -> Self {
-        let mut costs: BTreeMap<u64, Spent> = BTreeMap::new();
+        let mut costs: BTreeMap<u64, InstructionCost> = BTreeMap::new();
         let (mut file, mut symbol) = ("", "");
-        // The line behind a call holds what the callee cost, which the callee's own lines hold too.
+        // The line after a call holds the callee's inclusive cost. Skip it, since the callee's own lines count it too.
         let mut is_call = false;
         for line in profile.lines() {
             if let Some((key, value)) = line.split_once('=') {
@@ -53,7 +52,7 @@ impl Costs {
             if std::mem::take(&mut is_call) {
                 continue;
             }
-            let spent = costs.entry(address).or_insert_with(|| Spent {
+            let spent = costs.entry(address).or_insert_with(|| InstructionCost {
                 file: file.to_owned(),
                 number,
                 symbol: symbol.to_owned(),
@@ -64,18 +63,18 @@ impl Costs {
         Self(costs)
     }
 
-    /// All instructions.
+    /// Returns the total number of instructions executed.
     pub fn total(&self) -> u64 {
         self.0.values().map(|spent| spent.cost).sum()
     }
 
-    /// By function of the source, the most expensive first. Functions are looked for in the files below
-    /// `root`; what they inlined of the standard library counts for them.
-    pub fn places(&self, root: &Path) -> Vec<Place> {
-        let mut places: BTreeMap<(String, String), u64> = BTreeMap::new();
+    /// Returns the costs by source function, highest first. Sources are read below `root`. Inlined standard library
+    /// code counts for its caller.
+    pub fn by_function(&self, root: &Path) -> Vec<FunctionCost> {
+        let mut functions: BTreeMap<(String, String), u64> = BTreeMap::new();
         let mut sources: BTreeMap<&str, Option<String>> = BTreeMap::new();
         let mut last: Option<(&str, (String, String))> = None;
-        for Spent { file, number, symbol, cost } in self.0.values() {
+        for InstructionCost { file, number, symbol, cost } in self.0.values() {
             let source =
                 sources.entry(file).or_insert_with(|| fs::read_to_string(root.join(file)).ok());
             let key = match (source, &last) {
@@ -89,23 +88,23 @@ impl Costs {
                 (None, Some((before, key))) if before == symbol => key.clone(),
                 (None, _) => (file.clone(), symbol.clone()),
             };
-            *places.entry(key).or_insert(0) += cost;
+            *functions.entry(key).or_insert(0) += cost;
         }
-        let place = |((file, function), cost)| Place { file, function, cost };
-        let mut places: Vec<Place> = places.into_iter().map(place).collect();
-        places.sort_by_key(|place| std::cmp::Reverse(place.cost));
-        places
+        let entry = |((file, function), cost)| FunctionCost { file, function, cost };
+        let mut functions: Vec<FunctionCost> = functions.into_iter().map(entry).collect();
+        functions.sort_by_key(|entry| std::cmp::Reverse(entry.cost));
+        functions
     }
 }
 
-/// Address, line of the source, instructions.
+/// Parses a cost line into address, source line and instruction count.
 fn cost_line(line: &str) -> Option<(u64, u32, u64)> {
     let mut words = line.split_whitespace();
     let address = u64::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok()?;
     Some((address, words.next()?.parse().ok()?, words.next()?.parse().ok()?))
 }
 
-/// The last function that begins at or above this line, counted from 1.
+/// Returns the last function that begins at or before the 1-based line `number`.
 fn enclosing(source: &str, number: u32) -> Option<&str> {
     let number = usize::try_from(number).unwrap_or(usize::MAX);
     source.lines().take(number).filter_map(declared).last()

@@ -1,5 +1,5 @@
-//! Instructions per packet, counted by callgrind: the same on a busy machine as on an idle one, so a test can
-//! hold them to a budget. They say nothing about cache misses; cycles are what the other benchmarks are for.
+//! Instructions per packet, counted by callgrind. The count does not depend on machine load, so a test can enforce a
+//! budget. It ignores cache misses, which the cycle benchmarks cover.
 //!
 //! Each scene runs in a process of its own under valgrind. That process calls the forwarder by functions named
 //! `counted_forwarding`, and callgrind counts only what runs inside.
@@ -19,13 +19,13 @@ use clap::ValueEnum;
 
 use crate::fwd::flood::{self, Target};
 use crate::fwd::hostile::{self, Neighbor};
-use crate::fwd::tunnel::{self, Way, Wrapping};
+use crate::fwd::tunnel::{self, Encap, Operation};
 use crate::fwd::{self, Direction, Order, SceneError};
 
 pub use budget::{Budget, BudgetError, Verdict};
-pub use callgrind::{Costs, Place};
+pub use callgrind::{Costs, FunctionCost};
 
-/// What is counted.
+/// The scenes whose instructions are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Scene {
     /// Trunk to access port: the tag comes off.
@@ -50,34 +50,34 @@ pub enum Scene {
     StormSources,
 }
 
-/// Where a flood goes.
+/// Number of destinations in the flood scenes.
 const COPIES: u16 = 8;
-/// Bursts that are counted: enough for what happens once to vanish, few enough for valgrind.
+/// Number of bursts counted: enough to amortise one-time costs, and few enough for valgrind.
 const BURSTS: usize = 2048 / ::fwd::BURST;
 
 impl Scene {
-    /// As the command line and the budget call it.
+    /// Returns the name used on the command line and in the budget.
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// Runs it; how many frames left while the forwarder was counted.
+    /// Runs the scene, and returns the number of frames sent while instructions were counted.
     pub fn run(self, isa: Isa) -> Result<u64, SceneError> {
-        let vlan = |direction, stations| {
-            fwd::count(fwd::Scene::new(stations, Order::Random, isa)?, direction, BURSTS)
+        let vlan = |direction, macs| {
+            fwd::count(fwd::Scene::new(macs, Order::Random, isa)?, direction, BURSTS)
         };
-        let vxlan = |way| tunnel::count(Wrapping::VxlanV4, way, isa, BURSTS);
+        let vxlan = |operation| tunnel::count(Encap::VxlanV4, operation, isa, BURSTS);
         let flood = |target| flood::count(target, COPIES, isa, BURSTS / usize::from(COPIES));
         match self {
             Self::VlanPop => vlan(Direction::TrunkToAccess, fwd::COUNTED_MACS),
             Self::VlanPush => vlan(Direction::AccessToTrunk, fwd::COUNTED_MACS),
             Self::VlanTrain => vlan(Direction::TrunkToAccess, 2),
             Self::VlanLag => {
-                let scene = fwd::Scene::aggregated(fwd::COUNTED_MACS, isa)?;
+                let scene = fwd::Scene::with_lag(fwd::COUNTED_MACS, isa)?;
                 fwd::count(scene, Direction::AccessToTrunk, BURSTS)
             }
-            Self::VxlanEncap => vxlan(Way::Encapsulate),
-            Self::VxlanDecap => vxlan(Way::Decapsulate),
+            Self::VxlanEncap => vxlan(Operation::Encapsulate),
+            Self::VxlanDecap => vxlan(Operation::Decapsulate),
             Self::FloodPorts => flood(Target::Ports),
             Self::FloodTunnels => flood(Target::Tunnels),
             Self::StormBroadcasts => hostile::count(Neighbor::LimitedBroadcasts, isa, BURSTS),
@@ -86,39 +86,39 @@ impl Scene {
     }
 }
 
-/// What a count came to.
+/// Result of counting one scene.
 #[derive(Clone, Debug)]
 pub enum Count {
-    /// Instructions, and by how many frames that left they are to be divided.
+    /// The instructions executed, and the number of frames to divide them by.
     Counted {
-        /// Where they were spent.
+        /// Instruction costs by address.
         costs: Costs,
-        /// Frames that left.
+        /// Number of frames sent.
         frames: u64,
     },
-    /// This machine cannot count here, for this reason.
+    /// The scene cannot be counted on this machine, for the given reason.
     Skipped(String),
 }
 
-/// Why there is no count although there should be.
+/// Errors in counting a scene.
 #[derive(Debug, thiserror::Error)]
 pub enum CountError {
     /// Valgrind ran and the scene failed.
     #[error("{scene}, {kernel}: {said}")]
     Scene {
-        /// Which.
+        /// The scene's name.
         scene: String,
         /// The instruction set.
         kernel: String,
-        /// What it said.
+        /// The stderr of valgrind and the scene.
         said: String,
     },
-    /// Files or processes.
+    /// An I/O error in running valgrind.
     #[error("cannot run valgrind: {0}")]
     System(#[from] io::Error),
 }
 
-/// Counts a scene with an instruction set, by `program`, which is this one, under valgrind.
+/// Counts a scene's instructions by running `program`, this executable, under valgrind.
 pub fn count(program: &Path, scene: Scene, kernel: &str) -> Result<Count, CountError> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("callgrind.out");
@@ -152,10 +152,10 @@ pub fn count(program: &Path, scene: Scene, kernel: &str) -> Result<Count, CountE
     }
 }
 
-/// Exit code of a scene whose instruction set is not there.
+/// Exit code of a scene whose instruction set is unavailable.
 pub const NO_SUCH_KERNEL: u8 = 3;
 
-/// Valgrind shows a program a processor of its own, which lacks the newest instructions.
+/// Returns a reason to skip the scene if valgrind's emulated CPU lacks its instructions.
 fn skip_reason(output: &Output, kernel: &str) -> Option<String> {
     if output.status.code() == Some(NO_SUCH_KERNEL.into()) {
         return Some(format!("valgrind has no {kernel} on this processor"));

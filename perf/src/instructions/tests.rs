@@ -29,25 +29,25 @@ totals: 190
 ";
 
 #[test]
-fn a_call_counts_where_it_was_spent_and_not_again_in_the_caller() {
+fn callee_cost_is_not_counted_again_in_the_caller() {
     assert_eq!(Costs::parse(PROFILE).total(), 190);
 }
 
 #[test]
-fn instructions_belong_to_the_function_whose_source_they_come_from() {
+fn instructions_are_attributed_to_their_source_function() {
     let root = tempfile::tempdir().unwrap();
     fs::create_dir(root.path().join("src")).unwrap();
     let source = "// fn nobody()\npub fn first<T>() {\n    one }\nfn second() {\n    two }\n";
     fs::write(root.path().join("src/a.rs"), source).unwrap();
-    let places = Costs::parse(PROFILE).places(root.path());
-    let found: Vec<_> = places.iter().map(|p| (&*p.file, &*p.function, p.cost)).collect();
-    // What `first` inlined of the standard library is its own.
+    let functions = Costs::parse(PROFILE).by_function(root.path());
+    let found: Vec<_> = functions.iter().map(|p| (&*p.file, &*p.function, p.cost)).collect();
+    // Standard library code inlined into `first` counts for `first`.
     let expected = [("src/a.rs", "first", 120), ("???", "memcpy", 40), ("src/a.rs", "second", 30)];
     assert_eq!(found, expected);
 }
 
 #[test]
-fn a_budget_allows_five_per_cent_more_and_says_when_it_is_too_high() {
+fn budget_flags_counts_more_than_five_percent_above_or_below() {
     let mut budget = Budget::default();
     budget.set("avx2", "vlan-pop", 100.04);
     let judge = |instructions| budget.judge("avx2", "vlan-pop", instructions);
@@ -59,7 +59,7 @@ fn a_budget_allows_five_per_cent_more_and_says_when_it_is_too_high() {
 }
 
 #[test]
-fn a_budget_is_read_as_it_was_written() {
+fn budget_file_round_trips() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let mut budget = Budget::default();
     budget.set("avx2", "vlan-pop", 100.0);
@@ -69,7 +69,7 @@ fn a_budget_is_read_as_it_was_written() {
 }
 
 #[test]
-fn the_recorded_budget_knows_every_scene() {
+fn recorded_budget_covers_every_scene() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("instructions.toml");
     let budget = Budget::read(&file).unwrap();
     for scene in Scene::value_variants() {
@@ -80,7 +80,7 @@ fn the_recorded_budget_knows_every_scene() {
 }
 
 #[test]
-fn every_scene_sends_what_it_counts() {
+fn every_scene_sends_the_expected_number_of_frames() {
     for scene in Scene::value_variants() {
         assert_eq!(scene.run(Isa::detect()).unwrap(), 64 * 32, "{}", scene.name());
     }

@@ -1,4 +1,4 @@
-//! The figures of a run as tables, for a terminal and for a page among the documents.
+//! Renders the figures of a run as Markdown tables, for the terminal and the documentation.
 
 use std::fmt::Write as _;
 

@@ -1,6 +1,7 @@
-//! A run as one HTML file that needs nothing else, and its main figures as an SVG file for a README.
+//! Renders a run as a self-contained HTML report, and its main figures as an SVG file for a README.
 //!
-//! The answer comes first, then what is behind it; how it was measured is folded below each plot.
+//! The report starts with the headline result, followed by the details. The method is in a collapsed section below each
+//! plot.
 
 mod markdown;
 mod plot;
@@ -15,15 +16,15 @@ pub use self::markdown::tables;
 use self::text::{escaped, number, pretty};
 use crate::suite::figure::{Figure, Row, RunResult, Size, Status, Unit};
 
-/// How the page looks, in light and dark.
+/// The report's CSS, with light and dark themes.
 const STYLE: &str = include_str!("style.css");
 
-/// How to read the page.
+/// The legend of the plots.
 const LEGEND: &str = "<p>No network card took part. A bar is the median of its samples, and the thin line goes from the least to \
     the most, with an arrow if that is off the scale. An orange mark is a target. “Or more” and “or less”: the load \
     generator was the limit.</p>\n";
 
-/// The whole page.
+/// Renders the HTML report.
 pub fn report(result: &RunResult) -> String {
     let mut body = head(result);
     targets(&mut body, result);
@@ -42,7 +43,7 @@ pub fn report(result: &RunResult) -> String {
     )
 }
 
-/// The main figures as a picture: the gateway beside its peers, or else the pipeline alone.
+/// Renders the main figures as SVG: the gateway against its peers, or else the pipeline alone.
 pub fn summary(result: &RunResult) -> String {
     let mut beside = figures(result, "P1", Unit::MillionFramesPerSecond);
     beside.retain(|figure| figure.at.starts_with("1 VLAN"));
@@ -59,8 +60,8 @@ fn figures<'r>(result: &'r RunResult, row: &str, unit: Unit) -> Vec<&'r Figure> 
     row.flat_map(|row| &row.figures).filter(|figure| figure.unit == unit).collect()
 }
 
-/// What somebody wants to know who reads one sentence.
-fn answer(result: &RunResult) -> String {
+/// Returns the report's one-sentence headline result.
+fn headline(result: &RunResult) -> String {
     let find = |row: &str, series: &str, unit: Unit| {
         let mut figures = figures(result, row, unit).into_iter();
         figures.find(|figure| figure.series.starts_with(series))
@@ -111,7 +112,7 @@ fn measured(result: &RunResult) -> Vec<&str> {
 fn head(result: &RunResult) -> String {
     let mut text = format!(
         "<header>\n<h1>Sluice benchmarks</h1>\n<p class=\"answer\">{}</p>\n",
-        answer(result)
+        headline(result)
     );
     let verdicts = || result.figures().filter_map(|(_, figure)| figure.is_reached());
     let (all, reached) = (verdicts().count(), verdicts().filter(|reached| *reached).count());
@@ -142,7 +143,7 @@ fn head(result: &RunResult) -> String {
     text + LEGEND + "</header>\n"
 }
 
-/// Every figure that has a target, and whether it gets there.
+/// Appends a table of the figures that have a target, showing whether each meets it.
 fn targets(text: &mut String, result: &RunResult) {
     let aimed: Vec<_> = result.figures().filter(|(_, figure)| figure.target.is_some()).collect();
     if aimed.is_empty() {
@@ -173,14 +174,14 @@ fn targets(text: &mut String, result: &RunResult) {
     text.push_str("</table></div>\n</section>\n");
 }
 
-/// What the figures of one plot have in common. Percentiles are curves, and ratios to different things have no
-/// common scale.
+/// Returns the key that groups figures into one plot. Percentiles are drawn as curves, and ratios to different
+/// baselines share no scale.
 fn kind(figure: &Figure) -> (Unit, bool, Option<&str>) {
     let ratio = (figure.unit == Unit::Times).then_some(figure.series.as_str());
     (figure.unit, plot::percentile(&figure.at).is_some(), ratio)
 }
 
-/// A row: its question, a plot for each unit, and the rest on request.
+/// Appends a row's section: its heading, one plot per unit, and collapsed details.
 fn section(text: &mut String, row: &Row) {
     let id = escaped(&row.id);
     let _ = writeln!(
@@ -239,7 +240,7 @@ fn table(text: &mut String, figures: &[Figure]) {
     text.push_str("</table></div>\n");
 }
 
-/// Rows without figures, and why.
+/// Appends the list of rows that were not measured, with the reasons.
 fn missing(text: &mut String, result: &RunResult) {
     let rows: Vec<&Row> = result.rows.iter().filter(|row| row.status != Status::Measured).collect();
     if rows.is_empty() {

@@ -1,21 +1,21 @@
-//! Bars that bear their own names, and curves of percentiles.
+//! Draws labelled bar charts and percentile curves.
 
 use super::svg::Drawing;
 use super::text::number;
 use crate::suite::figure::Figure;
 
 const WIDTH: f64 = 800.0;
-/// Names stand left of here.
+/// X coordinate at which the labels end and the bars begin.
 const LEFT: f64 = 290.0;
-/// Numbers stand right of here.
+/// X coordinate at which the longest bar ends; values are printed to its right.
 const RIGHT: f64 = 570.0;
-/// How far a spread is drawn, as a multiple of the longest bar: one outlier must not shrink them all.
+/// Maximum extent of a min-max line, as a multiple of the longest bar, so that one outlier does not shrink all bars.
 const REACH: f64 = 1.1;
 const BAR: f64 = 14.0;
 const STEP: f64 = 22.0;
 const GROUP: f64 = 28.0;
 
-/// Figures of one unit.
+/// Plots figures of one unit as inline SVG.
 pub(super) fn figures(figures: &[&Figure]) -> String {
     let (drawing, height) = if figures.iter().all(|figure| percentile(&figure.at).is_some()) {
         curves(figures)
@@ -26,21 +26,21 @@ pub(super) fn figures(figures: &[&Figure]) -> String {
     drawing.inline((WIDTH, height), unit)
 }
 
-/// Bars with a title, as a file.
+/// Renders a titled bar chart as a standalone SVG file.
 pub(super) fn picture(title: &str, figures: &[&Figure]) -> String {
     let (mut drawing, height) = bars(figures, 24.0);
     drawing.text("title", (0.0, 16.0), "start", title);
     drawing.file((WIDTH, height), title)
 }
 
-/// One bar for each figure, below the conditions that it belongs to.
+/// Draws one bar per figure, grouped under its conditions. Returns the drawing and its height.
 fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
     let mut drawing = Drawing::default();
     let greatest = figures
         .iter()
         .map(|figure| figure.summary.median.max(figure.target.unwrap_or_default()))
         .fold(f64::MIN_POSITIVE, f64::max);
-    let place = |value: f64| LEFT + (value / greatest).clamp(0.0, REACH) * (RIGHT - LEFT);
+    let x_of = |value: f64| LEFT + (value / greatest).clamp(0.0, REACH) * (RIGHT - LEFT);
     let mut groups: Vec<&str> = Vec::new();
     for figure in figures {
         if !groups.contains(&figure.at.as_str()) {
@@ -56,21 +56,21 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
             let name = figure.label().replace("->", "→");
             drawing.text("soft", (LEFT - 10.0, middle + 4.0), "end", &name);
             let class = if figure.is_foreign { "other" } else { "ours" };
-            let width = place(summary.median) - LEFT;
+            let width = x_of(summary.median) - LEFT;
             drawing.bar(class, (LEFT, middle - BAR / 2.0), (width, BAR));
             if summary.samples.len() > 1 {
-                let ends = ((place(summary.min), middle), (place(summary.max), middle));
+                let ends = ((x_of(summary.min), middle), (x_of(summary.max), middle));
                 drawing.line("spread", ends.0, ends.1);
                 if summary.max > greatest * REACH {
                     for side in [-3.0, 3.0] {
-                        drawing.line("spread", (place(summary.max) - 5.0, middle + side), ends.1);
+                        drawing.line("spread", (x_of(summary.max) - 5.0, middle + side), ends.1);
                     }
                 }
             }
-            let mut end = place(summary.median.max(summary.max));
+            let mut end = x_of(summary.median.max(summary.max));
             let mut value = number(summary.median);
             if let Some(target) = figure.target {
-                let x = place(target);
+                let x = x_of(target);
                 drawing.line("aim", (x, middle - BAR / 2.0 - 2.0), (x, middle + BAR / 2.0 + 2.0));
                 end = end.max(x);
                 value = format!("{value}  (target {})", number(target));
@@ -83,11 +83,12 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
     (drawing, y + 6.0)
 }
 
-/// What follows a number that the generator has limited: the gateway's rate, or the one that it is compared with.
+/// Returns the suffix for a value that the generator limited: "or more" for the gateway's rate, "or less" if its
+/// baseline was limited.
 pub(super) fn bound(figure: &Figure) -> &'static str {
     match figure.note.as_deref() {
         Some(Figure::GENERATOR_LIMITED) => " or more",
-        Some(Figure::FLATTERED) => " or less",
+        Some(Figure::BASELINE_LIMITED) => " or less",
         _ => "",
     }
 }
@@ -97,7 +98,7 @@ pub(super) fn percentile(name: &str) -> Option<f64> {
     if name == "max" { Some(100.0) } else { name.strip_prefix('p')?.parse().ok() }
 }
 
-/// How many nines a percentile has: the axis that shows the worst frames as well as the usual ones.
+/// Maps a percentile to its number of nines, an axis that shows the tail as well as the median.
 fn nines(percentile: f64) -> f64 {
     const MOST: f64 = 6.0;
     if percentile >= 100.0 { MOST } else { -(1.0 - percentile / 100.0).log10() }
@@ -107,10 +108,10 @@ const TOP: f64 = 16.0;
 const BOTTOM: f64 = 300.0;
 const AXIS: f64 = 90.0;
 
-/// One curve for each series: what part of the frames took no longer than that.
+/// Draws one latency percentile curve per series.
 fn curves(figures: &[&Figure]) -> (Drawing, f64) {
     let mut drawing = Drawing::default();
-    // The better half is of no interest, and would take most of the height.
+    // Omit percentiles below the median, which would take most of the height.
     let is_shown = |figure: &&&Figure| percentile(&figure.at).is_some_and(|at| at >= 50.0);
     let figures: Vec<&Figure> = figures.iter().filter(is_shown).copied().collect();
     let values = || figures.iter().map(|figure| figure.summary.median.max(0.1));
@@ -138,7 +139,7 @@ fn curves(figures: &[&Figure]) -> (Drawing, f64) {
             series.push(&figure.series);
         }
     }
-    // Names at the ends of the curves, the highest first, none over another.
+    // Label the ends of the curves, highest first, without overlap.
     let mut names: Vec<(f64, &str)> = Vec::new();
     let mut opacity = 1.0 - 0.2 * f64::from(u8::try_from(series.len()).unwrap_or(4).min(4));
     for name in series {

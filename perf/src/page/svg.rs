@@ -1,10 +1,10 @@
-//! Pieces of SVG. Colours are variables of the page; a file on its own brings them along.
+//! SVG primitives. Colours are CSS variables of the page; a standalone file embeds them.
 
 use std::fmt::{self, Write as _};
 
 use super::text::escaped;
 
-/// Colours by meaning, in light and dark, and the classes of all plots.
+/// CSS for all plots, with light and dark colours.
 pub(super) const STYLE: &str = "
 :root { --ink: #1c2430; --soft: #5d6877; --line: #d9dee5; --ours: #2563c9; --other: #a5aeb9; --mark: #b3541e; }
 @media (prefers-color-scheme: dark) {
@@ -22,12 +22,12 @@ svg .grid { stroke: var(--line); stroke-width: 1; }
 svg .curve { fill: none; stroke: var(--ours); stroke-width: 2; stroke-linejoin: round; }
 ";
 
-/// A drawing as it grows downwards.
+/// The SVG elements of a plot under construction.
 #[derive(Debug, Default)]
 pub(super) struct Drawing(String);
 
 impl Drawing {
-    /// `class` and what to write where.
+    /// Adds a text element at `(x, y)`.
     pub(super) fn text(&mut self, class: &str, (x, y): (f64, f64), anchor: &str, text: &str) {
         let text = escaped(text);
         self.add(format_args!(
@@ -57,12 +57,12 @@ impl Drawing {
     }
 
     fn add(&mut self, element: fmt::Arguments<'_>) {
-        // A string takes everything.
+        // Writing to a `String` cannot fail.
         let _ = self.0.write_fmt(element);
         self.0.push('\n');
     }
 
-    /// As part of a page.
+    /// Returns the drawing as an `<svg>` element for an HTML page.
     pub(super) fn inline(self, (width, height): (f64, f64), title: &str) -> String {
         format!(
             "<svg viewBox=\"0 0 {width:.0} {height:.0}\" width=\"{width:.0}\" role=\"img\" aria-label=\"{}\">\n{}</svg>",
@@ -71,7 +71,7 @@ impl Drawing {
         )
     }
 
-    /// As a file.
+    /// Returns the drawing as a standalone SVG file.
     pub(super) fn file(self, (width, height): (f64, f64), title: &str) -> String {
         format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width:.0} {height:.0}\" width=\"{width:.0}\" \

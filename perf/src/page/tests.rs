@@ -25,14 +25,14 @@ fn figure(series: &str, unit: Unit, value: f64) -> Figure {
 }
 
 #[test]
-fn the_answer_stands_before_everything_else() {
+fn report_starts_with_the_headline_result() {
     let figures = vec![
         figure("Sluice", Unit::MillionFramesPerSecond, 21.54),
         Figure {
             peer: Some("VPP".to_owned()),
-            ..figure("Sluice to the best peer", Unit::Times, 2.0).aim(1.35)
+            ..figure("Sluice to the best peer", Unit::Times, 2.0).with_target(1.35)
         },
-        figure("Sluice to testpmd io", Unit::Times, 0.5).aim(0.65),
+        figure("Sluice to testpmd io", Unit::Times, 0.5).with_target(0.65),
     ];
     let page = report(&result(vec![row("P1", Status::Measured, figures)]));
     let answer = page.find("<b>21.5 million frames a second</b>").unwrap();
@@ -47,7 +47,7 @@ fn the_answer_stands_before_everything_else() {
 }
 
 #[test]
-fn a_page_needs_no_other_file_and_no_text_breaks_it() {
+fn report_is_self_contained_and_escapes_html() {
     let failed = Status::Failed("<script>".to_owned());
     let page = report(&result(vec![
         row("P2", Status::Measured, vec![figure("a & b", Unit::CyclesPerFrame, 1.0)]),
@@ -61,7 +61,7 @@ fn a_page_needs_no_other_file_and_no_text_breaks_it() {
 }
 
 #[test]
-fn percentiles_are_a_curve_and_everything_else_bars() {
+fn percentiles_are_plotted_as_curves_and_other_figures_as_bars() {
     let at = |at: &str| Figure::new("50 % load", at, Unit::Microseconds, Summary::of(vec![9.0]));
     let page = |figures| report(&result(vec![row("P7", Status::Measured, figures)]));
     assert!(page(vec![at("p50"), at("p99.9"), at("max")]).contains("<polyline"));
@@ -70,7 +70,7 @@ fn percentiles_are_a_curve_and_everything_else_bars() {
 }
 
 #[test]
-fn numbers_have_three_digits_that_say_something() {
+fn numbers_are_formatted_with_three_significant_digits() {
     let cases = [
         (0.0, "0"),
         (0.1234, "0.123"),

@@ -1,6 +1,6 @@
-//! Numbers and words for people.
+//! Formats numbers and text for the report.
 
-/// Three digits that say something, and groups of three in front of the point.
+/// Formats a number with about three significant digits, grouping long integer parts in thousands.
 pub(super) fn number(value: f64) -> String {
     let size = value.abs();
     let digits = match size {
@@ -14,7 +14,7 @@ pub(super) fn number(value: f64) -> String {
     let mut grouped = String::new();
     for (index, digit) in whole.chars().enumerate() {
         if index > 0 && whole.len() > 4 && (whole.len() - index).is_multiple_of(3) {
-            // A narrow space that does not break.
+            // Narrow no-break space.
             grouped.push('\u{202f}');
         }
         grouped.push(digit);
@@ -22,7 +22,7 @@ pub(super) fn number(value: f64) -> String {
     grouped + rest
 }
 
-/// Text in HTML and SVG.
+/// Escapes text for HTML and SVG.
 pub(super) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {
@@ -37,7 +37,7 @@ pub(super) fn escaped(text: &str) -> String {
     out
 }
 
-/// Text with an arrow where a terminal has none.
+/// Escapes text and replaces `->` with an arrow character.
 pub(super) fn pretty(text: &str) -> String {
     escaped(&text.replace("->", "→"))
 }

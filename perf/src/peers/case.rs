@@ -1,13 +1,13 @@
-//! What a device is given to do.
+//! Workloads for the devices under test.
 
 use std::fmt;
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::report::stations;
+use crate::report::macs_label;
 
-/// What happens to a frame each time that it passes the device.
+/// The forwarding workload of a device under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Work {
@@ -26,10 +26,10 @@ pub enum Work {
 }
 
 impl Work {
-    /// VIDs count from here, and so do VNIs.
+    /// The first VID, which is also the first VNI.
     pub(super) const FIRST_VID: u32 = 100;
 
-    /// As the command line and devices call it.
+    /// Returns the name used on the command line and by the device scripts.
     pub(super) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
@@ -43,7 +43,7 @@ impl Work {
     }
 }
 
-/// How long frames are.
+/// Frame size distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 pub enum Frames {
     /// The shortest: 64 bytes with the frame check sequence.
@@ -60,7 +60,7 @@ pub enum Frames {
 }
 
 impl Frames {
-    /// In turn, without tag and frame check sequence.
+    /// Returns the repeating sequence of frame lengths, without tag and FCS.
     pub(super) const fn lengths(self) -> &'static [u16] {
         match self {
             Self::Short => &[60],
@@ -70,24 +70,22 @@ impl Frames {
     }
 }
 
-/// A work with so many stations.
+/// A benchmark case: workload, number of MACs and frame sizes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Case {
-    /// What happens to frames.
     pub work: Work,
     /// Entries in the device's MAC tables; at least one on each side of each VLAN and pass.
     pub macs: u32,
-    /// How long frames are.
     pub frames: Frames,
 }
 
 impl Case {
-    /// With the shortest frames.
+    /// Creates a case with minimum-size frames.
     pub const fn new(work: Work, macs: u32) -> Self {
         Self { work, macs, frames: Frames::Short }
     }
 
-    /// Each work with each number of stations and each length.
+    /// Returns every combination of workload, number of MACs and frame size.
     pub fn all(works: &[Work], macs: &[u32], frames: &[Frames]) -> Vec<Self> {
         let pairs = works.iter().flat_map(|&work| macs.iter().map(move |&macs| (work, macs)));
         let cases = |(work, macs)| frames.iter().map(move |&frames| Self { work, macs, frames });
@@ -115,6 +113,6 @@ impl fmt::Display for Case {
             Frames::Imix => "IMIX, ",
             Frames::Long => "1500 bytes, ",
         };
-        write!(f, "{frames}{work}, {}", stations(self.macs as usize))
+        write!(f, "{frames}{work}, {}", macs_label(self.macs as usize))
     }
 }

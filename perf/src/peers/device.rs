@@ -1,5 +1,5 @@
-//! What is measured. A device under test is a program that describes itself and, when told, sets itself up between
-//! the generator's two links: those of this tree are the scripts in `perf/devices`, whose `lib.sh` has the contract.
+//! Devices under test. Each is a program that describes itself and, on request, sets itself up between the generator's
+//! two links. The built-in ones are the scripts in `perf/devices`, whose `lib.sh` defines the contract.
 
 use std::fs::File;
 use std::io;
@@ -12,29 +12,29 @@ use super::PeersError;
 use super::case::{Case, Work};
 use super::trial::Trial;
 
-/// What a device is measured for.
+/// A device's role in the comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Part {
-    /// It is this gateway.
+pub enum Role {
+    /// Sluice itself.
     Gateway,
-    /// It looks at no frame: what the drivers cost.
+    /// A baseline that inspects no frames, to show the cost of the drivers.
     Drivers,
-    /// It does the same work as the gateway.
+    /// Another switch that does the same work as the gateway.
     #[default]
     Peer,
 }
 
-/// How frames get to a device.
+/// The kind of link between the generator and a device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Link {
-    /// It is the client of the generator's sockets.
+    /// The device is a client of the generator's memif sockets.
     #[default]
     Memif,
-    /// It makes two kernel interfaces and runs the generator beside them.
+    /// The device creates two veth interfaces and runs the generator on them.
     Veth,
-    /// It offers two vhost-user sockets, of which the generator is the guest.
+    /// The device offers two vhost-user sockets, with the generator as the guest.
     Vhost,
 }
 
@@ -44,43 +44,44 @@ pub(super) enum Link {
 pub struct Device {
     #[serde(skip)]
     program: PathBuf,
-    /// As a report calls it.
+    /// The name used in reports.
     pub name: String,
-    /// What it is measured for.
-    pub part: Part,
-    /// What it can do.
+    /// The device's role in the comparison.
+    pub part: Role,
+    /// The workloads that the device supports.
     pub(super) works: Vec<Work>,
-    /// What has to be installed and is not.
+    /// A required program that is not installed, if any.
     pub(super) missing: Option<String>,
-    /// The largest MTU that it can do.
+    /// The largest supported MTU.
     mtu_max: Option<u32>,
     pub(super) link: Link,
-    /// Frames leave it with the tags that they came with.
+    /// Whether the device forwards frames with their tags unchanged.
     pub(super) keeps_tags: bool,
-    /// Accepted, and no longer needed: the generator takes any number of queues.
+    /// Accepted but ignored: the generator handles any number of queues.
     more_queues: u16,
-    /// How much longer it has to warm up for each station, in microseconds.
+    /// Additional warm-up time per MAC, in microseconds.
     pub(super) warm_up_us: f64,
 }
 
 impl Device {
-    /// The scripts of this tree, in the order in which they take turns: the gateway is between those closest to it.
+    /// The built-in device scripts in running order, which puts the gateway between its closest competitors.
     pub const SCRIPTS: [&str; 5] = ["testpmd", "sluice", "vpp", "open-vswitch", "linux-bridge"];
 
-    /// Those of this tree that `only` names, or all if it is empty; then those of these programs.
+    /// Returns the built-in devices named in `only` (all if it is empty), followed by those of the programs in
+    /// `others`.
     pub fn all(only: &[String], others: &[PathBuf]) -> Result<Vec<Self>, PeersError> {
         let is_wanted = |name: &&str| only.is_empty() || only.iter().any(|one| one == name);
         let ours = Self::SCRIPTS.into_iter().filter(is_wanted).map(script);
-        ours.chain(others.iter().cloned()).map(|program| Self::ask(&program)).collect()
+        ours.chain(others.iter().cloned()).map(|program| Self::describe(&program)).collect()
     }
 
-    /// This gateway.
+    /// Returns the device for Sluice itself.
     pub fn gateway() -> Result<Self, PeersError> {
-        Self::ask(&script("sluice"))
+        Self::describe(&script("sluice"))
     }
 
-    /// Has a program describe its device.
-    pub(super) fn ask(program: &Path) -> Result<Self, PeersError> {
+    /// Runs `program describe` and parses its output.
+    pub(super) fn describe(program: &Path) -> Result<Self, PeersError> {
         let refused = |reason: String| PeersError::Describe { program: program.to_owned(), reason };
         let output = Command::new(program).arg("describe").stderr(Stdio::inherit()).output();
         let output = output.map_err(|error| refused(error.to_string()))?;
@@ -92,18 +93,18 @@ impl Device {
         Ok(Self { program: program.to_owned(), ..device })
     }
 
-    /// Whether it can be measured at a case, here.
-    pub(super) fn can(&self, case: Case) -> bool {
+    /// Whether the device can run `case` on this machine.
+    pub(super) fn supports(&self, case: Case) -> bool {
         let fits = self.mtu_max.is_none_or(|most| case.mtu() <= most);
         self.missing.is_none() && self.works.contains(&case.work) && fits
     }
 
-    /// How frames get to it for a work.
+    /// Returns the kind of link that the device uses for `work`.
     pub(super) fn link(&self, work: Work) -> Link {
         if work == Work::Vhost { Link::Vhost } else { self.link }
     }
 
-    /// What runs it for a case, with its files and its log in `folder`.
+    /// Builds the command that runs the device for `case`, with its files and log in `folder`.
     pub(super) fn command(&self, trial: &Trial, case: Case, folder: &Path) -> io::Result<Command> {
         let log = File::create(folder.join("device.log"))?;
         let mut command = Command::new(&self.program);
@@ -127,7 +128,7 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("devices").join(name)
 }
 
-/// A device at work. It ends when its standard input does: when this is dropped, or this process dies.
+/// A running device. It exits when its stdin closes, which happens on drop or when this process dies.
 #[derive(Debug)]
 pub(super) struct Running(Child);
 
@@ -143,7 +144,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Closes its input first. How it ended says nothing: the generator is the judge.
+        // `wait` closes stdin first. The exit status is ignored, because the generator verifies the result.
         let _ = self.0.wait();
     }
 }

@@ -1,7 +1,7 @@
-//! The gateway beside its peers: the same generator, frames and cores, in turns.
+//! Compares the gateway with other software switches, using the same generator, frames and cores.
 //!
-//! Neighbours and clocks change the speed of a machine within minutes. So the devices take turns, each
-//! ratio is between two measurements of one round.
+//! Other tenants and clock changes alter a machine's speed within minutes. The devices therefore alternate, and each
+//! ratio compares two measurements of the same round.
 
 mod case;
 mod device;
@@ -18,10 +18,10 @@ use serde::Serialize;
 use crate::stats::Summary;
 
 pub use self::case::{Case, Frames, Work};
-pub use self::device::{Device, Part};
-pub use self::trial::{Found, Load, Trial};
+pub use self::device::{Device, Role};
+pub use self::trial::{Load, SearchResult, Trial};
 
-/// How these figures are taken.
+/// Description of the method, for reports.
 pub const METHOD: &str = "Two processes joined by two memif links, no network card: the generator polls on one core, the device \
     on the other, and the devices take turns. Frames of 64 octets go both ways at once, between a trunk and an access port \
     (1 VLAN) or two trunks (100 VLANs), stations in random order. The generator is the memif server, so devices \
@@ -29,70 +29,62 @@ pub const METHOD: &str = "Two processes joined by two memif links, no network ca
     of whole intervals of 100 ms. testpmd in io mode looks at no frame: it is what DPDK's driver costs. Ratios are between \
     measurements of one round.";
 
-/// Why there is no comparison.
+/// Errors of the peer comparison.
 #[derive(Debug, thiserror::Error)]
 pub enum PeersError {
-    /// A program is no device under test.
+    /// A program did not describe a valid device.
     #[error("`{} describe`: {reason}; perf/devices/lib.sh says what it has to print", program.display())]
-    Describe {
-        /// Which.
-        program: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// Both would poll on one CPU, or on one that is not there.
+    Describe { program: PathBuf, reason: String },
+    /// The generator and device CPUs are the same, or one does not exist.
     #[error("--generator-cpu {0} and --device-cpu {1}: name two different CPUs that `lscpu` lists")]
     Cpus(u32, u32),
     /// A device could not be measured.
     #[error("{device}, {case}: {reason}\n{log}")]
     Measure {
-        /// Which.
         device: String,
-        /// At what.
         case: Case,
-        /// What the generator said.
+        /// The generator's error message.
         reason: String,
-        /// The end of what the device said.
+        /// The end of the device's log.
         log: String,
     },
-    /// The gateway forwarded nothing, or something wrongly.
+    /// The gateway forwarded no frames, or forwarded some incorrectly.
     #[error(
         "{}, {}: {} frames came back as they should, {} otherwise; if `./scripts/demo --check` passes on this \
          host, report this as a bug",
         .0.device, .0.case, .0.verified, .0.wrong
     )]
     Wrong(Box<PeerPoint>),
-    /// A file or process of the comparison itself.
+    /// An I/O error in the comparison itself.
     #[error("cannot run the comparison: {0}")]
     System(#[from] io::Error),
-    /// The generator's result is not what this program knows.
+    /// The generator's result file cannot be parsed.
     #[error("the generator's result cannot be read: {0}; build both from one revision")]
     Result(#[from] serde_json::Error),
 }
 
-/// A device at one case, over all rounds.
+/// Results of one device for one case, over all rounds.
 #[derive(Clone, Debug, Serialize)]
 pub struct PeerPoint {
-    /// Which device.
+    /// The device's name.
     pub device: String,
-    /// What it is measured for.
+    /// The device's role in the comparison.
     #[serde(skip)]
-    pub part: Part,
-    /// What it had to do.
+    pub part: Role,
     pub case: Case,
-    /// Its rate as a part of that of testpmd in the same round.
+    /// The device's rate as a fraction of testpmd's in the same round.
     pub to_drivers: Summary,
-    /// Its rate as a multiple of that of the best peer in the same round.
+    /// The device's rate as a multiple of the best peer's in the same round.
     pub to_best_peer: Summary,
-    /// Which peer that was; several if it changed from round to round.
+    /// Name of the best peer; several names if it differed between rounds.
     pub best_peer: Option<String>,
-    /// Frames that it forwarded per second in each round, all passes counted.
+    /// Frames forwarded per second in each round, counting all passes.
     pub rates: Vec<f64>,
-    /// Rounds in which the generator was near its own limit: the device is faster than it seems.
+    /// Number of rounds in which the generator was near its own limit, so that the device's rate is understated.
     pub generator_limited: usize,
-    /// Frames that came back: all of them were verified.
+    /// Number of frames received back, all of which were verified.
     pub verified: u64,
-    /// Those that were changed, came twice, elsewhere or in another VLAN.
+    /// Number of frames that were corrupted, duplicated, or received on the wrong port or VLAN.
     pub wrong: u64,
 }
 
@@ -108,7 +100,8 @@ struct Sample<'d> {
     wrong: u64,
 }
 
-/// Measures devices in turn, `rounds` times at each case that they can do. `progress` is told what comes next.
+/// Measures the devices alternately, `rounds` times for each case that they support. `progress` is called before each
+/// measurement.
 pub fn measure(
     trial: &Trial,
     devices: &[Device],
@@ -121,11 +114,11 @@ pub fn measure(
             progress(&format!("without {name}: install {package} to have it"));
         }
     }
-    let turns = cases.iter().flat_map(|case| devices.iter().map(move |device| (device, *case)));
-    let turns = turns.filter(|(device, case)| device.can(*case));
+    let runs = cases.iter().flat_map(|case| devices.iter().map(move |device| (device, *case)));
+    let runs = runs.filter(|(device, case)| device.supports(*case));
     let mut samples = Vec::new();
     for round in 0..rounds {
-        for (device, case) in turns.clone() {
+        for (device, case) in runs.clone() {
             progress(&format!("round {} of {rounds}: {}, {case}", round + 1, device.name));
             match trial.run(device, case, &[]) {
                 Ok(verdict) => samples.push(Sample {
@@ -137,42 +130,42 @@ pub fn measure(
                     verified: verdict.total.received,
                     wrong: verdict.wrong(),
                 }),
-                // A busy machine can keep a device from starting in time: the other rounds count.
+                // On a busy machine a device may not start in time. Skip this round and keep the others.
                 Err(error @ PeersError::Measure { .. }) => progress(&format!("left out: {error}")),
                 Err(error) => return Err(error),
             }
         }
     }
-    Ok(turns.map(|(device, case)| point(&samples, device, case)).collect())
+    Ok(runs.map(|(device, case)| point(&samples, device, case)).collect())
 }
 
-/// A peer may fail, and is then left out. The gateway may not.
-pub fn judge(points: &[PeerPoint]) -> Result<(), PeersError> {
-    let mut ours = points.iter().filter(|point| point.part == Part::Gateway);
+/// Fails if the gateway forwarded nothing or forwarded incorrectly. A failing peer is only left out.
+pub fn check_gateway(points: &[PeerPoint]) -> Result<(), PeersError> {
+    let mut ours = points.iter().filter(|point| point.part == Role::Gateway);
     let failed = ours.find(|point| point.verified == 0 || point.wrong > 0);
     failed.map_or(Ok(()), |point| Err(PeersError::Wrong(Box::new(point.clone()))))
 }
 
-/// What the samples of one device say, each compared with its own round.
+/// Summarises one device's samples, comparing each with the other devices in the same round.
 fn point(samples: &[Sample<'_>], device: &Device, case: Case) -> PeerPoint {
     let all = || samples.iter().filter(|sample| sample.case == case);
     let own = || all().filter(|sample| sample.device == device);
-    let best = |part: Part, round: usize| {
+    let best = |part: Role, round: usize| {
         let others = all().filter(|other| other.round == round && other.device.part == part);
         others.filter(|other| other.rate > 0.0).max_by(|one, other| one.rate.total_cmp(&other.rate))
     };
-    let to_best = |part: Part| {
+    let to_best = |part: Role| {
         let ratios = own().filter_map(|sample| Some(sample.rate / best(part, sample.round)?.rate));
         Summary::of(ratios.collect())
     };
-    let peers = own().filter_map(|sample| best(Part::Peer, sample.round));
+    let peers = own().filter_map(|sample| best(Role::Peer, sample.round));
     let peers: BTreeSet<&str> = peers.map(|peer| peer.device.name.as_str()).collect();
     PeerPoint {
         device: device.name.clone(),
         part: device.part,
         case,
-        to_drivers: to_best(Part::Drivers),
-        to_best_peer: to_best(Part::Peer),
+        to_drivers: to_best(Role::Drivers),
+        to_best_peer: to_best(Role::Peer),
         best_peer: (!peers.is_empty()).then(|| Vec::from_iter(peers).join(" or ")),
         rates: own().map(|sample| sample.rate).collect(),
         generator_limited: own().filter(|sample| sample.generator_limited).count(),

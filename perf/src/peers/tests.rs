@@ -3,7 +3,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::*;
 
 #[test]
-fn a_ratio_is_between_measurements_of_one_round_and_to_the_best_peer_of_it() {
+fn ratios_use_the_best_peer_of_the_same_round() {
     let devices = Device::all(&[], &[]).unwrap();
     let [drivers, gateway, one, other, _] = &devices[..] else { panic!("{devices:?}") };
     let case = Case::new(Work::Access, 1);
@@ -35,22 +35,22 @@ fn a_ratio_is_between_measurements_of_one_round_and_to_the_best_peer_of_it() {
 }
 
 #[test]
-fn a_device_built_by_hand_is_a_peer_and_is_told_what_is_wrong_with_its_description() {
+fn custom_device_defaults_to_peer_and_invalid_description_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let ask = |name: &str, says: &str| {
         let program = folder.path().join(name);
         std::fs::write(&program, format!("#!/bin/sh\necho '{says}'\n")).unwrap();
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
-        Device::ask(&program).map_err(|error| error.to_string())
+        Device::describe(&program).map_err(|error| error.to_string())
     };
     let device = ask("good", "name = \"VPP\"\nworks = [\"encap\"]").unwrap();
-    assert_eq!((device.part, device.works), (Part::Peer, vec![Work::Encap]));
+    assert_eq!((device.part, device.works), (Role::Peer, vec![Work::Encap]));
     assert!(ask("mute", "").unwrap_err().contains("a name and its works"));
     assert!(ask("odd", "works = [\"route\"]").unwrap_err().contains("`route`"));
 }
 
 #[test]
-fn generator_and_device_need_a_cpu_each_that_is_there() {
+fn generator_and_device_need_distinct_existing_cpus() {
     for device_cpu in [0, 100_000] {
         let (generator, sluiced) = (PathBuf::new(), PathBuf::new());
         let trial =

@@ -1,4 +1,4 @@
-//! One measurement: a generator, a device, and what the generator says in the end.
+//! Runs one measurement of a device with the load generator, and parses the result.
 
 use std::fs;
 use std::io;
@@ -15,26 +15,26 @@ use super::PeersError;
 use super::case::{Case, Work};
 use super::device::{Device, Link, Running};
 
-/// How a device is measured.
+/// Settings for measuring a device.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// `sluice-loadgen`.
+    /// Path of `sluice-loadgen`.
     pub generator: PathBuf,
-    /// `sluiced`.
+    /// Path of `sluiced`.
     pub sluiced: PathBuf,
     /// The CPU that the generator polls on.
     pub generator_cpu: u32,
     /// The CPU that the device polls on.
     pub device_cpu: u32,
-    /// How long each measurement sends.
+    /// Duration of each measurement, in seconds.
     pub seconds: f64,
-    /// How many times a frame passes the device, by cables between ports of it.
+    /// Number of times a frame passes through the device, over loopback links between its ports.
     pub passes: u32,
 }
 
-/// The part of the generator's result that is looked at here.
+/// The fields of the generator's result file that the comparison uses.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Verdict {
+pub(super) struct GeneratorResult {
     pub(super) ending: String,
     pub(super) error: Option<String>,
     #[serde(default)]
@@ -45,19 +45,19 @@ pub(super) struct Verdict {
     pub(super) corrupt: u64,
     #[serde(default)]
     pub(super) total: Counts,
-    pub(super) search: Option<Found>,
+    pub(super) search: Option<SearchResult>,
 }
 
-/// What the generator found when it searched for the highest rates.
+/// Result of the generator's search for the highest rates.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Found {
+pub struct SearchResult {
     /// Frames per second without loss.
     pub zero_loss: f64,
     /// Frames per second with at most 0.5 % loss.
     pub partial_loss: f64,
-    /// Latencies at parts of the first.
+    /// Latencies at fractions of the zero-loss rate.
     pub loads: Vec<Load>,
-    /// The longest time in which the gateway did not poll, as it says itself.
+    /// The longest gap between two polls, as reported by the gateway.
     #[serde(skip)]
     pub poll_gap: Option<Duration>,
 }
@@ -65,11 +65,11 @@ pub struct Found {
 /// Latencies at a load.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Load {
-    /// The part of the zero-loss rate.
+    /// The load, as a fraction of the zero-loss rate.
     pub of_zero_loss: f64,
     /// Frames that did not arrive.
     pub lost: u64,
-    /// Percentiles and microseconds.
+    /// Pairs of percentile and latency in microseconds.
     pub latency_us: Option<Vec<(f64, f64)>>,
 }
 
@@ -81,25 +81,25 @@ pub(super) struct Counts {
     pub(super) wrong_port: u64,
 }
 
-impl Verdict {
-    /// Frames that came back otherwise than they should.
+impl GeneratorResult {
+    /// Returns the number of frames that were corrupted, duplicated, or received on the wrong port or VLAN.
     pub(super) const fn wrong(&self) -> u64 {
         let Counts { duplicates, wrong_vlan, wrong_port, .. } = self.total;
         self.corrupt + duplicates + wrong_vlan + wrong_port
     }
 }
 
-/// How often a file is looked for, and how many times.
-const LOOK: Duration = Duration::from_millis(10);
-const LOOKS: u32 = 2000;
+/// Interval and maximum number of checks for the sockets.
+const SOCKET_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const SOCKET_POLLS_MAX: u32 = 2000;
 
-/// How often it is looked whether a device still runs. Seldom: that takes the core of what is measured.
-const WATCH: Duration = Duration::from_millis(50);
+/// Interval for checking that the device still runs. It is long because each check takes CPU time from the measurement.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The generator's two interfaces.
 const ENDS: [&str; 2] = ["near", "far"];
 
-/// How long every device warms up, and one that asks for more at most, in seconds.
+/// Minimum and maximum warm-up time of a device, in seconds.
 const WARM_UP: (f64, f64) = (0.2, 6.0);
 
 /// The share of long frames whose payload is written and verified. With all of them, the generator would
@@ -107,7 +107,8 @@ const WARM_UP: (f64, f64) = (0.2, 6.0);
 const PAYLOADS: f64 = 0.01;
 
 impl Trial {
-    /// How many times a frame passes. A host has no tunnel or LAG to itself, and cables are memif.
+    /// Returns the number of passes. Several passes need memif loopback links, and a host cannot have a tunnel or LAG
+    /// to itself.
     pub(super) fn passes(&self, device: &Device, case: Case) -> u32 {
         if case.work.has_tunnel()
             || case.work == Work::Mlag
@@ -119,8 +120,8 @@ impl Trial {
         }
     }
 
-    /// Has the generator search the highest rates of the device, and measure latencies below them.
-    pub fn search(&self, device: &Device, case: Case) -> Result<Found, PeersError> {
+    /// Searches for the device's highest rates, and measures latencies below them.
+    pub fn search(&self, device: &Device, case: Case) -> Result<SearchResult, PeersError> {
         self.run(device, case, &["--search"])?.search.ok_or_else(|| PeersError::Measure {
             device: device.name.clone(),
             case,
@@ -135,7 +136,7 @@ impl Trial {
         device: &Device,
         case: Case,
         options: &[&str],
-    ) -> Result<Verdict, PeersError> {
+    ) -> Result<GeneratorResult, PeersError> {
         self.check_cpus()?;
         let folder = tempfile::tempdir()?;
         let folder = folder.path();
@@ -164,7 +165,7 @@ impl Trial {
         };
         let text = fs::read_to_string(&result)
             .map_err(|_| failed("the generator did not start".to_owned()))?;
-        let mut verdict: Verdict = serde_json::from_str(&text)?;
+        let mut verdict: GeneratorResult = serde_json::from_str(&text)?;
         if let Some(found) = &mut verdict.search {
             found.poll_gap = poll_gap(folder);
         }
@@ -201,7 +202,7 @@ impl Trial {
         if case.work.has_tunnel() {
             command.arg("--tunnel=far:kind=vxlan,local=192.0.2.2,remote=192.0.2.1");
         }
-        // A new cluster has a second of work left when it begins to forward.
+        // A new cluster still has about a second of work to do when it starts forwarding.
         let least = if case.work == Work::Mlag { 1.0 } else { WARM_UP.0 };
         let warm_up = least + device.warm_up_us * f64::from(case.macs) / 1e6;
         command.args([
@@ -214,10 +215,10 @@ impl Trial {
         command
     }
 
-    /// The generator's profile.
+    /// Builds the generator's stream profile as TOML.
     fn streams(&self, device: &Device, case: Case) -> String {
         let passes = self.passes(device, case);
-        // How frames are tagged at an end, and how many bytes that adds.
+        // Each end is its interface name, its VLANs, and the bytes that its tag adds.
         let vids = format!("{}-{}", Work::FIRST_VID, Work::FIRST_VID + case.work.vlans() - 1);
         let near = (ENDS[0], vids.as_str(), 4);
         let far = match case.work {
@@ -227,13 +228,13 @@ impl Trial {
             }
             _ => (ENDS[1], vids.as_str(), 4),
         };
-        let ways = match case.work {
+        let directions = match case.work {
             Work::Encap => &[(near, far)][..],
             Work::Decap => &[(far, near)],
             _ => &[(near, far), (far, near)],
         };
         let stations = (case.macs / passes / 2).max(1);
-        let sections = ways.iter().map(|((from, vlan, tag), (to, arrives, _))| {
+        let sections = directions.iter().map(|((from, vlan, tag), (to, arrives, _))| {
             let octets: Vec<u32> = case.frames.lengths().iter().map(|len| u32::from(len + tag)).collect();
             format!(
                 "[streams.{from}]\nfrom = '{from}'\nto = '{to}'\nvlan = '{vlan}'\narrives = '{arrives}'\n\
@@ -249,18 +250,19 @@ fn socket(folder: &Path, end: &str) -> PathBuf {
     folder.join(format!("{end}.sock"))
 }
 
-/// A client that finds no socket gives up. If the server makes none, that is what the client will say.
+/// Waits until the server has created its sockets, because a client exits if it finds none. If they never appear, the
+/// client reports the error.
 fn wait_for_sockets(server: &mut Child, folder: &Path) -> io::Result<()> {
-    for _ in 0..LOOKS {
+    for _ in 0..SOCKET_POLLS_MAX {
         if ENDS.iter().all(|end| socket(folder, end).exists()) || server.try_wait()?.is_some() {
             break;
         }
-        thread::sleep(LOOK);
+        thread::sleep(SOCKET_POLL_INTERVAL);
     }
     Ok(())
 }
 
-/// Runs the generator to its end or that of the device.
+/// Runs the generator until it finishes or the device exits.
 fn over_memif(mut generator: Command, device: Command, folder: &Path) -> io::Result<()> {
     let mut generator = generator.spawn()?;
     wait_for_sockets(&mut generator, folder)?;
@@ -270,13 +272,13 @@ fn over_memif(mut generator: Command, device: Command, folder: &Path) -> io::Res
             kill(Pid::from_raw(generator.id().cast_signed()), Signal::SIGTERM)?;
             break;
         }
-        thread::sleep(WATCH);
+        thread::sleep(LIVENESS_INTERVAL);
     }
     generator.wait()?;
     running.map(drop)
 }
 
-/// What the status says that the gateway has left in the folder.
+/// Reads the longest poll gap from the `status.json` that the gateway left in `folder`.
 fn poll_gap(folder: &Path) -> Option<Duration> {
     let status: serde_json::Value =
         serde_json::from_slice(&fs::read(folder.join("status.json")).ok()?).ok()?;

@@ -34,7 +34,7 @@ pub fn table(result: &RunResult) -> String {
     text
 }
 
-/// A field with a comma, a quote or a line break stands in quotes.
+/// Quotes a field that contains a comma, a quote or a line break.
 fn quoted(field: &str) -> String {
     if field.contains([',', '"', '\n', '\r']) {
         format!("\"{}\"", field.replace('"', "\"\""))
@@ -48,7 +48,7 @@ mod tests {
     use super::quoted;
 
     #[test]
-    fn a_field_that_would_break_the_table_is_quoted() {
+    fn csv_fields_with_commas_or_quotes_are_quoted() {
         assert_eq!(quoted("a"), "a");
         assert_eq!(quoted("a, b"), "\"a, b\"");
         assert_eq!(quoted("a \"b\""), "\"a \"\"b\"\"\"");

@@ -1,4 +1,4 @@
-//! What a run leaves behind: rows, figures, and the file that holds them.
+//! The result of a suite run: its rows, their figures, and the `result.json` format.
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -10,34 +10,32 @@ use tempfile::NamedTempFile;
 use crate::manifest::Manifest;
 use crate::stats::Summary;
 
-/// What a figure counts.
+/// The unit of a figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unit {
-    /// Ticks of the time stamp counter for each frame.
+    /// TSC ticks per frame.
     CyclesPerFrame,
-    /// The same for each copy of a flooded frame.
+    /// TSC ticks per copy of a flooded frame.
     CyclesPerCopy,
     /// Millions of frames per second.
     MillionFramesPerSecond,
-    /// Thousands of stations per second.
+    /// Thousands of MACs learned per second.
     ThousandStationsPerSecond,
-    /// How many times as much as something else.
+    /// A ratio to another measurement.
     Times,
-    /// Stations.
+    /// A number of MACs.
     Stations,
-    /// Memory for each station.
+    /// Bytes of table memory per MAC.
     OctetsPerStation,
     /// Frames that did not arrive, or arrived twice.
     BadFrames,
-    /// Time.
     Microseconds,
-    /// Time.
     Milliseconds,
 }
 
 impl Unit {
-    /// Behind a number.
+    /// Returns the unit as printed after a number.
     pub const fn name(self) -> &'static str {
         match self {
             Self::CyclesPerFrame => "cycles per frame",
@@ -68,38 +66,36 @@ impl Unit {
 /// One measured quantity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Figure {
-    /// Whose figure it is: a device, an instruction set, a way.
+    /// The thing measured: a device, an instruction set or a direction.
     pub series: String,
-    /// Under which conditions: figures of different series with the same ones stand side by side.
+    /// The measurement conditions. Figures of different series with the same conditions are shown side by side.
     pub at: String,
-    /// What it counts.
     pub unit: Unit,
-    /// The samples and what they come down to.
+    /// The samples and their summary.
     #[serde(flatten)]
     pub summary: Summary,
-    /// What it should reach.
+    /// The target value, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<f64>,
-    /// A figure of the same run that helps to judge this one.
+    /// A baseline from the same run, for context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub beside: Option<Beside>,
-    /// It is that of another device, measured to compare with.
+    pub beside: Option<Baseline>,
+    /// Whether the figure belongs to another device, measured for comparison.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_foreign: bool,
-    /// What to know about it, such as *generator-limited*.
+    /// A caveat, such as *generator-limited*.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// Of a ratio to the best peer: which one that was.
+    /// For a ratio to the best peer: that peer's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
 }
 
-/// A figure of the same run and in the same unit.
+/// A baseline for a figure, from the same run and in the same unit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Beside {
-    /// What was measured, such as the empty loop.
+pub struct Baseline {
+    /// Name of the baseline, such as the empty loop.
     pub name: String,
-    /// Its samples.
     #[serde(flatten)]
     pub summary: Summary,
 }
@@ -107,10 +103,10 @@ pub struct Beside {
 impl Figure {
     /// The note of a figure that would be greater with a faster generator.
     pub const GENERATOR_LIMITED: &str = "generator-limited";
-    /// That of a ratio that would be less.
-    pub const FLATTERED: &str = "testpmd was generator-limited";
+    /// The note of a ratio that is overstated, because the generator limited its baseline.
+    pub const BASELINE_LIMITED: &str = "testpmd was generator-limited";
 
-    /// A figure without anything else.
+    /// Creates a figure without target, baseline or note.
     pub fn new(
         series: impl Into<String>,
         at: impl Into<String>,
@@ -131,34 +127,34 @@ impl Figure {
         }
     }
 
-    /// Its series as people read it.
+    /// Returns the series name for display, with the peer's name if there is one.
     pub fn label(&self) -> String {
         let series = &self.series;
         self.peer.as_ref().map_or_else(|| series.clone(), |peer| format!("{series} ({peer})"))
     }
 
-    /// With what it should reach.
+    /// Sets the target value.
     #[must_use]
-    pub fn aim(mut self, target: impl Into<Option<f64>>) -> Self {
+    pub fn with_target(mut self, target: impl Into<Option<f64>>) -> Self {
         self.target = target.into();
         self
     }
 
-    /// With a figure of the same run.
+    /// Sets the baseline.
     #[must_use]
-    pub fn beside(mut self, name: &str, summary: Summary) -> Self {
-        self.beside = Some(Beside { name: name.to_owned(), summary });
+    pub fn with_baseline(mut self, name: &str, summary: Summary) -> Self {
+        self.beside = Some(Baseline { name: name.to_owned(), summary });
         self
     }
 
-    /// With something to know about it.
+    /// Sets the note.
     #[must_use]
     pub fn note(mut self, note: &str) -> Self {
         self.note = Some(note.to_owned());
         self
     }
 
-    /// Whether its median is as good as it should be; `None` without a target.
+    /// Whether the median meets the target; `None` without a target.
     pub fn is_reached(&self) -> Option<bool> {
         let median = self.summary.median;
         self.target.map(|target| {
@@ -167,15 +163,15 @@ impl Figure {
     }
 }
 
-/// What became of a row.
+/// The outcome of a row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", content = "why", rename_all = "snake_case")]
 pub enum Status {
-    /// It has figures.
+    /// The row ran and produced figures.
     Measured,
-    /// It was left out, or this machine cannot run it.
+    /// The row was not selected, or this machine cannot run it.
     NotRun(String),
-    /// It should have run.
+    /// The row failed, with this error.
     Failed(String),
 }
 
@@ -189,63 +185,60 @@ impl fmt::Display for Status {
     }
 }
 
-/// One of P1 to P14, or one that explains them.
+/// One benchmark of the suite: P1 to P14, `stages` or `ablation`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
-    /// By which the targets call it.
+    /// The row's identifier, such as `P1`.
     pub id: String,
-    /// The question that it answers.
+    /// The question that the row answers, used as its heading.
     pub question: String,
-    /// How its figures are taken.
+    /// Description of the measurement method.
     pub method: String,
-    /// What became of it.
     #[serde(flatten)]
     pub status: Status,
-    /// How long it took.
+    /// Duration of the benchmark, in seconds.
     pub seconds: f64,
-    /// What came out.
     pub figures: Vec<Figure>,
 }
 
-/// How a run ended.
+/// Whether a run finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
-    /// Not yet, or it was killed: the rows so far are here.
+    /// The run is in progress or was killed; the file holds the rows measured so far.
     #[default]
     Unfinished,
-    /// Every row had its turn.
+    /// Every selected row was attempted.
     Complete,
 }
 
-/// How much was measured.
+/// The extent of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Size {
-    /// Enough to see that it works; the figures mean nothing.
+    /// A minimal run that shows that the benchmarks work; its figures are meaningless.
     Smoke,
-    /// Enough for an impression.
+    /// A short run for rough figures.
     Quick,
-    /// Everything.
+    /// A complete run.
     Full,
 }
 
-/// The file `result.json`: valid at any time.
+/// Contents of `result.json`, which is valid at any time during a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunResult {
     /// The version of this format.
     pub format: u32,
-    /// How the run ended.
     pub ending: Ending,
-    /// How much was measured.
+    /// The extent of the run.
     pub size: Size,
-    /// When it began.
+    /// Start time of the run.
     pub begun: String,
-    /// The machine and the program.
+    /// The machine and build.
     pub manifest: Manifest,
     /// Ticks per second of the time stamp counter.
     pub ticks_per_second: f64,
-    /// In order.
+    /// The rows, in running order.
     pub rows: Vec<Row>,
 }
 
@@ -253,7 +246,7 @@ impl RunResult {
     /// The version that this program writes.
     pub const FORMAT: u32 = 2;
 
-    /// Replaces the file as a whole: a reader finds the old text or the new one.
+    /// Writes the file atomically: a reader sees either the old or the new contents.
     pub fn write(&self, file: &Path) -> io::Result<()> {
         replace(file, &(serde_json::to_string_pretty(self)? + "\n"))
     }
@@ -264,12 +257,12 @@ impl RunResult {
     }
 }
 
-/// Writes a file so that it is never there in part.
+/// Writes a file atomically, through a temporary file.
 pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let mut file = NamedTempFile::new_in(folder.unwrap_or(Path::new(".")))?;
     file.write_all(text.as_bytes())?;
     let file = file.persist(path)?;
-    // Temporary files are for their owner only; a result is for everybody.
+    // Temporary files are owner-only, but results should be world-readable.
     file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))
 }

@@ -3,26 +3,26 @@
 use std::path::PathBuf;
 
 use super::figure::{Figure, Unit};
-use super::inside::{self, scaled};
-use super::{Context, Figures, Stop};
-use crate::peers::{self, Case, Device, Frames, Part, PeerPoint, Trial, Work};
+use super::in_process::{self, scaled};
+use super::{Context, Figures, RowError};
+use crate::peers::{self, Case, Device, Frames, PeerPoint, Role, Trial, Work};
 use crate::stats::{Summary, as_float};
 
-/// What is needed to run a device beside the generator.
-fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, Stop> {
+/// Builds the measurement settings, or says why this machine cannot run a generator and a device.
+fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, RowError> {
     let given = |path: &Option<PathBuf>, option: &str| {
-        path.clone().ok_or_else(|| Stop::NotHere(format!("{option} was not given")))
+        path.clone().ok_or_else(|| RowError::Unavailable(format!("{option} was not given")))
     };
     let sluiced = given(&context.plan.sluiced, "--sluiced")?;
     let generator = given(&context.plan.generator, "--generator")?;
     if std::thread::available_parallelism().map_or(1, usize::from) < 2 {
-        return Err(Stop::NotHere("a generator and a device need a core each".to_owned()));
+        return Err(RowError::Unavailable("a generator and a device need a core each".to_owned()));
     }
     let [generator_cpu, device_cpu] = context.plan.cpus;
     Ok(Trial { generator, sluiced, generator_cpu, device_cpu, seconds, passes: 1 })
 }
 
-/// What the gateway should reach of testpmd's rate, and how many times as much as the best peer.
+/// Returns the gateway's targets: its rate relative to testpmd, and relative to the best peer.
 const fn targets(case: Case) -> [Option<f64>; 2] {
     match (case.work, case.macs, case.frames) {
         (Work::Access, 1, Frames::Short) => [None, Some(1.8)],
@@ -33,36 +33,36 @@ const fn targets(case: Case) -> [Option<f64>; 2] {
     }
 }
 
-/// P1.
+/// P1: VLAN bridging rate compared with the peers.
 pub(super) fn beside_peers(context: &Context<'_>) -> Figures {
-    let mut macs = context.of(&[1, 100_000, 1000, 1_000_000], 2).to_vec();
+    let mut macs = context.subset(&[1, 100_000, 1000, 1_000_000], 2).to_vec();
     macs.sort_unstable();
     let mut cases = Case::all(&[Work::Access, Work::Trunks], &macs, &[Frames::Short]);
     cases.push(Case::new(Work::Vhost, 1000));
     compare(context, &cases)
 }
 
-/// P3: beside peers if that can be done here, and in process.
+/// P3: tunnel performance in process, and compared with the peers if this machine can run them.
 pub(super) fn tunnels(context: &Context<'_>) -> Figures {
     let mut figures =
         match compare(context, &[Work::Encap, Work::Decap].map(|work| Case::new(work, 1000))) {
-            Err(Stop::NotHere(why)) => {
+            Err(RowError::Unavailable(why)) => {
                 (context.progress)(&format!("  in process only: {why}"));
                 Vec::new()
             }
             figures => figures?,
         };
-    figures.extend(inside::tunnels(context)?);
+    figures.extend(in_process::tunnels(context)?);
     Ok(figures)
 }
 
-/// P13.
+/// P13: rates with IMIX and with 1500-byte packets.
 pub(super) fn sizes(context: &Context<'_>) -> Figures {
-    let works = context.of(&[Work::Access, Work::Encap, Work::Vhost], 3);
+    let works = context.subset(&[Work::Access, Work::Encap, Work::Vhost], 3);
     compare(context, &Case::all(works, &[1000], &[Frames::Imix, Frames::Long]))
 }
 
-/// P14.
+/// P14: the cost of an MLAG with leases.
 pub(super) fn redundant(context: &Context<'_>) -> Figures {
     let cases = [Work::Access, Work::Mlag].map(|work| Case::new(work, 1000));
     let points = measure(context, &[Device::gateway()?], &cases)?;
@@ -86,11 +86,11 @@ fn measure(
     context: &Context<'_>,
     devices: &[Device],
     cases: &[Case],
-) -> Result<Vec<PeerPoint>, Stop> {
+) -> Result<Vec<PeerPoint>, RowError> {
     // A little more than a whole number of the generator's intervals.
     let trial = trial(context, as_float(context.size(11, 51, 91) as u64) / 100.0)?;
     let points = peers::measure(&trial, devices, cases, rounds(context), context.progress)?;
-    peers::judge(&points)?;
+    peers::check_gateway(&points)?;
     Ok(points)
 }
 
@@ -100,11 +100,11 @@ fn compare(context: &Context<'_>, cases: &[Case]) -> Figures {
     Ok(points.iter().flat_map(|point| figures(point, &points)).collect())
 }
 
-/// Those of one of `all`.
+/// Returns the figures of `point`, which is one of `all`.
 fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
     let PeerPoint { device, case, .. } = point;
     let figure = |series: String, unit, summary: &Summary| Figure {
-        is_foreign: point.part != Part::Gateway,
+        is_foreign: point.part != Role::Gateway,
         note: (point.generator_limited > 0).then(|| Figure::GENERATOR_LIMITED.to_owned()),
         ..Figure::new(series, case.to_string(), unit, summary.clone())
     };
@@ -118,22 +118,26 @@ fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
             &wrong,
         ));
     }
-    if point.part == Part::Gateway {
+    if point.part == Role::Gateway {
         let [to_drivers, to_peer] = targets(*case);
         let ratio = figure(format!("{device} to testpmd io"), Unit::Times, &point.to_drivers)
-            .aim(to_drivers);
-        let flatters = all.iter().any(|other| {
-            (other.part, other.case) == (Part::Drivers, *case) && other.generator_limited > 0
+            .with_target(to_drivers);
+        let is_baseline_limited = all.iter().any(|other| {
+            (other.part, other.case) == (Role::Drivers, *case) && other.generator_limited > 0
         });
-        figures.push(if flatters { ratio.note(Figure::FLATTERED) } else { ratio });
+        figures.push(if is_baseline_limited {
+            ratio.note(Figure::BASELINE_LIMITED)
+        } else {
+            ratio
+        });
         let ratio = figure(format!("{device} to the best peer"), Unit::Times, &point.to_best_peer);
-        figures.push(Figure { peer: point.best_peer.clone(), ..ratio.aim(to_peer) });
+        figures.push(Figure { peer: point.best_peer.clone(), ..ratio.with_target(to_peer) });
     }
     figures.retain(|figure| !figure.summary.samples.is_empty());
     figures
 }
 
-/// P7.
+/// P7: zero-loss rate, and latency by load.
 pub(super) fn latency(context: &Context<'_>) -> Figures {
     let seconds = as_float(context.size(2, 20, 50) as u64) / 10.0;
     let found =

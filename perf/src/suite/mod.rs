@@ -1,14 +1,14 @@
-//! All rows, one after another, into one folder: `result.json`, `figures.csv`, `figures.md`, `report.html` and
-//! `summary.svg`.
+//! Runs the rows of the benchmark suite in sequence, and writes `result.json`, `figures.csv`, `figures.md`,
+//! `report.html` and `summary.svg` into one folder.
 //!
-//! A row that cannot run here says why and the others go on. The files are written after each row, so that what was
-//! measured is there whatever ends the run.
+//! A row that cannot run records the reason, and the others continue. The files are rewritten after each row, so that
+//! an interrupted run keeps its results.
 
 pub mod csv;
+mod external;
 pub mod figure;
-mod inside;
+mod in_process;
 mod memif;
-mod outside;
 #[cfg(test)]
 mod tests;
 
@@ -25,22 +25,22 @@ use crate::manifest::Manifest;
 use crate::page;
 use crate::peers::{self, PeersError};
 
-/// What to measure with.
+/// Options of a suite run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// How much.
+    /// The extent of the run.
     pub size: Size,
-    /// Only these rows; all if there are none.
+    /// The rows to run; empty means all.
     pub rows: Vec<String>,
-    /// Only these devices of the tree; all if there are none.
+    /// The built-in devices to measure; empty means all.
     pub devices: Vec<String>,
     /// Programs that run more devices to compare with.
     pub peers: Vec<PathBuf>,
-    /// `sluiced`, for what needs the whole daemon.
+    /// Path of `sluiced`, for the rows that need the whole daemon.
     pub sluiced: Option<PathBuf>,
-    /// `sluice-loadgen`.
+    /// Path of `sluice-loadgen`.
     pub generator: Option<PathBuf>,
-    /// `scripts/bench`, which runs what needs a cluster or a lab.
+    /// Path of `scripts/bench`, which runs the rows that need a cluster or a lab.
     pub bench: Option<PathBuf>,
     /// The CPU that the generator polls on, and that of the device under test.
     pub cpus: [u32; 2],
@@ -48,29 +48,29 @@ pub struct Plan {
 
 impl Plan {
     /// Whether the row with this name is to be run.
-    pub fn asks_for(&self, id: &str) -> bool {
+    pub fn includes(&self, id: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|row| row == id)
     }
 }
 
-/// Why a row has no figures.
+/// The reason why a row produced no figures.
 #[derive(Debug, thiserror::Error)]
-enum Stop {
+enum RowError {
     /// Something is missing on this machine.
     #[error("{0}")]
-    NotHere(String),
+    Unavailable(String),
     #[error(transparent)]
     Scene(#[from] SceneError),
     #[error(transparent)]
     Peers(#[from] PeersError),
-    /// A program that measures did not end well.
+    /// An external benchmark program failed.
     #[error("{0}")]
     Program(String),
 }
 
-type Figures = Result<Vec<Figure>, Stop>;
+type Figures = Result<Vec<Figure>, RowError>;
 
-/// What a row is.
+/// Definition of a row.
 struct Spec {
     id: &'static str,
     question: &'static str,
@@ -78,7 +78,7 @@ struct Spec {
     run: fn(&Context<'_>) -> Figures,
 }
 
-/// What a row can use.
+/// Settings passed to each row.
 struct Context<'a> {
     plan: &'a Plan,
     isa: Isa,
@@ -95,13 +95,13 @@ impl Context<'_> {
         }
     }
 
-    /// For the benchmarks in process.
+    /// Returns the effort for the in-process benchmarks.
     const fn effort(&self) -> Effort {
         Effort { runs: self.size(2, 11, 41), bursts: self.size(16, 1024, 4096) }
     }
 
-    /// The first, and in a longer run some or all of the others.
-    fn of<'t, T>(&self, all: &'t [T], quick: usize) -> &'t [T] {
+    /// Returns a prefix of `all`: one item in a smoke run, `quick` items in a quick run, or all in a full run.
+    fn subset<'t, T>(&self, all: &'t [T], quick: usize) -> &'t [T] {
         let count = self.size(1, quick, all.len()).min(all.len());
         all.get(..count).unwrap_or(all)
     }
@@ -120,7 +120,7 @@ const SPECS: [Spec; 16] = [
         method: "In process, one core, no device: a source writes frames of 64 octets, the real burst function forwards \
                  them 32 at a time, a sink takes them back; every frame has to leave where it should. The same loop \
                  without the forwarder is the empty loop, which is never subtracted.",
-        run: inside::mac_counts,
+        run: in_process::mac_counts,
     },
     Spec {
         id: "P3",
@@ -134,7 +134,7 @@ const SPECS: [Spec; 16] = [
         question: "How fast are broadcasts copied to many ports and many tunnels?",
         method: "In process as P2. Exactly one payload copy may be made for every place but the last. The empty loop \
                  makes the same copies without the forwarder.",
-        run: inside::floods,
+        run: in_process::floods,
     },
     Spec {
         id: "P5",
@@ -142,14 +142,14 @@ const SPECS: [Spec; 16] = [
         method: "RFC 2889, 5.7 and 5.8, in process, two threads: frames of new stations come evenly paced while a learner \
                  runs beside the worker as in the daemon; then each station is sent a frame, and none may be flooded. \
                  The highest such rate is searched by halving. Capacity is that of the smallest table.",
-        run: inside::learning,
+        run: in_process::learning,
     },
     Spec {
         id: "P6",
         question: "Do two workers forward twice as much as one?",
         method: "In process, a thread for each worker, one MAC table for both, learning on. One alone and both at once \
                  in turns; of each the middle batch of 512 frames counts, so that a neighbour on the core does not.",
-        run: inside::scaling,
+        run: in_process::scaling,
     },
     Spec {
         id: "P7",
@@ -165,34 +165,34 @@ const SPECS: [Spec; 16] = [
         method: "In process: a worker forwards without a pause while another thread compiles and publishes the change, as \
                  the daemon does. Every frame has to leave by the interface that it should leave by. The time counts \
                  from the request until the worker forwards by the new tables.",
-        run: inside::changes,
+        run: in_process::changes,
     },
     Spec {
         id: "P9",
         question: "When can a host use a station that another one has learned?",
         method: "Three daemons on this machine with stores on its disk; frames come by a packet socket.",
-        run: outside::stations,
+        run: external::mac_sync,
     },
     Spec {
         id: "P10",
         question: "For how long is traffic interrupted when something fails?",
         method: "Two gateways and a witness in network namespaces, numbered broadcasts and unicasts both ways; the longest \
                  time without delivery, and frames that came twice.",
-        run: outside::failures,
+        run: external::failures,
     },
     Spec {
         id: "P11",
         question: "What does good traffic keep beside an attacker who never pauses?",
         method: "In process: two ports are polled in turn, and one of them is the attacker's. The rate of the good port, \
                  compared with a neighbour who sends as many ordinary frames.",
-        run: inside::attacks,
+        run: in_process::attacks,
     },
     Spec {
         id: "P12",
         question: "How soon are new VLANs programmed on every host?",
         method: "Three daemons on this machine with stores on its disk, asked by gRPC as any client asks; until the workers \
                  of all three run the last revision.",
-        run: outside::links,
+        run: external::links,
     },
     Spec {
         id: "P13",
@@ -214,14 +214,14 @@ const SPECS: [Spec; 16] = [
         method: "In process as P2 and P3 (VXLAN over IPv4, 100 VLANs), with the clock read after each stage of each burst. \
                  That costs a cycle or two a frame and stage, and keeps stages from overlapping: their sum is more than \
                  the whole.",
-        run: inside::stages,
+        run: in_process::stages,
     },
     Spec {
         id: "ablation",
         question: "What is each choice of the design worth?",
         method: "In process as P2, from the trunk to the access port. One thing is changed at a time, and all variants take \
                  turns.",
-        run: inside::variants,
+        run: in_process::variants,
     },
 ];
 
@@ -230,7 +230,7 @@ pub fn rows() -> impl Iterator<Item = &'static str> {
     SPECS.iter().map(|spec| spec.id)
 }
 
-/// Runs the rows of a plan. `progress` is told what comes next.
+/// Runs the rows of a plan. `progress` is called with a message before each step.
 ///
 /// # Errors
 /// The folder cannot be written to.
@@ -238,7 +238,7 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
     fs::create_dir_all(folder)?;
     let row = |spec: &Spec| {
         let why =
-            if plan.asks_for(spec.id) { "the run has not got to its end" } else { "not asked for" };
+            if plan.includes(spec.id) { "the run has not got to its end" } else { "not asked for" };
         Row {
             id: spec.id.to_owned(),
             question: spec.question.to_owned(),
@@ -259,12 +259,12 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
     };
     write(&result, folder)?;
     let context = Context { plan, isa: Isa::detect(), progress };
-    for (index, spec) in SPECS.iter().enumerate().filter(|(_, spec)| plan.asks_for(spec.id)) {
+    for (index, spec) in SPECS.iter().enumerate().filter(|(_, spec)| plan.includes(spec.id)) {
         progress(&format!("{}: {}", spec.id, spec.question));
         let clock = Clock::new();
         let (status, figures) = match (spec.run)(&context) {
             Ok(figures) => (Status::Measured, figures),
-            Err(Stop::NotHere(why)) => (Status::NotRun(why), Vec::new()),
+            Err(RowError::Unavailable(why)) => (Status::NotRun(why), Vec::new()),
             Err(error) => (Status::Failed(error.to_string()), Vec::new()),
         };
         progress(&format!("{}: {status}", spec.id));
@@ -291,7 +291,7 @@ pub fn write(result: &RunResult, folder: &Path) -> io::Result<()> {
     figure::replace(&folder.join("summary.svg"), &page::summary(result))
 }
 
-/// The date and minute.
+/// Returns the current UTC time, to the minute.
 #[expect(clippy::disallowed_methods, reason = "a report says when it was made")]
 fn now() -> String {
     let now = time::OffsetDateTime::from(std::time::SystemTime::now());

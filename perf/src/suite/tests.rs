@@ -19,12 +19,12 @@ fn read(folder: &Path) -> RunResult {
     serde_json::from_str(&fs::read_to_string(folder.join("result.json")).unwrap()).unwrap()
 }
 
-/// A smoke size of every row that needs no other program.
+/// Runs the whole suite at smoke size, without any external program.
 #[test]
-fn every_row_in_process_has_figures_and_the_others_say_what_they_lack() {
+fn in_process_rows_produce_figures_and_others_report_missing_programs() {
     let folder = tempfile::tempdir().unwrap();
     let result = run(&plan(&[]), folder.path(), &|_| ()).unwrap();
-    // The last digit of a figure may get lost on the way through the file.
+    // Compare only the counts, because floats may lose their last digit in the JSON round trip.
     let figures = |result: &RunResult| result.figures().count();
     assert_eq!(figures(&read(folder.path())), figures(&result));
     assert_eq!(result.ending, Ending::Complete);
@@ -49,7 +49,7 @@ fn every_row_in_process_has_figures_and_the_others_say_what_they_lack() {
 }
 
 #[test]
-fn a_result_is_valid_before_the_first_row_and_after_each() {
+fn result_file_is_valid_throughout_a_run() {
     let folder = tempfile::tempdir().unwrap();
     let seen = std::cell::RefCell::new(Vec::new());
     let look = |_: &str| seen.borrow_mut().push(read(folder.path()).ending);

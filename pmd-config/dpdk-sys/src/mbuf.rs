@@ -4,7 +4,7 @@
 use core::ffi::c_void;
 use core::mem::{offset_of, size_of};
 
-/// `struct rte_mbuf`. Only DPDK makes one.
+/// Layout of DPDK's `struct rte_mbuf`. Only DPDK allocates one.
 #[derive(Debug)]
 #[repr(C, align(64))]
 #[expect(missing_docs, reason = "DPDK's fields under DPDK's names")]
@@ -29,7 +29,7 @@ pub struct rte_mbuf {
     rest: [u64; 6],
 }
 
-// shim.c states the same of the C type.
+// shim.c asserts the same size and offsets for the C type.
 const _: () = {
     assert!(size_of::<rte_mbuf>() == 128);
     assert!(offset_of!(rte_mbuf, buf_addr) == 0);

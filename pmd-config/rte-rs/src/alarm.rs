@@ -6,23 +6,24 @@
 use std::ffi::{c_int, c_void};
 use std::sync::mpsc;
 
-type Errand = Box<dyn FnOnce() + Send>;
+type Task = Box<dyn FnOnce() + Send>;
 
-/// Waits for `call`, and returns its code or that of the alarm. The EAL must run, and this must be another thread.
+/// Runs `call` on the interrupt thread and waits for it. Returns its result, or the error code of setting the alarm.
+/// The EAL must be running, and the caller must not be the interrupt thread.
 pub(crate) fn on_interrupt_thread(call: impl FnOnce() -> c_int + Send + 'static) -> c_int {
     let (done, result) = mpsc::channel();
-    let errand: Errand = Box::new(move || {
+    let task: Task = Box::new(move || {
         let _ = done.send(call());
     });
-    let errand = Box::into_raw(Box::new(errand));
-    // SAFETY: the EAL runs. DPDK passes `errand` to `run` once, and an `Errand` is `Send`.
-    let code = unsafe { dpdk_sys::rte_eal_alarm_set(1, Some(run), errand.cast()) };
-    // After a refusal the alarm may be queued all the same, so the errand stays DPDK's.
+    let task = Box::into_raw(Box::new(task));
+    // SAFETY: the EAL is running. DPDK passes `task` to `run` once, and a `Task` is `Send`.
+    let code = unsafe { dpdk_sys::rte_eal_alarm_set(1, Some(run), task.cast()) };
+    // The alarm may be queued even if setting it failed, so `task` is not freed here.
     if code == 0 { result.recv().unwrap_or(-1) } else { code }
 }
 
-unsafe extern "C" fn run(errand: *mut c_void) {
-    // SAFETY: `on_interrupt_thread` made it from a box, and an alarm rings once.
-    let errand = unsafe { Box::from_raw(errand.cast::<Errand>()) };
-    errand();
+unsafe extern "C" fn run(task: *mut c_void) {
+    // SAFETY: `on_interrupt_thread` created the pointer with `Box::into_raw`, and an alarm fires only once.
+    let task = unsafe { Box::from_raw(task.cast::<Task>()) };
+    task();
 }

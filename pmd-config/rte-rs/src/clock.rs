@@ -1,4 +1,4 @@
-//! The time-stamp counter, which workers measure their turns with.
+//! The time-stamp counter (TSC), which workers use to time their iterations.
 
 use crate::eal::Eal;
 
@@ -10,15 +10,15 @@ pub fn ticks() -> u64 {
     unsafe { core::arch::x86_64::_rdtsc() }
 }
 
-/// How many ticks make a second, as the EAL measured it at start.
+/// TSC frequency in Hz, as measured by the EAL at start.
 pub fn ticks_per_second(_eal: &Eal) -> u64 {
-    // SAFETY: reads a number that the EAL stored when it started.
+    // SAFETY: only reads the TSC frequency that the EAL stored at start.
     unsafe { dpdk_sys::rte_get_tsc_hz() }
 }
 
-/// How many ticks make a time, to the millisecond. Only for code that runs after the EAL's start.
-pub(crate) fn ticks_in(time: std::time::Duration) -> u64 {
-    // SAFETY: reads a number that the EAL stored when it started.
+/// Converts a duration to TSC ticks, with millisecond precision. Valid only after the EAL has started.
+pub(crate) fn duration_to_ticks(time: std::time::Duration) -> u64 {
+    // SAFETY: only reads the TSC frequency that the EAL stored at start.
     let per_millisecond = unsafe { dpdk_sys::rte_get_tsc_hz() } / 1000;
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX).saturating_mul(per_millisecond)
 }

@@ -1,4 +1,4 @@
-//! What device to plug: the bus, the name and the arguments that its driver reads.
+//! Device specifications for hot-plugging: bus, name and driver arguments.
 
 use crate::memif::driver::MemifSpec;
 use crate::mempool::FRAME_OVERHEAD;
@@ -9,58 +9,58 @@ use std::ffi::CString;
 use std::fmt;
 use std::path::Path;
 
-/// Who opens a socket that two processes share.
+/// Role of a process on a socket that two processes share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Makes the socket and waits for the other.
+    /// Creates the socket and waits for the client.
     Server,
-    /// Connects, again and again until it succeeds and after every loss.
+    /// Connects, retries until it succeeds, and reconnects after a disconnect.
     Client,
 }
 
-/// Where the MAC address of a new kernel interface comes from.
+/// Source of a new kernel interface's MAC address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MacSource {
-    /// The kernel or the driver picks one.
+    /// The kernel or the driver picks the address.
     Random,
-    /// This one.
+    /// The caller supplies the address.
     Given([u8; 6]),
 }
 
 /// A value that cannot be part of a driver's arguments.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSpec {
-    /// The syntax of arguments has no escapes.
+    /// The value is empty or has a reserved character. DPDK's argument syntax has no escapes.
     #[error(
         "{what} \"{}\" cannot be given to DPDK: no comma, equals sign, blank or NUL, not empty", .value.escape_debug()
     )]
     Character {
-        /// What the value is.
+        /// The kind of value, such as "socket".
         what: &'static str,
         /// The refused value.
         value: String,
     },
-    /// Longer than DPDK or the kernel takes.
+    /// The value is longer than DPDK or the kernel accepts.
     #[error("{what} \"{}\" is too long: at most {limit} bytes", .value.escape_debug())]
     Length {
-        /// What the value is.
+        /// The kind of value, such as "socket".
         what: &'static str,
         /// The refused value.
         value: String,
-        /// The limit.
+        /// Maximum length in bytes.
         limit: usize,
     },
 }
 
-/// What the kernel has to do with a device.
+/// The kernel interface behind a device, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Backing {
-    /// Nothing.
+    /// The device has no kernel interface.
     None,
-    /// An interface of the device's name that was there before.
+    /// An existing interface with the device's name.
     Opened(Family),
-    /// An interface that the driver makes and that goes with it.
-    Made,
+    /// An interface that the driver creates and removes together with the device.
+    Created,
 }
 
 /// A device to plug with [`Device::plug`](crate::Device::plug).
@@ -82,9 +82,13 @@ const DEVICE_NAME_MAX: usize = 63;
 /// The kernel's limit for a socket path, without the terminator.
 const SOCKET_PATH_MAX: usize = 107;
 
-fn checked<'a>(what: &'static str, value: &'a str, limit: usize) -> Result<&'a str, InvalidSpec> {
-    let wrong = |c: char| matches!(c, ',' | '=' | '\0' | '[' | ']') || c.is_whitespace();
-    if value.is_empty() || value.contains(wrong) {
+fn validate_arg<'a>(
+    what: &'static str,
+    value: &'a str,
+    limit: usize,
+) -> Result<&'a str, InvalidSpec> {
+    let is_reserved = |c: char| matches!(c, ',' | '=' | '\0' | '[' | ']') || c.is_whitespace();
+    if value.is_empty() || value.contains(is_reserved) {
         return Err(InvalidSpec::Character { what, value: value.to_owned() });
     }
     if value.len() > limit {
@@ -93,7 +97,7 @@ fn checked<'a>(what: &'static str, value: &'a str, limit: usize) -> Result<&'a s
     Ok(value)
 }
 
-fn checked_path<'a>(
+fn validate_path<'a>(
     what: &'static str,
     path: &'a Path,
     limit: usize,
@@ -101,27 +105,26 @@ fn checked_path<'a>(
     let text = path
         .to_str()
         .ok_or_else(|| InvalidSpec::Character { what, value: path.display().to_string() })?;
-    checked(what, text, limit)
+    validate_arg(what, text, limit)
 }
 
-/// The length of a memif ring, as a power of two. Every buffer of a ring has its turn, however few are in use:
-/// the more there are, the less of them do caches and page tables hold.
-const MEMIF_RING: u8 = 9;
-/// The same with zero copy, where the buffers are on hugepages.
-const MEMIF_ZERO_COPY_RING: u8 = 10;
+/// Log2 of the number of slots in a memif ring. A ring cycles through all its buffers even at low load, so a larger
+/// ring causes more cache and TLB misses.
+const MEMIF_LOG2_SLOTS: u8 = 9;
+/// Log2 of the ring size in zero-copy mode, where the buffers are on hugepages.
+const MEMIF_ZERO_COPY_LOG2_SLOTS: u8 = 10;
 
-/// The length of a memif buffer for frames of this MTU with two tags: an odd number of cache lines. Of a short
-/// frame only the first line is touched, and those of buffers whose lengths are powers of two would share
-/// few sets of a cache.
-fn memif_buffer(mtu: u16) -> u32 {
+/// Returns the memif buffer size for double-tagged frames of this MTU, as an odd number of cache lines. A short frame
+/// touches only the first line, and with a power-of-two size those lines would all map to a few cache sets.
+fn memif_buffer_len(mtu: u16) -> u32 {
     const LINE: u32 = 64;
-    let most = u32::from(u16::MAX) / LINE;
-    ((u32::from(mtu) + u32::from(FRAME_OVERHEAD)).div_ceil(LINE) | 1).min(most) * LINE
+    let max_lines = u32::from(u16::MAX) / LINE;
+    ((u32::from(mtu) + u32::from(FRAME_OVERHEAD)).div_ceil(LINE) | 1).min(max_lines) * LINE
 }
 
 impl DeviceSpec {
     fn vdev(driver: &'static str, name: &str, arguments: String) -> Result<Self, InvalidSpec> {
-        let name = checked("device name", name, DEVICE_NAME_MAX - driver.len() - 1)?;
+        let name = validate_arg("device name", name, DEVICE_NAME_MAX - driver.len() - 1)?;
         Ok(Self {
             nic: None,
             bus: "vdev",
@@ -136,32 +139,32 @@ impl DeviceSpec {
     /// A kernel interface of the caller's network namespace, opened through a packet socket: a veth,
     /// or a NIC without a DPDK driver. It has one queue pair, and is no ethdev.
     pub fn af_packet(interface: &str) -> Result<Self, InvalidSpec> {
-        let interface = checked("interface", interface, INTERFACE_NAME_MAX)?;
+        let interface = validate_arg("interface", interface, INTERFACE_NAME_MAX)?;
         let spec = Self::vdev("packet", interface, String::new())?;
         Ok(Self { name: interface.to_owned(), backing: Backing::Opened(Family::Packet), ..spec })
     }
 
-    /// The same through XDP sockets, which take all its frames from the kernel's own stack. It has at
-    /// most as many queue pairs as the kernel has given the interface.
+    /// Like `af_packet`, but with XDP sockets, which divert all frames from the kernel's stack. The device has at most
+    /// as many queue pairs as the kernel interface.
     pub fn af_xdp(interface: &str) -> Result<Self, InvalidSpec> {
         Ok(Self { backing: Backing::Opened(Family::Xdp), ..Self::af_packet(interface)? })
     }
 
-    /// A kernel interface that is made with the device and goes with it. Its MTU is at most 1500: the
-    /// driver takes no longer frames and lets none pass behind one.
+    /// A tap interface, created and removed with the device. The MTU is at most 1500: the driver accepts no longer
+    /// frame, and one such frame blocks those behind it.
     pub fn tap(name: &str, interface: &str, mac: MacSource) -> Result<Self, InvalidSpec> {
-        let interface = checked("interface", interface, INTERFACE_NAME_MAX)?;
+        let interface = validate_arg("interface", interface, INTERFACE_NAME_MAX)?;
         let arguments = match mac {
             MacSource::Random => format!("iface={interface}"),
             MacSource::Given([a, b, c, d, e, f]) => {
                 format!("iface={interface},mac={a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}")
             }
         };
-        Ok(Self { backing: Backing::Made, ..Self::vdev("net_tap", name, arguments)? })
+        Ok(Self { backing: Backing::Created, ..Self::vdev("net_tap", name, arguments)? })
     }
 
-    /// One end of a `memif` shared-memory link: packet buffers for frames of this MTU with two tags.
-    /// One socket carries several links, told apart by `id`.
+    /// One end of a `memif` shared-memory link, with buffers for double-tagged frames of this MTU. One socket can carry
+    /// several links, identified by `id`.
     pub fn memif(
         name: &str,
         socket: &Path,
@@ -169,19 +172,23 @@ impl DeviceSpec {
         role: Role,
         mtu: u16,
     ) -> Result<Self, InvalidSpec> {
-        let (socket, buffer_len) = (socket.to_owned(), Some(memif_buffer(mtu)));
-        Self::of_memif(name, MemifSpec { socket, id, role, log2_slots: MEMIF_RING, buffer_len })
+        let (socket, buffer_len) = (socket.to_owned(), Some(memif_buffer_len(mtu)));
+        Self::from_memif(
+            name,
+            MemifSpec { socket, id, role, log2_slots: MEMIF_LOG2_SLOTS, buffer_len },
+        )
     }
 
-    /// A `memif` client that copies no frame. Its server can read and write all of DPDK's memory, and
-    /// each of its rings holds up to 1024 buffers of the pool.
+    /// A zero-copy `memif` client. Its server can read and write all of DPDK's memory, and each of its rings holds up
+    /// to 1024 buffers of the pool.
     pub fn memif_zero_copy(name: &str, socket: &Path, id: u32) -> Result<Self, InvalidSpec> {
-        let (socket, role, log2_slots) = (socket.to_owned(), Role::Client, MEMIF_ZERO_COPY_RING);
-        Self::of_memif(name, MemifSpec { socket, id, role, log2_slots, buffer_len: None })
+        let (socket, role, log2_slots) =
+            (socket.to_owned(), Role::Client, MEMIF_ZERO_COPY_LOG2_SLOTS);
+        Self::from_memif(name, MemifSpec { socket, id, role, log2_slots, buffer_len: None })
     }
 
-    fn of_memif(name: &str, spec: MemifSpec) -> Result<Self, InvalidSpec> {
-        let socket = checked_path("socket", &spec.socket, SOCKET_PATH_MAX)?;
+    fn from_memif(name: &str, spec: MemifSpec) -> Result<Self, InvalidSpec> {
+        let socket = validate_path("socket", &spec.socket, SOCKET_PATH_MAX)?;
         let named = Self::vdev("net_memif", name, format!("id={},socket={socket}", spec.id))?;
         Ok(Self { memif: Some(spec), ..named })
     }
@@ -190,14 +197,14 @@ impl DeviceSpec {
         self.memif.as_ref()
     }
 
-    /// The host's end of a vhost-user link: what a virtual machine's `virtio-net` attaches to.
+    /// The host's end of a vhost-user link, which a virtual machine's `virtio-net` attaches to.
     pub fn vhost_user(spec: VhostSpec) -> Result<Self, InvalidSpec> {
-        let socket = checked_path("socket", &spec.socket, SOCKET_PATH_MAX)?;
+        let socket = validate_path("socket", &spec.socket, SOCKET_PATH_MAX)?;
         let named = Self::vdev("vhost", &spec.number.to_string(), format!("socket={socket}"))?;
         Ok(Self { vhost: Some(spec), ..named })
     }
 
-    /// What to open if the device is one of `librte_vhost`, and no ethdev.
+    /// The vhost-user settings, if the device uses `librte_vhost` and is not an ethdev.
     pub(crate) const fn vhost(&self) -> Option<&VhostSpec> {
         self.vhost.as_ref()
     }
@@ -209,9 +216,9 @@ impl DeviceSpec {
         role: Role,
         queues: u16,
     ) -> Result<Self, InvalidSpec> {
-        let socket = checked_path("socket", socket, SOCKET_PATH_MAX)?;
+        let socket = validate_path("socket", socket, SOCKET_PATH_MAX)?;
         let server = u8::from(role == Role::Server);
-        // Packed rings, if the peer has them: both sides touch one cache line for four frames.
+        // Use packed rings if the peer supports them: both sides touch one cache line per four frames.
         let arguments = format!("path={socket},queues={queues},server={server},packed_vq=1");
         Self::vdev("net_virtio_user", name, arguments)
     }
@@ -230,22 +237,22 @@ impl DeviceSpec {
         const PATH_MAX: usize = 4095;
         let mut arguments = Vec::new();
         if let Some(path) = receive {
-            arguments.push(format!("rx_pcap={}", checked_path("capture file", path, PATH_MAX)?));
+            arguments.push(format!("rx_pcap={}", validate_path("capture file", path, PATH_MAX)?));
         }
         if let Some(path) = transmit {
-            arguments.push(format!("tx_pcap={}", checked_path("capture file", path, PATH_MAX)?));
+            arguments.push(format!("tx_pcap={}", validate_path("capture file", path, PATH_MAX)?));
         }
         Self::vdev("net_pcap", name, arguments.join(","))
     }
 
-    /// Swallows what is sent and receives nothing.
+    /// A device that discards all transmitted frames and receives none.
     pub fn null(name: &str) -> Result<Self, InvalidSpec> {
         Self::vdev("net_null", name, "no-rx=1".to_owned())
     }
 
     /// A PCI device by its address, such as `0000:3b:00.0`, which a DPDK driver can attach.
     pub fn pci(address: &str, settings: &NicSettings) -> Result<Self, InvalidSpec> {
-        let address = checked("PCI address", address, "0000:00:00.0".len() + 4)?;
+        let address = validate_arg("PCI address", address, "0000:00:00.0".len() + 4)?;
         if settings.driver_args.contains('\0') {
             let value = settings.driver_args.clone();
             return Err(InvalidSpec::Character { what: "driver argument", value });
@@ -261,13 +268,13 @@ impl DeviceSpec {
         })
     }
 
-    /// Has a virtual device take the way of a NIC.
+    /// Makes a virtual device use the code path of a NIC.
     #[cfg(test)]
     pub(crate) fn treated_as_nic(self, settings: NicSettings) -> Self {
         Self { nic: Some(settings), ..self }
     }
 
-    /// The settings, if it is a NIC.
+    /// The NIC settings, if the device is a NIC.
     pub(crate) const fn nic(&self) -> Option<&NicSettings> {
         self.nic.as_ref()
     }
@@ -281,14 +288,14 @@ impl DeviceSpec {
         &self.backing
     }
 
-    /// Whether the driver takes a connection down on the interrupt thread when the peer leaves.
-    pub(crate) fn disconnects_by_itself(&self) -> bool {
+    /// Whether the driver tears down the connection on the interrupt thread when the peer disconnects.
+    pub(crate) fn disconnects_async(&self) -> bool {
         self.name.starts_with("net_virtio_user")
     }
 
     /// Bus, name and arguments for DPDK.
-    pub(crate) fn words(&self) -> (CString, CString, CString) {
-        // `checked` kept NULs out; everything else is written above.
+    pub(crate) fn hotplug_args(&self) -> (CString, CString, CString) {
+        // Cannot fail: `validate_arg` rejects NULs, and the rest is fixed text.
         let c = |text: &str| CString::new(text).unwrap_or_default();
         (c(self.bus), c(&self.name), c(&self.arguments))
     }
@@ -306,13 +313,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_memif_buffer_holds_a_frame_and_shares_no_sets_of_a_cache_with_the_next() {
+    fn memif_buffer_fits_frame_in_odd_number_of_cache_lines() {
         for mtu in [68, 1500, 1522, 9000, 9600, 65_400] {
-            let buffer = memif_buffer(mtu);
+            let buffer = memif_buffer_len(mtu);
             assert!(buffer >= u32::from(mtu) + 22, "{mtu}");
             assert_eq!((buffer % 64, buffer / 64 % 2), (0, 1), "{mtu}");
         }
-        assert_eq!(memif_buffer(1500), 1600);
-        assert!(u16::try_from(memif_buffer(u16::MAX)).is_ok());
+        assert_eq!(memif_buffer_len(1500), 1600);
+        assert!(u16::try_from(memif_buffer_len(u16::MAX)).is_ok());
     }
 }

@@ -25,12 +25,12 @@ use std::sync::Arc;
 
 pub use kinds::Device;
 
-/// DPDK's number of a device: dense, given out anew when a device is unplugged.
+/// DPDK's port ID of a device. IDs are dense, and are reused after a device is unplugged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EthDevId(pub(crate) u16);
 
 impl EthDevId {
-    /// The number.
+    /// Returns the raw port ID.
     pub const fn get(self) -> u16 {
         self.0
     }
@@ -42,7 +42,7 @@ impl fmt::Debug for EthDevId {
     }
 }
 
-/// What a driver may assume about buffers that it frees after sending.
+/// The assumption that a driver may make when it frees transmitted buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransmitFree {
     /// All frames sent on a queue come from one pool: drivers free them in bulk.
@@ -51,21 +51,21 @@ pub enum TransmitFree {
     AnyPool,
 }
 
-/// How to run a device.
+/// Queue, MTU and filter configuration of a device.
 #[derive(Clone, Debug)]
 pub struct DeviceConfig {
-    /// Receive queues, and as many transmit queues. A NIC that has fewer starts with those, and one
-    /// that can tell control frames from data gets up to two receive queues more.
+    /// Number of receive and transmit queue pairs. A NIC with fewer queues uses all that it has. A NIC that can
+    /// separate control frames from data gets up to two extra receive queues.
     pub queues: u16,
-    /// Descriptors per receive queue; drivers round to what they can.
+    /// Descriptors per receive queue; the driver rounds to a supported value.
     pub receive_descriptors: u16,
-    /// Descriptors per transmit queue; drivers round to what they can.
+    /// Descriptors per transmit queue; the driver rounds to a supported value.
     pub transmit_descriptors: u16,
-    /// Layer-3 octets of the longest frame; two tags beside them.
+    /// Maximum layer-3 packet size in bytes. Frames may carry two VLAN tags in addition.
     pub mtu: u16,
     /// Receive frames for every address, which a bridge needs.
     pub promiscuous: bool,
-    /// What the driver may assume about buffers that it frees.
+    /// Whether the driver may assume that all transmitted buffers come from one pool.
     pub transmit_free: TransmitFree,
 }
 
@@ -83,46 +83,44 @@ impl DeviceConfig {
     }
 }
 
-/// What a device is.
+/// Identity and capabilities of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceInfo {
-    /// DPDK's number of it, if it is an ethdev.
+    /// DPDK port ID, if the device is an ethdev.
     pub id: Option<EthDevId>,
-    /// DPDK's name of it.
+    /// DPDK device name.
     pub name: String,
     /// The driver's name.
     pub driver: String,
-    /// Its MAC address.
     pub mac: [u8; 6],
-    /// The most queue pairs that it can have.
+    /// Maximum number of queue pairs.
     pub queues_max: u16,
-    /// Its NUMA node, if it has one.
+    /// NUMA node, if the device has one.
     pub numa_node: Option<u16>,
 }
 
-/// The queues of a started device: for the threads that poll them.
+/// The queues of a started device, to be handed to the threads that poll them.
 #[derive(Debug)]
 pub struct Queues {
-    /// One per queue index.
+    /// Receive queues, by queue index.
     pub receive: Vec<RxQueue>,
-    /// One per queue index.
+    /// Transmit queues, by queue index.
     pub transmit: Vec<TxQueue>,
 }
 
-/// Why a device cannot be used.
+/// Errors from opening, configuring or controlling a device.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeviceError {
-    /// It could not be plugged.
+    /// Hot-plugging the device failed.
     #[error("cannot open device {device} ({errno}): {diagnosis}")]
     Plug {
         /// The device with its arguments.
         device: String,
-        /// Why.
         errno: Errno,
-        /// What DPDK logged, and what to do.
+        /// DPDK's log lines and a suggested remedy.
         diagnosis: Diagnosis,
     },
-    /// The kernel interface that it should open does not exist.
+    /// The kernel interface to open does not exist.
     #[error(transparent)]
     Interface(#[from] UnknownInterface),
     /// The socket of a VM cannot be opened.
@@ -130,18 +128,14 @@ pub enum DeviceError {
     Vhost(#[from] VhostError),
     /// A device of this name exists.
     #[error("device {device} is already attached: two interfaces cannot share a device")]
-    Plugged {
-        /// The device.
-        device: String,
-    },
-    /// More queues asked for than it has.
+    Plugged { device: String },
+    /// More queues were requested than the device has.
     #[error("device {device} has at most {most} queues, {asked} were asked for: use fewer workers")]
     Queues {
-        /// The device.
         device: String,
-        /// Queues asked for.
+        /// Number of queues requested.
         asked: u16,
-        /// Queues it can have.
+        /// Maximum number of queues.
         most: u16,
     },
     /// Frames of this MTU do not fit into the pool's buffers or the driver's rings.
@@ -150,45 +144,39 @@ pub enum DeviceError {
          the pool for the largest MTU, or lower the MTU"
     )]
     DataRoom {
-        /// The device.
         device: String,
-        /// MTU asked for.
+        /// Requested MTU.
         mtu: u16,
-        /// Octets needed.
+        /// Required buffer size in bytes.
         needed: u16,
-        /// Octets there are.
+        /// Available buffer size in bytes.
         room: u16,
     },
-    /// The driver or the kernel does not do this MTU.
+    /// The driver or the kernel rejected this MTU.
     #[error("device {device} cannot have an MTU of {mtu} ({errno}): lower it")]
     Mtu {
-        /// The device.
         device: String,
-        /// MTU asked for.
+        /// Requested MTU.
         mtu: u16,
-        /// Why.
         errno: Errno,
     },
-    /// The device has a smaller limit.
+    /// The MTU exceeds the device's limit.
     #[error("device {device} cannot have an MTU of {mtu}: set mtu = {most} or less")]
     MtuAbove {
-        /// The device.
         device: String,
-        /// MTU asked for.
+        /// Requested MTU.
         mtu: u16,
-        /// The largest that it takes.
+        /// Largest MTU that the device supports.
         most: u32,
     },
-    /// The NIC or its driver cannot do what a setting says.
+    /// The NIC or its driver does not support a setting.
     #[error("NIC {device} does not take this `{key}` ({errno}): {diagnosis}")]
     Setting {
-        /// The device.
         device: String,
         /// The field of [`NicSettings`](crate::NicSettings).
         key: &'static str,
-        /// Why.
         errno: Errno,
-        /// What DPDK logged, and what to do.
+        /// DPDK's log lines and a suggested remedy.
         diagnosis: Diagnosis,
     },
     /// The NIC lacks an offload, or has it in a form that is not safe to use.
@@ -196,35 +184,31 @@ pub enum DeviceError {
         "NIC {device} cannot have `{key} = true`: Sluice has no such offload with driver {driver}; remove the key"
     )]
     Offload {
-        /// The device.
         device: String,
         /// The field of [`NicSettings`](crate::NicSettings).
         key: &'static str,
         /// DPDK's name of the driver.
         driver: String,
     },
-    /// A step of bringing it up or down failed.
+    /// A step of starting, stopping or controlling the device failed.
     #[error("cannot {step} device {device} ({errno}): {diagnosis}")]
     Step {
-        /// What was attempted.
+        /// The operation that failed.
         step: &'static str,
-        /// The device.
         device: String,
-        /// Why.
         errno: Errno,
-        /// What DPDK logged, and what to do.
+        /// DPDK's log lines and a suggested remedy.
         diagnosis: Diagnosis,
     },
-    /// The kernel refused something for an interface of its own.
+    /// The kernel rejected an operation on one of its interfaces.
     #[error("cannot {step} kernel interface {interface} ({errno}): {remedy}")]
     Kernel {
-        /// What was attempted.
+        /// The operation that failed.
         step: &'static str,
         /// The kernel's name of the interface.
         interface: String,
-        /// Why.
         errno: Errno,
-        /// What to do.
+        /// Suggested fix, shown to the user.
         remedy: &'static str,
     },
     /// A kernel interface with jumbo frames takes no XDP program.
@@ -235,42 +219,34 @@ pub enum DeviceError {
     XdpMtu {
         /// The kernel's name of the interface.
         interface: String,
-        /// Its MTU in the kernel.
+        /// The interface's MTU in the kernel.
         mtu: u32,
-        /// Why.
         errno: Errno,
     },
-    /// A memif device, which has no driver of DPDK, cannot do something.
+    /// An operation on a memif device failed. Memif devices use no DPDK driver.
     #[error("cannot {step} the memif on {} ({errno}): {remedy}", .socket.display())]
     Memif {
-        /// What was attempted.
+        /// The operation that failed.
         step: &'static str,
-        /// Its socket.
+        /// Path of the memif socket.
         socket: std::path::PathBuf,
-        /// Why.
         errno: Errno,
-        /// What to do.
+        /// Suggested fix, shown to the user.
         remedy: &'static str,
     },
-    /// It runs already.
+    /// The device is already started.
     #[error("device {device} is already started: stop it before starting it again")]
-    Started {
-        /// The device.
-        device: String,
-    },
-    /// Some thread still owns a queue of it.
+    Started { device: String },
+    /// A thread still owns one of the device's queues.
     #[error("device {device} cannot stop: a worker still owns one of its queues")]
-    QueuesInUse {
-        /// The device.
-        device: String,
-    },
+    QueuesInUse { device: String },
 }
 
-/// What keeps a device started: each queue holds a share.
+/// Keeps a device started. Each queue holds a reference.
 #[derive(Debug)]
 pub(crate) struct Lease {
     core: Arc<Core>,
-    frame_octets_max: u32,
+    max_frame_len: u32,
 }
 
 impl Lease {
@@ -290,12 +266,12 @@ impl Lease {
         self.core.nic().is_some_and(|nic| nic.driver.chains_frames())
     }
 
-    pub(crate) const fn frame_octets_max(&self) -> u32 {
-        self.frame_octets_max
+    pub(crate) const fn max_frame_len(&self) -> u32 {
+        self.max_frame_len
     }
 }
 
-/// A [`Device`] that a driver of DPDK runs.
+/// A [`Device`] that is run by a DPDK ethdev driver.
 #[derive(Debug)]
 struct Ethdev {
     core: Arc<Core>,
@@ -303,23 +279,24 @@ struct Ethdev {
 }
 
 impl Ethdev {
-    /// Plugs a device, at any time.
+    /// Hot-plugs a device.
     fn plug(eal: &Eal, spec: &DeviceSpec) -> Result<Self, DeviceError> {
         Ok(Self { core: Arc::new(Core::plug(eal, spec)?), lease: None })
     }
 
-    /// Configures and starts the device, whose frames arrive in buffers of `pool`. A kernel
-    /// interface behind it is set up and to the MTU.
+    /// Configures and starts the device, which receives into buffers of `pool`. A backing kernel interface is brought
+    /// up and given the MTU.
     fn start(&mut self, config: &DeviceConfig, pool: &Mempool) -> Result<Queues, DeviceError> {
         if self.lease.is_some() {
             return Err(DeviceError::Started { device: self.core.name().to_owned() });
         }
-        let Started { layout, frame_octets_max } = self.core.start(config, pool)?;
-        let lease = Arc::new(Lease { core: Arc::clone(&self.core), frame_octets_max });
+        let Started { layout, max_frame_len } = self.core.start(config, pool)?;
+        let lease = Arc::new(Lease { core: Arc::clone(&self.core), max_frame_len });
         // SAFETY: the device is started with the queues of `layout` and stays so while a lease exists
         // (see `stop` and `Core::drop`); it was stopped before, so no queue object existed.
         let receive = |index| unsafe { RxQueue::new(&lease, index) };
-        // SAFETY: as above; no two indexes have the same express queue.
+        // SAFETY: the device stays started with the queues of `layout` while a lease exists, and no other object for
+        // this queue exists. No two indexes have the same express queue.
         let transmit = |index| unsafe { TxQueue::new(&lease, index, layout.express(index)) };
         let receive = (0..layout.receive_queues()).map(receive);
         let transmit = (0..layout.pairs()).map(transmit);
@@ -328,7 +305,7 @@ impl Ethdev {
         Ok(queues)
     }
 
-    /// Stops the device, once every queue has been dropped. It can be started anew.
+    /// Stops the device, which can be restarted. Fails unless every queue has been dropped.
     fn stop(&mut self) -> Result<(), DeviceError> {
         let Some(lease) = self.lease.take() else { return Ok(()) };
         match Arc::try_unwrap(lease) {
@@ -340,7 +317,6 @@ impl Ethdev {
         }
     }
 
-    /// What the device is.
     fn info(&self) -> DeviceInfo {
         self.core.info()
     }
@@ -351,20 +327,20 @@ impl Ethdev {
         self.core.kernel().map(KernelInterface::index).or(shared_nic)
     }
 
-    /// How the device runs, if it is a NIC.
+    /// The NIC's operating state, or `None` if the device is not a NIC.
     fn nic(&self) -> Option<NicReport> {
         self.core.nic().map(Nic::report)
     }
 
-    /// Whether frames can cross the device now. Asks the driver or the kernel: for a control thread.
+    /// Returns the link state. Queries the driver or the kernel, so call it from a control thread.
     fn link(&self) -> LinkState {
         self.core.link()
     }
 
-    /// Takes the carrier from whoever is at the other end.
+    /// Sets the link down, so that the peer loses carrier.
     ///
     /// # Errors
-    /// Not every driver can.
+    /// Fails if the driver does not support this.
     fn set_link_down(&self) -> Result<(), DeviceError> {
         self.core.set_link("take down the link of", KernelInterface::set_down, |id| {
             // SAFETY: the device is plugged while `core` exists.
@@ -376,7 +352,7 @@ impl Ethdev {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Sets the link up.
     ///
     /// # Errors
     /// As for [`set_link_down`](Self::set_link_down).
@@ -397,29 +373,29 @@ impl Ethdev {
         // SAFETY: zeroes are valid counters.
         let mut raw = unsafe { raw.assume_init() };
         let _control = self.core.control();
-        // SAFETY: the device is plugged while `core` exists, and `raw` is ours to fill in.
+        // SAFETY: the device is plugged while `core` exists, and `raw` is valid for writes.
         let code = unsafe { dpdk_sys::rte_eth_stats_get(self.core.id().0, &raw mut raw) };
-        self.core.step("read the counters of", code)?;
+        self.core.check("read the counters of", code)?;
         let mut counted = Statistics::from(&raw);
         counted.missed_frames += self.core.tap_drops();
         Ok(counted)
     }
 
-    /// The counters that the driver names itself.
+    /// Returns the driver-specific counters (xstats).
     fn extended_statistics(&self) -> Result<Vec<ExtendedStatistic>, DeviceError> {
         const STEP: &str = "read the extended counters of";
         let id = self.core.id().0;
         let _control = self.core.control();
-        // SAFETY: the device is plugged while `core` exists; 0 names no room, so null is allowed.
+        // SAFETY: the device is plugged while `core` exists; with a size of 0 the pointer may be null.
         let count = unsafe { dpdk_sys::rte_eth_xstats_get_names(id, std::ptr::null_mut(), 0) };
-        let count = u32::try_from(self.core.step(STEP, count)?).unwrap_or(0);
+        let count = u32::try_from(self.core.check(STEP, count)?).unwrap_or(0);
         let mut names = vec![rte_eth_xstat_name { name: [0; 64] }; count as usize];
         let mut values = vec![rte_eth_xstat { id: 0, value: 0 }; count as usize];
-        // SAFETY: `names` has room for `count`.
+        // SAFETY: `names` has `count` elements.
         let named = unsafe { dpdk_sys::rte_eth_xstats_get_names(id, names.as_mut_ptr(), count) };
-        // SAFETY: `values` has room for `count`.
+        // SAFETY: `values` has `count` elements.
         let valued = unsafe { dpdk_sys::rte_eth_xstats_get(id, values.as_mut_ptr(), count) };
-        let filled = self.core.step(STEP, named)?.min(self.core.step(STEP, valued)?);
+        let filled = self.core.check(STEP, named)?.min(self.core.check(STEP, valued)?);
         values.truncate(usize::try_from(filled).unwrap_or(0));
         let text = |name: &rte_eth_xstat_name| -> String {
             name.name
@@ -437,12 +413,12 @@ impl Ethdev {
             .collect())
     }
 
-    /// Gives the device another address; a kernel interface that it made gets the same.
+    /// Sets the MAC address of the device, and of the kernel interface if the device created one.
     fn set_mac(&self, mac: [u8; 6]) -> Result<(), DeviceError> {
         self.core.set_mac(mac)
     }
 
-    /// Receive frames for every address, or only for the device's own.
+    /// Enables or disables promiscuous mode.
     fn set_promiscuous(&self, promiscuous: bool) -> Result<(), DeviceError> {
         self.core.set_promiscuous(promiscuous)
     }

@@ -1,4 +1,4 @@
-//! The environment abstraction layer: DPDK's start in this process.
+//! Starts DPDK's environment abstraction layer (EAL) in this process.
 
 use crate::errno::Errno;
 use crate::log::{self, LogLine};
@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Where packet buffers come from.
+/// The kind of memory for packet buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Memory {
     /// Hugepages, taken at start; nothing stays in hugetlbfs when the process ends.
@@ -23,43 +23,41 @@ pub enum Memory {
     },
 }
 
-/// Which PCI devices DPDK looks at.
+/// Whether DPDK scans the PCI bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pci {
-    /// None, not even the list: the PCI bus stays unread.
+    /// The PCI bus is not scanned.
     Ignore,
-    /// None at start; [`Device::plug`](crate::Device::plug) adds those it is asked for.
+    /// No device is probed at start; [`Device::plug`](crate::Device::plug) adds devices on request.
     OnDemand,
 }
 
 /// The addresses by which NICs reach packet buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DmaAddresses {
-    /// DPDK's choice: virtual ones if the host has an IOMMU. It has not seen any NIC by then.
+    /// DPDK chooses, before it has seen any NIC: virtual addresses if the host has an IOMMU.
     Automatic,
-    /// Physical ones, for a NIC that no IOMMU translates for. Needs hugepages and `CAP_SYS_ADMIN`.
+    /// Physical addresses, for a NIC that is not behind an IOMMU. Needs hugepages and `CAP_SYS_ADMIN`.
     Physical,
 }
 
-/// How DPDK starts.
+/// Options for starting the EAL.
 #[derive(Clone, Debug)]
 pub struct EalOptions {
-    /// Where packet buffers come from.
     pub memory: Memory,
-    /// CPUs for the calling thread and DPDK's own service threads; empty: those that the calling
-    /// thread may run on now. Workers are pinned apart from this.
+    /// CPUs for the calling thread and DPDK's service threads. If empty, the calling thread's current affinity is used.
+    /// Workers are pinned separately.
     pub control_cpus: Vec<u16>,
-    /// Which PCI devices DPDK looks at.
     pub pci: Pci,
     /// The addresses by which NICs reach packet buffers.
     pub dma: DmaAddresses,
-    /// What keeps this process's files apart from those of other DPDK processes; `None`: made from
-    /// the process id.
+    /// Prefix that separates this process's files from those of other DPDK processes. `None` derives it from the
+    /// process ID.
     pub file_prefix: Option<String>,
 }
 
 impl EalOptions {
-    /// Ordinary memory, no PCI, every CPU of the calling thread: what runs anywhere.
+    /// Options that work on any host: ordinary memory, no PCI, all CPUs of the calling thread.
     pub const fn ordinary(mebibytes: u32) -> Self {
         Self {
             memory: Memory::Ordinary { mebibytes },
@@ -71,87 +69,86 @@ impl EalOptions {
     }
 }
 
-/// Why DPDK did not start.
+/// Errors from starting the EAL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EalError {
-    /// Once per process is all that DPDK allows, also after a failed start.
+    /// DPDK can be started only once per process, even if the first attempt failed.
     #[error(
         "DPDK was already started in this process and cannot be started twice: restart the process \
          (tests: `cargo nextest run`, which gives each test a process of its own)"
     )]
     AlreadyStarted,
-    /// A name that DPDK cannot take.
+    /// The file prefix is not valid for DPDK.
     #[error("\"{}\" cannot be a file prefix: expected letters, digits, `-`, `_` and `.`", .value.escape_debug())]
     FilePrefix {
         /// The refused prefix.
         value: String,
     },
-    /// The kernel would not say where this thread may run.
+    /// Reading this thread's CPU affinity failed.
     #[error("cannot read the CPUs of this thread: {0}")]
     Affinity(#[source] Errno),
-    /// DPDK refused.
+    /// `rte_eal_init` failed.
     #[error("DPDK did not start ({errno}): {diagnosis}")]
     Init {
         /// DPDK's error number, which is often 0.
         errno: Errno,
-        /// What it logged, and what to do.
+        /// DPDK's log lines and a suggested remedy.
         diagnosis: Diagnosis,
     },
 }
 
-/// The proof that DPDK runs in this process. It never stops before the process does, so whatever
-/// was made from it stays valid.
+/// Token that proves that DPDK is running in this process. DPDK runs until the process exits, so objects created with
+/// the token stay valid.
 #[derive(Clone, Debug)]
 pub struct Eal(());
 
-static TRIED: AtomicBool = AtomicBool::new(false);
+static START_ATTEMPTED: AtomicBool = AtomicBool::new(false);
 
 impl Eal {
-    /// Starts DPDK. The calling thread becomes its main lcore and stays where it may run now,
-    /// unless `control_cpus` says otherwise.
+    /// Starts DPDK. The calling thread becomes the main lcore and keeps its CPU affinity, unless `control_cpus` is set.
     ///
     /// Nothing is shared with other processes: no configuration file, no socket, no telemetry.
     pub fn start(options: &EalOptions) -> Result<Self, EalError> {
         let arguments = arguments(options)?;
-        if TRIED.swap(true, Ordering::SeqCst) {
+        if START_ATTEMPTED.swap(true, Ordering::SeqCst) {
             return Err(EalError::AlreadyStarted);
         }
         log::capture();
         let mark = log::mark();
-        // DPDK keeps the pointers (for a later `rte_eal_get_configuration`), so the strings stay.
+        // DPDK keeps the pointers (for a later `rte_eal_get_configuration`), so the strings are leaked.
         let mut pointers: Vec<*mut c_char> = arguments.into_iter().map(CString::into_raw).collect();
         let count = c_int::try_from(pointers.len()).unwrap_or(c_int::MAX);
-        // SAFETY: `pointers` holds `count` C strings that are never freed, nobody started the EAL
-        // before (`TRIED`), and DPDK only permutes the array during the call.
+        // SAFETY: `pointers` holds `count` C strings that are never freed, the EAL has not been started before
+        // (`START_ATTEMPTED`), and DPDK only permutes the array during the call.
         let code = unsafe { dpdk_sys::rte_eal_init(count, pointers.as_mut_ptr()) };
         Errno::check(code).map_err(|errno| EalError::Init {
             errno,
             diagnosis: Diagnosis::of(log::since(mark)),
         })?;
-        remove_runtime_folder();
+        remove_runtime_dir();
         Ok(Self(()))
     }
 
-    /// What DPDK logged since the last call, oldest first.
+    /// Returns the lines that DPDK logged since the last call, oldest first.
     pub fn take_log(&self) -> Vec<LogLine> {
         log::take()
     }
 
-    /// Lines of DPDK's log that were lost since the start because nobody took them in time.
+    /// Number of DPDK log lines dropped since the start because `take_log` was not called in time.
     pub fn log_lines_lost(&self) -> u64 {
         log::lost()
     }
 
     /// DPDK's version, such as `DPDK 22.11.11`.
     pub fn version() -> &'static str {
-        // SAFETY: returns a static C string.
+        // SAFETY: `rte_version` has no preconditions and returns a static C string.
         let version = unsafe { dpdk_sys::rte_version() };
-        // SAFETY: as above: static and terminated.
+        // SAFETY: `rte_version` returns a static, NUL-terminated string.
         unsafe { CStr::from_ptr(version) }.to_str().unwrap_or("DPDK")
     }
 }
 
-/// The command line that DPDK reads.
+/// Builds the EAL's command line.
 fn arguments(options: &EalOptions) -> Result<Vec<CString>, EalError> {
     let prefix =
         options.file_prefix.clone().unwrap_or_else(|| format!("sluice-{}", std::process::id()));
@@ -166,50 +163,49 @@ fn arguments(options: &EalOptions) -> Result<Vec<CString>, EalError> {
     };
     let cpus: Vec<_> = cpus.iter().map(u16::to_string).collect();
 
-    let mut words = vec![
+    let mut args = vec![
         "sluice".to_owned(),
         format!("--lcores=0@({})", cpus.join(",")),
         format!("--file-prefix={prefix}"),
         "--no-telemetry".to_owned(),
     ];
     match options.memory {
-        // In one file, not one for each page: virtio-user can show its peer no more than eight.
-        Memory::Hugepages { mebibytes } => words.extend([
+        // Use one file instead of one per page: virtio-user can share at most eight with its peer.
+        Memory::Hugepages { mebibytes } => args.extend([
             "--in-memory".to_owned(),
             "--single-file-segments".to_owned(),
             format!("-m{mebibytes}"),
         ]),
-        // DPDK refuses `--in-memory` here and blames `--legacy-mem`.
-        Memory::Ordinary { mebibytes } => words.extend([
+        // DPDK rejects `--in-memory` with `--no-huge`, in a message that names `--legacy-mem`.
+        Memory::Ordinary { mebibytes } => args.extend([
             "--no-huge".to_owned(),
             "--no-shconf".to_owned(),
             format!("-m{mebibytes}"),
         ]),
     }
     match options.pci {
-        Pci::Ignore => words.push("--no-pci".to_owned()),
+        Pci::Ignore => args.push("--no-pci".to_owned()),
         // An allow-list that matches nothing: DPDK scans the bus and probes no device.
-        Pci::OnDemand => words.push("--allow=ffff:ff:1f.7".to_owned()),
+        Pci::OnDemand => args.push("--allow=ffff:ff:1f.7".to_owned()),
     }
     if options.dma == DmaAddresses::Physical {
-        words.push("--iova-mode=pa".to_owned());
+        args.push("--iova-mode=pa".to_owned());
     }
-    // None of the words can hold a NUL: numbers, fixed text and the checked prefix.
-    Ok(words.into_iter().filter_map(|word| CString::new(word).ok()).collect())
+    // No argument can contain a NUL: they consist of numbers, fixed text and the validated prefix.
+    Ok(args.into_iter().filter_map(|word| CString::new(word).ok()).collect())
 }
 
-/// Removes the folder that DPDK makes even when it has nothing to put there, and the one above it
-/// if that was the last.
-fn remove_runtime_folder() {
-    // SAFETY: returns a static C string once the EAL has started.
+/// Removes the runtime directory, which DPDK creates even if it stays empty, and its parent if that is then empty.
+fn remove_runtime_dir() {
+    // SAFETY: the EAL has started, so the call returns a static C string.
     let path = unsafe { dpdk_sys::rte_eal_get_runtime_dir() };
     if path.is_null() {
         return;
     }
-    // SAFETY: checked above; terminated and static.
+    // SAFETY: `path` is not null, and points to a static, NUL-terminated string.
     let path = unsafe { CStr::from_ptr(path) };
     let path = Path::new(OsStr::from_bytes(path.to_bytes()));
-    // `remove_dir` refuses a folder that holds anything, which is what makes this safe to try.
+    // `remove_dir` fails on a non-empty directory, so no file can be lost.
     if std::fs::remove_dir(path).is_ok()
         && let Some(parent) = path.parent()
     {

@@ -7,39 +7,39 @@ use std::fmt;
 pub struct Errno(i32);
 
 impl Errno {
-    /// "No such device": what DPDK and the kernel say of an interface that is gone.
+    /// `ENODEV`, which DPDK and the kernel return for an interface that no longer exists.
     pub const NO_DEVICE: Self = Self(libc::ENODEV);
 
-    /// What a kind of device says of something that it cannot do.
+    /// `ENOTSUP`, for an operation that this kind of device does not support.
     pub(crate) const NOT_SUPPORTED: Self = Self(libc::ENOTSUP);
 
-    /// The number.
+    /// Returns the raw error number.
     pub const fn get(self) -> i32 {
         self.0
     }
 
-    /// The error in a return value: DPDK returns `-errno`, and here and there -1 and `rte_errno`.
+    /// Converts a DPDK return value to a `Result`. Most functions return `-errno`; some return -1 and set `rte_errno`.
     pub(crate) fn check(code: i32) -> Result<i32, Self> {
         match code {
             0.. => Ok(code),
-            -1 => Err(Self::of_thread()),
+            -1 => Err(Self::last_rte_errno()),
             negative => Err(Self(negative.saturating_neg())),
         }
     }
 
     /// `rte_errno` of the calling thread.
-    pub(crate) fn of_thread() -> Self {
+    pub(crate) fn last_rte_errno() -> Self {
         // SAFETY: reads a thread-local integer.
         Self(unsafe { dpdk_sys::sluice_rte_errno() })
     }
 
     /// `errno` of the calling thread.
     pub(crate) fn last_os_error() -> Self {
-        Self::of_io(&std::io::Error::last_os_error())
+        Self::from_io(&std::io::Error::last_os_error())
     }
 
-    /// The number in an error of the standard library.
-    pub(crate) fn of_io(error: &std::io::Error) -> Self {
+    /// Extracts the OS error number from an `io::Error`, or 0 if it has none.
+    pub(crate) fn from_io(error: &std::io::Error) -> Self {
         Self(error.raw_os_error().unwrap_or(0))
     }
 }

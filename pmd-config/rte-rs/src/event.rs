@@ -1,7 +1,7 @@
-//! What drivers and the kernel report on their own: a device that has to be opened anew.
+//! Asynchronous driver and kernel events after which a device has to be reopened.
 //!
-//! DPDK calls back on its interrupt thread. The callbacks only store, and the flag is read when
-//! somebody asks for the state of the link.
+//! DPDK calls back on its interrupt thread. The callbacks only set a flag, which is read when the link state is
+//! queried.
 
 use crate::device::EthDevId;
 use dpdk_sys::{rte_dev_event_type, rte_eth_event_type};
@@ -12,28 +12,28 @@ use std::sync::{Mutex, Once, PoisonError};
 
 const DEVICES_MAX: usize = dpdk_sys::RTE_MAX_ETHPORTS as usize;
 
-/// A device that was unplugged, that its physical function or its firmware has reset, or that its
-/// driver could not recover. Closing and plugging it mends all that can be mended.
-const ENDINGS: [rte_eth_event_type::Type; 3] = [
+/// Events that require closing and replugging a device: it was unplugged, its physical function or firmware reset it,
+/// or its driver could not recover it.
+const REMOVAL_EVENTS: [rte_eth_event_type::Type; 3] = [
     rte_eth_event_type::RTE_ETH_EVENT_INTR_RMV,
     rte_eth_event_type::RTE_ETH_EVENT_INTR_RESET,
     rte_eth_event_type::RTE_ETH_EVENT_RECOVERY_FAILED,
 ];
 
 static REMOVED: [AtomicBool; DEVICES_MAX] = [const { AtomicBool::new(false) }; DEVICES_MAX];
-/// The name of the last device that had each number: the kernel's requests come by name.
+/// The name of the latest device with each port ID. The kernel's removal requests identify devices by name.
 static NAMES: Mutex<BTreeMap<EthDevId, String>> = Mutex::new(BTreeMap::new());
 
-/// Forgets what happened to an earlier device of this number, and listens.
+/// Clears the removal flag left by an earlier device with this port ID, and registers the event callbacks.
 pub(crate) fn listen(device: EthDevId, name: &str) {
     static KERNEL: Once = Once::new();
     KERNEL.call_once(|| {
-        // SAFETY: `kernel_said` is a static function that ignores its argument, and a null name
-        // means every device. It fails only for want of memory.
+        // SAFETY: `on_kernel_event` is a static function that ignores its argument, and a null name means every device.
+        // Registration fails only when out of memory.
         unsafe {
             dpdk_sys::rte_dev_event_callback_register(
                 std::ptr::null(),
-                Some(kernel_said),
+                Some(on_kernel_event),
                 std::ptr::null_mut(),
             )
         };
@@ -42,27 +42,28 @@ pub(crate) fn listen(device: EthDevId, name: &str) {
     names.insert(device, name.to_owned());
     set_removed(device.0, false);
     drop(names);
-    for event in ENDINGS {
-        // SAFETY: `ended` is a static function that ignores its argument. It fails only for want of
-        // memory.
+    for event in REMOVAL_EVENTS {
+        // SAFETY: `on_removal_event` is a static function that ignores its argument. Registration fails only when out
+        // of memory.
         unsafe {
             dpdk_sys::rte_eth_dev_callback_register(
                 device.0,
                 event,
-                Some(ended),
+                Some(on_removal_event),
                 std::ptr::null_mut(),
             )
         };
     }
 }
 
-/// Whether the device has to be opened anew.
+/// Whether the device has to be reopened.
 pub(crate) fn is_removed(device: EthDevId) -> bool {
     REMOVED.get(usize::from(device.0)).is_some_and(|removed| removed.load(Ordering::Relaxed))
 }
 
-/// The kernel waits until the device of this name is closed, to unplug it or to change its driver.
-pub(crate) fn ask_back(name: &str) {
+/// Marks the device with this name as removed. The kernel is waiting for it to be closed, to unplug it or change its
+/// driver.
+pub(crate) fn request_removal(name: &str) {
     let names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
     for (device, _) in names.iter().filter(|(_, known)| *known == name) {
         set_removed(device.0, true);
@@ -75,7 +76,7 @@ fn set_removed(device: u16, is_removed: bool) {
     }
 }
 
-extern "C" fn ended(
+extern "C" fn on_removal_event(
     device: u16,
     _event: rte_eth_event_type::Type,
     _argument: *mut c_void,
@@ -85,13 +86,13 @@ extern "C" fn ended(
     0
 }
 
-extern "C" fn kernel_said(
+extern "C" fn on_kernel_event(
     name: *const c_char,
     event: rte_dev_event_type::Type,
     _argument: *mut c_void,
 ) {
     if event == rte_dev_event_type::RTE_DEV_EVENT_REMOVE {
-        // SAFETY: DPDK passes the device's name, a C string, and calls nobody without one.
-        ask_back(&unsafe { CStr::from_ptr(name) }.to_string_lossy());
+        // SAFETY: DPDK always passes the device's name as a non-null C string.
+        request_removal(&unsafe { CStr::from_ptr(name) }.to_string_lossy());
     }
 }

@@ -1,7 +1,7 @@
-//! The kernel's side of a device that has one: a packet socket's interface, or a tap.
+//! The kernel interface behind a device: a packet socket's interface, or a tap.
 //!
-//! `net_tap` reports "up" whatever happens to the interface. So the kernel is asked itself, by
-//! index: the index stays with an interface that is renamed and dies with it.
+//! `net_tap` always reports "up", so the state is read from the kernel. Interfaces are identified by index, which
+//! survives a rename.
 
 mod ethtool;
 
@@ -10,10 +10,10 @@ use std::ffi::{CString, c_char, c_int, c_short};
 use std::mem::{MaybeUninit, size_of};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
-/// Whether frames can cross a device now.
+/// Link state of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
-    /// They can.
+    /// The link can carry frames.
     Up,
     /// No carrier, no peer, or administratively down.
     Down,
@@ -21,13 +21,11 @@ pub enum LinkState {
     Removed,
 }
 
-/// The kernel has no interface of this name here.
+/// The network namespace has no kernel interface of this name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no kernel interface \"{}\" in this network namespace ({errno}): see `ip link`", .name.escape_debug())]
 pub struct UnknownInterface {
-    /// The name asked for.
     pub name: String,
-    /// Why.
     pub errno: Errno,
 }
 
@@ -47,13 +45,13 @@ fn empty_request() -> libc::ifreq {
 impl KernelInterface {
     /// The interface with this index, as `if_nametoindex` gives it; 0 names none.
     pub(crate) fn open(index: u32) -> Result<Self, Errno> {
-        // SAFETY: takes integers.
+        // SAFETY: `socket` takes only integers, no pointers.
         let socket =
             unsafe { libc::socket(libc::AF_INET, libc::SOCK_DGRAM | libc::SOCK_CLOEXEC, 0) };
         if socket < 0 {
             return Err(Errno::last_os_error());
         }
-        // SAFETY: the socket was opened above and belongs to nobody else.
+        // SAFETY: the descriptor was just opened and has no other owner.
         let socket = unsafe { OwnedFd::from_raw_fd(socket) };
         Ok(Self { socket, index: c_int::try_from(index).map_err(|_| Errno::NO_DEVICE)? })
     }
@@ -70,7 +68,7 @@ impl KernelInterface {
         Self::open(index).map_err(unknown)
     }
 
-    /// A request that names the interface as it is called now.
+    /// Returns an `ifreq` with the interface's current name.
     fn request(&self) -> Result<libc::ifreq, Errno> {
         let mut request = empty_request();
         request.ifr_ifru.ifru_ifindex = self.index;
@@ -88,12 +86,12 @@ impl KernelInterface {
     fn flags(&self) -> Result<(libc::ifreq, c_int), Errno> {
         let mut request = self.request()?;
         self.ioctl(libc::SIOCGIFFLAGS, &mut request)?;
-        // SAFETY: SIOCGIFFLAGS fills in this member.
+        // SAFETY: SIOCGIFFLAGS initializes this union field.
         let flags = unsafe { request.ifr_ifru.ifru_flags };
         Ok((request, c_int::from(flags)))
     }
 
-    /// What the kernel knows it by.
+    /// Returns the interface index.
     pub(crate) fn index(&self) -> u32 {
         self.index.unsigned_abs()
     }
@@ -113,7 +111,7 @@ impl KernelInterface {
         self.set_flags(|flags| flags | libc::IFF_UP)
     }
 
-    /// Sets the interface administratively down: whoever is at the other end loses the carrier.
+    /// Sets the interface administratively down, so that the peer loses carrier.
     pub(crate) fn set_down(&self) -> Result<(), Errno> {
         self.set_flags(|flags| flags & !libc::IFF_UP)
     }
@@ -134,7 +132,7 @@ impl KernelInterface {
     pub(crate) fn mtu(&self) -> Result<u32, Errno> {
         let mut request = self.request()?;
         self.ioctl(libc::SIOCGIFMTU, &mut request)?;
-        // SAFETY: SIOCGIFMTU fills in this member.
+        // SAFETY: SIOCGIFMTU initializes this union field.
         Ok(u32::try_from(unsafe { request.ifr_ifru.ifru_mtu }).unwrap_or(0))
     }
 
@@ -145,23 +143,23 @@ impl KernelInterface {
         self.ioctl(libc::SIOCSIFMTU, &mut request)
     }
 
-    /// What it is called now.
+    /// Returns the interface's current name.
     fn name(&self) -> Result<String, Errno> {
         let name = self.request()?.ifr_name.map(byte_of);
         let name = name.split(|byte| *byte == 0).next().unwrap_or_default();
         Ok(String::from_utf8_lossy(name).into_owned())
     }
 
-    /// The interface's address.
+    /// Returns the interface's MAC address.
     pub(crate) fn mac(&self) -> Result<[u8; 6], Errno> {
         let mut request = self.request()?;
         self.ioctl(libc::SIOCGIFHWADDR, &mut request)?;
-        // SAFETY: SIOCGIFHWADDR fills in this member.
+        // SAFETY: SIOCGIFHWADDR initializes this union field.
         let address = unsafe { request.ifr_ifru.ifru_hwaddr };
         Ok(std::array::from_fn(|at| byte_of(address.sa_data[at])))
     }
 
-    /// Sets the interface's address.
+    /// Sets the interface's MAC address.
     pub(crate) fn set_mac(&self, mac: [u8; 6]) -> Result<(), Errno> {
         let mut request = self.request()?;
         let byte = |at: usize| c_char::from_ne_bytes([mac.get(at).copied().unwrap_or(0)]);
@@ -170,10 +168,11 @@ impl KernelInterface {
         self.ioctl(libc::SIOCSIFHWADDR, &mut request)
     }
 
-    /// Frames that the kernel dropped in place of sending them by the interface, which has to be in
-    /// the calling thread's network namespace. For a tap, these are the frames that its reader missed.
+    /// Returns the kernel's count of transmit drops on the interface, which must be in the calling thread's network
+    /// namespace. For a tap, these are the frames that its reader missed.
     pub(crate) fn transmit_drops(&self) -> Option<u64> {
-        /// Behind eight counters of reception, and bytes, packets and errors.
+        /// Column of transmit drops in `/proc/net/dev`: after eight receive counters and transmit bytes, packets and
+        /// errors.
         const COLUMN: usize = 11;
         let label = format!("{}:", self.name().ok()?);
         let table = std::fs::read_to_string("/proc/thread-self/net/dev").ok()?;
@@ -188,22 +187,20 @@ const fn byte_of(character: c_char) -> u8 {
 
 const _: () = assert!(size_of::<libc::ifreq>() == 40);
 
-/// What opening a device may change of a kernel interface.
+/// The settings of a kernel interface that opening a device may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KernelSettings {
-    /// Its MTU.
     pub mtu: u32,
-    /// Its address.
     pub mac: [u8; 6],
-    /// It is administratively up.
+    /// Whether the interface is administratively up.
     pub is_up: bool,
-    /// As `ip link set promisc` left it; what sockets and bridges ask for does not count.
+    /// The flag set by `ip link set promisc`. Requests from sockets and bridges do not count.
     pub is_promiscuous: bool,
-    /// Likewise for `allmulticast`.
+    /// The flag set by `ip link set allmulticast`. Requests from sockets and bridges do not count.
     pub is_all_multicast: bool,
 }
 
-/// The administrative state of a kernel interface, apart from any device on it.
+/// Handle to the administrative state of a kernel interface, independent of any device on it.
 #[derive(Debug)]
 pub struct KernelLink(KernelInterface);
 
@@ -211,7 +208,7 @@ impl KernelLink {
     /// The interface with this index in the calling thread's network namespace.
     ///
     /// # Errors
-    /// The system has no socket left.
+    /// Fails if no socket can be opened.
     pub fn open(index: u32) -> Result<Self, Errno> {
         KernelInterface::open(index).map(Self)
     }
@@ -221,34 +218,34 @@ impl KernelLink {
         KernelInterface::named(name).map(Self)
     }
 
-    /// What the kernel knows it by.
+    /// Returns the interface index.
     pub fn index(&self) -> u32 {
         self.0.index()
     }
 
-    /// What it is called now.
+    /// Returns the interface's current name.
     pub fn name(&self) -> Result<String, Errno> {
         self.0.name()
     }
 
-    /// A number that no other network namespace has had since the boot; 0 before Linux 5.14.
+    /// Returns the network namespace's cookie, which is unique since boot; 0 before Linux 5.14.
     pub fn namespace(&self) -> u64 {
         let (mut cookie, mut length) = (0_u64, 8);
-        let (socket, place) = (self.0.socket.as_raw_fd(), (&raw mut cookie).cast());
+        let (socket, value) = (self.0.socket.as_raw_fd(), (&raw mut cookie).cast());
         // SAFETY: the socket is open, and `cookie` has as many bytes as `length` says.
         unsafe {
             libc::getsockopt(
                 socket,
                 libc::SOL_SOCKET,
                 libc::SO_NETNS_COOKIE,
-                place,
+                value,
                 &raw mut length,
             )
         };
         cookie
     }
 
-    /// How it is set now.
+    /// Reads the current settings.
     pub fn settings(&self) -> Result<KernelSettings, Errno> {
         let (_, flags) = self.0.flags()?;
         Ok(KernelSettings {
@@ -260,7 +257,7 @@ impl KernelLink {
         })
     }
 
-    /// Changes whatever differs. A refusal does not keep the other settings from being tried.
+    /// Applies the settings that differ from the current ones. If one fails, the others are still tried.
     pub fn apply(&self, wanted: &KernelSettings) -> Result<(), Errno> {
         let now = self.settings()?;
         let mtu = if now.mtu == wanted.mtu { Ok(()) } else { self.0.set_mtu(wanted.mtu) };
@@ -276,28 +273,28 @@ impl KernelLink {
         self.0.set_flags(|flags| bits.into_iter().fold(flags, with)).and(mtu).and(mac)
     }
 
-    /// Whether it takes 802.1Q tags, and 802.1ad tags, off the frames that it receives.
+    /// Returns whether the interface strips 802.1Q tags and 802.1ad tags from received frames, in that order.
     pub fn tag_stripping(&self) -> Result<[bool; 2], Errno> {
         self.0.tag_stripping()
     }
 
-    /// Changes that.
+    /// Enables or disables stripping of 802.1Q tags and 802.1ad tags, in that order.
     pub fn set_tag_stripping(&self, wanted: [bool; 2]) -> Result<(), Errno> {
         self.0.set_tag_stripping(wanted)
     }
 
-    /// Sets it up.
+    /// Sets the interface administratively up.
     ///
     /// # Errors
-    /// It is gone, or this process may not.
+    /// Fails if the interface no longer exists or the process lacks permission.
     pub fn set_up(&self) -> Result<(), Errno> {
         self.0.set_up()
     }
 
-    /// Sets it down: whoever is at the other end loses the carrier.
+    /// Sets the interface administratively down, so that the peer loses carrier.
     ///
     /// # Errors
-    /// It is gone, or this process may not.
+    /// Fails if the interface no longer exists or the process lacks permission.
     pub fn set_down(&self) -> Result<(), Errno> {
         self.0.set_down()
     }

@@ -1,4 +1,4 @@
-//! Threads: where they run, and DPDK's per-thread number.
+//! Thread setup: lcore registration, CPU pinning and scheduling priority.
 
 use crate::eal::Eal;
 use crate::errno::Errno;
@@ -8,47 +8,45 @@ use std::os::unix::thread::JoinHandleExt;
 use std::sync::OnceLock;
 use std::thread::JoinHandle;
 
-/// Why a thread could not become what was asked.
+/// Errors from registering or pinning a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LcoreError {
-    /// DPDK has no number left (128 in Debian's build) or the thread has one.
+    /// DPDK has no free lcore ID (128 in Debian's build), or the thread already has one.
     #[error("DPDK has no lcore number for this thread ({0}): run fewer workers")]
     Register(#[source] Errno),
-    /// The kernel refused the CPU.
+    /// The kernel refused to pin the thread to the CPU.
     #[error("cannot run on CPU {cpu} ({source}): name a CPU that this process may run on")]
     Pin {
-        /// The refused CPU.
         cpu: u16,
-        /// Why.
         #[source]
         source: Errno,
     },
 }
 
-/// The calling thread has an lcore number, and with it a cache in every mempool. Dropping it gives
-/// the number back.
+/// Registration of the calling thread as an lcore, which gives it a cache in every mempool. Dropping it releases the
+/// lcore ID.
 #[derive(Debug)]
 pub struct LcoreThread {
-    /// The number belongs to the thread, so the value must not leave it.
-    _of_this_thread: PhantomData<*mut ()>,
+    /// Makes the type `!Send`, because the lcore ID belongs to the thread.
+    _not_send: PhantomData<*mut ()>,
 }
 
 impl LcoreThread {
-    /// Gives the calling thread an lcore number.
+    /// Registers the calling thread as an lcore.
     pub fn register(_eal: &Eal) -> Result<Self, LcoreError> {
-        // SAFETY: the EAL runs. A thread that has a number already keeps it and is refused below.
+        // SAFETY: only reads the thread-local lcore ID. A thread that already has one keeps it and gets an error.
         if unsafe { dpdk_sys::sluice_lcore_id() } != u32::MAX {
             return Err(LcoreError::Register(
                 Errno::check(-libc::EALREADY).err().unwrap_or(Errno::NO_DEVICE),
             ));
         }
-        // SAFETY: the EAL runs and this thread is unknown to it.
+        // SAFETY: the EAL is running and this thread is not registered yet.
         let code = unsafe { dpdk_sys::rte_thread_register() };
         Errno::check(code).map_err(LcoreError::Register)?;
-        Ok(Self { _of_this_thread: PhantomData })
+        Ok(Self { _not_send: PhantomData })
     }
 
-    /// The number.
+    /// Returns the lcore ID.
     pub fn id(&self) -> u32 {
         // SAFETY: reads a thread-local integer.
         unsafe { dpdk_sys::sluice_lcore_id() }
@@ -57,7 +55,8 @@ impl LcoreThread {
 
 impl Drop for LcoreThread {
     fn drop(&mut self) {
-        // SAFETY: this thread registered itself and, not being `Send`, the value is still there.
+        // SAFETY: this thread registered itself: the value is not `Send`, so it is dropped on the thread that created
+        // it.
         unsafe { dpdk_sys::rte_thread_unregister() };
     }
 }
@@ -65,7 +64,7 @@ impl Drop for LcoreThread {
 /// The CPUs that the calling thread may run on, ascending.
 pub(crate) fn allowed_cpus() -> Result<Vec<u16>, Errno> {
     let mut set = MaybeUninit::<libc::cpu_set_t>::zeroed();
-    // SAFETY: `set` has the length given, and 0 names the calling thread.
+    // SAFETY: `set` has the given length, and pid 0 is the calling thread.
     let code =
         unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), set.as_mut_ptr()) };
     if code != 0 {
@@ -90,7 +89,7 @@ pub fn pin_to_cpu(cpu: u16) -> Result<(), LcoreError> {
     let mut set = unsafe { set.assume_init() };
     // SAFETY: the set holds 1024 CPUs (CPU_SETSIZE), checked above.
     unsafe { libc::CPU_SET(usize::from(cpu), &mut set) };
-    // SAFETY: `set` has the length given, and 0 names the calling thread.
+    // SAFETY: `set` has the given length, and pid 0 is the calling thread.
     let code = unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set) };
     if code != 0 {
         return Err(LcoreError::Pin { cpu, source: Errno::last_os_error() });
@@ -98,28 +97,27 @@ pub fn pin_to_cpu(cpu: u16) -> Result<(), LcoreError> {
     Ok(())
 }
 
-/// Lets the calling thread wake when it asked to: without this the kernel adds up to 50 us to each
-/// sleep. (A refusal leaves it so.)
-pub fn sleep_precisely() {
+/// Minimizes the calling thread's timer slack, which otherwise adds up to 50 us to each sleep. A failure is ignored.
+pub fn minimize_timer_slack() {
     let nanoseconds: libc::c_ulong = 1;
     // SAFETY: takes two integers and changes the calling thread's timers only.
     unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, nanoseconds) };
 }
 
-/// How soon the kernel runs a thread that has woken up.
+/// Scheduling class of a thread, which determines how soon it runs after a wake-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scheduling {
-    /// At once, ahead of every ordinary thread.
+    /// `SCHED_FIFO`: runs ahead of every ordinary thread.
     RealTime,
-    /// Ahead of most.
+    /// Negative nice value: runs ahead of most threads.
     Preferred,
-    /// In turn.
+    /// Default scheduling.
     #[default]
     Ordinary,
 }
 
 impl Scheduling {
-    /// The word shown to users.
+    /// The name shown to users.
     pub const fn name(self) -> &'static str {
         match self {
             Self::RealTime => "real-time",
@@ -129,16 +127,16 @@ impl Scheduling {
     }
 }
 
-/// Asks that the calling thread run as soon as it wakes, and says what was granted. For a thread that
-/// sleeps most of the time and must not be late; threads that it starts are ordinary again. More than
-/// ordinary needs `CAP_SYS_NICE`.
-pub fn wake_promptly() -> Scheduling {
-    /// Of 1 to 99: ahead of ordinary threads is enough.
+/// Requests real-time priority for the calling thread, or else a negative nice value, and returns what was granted.
+/// Meant for latency-sensitive threads that mostly sleep; threads that they spawn get ordinary scheduling. Needs
+/// `CAP_SYS_NICE`.
+pub fn request_realtime() -> Scheduling {
+    /// Lowest `SCHED_FIFO` priority (range 1 to 99), which is enough to run ahead of ordinary threads.
     const PRIORITY: i32 = 1;
-    /// Of 19 to -20.
+    /// Fallback nice value (range 19 to -20).
     const NICE: i32 = -15;
     let param = MaybeUninit::<libc::sched_param>::zeroed();
-    // SAFETY: zeroes are a valid parameter.
+    // SAFETY: all-zero is a valid `sched_param`.
     let mut param = unsafe { param.assume_init() };
     param.sched_priority = PRIORITY;
     let policy = libc::SCHED_FIFO | libc::SCHED_RESET_ON_FORK;
@@ -149,9 +147,9 @@ pub fn wake_promptly() -> Scheduling {
     if set_nice(NICE) { Scheduling::Preferred } else { Scheduling::Ordinary }
 }
 
-/// Asks for three times an ordinary thread's share of a busy CPU for the calling thread, unless it has more. For a
-/// thread whose work may have no end: the others must still get theirs. (A refusal leaves it as it is.)
-pub fn prefer_thread() {
+/// Raises the calling thread's share of a busy CPU to three times the default, unless it is already higher. Meant for
+/// threads with unbounded work, which must not starve the others. A failure is ignored.
+pub fn raise_priority() {
     const NICE: i32 = -5;
     // SAFETY: takes integers only; 0 names the calling thread, for which it cannot fail.
     if unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) } > NICE {
@@ -166,11 +164,10 @@ fn set_nice(nice: i32) -> bool {
 
 extern "C" fn ignore(_signal: i32) {}
 
-/// Ends a system call that `thread` waits in: it returns "interrupted". No effect on a thread that
-/// is computing.
+/// Makes a blocking system call of `thread` return `EINTR`. Has no effect on a thread that is not in a system call.
 ///
-/// A driver may wait without limit, as `net_pcap` does for a pipe that nobody reads; this is what keeps
-/// a worker that met that from standing still. Uses SIGURG, which nobody else here does.
+/// A driver may block indefinitely, as `net_pcap` does on a pipe without a reader; this unblocks the stalled worker.
+/// Uses SIGURG, which nothing else in the process uses.
 pub fn interrupt<T>(thread: &JoinHandle<T>) {
     static HANDLER: OnceLock<()> = OnceLock::new();
     HANDLER.get_or_init(|| {

@@ -1,4 +1,4 @@
-//! Safe DPDK: the part of libdpdk that a gateway needs, with DPDK's prose rules as types.
+//! Safe wrappers for the part of libdpdk that a gateway needs. DPDK's documented usage rules are enforced by types.
 //!
 //! | DPDK says | here |
 //! |---|---|
@@ -12,8 +12,8 @@
 //! **Architecture invariant:** the only crate that calls `dpdk-sys`. No C call per packet: receive,
 //! transmit, allocate and free take bursts, and the fields of an mbuf are read here.
 //!
-//! The EAL can be started once per process, so a test binary must run each test in a process of its
-//! own: use `cargo nextest run`. Under plain `cargo test` the second test is told so.
+//! The EAL can be started once per process, so a test binary must run each test in its own process: use
+//! `cargo nextest run`. Under plain `cargo test` the second test fails with an error that explains this.
 //!
 //! A `memif`, `vhost-user` or `virtio-user` peer shares memory with this process, and is inside the
 //! trust boundary.
@@ -30,6 +30,7 @@ mod event;
 mod kernel;
 mod lcore;
 mod log;
+mod log_phrase;
 mod mbuf;
 pub mod memif;
 mod mempool;
@@ -44,7 +45,6 @@ mod resident;
 mod shared;
 mod stats;
 mod vhost;
-mod wording;
 
 pub use clock::{ticks, ticks_per_second};
 pub use devargs::{DeviceSpec, InvalidSpec, MacSource, Role};
@@ -53,8 +53,8 @@ pub use eal::{DmaAddresses, Eal, EalError, EalOptions, Memory, Pci};
 pub use errno::Errno;
 pub use kernel::{KernelLink, KernelSettings, LinkState, UnknownInterface};
 pub use lcore::{
-    LcoreError, LcoreThread, Scheduling, interrupt, pin_to_cpu, prefer_thread, sleep_precisely,
-    wake_promptly,
+    LcoreError, LcoreThread, Scheduling, interrupt, minimize_timer_slack, pin_to_cpu,
+    raise_priority, request_realtime,
 };
 pub use log::{LogLevel, LogLine};
 pub use mbuf::{HEADROOM, Mbuf, free_bulk};
@@ -74,7 +74,7 @@ pub use vhost::{
     VHOST_SLOTS, VhostError, VhostSpec,
 };
 
-/// The table above, checked.
+/// Compile-time checks of the thread-safety and ownership rules in the crate documentation.
 mod assertions {
     use crate::{Device, Eal, LcoreThread, Mbuf, Mempool, RxQueue, TxQueue};
     use static_assertions::{assert_impl_all, assert_not_impl_any};
@@ -89,7 +89,7 @@ mod assertions {
     assert_not_impl_any!(TxQueue: Sync, Clone);
     assert_impl_all!(Mbuf: Send);
     assert_not_impl_any!(Mbuf: Clone);
-    // Only an owned buffer can be sent or given back: see `TxQueue::transmit` and `free_bulk`.
+    // Only an owned buffer can be sent or freed: see `TxQueue::transmit` and `free_bulk`.
     assert_not_impl_any!(&'static Mbuf: Into<Mbuf>);
     assert_not_impl_any!(std::sync::Arc<Mbuf>: Into<Mbuf>);
     assert_not_impl_any!(LcoreThread: Send, Sync, Clone);

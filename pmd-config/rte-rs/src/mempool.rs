@@ -3,55 +3,47 @@
 use crate::eal::Eal;
 use crate::errno::Errno;
 use crate::log;
-use crate::mbuf::{HEADROOM, Mbuf, adopt};
+use crate::mbuf::{HEADROOM, Mbuf, extend_from_raw};
 use crate::remedy::Diagnosis;
 use arrayvec::ArrayVec;
 use dpdk_sys::{rte_mbuf, rte_mempool};
 use std::ffi::CString;
 use std::ptr::NonNull;
 
-/// A pool to make.
+/// Parameters of a new pool.
 #[derive(Clone, Debug)]
 pub struct PoolOptions {
-    /// Name, unique in the process, at most 25 octets.
+    /// Name, unique in the process, at most 25 bytes.
     pub name: String,
-    /// How many buffers. One less than a power of two wastes no memory.
+    /// Number of buffers. One less than a power of two wastes no memory.
     pub mbufs: u32,
-    /// Octets of frame that a buffer holds, beside [`HEADROOM`]: see [`data_room_for_mtu`].
+    /// Bytes of frame data per buffer, excluding [`HEADROOM`]: see [`data_room_for_mtu`].
     pub data_room: u16,
-    /// Buffers that each lcore keeps at hand, at most 512 and two thirds of `mbufs`.
+    /// Size of each lcore's cache in buffers, at most 512 and two thirds of `mbufs`.
     pub cache: u16,
     /// NUMA node of the memory; `None`: any.
     pub numa_node: Option<u16>,
 }
 
-/// Why there is no pool.
+/// Errors from creating a pool.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PoolError {
-    /// The name cannot be given to DPDK.
+    /// DPDK does not accept the name.
     #[error("\"{}\" cannot name a pool: expected 1 to 25 bytes without NUL", .name.escape_debug())]
-    Name {
-        /// The refused name.
-        name: String,
-    },
-    /// The data room leaves no space for the headroom in 16 bits.
+    Name { name: String },
+    /// Data room plus headroom does not fit into 16 bits.
     #[error("a data room of {data_room} bytes is too large: at most {max}", max = u16::MAX - HEADROOM)]
-    DataRoom {
-        /// The refused length.
-        data_room: u16,
-    },
-    /// DPDK refused, mostly for want of memory.
+    DataRoom { data_room: u16 },
+    /// DPDK failed to create the pool, usually for lack of memory.
     #[error("cannot make pool \"{}\" of {mbufs} buffers, {mebibytes} MiB ({errno}): {diagnosis}", .name.escape_debug())]
     Create {
-        /// The pool.
         name: String,
-        /// How many buffers were asked for.
+        /// Number of buffers requested.
         mbufs: u32,
-        /// What they would take, rounded up.
+        /// Memory that the buffers would need, rounded up.
         mebibytes: u64,
-        /// Why.
         errno: Errno,
-        /// What DPDK logged, and what to do.
+        /// DPDK's log lines and a suggested remedy.
         diagnosis: Diagnosis,
     },
 }
@@ -66,19 +58,20 @@ pub struct Mempool {
     mbufs: u32,
 }
 
-// SAFETY: the pool's ring takes several producers and consumers at once (no flag says otherwise
-// when it is made), caches belong to one thread each, and it is never freed.
+// SAFETY: the pool is created with a multi-producer, multi-consumer ring, each cache belongs to one thread, and the
+// pool is never freed.
 unsafe impl Send for Mempool {}
-// SAFETY: as above; no method needs exclusive access.
+// SAFETY: the pool's ring allows concurrent producers and consumers and its caches are per thread, so no method needs
+// exclusive access.
 unsafe impl Sync for Mempool {}
 
-/// Octets of a frame beside the layer-3 packet: addresses, length or type, and two tags.
+/// Bytes that a frame adds to its layer-3 packet: addresses, length or type, and two tags.
 pub(crate) const FRAME_OVERHEAD: u16 = 14 + 8;
 
 /// The data room with which every driver here delivers a frame of this MTU and two tags in one
 /// buffer. A multiple of 512: 2048 for an MTU of 1500, 9728 for 9600.
 pub const fn data_room_for_mtu(mtu: u16) -> u16 {
-    // Some drivers keep a header or the FCS beside the frame.
+    // Some drivers also store a header or the FCS in the buffer.
     let wanted = mtu as u32 + FRAME_OVERHEAD as u32 + 80;
     let rounded = wanted.next_multiple_of(512);
     let least = if rounded < 2048 { 2048 } else { rounded };
@@ -88,12 +81,12 @@ pub const fn data_room_for_mtu(mtu: u16) -> u16 {
 }
 
 impl Mempool {
-    /// Makes a pool.
+    /// Creates a pool.
     pub fn new(_eal: &Eal, options: &PoolOptions) -> Result<Self, PoolError> {
         Self::create(options)
     }
 
-    /// For a caller that has another pool, and so knows that the EAL runs.
+    /// Creates a pool without an `Eal` token, for callers that already have a pool and so know that the EAL is running.
     pub(crate) fn create(options: &PoolOptions) -> Result<Self, PoolError> {
         let name = CString::new(options.name.as_str())
             .ok()
@@ -111,14 +104,14 @@ impl Mempool {
             dpdk_sys::rte_pktmbuf_pool_create(name.as_ptr(), options.mbufs, cache, 0, room, node)
         };
         let raw = NonNull::new(raw).ok_or_else(|| {
-            let octets = u64::from(options.mbufs) * (u64::from(room) + 192);
+            let bytes = u64::from(options.mbufs) * (u64::from(room) + 192);
             let mut diagnosis = Diagnosis::of(log::since(mark));
             diagnosis.remedy.get_or_insert("give DPDK more memory, or use fewer buffers or queues");
             PoolError::Create {
                 name: options.name.clone(),
                 mbufs: options.mbufs,
-                mebibytes: octets.div_ceil(1 << 20),
-                errno: Errno::of_thread(),
+                mebibytes: bytes.div_ceil(1 << 20),
+                errno: Errno::last_rte_errno(),
                 diagnosis,
             }
         })?;
@@ -130,18 +123,17 @@ impl Mempool {
         })
     }
 
-    /// Octets of frame that a buffer holds.
+    /// Bytes of frame data that a buffer holds.
     pub const fn data_room(&self) -> u16 {
         self.data_room
     }
 
-    /// How many buffers the pool has in all.
+    /// Total number of buffers in the pool.
     pub const fn capacity(&self) -> u32 {
         self.mbufs
     }
 
-    /// How many buffers are free now, those in caches included. Walks the caches: not for the
-    /// packet path.
+    /// Number of free buffers, including cached ones. Walks all caches, so it is too slow for the packet path.
     pub fn available(&self) -> u32 {
         // SAFETY: the pool is never freed.
         unsafe { dpdk_sys::rte_mempool_avail_count(self.raw.as_ptr()) }
@@ -155,14 +147,14 @@ impl Mempool {
         self.raw.as_ptr()
     }
 
-    /// One empty buffer, unless the pool has run dry.
+    /// Allocates one empty buffer, or returns `None` if the pool is exhausted.
     #[inline]
     pub fn allocate(&self) -> Option<Mbuf> {
         let mut raw = std::ptr::null_mut();
         // SAFETY: the pool is never freed and `raw` has room for one pointer.
         let code = unsafe { dpdk_sys::sluice_mbuf_alloc_bulk(self.as_raw(), &raw mut raw, 1) };
         let raw = NonNull::new(raw).filter(|_| code == 0)?;
-        // SAFETY: fresh from the pool, with a reference count of one.
+        // SAFETY: the buffer was just allocated from the pool, with a reference count of one.
         Some(unsafe { Mbuf::from_raw(raw) })
     }
 
@@ -184,13 +176,13 @@ impl Mempool {
         if code != 0 {
             return false;
         }
-        // SAFETY: fresh from the pool, each with a reference count of one.
-        unsafe { adopt(burst, &raw[..count]) };
+        // SAFETY: the buffers were just allocated from the pool, each with a reference count of one.
+        unsafe { extend_from_raw(burst, &raw[..count]) };
         true
     }
 
-    /// A copy of a frame in one part, with the full headroom. `None` if the pool has run dry or the
-    /// frame is longer than a buffer of this pool.
+    /// Copies a frame into a single buffer with full headroom. Returns `None` if the pool is exhausted or the frame
+    /// does not fit.
     #[inline]
     pub fn copy(&self, frame: &Mbuf) -> Option<Mbuf> {
         if frame.frame_len() > u32::from(self.data_room) {
@@ -200,7 +192,7 @@ impl Mempool {
         frame.parts().all(|part| copy.append(part)).then_some(copy)
     }
 
-    /// A buffer that holds `frame`. `None` as for [`copy`](Self::copy).
+    /// Copies `frame` into a new buffer. Returns `None` if the pool is exhausted or the frame does not fit.
     pub fn frame(&self, frame: &[u8]) -> Option<Mbuf> {
         let mut mbuf = self.allocate()?;
         mbuf.append(frame).then_some(mbuf)

@@ -1,6 +1,6 @@
-//! What is decided about a NIC, from its driver's name, what it says of itself and its settings.
+//! NIC configuration policy, derived from the driver's name, the NIC's capabilities and its settings.
 //!
-//! Nothing here calls DPDK, so all of it is tested without a NIC. `device/nic.rs` carries it out.
+//! This module does not call DPDK, so it is tested without a NIC. `device/nic.rs` applies the policy.
 
 mod driver;
 mod layout;
@@ -15,24 +15,24 @@ pub use settings::{Fec, FlowControl, LinkDetection, NicSettings};
 pub use steering::ControlTraffic;
 pub(crate) use steering::{Rule, steer};
 
-/// Descriptors of a queue for control frames: the bursts of BFD with many peers fit.
+/// Number of descriptors in a control queue, enough for BFD bursts from many peers.
 pub const CONTROL_DESCRIPTORS: u16 = 256;
 
-/// How a started NIC runs.
+/// Operating state of a started NIC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NicReport {
-    /// The speed of its link in Mbit/s when it was last looked at; `None` while it is down or unknown.
+    /// Link speed in Mbit/s at the last poll; `None` if the link is down or the speed is unknown.
     pub speed_mbps: Option<u32>,
-    /// Its queue pairs for data.
+    /// Number of data queue pairs.
     pub queue_pairs: u16,
-    /// Whether it receives frames for every MAC, as far as its driver tells.
+    /// Whether the NIC is promiscuous, as far as its driver reports.
     pub is_promiscuous: bool,
-    /// What an overload of data can crowd out of its receive queues.
+    /// Control traffic that shares receive queues with data, and so can be lost under overload.
     pub unprotected: Vec<ControlTraffic>,
 }
 
 impl NicReport {
-    /// [`unprotected`](Self::unprotected) for people; `None` if there is nothing.
+    /// Formats [`unprotected`](Self::unprotected) for display; `None` if it is empty.
     pub fn unprotected_text(&self) -> Option<String> {
         let names: Vec<String> = self.unprotected.iter().map(ToString::to_string).collect();
         (!names.is_empty()).then(|| names.join(", "))

@@ -8,10 +8,10 @@ use wire::filter::Instruction;
 const LINK_TYPE_ETHERNET: c_int = 1;
 const SNAP_LEN: c_int = 65_535;
 const NETMASK_UNKNOWN: u32 = u32::MAX;
-/// The optimiser can take minutes on a long expression, and this process forwards traffic.
+/// Disables libpcap's optimiser, which can take minutes on a long expression in a process that also forwards traffic.
 const NOT_OPTIMISED: c_int = 0;
 
-/// `struct bpf_program`.
+/// Layout of libpcap's `struct bpf_program`.
 #[repr(C)]
 struct Program {
     len: c_uint,
@@ -33,7 +33,7 @@ unsafe extern "C" {
     fn pcap_close(handle: *mut c_void);
 }
 
-/// Why an expression does not compile, in libpcap's words.
+/// libpcap's error message for an expression that does not compile.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct FilterError(String);
@@ -45,19 +45,19 @@ impl Handle {
     fn error(&self) -> FilterError {
         // SAFETY: the handle is open until it is dropped.
         let text = unsafe { pcap_geterr(self.0.as_ptr()) };
-        // SAFETY: that is the handle's own error buffer, which always ends in a zero.
+        // SAFETY: `text` points to the handle's error buffer, which is always NUL-terminated.
         FilterError(unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned())
     }
 }
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        // SAFETY: `pcap_open_dead` gave the handle, and only this closes it.
+        // SAFETY: the handle came from `pcap_open_dead`, and is closed only here.
         unsafe { pcap_close(self.0.as_ptr()) }
     }
 }
 
-/// The program that selects the Ethernet frames of `expression`. It may block: libpcap resolves host names.
+/// Compiles `expression` into a BPF program for Ethernet frames. May block, because libpcap resolves host names.
 pub fn compile_filter(expression: &str) -> Result<Vec<Instruction>, FilterError> {
     let refuse = |why: &str| FilterError(why.to_owned());
     let expression = CString::new(expression).map_err(|_| refuse("it has a NUL character"))?;
@@ -113,7 +113,7 @@ mod tests {
         "ip[6] & 0x40 != 0",
     ];
 
-    /// An ARP request and a UDP datagram, behind these tags.
+    /// Returns an ARP request and a UDP datagram, both with these VLAN tags.
     fn frames(tags: &[u8]) -> [Vec<u8>; 2] {
         let source = [2, 0, 0, 0, 0, 1];
         let ip = [8, 0, 0x45, 0, 0, 28, 0, 0, 0x40, 0, 64, 17, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2];
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn our_interpreter_agrees_with_libpcap_on_frames_that_are_cut_anywhere() {
+    fn bpf_interpreter_matches_libpcap_on_truncated_frames() {
         let whole = [frames(&[]), frames(&[0x81, 0, 0, 100])].concat();
         let mut matched = 0;
         for expression in EXPRESSIONS {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn with_tags_hidden_a_tagged_frame_matches_like_an_untagged_one() {
+    fn filter_with_hidden_tags_matches_tagged_like_untagged_frames() {
         for expression in EXPRESSIONS {
             let filter = Filter::new(compile_filter(expression).unwrap(), Tags::Hidden).unwrap();
             let verdicts = |tags: &[u8]| frames(tags).map(|frame| filter.matches(&frame));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_syntax_and_loops_are_refused() {
+    fn filters_with_bad_syntax_or_loops_are_rejected() {
         assert!(compile_filter("tcp and").unwrap_err().to_string().contains("syntax error"));
         assert!(compile_filter("arp\0").is_err());
         let looping = compile_filter("ip6 protochain 6").unwrap();

@@ -1,4 +1,4 @@
-//! A lock between threads of different priorities.
+//! A mutex with priority inheritance, for threads of different priorities.
 
 use std::cell::UnsafeCell;
 use std::fmt;
@@ -6,49 +6,49 @@ use std::marker::PhantomData;
 use std::mem::MaybeUninit;
 use std::ops::{Deref, DerefMut};
 
-/// Mutual exclusion whose owner runs with the priority of whoever waits for it (`PTHREAD_PRIO_INHERIT`, POSIX.1-2008).
+/// A mutex whose owner inherits the priority of its waiters (`PTHREAD_PRIO_INHERIT`, POSIX.1-2008).
 ///
-/// With any other lock a real-time thread waits until an ordinary one, which holds it and is not on a CPU, has its turn:
-/// on a busy host for tens of milliseconds.
+/// With an ordinary mutex, a real-time thread waits until a preempted owner is scheduled again, which takes tens of
+/// milliseconds on a busy host.
 pub struct PriorityMutex<T> {
-    /// In a box: the kernel knows it by its address.
+    /// Boxed, because the kernel identifies the mutex by its address.
     lock: Box<UnsafeCell<libc::pthread_mutex_t>>,
     value: UnsafeCell<T>,
 }
 
-// SAFETY: the value is reached by the owner of the lock only, and that is one thread at a time.
+// SAFETY: the value is `Send`, and the pthread mutex is boxed, so it stays in place when `self` moves.
 unsafe impl<T: Send> Send for PriorityMutex<T> {}
-// SAFETY: the same.
+// SAFETY: only the lock's owner accesses the value, so one thread at a time, and the value is `Send`.
 unsafe impl<T: Send> Sync for PriorityMutex<T> {}
 
 /// `PTHREAD_PRIO_INHERIT` of glibc's `pthread.h`, which the `libc` crate does not have.
 const PRIO_INHERIT: libc::c_int = 1;
 
 impl<T> PriorityMutex<T> {
-    /// A lock that nobody has.
+    /// Creates an unlocked mutex.
     pub fn new(value: T) -> Self {
         let lock = Box::new(UnsafeCell::new(libc::PTHREAD_MUTEX_INITIALIZER));
         let mut attributes = MaybeUninit::uninit();
-        // Where the system refuses one of these, the initialiser's plain lock stays.
-        // SAFETY: this initialises them.
+        // If any of these calls fails, the mutex keeps its static initializer and has no priority inheritance.
+        // SAFETY: `attributes` is valid for writes, and this call initializes it.
         if unsafe { libc::pthread_mutexattr_init(attributes.as_mut_ptr()) } == 0 {
-            // SAFETY: they are initialised.
+            // SAFETY: `pthread_mutexattr_init` has initialized `attributes`.
             let code = unsafe {
                 libc::pthread_mutexattr_setprotocol(attributes.as_mut_ptr(), PRIO_INHERIT)
             };
             if code == 0 {
-                // SAFETY: the attributes are initialised, and nobody knows the lock yet.
+                // SAFETY: the attributes are initialized, and the mutex is not shared yet.
                 unsafe { libc::pthread_mutex_init(lock.get(), attributes.as_ptr()) };
             }
-            // SAFETY: they are initialised, and not used any more.
+            // SAFETY: the attributes are initialized, and are not used afterwards.
             unsafe { libc::pthread_mutexattr_destroy(attributes.as_mut_ptr()) };
         }
         Self { lock, value: UnsafeCell::new(value) }
     }
 
-    /// Waits for the lock. Whoever has it must not ask for it again.
+    /// Blocks until the lock is acquired. The lock is not reentrant.
     pub fn lock(&self) -> PriorityGuard<'_, T> {
-        // SAFETY: the lock was initialised in `new`, and stays where it is.
+        // SAFETY: the mutex was initialized in `new`, and is boxed, so it does not move.
         unsafe { libc::pthread_mutex_lock(self.lock.get()) };
         PriorityGuard { mutex: self, not_send: PhantomData }
     }
@@ -62,7 +62,7 @@ impl<T: Default> Default for PriorityMutex<T> {
 
 impl<T> Drop for PriorityMutex<T> {
     fn drop(&mut self) {
-        // SAFETY: it was initialised in `new`, and a guard would borrow it: nobody has it.
+        // SAFETY: the mutex was initialized in `new`, and is unlocked, because a guard would borrow `self`.
         unsafe { libc::pthread_mutex_destroy(self.lock.get()) };
     }
 }
@@ -73,11 +73,11 @@ impl<T> fmt::Debug for PriorityMutex<T> {
     }
 }
 
-/// The right to the value of a [`PriorityMutex`], until it is dropped.
+/// Grants access to the value of a [`PriorityMutex`], and unlocks it when dropped.
 #[derive(Debug)]
 pub struct PriorityGuard<'a, T> {
     mutex: &'a PriorityMutex<T>,
-    /// The thread that has taken a lock gives it back.
+    /// Makes the guard `!Send`: the locking thread must also unlock.
     not_send: PhantomData<*const ()>,
 }
 
@@ -85,21 +85,21 @@ impl<T> Deref for PriorityGuard<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        // SAFETY: this thread has the lock.
+        // SAFETY: this thread holds the lock.
         unsafe { &*self.mutex.value.get() }
     }
 }
 
 impl<T> DerefMut for PriorityGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
-        // SAFETY: this thread has the lock, and the guard is borrowed for as long.
+        // SAFETY: this thread holds the lock, and the guard stays mutably borrowed while the reference lives.
         unsafe { &mut *self.mutex.value.get() }
     }
 }
 
 impl<T> Drop for PriorityGuard<'_, T> {
     fn drop(&mut self) {
-        // SAFETY: this thread has taken the lock, and gives it back once.
+        // SAFETY: this thread locked the mutex, and unlocks it exactly once.
         unsafe { libc::pthread_mutex_unlock(self.mutex.lock.get()) };
     }
 }
@@ -109,13 +109,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_one_thread_at_a_time_has_it() {
-        const TURNS: u64 = 20_000;
+    fn priority_mutex_provides_mutual_exclusion() {
+        const ITERATIONS: u64 = 20_000;
         let sum = PriorityMutex::new((0_u64, 0_u64));
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
-                    for _ in 0..TURNS {
+                    for _ in 0..ITERATIONS {
                         let mut both = sum.lock();
                         both.0 += 1;
                         assert_eq!(both.0, both.1 + 1);
@@ -124,6 +124,6 @@ mod tests {
                 });
             }
         });
-        assert_eq!(*sum.lock(), (4 * TURNS, 4 * TURNS));
+        assert_eq!(*sum.lock(), (4 * ITERATIONS, 4 * ITERATIONS));
     }
 }

@@ -1,7 +1,7 @@
 //! Receive and transmit queues.
 
 use crate::device::Lease;
-use crate::mbuf::{Mbuf, adopt, give_up};
+use crate::mbuf::{Mbuf, drain_raw, extend_from_raw};
 use crate::memif::driver as memif;
 use crate::{packet, vhost};
 use arrayvec::ArrayVec;
@@ -10,7 +10,7 @@ use std::ffi::c_void;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 
-/// The most frames of a burst. Some drivers give no more than 32 at once.
+/// Maximum number of frames in a burst. Some drivers return at most 32 per call.
 pub const BURST: usize = 64;
 
 /// A receive queue of a started device: movable to another thread, never shared between two.
@@ -39,13 +39,13 @@ enum Transmit {
     Xdp(Box<packet::xdp::Sender>),
 }
 
-/// One index of one ethdev. Whoever holds it is the only one to.
+/// Exclusive handle to one queue of an ethdev.
 #[derive(Debug)]
 struct RawQueue {
     fast_path: *const FastPath,
     index: u16,
     lease: Arc<Lease>,
-    /// The driver chains frames that fit into one buffer.
+    /// Whether to linearize received frames, because the driver chains frames that fit into one buffer.
     joins_frames: bool,
     verifies_checksums: bool,
     computes_checksums: bool,
@@ -74,49 +74,49 @@ impl RawQueue {
         }
     }
 
-    /// Fills `places` from the front with buffers that are the caller's then, and says how many.
+    /// Fills `slots` from the front with buffers that the caller then owns, and returns their number.
     #[inline]
-    fn receive(&mut self, places: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
+    fn receive(&mut self, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
         let fast_path = self.fast_path;
-        // SAFETY: the entry is part of a static table. DPDK rewrites it when the device stops, which
-        // `lease` prevents, and when it is removed, with functions that do nothing.
+        // SAFETY: the entry is part of a static table. DPDK rewrites it only when the device stops, which `lease`
+        // prevents, and on removal, with no-op functions.
         let function = unsafe { (*fast_path).rx_pkt_burst };
         let Some(function) = function else { return 0 };
-        // SAFETY: as above.
+        // SAFETY: `fast_path` points into a static table, and `lease` keeps the device started, so the entry is valid.
         let queues = unsafe { (*fast_path).rxq.data };
         let queue = queues.wrapping_add(usize::from(self.index));
         // SAFETY: the device is started (`lease`), so its table of queues has this index.
         let queue: *mut c_void = unsafe { *queue };
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
-        let room = places.len().min(BURST) as u16;
-        let places = places.as_mut_ptr().cast();
-        // SAFETY: the queue is set up and started, no other thread polls it (`&mut self`), and there
-        // are `room` places. Receive callbacks are skipped: nothing here installs any.
-        let count = unsafe { function(queue, places, room) }.min(room);
+        let room = slots.len().min(BURST) as u16;
+        let slots = slots.as_mut_ptr().cast();
+        // SAFETY: the queue is set up and started, no other thread polls it (`&mut self`), and `slots` has `room`
+        // elements. Receive callbacks are skipped, because none is installed.
+        let count = unsafe { function(queue, slots, room) }.min(room);
         if count > 0 && self.joins_frames {
-            // SAFETY: the driver has filled `count` places with buffers that are ours alone.
-            unsafe { dpdk_sys::sluice_mbuf_join_bulk(places, count.into()) };
+            // SAFETY: the driver has filled `count` slots with buffers that we own exclusively.
+            unsafe { dpdk_sys::sluice_mbuf_join_bulk(slots, count.into()) };
         }
         if count > 0 && self.verifies_checksums {
             let flag = dpdk_sys::SLUICE_CHECKSUM_VERIFIED;
-            // SAFETY: as above.
-            unsafe { dpdk_sys::sluice_mbuf_mark_verified(places, count.into(), flag) };
+            // SAFETY: the driver has filled `count` slots with buffers that we own exclusively.
+            unsafe { dpdk_sys::sluice_mbuf_mark_verified(slots, count.into(), flag) };
         }
         usize::from(count)
     }
 
-    /// Gives the driver at most [`BURST`] buffers from the front, and says how many it took.
+    /// Passes at most [`BURST`] buffers from the front to the driver, and returns how many it took.
     ///
     /// # Safety
-    /// The buffers are the caller's to give away.
+    /// The caller owns the buffers, and does not use those that this call takes.
     #[inline]
     unsafe fn transmit(&mut self, frames: &mut [*mut rte_mbuf]) -> usize {
         let fast_path = self.fast_path;
-        // SAFETY: the entry is part of a static table. DPDK rewrites it when the device stops, which
-        // `lease` prevents, and when it is removed, with functions that do nothing.
+        // SAFETY: the entry is part of a static table. DPDK rewrites it only when the device stops, which `lease`
+        // prevents, and on removal, with no-op functions.
         let function = unsafe { (*fast_path).tx_pkt_burst };
         let Some(function) = function else { return 0 };
-        // SAFETY: as above.
+        // SAFETY: `fast_path` points into a static table, and `lease` keeps the device started, so the entry is valid.
         let queues = unsafe { (*fast_path).txq.data };
         let queue = queues.wrapping_add(usize::from(self.index));
         // SAFETY: the device is started (`lease`), so its table of queues has this index.
@@ -124,8 +124,8 @@ impl RawQueue {
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = frames.len().min(BURST) as u16;
         let frames = frames.as_mut_ptr();
-        // SAFETY: the queue is set up and started, no other thread uses it (`&mut self`), and there
-        // are `count` buffers to give away.
+        // SAFETY: the queue is set up and started, no other thread uses it (`&mut self`), and the caller gives up the
+        // `count` buffers.
         usize::from(unsafe { function(queue, frames, count) }.min(count))
     }
 }
@@ -138,23 +138,23 @@ impl RxQueue {
         Self(Receive::Ethdev(RawQueue::new(lease, index)))
     }
 
-    pub(crate) const fn of_vm(receiver: vhost::Receiver) -> Self {
+    pub(crate) const fn from_vhost(receiver: vhost::Receiver) -> Self {
         Self(Receive::Vhost(receiver))
     }
 
-    pub(crate) const fn of_memif(queue: memif::Queue) -> Self {
+    pub(crate) const fn from_memif(queue: memif::Queue) -> Self {
         Self(Receive::Memif(queue))
     }
 
-    pub(crate) fn of_xdp(receiver: packet::xdp::Receiver) -> Self {
+    pub(crate) fn from_xdp(receiver: packet::xdp::Receiver) -> Self {
         Self(Receive::Xdp(Box::new(receiver)))
     }
 
-    pub(crate) fn of_socket(receiver: packet::Receiver) -> Self {
+    pub(crate) fn from_socket(receiver: packet::Receiver) -> Self {
         Self(Receive::Packet(Box::new(receiver)))
     }
 
-    /// The number of the queue on its device.
+    /// The index of the queue on its device.
     pub const fn index(&self) -> u16 {
         match &self.0 {
             Receive::Ethdev(queue) => queue.index,
@@ -164,35 +164,35 @@ impl RxQueue {
         }
     }
 
-    /// Whether a VM sends into it: one of perhaps a thousand queues, most of them idle.
-    pub const fn is_of_vm(&self) -> bool {
+    /// Whether this is a VM's vhost-user queue. A host may have a thousand of them, most of them idle.
+    pub const fn is_vhost(&self) -> bool {
         matches!(self.0, Receive::Vhost(_))
     }
 
-    /// Whether its frames may have an [`Offload`](crate::Offload) in them. Such a frame must be
-    /// finished, or go to a queue that [accepts it](TxQueue::accepted_offloads).
+    /// Whether received frames may carry a pending [`Offload`](crate::Offload). Such a frame must be finished, or sent
+    /// on a queue that [accepts it](TxQueue::accepted_offloads).
     #[inline]
     pub const fn has_offloads(&self) -> bool {
         matches!(&self.0, Receive::Vhost(receiver) if receiver.has_offloads())
     }
 
-    /// Appends what has arrived, at most [`BURST`] frames and the room in `burst`, and says how many.
-    /// Does not wait. Some drivers give nothing while there is room for only a few.
+    /// Appends received frames to `burst`, at most [`BURST`] and as many as fit, and returns their number. Does not
+    /// block. Some drivers return nothing if only a few slots are free.
     #[inline]
     pub fn receive<F: From<Mbuf>, const N: usize>(&mut self, burst: &mut ArrayVec<F, N>) -> usize {
         let mut raw = [MaybeUninit::<*mut rte_mbuf>::uninit(); BURST];
-        let places = &mut raw[..burst.remaining_capacity().min(BURST)];
+        let slots = &mut raw[..burst.remaining_capacity().min(BURST)];
         let count = match &mut self.0 {
-            Receive::Ethdev(queue) => queue.receive(places),
-            Receive::Memif(queue) => queue.receive(places),
-            Receive::Vhost(receiver) => receiver.receive(places),
-            Receive::Packet(receiver) => receiver.receive(places),
-            Receive::Xdp(receiver) => receiver.receive(places),
+            Receive::Ethdev(queue) => queue.receive(slots),
+            Receive::Memif(queue) => queue.receive(slots),
+            Receive::Vhost(receiver) => receiver.receive(slots),
+            Receive::Packet(receiver) => receiver.receive(slots),
+            Receive::Xdp(receiver) => receiver.receive(slots),
         };
-        // SAFETY: the driver has filled so many places.
-        let raw = unsafe { std::slice::from_raw_parts(places.as_ptr().cast(), count) };
-        // SAFETY: the driver gives the buffers away, each with a reference count of one.
-        unsafe { adopt(burst, raw) };
+        // SAFETY: the driver has initialized the first `count` slots.
+        let raw = unsafe { std::slice::from_raw_parts(slots.as_ptr().cast(), count) };
+        // SAFETY: the driver hands over ownership of the buffers, each with a reference count of one.
+        unsafe { extend_from_raw(burst, raw) };
         count
     }
 }
@@ -207,23 +207,23 @@ impl TxQueue {
         Self(Transmit::Ethdev(RawQueue { express, ..RawQueue::new(lease, index) }))
     }
 
-    pub(crate) const fn of_vm(sender: vhost::Sender) -> Self {
+    pub(crate) const fn from_vhost(sender: vhost::Sender) -> Self {
         Self(Transmit::Vhost(sender))
     }
 
-    pub(crate) const fn of_memif(queue: memif::Queue) -> Self {
+    pub(crate) const fn from_memif(queue: memif::Queue) -> Self {
         Self(Transmit::Memif(queue))
     }
 
-    pub(crate) fn of_xdp(sender: packet::xdp::Sender) -> Self {
+    pub(crate) fn from_xdp(sender: packet::xdp::Sender) -> Self {
         Self(Transmit::Xdp(Box::new(sender)))
     }
 
-    pub(crate) const fn of_socket(sender: packet::Sender) -> Self {
+    pub(crate) const fn from_socket(sender: packet::Sender) -> Self {
         Self(Transmit::Packet(sender))
     }
 
-    /// The number of the queue on its device.
+    /// The index of the queue on its device.
     pub const fn index(&self) -> u16 {
         match &self.0 {
             Transmit::Ethdev(queue) => queue.index,
@@ -233,41 +233,41 @@ impl TxQueue {
         }
     }
 
-    /// Whether it leads to a VM, whose rings may stay full for any time.
-    pub const fn is_of_vm(&self) -> bool {
+    /// Whether this is a VM's vhost-user queue, whose rings may stay full indefinitely.
+    pub const fn is_vhost(&self) -> bool {
         matches!(self.0, Transmit::Vhost(_))
     }
 
-    /// Whether a UDP checksum may be [left](Mbuf::leave_udp_checksum) to it.
+    /// Whether the queue supports [UDP checksum offload](Mbuf::offload_udp_checksum).
     #[inline]
     pub const fn computes_checksums(&self) -> bool {
         matches!(&self.0, Transmit::Ethdev(queue) if queue.computes_checksums)
     }
 
-    /// Which frames it sends with an [`Offload`](crate::Offload) in them. `None`: never any.
+    /// The pending [`Offload`](crate::Offload)s that this queue can pass on; `None` if it never accepts any.
     pub fn accepted_offloads(&self) -> Option<vhost::AcceptedOffloads> {
         let Transmit::Vhost(sender) = &self.0 else { return None };
         sender.accepted_offloads()
     }
 
-    /// Octets of the longest frame that the device sends, without FCS. Some drivers discard longer
-    /// ones in silence.
+    /// Length in bytes of the longest frame that the device sends, without FCS. Some drivers silently discard longer
+    /// ones.
     #[inline]
-    pub fn frame_octets_max(&self) -> u32 {
+    pub fn max_frame_len(&self) -> u32 {
         match &self.0 {
-            Transmit::Ethdev(queue) => queue.lease.frame_octets_max(),
-            Transmit::Memif(queue) => queue.frame_octets_max,
-            Transmit::Vhost(sender) => sender.frame_octets_max(),
-            Transmit::Packet(sender) => sender.frame_octets_max(),
-            Transmit::Xdp(sender) => sender.frame_octets_max(),
+            Transmit::Ethdev(queue) => queue.lease.max_frame_len(),
+            Transmit::Memif(queue) => queue.max_frame_len,
+            Transmit::Vhost(sender) => sender.max_frame_len(),
+            Transmit::Packet(sender) => sender.max_frame_len(),
+            Transmit::Xdp(sender) => sender.max_frame_len(),
         }
     }
 
-    /// Hands frames to the driver from the front of `burst`, removes them there and says how many.
-    /// What stays did not fit now. At most [`BURST`] frames go at once, and to a VM by its first ring.
+    /// Sends at most [`BURST`] frames from the front of `burst`, removes them from it and returns their number. Frames
+    /// that did not fit stay in `burst`. Frames to a VM use its first ring.
     ///
-    /// `F` is [`Mbuf`] or a type around one that can be taken apart and put together again: what is
-    /// sent was owned, which a reference is not.
+    /// `F` is [`Mbuf`] or an owning wrapper that converts to and from it. A reference does not qualify, so only owned
+    /// buffers are sent.
     #[inline]
     pub fn transmit<F: Into<Mbuf> + From<Mbuf>, const N: usize>(
         &mut self,
@@ -276,8 +276,8 @@ impl TxQueue {
         self.transmit_by_flow(burst, |_| 0)
     }
 
-    /// As [`transmit`](Self::transmit), for control frames: by a queue that data does not fill, if
-    /// the device has one.
+    /// Like [`transmit`](Self::transmit), but for control frames: uses the device's separate control queue if it has
+    /// one.
     pub fn transmit_ahead<F: Into<Mbuf> + From<Mbuf>, const N: usize>(
         &mut self,
         burst: &mut ArrayVec<F, N>,
@@ -288,8 +288,8 @@ impl TxQueue {
         }
     }
 
-    /// As [`transmit`](Self::transmit), but a VM with several rings gets each frame by the one that
-    /// its hash picks. Other devices never call `flow_hash`.
+    /// Like [`transmit`](Self::transmit), but for a VM with several rings, `flow_hash` selects each frame's ring. Other
+    /// devices never call `flow_hash`.
     #[inline]
     pub fn transmit_by_flow<F: Into<Mbuf> + From<Mbuf>, const N: usize>(
         &mut self,
@@ -299,22 +299,22 @@ impl TxQueue {
         if burst.is_empty() {
             return 0;
         }
-        let mut places = [MaybeUninit::uninit(); N];
-        let raw = give_up(burst, &mut places);
+        let mut slots = [MaybeUninit::uninit(); N];
+        let raw = drain_raw(burst, &mut slots);
         let sent = match &mut self.0 {
-            // SAFETY: the buffers were ours alone until they were given up.
+            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Ethdev(queue) => unsafe { queue.transmit(raw) },
-            // SAFETY: as above.
+            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Memif(queue) => unsafe { queue.transmit(raw) },
-            // SAFETY: as above.
+            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Vhost(sender) => unsafe { sender.transmit(raw, flow_hash) },
-            // SAFETY: as above.
+            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Packet(sender) => unsafe { sender.transmit(raw) },
-            // SAFETY: as above.
+            // SAFETY: `burst` owned the buffers exclusively, and `drain_raw` has released them.
             Transmit::Xdp(sender) => unsafe { sender.transmit(raw) },
         };
-        // SAFETY: the driver owns the first `sent` now and frees them; it did not take the others.
-        unsafe { adopt(burst, raw.get(sent..).unwrap_or_default()) };
+        // SAFETY: the driver owns and frees the first `sent` buffers; we still own the others.
+        unsafe { extend_from_raw(burst, raw.get(sent..).unwrap_or_default()) };
         sent
     }
 }

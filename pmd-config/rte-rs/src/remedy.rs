@@ -1,15 +1,15 @@
-//! From what DPDK logged to what a person can do about it.
+//! Maps DPDK log messages to remedies for the operator.
 
 use crate::log::{LogLevel, LogLine};
-use crate::wording::Phrase;
+use crate::log_phrase::Phrase;
 use std::fmt;
 
-/// What DPDK said when it refused something, and what to do.
+/// DPDK's log lines for a failed operation, and a suggested remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnosis {
-    /// DPDK's own lines, oldest first.
+    /// DPDK's log lines, oldest first.
     pub lines: Vec<LogLine>,
-    /// What to do, if the lines are known ones.
+    /// Suggested fix, if a line matches a known phrase.
     pub remedy: Option<&'static str>,
 }
 
@@ -21,8 +21,8 @@ const NEEDS_PHYSICAL: &str = "a NIC on uio or on vfio without an IOMMU needs CAP
                               has to be bound when sluiced starts: run `sluice host setup`, and \
                               restart sluiced";
 
-/// What helps, in the order of preference. DPDK's own lines are shown with or without a remedy, and
-/// a test fails on a release that lacks one of these phrases.
+/// Known log phrases and their remedies, in order of precedence. DPDK's lines are shown with or without a remedy, and a
+/// test fails if the installed release lacks one of these phrases.
 const REMEDIES: &[(Phrase, &str)] = &[
     (eal("physical addresses are not available"), NEEDS_PHYSICAL),
     (Phrase::new("librte_bus_pci", "iova mode but current mode"), NEEDS_PHYSICAL),
@@ -66,26 +66,26 @@ const REMEDIES: &[(Phrase, &str)] = &[
         "run as root or grant the capabilities that the service unit lists",
     ),
     (eal("cannot find device"), "no such device: check its address with `lspci -D`"),
-    // DPDK says this of every failed probe, whatever the cause.
+    // DPDK logs this for every failed probe, whatever the cause.
     (eal("driver cannot attach the device"), "run `sluice check --host`"),
 ];
 
 impl Diagnosis {
-    /// Looks for a known complaint; errors count before warnings.
+    /// Searches `lines` for a known phrase. Errors take precedence over warnings.
     pub(crate) fn of(lines: Vec<LogLine>) -> Self {
         let find = |wanted: fn(LogLevel) -> bool| {
-            let is_said = |phrase: &Phrase| {
+            let is_logged = |phrase: &Phrase| {
                 lines.iter().any(|line| wanted(line.level) && phrase.is_in(&line.text))
             };
-            REMEDIES.iter().find(|(phrase, _)| is_said(phrase)).map(|(_, remedy)| *remedy)
+            REMEDIES.iter().find(|(phrase, _)| is_logged(phrase)).map(|(_, remedy)| *remedy)
         };
         let remedy = find(|level| level == LogLevel::Error)
             .or_else(|| find(|level| level > LogLevel::Error));
         Self { lines, remedy }
     }
 
-    /// The lines that say what went wrong: errors, or else whatever is more than detail.
-    fn complaints(&self) -> impl Iterator<Item = &str> {
+    /// The lines that explain the failure: the errors if there are any, otherwise warnings and notices.
+    fn relevant_lines(&self) -> impl Iterator<Item = &str> {
         let worst = if self.lines.iter().any(|line| line.level == LogLevel::Error) {
             LogLevel::Error
         } else {
@@ -98,7 +98,7 @@ impl Diagnosis {
 impl fmt::Display for Diagnosis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";
-        for line in self.complaints() {
+        for line in self.relevant_lines() {
             write!(f, "{separator}{line}")?;
             separator = "; ";
         }
@@ -118,7 +118,7 @@ mod tests {
     use crate::{Eal, EalOptions};
 
     #[test]
-    fn this_dpdk_prints_every_phrase_that_has_a_remedy() {
+    fn installed_dpdk_contains_every_remedy_phrase() {
         Eal::start(&EalOptions::ordinary(16)).unwrap();
         let phrases = REMEDIES.iter().map(|(phrase, _)| *phrase);
         let missing: Vec<_> = phrases.filter(|phrase| phrase.is_printed() != Some(true)).collect();
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_of_a_failed_probe_counts_before_the_failure() {
+    fn specific_remedy_wins_over_generic_probe_failure() {
         let remedy = |texts: &[&str]| {
             let line = |text: &&str| LogLine { level: LogLevel::Error, text: (*text).to_owned() };
             Diagnosis::of(texts.iter().map(line).collect()).remedy.unwrap()

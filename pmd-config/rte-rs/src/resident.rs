@@ -1,19 +1,19 @@
-//! The program's own code stays in memory.
+//! Locks the program's code in memory.
 //!
-//! What was mapped from a file and not used for a while may be dropped by the kernel, and is read from disk again
-//! when it is needed. The code that takes over from a dead host is such code: it runs once a year, and then within
-//! milliseconds.
+//! The kernel may evict file-backed pages that have not been used for a while, and has to read them from disk again.
+//! Fail-over code is such a case: it runs rarely, but must then finish within milliseconds.
 
 use std::{fs, io, ptr};
 
-/// Locks what this process has mapped from files so far: the program, its libraries and drivers.
+/// Locks all current file mappings of this process: the program, its libraries and drivers.
 ///
 /// # Errors
-/// The process may not lock so much memory (`ENOMEM`, `EPERM`, `EAGAIN`: `RLIMIT_MEMLOCK`, `CAP_IPC_LOCK`).
+/// Fails with `ENOMEM`, `EPERM` or `EAGAIN` if the process may not lock this much memory (see `RLIMIT_MEMLOCK` and
+/// `CAP_IPC_LOCK`).
 pub fn lock_code() -> io::Result<()> {
     let maps = fs::read_to_string("/proc/self/maps")?;
-    for (start, length) in maps.lines().filter_map(code) {
-        // SAFETY: locking changes no content, and a range that is no longer mapped is refused.
+    for (start, length) in maps.lines().filter_map(parse_code_mapping) {
+        // SAFETY: `mlock` does not change memory contents, and fails on a range that is no longer mapped.
         let result = unsafe { libc::mlock(ptr::without_provenance(start), length) };
         if result != 0 {
             return Err(io::Error::last_os_error());
@@ -22,9 +22,9 @@ pub fn lock_code() -> io::Result<()> {
     Ok(())
 }
 
-/// Start and length of a line of `/proc/self/maps` (proc(5)) that is private to this process, readable, and has a
-/// file behind it.
-fn code(line: &str) -> Option<(usize, usize)> {
+/// Parses a line of `/proc/self/maps` (proc(5)). Returns start and length if the mapping is private, readable and
+/// file-backed.
+fn parse_code_mapping(line: &str) -> Option<(usize, usize)> {
     let mut words = line.split_ascii_whitespace();
     let (start, end) = words.next()?.split_once('-')?;
     let [start, end] = [start, end].map(|text| usize::from_str_radix(text, 16));
@@ -40,9 +40,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_private_readable_files_are_code() {
+    fn only_private_readable_file_mappings_are_locked() {
         let line = "55d0c0001000-55d0c0003000 r-xp 00001000 08:01 1311 /usr/bin/my program";
-        assert_eq!(code(line), Some((0x55d0_c000_1000, 0x2000)));
+        assert_eq!(parse_code_mapping(line), Some((0x55d0_c000_1000, 0x2000)));
         for other in [
             "7f00-8000 rw-p 00000000 00:00 0 [heap]",
             "7f00-8000 ---p 00001000 08:01 1311 /usr/lib/gap.so",
@@ -50,18 +50,19 @@ mod tests {
             "nonsense",
             "",
         ] {
-            assert_eq!(code(other), None, "{other}");
+            assert_eq!(parse_code_mapping(other), None, "{other}");
         }
     }
 
     #[test]
-    fn locked_code_is_counted_by_the_kernel() {
+    fn kernel_reports_code_as_locked_memory() {
         lock_code().unwrap();
         let maps = fs::read_to_string("/proc/self/maps").unwrap();
-        let octets: usize = maps.lines().filter_map(code).map(|(_, length)| length).sum();
+        let bytes: usize =
+            maps.lines().filter_map(parse_code_mapping).map(|(_, length)| length).sum();
         let status = fs::read_to_string("/proc/self/status").unwrap();
         let counted = status.lines().find_map(|line| line.strip_prefix("VmLck:")).unwrap();
         let kilobytes: usize = counted.trim().trim_end_matches(" kB").parse().unwrap();
-        assert!(octets > 0 && kilobytes * 1024 >= octets, "{octets} octets, {counted}");
+        assert!(bytes > 0 && kilobytes * 1024 >= bytes, "{bytes} octets, {counted}");
     }
 }

@@ -1,4 +1,4 @@
-//! Memory that another process maps too.
+//! Memory shared with another process.
 
 use std::ffi::CStr;
 use std::fs::File;
@@ -15,17 +15,17 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 pub struct SharedMemory {
     base: NonNull<u8>,
     len: usize,
-    /// In whole pages of the file: hugepages cannot be unmapped in part.
+    /// `len` rounded up to the file's page size, because a hugepage cannot be partly unmapped.
     mapped_len: usize,
 }
 
-// SAFETY: a mapping belongs to no thread.
+// SAFETY: a mapping is not tied to a thread.
 unsafe impl Send for SharedMemory {}
-// SAFETY: only raw pointers are handed out.
+// SAFETY: a shared reference hands out only raw pointers and never accesses the memory.
 unsafe impl Sync for SharedMemory {}
 
 impl SharedMemory {
-    /// New memory, all zeros, with its file. The peer cannot shorten the file.
+    /// Creates zeroed memory and returns it with its file, which is sealed so that the peer cannot shrink it.
     pub fn create(name: &CStr, len: usize) -> io::Result<(Self, File)> {
         let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
         let file = File::from(memfd_create(name, flags)?);
@@ -34,7 +34,7 @@ impl SharedMemory {
         Ok((Self::map(&file, len as u64)?, file))
     }
 
-    /// Maps the first `len` bytes of a file, which must have as many.
+    /// Maps the first `len` bytes of a file. Fails if the file is shorter.
     pub fn map(file: &File, len: u64) -> io::Result<Self> {
         let metadata = file.metadata()?;
         if len > metadata.len() {
@@ -46,7 +46,7 @@ impl SharedMemory {
         let mapped_len = usize::try_from(mapped_len).map_err(io::Error::other)?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
         let access = libc::PROT_READ | libc::PROT_WRITE;
-        // A file of hugepages may have holes, for which no pages are to be set aside.
+        // A hugepage file may have holes; do not reserve pages for them.
         let flags = libc::MAP_SHARED | libc::MAP_NORESERVE;
         // SAFETY: the kernel chooses the address, so no other memory is affected.
         let base =
@@ -55,32 +55,32 @@ impl SharedMemory {
         Ok(Self { base: base.ok_or_else(io::Error::last_os_error)?, len, mapped_len })
     }
 
-    /// The first byte, at the start of a page.
+    /// The page-aligned start of the mapping.
     #[inline]
     pub const fn base(&self) -> NonNull<u8> {
         self.base
     }
 
-    /// How many bytes there are.
+    /// Length of the mapping in bytes.
     #[inline]
     pub const fn size(&self) -> usize {
         self.len
     }
 
-    /// The address of `len` bytes from `offset` on, if all are inside.
+    /// Returns the address of `len` bytes at `offset`, if the whole range is inside the mapping.
     #[inline]
     pub const fn at(&self, offset: u32, len: u32) -> Option<NonNull<u8>> {
         if offset as u64 + len as u64 > self.len as u64 {
             return None;
         }
-        // SAFETY: inside the mapping, as just checked.
+        // SAFETY: `offset + len` was just checked to be inside the mapping.
         Some(unsafe { self.base.add(offset as usize) })
     }
 }
 
 impl Drop for SharedMemory {
     fn drop(&mut self) {
-        // SAFETY: `map` made exactly this mapping, and whoever points into it keeps `self`.
+        // SAFETY: `map` created exactly this mapping, and every holder of a pointer into it keeps `self` alive.
         unsafe { libc::munmap(self.base.as_ptr().cast(), self.mapped_len) };
     }
 }

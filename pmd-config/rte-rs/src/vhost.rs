@@ -1,5 +1,5 @@
-//! The host's end of a VM's NIC, on `librte_vhost` itself: DPDK's ethdev driver for it would take one
-//! of 32 device numbers for each VM, and serve only as many of its rings as there are workers.
+//! The host's end of a VM's NIC, built directly on `librte_vhost`. DPDK's vhost ethdev driver would use one of 32 port
+//! IDs per VM, and serve only as many rings as there are workers.
 //!
 //! A device has one receive and one transmit queue, which serve all rings that the VM has enabled.
 //!
@@ -34,14 +34,15 @@ pub use offloaded::{AcceptedOffloads, Offload, OffloadError};
 pub(crate) use queue::{Receiver, Sender};
 pub use socket_file::{SocketAccess, SocketIds};
 
-/// The sockets that the vhost-user devices of a process can have together.
+/// Total number of sockets available to the vhost-user devices of a process.
 ///
-/// The library watches at most 1024 (`MAX_FDS`, in every release from 22.11 to 25.11). Before 24.11 one
-/// is a pipe of its own, and a client that connects again briefly has two.
+/// The library polls at most 1024 descriptors (`MAX_FDS`, in every release from 22.11 to 25.11). Before 24.11 one is
+/// its own pipe, and a reconnecting client briefly uses two.
 pub const VHOST_SLOTS: usize = 1020;
 
 impl Role {
-    /// How many of [`VHOST_SLOTS`] a vhost-user device takes: its connection, and a server's listener.
+    /// Number of [`VHOST_SLOTS`] that a vhost-user device uses: one for its connection, and one for a server's
+    /// listener.
     pub const fn vhost_slots(self) -> usize {
         match self {
             Self::Server => 2,
@@ -53,22 +54,22 @@ impl Role {
 /// A vhost-user device to open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VhostSpec {
-    /// Tells it from the other vhost-user devices of the process, in its name and its MAC.
+    /// Number that is unique among the process's vhost-user devices; part of the device's name and MAC.
     pub number: u16,
-    /// Where it meets the VM.
+    /// Path of the vhost-user socket.
     pub socket: PathBuf,
-    /// Who makes the socket.
+    /// Whether this side creates the socket or connects to it.
     pub role: Role,
-    /// Who may connect to a server.
+    /// Owner, group and mode of a server's socket.
     pub access: SocketAccess,
-    /// Whether the VM is offered TCP segmentation, and frames may pass with an [`Offload`] in them.
+    /// Whether the VM is offered TCP segmentation, and frames may carry a pending [`Offload`].
     pub tso: bool,
 }
 
-/// Why a vhost-user device does not start.
+/// Errors from starting a vhost-user device.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VhostError {
-    /// The library has no room for its sockets.
+    /// The library's socket limit is reached.
     #[error(
         "no room for another vhost-user interface: a host has at most {VHOST_SLOTS} with role = \
          \"client\", and one with role = \"server\" counts as two; remove one, or use role = \"client\""
@@ -80,50 +81,44 @@ pub enum VhostError {
          raise the hard limit (LimitNOFILE= of the service, or `ulimit -n`)"
     )]
     FileLimit {
-        /// With this one.
+        /// Number of devices, including this one.
         devices: u64,
-        /// What they need.
+        /// Number of open files that they need.
         needed: u64,
-        /// The hard limit.
+        /// The hard limit of open files.
         limit: u64,
     },
-    /// Something else is at the path.
+    /// The path is taken by a live socket or another file.
     #[error("{} is in use: stop whatever has it, or set socket = to another path", .socket.display())]
-    InUse {
-        /// The path.
-        socket: PathBuf,
-    },
+    InUse { socket: PathBuf },
     /// The owner or the group does not exist.
     #[error("this host has no {what} \"{}\"", .name.escape_debug())]
     UnknownName {
         /// `user` or `group`.
         what: &'static str,
-        /// What was asked for.
+        /// The unknown name.
         name: String,
     },
-    /// The kernel refuses.
+    /// A file operation on the socket failed.
     #[error("cannot {step} the socket {} ({errno}): {remedy}", .socket.display())]
     File {
-        /// What was attempted.
+        /// The operation that failed.
         step: &'static str,
-        /// The path.
         socket: PathBuf,
-        /// Why.
         errno: Errno,
-        /// What to do.
+        /// Suggested fix, shown to the user.
         remedy: &'static str,
     },
-    /// The library refuses.
+    /// `librte_vhost` reported an error.
     #[error("cannot serve vhost-user on {}: {diagnosis}", .socket.display())]
     Library {
-        /// The path.
         socket: PathBuf,
-        /// What it logged.
+        /// The library's log lines.
         diagnosis: Diagnosis,
     },
 }
 
-/// A vhost-user device. Its socket is open from the start until the device and its queues are gone.
+/// A vhost-user device. Its socket is open from `start` until the device and its queues are dropped.
 #[derive(Debug)]
 pub(crate) struct VhostDevice {
     name: String,
@@ -137,7 +132,7 @@ impl VhostDevice {
         Self { name: name.to_owned(), spec, port: Arc::new(Port::new()), socket: None }
     }
 
-    /// Opens the socket. There is one queue each way, however many `config` asks for.
+    /// Opens the socket. There is one queue in each direction, whatever `config` requests.
     pub(crate) fn start(
         &mut self,
         config: &DeviceConfig,
@@ -155,8 +150,8 @@ impl VhostDevice {
         let (receiver, sender) = queue::pair(&socket, &self.spec, pool, u32::from(needed));
         self.socket = Some(socket);
         Ok(Queues {
-            receive: vec![RxQueue::of_vm(receiver)],
-            transmit: vec![TxQueue::of_vm(sender)],
+            receive: vec![RxQueue::from_vhost(receiver)],
+            transmit: vec![TxQueue::from_vhost(sender)],
         })
     }
 
@@ -174,7 +169,7 @@ impl VhostDevice {
         DeviceInfo {
             id: None,
             name: self.name.clone(),
-            // As with DPDK's ethdev driver, which operators know this kind of device by.
+            // Report the name of DPDK's ethdev driver, which operators know.
             driver: "net_vhost".to_owned(),
             mac: [b'V', b'H', b'O', b'S', b'T'.wrapping_add(high), low],
             queues_max: 1,
@@ -182,8 +177,8 @@ impl VhostDevice {
         }
     }
 
-    /// The error of a step that vhost-user has no message for.
-    pub(crate) fn cannot(&self, step: &'static str) -> DeviceError {
+    /// Returns the error for an operation that vhost-user does not support.
+    pub(crate) fn unsupported(&self, step: &'static str) -> DeviceError {
         DeviceError::Step {
             step,
             device: self.name.clone(),
@@ -192,7 +187,7 @@ impl VhostDevice {
         }
     }
 
-    /// Up while the driver of a VM runs.
+    /// The link is up while a VM's driver is running.
     pub(crate) fn link(&self) -> LinkState {
         if self.port.is_running() { LinkState::Up } else { LinkState::Down }
     }
@@ -201,7 +196,7 @@ impl VhostDevice {
         self.port.statistics()
     }
 
-    /// The totals, then the library's counters of each enabled ring, which begin anew with a connection.
+    /// Returns the totals, then the library's counters for each enabled ring, which reset with each connection.
     pub(crate) fn extended_statistics(&self) -> Vec<ExtendedStatistic> {
         [self.statistics().extended(), library::ring_statistics(&self.port)].concat()
     }

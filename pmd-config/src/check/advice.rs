@@ -1,11 +1,12 @@
-//! The commands that findings advise. Each can be pasted into a root shell, and outlasts a reboot.
+//! Builds the commands that findings suggest. Each can be pasted into a root shell, and its effect persists across
+//! reboots.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
 use crate::node::NodeFile;
 
-/// `sluice host setup` for the node file at `source`, told to take `nics`.
+/// The `sluice host setup` command for the node file at `source` and the NICs `nics`.
 pub(crate) fn setup(source: &str, nics: &[String]) -> String {
     let mut command = "sluice host setup".to_owned();
     if source != NodeFile::DEFAULT_PATH {
@@ -17,7 +18,7 @@ pub(crate) fn setup(source: &str, nics: &[String]) -> String {
     command
 }
 
-/// Loads kernel modules.
+/// A command that loads kernel modules, now and at every boot.
 pub(crate) fn modules(names: &[&str]) -> String {
     let (file, names) = (names.join("-"), names.join(" "));
     format!(
@@ -25,7 +26,8 @@ pub(crate) fn modules(names: &[&str]) -> String {
     )
 }
 
-/// Makes a folder, or gives it to `user`. `/run` and `/tmp` are empty after a boot.
+/// A command that creates a directory owned by `user`. Uses tmpfiles.d under `/run` and `/tmp`, which are empty after a
+/// boot.
 pub(crate) fn folder(path: &Path, user: u32) -> String {
     let text = path.to_string_lossy();
     if !["/run", "/var/run", "/tmp"].iter().any(|volatile| path.starts_with(volatile)) {
@@ -36,7 +38,8 @@ pub(crate) fn folder(path: &Path, user: u32) -> String {
     tmpfiles(name.trim_matches('-'), &format!("d \"{escaped}\" - {user} - -"))
 }
 
-/// Not a command, because another folder is usually the better fix.
+/// Advice for a directory that the service may not write to. Not a command, because another directory is usually the
+/// better fix.
 pub(crate) fn writable_for_service(folder: &Path) -> String {
     format!(
         "choose a place in /run/sluice-vm or /var/lib/sluice, or add ReadWritePaths={} with \
@@ -45,18 +48,18 @@ pub(crate) fn writable_for_service(folder: &Path) -> String {
     )
 }
 
-/// Carries out a line of tmpfiles.d(5), now and at every boot.
+/// A command that applies a line of tmpfiles.d(5), now and at every boot.
 pub(crate) fn tmpfiles(name: &str, line: &str) -> String {
     let file = format!("/etc/tmpfiles.d/sluice-{name}.conf");
     format!("printf '%s\\n' {} > {file} && systemd-tmpfiles --create {file}", quoted(line))
 }
 
-/// Runs `command` now, and leaves a udev rule that does the same whenever the device appears.
+/// A command that runs `command` and installs a udev rule that repeats it whenever the device appears.
 pub(crate) fn udev(name: &str, rule: &str, command: &str) -> String {
     format!("{command} && echo {} > /etc/udev/rules.d/90-sluice-{name}.rules", quoted(rule))
 }
 
-/// `text` as one word of a shell.
+/// Quotes `text` as a single shell word.
 pub(crate) fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
@@ -82,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_a_boot_removes_is_made_again_at_boot() {
+    fn directory_under_run_is_recreated_by_tmpfiles() {
         assert_eq!(folder(Path::new("/srv/my vms"), 0), "install -d -o 0 '/srv/my vms'");
         assert_eq!(
             folder(Path::new("/run/vms"), 107),

@@ -1,4 +1,4 @@
-//! Whether what works in this shell also works in the service, and after a reboot.
+//! Checks that the configuration also works in the systemd service, and after a reboot.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -47,13 +47,13 @@ pub(super) fn check(context: &Context<'_>, findings: &mut Findings) {
     }
 }
 
-/// The settings of the service, with those of its drop-ins.
+/// Reads the lines of the service unit and its drop-ins.
 fn unit(root: &Root) -> Vec<String> {
     let unit = UNITS.iter().find(|unit| root.exists(unit)).map(PathBuf::from);
     lines(root, unit.into_iter().chain(files_in(root, "/etc/systemd/system/sluiced.service.d")))
 }
 
-/// The words of all lines of `unit` that begin with `key`.
+/// Returns the whitespace-separated values of all lines of `unit` that begin with `key`.
 fn values<'u>(unit: &'u [String], key: &str) -> Vec<&'u str> {
     unit.iter().filter_map(|line| line.strip_prefix(key)).flat_map(str::split_whitespace).collect()
 }
@@ -63,7 +63,7 @@ fn lacks(unit: &[String], needed: &[Capability]) -> bool {
     !granted.is_empty() && needed.iter().any(|capability| !granted.contains(&capability.as_str()))
 }
 
-/// Root can write anywhere, but the service only where its unit says.
+/// Warns about directories that the unit does not let the service write to, although root can.
 fn folders(node: &NodeFile, unit: &[String], findings: &mut Findings) {
     if values(unit, "ProtectSystem=").last() != Some(&"strict") {
         return;
@@ -99,7 +99,7 @@ fn files_in(root: &Root, folder: &str) -> Vec<PathBuf> {
     root.names(folder).iter().map(|name| Path::new(folder).join(name)).collect()
 }
 
-/// The lines of those `files` that exist, without comments.
+/// Returns the non-comment lines of the `files` that exist.
 fn lines(root: &Root, files: impl IntoIterator<Item = impl AsRef<Path>>) -> Vec<String> {
     let texts: Vec<String> = files.into_iter().filter_map(|file| root.text(file)).collect();
     let lines = texts.iter().flat_map(|text| text.lines()).map(str::trim);

@@ -1,16 +1,16 @@
-//! One thing that was looked at, and what to do about it.
+//! Results of host checks, with their fixes.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// How a finding weighs.
+/// Severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Severity {
-    /// As it should be.
+    /// No problem.
     #[serde(rename = "ok")]
     Ok,
-    /// Works, but not as well as it could.
+    /// Works, but not optimally.
     #[serde(rename = "warn")]
     Warn,
     /// Does not work: the daemon refuses to start.
@@ -28,16 +28,15 @@ impl fmt::Display for Severity {
     }
 }
 
-/// One thing that was looked at. Displayed on one line.
+/// The result of one check. Displayed on one line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// How it weighs.
     pub severity: Severity,
-    /// What was looked at: `CPU`, `memory`, `interface eth1`.
+    /// The checked item, such as `CPU`, `memory` or `interface eth1`.
     pub subject: String,
-    /// What was found.
+    /// Description of the result.
     pub text: String,
-    /// The command or edit that mends it.
+    /// The command or edit that fixes the problem.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
 }
@@ -99,8 +98,8 @@ impl Findings {
         self.0.iter().filter(|finding| finding.severity == Severity::Fail).count()
     }
 
-    /// Replaces the fix of every complaint about `subject`.
-    pub(crate) fn advise(&mut self, subject: &str, fix: &str) {
+    /// Replaces the fix of every warning and failure about `subject`.
+    pub(crate) fn replace_fix(&mut self, subject: &str, fix: &str) {
         let about = self.0.iter_mut().filter(|finding| finding.subject == subject);
         for old in about.filter_map(|finding| finding.fix.as_mut()) {
             fix.clone_into(old);

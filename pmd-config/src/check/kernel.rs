@@ -1,4 +1,4 @@
-//! Checks of the kinds that go through the kernel: packet sockets, XDP sockets and taps.
+//! Checks of interface kinds that go through the kernel: packet sockets, XDP sockets and taps.
 
 use std::collections::BTreeSet;
 use std::iter::once;
@@ -12,22 +12,22 @@ const PACKET_SOCKET: &[Capability] = &[Capability::NetRaw, Capability::NetAdmin]
 const XDP_SOCKET: &[Capability] = &[Capability::NetRaw, Capability::NetAdmin, Capability::Bpf];
 const TAP: &[Capability] = &[Capability::NetAdmin];
 
-/// Checks what only a restart can fix: a process never gains a capability.
+/// Checks the process's capabilities. Only a restart can fix these, because a process never gains a capability.
 pub(super) fn capabilities(host: &Host, interface: &Interface, findings: &mut Findings) {
     if matches!(interface.kind, Kind::AfPacket { .. } | Kind::AfXdp { .. }) {
-        permitted(host, interface, for_sockets(host, interface), findings);
+        check_capabilities(host, interface, socket_capabilities(host, interface), findings);
     }
 }
 
-fn for_sockets(host: &Host, interface: &Interface) -> &'static [Capability] {
+fn socket_capabilities(host: &Host, interface: &Interface) -> &'static [Capability] {
     // CAP_SYS_ADMIN includes CAP_BPF.
     let needs_bpf =
         matches!(interface.kind, Kind::AfXdp { .. }) && !host.process.has(Capability::SysAdmin);
     if needs_bpf { XDP_SOCKET } else { PACKET_SOCKET }
 }
 
-/// Whether the process may do what the kind needs.
-fn permitted(
+/// Whether the process has the `needed` capabilities. Records a failure if not.
+fn check_capabilities(
     host: &Host,
     interface: &Interface,
     needed: &[Capability],
@@ -49,7 +49,7 @@ fn permitted(
     false
 }
 
-/// An interface that the kernel has already: `af_packet` or `af_xdp`.
+/// Checks an `af_packet` or `af_xdp` interface, which must already exist in the kernel.
 pub(super) fn existing(
     context: &Context<'_>,
     interface: &Interface,
@@ -67,7 +67,7 @@ pub(super) fn existing(
         return false;
     }
     let Some(kernel) = host.interface(name) else {
-        let (text, fix) = absent(context, name);
+        let (text, fix) = describe_missing(context, name);
         findings.fail(subject, text, fix);
         return false;
     };
@@ -76,7 +76,7 @@ pub(super) fn existing(
         findings.fail(subject, "lo is the loopback interface, which carries no Ethernet", fix);
         return false;
     }
-    if !permitted(host, interface, for_sockets(host, interface), findings) {
+    if !check_capabilities(host, interface, socket_capabilities(host, interface), findings) {
         return false;
     }
     let summary = if matches!(interface.kind, Kind::AfXdp { .. }) {
@@ -119,21 +119,21 @@ fn suits_xdp(
         findings.fail(subject(interface), "this kernel has no XDP sockets", fix);
         return false;
     }
-    let Some(reason) = carried_for_host(context.node, context.host, name) else { return true };
+    let Some(reason) = host_use(context.node, context.host, name) else { return true };
     let text = format!("{name} carries {reason}, which af_xdp would cut off");
     findings.fail(subject(interface), text, "use a dedicated interface, or kind = \"af_packet\"");
     false
 }
 
-/// A warning, if an `af_packet` interface is one that this host itself depends on.
+/// Returns a warning if this host itself depends on an `af_packet` interface.
 pub fn shared_with_host(node: &NodeFile, host: &Host, interface: &Interface) -> Option<String> {
     let Kind::AfPacket { interface: name } = &interface.kind else { return None };
-    let reason = carried_for_host(node, host, name)?;
+    let reason = host_use(node, host, name)?;
     Some(format!("{name} carries {reason}: its frames will be bridged as well"))
 }
 
-/// What this host itself needs a kernel interface for.
-fn carried_for_host(node: &NodeFile, host: &Host, name: &str) -> Option<String> {
+/// Describes the host's own use of a kernel interface, such as carrying the cluster address.
+fn host_use(node: &NodeFile, host: &Host, name: &str) -> Option<String> {
     let cluster = || {
         let cluster = node.cluster.as_ref()?;
         let advertised = cluster.advertise.iter().filter_map(|at| at.parse::<SocketAddr>().ok());
@@ -146,8 +146,8 @@ fn carried_for_host(node: &NodeFile, host: &Host, name: &str) -> Option<String> 
     cluster().or_else(|| host.management.reason(name).map(str::to_owned))
 }
 
-/// An interface is not there: what to say and what to do.
-fn absent(context: &Context<'_>, name: &str) -> (String, String) {
+/// Returns the message and the fix for a missing kernel interface.
+fn describe_missing(context: &Context<'_>, name: &str) -> (String, String) {
     const AWAITED: &str = "create it or bring it back, and a running sluiced opens it by itself";
     const OFFERED: usize = 8;
     let taken = configured(context);
@@ -164,7 +164,7 @@ fn absent(context: &Context<'_>, name: &str) -> (String, String) {
     (text, fix)
 }
 
-/// The kernel interfaces that the node's interfaces have or will have.
+/// The names of the kernel interfaces that the node's interfaces use or will create.
 fn configured<'a>(context: &'a Context<'_>) -> BTreeSet<&'a str> {
     let named = context.node.interfaces.iter().filter_map(|one| match &one.kind {
         Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
@@ -194,10 +194,10 @@ pub(super) fn tap(
         findings.fail(subject, format!("this process may not open {TUN}"), fix);
         return false;
     }
-    if !permitted(host, interface, TAP, findings) {
+    if !check_capabilities(host, interface, TAP, findings) {
         return false;
     }
-    // A running daemon's own tap is no obstacle to the one it would be restarted as.
+    // A running daemon's own tap does not conflict with a restart of that daemon.
     let existing = host.interface(name).filter(|_| context.holder.is_none());
     let is_tap =
         existing.and_then(|kernel| kernel.detail.as_ref()).is_none_or(|detail| detail.is_tap);

@@ -1,6 +1,6 @@
-//! Whether the host fits the node file: every finding with the exact fix, before anything starts.
+//! Checks that the host fits the node file before anything starts, and gives an exact fix for every finding.
 //!
-//! Serves `sluice check --host` and the daemon's own start. Opens no device and changes nothing.
+//! Used by `sluice check --host` and at daemon start-up. Opens no device and changes nothing.
 
 pub(crate) mod advice;
 mod boot;
@@ -19,7 +19,7 @@ use std::path::Path;
 use bridge_model::text::Quoted;
 use serde::Serialize;
 
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 use crate::instance::{self, Holder};
 use crate::node::{Interface, Kind, NodeFile, ObjectName};
 use crate::plan::{self, Plan, PlannedDevice};
@@ -31,9 +31,9 @@ pub use self::running::{at_start, interface, without_added};
 
 pub(crate) use self::finding::Findings;
 pub(crate) use self::nic_models::check as nic_model;
-pub(crate) use self::nics::absence;
+pub(crate) use self::nics::describe_missing;
 
-/// All findings, and the plan if none of them is a failure. Displayed one finding a line.
+/// All findings, and the plan if none of them is a failure. Displayed as one finding per line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
     findings: Vec<Finding>,
@@ -46,7 +46,7 @@ impl Report {
         Self { plan: plan.filter(|_| !findings.has_failed()), findings: findings.into_vec() }
     }
 
-    /// Adds a warning about something that only the caller can see.
+    /// Adds a warning about a problem that the caller detected.
     pub fn warn(&mut self, subject: &str, text: &str, fix: &str) {
         let (subject, text, fix) = (subject.to_owned(), text.to_owned(), Some(fix.to_owned()));
         self.findings.push(Finding { severity: Severity::Warn, subject, text, fix });
@@ -57,12 +57,12 @@ impl Report {
         &self.findings
     }
 
-    /// How many findings keep the daemon from starting.
+    /// Number of findings that keep the daemon from starting.
     pub fn problems(&self) -> usize {
         self.count(Severity::Fail)
     }
 
-    /// How many findings could be better.
+    /// Number of warnings.
     pub fn warnings(&self) -> usize {
         self.count(Severity::Warn)
     }
@@ -72,10 +72,10 @@ impl Report {
         self.plan.as_ref()
     }
 
-    /// The plan, or the problems.
+    /// Converts the report into its plan.
     ///
     /// # Errors
-    /// The findings that are failures.
+    /// Returns the findings that are failures, if there are any.
     pub fn into_plan(self) -> Result<Plan, NotReady> {
         let fails = |finding: &Finding| finding.severity == Severity::Fail;
         self.plan.ok_or(NotReady { problems: self.findings.into_iter().filter(fails).collect() })
@@ -116,17 +116,18 @@ impl fmt::Display for NotReady {
 
 impl std::error::Error for NotReady {}
 
-/// What one interface's check may look at.
+/// The inputs of an interface check.
 pub(crate) struct Context<'a> {
     pub(crate) node: &'a NodeFile,
     pub(crate) host: &'a Host,
-    /// A daemon that runs with the socket or state folder of this node file already: what it made is not in the way.
+    /// A daemon that already runs with this node file's socket or state directory. Its resources do not count as
+    /// conflicts.
     pub(crate) holder: Option<Holder>,
 }
 
 impl Context<'_> {
-    /// The fix for a permission that this process lacks. The service has its own permissions, so an
-    /// operator without root must not be told to take its files over.
+    /// Returns the fix for a permission that this process lacks. The service has its own permissions, so a non-root
+    /// operator must not be advised to take over its files.
     fn permission_fix(&self, for_this_user: String) -> String {
         let host = self.host;
         let is_operator = host.process.user != 0 && !host.environment.is_service();
@@ -145,40 +146,40 @@ impl Context<'_> {
     }
 }
 
-/// Checks `host` against `node`, and plans.
+/// Checks `host` against `node`, and makes a plan.
 pub fn check(node: &NodeFile, host: &Host) -> Report {
     let mut findings = Findings::default();
-    let plan = examine(node, host, &mut findings);
+    let plan = run_checks(node, host, &mut findings);
     Report::new(findings, plan)
 }
 
-/// As [`check`], and whether the service would work too, also after a reboot.
+/// Like [`check`], but also checks that the service would work, including after a reboot.
 pub fn check_for_operator(node: &NodeFile, host: &Host) -> Report {
     let mut findings = Findings::default();
-    let plan = examine(node, host, &mut findings);
+    let plan = run_checks(node, host, &mut findings);
     boot::check(&Context { node, host, holder: None }, &mut findings);
     Report::new(findings, plan)
 }
 
-/// The hugepages that `node` needs on each NUMA node once its NICs are bound. Passes on the failures
-/// that neither bindings nor hugepages mend.
+/// Returns the hugepages that `node` needs on each NUMA node once its NICs are bound. Adds to `findings` the failures
+/// that neither bindings nor hugepages would fix.
 pub(crate) fn hugepage_needs(
     node: &NodeFile,
     host: &Host,
     findings: &mut Findings,
-) -> Option<Vec<(u32, Octets)>> {
+) -> Option<Vec<(u32, ByteSize)>> {
     let mut ample = host.clone();
     let of_devices = host.pci.iter().filter_map(|device| device.numa);
     ample.memory.assume_hugepages(host.cpus.online.iter().map(|cpu| cpu.numa).chain(of_devices));
     let mut found = Findings::default();
-    let plan = examine(node, &ample, &mut found);
+    let plan = run_checks(node, &ample, &mut found);
     let nics = node.interfaces.iter().filter(|one| matches!(one.kind, Kind::Pci { .. }));
     let nics: Vec<String> = nics.map(subject).collect();
     for Finding { severity, subject, text, fix } in found.into_vec() {
         if severity != Severity::Fail || nics.contains(&subject) {
             continue;
         }
-        // Whatever leaves a plan possible can be mended after the setup.
+        // A failure that still allows a plan can be fixed after the setup.
         if plan.is_some() {
             findings.warn(subject, text, fix.unwrap_or_default());
         } else {
@@ -188,8 +189,8 @@ pub(crate) fn hugepage_needs(
     plan.map(|plan| plan::shares(&plan.pools, plan.memory.amount))
 }
 
-/// The plan for the day that all failures are mended, so that one run shows them all.
-fn examine(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<Plan> {
+/// Runs all checks, and plans as if every failure were fixed, so that one run reports them all.
+fn run_checks(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<Plan> {
     let holder = instance::other_holder(node);
     let mut host = host.clone();
     if let Some(holder) = holder {
@@ -209,7 +210,7 @@ fn examine(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<Plan
     let name = name(node, host, findings).or_else(|| "unnamed".parse().ok());
     folders(&context, findings);
     management(host, findings);
-    // Without hugepages a NIC cannot run, so one that is not ready counts as if it were.
+    // Plan a NIC that is not ready as if it were, so that its hugepages are counted.
     let found_or_expected = |interface: &Interface| {
         device(&context, interface, findings).or_else(|| {
             let Kind::Pci(selector) = &interface.kind else { return None };
@@ -217,9 +218,9 @@ fn examine(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<Plan
         })
     };
     let devices = node.interfaces.iter().map(found_or_expected).collect();
-    nics::same_nic_twice(&context, findings);
+    nics::check_duplicates(&context, findings);
     let plan = name.and_then(|name| plan::plan(node, host, name, devices, findings));
-    advise_lasting_hugepages(&context, findings);
+    advise_persistent_hugepages(&context, findings);
     if node.interfaces.is_empty() {
         findings.warn(
             "interfaces",
@@ -230,15 +231,14 @@ fn examine(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<Plan
     plan
 }
 
-/// The plan advises the command that reserves hugepages until the next boot. Under systemd, the
-/// setup does better.
-fn advise_lasting_hugepages(context: &Context<'_>, findings: &mut Findings) {
+/// Under systemd, replaces the plan's hugepage fix, which lasts only until reboot, with `sluice host setup`.
+fn advise_persistent_hugepages(context: &Context<'_>, findings: &mut Findings) {
     if context.host.has_systemd {
-        findings.advise("hugepages", &advice::setup(&context.node.source, &[]));
+        findings.replace_fix("hugepages", &advice::setup(&context.node.source, &[]));
     }
 }
 
-/// How findings call an interface.
+/// The subject of findings about an interface.
 pub(crate) fn subject(interface: &Interface) -> String {
     format!("interface {}", interface.name)
 }
@@ -258,7 +258,7 @@ fn name(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<ObjectN
     name.ok()
 }
 
-/// The device of an interface and the NUMA node it is on, unless something speaks against it.
+/// Checks an interface, and returns its device and NUMA node unless the check fails.
 fn device(
     context: &Context<'_>,
     interface: &Interface,
@@ -290,19 +290,18 @@ fn device(
             true
         }
     };
-    let device = PlannedDevice::of_virtual(&interface.kind).filter(|_| fits)?;
+    let device = PlannedDevice::from_virtual(&interface.kind).filter(|_| fits)?;
     Some((device, None))
 }
 
-/// The folders that the daemon writes to.
+/// Checks that the daemon can write to its directories.
 fn folders(context: &Context<'_>, findings: &mut Findings) {
     let run = context.node.run_folder();
     for (subject, folder) in [("control socket", run), ("state", &context.node.state)] {
         let Some(missing) = unwritable(context.host, folder) else { continue };
         let message = format!("cannot create files in {}: {missing}", folder.display());
         let fix = context.folder_fix(folder);
-        // What was used before and has become read-only keeps changes from being made, not frames from
-        // being forwarded.
+        // Only a warning if the directory was used before: being read-only prevents changes, but not forwarding.
         if context.host.root.exists(folder.join("lock")) {
             findings.warn(
                 subject,
@@ -315,7 +314,7 @@ fn folders(context: &Context<'_>, findings: &mut Findings) {
     }
 }
 
-/// Why no files can be made in `folder`, which the daemon makes itself if it is missing.
+/// Returns the reason why files cannot be created in `folder`, if any. The daemon creates a missing directory itself.
 fn unwritable(host: &Host, folder: &Path) -> Option<String> {
     let existing = folder.ancestors().find(|folder| host.root.exists(folder))?;
     if host.root.may_make_files(existing) {

@@ -1,5 +1,5 @@
-//! What particular NICs need or cannot do. They are known by their PCI ids, because a bound NIC has
-//! no kernel driver to go by.
+//! Requirements and limitations of specific NIC models. They are identified by PCI ID, because a bound NIC has no
+//! kernel driver.
 
 use super::{Findings, advice};
 use crate::probe::{Host, PciDevice, PciId, VirtualFunction};
@@ -9,7 +9,7 @@ const INTEL: u16 = 0x8086;
 /// Vendors of cloud NICs whose DPDK drivers have no promiscuous mode: `ena`, `gve` and `mana`.
 const NEVER_PROMISCUOUS: [u16; 3] = [0x1d0f, 0x1ae0, 0x1414];
 
-/// Where DPDK's `ice` driver looks for its packet profile.
+/// Directories in which DPDK's `ice` driver looks for its DDP packet profile.
 const ICE_FOLDERS: [&str; 2] =
     ["/lib/firmware/updates/intel/ice/ddp", "/lib/firmware/intel/ice/ddp"];
 
@@ -28,7 +28,7 @@ pub(crate) fn check(host: &Host, device: &PciDevice, subject: &str, findings: &m
     }
 }
 
-/// The physical functions of Intel's 800 series.
+/// Whether `id` is a physical function of Intel's 800 series.
 const fn is_ice(id: PciId) -> bool {
     id.vendor == INTEL
         && matches!(
@@ -75,7 +75,8 @@ fn ice_profile(host: &Host, device: &PciDevice, subject: &str, findings: &mut Fi
     findings.fail(subject, format!("{device} needs the firmware file ice.pkg: {cause}"), fix);
 }
 
-/// Neither sysfs nor the virtual function tells whether the physical function trusts it.
+/// Warns that a virtual function must be trusted by its physical function. Neither sysfs nor the virtual function shows
+/// whether it is.
 fn virtual_function(
     host: &Host,
     device: &PciDevice,

@@ -1,4 +1,4 @@
-//! Checks of PCI NICs: which one it is, and whether DPDK can open it as it is bound now.
+//! Checks of PCI NICs: resolves each selector, and checks that DPDK can open the NIC with its current binding.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::probe::{Capability, Host, PciDevice};
 
 type Device = (PlannedDevice, Option<u32>);
 
-/// One NIC while it is checked.
+/// State of the check of one NIC.
 struct Check<'a> {
     context: &'a Context<'a>,
     host: &'a Host,
@@ -27,13 +27,17 @@ pub(super) fn check(
 ) -> Option<Device> {
     let (host, subject) = (context.host, subject(interface));
     let Some(device) = host.nic(selector).and_then(|address| host.pci_device(address)) else {
-        findings.fail(subject, absence(host, selector), another(context));
+        findings.fail(subject, describe_missing(host, selector), suggest_other_nic(context));
         return None;
     };
     let access = match nic::access(host, device) {
         Ok(access) => access,
         Err(Obstacle { text, fix }) => {
-            findings.fail(subject, text, if device.is_network { fix } else { another(context) });
+            findings.fail(
+                subject,
+                text,
+                if device.is_network { fix } else { suggest_other_nic(context) },
+            );
             return None;
         }
     };
@@ -56,7 +60,7 @@ pub(super) fn check(
     Some(planned(host, device.address))
 }
 
-/// The device that the plan counts on for a NIC that cannot be opened yet.
+/// The device that the plan assumes for a NIC that cannot be opened yet.
 pub(super) fn provisional(host: &Host, selector: &PciSelector) -> Device {
     planned(host, host.nic(selector).unwrap_or_default())
 }
@@ -67,8 +71,8 @@ fn planned(host: &Host, address: PciAddress) -> Device {
     (PlannedDevice::Pci { address, kernel }, device.and_then(|device| device.numa))
 }
 
-/// Why `selector` names no device of this host.
-pub(crate) fn absence(host: &Host, selector: &PciSelector) -> String {
+/// Explains why `selector` matches no device of this host.
+pub(crate) fn describe_missing(host: &Host, selector: &PciSelector) -> String {
     const UNSEEN: &str = "and `sluice host setup` has not bound one";
     match (selector, host.nic(selector)) {
         (PciSelector::Address(address), _) => format!("there is no PCI device {address}"),
@@ -81,7 +85,7 @@ pub(crate) fn absence(host: &Host, selector: &PciSelector) -> String {
     }
 }
 
-/// The interfaces of the node file that are NICs, with their addresses where those are known.
+/// Iterates over the node file's NIC interfaces whose PCI address is known.
 pub(super) fn named<'a>(
     context: &'a Context<'_>,
 ) -> impl Iterator<Item = (&'a Interface, PciAddress)> {
@@ -91,8 +95,8 @@ pub(super) fn named<'a>(
     })
 }
 
-/// The NICs that could be taken instead.
-fn another(context: &Context<'_>) -> String {
+/// Returns a fix that lists the free NICs that could be used instead.
+fn suggest_other_nic(context: &Context<'_>) -> String {
     let host = context.host;
     let is_free = |device: &&PciDevice| {
         named(context).all(|(_, address)| address != device.address)
@@ -268,8 +272,8 @@ fn grant(needed: &[Capability]) -> String {
     format!("run as root, or set AmbientCapabilities={names} in the service unit")
 }
 
-/// Two names for one NIC, which the node file alone cannot show.
-pub(super) fn same_nic_twice(context: &Context<'_>, findings: &mut Findings) {
+/// Reports two interfaces that select the same NIC, which the node file alone cannot reveal.
+pub(super) fn check_duplicates(context: &Context<'_>, findings: &mut Findings) {
     let mut seen: BTreeMap<PciAddress, &Interface> = BTreeMap::new();
     for (interface, address) in named(context) {
         if let Some(first) = seen.insert(address, interface) {

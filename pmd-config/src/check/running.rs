@@ -1,4 +1,4 @@
-//! The checks of a daemon, which starts without the interfaces that do not fit and looks at each when it opens it.
+//! The daemon's own checks. It starts without unusable interfaces, and checks each one when it opens it.
 
 use super::{Context, Findings, NotReady, Severity};
 use crate::hotplug::{Difference, admit};
@@ -7,10 +7,10 @@ use crate::node::{Interface, Kind, NodeFile};
 use crate::plan::{self, Pages, Plan, PlannedDevice};
 use crate::probe::Host;
 
-/// The plan for a daemon that holds the lock. It has room for the interfaces that do not fit yet.
+/// Makes the plan for a daemon that holds the lock. The plan includes room for interfaces that are not usable yet.
 ///
 /// # Errors
-/// Something other than an interface does not fit, or the process may not open packet sockets.
+/// Fails if a check that is not about an interface fails, or if the process may not open packet sockets.
 pub fn at_start(node: &NodeFile, host: &Host) -> Result<Plan, NotReady> {
     let mut findings = Findings::default();
     let context = Context { node, host, holder: None };
@@ -21,13 +21,14 @@ pub fn at_start(node: &NodeFile, host: &Host) -> Result<Plan, NotReady> {
     }
     let devices = node.interfaces.iter().map(|one| interface(node, host, one).ok()).collect();
     let plan = name.and_then(|name| plan::plan(node, host, name, devices, &mut findings));
-    super::advise_lasting_hugepages(&context, &mut findings);
+    super::advise_persistent_hugepages(&context, &mut findings);
     plan.filter(|_| !findings.has_failed()).ok_or_else(|| not_ready(findings))
 }
 
-/// The plan for the interfaces before `first_added`, if a daemon that runs by it would accept the others.
+/// Makes the plan for the interfaces before `first_added`, if a daemon with that plan would accept the others.
 ///
-/// What a daemon has accepted must not stop its next start, since only a running one can remove it.
+/// An interface that a daemon has accepted must not prevent its next start, because only a running daemon can remove
+/// it.
 pub fn without_added(node: &NodeFile, first_added: usize, host: &Host) -> Option<Plan> {
     let (own, added) = node.interfaces.split_at_checked(first_added)?;
     let plan = at_start(&NodeFile { interfaces: own.to_vec(), ..node.clone() }, host).ok()?;
@@ -41,16 +42,16 @@ pub fn without_added(node: &NodeFile, first_added: usize, host: &Host) -> Option
     Some(plan)
 }
 
-/// The device of one interface, and the NUMA node that it is on.
+/// Checks one interface, and returns its device and NUMA node.
 ///
 /// # Errors
-/// It is missing, or cannot be used as it is.
+/// Fails if the device is missing or not usable in its current state.
 pub fn interface(
     node: &NodeFile,
     host: &Host,
     interface: &Interface,
 ) -> Result<(PlannedDevice, Option<u32>), NotReady> {
-    // Several memifs share a socket, so whoever listens there may be this daemon.
+    // Several memifs can share a socket, so the listener may be this daemon.
     let holder = matches!(interface.kind, Kind::Memif { .. }).then_some(Holder { pid: None });
     let mut findings = Findings::default();
     let device = super::device(&Context { node, host, holder }, interface, &mut findings);

@@ -1,4 +1,4 @@
-//! Checks of the kinds that meet a peer or a file: memif, vhost-user, virtio-user, pcap.
+//! Checks of interface kinds that use a socket or a file: memif, vhost-user, virtio-user, pcap.
 
 use std::fs::File;
 use std::io::Read;
@@ -55,7 +55,7 @@ pub(super) fn listener(
     true
 }
 
-/// Whether this host has the owner and the group of a socket.
+/// Whether the socket's owner and group exist on this host.
 pub(super) fn names_exist(
     interface: &Interface,
     access: &SocketAccess,
@@ -67,8 +67,8 @@ pub(super) fn names_exist(
     false
 }
 
-/// The folder of a socket must be there: it is the place that both sides agreed upon, and making it
-/// with the wrong owner would only move the error to the peer.
+/// Checks that the socket's directory exists and is writable. It is not created, because creating it with the wrong
+/// owner would only move the error to the peer.
 fn folder_is_usable(
     context: &Context<'_>,
     interface: &Interface,
@@ -77,7 +77,7 @@ fn folder_is_usable(
 ) -> bool {
     let Some(folder) = socket.parent() else { return true };
     let shown = folder.display();
-    // The run folder is made at start.
+    // The daemon creates the run directory at start-up.
     if !context.host.root.exists(folder) && folder != context.node.run_folder() {
         findings.fail(
             subject(interface),
@@ -158,7 +158,7 @@ pub(super) fn pcap(
     true
 }
 
-/// Whether libpcap can read the file, judged by its first four octets.
+/// Checks by its magic number that the file is in a format that libpcap reads.
 fn is_capture(path: &Path) -> Result<(), String> {
     let mut magic = [0; 4];
     let mut file = File::open(path).map_err(|error| error.to_string())?;

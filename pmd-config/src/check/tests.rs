@@ -16,14 +16,14 @@ fn node(text: &str) -> NodeFile {
     NodeFile::parse(NodeFile::DEFAULT_PATH, text).unwrap_or_else(|errors| panic!("{errors}"))
 }
 
-/// The failures and warnings about interface `a` that is written so.
+/// Returns the failures and warnings for an interface `a` with the keys in `section`.
 #[track_caller]
-fn complaints(fake: &FakeHost, section: &str) -> Vec<String> {
-    complaints_in(fake, section, &Environment::default())
+fn problems(fake: &FakeHost, section: &str) -> Vec<String> {
+    problems_in(fake, section, &Environment::default())
 }
 
 #[track_caller]
-fn complaints_in(fake: &FakeHost, section: &str, environment: &Environment) -> Vec<String> {
+fn problems_in(fake: &FakeHost, section: &str, environment: &Environment) -> Vec<String> {
     let node = node(&format!("[interfaces.a]\n{section}\n"));
     let report = check(&node, &fake.probe_in(environment));
     report
@@ -34,22 +34,22 @@ fn complaints_in(fake: &FakeHost, section: &str, environment: &Environment) -> V
         .collect()
 }
 
-/// One complaint, and no plan if it is a failure.
+/// Asserts that the interface has exactly the `expected` failure or warning.
 #[track_caller]
-fn complains(fake: &FakeHost, section: &str, expected: &str) {
-    assert_eq!(complaints(fake, section), [expected]);
+fn assert_problem(fake: &FakeHost, section: &str, expected: &str) {
+    assert_eq!(problems(fake, section), [expected]);
 }
 
 #[track_caller]
-fn content(fake: &FakeHost, section: &str) {
-    assert_eq!(complaints(fake, section), Vec::<String>::new());
+fn assert_ok(fake: &FakeHost, section: &str) {
+    assert_eq!(problems(fake, section), Vec::<String>::new());
 }
 
 const AF_PACKET: &str = "kind = \"af_packet\"\ninterface = \"eth1\"";
 const TAP: &str = "kind = \"tap\"\ninterface = \"vm1\"";
 
 #[test]
-fn a_finding_is_one_line_with_its_fix() {
+fn finding_displays_as_one_line_with_fix() {
     let finding = Finding {
         severity: Severity::Warn,
         subject: "CPU".to_owned(),
@@ -64,7 +64,7 @@ fn a_finding_is_one_line_with_its_fix() {
 }
 
 #[test]
-fn a_report_ends_with_the_count_and_every_other_line_is_a_finding() {
+fn report_lists_findings_then_counts() {
     let fake = FakeHost::bare();
     let report = check(&node("[interfaces.eth1]\nkind = \"af_packet\"\n"), &fake.probe());
     let text = report.to_string();
@@ -72,17 +72,15 @@ fn a_report_ends_with_the_count_and_every_other_line_is_a_finding() {
     assert_eq!(lines.len(), report.findings().len() + 1);
     assert_eq!(lines.last(), Some(&"1 problem, 1 warning"));
     assert_eq!((report.problems(), report.plan().is_none()), (1, true));
-    let refusal = report.into_plan().unwrap_err().to_string();
-    assert!(
-        refusal.starts_with("this host does not fit the configuration:\n FAIL  interface eth1")
-    );
+    let error = report.into_plan().unwrap_err().to_string();
+    assert!(error.starts_with("this host does not fit the configuration:\n FAIL  interface eth1"));
 }
 
 #[test]
-fn every_problem_and_warning_says_what_to_do() {
+fn every_problem_and_warning_has_a_fix() {
     let mut fake = FakeHost::bare();
-    fake.may("0", "1000");
-    fake.card("0000:5e:00.1", Some("ixgbe"), Some("eth1"), None);
+    fake.credentials("0", "1000");
+    fake.nic("0000:5e:00.1", Some("ixgbe"), Some("eth1"), None);
     let report = check(
         &node(
             "cores = \"9\"\n[interfaces.a]\nkind = \"pci\"\nkernel = \"eth1\"\n\
@@ -98,7 +96,7 @@ fn every_problem_and_warning_says_what_to_do() {
 }
 
 #[test]
-fn a_node_needs_a_name_that_can_be_one() {
+fn invalid_hostname_requires_explicit_node_name() {
     let fake = FakeHost::bare();
     fake.write("proc/sys/kernel/hostname", "gw_ä");
     let report = check(&node(""), &fake.probe());
@@ -110,7 +108,7 @@ fn a_node_needs_a_name_that_can_be_one() {
 }
 
 #[test]
-fn folders_that_cannot_be_made_are_named() {
+fn uncreatable_state_directory_is_reported() {
     let fake = FakeHost::bare();
     fake.write("srv", "a file");
     let report = check(&node("state = \"/srv/sluice\""), &fake.probe());
@@ -124,7 +122,7 @@ fn folders_that_cannot_be_made_are_named() {
 }
 
 #[test]
-fn the_service_has_other_folders_to_write_to_than_its_operator() {
+fn operator_check_honours_service_writable_paths() {
     let fake = FakeHost::bare();
     fake.write(
         "etc/systemd/system/sluiced.service",
@@ -135,12 +133,12 @@ fn the_service_has_other_folders_to_write_to_than_its_operator() {
     assert_eq!(text().matches("sluiced.service may not write to /").count(), 1, "{}", text());
     fake.write("etc/systemd/system/sluiced.service.d/a.conf", "[Service]\nReadWritePaths=-/srv\n");
     assert!(!text().contains("may not write"), "{}", text());
-    fake.may("0", "1000").write("srv", "a file");
+    fake.credentials("0", "1000").write("srv", "a file");
     assert!(text().contains("is not a folder   fix: sudo sluice check --host\n"), "{}", text());
 }
 
 #[test]
-fn what_the_administrator_comes_in_by_is_said() {
+fn management_interface_is_reported() {
     let fake = FakeHost::bare();
     fake.default_route("eth0");
     let text = check(&node(""), &fake.probe()).to_string();
@@ -148,18 +146,18 @@ fn what_the_administrator_comes_in_by_is_said() {
 }
 
 #[test]
-fn af_packet_needs_an_ethernet_interface_of_its_own() {
+fn af_packet_needs_existing_unenslaved_ethernet_interface() {
     let mut fake = FakeHost::bare();
     let absent = "FAIL there is no kernel interface eth1 in this network namespace => create it or \
                   bring it back, and a running sluiced opens it by itself";
-    complains(
+    assert_problem(
         &fake,
         AF_PACKET,
         &format!("{absent}; for example: ip link add eth1 type veth peer name peer0"),
     );
     fake.interface("lo", "00:00:00:00:00:00").interface("eth2", "52:54:00:00:00:02");
-    complains(&fake, AF_PACKET, &format!("{absent}; or set interface = to one of: eth2"));
-    // What the host itself lives on is not offered.
+    assert_problem(&fake, AF_PACKET, &format!("{absent}; or set interface = to one of: eth2"));
+    // Interfaces that the host itself uses are not suggested.
     fake.interface("eth0", "52:54:00:00:00:00").default_route("eth0");
     fake.interface("eth3", "52:54:00:00:00:03");
     fake.write(
@@ -167,21 +165,21 @@ fn af_packet_needs_an_ethernet_interface_of_its_own() {
         "20010db8000000000000000000000000 40 00000000000000000000000000000000 00 00000000000000000000000000000000 00000100 00000001 00000000 00000001 eth3\n\
          fe800000000000000000000000000000 40 00000000000000000000000000000000 00 00000000000000000000000000000000 00000100 00000001 00000000 00000001 eth2\n",
     );
-    complains(&fake, AF_PACKET, &format!("{absent}; or set interface = to one of: eth2"));
-    // Nor is what a gateway has, or is about to open.
+    assert_problem(&fake, AF_PACKET, &format!("{absent}; or set interface = to one of: eth2"));
+    // Interfaces that a gateway has claimed, or is about to open, are not suggested either.
     fake.interface("vm1", "52:54:00:00:00:04").interface("vm2", "52:54:00:00:00:05");
     fake.write("proc/thread-self/net/unix", "0: 2 0 10000 0001 01 77 @sluice/interface/vm1\n");
     let two = format!("{AF_PACKET}\n[interfaces.vm2]\nkind = \"af_packet\"");
-    complains(&fake, &two, &format!("{absent}; or set interface = to one of: eth2"));
-    complains(
+    assert_problem(&fake, &two, &format!("{absent}; or set interface = to one of: eth2"));
+    assert_problem(
         &fake,
         "kind = \"af_packet\"\ninterface = \"lo\"",
         "FAIL lo is the loopback interface, which carries no Ethernet => name an Ethernet interface in interface =",
     );
     fake.interface("eth1", "52:54:00:00:00:01");
-    content(&fake, AF_PACKET);
+    assert_ok(&fake, AF_PACKET);
     fake.link("../br0", "sys/class/net/eth1/master");
-    complains(
+    assert_problem(
         &fake,
         AF_PACKET,
         "FAIL eth1 is a port of br0, which takes its frames => ip link set eth1 nomaster",
@@ -189,20 +187,20 @@ fn af_packet_needs_an_ethernet_interface_of_its_own() {
 }
 
 #[test]
-fn the_name_of_a_kernel_interface_stays_one_word_in_advised_commands() {
+fn interface_name_is_shell_quoted_in_suggested_commands() {
     let section = "kind = \"af_packet\"\ninterface = \"v;id\"";
     let mut fake = FakeHost::bare();
-    assert!(complaints(&fake, section)[0].contains("ip link add 'v;id' type veth"));
+    assert!(problems(&fake, section)[0].contains("ip link add 'v;id' type veth"));
     fake.interface("v;id", "52:54:00:00:00:01");
     fake.link("../br0", "sys/class/net/v;id/master");
-    assert!(complaints(&fake, section)[0].ends_with("ip link set 'v;id' nomaster"));
+    assert!(problems(&fake, section)[0].ends_with("ip link set 'v;id' nomaster"));
 }
 
 #[test]
-fn af_xdp_on_the_way_in_is_refused() {
+fn af_xdp_on_management_interface_is_rejected() {
     let mut fake = FakeHost::bare();
     fake.interface("eth1", "52:54:00:00:00:01").default_route("eth1");
-    complains(
+    assert_problem(
         &fake,
         "kind = 'af_xdp'\ninterface = 'eth1'",
         "FAIL eth1 carries the default route, which af_xdp would cut off => use a dedicated interface, or kind = \"af_packet\"",
@@ -210,10 +208,10 @@ fn af_xdp_on_the_way_in_is_refused() {
 }
 
 #[test]
-fn af_packet_on_the_way_in_is_warned_about() {
+fn af_packet_on_management_interface_warns() {
     let mut fake = FakeHost::bare();
     fake.interface("eth1", "52:54:00:00:00:01").default_route("eth1");
-    complains(
+    assert_problem(
         &fake,
         AF_PACKET,
         "warn eth1 carries the default route: its frames will be bridged as well => use a dedicated interface for the gateway",
@@ -221,7 +219,7 @@ fn af_packet_on_the_way_in_is_warned_about() {
 }
 
 #[test]
-fn af_packet_on_the_interface_of_the_cluster_address_is_warned_about() {
+fn af_packet_on_cluster_address_interface_warns() {
     let mut fake = FakeHost::bare();
     fake.interface("eth1", "52:54:00:00:00:01").interface("eth1.5", "52:54:00:00:00:01");
     fake.link("../eth1", "sys/class/net/eth1.5/lower_eth1");
@@ -241,35 +239,35 @@ fn af_packet_on_the_interface_of_the_cluster_address_is_warned_about() {
 }
 
 #[test]
-fn permissions_are_asked_for_by_kind() {
+fn required_capabilities_depend_on_interface_kind() {
     let mut fake = FakeHost::bare();
-    fake.interface("eth1", "52:54:00:00:00:01").may("0000000000002000", "1000");
-    complains(
+    fake.interface("eth1", "52:54:00:00:00:01").credentials("0000000000002000", "1000");
+    assert_problem(
         &fake,
         AF_PACKET,
         "FAIL af_packet needs CAP_NET_ADMIN, which this process lacks => run as root, or set AmbientCapabilities=CAP_NET_RAW CAP_NET_ADMIN in the service unit",
     );
-    complains(
+    assert_problem(
         &fake,
         TAP,
         "FAIL tap needs CAP_NET_ADMIN, which this process lacks => run as root, or set AmbientCapabilities=CAP_NET_ADMIN in the service unit",
     );
-    content(&fake, "kind = \"null\"");
-    content(&fake, "kind = \"memif\"\nsocket = \"/run/m.sock\"");
+    assert_ok(&fake, "kind = \"null\"");
+    assert_ok(&fake, "kind = \"memif\"\nsocket = \"/run/m.sock\"");
 }
 
 #[test]
-fn a_kernel_without_the_feature_is_named() {
+fn missing_packet_socket_or_tun_support_is_reported() {
     let mut fake = FakeHost::bare();
     fake.interface("eth1", "52:54:00:00:00:01");
     std::fs::remove_file(fake.path("proc/thread-self/net/packet")).unwrap();
     std::fs::remove_file(fake.path("dev/net/tun")).unwrap();
-    complains(
+    assert_problem(
         &fake,
         AF_PACKET,
         &format!("FAIL this kernel has no packet sockets => {}", advice::modules(&["af_packet"])),
     );
-    complains(
+    assert_problem(
         &fake,
         TAP,
         &format!("FAIL /dev/net/tun is missing => {}", advice::modules(&["tun"])),
@@ -277,53 +275,53 @@ fn a_kernel_without_the_feature_is_named() {
 }
 
 #[test]
-fn a_tap_takes_no_name_that_something_else_has() {
+fn tap_name_must_not_belong_to_non_tap_interface() {
     let mut fake = FakeHost::bare();
-    content(&fake, TAP);
+    assert_ok(&fake, TAP);
     fake.interface("vm1", "52:54:00:00:00:01");
-    complains(
+    assert_problem(
         &fake,
         TAP,
         "FAIL the kernel has an interface vm1 already, and it is not a tap => set interface = to a free name",
     );
     fake.write("sys/class/net/vm1/tun_flags", "0x1002");
-    content(&fake, TAP);
+    assert_ok(&fake, TAP);
 }
 
 #[test]
-fn a_server_needs_a_folder_and_a_path_that_nobody_uses() {
+fn server_socket_needs_existing_directory_and_free_path() {
     let fake = FakeHost::bare();
     for kind in ["memif", "vhost-user"] {
         let at = |path: &str| format!("kind = \"{kind}\"\nsocket = \"{path}\"");
-        complains(
+        assert_problem(
             &fake,
             &at("/srv/vm/1.sock"),
             "FAIL the folder /srv/vm of its socket is missing => install -d -o 0 /srv/vm",
         );
-        // The daemon makes its own run folder.
-        content(&fake, &at("/run/sluice/1.sock"));
+        // The daemon creates its own run directory.
+        assert_ok(&fake, &at("/run/sluice/1.sock"));
         fake.write("run/file", "");
-        complains(
+        assert_problem(
             &fake,
             &at("/run/file"),
             "FAIL /run/file exists and is not a socket => set socket = to a path that is free",
         );
         let path = fake.path("run/live");
         let listener = UnixListener::bind(&path).unwrap();
-        complains(
+        assert_problem(
             &fake,
             &at("/run/live"),
             "FAIL another process listens on /run/live => stop that process, set role = \"client\", or set socket = to another path",
         );
-        content(&fake, &format!("{}\nrole = \"client\"", at("/run/live")));
+        assert_ok(&fake, &format!("{}\nrole = \"client\"", at("/run/live")));
         drop(listener);
-        content(&fake, &at("/run/live"));
+        assert_ok(&fake, &at("/run/live"));
         std::fs::remove_file(path).unwrap();
     }
 }
 
 #[test]
-fn a_live_socket_of_any_type_is_told_from_a_stale_one() {
+fn socket_state_distinguishes_live_from_stale_for_any_type() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("s");
     assert_eq!(socket_state(&path), SocketState::Absent);
@@ -332,7 +330,7 @@ fn a_live_socket_of_any_type_is_told_from_a_stale_one() {
     drop(live);
     assert_eq!(socket_state(&path), SocketState::Stale);
     std::fs::remove_file(&path).unwrap();
-    // memif listens with this type, which the standard library does not have.
+    // memif listens on a `SOCK_SEQPACKET` socket, which the standard library does not offer.
     let packets =
         socket(AddressFamily::Unix, SockType::SeqPacket, SockFlag::empty(), None).unwrap();
     bind(packets.as_raw_fd(), &UnixAddr::new(&path).unwrap()).unwrap();
@@ -343,26 +341,26 @@ fn a_live_socket_of_any_type_is_told_from_a_stale_one() {
 }
 
 #[test]
-fn virtio_user_needs_somebody_to_connect_to() {
+fn virtio_user_needs_a_listening_peer() {
     let fake = FakeHost::bare();
     let section = "kind = \"virtio-user\"\nsocket = \"/run/v.sock\"";
     let fix = "start the process that offers vhost-user there first, or correct socket =";
-    complains(&fake, section, &format!("FAIL the socket /run/v.sock is missing => {fix}"));
+    assert_problem(&fake, section, &format!("FAIL the socket /run/v.sock is missing => {fix}"));
     let listener = UnixListener::bind(fake.path("run/v.sock")).unwrap();
-    content(&fake, section);
+    assert_ok(&fake, section);
     drop(listener);
-    complains(&fake, section, &format!("FAIL nothing is listening on /run/v.sock => {fix}"));
+    assert_problem(&fake, section, &format!("FAIL nothing is listening on /run/v.sock => {fix}"));
     let ours =
         format!("{section}\n[interfaces.b]\nkind = \"vhost-user\"\nsocket = \"/run/v.sock\"");
-    content(&fake, &ours);
+    assert_ok(&fake, &ours);
 }
 
 #[test]
-fn capture_files_must_be_some() {
+fn pcap_interface_needs_valid_capture_files() {
     let fake = FakeHost::bare();
     let rx = |path: &str| format!("kind = \"pcap\"\nrx = \"{path}\"");
     let fix = "set rx = to a pcap file that can be read";
-    complains(
+    assert_problem(
         &fake,
         &rx("/run/in.pcap"),
         &format!(
@@ -370,7 +368,7 @@ fn capture_files_must_be_some() {
         ),
     );
     fake.write("run/in.pcap", "abc");
-    complains(
+    assert_problem(
         &fake,
         &rx("/run/in.pcap"),
         &format!(
@@ -378,14 +376,14 @@ fn capture_files_must_be_some() {
         ),
     );
     fake.write("run/in.pcap", "text that is long enough");
-    complains(
+    assert_problem(
         &fake,
         &rx("/run/in.pcap"),
         &format!("FAIL cannot receive from /run/in.pcap: it is neither pcap nor pcapng => {fix}"),
     );
     std::fs::write(fake.path("run/in.pcap"), 0xa1b2_c3d4_u32.to_le_bytes()).unwrap();
-    content(&fake, &rx("/run/in.pcap"));
-    complains(
+    assert_ok(&fake, &rx("/run/in.pcap"));
+    assert_problem(
         &fake,
         "kind = \"pcap\"\ntx = \"/srv/out.pcap\"",
         "FAIL cannot write /srv/out.pcap: the folder /srv is missing => install -d -o 0 /srv",

@@ -1,4 +1,4 @@
-//! Which sets of interfaces a running daemon can take.
+//! Limits on the interfaces that a running daemon can accept.
 
 use std::collections::BTreeSet;
 
@@ -8,37 +8,35 @@ use super::Difference;
 use crate::node::{Interface, Kind, MAX_ETHDEVS, MAX_INTERFACES, ObjectName, vm_slots};
 use crate::plan::{Pages, Plan};
 
-/// Why a set of interfaces is refused.
+/// Reasons for rejecting a set of interfaces.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// There are no slots for all.
+    /// There are more interfaces than slots.
     #[error(
         "interface {0}: a host has at most {MAX_INTERFACES} interfaces; remove another one first"
     )]
     TooMany(ObjectName),
-    /// DPDK has no port numbers for all.
+    /// There are more ethdevs than DPDK port IDs.
     #[error(
         "interface {0}: it needs a DPDK port, and all {MAX_ETHDEVS} are taken; remove another interface \
          that has one (vhost-user, memif, af_packet and af_xdp need none)"
     )]
     TooManyEthdevs(ObjectName),
-    /// The vhost library has no room for all sockets.
+    /// There are more vhost-user sockets than the library supports.
     #[error(
         "interface {0}: DPDK serves at most {VHOST_SLOTS} vhost-user sockets, and a server counts as two; \
          remove another interface, or use role = \"client\""
     )]
     TooManyVms(ObjectName),
-    /// Its frames do not fit the buffers.
+    /// The interface's frames do not fit into the packet buffers.
     #[error(
         "interface {interface}: mtu {mtu} is more than the {most} that the packet buffers were made for; \
          lower it, or put the interface into the node file and restart sluiced"
     )]
     Mtu {
-        /// The interface.
         interface: ObjectName,
-        /// Its MTU.
         mtu: u16,
-        /// The largest one that fits.
+        /// The largest MTU that fits.
         most: u16,
     },
     /// A NIC cannot use ordinary memory.
@@ -47,7 +45,7 @@ pub enum Refusal {
          interface into the node file, reserve what `sluice check --host` says, and restart sluiced"
     )]
     NoHugepages(ObjectName),
-    /// Its rings would empty the pool.
+    /// The interface's rings would exhaust the pool.
     #[error(
         "interface {0}: there are no spare packet buffers for its queues; remove another interface, or \
          put it into the node file and restart sluiced"
@@ -55,10 +53,10 @@ pub enum Refusal {
     NoBuffers(ObjectName),
 }
 
-/// Whether any host can have so many interfaces.
+/// Checks the interface counts against the limits that apply to every host.
 ///
 /// # Errors
-/// The first interface past a limit.
+/// Names the first interface that exceeds a limit.
 pub fn check_counts(interfaces: &[Interface]) -> Result<(), Refusal> {
     if let Some(one) = interfaces.get(MAX_INTERFACES) {
         return Err(Refusal::TooMany(one.name.clone()));
@@ -74,13 +72,14 @@ pub fn check_counts(interfaces: &[Interface]) -> Result<(), Refusal> {
     past.map_or(Ok(()), |one| Err(Refusal::TooManyEthdevs(one.name.clone())))
 }
 
-/// Whether a daemon that was started by `plan` can go over to `wanted`, which differs so from what it has.
+/// Checks that a daemon started with `plan` can switch to the interfaces `wanted`. `difference` is the change from its
+/// current ones.
 ///
 /// # Errors
-/// An added or changed interface that does not fit.
+/// Names an added or changed interface that does not fit.
 pub fn admit(plan: &Plan, wanted: &[Interface], difference: &Difference) -> Result<(), Refusal> {
     let touched: BTreeSet<_> = difference.added.iter().chain(&difference.changed).collect();
-    // What is there already comes first, so that a new interface gets the blame.
+    // Sort existing interfaces first, so that an error names a new one.
     let mut ordered = wanted.to_vec();
     ordered.sort_by_key(|one| touched.contains(&one.name));
     check_counts(&ordered)?;

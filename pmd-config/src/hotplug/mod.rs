@@ -1,6 +1,6 @@
-//! Interfaces that come and go while the daemon runs: which slot each has, and when its device is opened and closed.
+//! Run-time addition and removal of interfaces: assigns slots, and schedules the opening and closing of devices.
 //!
-//! A state machine without I/O or clock. The daemon opens and closes devices, and tells it the outcomes.
+//! A state machine without I/O or clock. The daemon opens and closes the devices, and reports the outcomes.
 //!
 //! ```text
 //!   Free -> Waiting -> Opening -> Open -> Closing -> Vacated -> Free
@@ -8,8 +8,8 @@
 //!             '------------------------------' vanished or changed
 //! ```
 //!
-//! A slot is free again only when its device is closed and no worker runs tables that name its interface. So the next
-//! interface in the slot inherits nothing.
+//! A slot becomes free only when its device is closed and no worker uses tables that refer to its interface. So the
+//! next interface in the slot inherits no state.
 
 mod limits;
 #[cfg(test)]
@@ -23,83 +23,83 @@ use bridge_model::types::InterfaceId;
 pub use self::limits::{Refusal, admit, check_counts};
 use crate::node::{Interface, Kind, MAX_INTERFACES, ObjectName};
 
-/// The pause before the second try. Each further one is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// A device that vanishes after it was open for this long starts with the first pause again.
+/// Delay before the first retry. It doubles with each further retry.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+/// The backoff resets if a device was open for this long before it vanished.
 const STABLE: Duration = Duration::from_secs(10);
 
-/// Devices of one lane are opened and closed one after the other; a slow NIC holds up no VM.
+/// A group of devices that are opened and closed sequentially. Separate lanes keep a slow NIC from delaying VMs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// DPDK's ports.
+    /// DPDK ethdevs.
     Ethdev,
     /// All other devices.
     Other,
 }
 
 impl Lane {
-    /// The lane of a kind.
+    /// The lane of an interface kind.
     pub const fn of(kind: &Kind) -> Self {
         if kind.is_ethdev() { Self::Ethdev } else { Self::Other }
     }
 }
 
-/// How far a try to open a device came.
+/// The kind of failure to open a device, which determines the maximum backoff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setback {
-    /// The device is missing or unfit. To look again costs little.
-    Unfit,
-    /// Its driver refused. Another try may take seconds, and reset a NIC.
+pub enum OpenFailure {
+    /// The device is missing or unusable. Checking again is cheap.
+    Unusable,
+    /// The driver failed. A retry may take seconds, and may reset a NIC.
     Refused,
 }
 
-impl Setback {
-    /// How long to wait after so many failures in a row.
-    fn pause(self, failures: u32) -> Duration {
+impl OpenFailure {
+    /// Returns the delay after `failures` consecutive failures.
+    fn backoff(self, failures: u32) -> Duration {
         let longest = match self {
-            Self::Unfit => Duration::from_secs(2),
+            Self::Unusable => Duration::from_secs(2),
             Self::Refused => Duration::from_secs(10),
         };
         let Some(doubled) = failures.checked_sub(1) else { return Duration::ZERO };
-        FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(doubled)).min(longest)
+        INITIAL_BACKOFF.saturating_mul(2_u32.saturating_pow(doubled)).min(longest)
     }
 }
 
-/// What the daemon has to do, in this order.
+/// An action for the daemon. Actions must be executed in the order returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Take the slot's device from the workers, close it, and report it as [closed](Slots::closed).
     Close(InterfaceId),
-    /// The slot belongs to this interface, which has no device yet.
+    /// Assign the slot to this interface, which has no device yet.
     Assign(InterfaceId, Box<Interface>),
-    /// The slot belongs to nobody.
+    /// Unassign the slot from its interface.
     Vacate(InterfaceId),
-    /// No worker knows the slot's last interface any more: forget what is kept by its number.
+    /// No worker refers to the slot's last interface any more: discard the state kept under its ID.
     Forget(InterfaceId),
 }
 
-/// What to do with the outcome of a try.
+/// Whether the outcome of an attempt to open a device still applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Verdict {
-    /// It concerns the slot's interface.
+    /// The outcome applies to the slot's current interface.
     Current,
     /// The interface was changed or removed meanwhile. If its device was opened, close it and report that.
     Outdated,
 }
 
-/// One call of [`Slots::want`].
+/// Identifies one call of [`Slots::set_wanted`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Request(u64);
 
-/// How a wanted set differs from the present one.
+/// The difference between a wanted set of interfaces and the current one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
-    /// New names.
+    /// Names of new interfaces.
     pub added: Vec<ObjectName>,
-    /// Known names with other keys.
+    /// Names of existing interfaces whose settings changed.
     pub changed: Vec<ObjectName>,
-    /// Names that are not wanted any more.
+    /// Names of interfaces to remove.
     pub removed: Vec<ObjectName>,
 }
 
@@ -107,13 +107,13 @@ pub struct Difference {
 enum Phase {
     #[default]
     Free,
-    /// For its next try, at this time.
+    /// Waiting until this time for the next attempt.
     Waiting(Duration),
     Opening(Lane, Verdict),
-    /// Since this time.
+    /// Open since this time.
     Open(Lane, Duration),
     Closing(Lane),
-    /// For the workers to run tables without it.
+    /// Waiting until the workers use tables without the slot's interface.
     Vacated,
 }
 
@@ -121,29 +121,29 @@ enum Phase {
 struct Slot {
     wanted: Option<Interface>,
     phase: Phase,
-    /// In a row.
+    /// Number of consecutive failures.
     failures: u32,
-    /// Who waits for the first try, or for the device to be closed.
+    /// The request that is waiting for the first attempt, or for the device to be closed.
     request: Option<Request>,
 }
 
 impl Slot {
-    /// It has no device any more.
-    fn rest(&mut self, now: Duration, setback: Setback) {
+    /// Moves a slot without a device on: to a retry if its interface is wanted, otherwise to `Vacated`.
+    fn retry_or_vacate(&mut self, now: Duration, failure: OpenFailure) {
         if self.wanted.is_some() {
-            self.phase = Phase::Waiting(now + setback.pause(self.failures));
+            self.phase = Phase::Waiting(now + failure.backoff(self.failures));
         } else {
             (self.phase, self.request) = (Phase::Vacated, None);
         }
     }
 }
 
-/// The slots of a host.
+/// The interface slots of a host.
 #[derive(Debug, Default)]
 pub struct Slots {
     slots: Vec<Slot>,
-    /// Interfaces that wait for the slots of removed ones.
-    unplaced: VecDeque<(Interface, Request)>,
+    /// Interfaces that wait for removed ones to free their slots.
+    unassigned: VecDeque<(Interface, Request)>,
     last_request: Request,
 }
 
@@ -152,7 +152,7 @@ fn ids() -> impl Iterator<Item = InterfaceId> {
 }
 
 impl Slots {
-    /// These interfaces have the first slots, and their devices are being opened.
+    /// Assigns `interfaces` to the first slots, with their devices marked as being opened.
     pub fn new(interfaces: &[Interface]) -> Self {
         let slot = |interface: &Interface| Slot {
             phase: Phase::Opening(Lane::of(&interface.kind), Verdict::Current),
@@ -162,10 +162,10 @@ impl Slots {
         Self { slots: interfaces.iter().map(slot).collect(), ..Self::default() }
     }
 
-    /// How `wanted` differs from what is wanted now.
+    /// Compares `wanted` with the currently wanted interfaces.
     pub fn difference(&self, wanted: &[Interface]) -> Difference {
-        let placed = self.slots.iter().filter_map(|slot| slot.wanted.as_ref());
-        let all = placed.chain(self.unplaced.iter().map(|(interface, _)| interface));
+        let assigned = self.slots.iter().filter_map(|slot| slot.wanted.as_ref());
+        let all = assigned.chain(self.unassigned.iter().map(|(interface, _)| interface));
         let mut known: BTreeMap<_, _> = all.map(|one| (&one.name, one)).collect();
         let mut difference = Difference::default();
         for interface in wanted {
@@ -179,8 +179,8 @@ impl Slots {
         difference
     }
 
-    /// From now on these interfaces are wanted; their names are distinct. One that stays as it is is not touched.
-    pub fn want(&mut self, now: Duration, wanted: &[Interface]) -> (Request, Vec<Action>) {
+    /// Replaces the set of wanted interfaces, whose names must be distinct. Unchanged interfaces are not touched.
+    pub fn set_wanted(&mut self, now: Duration, wanted: &[Interface]) -> (Request, Vec<Action>) {
         self.last_request.0 += 1;
         let request = self.last_request;
         let mut new: BTreeMap<_, _> = wanted.iter().map(|one| (&one.name, one)).collect();
@@ -198,25 +198,25 @@ impl Slots {
                     actions.push(Action::Close(id));
                 }
                 Phase::Opening(lane, _) => slot.phase = Phase::Opening(lane, Verdict::Outdated),
-                Phase::Waiting(_) => slot.rest(now, Setback::Unfit),
+                Phase::Waiting(_) => slot.retry_or_vacate(now, OpenFailure::Unusable),
                 Phase::Closing(_) | Phase::Free | Phase::Vacated => {}
             }
             let assign = |next: &Interface| Action::Assign(id, Box::new(next.clone()));
             actions.push(next.map_or(Action::Vacate(id), assign));
         }
         let added = wanted.iter().filter(|one| new.contains_key(&one.name));
-        self.unplaced = added.map(|one| (one.clone(), request)).collect();
-        self.place(now, &mut actions);
+        self.unassigned = added.map(|one| (one.clone(), request)).collect();
+        self.assign_free_slots(now, &mut actions);
         (request, actions)
     }
 
-    /// Gives the lowest free slots to the interfaces that have none.
-    fn place(&mut self, now: Duration, actions: &mut Vec<Action>) {
+    /// Assigns the lowest free slots to the interfaces that have none.
+    fn assign_free_slots(&mut self, now: Duration, actions: &mut Vec<Action>) {
         for id in ids().take(MAX_INTERFACES) {
             if self.slots.get(id.index()).is_some_and(|slot| slot.phase != Phase::Free) {
                 continue;
             }
-            let Some((interface, request)) = self.unplaced.pop_front() else { return };
+            let Some((interface, request)) = self.unassigned.pop_front() else { return };
             actions.push(Action::Assign(id, Box::new(interface.clone())));
             let (wanted, request) = (Some(interface), Some(request));
             let slot = Slot { wanted, phase: Phase::Waiting(now), failures: 0, request };
@@ -227,9 +227,10 @@ impl Slots {
         }
     }
 
-    /// The devices of a lane to open now. Each is reported as [opened](Self::opened) or [failed](Self::failed).
+    /// Returns the devices of a lane to open now. The caller reports each as [opened](Self::opened) or
+    /// [failed](Self::failed).
     ///
-    /// None while a device of the lane is being closed: a new one may need its socket, NIC or port number.
+    /// Returns none while a device of the lane is being closed, because a new one may need its socket, NIC or port ID.
     pub fn due(&mut self, now: Duration, lane: Lane) -> Vec<(InterfaceId, Interface)> {
         let is_leaving = |slot: &Slot| {
             [Phase::Closing(lane), Phase::Opening(lane, Verdict::Outdated)].contains(&slot.phase)
@@ -250,7 +251,7 @@ impl Slots {
         due
     }
 
-    /// The device of a slot was opened.
+    /// Records that a slot's device was opened.
     pub fn opened(&mut self, now: Duration, id: InterfaceId) -> Verdict {
         let Some(slot) = self.slots.get_mut(id.index()) else { return Verdict::Outdated };
         let Phase::Opening(lane, verdict) = slot.phase else { return Verdict::Outdated };
@@ -261,18 +262,18 @@ impl Slots {
         verdict
     }
 
-    /// The device of a slot could not be opened.
-    pub fn failed(&mut self, now: Duration, id: InterfaceId, setback: Setback) -> Verdict {
+    /// Records that a slot's device could not be opened.
+    pub fn failed(&mut self, now: Duration, id: InterfaceId, failure: OpenFailure) -> Verdict {
         let Some(slot) = self.slots.get_mut(id.index()) else { return Verdict::Outdated };
         let Phase::Opening(_, verdict) = slot.phase else { return Verdict::Outdated };
         if verdict == Verdict::Current {
             (slot.failures, slot.request) = (slot.failures.saturating_add(1), None);
         }
-        slot.rest(now, setback);
+        slot.retry_or_vacate(now, failure);
         verdict
     }
 
-    /// The open device of a slot was deleted, reset or unplugged.
+    /// Records that a slot's open device was deleted, reset or unplugged.
     pub fn vanished(&mut self, now: Duration, id: InterfaceId) -> Option<Action> {
         let slot = self.slots.get_mut(id.index())?;
         let Phase::Open(lane, since) = slot.phase else { return None };
@@ -281,20 +282,20 @@ impl Slots {
         Some(Action::Close(id))
     }
 
-    /// The device of a slot is closed.
+    /// Records that a slot's device was closed.
     pub fn closed(&mut self, now: Duration, id: InterfaceId) {
         let slot = self.slots.get_mut(id.index());
         if let Some(slot) = slot.filter(|slot| matches!(slot.phase, Phase::Closing(_))) {
-            slot.rest(now, Setback::Unfit);
+            slot.retry_or_vacate(now, OpenFailure::Unusable);
         }
     }
 
-    /// Some slot waits for [`settled`](Self::settled).
+    /// Whether any slot is waiting for [`settled`](Self::settled).
     pub fn has_vacated(&self) -> bool {
         self.slots.iter().any(|slot| slot.phase == Phase::Vacated)
     }
 
-    /// Every worker runs tables that were made after the last action was carried out.
+    /// Records that every worker uses tables built after the last action, and frees the vacated slots.
     pub fn settled(&mut self, now: Duration) -> Vec<Action> {
         let mut actions = Vec::new();
         for (id, slot) in ids().zip(&mut self.slots) {
@@ -303,13 +304,14 @@ impl Slots {
                 actions.push(Action::Forget(id));
             }
         }
-        self.place(now, &mut actions);
+        self.assign_free_slots(now, &mut actions);
         actions
     }
 
-    /// A device that `request` removed is not closed yet, or one that it brought has not had its first try.
+    /// Whether `request` is unfinished: a device that it removed is not closed yet, or one that it added has not been
+    /// tried yet.
     pub fn is_pending(&self, request: Request) -> bool {
         self.slots.iter().any(|slot| slot.request == Some(request))
-            || self.unplaced.iter().any(|(_, of)| *of == request)
+            || self.unassigned.iter().any(|(_, of)| *of == request)
     }
 }

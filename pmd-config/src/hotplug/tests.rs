@@ -27,7 +27,7 @@ fn assign(id: InterfaceId, interface: Interface) -> Action {
     Action::Assign(id, Box::new(interface))
 }
 
-/// All of these are open.
+/// Returns slots in which all of `interfaces` are open.
 fn running(interfaces: &[Interface]) -> Slots {
     let mut slots = Slots::new(interfaces);
     for id in ids().take(interfaces.len()) {
@@ -36,7 +36,7 @@ fn running(interfaces: &[Interface]) -> Slots {
     slots
 }
 
-/// Milliseconds from `now` until the only interface is tried again, to which `now` advances.
+/// Advances `now` until the only interface is retried, and returns the elapsed milliseconds.
 fn next_try(slots: &mut Slots, now: &mut Duration) -> u32 {
     let mut waited = 0;
     while slots.due(*now, Lane::Ethdev).is_empty() {
@@ -48,15 +48,15 @@ fn next_try(slots: &mut Slots, now: &mut Duration) -> u32 {
 }
 
 #[test]
-fn an_interface_that_stays_is_not_touched_whatever_its_place_in_the_list() {
+fn unchanged_interface_is_untouched_when_list_is_reordered() {
     let mut slots = running(&[null("a"), null("b")]);
 
-    let (request, actions) = slots.want(NOW, &[null("c"), null("b"), null("a")]);
+    let (request, actions) = slots.set_wanted(NOW, &[null("c"), null("b"), null("a")]);
 
     assert_eq!(actions, [assign(InterfaceId(2), null("c"))]);
     assert_eq!(slots.due(NOW, Lane::Ethdev), [(InterfaceId(2), null("c"))]);
     assert!(slots.is_pending(request));
-    assert_eq!(slots.failed(NOW, InterfaceId(2), Setback::Unfit), Verdict::Current);
+    assert_eq!(slots.failed(NOW, InterfaceId(2), OpenFailure::Unusable), Verdict::Current);
     assert!(!slots.is_pending(request), "the answer waits for the first try only");
 }
 
@@ -71,7 +71,7 @@ fn a_changed_interface_keeps_its_slot_and_is_closed_before_it_is_opened() {
         Difference { added: names("c"), changed: names("a"), removed: names("b") }
     );
 
-    let (_, actions) = slots.want(NOW, &wanted);
+    let (_, actions) = slots.set_wanted(NOW, &wanted);
 
     assert_eq!(actions[..2], [Action::Close(FIRST), assign(FIRST, smaller.clone())]);
     assert_eq!(actions[2..4], [Action::Close(SECOND), Action::Vacate(SECOND)]);
@@ -83,25 +83,25 @@ fn a_changed_interface_keeps_its_slot_and_is_closed_before_it_is_opened() {
 }
 
 #[test]
-fn a_slot_is_reused_only_when_its_device_is_closed_and_the_workers_have_forgotten_it() {
+fn slot_is_reused_only_after_device_closes_and_workers_settle() {
     let mut slots = running(&[null("a")]);
-    slots.want(NOW, &[]);
+    slots.set_wanted(NOW, &[]);
     assert_eq!(slots.settled(NOW), []);
     slots.closed(NOW, FIRST);
 
-    assert_eq!(slots.want(NOW, &[null("b")]).1, [assign(SECOND, null("b"))]);
+    assert_eq!(slots.set_wanted(NOW, &[null("b")]).1, [assign(SECOND, null("b"))]);
     assert_eq!(slots.settled(NOW), [Action::Forget(FIRST)]);
-    assert_eq!(slots.want(NOW, &[null("b"), null("c")]).1, [assign(FIRST, null("c"))]);
+    assert_eq!(slots.set_wanted(NOW, &[null("b"), null("c")]).1, [assign(FIRST, null("c"))]);
 }
 
 #[test]
-fn on_a_full_host_a_new_interface_waits_for_the_slot_of_a_removed_one() {
+fn new_interface_on_full_host_waits_for_vacated_slot() {
     let template = vm("v");
     let named = |n| Interface { name: format!("v{n}").parse().unwrap(), ..template.clone() };
     let all: Vec<Interface> = (0..=MAX_INTERFACES).map(named).collect();
     let mut slots = running(&all[..MAX_INTERFACES]);
 
-    let (request, actions) = slots.want(NOW, &all[1..]);
+    let (request, actions) = slots.set_wanted(NOW, &all[1..]);
 
     assert_eq!(actions, [Action::Close(FIRST), Action::Vacate(FIRST)]);
     slots.closed(NOW, FIRST);
@@ -110,24 +110,24 @@ fn on_a_full_host_a_new_interface_waits_for_the_slot_of_a_removed_one() {
 }
 
 #[test]
-fn the_pause_between_tries_doubles_up_to_a_bound() {
+fn retry_backoff_doubles_up_to_limit() {
     let cases = [
-        (Setback::Unfit, [100, 200, 400, 800, 1600, 2000, 2000, 2000, 2000]),
-        (Setback::Refused, [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]),
+        (OpenFailure::Unusable, [100, 200, 400, 800, 1600, 2000, 2000, 2000, 2000]),
+        (OpenFailure::Refused, [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]),
     ];
-    for (setback, expected) in cases {
+    for (failure, expected) in cases {
         let (mut slots, mut now) = (Slots::new(&[null("a")]), NOW);
         let pauses = expected.map(|_| {
-            assert_eq!(slots.failed(now, FIRST, setback), Verdict::Current);
+            assert_eq!(slots.failed(now, FIRST, failure), Verdict::Current);
             next_try(&mut slots, &mut now)
         });
         assert_eq!(pauses, expected);
-        assert_eq!(setback.pause(u32::MAX), setback.pause(20));
+        assert_eq!(failure.backoff(u32::MAX), failure.backoff(20));
     }
 }
 
 #[test]
-fn a_device_that_keeps_vanishing_is_reopened_later_each_time_until_it_has_been_stable() {
+fn flapping_device_backs_off_until_stable() {
     let (mut slots, mut now) = (running(&[null("a")]), Duration::ZERO);
     let almost = STABLE.saturating_sub(Duration::from_millis(1));
 
@@ -144,9 +144,9 @@ fn a_device_that_keeps_vanishing_is_reopened_later_each_time_until_it_has_been_s
 }
 
 #[test]
-fn a_device_that_was_removed_while_it_was_being_opened_is_closed_unused() {
+fn device_removed_while_opening_is_closed_unused() {
     let mut slots = Slots::new(&[null("a")]);
-    let (request, actions) = slots.want(NOW, &[]);
+    let (request, actions) = slots.set_wanted(NOW, &[]);
     assert_eq!(actions, [Action::Vacate(FIRST)]);
 
     assert_eq!(slots.opened(NOW, FIRST), Verdict::Outdated);
@@ -156,7 +156,7 @@ fn a_device_that_was_removed_while_it_was_being_opened_is_closed_unused() {
     assert!(!slots.is_pending(request));
 }
 
-/// A host with one null interface and ordinary memory is asked for these as well.
+/// Returns the error, if any, of adding `more` to a host with one null interface and ordinary memory.
 fn refusal(more: &[Interface]) -> Option<String> {
     let node = NodeFile::parse("sluice.toml", "[interfaces.old]\nkind = \"null\"").unwrap();
     let plan = crate::check::at_start(&node, &FakeHost::bare().probe()).unwrap();
@@ -166,7 +166,7 @@ fn refusal(more: &[Interface]) -> Option<String> {
 }
 
 #[test]
-fn a_set_past_a_limit_is_refused_by_the_name_of_a_new_interface() {
+fn limit_error_names_the_added_interface() {
     let many = |count: usize, one: Interface| -> Vec<Interface> {
         let named = |n| Interface { name: format!("n{n}").parse().unwrap(), ..one.clone() };
         (1..=count).map(named).collect()
@@ -189,7 +189,7 @@ fn a_set_past_a_limit_is_refused_by_the_name_of_a_new_interface() {
     assert!(refusal(&[nic]).unwrap().starts_with("interface eth1: a NIC needs hugepages"));
 }
 
-/// The daemon's side: what it has been told, and what it has yet to report.
+/// Model of the daemon: the actions that it has received, and the outcomes that it has yet to report.
 #[derive(Default)]
 struct Daemon {
     slots: Slots,
@@ -198,12 +198,12 @@ struct Daemon {
     opening: BTreeMap<InterfaceId, Interface>,
     open: BTreeMap<InterfaceId, Interface>,
     closing: BTreeSet<InterfaceId>,
-    /// Vacated, and perhaps still in some worker's tables.
+    /// Slots that are vacated, but may still be in a worker's tables.
     remembered: BTreeSet<InterfaceId>,
 }
 
 impl Daemon {
-    fn carry_out(&mut self, actions: Vec<Action>) {
+    fn execute(&mut self, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Close(id) => {
@@ -249,16 +249,16 @@ impl Daemon {
             2 => self.closing.pop_first().into_iter().for_each(|id| self.slots.closed(now, id)),
             3 => {
                 let actions = self.slots.settled(now);
-                self.carry_out(actions);
+                self.execute(actions);
             }
             4 => {
                 let Some((id, _)) = self.opening.pop_last() else { return };
-                let _ = self.slots.failed(now, id, Setback::Refused);
+                let _ = self.slots.failed(now, id, OpenFailure::Refused);
             }
             _ => {
                 let first = self.open.keys().next().copied();
                 let action = first.and_then(|id| self.slots.vanished(now, id));
-                self.carry_out(action.into_iter().collect());
+                self.execute(action.into_iter().collect());
             }
         }
     }
@@ -268,7 +268,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn in_any_order_of_events_a_slot_has_one_device_and_the_wanted_ones_end_up_open(
+    fn any_event_order_keeps_one_device_per_slot_and_converges(
         rounds in prop::collection::vec(
             (prop::collection::btree_map(0..5_u8, any::<bool>(), 0..5), prop::collection::vec(0..6_u8, 0..12)),
             1..8,
@@ -279,8 +279,8 @@ proptest! {
         for (set, steps) in rounds {
             let one = |(n, is_vm)| if is_vm { vm(&format!("i{n}")) } else { null(&format!("i{n}")) };
             wanted = set.into_iter().map(one).collect();
-            let (request, actions) = daemon.slots.want(daemon.now, &wanted);
-            daemon.carry_out(actions);
+            let (request, actions) = daemon.slots.set_wanted(daemon.now, &wanted);
+            daemon.execute(actions);
             last = request;
             for step in steps {
                 daemon.step(step);

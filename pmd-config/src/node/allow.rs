@@ -1,7 +1,7 @@
-//! The section `[allow]`: what an interface may name that comes through the API.
+//! The section `[allow]`: restricts the sockets and devices of interfaces added through the API.
 //!
-//! The daemon is privileged, and a caller of the API need not be able to write the node file. So the
-//! node file says where such an interface may reach.
+//! The daemon is privileged, but an API caller may not have write access to the node file. So the node file limits the
+//! resources that such an interface may use.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -10,49 +10,48 @@ use bridge_model::text::Quoted;
 use super::reader::Fields;
 use super::{Interface, Kind};
 
-/// What an interface may name that comes through the API.
+/// The resources that an interface added through the API may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Allow {
-    /// The folders that its socket may be in. Their subfolders do not count.
+    /// Directories that may hold the interface's socket. Subdirectories are not included.
     pub socket_folders: Vec<PathBuf>,
-    /// The NICs and kernel interfaces that it may name. A final `*` stands for any rest.
+    /// Allowed NICs and kernel interfaces. A trailing `*` matches any suffix.
     pub devices: Vec<String>,
 }
 
-/// Who adds an interface.
+/// The caller that adds an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requester {
-    /// Root on this host, to whom every device belongs anyway.
+    /// Root on this host, who has access to every device anyway.
     Root,
     /// Any other administrator of Sluice.
     Administrator,
 }
 
-/// Why an interface may not come through the API.
+/// Reasons why an interface may not be added through the API.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAllowed {
-    /// Its socket is somewhere else.
+    /// The socket is outside the allowed directories.
     #[error(
         "the socket {} is not directly in a folder of `allow.socket_folders` ({folders}): put it \
          there, or add its folder to that key of the node file and reload",
         .socket.display()
     )]
     Socket {
-        /// The socket.
         socket: PathBuf,
-        /// The folders that are allowed.
+        /// The allowed directories.
         folders: String,
     },
-    /// It names the control socket, or a file that goes with it.
+    /// The path is that of the control socket or one of its companion files.
     #[error("the path {} belongs to the control socket: choose another name", .0.display())]
     ControlSocket(PathBuf),
-    /// Its device is not listed.
+    /// The device is not in `allow.devices`.
     #[error(
         "the device {0} is not in `allow.devices`: run the command as root on this host, or add \
          the device to that key of the node file and reload"
     )]
     Device(String),
-    /// No list could make it safe.
+    /// The setting is too dangerous for the API, whatever `[allow]` lists.
     #[error("only the node file may name {0}: put the interface there and reload")]
     NodeFileOnly(&'static str),
 }
@@ -65,10 +64,10 @@ impl Default for Allow {
 }
 
 impl Allow {
-    /// Whether `requester` may add `interface` to the daemon that listens at `control_socket`.
+    /// Checks that `requester` may add `interface` to the daemon that listens at `control_socket`.
     ///
     /// # Errors
-    /// What the interface may not name.
+    /// Returns the resource that the interface may not use.
     pub fn check(
         &self,
         interface: &Interface,
@@ -76,7 +75,7 @@ impl Allow {
         control_socket: &Path,
     ) -> Result<(), NotAllowed> {
         if !interface.nic.driver_args.is_empty() {
-            // A driver may take them for paths.
+            // A driver may interpret its arguments as paths.
             return Err(NotAllowed::NodeFileOnly("`driver_args`"));
         }
         match &interface.kind {
@@ -84,7 +83,7 @@ impl Allow {
             Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
                 self.device(interface, requester)
             }
-            // Its peer gets at the frames of every interface.
+            // A zero-copy peer can access the frames of every interface.
             Kind::Memif { zero_copy: true, .. } => Err(NotAllowed::NodeFileOnly("`zero_copy`")),
             Kind::Memif { socket, .. }
             | Kind::VhostUser { socket, .. }
@@ -106,7 +105,7 @@ impl Allow {
     }
 
     fn socket(&self, socket: &Path, control_socket: &Path) -> Result<(), NotAllowed> {
-        // Byte for byte, so that one socket has one spelling, and `name/.` follows no link.
+        // Compare bytes, so that each socket has one spelling and `name/.` cannot follow a symlink.
         let is_inside = |folder: &PathBuf| {
             socket
                 .file_name()
@@ -117,8 +116,8 @@ impl Allow {
             let folders = if folders.is_empty() { "none".to_owned() } else { folders.join(", ") };
             return Err(NotAllowed::Socket { socket: socket.to_owned(), folders });
         }
-        // By name alone, since a folder can have several paths. The lock file and the temporary
-        // socket add a suffix to the name.
+        // Compare file names only, because a directory can have several paths. The lock file and the temporary socket
+        // add a suffix to the name.
         let ours = control_socket.file_name();
         if socket.file_name() == ours || socket.file_stem() == ours {
             return Err(NotAllowed::ControlSocket(socket.to_owned()));
@@ -142,14 +141,14 @@ pub(super) fn read(top: &Fields<'_, '_>) -> Allow {
         let is_plain = !text.is_empty() && !text.strip_suffix('*').unwrap_or(text).contains('*');
         is_plain.then(|| text.to_owned())
     });
-    section.refuse_the_rest();
+    section.reject_unknown_keys();
     Allow {
         socket_folders: socket_folders.unwrap_or(default.socket_folders),
         devices: devices.unwrap_or(default.devices),
     }
 }
 
-/// The texts of `key`, each read by `parse`. One text needs no brackets.
+/// Parses each string of the list `key` with `parse`. A single string needs no brackets.
 fn list<T>(
     section: &Fields<'_, '_>,
     key: &'static str,
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn not_even_root_may_name_a_socket_outside_the_folders() {
+    fn socket_outside_allowed_folders_is_rejected_even_for_root() {
         for kind in ["vhost-user", "virtio-user", "memif"] {
             let at = |path| check(Requester::Root, &format!("kind = '{kind}', socket = '{path}'"));
             for path in ["/run/sluice/vm1.sock", "/srv/vm/1"] {
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn root_may_name_any_device_and_others_those_that_are_listed() {
+    fn only_root_may_add_unlisted_devices() {
         for (keys, is_listed) in [
             ("kind = 'af_packet', interface = 'veth7'", true),
             ("kind = 'tap', interface = 'veth'", true),
@@ -215,13 +214,13 @@ mod tests {
     }
 
     #[test]
-    fn nobody_may_show_a_peer_the_packet_buffers() {
+    fn zero_copy_is_not_allowed_through_api() {
         let keys = "kind = 'memif', socket = '/srv/vm/m', role = 'client', zero_copy = true";
         assert_eq!(check(Requester::Root, keys), Err(NotAllowed::NodeFileOnly("`zero_copy`")));
     }
 
     #[test]
-    fn nobody_may_name_a_capture_file_or_driver_arguments() {
+    fn capture_files_and_driver_args_are_not_allowed_through_api() {
         let refused = check(Requester::Root, "kind = 'pcap', tx = '/srv/vm/out.pcap'");
 
         assert_eq!(refused, Err(NotAllowed::NodeFileOnly("capture files")));
@@ -231,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_with_a_mistake_is_refused() {
+    fn invalid_allow_list_is_rejected() {
         for (line, expected) in [
             ("socket_folders = ['run']", "allow.socket_folders: \"run\" is invalid"),
             ("socket_folders = '/run/../etc'", "is invalid"),

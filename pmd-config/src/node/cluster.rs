@@ -1,4 +1,4 @@
-//! The section `[cluster]`: where other members reach this host.
+//! The section `[cluster]`: the addresses at which other cluster members reach this host.
 
 use std::net::SocketAddr;
 
@@ -13,12 +13,12 @@ const LISTEN_HELP: &str = "write an address and port of this host, such as \"10.
 const ADVERTISE_HELP: &str =
     "write what other members connect to, such as \"gw-a.example.net:7400\"";
 
-/// Where other members of the cluster reach this host. Neither list is empty.
+/// The addresses at which other cluster members reach this host. Neither list is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterListener {
-    /// Where it listens.
+    /// The local addresses to listen on.
     pub listen: Vec<SocketAddr>,
-    /// What others are told, each `host:port`.
+    /// The addresses advertised to other members, each `host:port`.
     pub advertise: Vec<String>,
 }
 
@@ -29,7 +29,7 @@ pub(super) fn read(top: &Fields<'_, '_>) -> Option<ClusterListener> {
         section.error(section.span(), "cluster.listen is missing", LISTEN_HELP);
     }
     let advertise = addresses(&section, "advertise", ADVERTISE_HELP, host_and_port);
-    section.refuse_the_rest();
+    section.reject_unknown_keys();
     let listen = listen?;
     if advertise.is_none()
         && let Some(wildcard) = listen.iter().find(|address| address.ip().is_unspecified())
@@ -42,7 +42,7 @@ pub(super) fn read(top: &Fields<'_, '_>) -> Option<ClusterListener> {
     Some(ClusterListener { listen, advertise })
 }
 
-/// One address, or a list of different ones.
+/// Reads one address, or a list of distinct addresses.
 fn addresses<T: Clone + PartialEq>(
     section: &Fields<'_, '_>,
     key: &'static str,

@@ -1,5 +1,5 @@
-//! An interface together with its section, so that it can be shown, stored, and compared with the
-//! interfaces of another file.
+//! An interface together with its TOML section, so that it can be shown, stored, and compared with the interfaces of
+//! another file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,34 +10,34 @@ use super::interface::Claims;
 use super::reader::Fields;
 use super::{Interface, NodeErrors, ObjectName, parse_with, read_interfaces};
 
-/// One section `[interfaces.NAME]` that the reader has accepted.
+/// One valid section `[interfaces.NAME]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
-    /// What it says.
+    /// The parsed interface.
     pub interface: Interface,
-    /// Its keys and their values, without quotes.
+    /// The section's keys and their unquoted values.
     pub settings: BTreeMap<String, String>,
-    /// The section without comments. It reads back as the same interface.
+    /// The section's text without comments, which parses to the same interface.
     pub(crate) section: String,
-    /// What no other interface may have, in the words of the reader.
+    /// The resources that no other interface may use, as described in error messages.
     pub(crate) claims: Vec<String>,
 }
 
 impl Definition {
-    /// Reads a document of sections `[interfaces.NAME]`, and nothing else.
+    /// Parses a document that contains only sections `[interfaces.NAME]`.
     ///
     /// # Errors
-    /// What the same sections would get in a node file.
+    /// Returns the same errors as for these sections in a node file.
     pub fn parse_all(source_name: &str, text: &str) -> Result<Vec<Self>, NodeErrors> {
         parse_with(source_name, text, |top| {
             let definitions = read(top, text);
-            top.refuse_the_rest();
+            top.reject_unknown_keys();
             definitions
         })
     }
 
-    /// The section for [`Self::parse_all`] that has this name and these settings. Whatever they
-    /// contain stays one name, one key or one value.
+    /// Builds a section for [`Self::parse_all`] from a name and settings. Each is escaped, so that it stays a single
+    /// name, key or value.
     pub fn section_of(name: &str, settings: &BTreeMap<String, String>) -> String {
         let table = |key: &str, value: toml::Table| {
             toml::Table::from_iter([(key.to_owned(), toml::Value::Table(value))])
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_in_text_mean_what_they_mean_in_the_node_file() {
+    fn string_settings_parse_like_node_file_values() {
         let text = "[interfaces.\"m.1\"]\nkind = \"memif\"\nsocket = \"/m\"\nid = 7\nmtu = 9000\n";
         let settings = [("kind", "MEMIF"), ("socket", "/m"), ("id", "7"), ("mtu", "9000")];
 
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_reads_back_however_it_was_written() {
+    fn section_round_trips_for_any_toml_syntax() {
         let text = "interfaces.a = { kind = 'null', mtu = 0x5dc }\n\
                     [interfaces.b] # a VM\n\"kind\" = \"\"\"vhost-user\"\"\"\nsocket = '/b' # here\n";
 
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_and_line_breaks_in_settings_stay_text() {
+    fn quotes_and_newlines_in_settings_cannot_inject_toml() {
         let two = "null\"\n[interfaces.b]\nkind = \"null";
         for (name, key, value, expected) in [
             ("a", "kind", two, "unknown kind"),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_of_interfaces_has_no_other_keys() {
+    fn interface_document_rejects_other_keys() {
         let errors = Definition::parse_all("vms.toml", "state = \"/x\"\n").unwrap_err();
 
         assert!(errors.to_string().contains("unknown key \"state\""), "{errors}");

@@ -1,28 +1,28 @@
-//! What is wrong with a node file, and where.
+//! Errors in a node file, with their locations.
 
 use std::fmt;
 use std::ops::Range;
 
 use bridge_model::text::{Escaped, Excerpt};
 
-/// One thing that is wrong with a node file.
+/// One error in a node file.
 ///
-/// Displayed as `file:line:column: message`, the line with the place marked, and what to do.
+/// Displayed as `file:line:column: message`, then the source line with the location marked, then the help.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeError {
     /// The file's name as the caller gave it.
     pub source_name: String,
-    /// Line, from 1.
+    /// Line number, starting at 1.
     pub line: usize,
-    /// Column in characters, from 1.
+    /// Column in characters, starting at 1.
     pub column: usize,
-    /// The place in the text, in octets.
+    /// Byte range in the text.
     pub span: Range<usize>,
-    /// The line, and below it the place marked.
+    /// The source line, with the location marked below it.
     pub excerpt: String,
-    /// What is wrong: names the key and the value.
+    /// Description of the error, naming the key and the value.
     pub message: String,
-    /// What to write instead.
+    /// Suggested correction.
     pub help: String,
 }
 
@@ -64,7 +64,7 @@ pub struct NodeErrors {
 }
 
 impl NodeErrors {
-    /// The single errors.
+    /// Iterates over the listed errors.
     pub fn iter(&self) -> std::slice::Iter<'_, NodeError> {
         self.listed.iter()
     }

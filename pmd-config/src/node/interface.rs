@@ -17,54 +17,54 @@ use super::{ObjectName, SocketAccess, vhost};
 /// An interface: a device on this host that the site file refers to by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interface {
-    /// What the site file calls it.
+    /// The interface's name in the site file.
     pub name: ObjectName,
-    /// The largest layer-3 packet it carries, in octets; 1500 unless said otherwise.
+    /// The largest layer-3 packet in bytes; 1500 by default.
     pub mtu: u16,
-    /// Which device it is.
+    /// The device kind and its parameters.
     pub kind: Kind,
-    /// How a NIC is set up; the defaults for every other kind.
+    /// NIC settings; defaults for every other kind.
     pub nic: NicSettings,
 }
 
-/// Which device an interface is, with what its kind needs to know.
+/// The kind of device behind an interface, with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A network card, driven by DPDK.
+    /// A NIC, driven by DPDK.
     Pci(PciSelector),
     /// A kernel interface, through a packet socket. Functional, not fast.
     AfPacket {
-        /// The kernel's name of it.
+        /// The kernel interface name.
         interface: String,
     },
     /// A kernel interface through XDP sockets.
     AfXdp {
-        /// The kernel's name of it.
+        /// The kernel interface name.
         interface: String,
     },
-    /// A kernel interface that the gateway makes. Functional, not fast.
+    /// A tap interface that the gateway creates. Functional, not fast.
     Tap {
-        /// The kernel's name of it.
+        /// The kernel interface name.
         interface: String,
     },
     /// Shared memory to another process on this host.
     Memif {
-        /// Who listens on the socket.
+        /// Whether the gateway listens on the socket or connects to it.
         role: Role,
-        /// The socket both sides know.
+        /// Path of the memif socket.
         socket: PathBuf,
-        /// Which of the connections over that socket.
+        /// The link's ID on that socket.
         id: u32,
-        /// A client shows the server its packet buffers, and copies no frame.
+        /// Whether a client shares its packet buffers with the server instead of copying frames.
         zero_copy: bool,
     },
-    /// A virtual machine's network card (the device side of virtio).
+    /// A virtual machine's NIC (the device side of virtio).
     VhostUser {
-        /// Who listens on the socket.
+        /// Whether the gateway listens on the socket or connects to it.
         role: Role,
-        /// The socket that the virtual machine monitor knows.
+        /// Path of the socket shared with the virtual machine monitor.
         socket: PathBuf,
-        /// Who may connect to a server.
+        /// Owner, group and mode of a server's socket.
         access: SocketAccess,
         /// Whether the VM is offered TCP segmentation.
         tso: bool,
@@ -74,21 +74,21 @@ pub enum Kind {
         /// The socket that the other process listens on.
         socket: PathBuf,
     },
-    /// A loop: what is sent comes in again. For tests.
+    /// A loopback device that receives every frame that it sends. For tests.
     Ring,
-    /// Capture files: frames come from one and go to the other.
+    /// Capture files: frames are read from one and written to the other.
     Pcap {
-        /// Frames to receive, once; none when absent.
+        /// File of frames to receive once; without it nothing is received.
         rx: Option<PathBuf>,
-        /// Where sent frames are written; thrown away when absent.
+        /// File for sent frames; without it they are discarded.
         tx: Option<PathBuf>,
     },
-    /// Receives nothing, and throws away what is sent.
+    /// Receives nothing and discards sent frames.
     Null,
 }
 
 impl Kind {
-    /// The kinds as the node file writes them.
+    /// The names of the kinds in the node file.
     pub const NAMES: [&str; 10] = [
         "pci",
         "af_packet",
@@ -102,7 +102,7 @@ impl Kind {
         "null",
     ];
 
-    /// The kind as the node file writes it.
+    /// The kind's name in the node file.
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Pci(_) => "pci",
@@ -118,7 +118,7 @@ impl Kind {
         }
     }
 
-    /// Whether its device takes one of DPDK's few port numbers.
+    /// Whether the device uses one of DPDK's limited port IDs.
     pub const fn is_ethdev(&self) -> bool {
         !matches!(
             self,
@@ -142,14 +142,14 @@ impl Kind {
     }
 }
 
-/// How a network card is named.
+/// Identifies a NIC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PciSelector {
-    /// By where it is plugged in.
+    /// By PCI address.
     Address(PciAddress),
-    /// By its MAC address, which the kernel must see.
+    /// By MAC address, which must be visible to the kernel.
     Mac(Mac),
-    /// By the kernel's name of it.
+    /// By kernel interface name.
     Kernel(String),
 }
 
@@ -163,13 +163,13 @@ impl fmt::Display for PciSelector {
     }
 }
 
-/// Who listens on a socket.
+/// The gateway's role on a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// The gateway makes the socket and waits for the peer.
+    /// The gateway creates the socket and waits for the peer.
     Server,
-    /// The peer makes the socket; the gateway keeps trying to connect.
+    /// The peer creates the socket; the gateway keeps trying to connect.
     Client,
 }
 
@@ -182,7 +182,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// Where a PCI function is plugged in: domain, bus, device, function.
+/// The address of a PCI function: domain, bus, device, function.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PciAddress {
     domain: u32,
@@ -195,7 +195,7 @@ pub struct PciAddress {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is not a PCI address", Quoted(.text))]
 pub struct ParsePciAddressError {
-    /// What was read.
+    /// The input text.
     pub text: String,
 }
 
@@ -225,7 +225,7 @@ impl FromStr for PciAddress {
     }
 }
 
-/// Exactly `digits` hexadecimal digits.
+/// Parses exactly `digits` hexadecimal digits.
 fn hex(text: &str, digits: usize) -> Option<u32> {
     let plain = text.len() == digits && text.bytes().all(|b| b.is_ascii_hexdigit());
     plain.then(|| u32::from_str_radix(text, 16).ok()).flatten()
@@ -238,7 +238,7 @@ impl fmt::Display for PciAddress {
     }
 }
 
-/// A MAC address as six octets in the order of transmission.
+/// A MAC address as six bytes in transmission order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mac(pub [u8; 6]);
 
@@ -246,7 +246,7 @@ pub struct Mac(pub [u8; 6]);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is not a MAC address", Quoted(.text))]
 pub struct ParseMacError {
-    /// What was read.
+    /// The input text.
     pub text: String,
 }
 
@@ -267,12 +267,12 @@ impl fmt::Display for Mac {
     }
 }
 
-/// What only one interface can have, and who has it: finds two interfaces on one device.
+/// Exclusive resources and their owners, used to detect two interfaces on one device.
 #[derive(Default)]
 pub(super) struct Claims(BTreeMap<String, (String, Range<usize>)>);
 
 impl Claims {
-    /// Notes that `owner` needs `what`; an error when somebody else has it already.
+    /// Records that `owner` needs the resource `what`. Reports an error if it already has another owner.
     pub(super) fn claim(
         &mut self,
         reader: &Reader<'_>,
@@ -295,7 +295,7 @@ impl Claims {
         }
     }
 
-    /// What each owner has.
+    /// Returns the resources of each owner.
     pub(super) fn into_owners(self) -> BTreeMap<String, Vec<String>> {
         let mut owners = BTreeMap::<_, Vec<_>>::new();
         for (what, (owner, _)) in self.0 {
@@ -305,14 +305,14 @@ impl Claims {
     }
 }
 
-/// The largest MTU (forwarding rules, section 4). A card that takes less says so at bring-up.
+/// The largest MTU (forwarding rules, section 4). A NIC with a lower limit reports it at bring-up.
 const MAX_MTU: u32 = 9600;
 /// The smallest MTU that carries IPv4 (RFC 791).
 const MIN_MTU: u32 = 68;
 const DEFAULT_MTU: u16 = 1500;
 /// DPDK's tap driver blocks on longer frames.
 const MAX_TAP_MTU: u16 = 1500;
-/// An XDP frame lies in one page, of which the kernel's drivers leave it about three quarters.
+/// An XDP frame must fit into one page, of which kernel drivers leave about three quarters for data.
 const MAX_XDP_MTU: u16 = 3000;
 
 pub(super) fn read(
@@ -351,12 +351,12 @@ pub(super) fn read(
             let near = nearest(unknown, Kind::NAMES);
             let help = near.map_or_else(kinds_help, |near| format!("did you mean \"{near}\"?"));
             fields.error(kind.span, message, help);
-            // The keys of an unknown kind are unknown too: one error is enough.
+            // Skip the other keys of an unknown kind: one error is enough.
             return None;
         }
     };
     let nic = if known == Some("pci") { super::nic::read(fields) } else { NicSettings::default() };
-    fields.refuse_the_rest();
+    fields.reject_unknown_keys();
     let limit = match read {
         Some(Kind::Tap { .. }) => Some((MAX_TAP_MTU, "a tap", "\"af_packet\" on a veth")),
         Some(Kind::AfXdp { .. }) => Some((MAX_XDP_MTU, "af_xdp", "\"pci\" or \"af_packet\"")),
@@ -389,7 +389,7 @@ fn kinds_help() -> String {
     format!("write kind = with one of: {}", Kind::NAMES.join(", "))
 }
 
-/// One `[interfaces.NAME]` section while its kind is read.
+/// Parser state for one `[interfaces.NAME]` section.
 struct Section<'s, 'r, 'a> {
     fields: &'s Fields<'r, 'a>,
     name: &'s ObjectName,
@@ -443,14 +443,14 @@ impl Section<'_, '_, '_> {
         Some(Kind::Pci(selector))
     }
 
-    /// The kernel's name of an interface: `interface`, or the section's own name.
+    /// Reads the kernel interface name: the key `interface`, or by default the section's name.
     fn kernel_interface(&mut self) -> Option<String> {
         let (interface, span) = if self.fields.has("interface") {
             let At { value, span } =
                 self.fields.parsed("interface", KERNEL_NAME_HELP, kernel_name)?;
             (value, span)
         } else {
-            // Taken nevertheless, so that the key counts as known.
+            // Read the absent key anyway, so that it counts as known.
             let _ = self.fields.text("interface", KERNEL_NAME_HELP);
             match kernel_name(self.name.as_str()) {
                 Ok(interface) => (interface, self.fields.span()),
@@ -502,7 +502,7 @@ impl Section<'_, '_, '_> {
         let id = self.fields.number("id", 0..=u32::MAX);
         let bad_id = id.is_none() && self.fields.has("id");
         let socket = self.socket("/run/sluice/memif.sock");
-        let zero_copy = super::nic::switch(self.fields, "zero_copy").unwrap_or(false);
+        let zero_copy = super::nic::read_bool(self.fields, "zero_copy").unwrap_or(false);
         if zero_copy && role == Some(Role::Server) {
             let message =
                 format!("interfaces.{}.zero_copy: a memif server always copies", self.name);
@@ -514,7 +514,7 @@ impl Section<'_, '_, '_> {
             return None;
         }
         let id = id.map_or(0, |at| at.value);
-        // The two ends of one link may both be here.
+        // The claim includes the role, because both ends of one link may be on this host.
         self.claim(format!("the {role} end of memif {id} on {}", socket.display()), span);
         Some(Kind::Memif { role, socket, id, zero_copy })
     }
@@ -523,9 +523,9 @@ impl Section<'_, '_, '_> {
         let role = self.role(Role::Server);
         let socket = self.socket("/run/sluice-vm/vm1.sock");
         let access = vhost::read_access(self.fields, role);
-        let tso = super::nic::switch(self.fields, "tso").unwrap_or(false);
+        let tso = super::nic::read_bool(self.fields, "tso").unwrap_or(false);
         let (role, At { value: socket, span }) = (role?, socket?);
-        // The two ends of one socket may both be here (virtio-user towards our own vhost-user).
+        // virtio-user makes a different claim, so it can connect to our own vhost-user socket.
         self.claim(format!("the socket {}", socket.display()), span);
         Some(Kind::VhostUser { role, socket, access, tso })
     }
@@ -562,7 +562,7 @@ impl Section<'_, '_, '_> {
 const KERNEL_NAME_HELP: &str =
     "write the kernel's name as `ip link` shows it: at most 15 characters, no spaces, no '/'";
 
-/// `IFNAMSIZ` less the terminating zero.
+/// `IFNAMSIZ` minus the terminating NUL.
 const MAX_KERNEL_NAME: usize = 15;
 
 fn kernel_name(text: &str) -> Result<String, String> {
@@ -573,7 +573,7 @@ fn kernel_name(text: &str) -> Result<String, String> {
             Quoted(text)
         ));
     }
-    // The kernel's own rule, less what DPDK splits its device arguments at.
+    // The kernel's rule, and also no characters that separate DPDK's device arguments.
     let bad =
         |c: char| !c.is_ascii_graphic() || matches!(c, '/' | ':' | ',' | '=' | '[' | ']' | '"');
     if text.is_empty() || text == "." || text == ".." || text.contains(bad) {

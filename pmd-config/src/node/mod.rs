@@ -1,9 +1,8 @@
 //! The node file `sluice.toml`: which devices, CPUs and memory this host gives to the gateway.
 //!
-//! Strict on purpose: an unknown key, a value of the wrong type, or two interfaces that need the
-//! same thing are errors with their place in the text and what to write instead. All errors of a
-//! file are reported at once. Reading it touches nothing but the text: whether the devices exist is
-//! a question for [`check`](crate::check).
+//! Parsing is strict: an unknown key, a value of the wrong type, or two interfaces that need the same resource are
+//! errors, reported with their location and a correction. All errors of a file are reported at once. Parsing looks only
+//! at the text; [`check`](crate::check) verifies that the devices exist.
 
 mod allow;
 mod cluster;
@@ -29,7 +28,7 @@ use bridge_model::text::{BareNumber, Quoted, Shortened, is_keyword, parse_durati
 use toml::de::{DeTable, DeValue};
 
 use self::reader::{At, Fields, Reader};
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 use crate::cpu_set::CpuSet;
 
 pub use self::allow::{Allow, NotAllowed, Requester};
@@ -38,48 +37,48 @@ pub use self::definition::Definition;
 pub use self::error::{NodeError, NodeErrors};
 pub use self::interface::{Interface, Kind, Mac, PciAddress, PciSelector, Role};
 pub use self::ovsdb::OvsdbRemote;
-pub use self::reload::{Accident, NodeText};
+pub use self::reload::{NodeText, TruncationError};
 pub use self::vhost::vm_slots;
 pub use rte_rs::SocketAccess;
 
-/// The most interfaces a host may have.
+/// Maximum number of interfaces per host.
 pub const MAX_INTERFACES: usize = bridge_model::compile::HostView::INTERFACES_MAX;
 
-/// How many of them may be [ethdevs](Kind::is_ethdev): what Debian's DPDK is built for (`RTE_MAX_ETHPORTS`).
+/// Maximum number of interfaces that are [ethdevs](Kind::is_ethdev): `RTE_MAX_ETHPORTS` in Debian's DPDK.
 pub const MAX_ETHDEVS: usize = 32;
 
-/// A node file that holds no contradiction.
+/// A parsed and validated node file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
-    /// How messages call the file: its path.
+    /// The file's path, as shown in messages.
     pub source: String,
     /// This host's name in the site file; `None` means the kernel's host name.
     pub name: Option<ObjectName>,
-    /// Which CPUs the workers run on.
+    /// The CPUs that the workers run on.
     pub cores: Cores,
     /// How long a worker that shares its CPU sleeps when idle; `None`: it adapts to the traffic.
     pub idle_sleep: Option<Duration>,
     /// Memory for packets and queues.
     pub memory: Memory,
-    /// The MAC table grows until it has room for at least so many stations.
+    /// Minimum number of MACs that the MAC table can grow to hold.
     pub stations: u32,
     /// The site file.
     pub site: PathBuf,
-    /// The folder for what must survive a restart.
+    /// The directory for state that must survive a restart.
     pub state: PathBuf,
     /// The local API socket.
     pub control_socket: PathBuf,
-    /// The group whose members may use it; `None`: that of the daemon.
+    /// The group that may use the control socket; `None` for the daemon's group.
     pub control_group: Option<String>,
-    /// Where other members of the cluster reach this host; `None`: it is alone.
+    /// The addresses at which other cluster members reach this host; `None` for a standalone host.
     pub cluster: Option<ClusterListener>,
-    /// Where remote clients of the API reach this host; `None`: nowhere.
+    /// Listen address of the remote API; `None` disables it.
     pub api: Option<SocketAddr>,
-    /// Where Prometheus scrapes this host; `None`: nowhere.
+    /// Listen address for Prometheus; `None` disables it.
     pub metrics: Option<SocketAddr>,
     /// The database of a tunnel zone with `controlPlane: ovsdb`.
     pub ovsdb: OvsdbRemote,
-    /// What an interface may name that comes through the API.
+    /// The resources that interfaces added through the API may use.
     pub allow: Allow,
     /// The folder of FRR's sockets, for a tunnel zone with `controlPlane: evpn`.
     pub frr_run_dir: PathBuf,
@@ -87,24 +86,24 @@ pub struct NodeFile {
     pub interfaces: Vec<Interface>,
 }
 
-/// Which CPUs the workers run on.
+/// The CPUs that the workers run on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Cores {
-    /// Chosen from what the host has.
+    /// Chosen automatically from the host's CPUs.
     #[default]
     Auto,
-    /// One worker on each of these.
+    /// One worker on each of these CPUs.
     List(CpuSet),
 }
 
 /// Memory for packets and queues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Memory {
-    /// What the plan needs.
+    /// As much as the plan needs.
     #[default]
     Auto,
-    /// As much as this; less than the plan needs is an error.
-    Amount(Octets),
+    /// A fixed amount. Less than the plan needs is an error.
+    Amount(ByteSize),
 }
 
 /// The name of a host or interface, by which site documents refer to it: 1 to 63 characters of
@@ -113,11 +112,11 @@ pub enum Memory {
 #[serde(transparent)]
 pub struct ObjectName(String);
 
-/// The text cannot name a host or interface.
+/// The text is not a valid host or interface name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is not a name", Quoted(.text))]
 pub struct InvalidObjectName {
-    /// What was given.
+    /// The input text.
     pub text: String,
 }
 
@@ -156,34 +155,34 @@ const NAME_HELP: &str =
     "write 1 to 63 letters, digits, '-', '_' or '.', starting with a letter or digit";
 
 impl NodeFile {
-    /// The longest node file, in bytes. An interface takes some 100.
+    /// Maximum size of a node file in bytes. An interface takes about 100.
     pub const MAX_BYTES: usize = 1024 << 10;
-    /// Stations that have room unless the node file says otherwise: 256 MiB.
-    pub const DEFAULT_STATIONS: u32 = 25_000_000;
-    /// Where the node file is unless the command line says otherwise.
+    /// Default capacity of the MAC table, which takes 256 MiB.
+    pub const DEFAULT_FDB_CAPACITY: u32 = 25_000_000;
+    /// Default path of the node file.
     pub const DEFAULT_PATH: &str = "/etc/sluice/sluice.toml";
-    /// Where the site file is unless the node file says otherwise.
+    /// Default path of the site file.
     pub const DEFAULT_SITE: &str = "/etc/sluice/site.yaml";
-    /// Where state is kept unless the node file says otherwise.
+    /// Default state directory.
     pub const DEFAULT_STATE: &str = "/var/lib/sluice";
-    /// Where the API socket is unless the node file says otherwise.
+    /// Default path of the API socket.
     pub const DEFAULT_CONTROL_SOCKET: &str = "/run/sluice/sluiced.sock";
 
-    /// Reads the node file `text`; `source_name` is how errors call it.
+    /// Parses the node file `text`. Errors refer to it as `source_name`.
     ///
     /// # Errors
-    /// Everything that is wrong with it, in the order of the text.
+    /// Returns all errors, in the order of the text.
     pub fn parse(source_name: &str, text: &str) -> Result<Self, NodeErrors> {
         parse_with(source_name, text, |top| read(source_name, top))
     }
 
-    /// The folder of the control socket: where everything lives that a restart makes anew.
+    /// The control socket's directory, which holds all files that a restart recreates.
     pub fn run_folder(&self) -> &Path {
         self.control_socket.parent().unwrap_or(Path::new("/"))
     }
 }
 
-/// What `read` makes of the top level of the TOML document `text`, unless it finds errors.
+/// Parses `text` as TOML and calls `read` on its top level. Fails if either finds errors.
 fn parse_with<T>(
     source_name: &str,
     text: &str,
@@ -198,7 +197,7 @@ fn parse_with<T>(
     let (document, errors) = DeTable::parse_recoverable(text);
     if !errors.is_empty() {
         syntax::report(&reader, text, &errors);
-        // What is left of a broken document would only give rise to misleading errors.
+        // The rest of a malformed document would only cause misleading errors.
         return reader.finish(None);
     }
     let top = Fields::new(&reader, String::new(), 0..0, document.get_ref());
@@ -222,7 +221,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
     let cluster = cluster::read(top);
     let api = top.table("api").and_then(|api| {
         let listen = address(&api, "listen", "10.0.0.1:7443");
-        api.refuse_the_rest();
+        api.reject_unknown_keys();
         listen
     });
     let metrics = read_metrics(top, cluster.as_ref(), api);
@@ -230,14 +229,14 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
     let allow = allow::read(top);
     let frr_run_dir = read_evpn(top);
     let interfaces = read_interfaces(top, &mut claims);
-    top.refuse_the_rest();
+    top.reject_unknown_keys();
     NodeFile {
         source: source.to_owned(),
         name,
         cores,
         idle_sleep,
         memory,
-        stations: stations.map_or(NodeFile::DEFAULT_STATIONS, |at| at.value),
+        stations: stations.map_or(NodeFile::DEFAULT_FDB_CAPACITY, |at| at.value),
         site,
         state,
         control_socket,
@@ -252,10 +251,10 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
     }
 }
 
-/// The address of `key`, which its section must have; port 0 is nobody's.
+/// Reads the required socket address `key`. Port 0 is rejected.
 fn address(section: &Fields<'_, '_>, key: &'static str, example: &str) -> Option<SocketAddr> {
     let help = format!("write an address and port of this host, such as \"{example}\"");
-    // Asked for in this way, it is among the known keys if another one is a misspelling of it.
+    // `any` registers the key as known, so that it is suggested for a misspelt key.
     if section.any(key).is_none() {
         section.error(section.span(), format!("{} is missing", section.path(key)), help);
         return None;
@@ -277,9 +276,9 @@ fn read_metrics(
 ) -> Option<SocketAddr> {
     let section = top.table("metrics")?;
     let listen = address(&section, "listen", "10.0.0.1:7480");
-    section.refuse_the_rest();
+    section.reject_unknown_keys();
     let listen = listen?;
-    // Whichever listener came first would keep the other out.
+    // The listener that binds first would make the other one fail.
     let collides = |other: SocketAddr| {
         let is_wildcard = other.ip().is_unspecified() || listen.ip().is_unspecified();
         other.port() == listen.port() && (is_wildcard || other.ip() == listen.ip())
@@ -323,7 +322,7 @@ fn read_cores(top: &Fields<'_, '_>) -> Cores {
     }
 }
 
-/// One item of `cores = [2, "4-7"]`, as it would stand in the text form.
+/// Converts one item of `cores = [2, "4-7"]` to its text form.
 fn cpu_item(item: &DeValue<'_>) -> String {
     match item {
         DeValue::String(text) => text.to_string(),
@@ -334,7 +333,7 @@ fn cpu_item(item: &DeValue<'_>) -> String {
 
 fn read_idle_sleep(top: &Fields<'_, '_>) -> Option<Duration> {
     const HELP: &str = "write \"auto\", or a time from \"10us\" to \"2ms\"";
-    // A longer sleep would eat into the shortest waits of a fail-over.
+    // A longer sleep would use up too much of the shortest fail-over timeouts.
     let allowed = Duration::from_micros(10)..=Duration::from_millis(2);
     let sleep = top.parsed("idle_sleep", HELP, |text| {
         if is_keyword(text, "auto") {
@@ -367,7 +366,7 @@ fn read_control(top: &Fields<'_, '_>, claims: &mut interface::Claims) -> (PathBu
     });
     let group = group.map(|at| at.value);
     let socket = control.socket_path("socket", NodeFile::DEFAULT_CONTROL_SOCKET);
-    control.refuse_the_rest();
+    control.reject_unknown_keys();
     let Some(At { value, span }) = socket else { return (default, group) };
     claims.claim(
         control.reader(),
@@ -382,7 +381,7 @@ fn read_evpn(top: &Fields<'_, '_>) -> PathBuf {
     const DEFAULT: &str = "/run/frr";
     let Some(section) = top.table("evpn") else { return DEFAULT.into() };
     let run_dir = section.absolute_path("run_dir", DEFAULT);
-    section.refuse_the_rest();
+    section.reject_unknown_keys();
     run_dir.map_or_else(|| DEFAULT.into(), |at| at.value)
 }
 

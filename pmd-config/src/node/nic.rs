@@ -1,4 +1,4 @@
-//! The keys that only an interface of kind `pci` has, beside those that say which NIC it is.
+//! The NIC settings of an interface of kind `pci`: all its keys except those that select the NIC.
 
 use bridge_model::text::{Decimal, Quoted, is_keyword, parse_bool};
 use rte_rs::{Fec, FlowControl, LinkDetection, NicSettings};
@@ -6,23 +6,23 @@ use toml::de::DeValue;
 
 use super::reader::Fields;
 
-/// The speeds that DPDK knows, in Mbit/s.
+/// The link speeds that DPDK supports, in Mbit/s.
 const SPEEDS: [u32; 14] = [
     10, 100, 1000, 2500, 5000, 10_000, 20_000, 25_000, 40_000, 50_000, 56_000, 100_000, 200_000,
     400_000,
 ];
-/// Two bursts, and what the largest rings have.
+/// Allowed ring sizes: from two of a driver's bursts up to the largest hardware rings.
 const DESCRIPTORS: std::ops::RangeInclusive<u32> = 64..=16_384;
 const DRIVER_ARGS_MAX: usize = 1024;
 
-/// Reads the keys. What is wrong is reported, and stands at its default.
+/// Reads the NIC settings. An invalid key is reported and keeps its default.
 pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
     let settings = NicSettings {
         rx_descriptors: descriptors(fields, "rx_descriptors"),
         tx_descriptors: descriptors(fields, "tx_descriptors"),
         speed: value(fields, "speed", "write \"auto\", or a speed such as \"25G\"", speed)
             .flatten(),
-        autoneg: switch(fields, "autoneg").unwrap_or(true),
+        autoneg: read_bool(fields, "autoneg").unwrap_or(true),
         fec: value(fields, "fec", "write \"auto\", \"off\", \"baser\" or \"rs\"", fec).flatten(),
         flow_control: value(
             fields,
@@ -38,10 +38,10 @@ pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
             link_detection,
         )
         .flatten(),
-        control_queue: switch(fields, "control_queue").unwrap_or(true),
-        rx_checksum: switch(fields, "rx_checksum").unwrap_or(false),
-        tx_checksum: switch(fields, "tx_checksum").unwrap_or(false),
-        inner_rss: switch(fields, "inner_rss").unwrap_or(false),
+        control_queue: read_bool(fields, "control_queue").unwrap_or(true),
+        rx_checksum: read_bool(fields, "rx_checksum").unwrap_or(false),
+        tx_checksum: read_bool(fields, "tx_checksum").unwrap_or(false),
+        inner_rss: read_bool(fields, "inner_rss").unwrap_or(false),
         driver_args: driver_args(fields),
     };
     if !settings.autoneg && settings.speed.is_none() {
@@ -77,14 +77,14 @@ fn value<T>(
     parsed
 }
 
-/// A key that is `true` or `false`.
-pub(super) fn switch(fields: &Fields<'_, '_>, key: &'static str) -> Option<bool> {
+/// Reads a boolean key.
+pub(super) fn read_bool(fields: &Fields<'_, '_>, key: &'static str) -> Option<bool> {
     value(fields, key, "write true or false", parse_bool)
 }
 
 fn descriptors(fields: &Fields<'_, '_>, key: &'static str) -> Option<u16> {
     let count = fields.number(key, DESCRIPTORS)?;
-    // Some drivers take no other length, and others lose their vector code.
+    // Some drivers require a power of two, and others disable their vector code without one.
     if !count.value.is_power_of_two() {
         let message = format!("{}: {} is not a power of two", fields.path(key), count.value);
         let above = count.value.next_power_of_two();
@@ -94,7 +94,7 @@ fn descriptors(fields: &Fields<'_, '_>, key: &'static str) -> Option<u16> {
     u16::try_from(count.value).ok()
 }
 
-/// What `auto` or another word stands for.
+/// The value of a keyword setting; `None` for `auto`.
 type Choice<T> = Option<T>;
 
 fn choice<T: Copy>(text: &str, words: &[(&str, T)]) -> Option<Choice<T>> {
@@ -187,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn a_nic_is_left_to_its_driver_unless_the_file_says_otherwise() {
+    fn absent_or_auto_nic_settings_use_driver_defaults() {
         assert_eq!(settings(""), Ok(NicSettings::default()));
         let auto = "speed = 'auto'\nfec = 'Auto'\nflow_control = 'auto'\nlink_detection = 'auto'";
         assert_eq!(settings(auto), Ok(NicSettings::default()));
     }
 
     #[test]
-    fn every_key_is_read_bare_and_in_quotes() {
+    fn nic_keys_parse_bare_and_quoted() {
         let expected = NicSettings {
             rx_descriptors: Some(4096),
             tx_descriptors: Some(512),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_speed_is_read_as_switches_and_ethtool_write_it() {
+    fn speed_accepts_switch_and_ethtool_notation() {
         for text in ["2500", "2.5G", "2.5 Gbit/s", "2.5GbE", "2500Mb/s", "2500 mbps"] {
             assert_eq!(speed(text), Some(Some(2500)), "{text}");
         }
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_is_refused_with_what_to_write() {
+    fn invalid_nic_setting_is_rejected_with_help() {
         for (keys, expected) in [
             ("rx_descriptors = 1000", "1000 is not a power of two; write 512 or 1024"),
             ("tx_descriptors = 32", "32 is out of range; write a whole number from 64 to 16384"),

@@ -1,4 +1,4 @@
-//! The section `[ovsdb]`.
+//! Parses the node file's section `[ovsdb]`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,12 +7,12 @@ use bridge_model::text::Quoted;
 
 use super::reader::{Fields, MAX_SOCKET_PATH};
 
-/// Where the `hardware_vtep` database listens.
+/// Address of the `hardware_vtep` database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OvsdbRemote {
-    /// `unix:PATH`.
+    /// A Unix socket, written `unix:PATH`.
     Unix(PathBuf),
-    /// `tcp:ADDRESS:PORT`.
+    /// A TCP socket, written `tcp:ADDRESS:PORT`.
     Tcp(SocketAddr),
 }
 
@@ -28,7 +28,7 @@ pub(super) fn read(top: &Fields<'_, '_>) -> Option<OvsdbRemote> {
     let remote = section.parsed("remote", HELP, |text| {
         parse(text).map_err(|fault| format!("{} {fault}", Quoted(text)))
     });
-    section.refuse_the_rest();
+    section.reject_unknown_keys();
     remote.map(|at| at.value)
 }
 

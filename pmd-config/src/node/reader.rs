@@ -11,21 +11,21 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::{NodeError, NodeErrors};
 
-/// How many errors are shown. The rest are counted.
+/// Maximum number of errors shown. The rest are only counted.
 const LISTED_MAX: usize = 20;
 
-/// An error before its line is looked up, which takes a pass over the text.
-struct Found {
+/// An error without its line number, whose lookup needs a pass over the text.
+struct RawError {
     span: Range<usize>,
     message: String,
     help: String,
 }
 
-/// The text being read and what was found wrong so far.
+/// The text being parsed and the errors found so far.
 pub(super) struct Reader<'a> {
     source_name: &'a str,
     text: &'a str,
-    errors: RefCell<Vec<Found>>,
+    errors: RefCell<Vec<RawError>>,
 }
 
 impl<'a> Reader<'a> {
@@ -39,15 +39,19 @@ impl<'a> Reader<'a> {
         message: impl Into<String>,
         help: impl Into<String>,
     ) {
-        self.errors.borrow_mut().push(Found { span, message: message.into(), help: help.into() });
+        self.errors.borrow_mut().push(RawError {
+            span,
+            message: message.into(),
+            help: help.into(),
+        });
     }
 
-    /// The line, from 1, that `span` starts in.
+    /// The 1-based number of the line in which `span` starts.
     pub(super) fn line(&self, span: &Range<usize>) -> usize {
         self.text.bytes().take(span.start).filter(|&b| b == b'\n').count() + 1
     }
 
-    /// `value` unless something was found wrong.
+    /// Returns `value`, or the errors if there are any.
     pub(super) fn finish<T>(self, value: Option<T>) -> Result<T, NodeErrors> {
         let mut errors = self.errors.into_inner();
         errors.sort_by_key(|error| error.span.start);
@@ -56,7 +60,7 @@ impl<'a> Reader<'a> {
             _ => {
                 let unlisted = errors.len().saturating_sub(LISTED_MAX);
                 let listed =
-                    errors.into_iter().take(LISTED_MAX).map(|Found { span, message, help }| {
+                    errors.into_iter().take(LISTED_MAX).map(|RawError { span, message, help }| {
                         NodeError::new(self.source_name, self.text, span, &message, &help)
                     });
                 Err(NodeErrors { listed: listed.collect(), unlisted })
@@ -65,17 +69,17 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// One table of the file: keys are taken from it; what is left at the end is unknown.
+/// One table of the file. Tracks the keys that were read, so that the rest can be reported as unknown.
 pub(super) struct Fields<'r, 'a> {
     reader: &'r Reader<'a>,
-    /// How messages name the table: empty at the top level, else with a trailing dot.
+    /// Prefix of the table's keys in messages: empty at the top level, otherwise ending in a dot.
     prefix: String,
     span: Range<usize>,
     table: &'r DeTable<'a>,
     known: RefCell<Vec<&'static str>>,
 }
 
-/// A value and where it stands.
+/// A value and its location in the text.
 pub(super) struct At<T> {
     pub(super) value: T,
     pub(super) span: Range<usize>,
@@ -95,12 +99,12 @@ impl<'r, 'a> Fields<'r, 'a> {
         self.reader
     }
 
-    /// Where the table stands: its header or its key.
+    /// The location of the table's header or key.
     pub(super) fn span(&self) -> Range<usize> {
         self.span.clone()
     }
 
-    /// How messages name `key` of this table.
+    /// The full dotted name of `key`, for messages.
     pub(super) fn path(&self, key: &str) -> String {
         format!("{}{}", self.prefix, Shortened(key))
     }
@@ -123,7 +127,7 @@ impl<'r, 'a> Fields<'r, 'a> {
         self.reader.error(span, message, help);
     }
 
-    /// The text of `key`; anything else than text is an error with `help`.
+    /// Reads the string `key`. Any other type is reported with `help`.
     pub(super) fn text(&self, key: &'static str, help: &str) -> Option<At<&'r str>> {
         let value = self.take(key)?;
         match value.get_ref() {
@@ -135,7 +139,7 @@ impl<'r, 'a> Fields<'r, 'a> {
         }
     }
 
-    /// The text of `key`, read by `parse`; `help` says what to write.
+    /// Reads the string `key` and converts it with `parse`. Errors are reported with `help`.
     pub(super) fn parsed<T, E: ToString>(
         &self,
         key: &'static str,
@@ -152,7 +156,7 @@ impl<'r, 'a> Fields<'r, 'a> {
         }
     }
 
-    /// The valid ones among the texts of `key`, which is a list or a single text.
+    /// Reads `key` as a list of strings or a single string, and returns the items that `parse` accepts.
     pub(super) fn list<T>(
         &self,
         key: &'static str,
@@ -178,7 +182,7 @@ impl<'r, 'a> Fields<'r, 'a> {
         Some(list)
     }
 
-    /// The whole number of `key` if it lies in `range`.
+    /// Reads `key` as an integer in `range`.
     pub(super) fn number(
         &self,
         key: &'static str,
@@ -190,7 +194,7 @@ impl<'r, 'a> Fields<'r, 'a> {
             DeValue::Integer(integer) => {
                 (integer.as_str(), u64::from_str_radix(integer.as_str(), integer.radix()).ok())
             }
-            // Templates quote their values.
+            // Accept a quoted number, because templates quote their values.
             DeValue::String(text) if parse_number(text).is_some() => (&**text, parse_number(text)),
             other => {
                 self.wrong_type(key, value.span(), other, "a number", &help);
@@ -206,7 +210,7 @@ impl<'r, 'a> Fields<'r, 'a> {
         number.map(|number| At { value: number, span: value.span() })
     }
 
-    /// The absolute path of `key`, fit to be handed to a driver.
+    /// Reads `key` as an absolute path that is safe to pass to a driver.
     pub(super) fn absolute_path(&self, key: &'static str, example: &str) -> Option<At<PathBuf>> {
         let help = format!("write an absolute path such as \"{example}\"");
         self.parsed(key, &help, |text| {
@@ -217,7 +221,7 @@ impl<'r, 'a> Fields<'r, 'a> {
             if text.len() > MAX_PATH {
                 return Err(format!("{quoted} is longer than {MAX_PATH} bytes"));
             }
-            // What DPDK splits its device arguments at, and what no path needs.
+            // Reject DPDK's argument separators, control characters and white space.
             match text.chars().find(|&c| {
                 matches!(c, ',' | '=' | '[' | ']') || c.is_control() || c.is_whitespace()
             }) {
@@ -230,14 +234,14 @@ impl<'r, 'a> Fields<'r, 'a> {
         })
     }
 
-    /// The path of a Unix socket: an absolute path that fits in `sun_path`.
+    /// Reads the path of a Unix socket: an absolute path that fits in `sun_path`.
     pub(super) fn socket_path(&self, key: &'static str, example: &str) -> Option<At<PathBuf>> {
         let At { value, span } = self.absolute_path(key, example)?;
-        let octets = value.as_os_str().len();
-        if octets > MAX_SOCKET_PATH {
+        let len = value.as_os_str().len();
+        if len > MAX_SOCKET_PATH {
             let path = self.path(key);
             let message = format!(
-                "{path}: the path has {octets} characters, and a socket path has at most {MAX_SOCKET_PATH}"
+                "{path}: the path has {len} characters, and a socket path has at most {MAX_SOCKET_PATH}"
             );
             self.error(span, message, "choose a shorter folder, such as /run/sluice");
             return None;
@@ -272,8 +276,8 @@ impl<'r, 'a> Fields<'r, 'a> {
         entries
     }
 
-    /// Reports every key that nobody took.
-    pub(super) fn refuse_the_rest(&self) {
+    /// Reports every key that has not been read as unknown.
+    pub(super) fn reject_unknown_keys(&self) {
         let mut known = self.known.borrow().clone();
         known.sort_unstable();
         known.dedup();
@@ -306,16 +310,16 @@ impl<'r, 'a> Fields<'r, 'a> {
         self.table.get_key_value(key).map_or(self.span.clone(), |(key, _)| key.span())
     }
 
-    /// The value of `key` whatever its type, which the caller judges.
+    /// Reads `key` as a value of any type, which the caller validates.
     pub(super) fn any(&self, key: &'static str) -> Option<&'r Spanned<DeValue<'a>>> {
         self.take(key)
     }
 }
 
-/// `PATH_MAX` less the terminating zero.
+/// `PATH_MAX` minus the terminating NUL.
 const MAX_PATH: usize = 4095;
 
-/// `sun_path` holds 108 octets, the last of them zero.
+/// `sun_path` holds 108 bytes, including the terminating NUL.
 pub(super) const MAX_SOCKET_PATH: usize = 107;
 
 fn kind_of(value: &DeValue<'_>) -> &'static str {

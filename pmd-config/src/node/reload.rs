@@ -1,33 +1,33 @@
-//! A node file that is read again: whether it is whole, and what in it needs a restart.
+//! Reloading the node file: detects truncation, and finds the changes that need a restart.
 
 use super::{Definition, NodeErrors, NodeFile, definition, parse_with};
 
-/// A last line that says that the file is complete.
+/// Optional last line that marks the file as complete.
 const END_MARKER: &str = "# end of node file";
 
 /// A node file and the text that it was read from.
 #[derive(Clone, Debug)]
 pub struct NodeText {
-    /// What it says.
+    /// The parsed file.
     pub file: NodeFile,
-    /// Its interfaces, as it writes them.
+    /// The file's interfaces with their source sections.
     pub definitions: Vec<Definition>,
     text: String,
 }
 
-/// Why a node file is taken for an accident. The text follows the file's name.
+/// Reasons to treat a reloaded node file as accidentally truncated. The message follows the file's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Accident {
-    /// It has nothing but comments and white space.
+pub enum TruncationError {
+    /// The file contains only comments and white space.
     #[error("is empty: restore it, or write the line \"{END_MARKER}\" if it is meant to be")]
     Empty,
-    /// It is the beginning of the file that is in force.
+    /// The file is a prefix of the active one.
     #[error(
         "looks cut off: it ends in line {line}, and up to there it equals the file in force; \
          restore it, or add the last line \"{END_MARKER}\" if it is complete"
     )]
     CutOff {
-        /// Its last line, from 1.
+        /// The 1-based number of the file's last line.
         line: usize,
     },
 }
@@ -36,33 +36,33 @@ impl NodeText {
     /// Reads `text` as [`NodeFile::parse`] does.
     ///
     /// # Errors
-    /// Those of [`NodeFile::parse`].
+    /// The same as for [`NodeFile::parse`].
     pub fn parse(source_name: &str, text: String) -> Result<Self, NodeErrors> {
         let file = NodeFile::parse(source_name, &text)?;
         let definitions = parse_with(source_name, &text, |top| definition::read(top, &text))?;
         Ok(Self { file, definitions, text })
     }
 
-    /// Whether this file may replace `in_force`.
+    /// Checks that this file is complete, and so may replace `active`.
     ///
-    /// Deleting the last interface on purpose gives the same bytes as a cut before its section. That
-    /// passes, unless the end marker went with it.
+    /// Deleting the last interface on purpose gives the same bytes as truncation before its section. This is accepted,
+    /// unless the end marker disappeared too.
     ///
     /// # Errors
-    /// It is empty or cut off, and would change something.
-    pub fn check_whole(&self, in_force: &Self) -> Result<(), Accident> {
-        if self.file == in_force.file || self.has_end_marker() {
+    /// Fails if the file is empty or truncated, and would change the configuration.
+    pub fn check_complete(&self, active: &Self) -> Result<(), TruncationError> {
+        if self.file == active.file || self.has_end_marker() {
             return Ok(());
         }
         if self.text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
-            return Err(Accident::Empty);
+            return Err(TruncationError::Empty);
         }
         let text = self.text.trim_end();
-        let mut without_last = in_force.file.clone();
+        let mut without_last = active.file.clone();
         without_last.interfaces.pop();
-        let is_deletion = self.file == without_last && !in_force.has_end_marker();
-        if in_force.text.starts_with(text) && !is_deletion {
-            return Err(Accident::CutOff { line: text.lines().count() });
+        let is_deletion = self.file == without_last && !active.has_end_marker();
+        if active.text.starts_with(text) && !is_deletion {
+            return Err(TruncationError::CutOff { line: text.lines().count() });
         }
         Ok(())
     }
@@ -73,9 +73,9 @@ impl NodeText {
 }
 
 impl NodeFile {
-    /// The keys that differ from those of `started`, and that only a start reads.
+    /// Returns the keys that differ from `started` and take effect only after a restart.
     pub fn restart_keys(&self, started: &Self) -> Vec<&'static str> {
-        // No `..`: whoever adds a key decides here whether a reload applies it.
+        // No `..`, so that adding a key forces a decision on whether a reload applies it.
         let Self {
             source: _,
             name,
@@ -126,15 +126,15 @@ mod tests {
         NodeText::parse("sluice.toml", text.to_owned())
     }
 
-    fn check(in_force: &str, text: &str) -> Result<(), Accident> {
-        parse(text).unwrap().check_whole(&parse(in_force).unwrap())
+    fn check(active: &str, text: &str) -> Result<(), TruncationError> {
+        parse(text).unwrap().check_complete(&parse(active).unwrap())
     }
 
-    /// The cuts of `whole` that would be applied and change something.
-    fn harmful_cuts(whole: &str) -> Vec<&str> {
-        let in_force = parse(whole).unwrap();
+    /// Returns the prefixes of `whole` that would be accepted and change the configuration.
+    fn accepted_truncations(whole: &str) -> Vec<&str> {
+        let active = parse(whole).unwrap();
         let is_harmful =
-            |new: NodeText| new.file != in_force.file && new.check_whole(&in_force).is_ok();
+            |new: NodeText| new.file != active.file && new.check_complete(&active).is_ok();
         (0..whole.len())
             .map(|len| &whole[..len])
             .filter(|cut| parse(cut).is_ok_and(is_harmful))
@@ -142,30 +142,30 @@ mod tests {
     }
 
     #[test]
-    fn the_only_cut_that_passes_is_the_deletion_of_the_last_interface() {
-        assert_eq!(harmful_cuts(&format!("{FIRST}{LAST}")), [FIRST.trim_end(), FIRST]);
+    fn only_accepted_truncation_is_deleting_last_interface() {
+        assert_eq!(accepted_truncations(&format!("{FIRST}{LAST}")), [FIRST.trim_end(), FIRST]);
     }
 
     #[test]
-    fn no_cut_passes_of_a_file_with_the_end_marker() {
-        assert_eq!(harmful_cuts(&format!("{FIRST}{LAST}{END_MARKER}\n")), [""; 0]);
+    fn end_marker_makes_every_truncation_detectable() {
+        assert_eq!(accepted_truncations(&format!("{FIRST}{LAST}{END_MARKER}\n")), [""; 0]);
     }
 
     #[test]
-    fn an_empty_file_passes_only_with_the_end_marker() {
+    fn empty_file_is_accepted_only_with_end_marker() {
         for text in ["", " \r\n", "# nothing\n"] {
-            assert_eq!(check(LAST, text), Err(Accident::Empty), "{text:?}");
+            assert_eq!(check(LAST, text), Err(TruncationError::Empty), "{text:?}");
         }
         assert_eq!(check(LAST, END_MARKER), Ok(()));
         assert_eq!(check("", "# still nothing\n"), Ok(()));
     }
 
     #[test]
-    fn an_edit_is_no_cut() {
+    fn edit_is_not_mistaken_for_truncation() {
         let whole = format!("{FIRST}{LAST}");
         let shorter = whole.strip_suffix("mtu = 9000\n").unwrap();
 
-        assert_eq!(check(&whole, shorter), Err(Accident::CutOff { line: 6 }));
+        assert_eq!(check(&whole, shorter), Err(TruncationError::CutOff { line: 6 }));
         assert_eq!(check(&whole, &format!("{shorter}{END_MARKER}\r\n\r\n")), Ok(()));
         assert_eq!(check(&whole, LAST), Ok(()));
         assert_eq!(check(FIRST, &whole), Ok(()));

@@ -1,14 +1,14 @@
-//! Reports what the TOML library refuses, in better words where its own mislead.
+//! Reports TOML syntax errors, and rewords the library's misleading messages.
 
 use std::ops::Range;
 
 use super::reader::Reader;
 
-/// So many errors are examined for missing quotes, which takes a pass over the line each.
+/// Maximum number of errors checked for missing quotes, each of which needs a pass over its line.
 const EXAMINED: usize = 100;
-/// A longer value is not repeated in the help.
+/// Maximum length of a value that is repeated in the help.
 const LONGEST_VALUE: usize = 120;
-/// The library's limit for nesting.
+/// The TOML library's nesting limit.
 const DEPTH_MAX: usize = 80;
 
 /// Adds the library's `errors` about `text` to `reader`.
@@ -18,7 +18,7 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
         (deep_key(text), format!("values are nested more than {DEPTH_MAX} deep"));
     for (number, error) in errors.iter().enumerate() {
         let span = error.span().or_else(|| deep_key.clone()).unwrap_or(0..0);
-        // The library takes `tap` for a misspelt `true`, and a PCI address for a time of day.
+        // The library reports an unquoted `tap` as a misspelt `true`, and a PCI address as a bad time of day.
         if number < EXAMINED
             && let Some(value) = bare_text(text, span.start)
         {
@@ -29,7 +29,7 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
             continue;
         }
         let message = match error.message() {
-            // The library's words for its limit do not say what it is.
+            // The library's message does not state the nesting limit.
             message if message.contains("recursion") => too_deep.as_str(),
             message => message,
         };
@@ -38,7 +38,7 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
     }
 }
 
-/// The first dotted key with too many parts, for which the library names no place.
+/// Finds the first dotted key with too many parts, for which the library reports no location.
 fn deep_key(text: &str) -> Option<Range<usize>> {
     let mut start = 0;
     for line in text.split_inclusive('\n') {
@@ -51,7 +51,7 @@ fn deep_key(text: &str) -> Option<Range<usize>> {
     None
 }
 
-/// The value that the byte `at` belongs to, if it is text without quotes.
+/// Returns the range of the value at byte `at`, if that value is an unquoted string.
 fn bare_text(text: &str, at: usize) -> Option<Range<usize>> {
     let before = text.get(..at)?;
     let line_start = before.rfind('\n').map_or(0, |end| end + 1);

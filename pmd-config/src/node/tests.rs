@@ -20,7 +20,7 @@ fn errors(text: &str) -> NodeErrors {
     }
 }
 
-/// `expected` is `line:column message; help` of each error, one a line.
+/// Asserts that parsing fails with `expected`: one `line:column message; help` per error.
 #[track_caller]
 fn refused(text: &str, expected: &[&str]) {
     let errors = errors(text);
@@ -38,7 +38,7 @@ fn kind(section: &str) -> Kind {
 }
 
 #[test]
-fn an_empty_file_means_the_defaults() {
+fn empty_node_file_yields_defaults() {
     let expected = NodeFile {
         source: "sluice.toml".to_owned(),
         name: None,
@@ -62,7 +62,7 @@ fn an_empty_file_means_the_defaults() {
 }
 
 #[test]
-fn a_host_of_a_cluster_says_where_it_is_reached() {
+fn cluster_and_api_addresses_are_parsed() {
     let file =
         good("[cluster]\nlisten = \"10.0.0.1:7400\"\n[api]\nlisten = \"[2001:db8::1]:7443\"\n");
     let cluster = file.cluster.unwrap();
@@ -93,7 +93,7 @@ fn a_member_has_one_to_four_different_cluster_addresses() {
 }
 
 #[test]
-fn an_address_that_nobody_can_connect_to_is_refused_with_the_place() {
+fn unusable_cluster_address_is_rejected_with_location() {
     let listen = "write an address and port of this host, such as \"10.0.0.1:7400\"";
     let advertise = "write what other members connect to, such as \"gw-a.example.net:7400\"";
     refused("[cluster]\n", &[&format!("1:2 cluster.listen is missing; {listen}")]);
@@ -118,7 +118,7 @@ fn an_address_that_nobody_can_connect_to_is_refused_with_the_place() {
 }
 
 #[test]
-fn the_database_is_at_a_unix_or_tcp_socket() {
+fn ovsdb_remote_is_unix_or_tcp_socket() {
     let file = |remote| format!("ovsdb.remote = '{remote}'");
     assert_eq!(good(&file("unix:/a")).ovsdb, OvsdbRemote::Unix("/a".into()));
     assert_eq!(good(&file("tcp:[::1]:1")).ovsdb, OvsdbRemote::Tcp("[::1]:1".parse().unwrap()));
@@ -150,7 +150,7 @@ fn every_top_level_key_is_read() {
     );
     assert_eq!(file.name.unwrap().as_str(), "gw-a");
     assert_eq!(file.cores, Cores::List("2,4-7".parse().unwrap()));
-    assert_eq!(file.memory, Memory::Amount(Octets::mib(512)));
+    assert_eq!(file.memory, Memory::Amount(ByteSize::mib(512)));
     assert_eq!((file.site, file.state), ("/s.yaml".into(), "/s".into()));
     assert_eq!(file.control_socket, PathBuf::from("/c.sock"));
     assert_eq!(file.control_group.as_deref(), Some("ops"));
@@ -166,7 +166,7 @@ fn interfaces_keep_the_order_of_the_text() {
 }
 
 #[test]
-fn every_kind_is_read_with_its_defaults() {
+fn every_interface_kind_parses_with_defaults() {
     let interface = || "p1".to_owned();
     assert_eq!(kind("kind = \"af_packet\""), Kind::AfPacket { interface: interface() });
     assert_eq!(
@@ -194,7 +194,7 @@ fn every_kind_is_read_with_its_defaults() {
 }
 
 #[test]
-fn a_card_is_named_by_address_mac_or_kernel_name() {
+fn nic_is_selected_by_address_mac_or_kernel_name() {
     let address = "0000:3b:00.0".parse().unwrap();
     let by_address = Kind::Pci(PciSelector::Address(address));
     assert_eq!(kind("kind = \"pci\"\naddress = \"0000:3b:00.0\""), by_address);
@@ -206,7 +206,7 @@ fn a_card_is_named_by_address_mac_or_kernel_name() {
 }
 
 #[test]
-fn an_error_shows_the_line_marks_the_place_and_says_what_to_do() {
+fn error_shows_source_line_location_and_help() {
     let text = "name = \"gw-a\"\ncorse = \"2,4-7\"\n";
     assert_eq!(
         errors(text).to_string(),
@@ -218,7 +218,7 @@ fn an_error_shows_the_line_marks_the_place_and_says_what_to_do() {
 }
 
 #[test]
-fn all_errors_of_a_file_are_reported_at_once_in_its_order() {
+fn all_errors_are_reported_in_file_order() {
     refused(
         "memory = \"512\"\n[interfaces.a]\nkind = \"tpa\"\n[interfaces.b]\nmtu = 9\nkind = \"null\"",
         &[
@@ -249,7 +249,7 @@ fn bad_cores_are_refused() {
 }
 
 #[test]
-fn the_idle_sleep_is_automatic_or_a_short_time() {
+fn idle_sleep_is_auto_or_short_duration() {
     assert_eq!(good("idle_sleep = 'Auto'").idle_sleep, None);
     assert_eq!(good("idle_sleep = '0.5 ms'").idle_sleep, Some(Duration::from_micros(500)));
     refused(
@@ -259,7 +259,7 @@ fn the_idle_sleep_is_automatic_or_a_short_time() {
 }
 
 #[test]
-fn room_for_stations_is_a_number_within_what_a_table_can_hold() {
+fn mac_table_capacity_is_range_checked() {
     assert_eq!(good("stations = 100_000_000").stations, 100_000_000);
     refused(
         "stations = 0",
@@ -313,7 +313,7 @@ fn bad_names_and_paths_are_refused() {
 }
 
 #[test]
-fn an_unknown_key_is_refused_with_the_nearest_known_one() {
+fn unknown_key_is_rejected_with_suggestion() {
     refused(
         "[control]\nsock = \"/a\"",
         &["2:1 unknown key \"control.sock\"; did you mean \"socket\"?"],
@@ -343,7 +343,7 @@ fn an_unknown_key_is_refused_with_the_nearest_known_one() {
 }
 
 #[test]
-fn a_kind_must_be_given_and_known() {
+fn missing_or_unknown_interface_kind_is_rejected() {
     const KINDS: &str = "write kind = with one of: pci, af_packet, af_xdp, tap, memif, vhost-user, virtio-user, ring, pcap, null";
     refused("[interfaces.a]", &[&format!("1:13 interfaces.a has no kind; {KINDS}")]);
     refused(
@@ -373,13 +373,14 @@ fn a_kind_must_be_given_and_known() {
 }
 
 #[test]
-fn a_kind_lacks_what_it_needs() {
-    const CARD: &str = "write one of address = \"0000:3b:00.0\", mac = \"..\" or kernel = \"..\"";
+fn missing_required_interface_keys_are_reported() {
+    const NIC_HELP: &str =
+        "write one of address = \"0000:3b:00.0\", mac = \"..\" or kernel = \"..\"";
     for (section, expected) in [
-        ("kind = \"pci\"", format!("1:13 interfaces.p1 does not say which NIC it is; {CARD}")),
+        ("kind = \"pci\"", format!("1:13 interfaces.p1 does not say which NIC it is; {NIC_HELP}")),
         (
             "kind = \"pci\"\naddress = \"3b:00.0\"\nkernel = \"eth1\"",
-            format!("1:13 interfaces.p1 names its NIC more than once; {CARD}"),
+            format!("1:13 interfaces.p1 names its NIC more than once; {NIC_HELP}"),
         ),
         (
             "kind = \"memif\"",
@@ -403,7 +404,7 @@ fn a_kind_lacks_what_it_needs() {
 }
 
 #[test]
-fn what_a_kind_is_told_must_make_sense() {
+fn invalid_interface_values_are_rejected() {
     const NAME: &str =
         "write the kernel's name as `ip link` shows it: at most 15 characters, no spaces, no '/'";
     for (section, expected) in [
@@ -430,7 +431,7 @@ fn what_a_kind_is_told_must_make_sense() {
 }
 
 #[test]
-fn a_default_kernel_name_must_fit_too() {
+fn too_long_default_kernel_name_is_rejected() {
     refused(
         "[interfaces.a-name-of-17-char]\nkind = \"tap\"",
         &[
@@ -440,7 +441,7 @@ fn a_default_kernel_name_must_fit_too() {
 }
 
 #[test]
-fn two_interfaces_cannot_have_the_same_thing() {
+fn two_interfaces_cannot_share_a_resource() {
     for (first, second, what) in [
         (
             "kind = \"af_packet\"\ninterface = \"e\"",
@@ -497,7 +498,7 @@ fn an_interface_cannot_take_the_control_socket() {
 }
 
 #[test]
-fn both_ends_of_one_socket_may_be_here() {
+fn interfaces_may_share_socket_as_peers_or_by_memif_id() {
     let file = good(
         "[interfaces.a]\nkind = \"vhost-user\"\nsocket = \"/v\"\n[interfaces.b]\nkind = \"virtio-user\"\nsocket = \"/v\"\n",
     );
@@ -509,7 +510,7 @@ fn both_ends_of_one_socket_may_be_here() {
 }
 
 #[test]
-fn more_interfaces_than_dpdk_drives_are_refused() {
+fn more_than_32_ethdevs_are_rejected() {
     let many = |count: usize| {
         (0..count).fold(String::new(), |mut text, n| {
             let _ = writeln!(text, "[interfaces.n{n}]\nkind = \"null\"");
@@ -526,7 +527,7 @@ fn more_interfaces_than_dpdk_drives_are_refused() {
 }
 
 #[test]
-fn what_needs_no_dpdk_port_is_limited_by_the_slots() {
+fn non_ethdev_interfaces_are_limited_to_2048() {
     let many = |count: usize| {
         (0..count).fold(String::new(), |mut text, n| {
             let _ = writeln!(text, "[interfaces.n{n}]\nkind = \"af_packet\"");
@@ -538,7 +539,7 @@ fn what_needs_no_dpdk_port_is_limited_by_the_slots() {
 }
 
 #[test]
-fn text_without_quotes_is_shown_with_them() {
+fn unquoted_string_error_suggests_quotes() {
     for value in ["tap", "null", "af_packet", "0000:3b:00.0", "1-3", "1,3", "64MiB", "gw ä"] {
         let expected = format!("1:7 the quotes around this value are missing; write \"{value}\"");
         refused(&format!("key = {value}  # why\r\n"), &[&expected]);
@@ -553,7 +554,7 @@ fn text_without_quotes_is_shown_with_them() {
 }
 
 #[test]
-fn text_that_is_not_toml_is_refused_at_its_place() {
+fn toml_syntax_error_reports_its_line() {
     let errors = errors("name = \"gw-a\"\ncores = \n");
     let error = errors.iter().next().unwrap();
     assert_eq!((error.line, errors.iter().count()), (2, 1));

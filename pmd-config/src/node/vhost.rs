@@ -1,4 +1,4 @@
-//! What the node file says about the sockets of VMs.
+//! Parses the socket access keys of vhost-user interfaces, and checks the socket limit.
 
 use bridge_model::text::Quoted;
 use rte_rs::{SocketAccess, VHOST_SLOTS};
@@ -7,7 +7,7 @@ use toml::de::DeValue;
 use super::reader::Fields;
 use super::{Interface, Kind, Role};
 
-/// The keys `owner`, `group` and `mode`. `role` is `None` if it could not be read.
+/// Reads the keys `owner`, `group` and `mode`. `role` is `None` if it was invalid.
 pub(super) fn read_access(fields: &Fields<'_, '_>, role: Option<Role>) -> SocketAccess {
     let access = SocketAccess {
         owner: read_name(
@@ -45,7 +45,8 @@ fn read_mode(fields: &Fields<'_, '_>) -> Option<u32> {
     let mode = match value.get_ref() {
         DeValue::String(text) => octal(text.strip_prefix("0o").unwrap_or(text)),
         DeValue::Integer(digits) if digits.radix() == 8 => octal(digits.as_str()),
-        // 660 means 0660. A lower number may be a template's decimal: 432 is 0660, and 0432 admits everybody.
+        // 660 means 0660. A lower number may be a template's decimal value: 432 is 0660, whereas 0432 is
+        // world-writable.
         DeValue::Integer(digits) if digits.radix() == 10 => {
             octal(digits.as_str()).filter(|mode| *mode >= 0o600)
         }
@@ -63,7 +64,7 @@ fn octal(digits: &str) -> Option<u32> {
     u32::from_str_radix(digits, 8).ok().filter(|mode| is_plain && *mode <= 0o777)
 }
 
-/// How many of DPDK's [`VHOST_SLOTS`] these interfaces take.
+/// Number of DPDK's [`VHOST_SLOTS`] that these interfaces use.
 pub fn vm_slots(interfaces: &[Interface]) -> usize {
     interfaces.iter().map(slots_of).sum()
 }
@@ -76,7 +77,7 @@ fn slots_of(interface: &Interface) -> usize {
     }
 }
 
-/// Reports the first interface of `section` that DPDK has no room for.
+/// Reports the first interface of `section` that exceeds DPDK's vhost-user socket limit.
 pub(super) fn refuse_too_many(section: &Fields<'_, '_>, interfaces: &[Interface]) {
     let mut taken = 0;
     let too_many = interfaces.iter().find(|interface| {

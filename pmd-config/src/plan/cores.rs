@@ -1,4 +1,4 @@
-//! Which CPUs the workers and the control threads run on.
+//! Chooses the CPUs of the workers and the control threads.
 
 use std::collections::BTreeSet;
 
@@ -11,43 +11,43 @@ use crate::probe::{Cpu, Cpus};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Share {
-    /// The CPU is the worker's alone: it polls without a pause.
+    /// The worker has the CPU to itself and busy-polls.
     Dedicated,
-    /// Others need the CPU too: the worker sleeps a little when there is nothing to do.
+    /// The worker shares the CPU, and sleeps briefly when idle.
     Shared,
 }
 
-/// A worker and where it runs.
+/// The placement of a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedWorker {
-    /// The CPU it is pinned to.
+    /// The CPU that the worker is pinned to.
     pub cpu: u32,
     /// The NUMA node of that CPU.
     pub numa: u32,
-    /// Whether it has the CPU to itself.
+    /// Whether the worker has the CPU to itself.
     pub share: Share,
 }
 
-/// What the interfaces ask of the CPUs.
+/// The interfaces' requirements for CPUs.
 pub(crate) struct Demand {
-    /// Whether any interface can be fast, so that a CPU of its own is worth it.
+    /// Whether any interface is fast enough to justify a dedicated CPU.
     pub(crate) is_fast: bool,
-    /// Network cards: one worker each is worth it.
-    pub(crate) cards: usize,
-    /// The NUMA node that most cards are next to.
+    /// Number of NICs; each justifies one worker.
+    pub(crate) nic_count: usize,
+    /// The NUMA node with the most NICs.
     pub(crate) numa: Option<u32>,
 }
 
-/// Who runs where.
+/// The CPUs assigned to control threads and workers.
 pub(crate) struct CorePlan {
     pub(crate) control: CpuSet,
     pub(crate) workers: Vec<PlannedWorker>,
 }
 
-/// With fewer CPUs than this a busy-polling worker would starve everything else on the host.
+/// With fewer CPUs than this, a busy-polling worker would starve the rest of the host.
 const FEW_CPUS: usize = 4;
 
-/// DPDK numbers its threads, in Debian's build from 0 to 127, and the main thread has one.
+/// Debian's DPDK has lcore IDs 0 to 127, and the main thread uses one.
 const MAX_WORKERS: usize = 127;
 
 /// The largest CPU number that a thread can be pinned to here (`CPU_SETSIZE`).
@@ -77,8 +77,8 @@ fn automatic(cpus: &Cpus, demand: &Demand, findings: &mut Findings) -> Option<Co
         findings.fail("CPU", "this process may run on no CPU", "taskset -p -c 0 $$");
         return None;
     }
-    // Best first: set aside by the kernel, next to the cards, not the first core of all (where
-    // interrupts and everybody else are); one hardware thread per core.
+    // Use one hardware thread per core. Prefer isolated CPUs, then CPUs on the NICs' NUMA node, and avoid the first
+    // core, which handles interrupts and most other work.
     let mut cores: Vec<&Cpu> = Vec::new();
     for cpu in &allowed {
         if !cores.iter().any(|core| core.siblings.contains(cpu.id)) {
@@ -91,11 +91,11 @@ fn automatic(cpus: &Cpus, demand: &Demand, findings: &mut Findings) -> Option<Co
         (!cpus.isolated.contains(cpu.id), far, cpu.id == first, cpu.id)
     });
     let room = cores.len().saturating_sub(1).clamp(1, MAX_WORKERS);
-    let wanted = demand.cards.max(1);
+    let wanted = demand.nic_count.max(1);
     let dedicated = demand.is_fast && allowed.len() >= FEW_CPUS;
     let mut workers: Vec<&Cpu> = cores.into_iter().take(wanted.min(room)).collect();
     if allowed.len() > 1 && workers.len() == 1 && workers[0].id == first {
-        // One core with two hardware threads: the second is for the worker.
+        // With one core of two hardware threads, the worker gets the second thread.
         workers[0] = allowed[1];
     }
     let share = if dedicated { Share::Dedicated } else { Share::Shared };
@@ -152,18 +152,17 @@ fn listed(
         }
     }
     let left = cpus.allowed.difference(list);
-    // The kernel's own interfaces are not faster for being polled without a pause.
+    // Busy polling does not make kernel interfaces faster.
     let dedicated = demand.is_fast && !left.is_empty();
     let share = if dedicated { Share::Dedicated } else { Share::Shared };
     Some(split(&workers, share, cpus))
 }
 
-/// The workers, and for control what they leave: if possible without the other hardware threads of
-/// their cores.
+/// Assigns `workers` their CPUs and the control threads the rest, if possible without the workers' sibling threads.
 fn split(workers: &[&Cpu], share: Share, cpus: &Cpus) -> CorePlan {
     let taken: CpuSet = workers.iter().map(|cpu| cpu.id).collect();
     let twins: CpuSet = workers.iter().flat_map(|cpu| cpu.siblings.iter()).collect();
-    // Isolated CPUs are for workers.
+    // Isolated CPUs are reserved for workers.
     let others = cpus.allowed.difference(&taken);
     let candidates = [
         others.difference(&twins).difference(&cpus.isolated),

@@ -1,8 +1,7 @@
-//! What will be done, as data, before anything is done.
+//! The bring-up plan: plain data, computed before any device is touched.
 //!
-//! A plan says which CPU runs what, which device is opened with how many queues and buffers, and
-//! which memory it all lives in. It is made from the node file and the probe alone, by
-//! [`check`](crate::check::check), and only if nothing speaks against it.
+//! A plan says which CPU runs what, how many queues and buffers each device gets, and which memory is used.
+//! [`check`](crate::check::check) makes it from the node file and the probe alone, and only if no check fails.
 
 mod cores;
 mod memory;
@@ -26,28 +25,28 @@ pub(crate) use self::memory::shares;
 /// A validated plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// What the site file calls this host.
+    /// This host's name in the site file.
     pub name: ObjectName,
-    /// The CPUs of all threads that are no workers.
+    /// The CPUs of all non-worker threads.
     pub control: CpuSet,
     /// The workers; at least one.
     pub workers: Vec<PlannedWorker>,
     /// The interfaces in the order of the node file, absent ones included.
     pub interfaces: Vec<PlannedInterface>,
-    /// How many queue pairs the peer of a memif or virtio-user interface must offer.
+    /// Number of queue pairs that the peer of a memif or virtio-user interface must offer.
     pub peer_queues: u16,
     /// Packet buffers, one pool per NUMA node in use; at least one.
     pub pools: Vec<PlannedPool>,
     /// Memory for DPDK.
     pub memory: PlannedMemory,
-    /// What keeps DPDK's files of this instance apart from those of others.
+    /// Prefix that separates this instance's DPDK files from those of others.
     pub file_prefix: String,
-    /// The folder that says how kernel interfaces were set before they were opened.
+    /// The directory with the saved original settings of kernel interfaces.
     pub kernel_records: PathBuf,
 }
 
 impl Plan {
-    /// How the device of an interface is opened under this plan, now or later. `numa` is the node that it is on.
+    /// Plans an interface within this plan, at start-up or later. `numa` is the device's NUMA node.
     pub fn interface(
         &self,
         interface: &Interface,
@@ -58,14 +57,14 @@ impl Plan {
         let home = self.workers.first().map(|worker| worker.numa);
         let numa = [numa, home].into_iter().flatten().find(has_pool);
         let numa = numa.or(self.pools.first().map(|pool| pool.numa)).unwrap_or_default();
-        let queues = Queues { workers: self.workers.len(), of_peers: self.peer_queues };
+        let queues = Queues { workers: self.workers.len(), peer_queues: self.peer_queues };
         let mut planned = PlannedInterface::new(interface, device, numa, queues);
         planned.nic.control_queue &= self.memory.has_control_buffers;
         planned
     }
 
-    /// The interfaces with their positions, in the order in which they are opened: a virtio-user device connects at
-    /// once, and the vhost-user server that it connects to may be ours.
+    /// The interfaces with their indexes, in opening order. virtio-user devices come last, because they connect at
+    /// once, possibly to our own vhost-user server.
     pub fn opening_order(&self) -> Vec<(usize, &PlannedInterface)> {
         let mut order: Vec<_> = self.interfaces.iter().enumerate().collect();
         order.sort_by_key(|(_, one)| matches!(one.device, PlannedDevice::VirtioUser { .. }));
@@ -77,7 +76,7 @@ impl Plan {
         self.pools.iter().map(PlannedPool::mtu_max).min().unwrap_or_default()
     }
 
-    /// Whether the pools can fill the rings of all these interfaces, and still have buffers for frames on their way.
+    /// Whether the pools can fill the rings of all `interfaces`, and still have buffers for frames in transit.
     pub fn has_buffers_for(&self, interfaces: &[Interface]) -> bool {
         let planned =
             |one: &Interface| self.interface(one, PlannedDevice::expected(&one.kind), None);
@@ -86,17 +85,17 @@ impl Plan {
     }
 }
 
-/// What decides how many queues a device gets.
+/// The inputs that determine a device's number of queues.
 #[derive(Clone, Copy)]
 struct Queues {
     workers: usize,
-    of_peers: u16,
+    peer_queues: u16,
 }
 
 impl PlannedInterface {
     fn new(interface: &Interface, device: PlannedDevice, numa: u32, queues: Queues) -> Self {
         let workers = u16::try_from(queues.workers).unwrap_or(u16::MAX);
-        let wanted = if device.asks_its_peer() { queues.of_peers } else { workers };
+        let wanted = if device.is_peer_limited() { queues.peer_queues } else { workers };
         let (rx_descriptors, tx_descriptors) = device.descriptors();
         Self {
             name: interface.name.clone(),
@@ -111,96 +110,88 @@ impl PlannedInterface {
     }
 }
 
-/// An interface and how its device is opened.
+/// An interface with the parameters for opening its device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedInterface {
-    /// What the site file calls it.
+    /// The interface's name in the site file.
     pub name: ObjectName,
-    /// The largest layer-3 packet, in octets.
+    /// The largest layer-3 packet, in bytes.
     pub mtu: u16,
-    /// Which device.
     pub device: PlannedDevice,
-    /// The NUMA node that its buffers are on.
+    /// The NUMA node of the interface's buffers.
     pub numa: u32,
-    /// Queue pairs: one per worker, or as many as the driver has, which a NIC tells only when it is
-    /// opened. Workers without one hand their frames to those that have.
+    /// Number of queue pairs: one per worker, up to the driver's limit, which a NIC reveals only when opened. Workers
+    /// without a queue hand their frames to those with one.
     pub queues: u16,
     /// Descriptors per receive queue.
     pub rx_descriptors: u16,
     /// Descriptors per transmit queue.
     pub tx_descriptors: u16,
-    /// How a NIC is set up.
     pub nic: NicSettings,
 }
 
-/// Which device to open: [`Kind`] with every name resolved.
+/// The device to open: a [`Kind`] with all names resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlannedDevice {
-    /// A network card.
+    /// A PCI NIC.
     Pci {
-        /// Where it is plugged in.
         address: PciAddress,
-        /// What the kernel calls it, when its driver is a bifurcated one.
+        /// The NIC's kernel interface name, if its driver is bifurcated.
         kernel: Option<String>,
     },
     /// A kernel interface through a packet socket.
     AfPacket {
-        /// The kernel's name of it.
+        /// The kernel interface name.
         interface: String,
     },
     /// A kernel interface through XDP sockets.
     AfXdp {
-        /// The kernel's name of it.
+        /// The kernel interface name.
         interface: String,
     },
-    /// A kernel interface to be made.
+    /// A tap interface to create.
     Tap {
-        /// The kernel's name of it.
+        /// The kernel interface name.
         interface: String,
     },
     /// Shared memory to another process.
     Memif {
-        /// Who listens.
+        /// Whether the gateway listens on the socket or connects to it.
         role: Role,
-        /// The socket.
         socket: PathBuf,
-        /// Which connection.
+        /// The link's ID on the socket.
         id: u32,
-        /// A client shows the server its packet buffers, and copies no frame.
+        /// Whether a client shares its packet buffers with the server instead of copying frames.
         zero_copy: bool,
     },
     /// The device side of virtio.
     VhostUser {
-        /// Who listens.
+        /// Whether the gateway listens on the socket or connects to it.
         role: Role,
-        /// The socket.
         socket: PathBuf,
-        /// Who may connect to a server.
+        /// Owner, group and mode of a server's socket.
         access: SocketAccess,
         /// Whether the VM is offered TCP segmentation.
         tso: bool,
     },
     /// The driver side of virtio.
-    VirtioUser {
-        /// The socket.
-        socket: PathBuf,
-    },
-    /// A loop.
+    VirtioUser { socket: PathBuf },
+    /// A loopback ring.
     Ring,
     /// Capture files.
     Pcap {
-        /// Where frames come from.
+        /// File of frames to receive.
         rx: Option<PathBuf>,
-        /// Where frames go.
+        /// File for sent frames.
         tx: Option<PathBuf>,
     },
-    /// Nothing.
+    /// A device that receives nothing and discards sent frames.
     Null,
 }
 
 impl PlannedDevice {
-    /// The device of a virtual kind; `None` for a card, which has to be found first.
-    pub(crate) fn of_virtual(kind: &Kind) -> Option<Self> {
+    /// The device of a virtual kind; `None` for a NIC, which has to be looked up first.
+    pub(crate) fn from_virtual(kind: &Kind) -> Option<Self> {
         Some(match kind.clone() {
             Kind::Pci(_) => return None,
             Kind::AfPacket { interface } => Self::AfPacket { interface },
@@ -219,12 +210,13 @@ impl PlannedDevice {
         })
     }
 
-    /// The device that an absent interface will have, as far as sizes go: a NIC has no address yet.
+    /// A stand-in for an absent interface's device, for sizing only: a NIC has no address yet.
     pub(crate) fn expected(kind: &Kind) -> Self {
-        Self::of_virtual(kind).unwrap_or(Self::Pci { address: PciAddress::default(), kernel: None })
+        Self::from_virtual(kind)
+            .unwrap_or(Self::Pci { address: PciAddress::default(), kernel: None })
     }
 
-    /// Whether buffers of the pool wait in its rings. The other drivers copy frames.
+    /// Whether the device's rings hold pool buffers. The other drivers copy frames.
     const fn keeps_buffers(&self) -> bool {
         matches!(
             self,
@@ -236,7 +228,7 @@ impl PlannedDevice {
         )
     }
 
-    /// The kernel's name of the interface, when the kernel has it too.
+    /// The name of the device's kernel interface, if it has one.
     pub fn kernel_name(&self) -> Option<&str> {
         match self {
             Self::AfPacket { interface } | Self::AfXdp { interface } | Self::Tap { interface } => {
@@ -252,7 +244,7 @@ impl PlannedDevice {
         }
     }
 
-    /// The most queue pairs that the driver has.
+    /// Maximum number of queue pairs that the driver supports.
     const fn queues_max(&self) -> u16 {
         match self {
             Self::AfPacket { .. } | Self::Ring | Self::Pcap { .. } | Self::VhostUser { .. } => 1,
@@ -262,21 +254,21 @@ impl PlannedDevice {
         }
     }
 
-    /// Whether the other end decides how many of the queues are used.
-    const fn asks_its_peer(&self) -> bool {
+    /// Whether the peer determines how many queues are used.
+    const fn is_peer_limited(&self) -> bool {
         matches!(self, Self::Memif { .. } | Self::VirtioUser { .. })
     }
 
-    /// What DPDK needs per queue pair beside the buffers: the driver's rings, and pools of its own.
+    /// DPDK memory per queue pair in addition to the buffers: the driver's rings and private pools.
     ///
-    /// Measured with ordinary memory: 1.4 MiB for a tap, below 0.3 MiB for the other virtual kinds. A
-    /// card's rings of 1024 descriptors of at most 64 octets take 128 KiB; its driver's state varies.
-    const fn octets_per_queue(&self) -> u64 {
+    /// Measured with ordinary memory: 1.4 MiB for a tap, below 0.3 MiB for the other virtual kinds. A NIC's rings of
+    /// 1024 descriptors of at most 64 bytes take 128 KiB; its driver's state varies.
+    const fn bytes_per_queue(&self) -> u64 {
         match self {
             Self::Pci { .. } | Self::Tap { .. } => 2 << 20,
             // The vhost library's copy of the rings of a VM with a few queues.
             Self::VhostUser { .. } => 128 << 10,
-            // Its ring and its staging area are not in DPDK's memory.
+            // The rings and staging areas of packet and XDP sockets are not in DPDK's memory.
             Self::AfPacket { .. } | Self::AfXdp { .. } => 0,
             Self::VirtioUser { .. }
             | Self::Memif { .. }
@@ -286,12 +278,12 @@ impl PlannedDevice {
         }
     }
 
-    /// Descriptors of a receive and a transmit queue.
+    /// Default number of descriptors of a receive and a transmit queue.
     const fn descriptors(&self) -> (u16, u16) {
         match self {
             Self::Pci { .. } | Self::Memif { .. } => (1024, 1024),
             Self::VhostUser { .. } | Self::VirtioUser { .. } => (256, 256),
-            // The kernel has the queue: the driver reads each frame into its first descriptor.
+            // The kernel holds the queue: the driver reads each frame into its first descriptor.
             Self::Tap { .. } => (32, 32),
             Self::AfPacket { .. }
             | Self::AfXdp { .. }
@@ -302,8 +294,8 @@ impl PlannedDevice {
     }
 }
 
-/// Plans, or says in `findings` why there is no plan. `devices` are those of the node file's
-/// interfaces, with the NUMA node that each is on. One that is `None` is absent, and gets room for the day it comes.
+/// Makes the plan, or records in `findings` why there is none. `devices` has the device and NUMA node of each interface
+/// of the node file; `None` is an absent device, for which room is reserved.
 pub(crate) fn plan(
     node: &NodeFile,
     host: &Host,
@@ -312,11 +304,11 @@ pub(crate) fn plan(
     findings: &mut Findings,
 ) -> Option<Plan> {
     let nics = node.interfaces.iter().filter(|one| matches!(one.kind, Kind::Pci { .. })).count();
-    let fits = |cards| {
-        plan_for(node, host, name.clone(), devices.clone(), cards, &mut Findings::default())
+    let fits = |nic_count| {
+        plan_for(node, host, name.clone(), devices.clone(), nic_count, &mut Findings::default())
             .is_some()
     };
-    // Release 0.1.0 gave such a host one worker, and advised the hugepages for one.
+    // Release 0.1.0 gave such a host one worker and advised hugepages for one, so fall back to that.
     let is_mixed = matches!(node.cores, Cores::Auto) && (2..node.interfaces.len()).contains(&nics);
     if is_mixed && !fits(nics) && fits(1) {
         findings.warn(
@@ -329,28 +321,28 @@ pub(crate) fn plan(
     plan_for(node, host, name, devices, nics, findings)
 }
 
-/// The plan in which `cores = "auto"` chooses workers for so many `cards`.
+/// Makes a plan in which `cores = "auto"` chooses workers for `nic_count` NICs.
 fn plan_for(
     node: &NodeFile,
     host: &Host,
     name: ObjectName,
     devices: Vec<Option<(PlannedDevice, Option<u32>)>>,
-    cards: usize,
+    nic_count: usize,
     findings: &mut Findings,
 ) -> Option<Plan> {
     let demand = cores::Demand {
         is_fast: node.interfaces.iter().any(|interface| interface.kind.is_fast()),
-        cards,
-        numa: commonest(devices.iter().flatten().filter_map(|(_, numa)| *numa)),
+        nic_count,
+        numa: most_frequent(devices.iter().flatten().filter_map(|(_, numa)| *numa)),
     };
     let cores = cores::choose(&node.cores, &host.cpus, &demand, findings)?;
     let home = cores.workers.first().map_or(0, |worker| worker.numa);
-    // A peer cannot know how many workers were chosen for this host.
+    // With automatic cores, use one queue: a peer cannot know how many workers were chosen.
     let peer_queues = match node.cores {
         Cores::Auto => 1,
         Cores::List(_) => u16::try_from(cores.workers.len()).unwrap_or(u16::MAX),
     };
-    let queues = Queues { workers: cores.workers.len(), of_peers: peer_queues };
+    let queues = Queues { workers: cores.workers.len(), peer_queues };
     let (mut interfaces, mut present) = (Vec::new(), Vec::new());
     for (interface, found) in node.interfaces.iter().zip(devices) {
         let is_present = found.is_some();
@@ -362,18 +354,18 @@ fn plan_for(
     }
     report_peers(&present, &cores.workers, findings);
     report_distance(&present, &cores.workers, findings);
-    let idle = [idle(&name, home)];
+    let idle = [placeholder(&name, home)];
     let demand = memory::Demand {
         asked: node.memory,
-        // A host without interfaces has nothing to forward, but the API works.
+        // A host without interfaces still gets a pool, so that the API works.
         interfaces: if interfaces.is_empty() { &idle } else { &interfaces },
         workers: &cores.workers,
-        has_cards: present.iter().any(|one| matches!(one.device, PlannedDevice::Pci { .. })),
+        has_nics: present.iter().any(|one| matches!(one.device, PlannedDevice::Pci { .. })),
     };
     let (pools, memory) = memory::memory(&demand, &host.memory, findings)?;
     let cores::CorePlan { control, workers } = cores;
     let file_prefix = crate::instance::file_prefix(node, name.as_str());
-    let kernel_records = crate::borrowed::folder(node);
+    let kernel_records = crate::saved_interface::folder(node);
     Some(Plan {
         name,
         control,
@@ -387,8 +379,8 @@ fn plan_for(
     })
 }
 
-/// Stands for the interfaces of a host that has none.
-fn idle(name: &ObjectName, numa: u32) -> PlannedInterface {
+/// A placeholder interface for sizing a host that has none.
+fn placeholder(name: &ObjectName, numa: u32) -> PlannedInterface {
     PlannedInterface {
         name: name.clone(),
         mtu: 1500,
@@ -401,14 +393,15 @@ fn idle(name: &ObjectName, numa: u32) -> PlannedInterface {
     }
 }
 
-/// Interfaces whose peer has to offer as many queues as there are workers.
+/// Warns about interfaces whose peer has to offer one queue pair per worker.
 fn report_peers(
     interfaces: &[PlannedInterface],
     workers: &[PlannedWorker],
     findings: &mut Findings,
 ) {
     let Some(first) = workers.first() else { return };
-    for interface in interfaces.iter().filter(|one| one.device.asks_its_peer() && one.queues > 1) {
+    for interface in interfaces.iter().filter(|one| one.device.is_peer_limited() && one.queues > 1)
+    {
         let count = interface.queues;
         let text = format!("the peer must offer {count} queue pairs, one per worker");
         let fix = format!("give the peer {count} queues, or set cores = \"{}\"", first.cpu);
@@ -436,8 +429,8 @@ fn report_distance(
     }
 }
 
-/// The value that occurs most, the smallest of several.
-fn commonest(values: impl Iterator<Item = u32>) -> Option<u32> {
+/// Returns the most frequent value; the smallest in case of a tie.
+fn most_frequent(values: impl Iterator<Item = u32>) -> Option<u32> {
     let mut counts = std::collections::BTreeMap::<u32, usize>::new();
     for value in values {
         *counts.entry(value).or_default() += 1;

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use proptest::prelude::*;
 
 use super::*;
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 use crate::check::check;
 use crate::probe::tests::FakeHost;
 
@@ -26,7 +26,7 @@ fn problems(fake: &FakeHost, text: &str) -> Vec<String> {
     fails.map(ToString::to_string).collect()
 }
 
-/// `control|worker,worker` with `+` behind a dedicated CPU.
+/// Formats a plan's CPUs as `control|worker,worker`, with `+` after a dedicated CPU.
 fn cores(plan: &Plan) -> String {
     let workers: Vec<String> = plan
         .workers
@@ -40,7 +40,7 @@ fn cores(plan: &Plan) -> String {
 }
 
 const NULL: &str = "[interfaces.a]\nkind = \"null\"\n";
-/// A kind that is worth a CPU of its own, and needs nothing that a made-up host lacks.
+/// An interface that justifies a dedicated CPU, and works on a fake host.
 const FAST: &str = "[interfaces.a]\nkind = \"memif\"\nsocket = \"/run/m.sock\"\n";
 
 #[test]
@@ -50,7 +50,7 @@ fn one_cpu_is_shared_by_control_and_worker() {
 }
 
 #[test]
-fn of_two_cpus_each_has_one_and_the_worker_sleeps_when_idle() {
+fn two_cpus_are_split_between_control_and_sleeping_worker() {
     let fake = FakeHost::bare();
     fake.cpus(2, 1, 1);
     assert_eq!(cores(&planned(&fake, FAST)), "0|1");
@@ -59,7 +59,7 @@ fn of_two_cpus_each_has_one_and_the_worker_sleeps_when_idle() {
 }
 
 #[test]
-fn many_cpus_give_a_fast_interface_one_of_its_own() {
+fn fast_interface_gets_dedicated_cpu_on_large_host() {
     let fake = FakeHost::bare();
     fake.cpus(8, 1, 1);
     assert_eq!(cores(&planned(&fake, FAST)), "0,2-7|1+");
@@ -67,14 +67,14 @@ fn many_cpus_give_a_fast_interface_one_of_its_own() {
 }
 
 #[test]
-fn the_other_thread_of_a_workers_core_is_left_idle() {
+fn sibling_thread_of_worker_cpu_is_left_idle() {
     let fake = FakeHost::bare();
     fake.cpus(8, 1, 2);
     assert_eq!(cores(&planned(&fake, FAST)), "0,2-4,6,7|1+");
 }
 
 #[test]
-fn isolated_cpus_are_for_workers_and_for_nothing_else() {
+fn isolated_cpus_are_used_only_for_workers() {
     let fake = FakeHost::bare();
     fake.cpus(8, 1, 1).allow("0-5");
     fake.write("sys/devices/system/cpu/isolated", "6,7");
@@ -82,12 +82,12 @@ fn isolated_cpus_are_for_workers_and_for_nothing_else() {
 }
 
 #[test]
-fn every_card_gets_a_worker_next_to_it() {
+fn each_nic_gets_a_worker_on_its_numa_node() {
     let mut fake = FakeHost::bare();
     fake.cpus(16, 2, 1);
     for function in 0..2 {
         let address = format!("0000:3b:00.{function}");
-        fake.card(&address, Some("vfio-pci"), None, Some(20 + function));
+        fake.nic(&address, Some("vfio-pci"), None, Some(20 + function));
         fake.write(&format!("sys/bus/pci/devices/{address}/numa_node"), "1");
     }
     fake.hugepages(1, 2048, 2048, 2048);
@@ -97,7 +97,7 @@ fn every_card_gets_a_worker_next_to_it() {
     assert_eq!(cores(&plan), "0-7,10-15|8+,9+");
     assert!(plan.interfaces.iter().all(|interface| interface.queues == 2 && interface.numa == 1));
     assert_eq!((plan.memory.pages, plan.pools.len(), plan.pools[0].numa), (Pages::Hugepages, 1, 1));
-    // A virtual interface costs no worker, and its peer needs only one queue.
+    // A virtual interface adds no worker, and its peer needs only one queue.
     for kind in ["vhost-user", "memif"] {
         let more = format!("{two}[interfaces.v]\nkind = \"{kind}\"\nsocket = \"/run/v.sock\"\n");
         let plan = planned(&fake, &more);
@@ -109,10 +109,10 @@ const TWO_NICS: &str = "[interfaces.a]\nkind = \"pci\"\naddress = \"3b:00.0\"\n\
                         [interfaces.b]\nkind = \"pci\"\naddress = \"3b:00.1\"\nmtu = 9000\n";
 
 #[test]
-fn a_nic_that_is_absent_or_on_its_kernel_driver_gets_its_worker_and_buffers_at_the_start() {
+fn absent_or_unbound_nic_still_gets_worker_and_buffers() {
     let mut fake = FakeHost::bare();
     fake.cpus(8, 1, 1).hugepages(0, 2048, 2048, 2048);
-    fake.card("0000:3b:00.0", Some("igb"), Some("eth7"), Some(20));
+    fake.nic("0000:3b:00.0", Some("igb"), Some("eth7"), Some(20));
     let file = node(TWO_NICS);
     assert_eq!(problems(&fake, TWO_NICS).len(), 2);
 
@@ -124,7 +124,7 @@ fn a_nic_that_is_absent_or_on_its_kernel_driver_gets_its_worker_and_buffers_at_t
 }
 
 #[test]
-fn interfaces_that_a_running_daemon_accepts_do_not_stop_its_next_start() {
+fn interfaces_added_at_run_time_do_not_block_restart() {
     use crate::check::{at_start, without_added};
     let fake = FakeHost::bare();
     let enough = planned(&fake, NULL).memory.amount;
@@ -133,7 +133,7 @@ fn interfaces_that_a_running_daemon_accepts_do_not_stop_its_next_start() {
         writeln!(text, "[interfaces.vm{vm}]\nkind = 'vhost-user'\nsocket = '/run/{vm}'").unwrap();
         text
     });
-    fake.may("0000000000000000", "0");
+    fake.credentials("0000000000000000", "0");
     let host = fake.probe();
 
     for added in [&vms, "[interfaces.b]\nkind = 'af_packet'\n"] {
@@ -150,22 +150,22 @@ fn interfaces_that_a_running_daemon_accepts_do_not_stop_its_next_start() {
 }
 
 #[test]
-fn a_packet_socket_takes_no_memory_of_dpdk_beside_its_buffers() {
+fn af_packet_needs_no_dpdk_memory_beyond_buffers() {
     let mut fake = FakeHost::bare();
     fake.interface("a", "52:54:00:00:00:01");
     let (socket, null) = (planned(&fake, &NULL.replace("null", "af_packet")), planned(&fake, NULL));
     assert_eq!(socket.pools, null.pools);
-    assert_eq!(null.memory.need.0 - socket.memory.need.0, Octets::mib(1).0);
+    assert_eq!(null.memory.need.0 - socket.memory.need.0, ByteSize::mib(1).0);
 }
 
 #[test]
-fn absent_nics_need_no_hugepages_for_the_others_to_start() {
+fn absent_nics_do_not_require_hugepages_at_start() {
     let plan = crate::check::at_start(&node(TWO_NICS), &FakeHost::bare().probe()).unwrap();
     assert_eq!(plan.memory.pages, Pages::Ordinary);
 }
 
 #[test]
-fn spare_buffers_take_only_hugepages_that_are_left() {
+fn spare_buffers_use_only_leftover_hugepages() {
     let fake = FakeHost::bare();
     fake.hugepages(0, 2048, 2048, 2048);
     let (rich, nics) = (planned(&fake, NULL), node(TWO_NICS).interfaces);
@@ -175,7 +175,7 @@ fn spare_buffers_take_only_hugepages_that_are_left() {
     fake.hugepages(0, 2048, needed, needed);
     let poor = planned(&fake, NULL);
 
-    assert_eq!((poor.memory.pages, poor.memory.spare), (Pages::Hugepages, Octets(0)));
+    assert_eq!((poor.memory.pages, poor.memory.spare), (Pages::Hugepages, ByteSize(0)));
     assert_eq!(poor.pools[0].spare, 0);
     assert!(!poor.has_buffers_for(&nics));
 }
@@ -191,21 +191,21 @@ fn vms_with_tso_share_the_memory_for_super_frames() {
 }
 
 #[test]
-fn the_hugepages_that_release_0_1_0_asked_for_still_suffice_and_more_bring_control_queues() {
+fn release_0_1_0_hugepages_suffice_and_more_enable_control_queues() {
     let nic = |n: u32| format!("[interfaces.n{n}]\nkind = \"pci\"\naddress = \"3b:00.{n}\"\n");
     let vm = "[interfaces.vm]\nkind = \"vhost-user\"\nrole = \"client\"\nsocket = \"/run/vm\"\n";
     for (text, pages) in [(nic(0), 11), (nic(0) + vm, 12), (nic(0) + &nic(1), 15)] {
         for (free, has_control_queue) in [(pages, false), (pages + 5, true)] {
             let mut fake = FakeHost::bare();
-            fake.card("0000:3b:00.0", Some("vfio-pci"), None, Some(7));
-            fake.card("0000:3b:00.1", Some("vfio-pci"), None, Some(8));
+            fake.nic("0000:3b:00.0", Some("vfio-pci"), None, Some(7));
+            fake.nic("0000:3b:00.1", Some("vfio-pci"), None, Some(8));
             fake.hugepages(0, 2048, free, free);
 
             let (plan, wanted) = (planned(&fake, &text), node(&text).interfaces);
 
             let PlannedMemory { pages: kind, amount, spare, .. } = plan.memory;
             assert_eq!(kind, Pages::Hugepages);
-            assert!(amount.0 + spare.0 <= Octets::mib(2 * free).0, "{text}");
+            assert!(amount.0 + spare.0 <= ByteSize::mib(2 * free).0, "{text}");
             assert!(plan.has_buffers_for(&wanted), "{text}");
             let opened = plan.interface(&wanted[0], plan.interfaces[0].device.clone(), None);
             assert_eq!(opened.nic.control_queue, has_control_queue, "{free} pages for {text}");
@@ -214,14 +214,14 @@ fn the_hugepages_that_release_0_1_0_asked_for_still_suffice_and_more_bring_contr
 }
 
 #[test]
-fn two_nics_and_a_vm_keep_their_one_worker_on_the_hugepages_that_release_0_1_0_asked_for() {
+fn two_nics_and_vm_fall_back_to_one_worker_on_release_0_1_0_hugepages() {
     let text = "[interfaces.a]\nkind = \"pci\"\naddress = \"3b:00.0\"\n\
                 [interfaces.b]\nkind = \"pci\"\naddress = \"3b:00.1\"\n\
                 [interfaces.vm]\nkind = \"vhost-user\"\nrole = \"client\"\nsocket = \"/run/vm\"\n";
     for (free, workers) in [(16, 1), (64, 2)] {
         let mut fake = FakeHost::bare();
-        fake.card("0000:3b:00.0", Some("vfio-pci"), None, Some(7));
-        fake.card("0000:3b:00.1", Some("vfio-pci"), None, Some(8));
+        fake.nic("0000:3b:00.0", Some("vfio-pci"), None, Some(7));
+        fake.nic("0000:3b:00.1", Some("vfio-pci"), None, Some(8));
         fake.cpus(8, 1, 1).hugepages(0, 2048, free, free);
         let plan = planned(&fake, text);
         assert_eq!((plan.memory.pages, plan.workers.len()), (Pages::Hugepages, workers));
@@ -244,7 +244,7 @@ fn a_thousand_vms_need_no_more_buffers_than_forty() {
 }
 
 #[test]
-fn a_list_is_obeyed() {
+fn explicit_core_list_is_used_for_workers() {
     let fake = FakeHost::bare();
     fake.cpus(8, 1, 1);
     let listed = |interface| planned(&fake, &format!("cores = \"2,4-6\"\n{interface}"));
@@ -255,7 +255,7 @@ fn a_list_is_obeyed() {
 }
 
 #[test]
-fn a_list_that_the_host_cannot_give_is_refused() {
+fn offline_or_forbidden_cores_are_rejected() {
     let fake = FakeHost::bare();
     fake.cpus(8, 1, 1).allow("0-3");
     assert_eq!(
@@ -275,7 +275,7 @@ fn a_list_that_the_host_cannot_give_is_refused() {
 }
 
 #[test]
-fn two_workers_on_one_core_are_warned_about() {
+fn two_workers_on_one_core_warn() {
     let fake = FakeHost::bare();
     fake.cpus(8, 1, 2);
     let report = check(&node(&format!("cores = \"1,5\"\n{NULL}")), &fake.probe());
@@ -287,7 +287,7 @@ fn two_workers_on_one_core_are_warned_about() {
 }
 
 #[test]
-fn a_kind_with_one_queue_serves_two_workers_with_it() {
+fn single_queue_device_is_shared_by_two_workers() {
     let fake = FakeHost::bare();
     fake.cpus(4, 1, 1);
     let plan = planned(&fake, "cores = \"1,2\"\n[interfaces.a]\nkind = \"ring\"\n");
@@ -295,7 +295,7 @@ fn a_kind_with_one_queue_serves_two_workers_with_it() {
 }
 
 #[test]
-fn a_quota_below_the_busy_threads_is_warned_about() {
+fn cpu_quota_below_thread_count_warns() {
     let fake = FakeHost::bare();
     fake.cpus(4, 1, 1);
     fake.write("proc/thread-self/cgroup", "0::/a\n");
@@ -308,7 +308,7 @@ fn a_quota_below_the_busy_threads_is_warned_about() {
 }
 
 #[test]
-fn without_hugepages_ordinary_memory_is_used_and_that_is_said() {
+fn missing_hugepages_fall_back_to_ordinary_memory_with_warning() {
     let fake = FakeHost::bare();
     let report = check(&node(NULL), &fake.probe());
     assert_eq!(report.plan().unwrap().memory.pages, Pages::Ordinary);
@@ -321,45 +321,45 @@ fn without_hugepages_ordinary_memory_is_used_and_that_is_said() {
         )),
         "{text}"
     );
-    // With fewer hugepages than needed the same, and both numbers.
+    // Too few hugepages cause the same fallback, and the warning gives both amounts.
     fake.hugepages(0, 2048, 2, 1);
     let text = check(&node(NULL), &fake.probe()).to_string();
     assert!(text.contains("on NUMA 0, free 2MiB: using "), "{text}");
 }
 
 #[test]
-fn the_command_that_the_hugepages_finding_names_suffices() {
+fn suggested_hugepage_count_is_exactly_sufficient() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:3b:00.0", Some("vfio-pci"), None, Some(7));
+    fake.nic("0000:3b:00.0", Some("vfio-pci"), None, Some(7));
     fake.hugepages(0, 2048, 16, 4);
-    let card = "[interfaces.a]\nkind = \"pci\"\naddress = \"3b:00.0\"\n";
-    let problems = problems(&fake, card);
+    let nic = "[interfaces.a]\nkind = \"pci\"\naddress = \"3b:00.0\"\n";
+    let problems = problems(&fake, nic);
     assert_eq!(problems.len(), 1);
     let (_, fix) = problems[0].split_once("fix: echo ").unwrap();
     let (count, path) = fix.split_once(" > /sys/devices/system/node/node0/").unwrap();
     assert_eq!(path, "hugepages/hugepages-2048kB/nr_hugepages");
     let count: u64 = count.parse().unwrap();
-    // Twelve of them are somebody else's.
+    // Twelve of the pages are in use by another process.
     fake.hugepages(0, 2048, count - 1, count - 1 - 12);
-    assert!(check(&node(card), &fake.probe()).plan().is_none());
+    assert!(check(&node(nic), &fake.probe()).plan().is_none());
     fake.hugepages(0, 2048, count, count - 12);
-    assert_eq!(planned(&fake, card).memory.pages, Pages::Hugepages);
+    assert_eq!(planned(&fake, nic).memory.pages, Pages::Hugepages);
 }
 
 #[test]
-fn memory_below_the_need_is_refused_with_the_need() {
+fn too_little_memory_is_rejected_with_required_amount() {
     let fake = FakeHost::bare();
     let need = planned(&fake, NULL).memory.need;
     let text = problems(&fake, &format!("memory = \"8MiB\"\n{NULL}"));
     assert!(text[0].contains("memory = \"8MiB\" is less than the"), "{text:?}");
     assert!(text[0].ends_with(&format!("fix: set memory = \"auto\" or \"{need}\"")), "{text:?}");
-    // What the fix says is enough.
+    // The amount that the fix suggests is enough.
     let plan = planned(&fake, &format!("memory = \"{need}\"\n{NULL}"));
     assert!(plan.memory.amount >= need);
 }
 
 #[test]
-fn memory_that_the_host_does_not_have_is_refused() {
+fn plan_exceeding_available_memory_is_rejected() {
     let fake = FakeHost::bare();
     fake.write("proc/meminfo", "MemAvailable: 10240 kB\n");
     let text = problems(&fake, NULL);
@@ -373,9 +373,9 @@ fn a_host_without_interfaces_has_a_plan() {
 }
 
 #[test]
-fn every_mtu_finds_room_as_the_drivers_ask_for_it() {
+fn planned_data_room_covers_every_mtu() {
     for mtu in 68..=9600 {
-        let fake = idle(&"a".parse().unwrap(), 0);
+        let fake = placeholder(&"a".parse().unwrap(), 0);
         let interface = PlannedInterface { mtu, ..fake };
         let pools = memory::pools(&[interface], &[], Pages::Ordinary);
         assert!(pools[0].data_room >= rte_rs::data_room_for_mtu(mtu), "{mtu}");
@@ -383,11 +383,11 @@ fn every_mtu_finds_room_as_the_drivers_ask_for_it() {
 }
 
 proptest! {
-    // Each case makes a host of some hundred files.
+    // Few cases, because each creates a fake host of about a hundred files.
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn no_plan_contradicts_itself(
+    fn plans_for_random_hosts_are_consistent(
         cores in 1u32..=12,
         threads in 1u32..=2,
         nodes in 1u32..=2,
@@ -425,12 +425,12 @@ proptest! {
         let report = check(&node(&text), &host);
         prop_assert_eq!(report.plan().is_none(), report.problems() > 0);
         if let Some(plan) = report.plan() {
-            contradicts_nothing(plan, &host)?;
+            check_consistency(plan, &host)?;
         }
     }
 }
 
-fn contradicts_nothing(plan: &Plan, host: &Host) -> Result<(), TestCaseError> {
+fn check_consistency(plan: &Plan, host: &Host) -> Result<(), TestCaseError> {
     let cpus: BTreeSet<u32> = plan.workers.iter().map(|worker| worker.cpu).collect();
     prop_assert_eq!(cpus.len(), plan.workers.len(), "no CPU has two workers");
     prop_assert!(!plan.workers.is_empty() && !plan.control.is_empty());
@@ -446,7 +446,7 @@ fn contradicts_nothing(plan: &Plan, host: &Host) -> Result<(), TestCaseError> {
         let pool = pool.expect("every interface has buffers on its node");
         prop_assert!(pool.data_room >= interface.mtu + 14 + 8);
     }
-    // Enough for every ring to be full, every cache to overshoot and every transmit buffer too.
+    // The buffers must suffice when all rings, caches and transmit buffers are full.
     let rings: u64 = plan
         .interfaces
         .iter()
@@ -462,7 +462,7 @@ fn contradicts_nothing(plan: &Plan, host: &Host) -> Result<(), TestCaseError> {
         .iter()
         .map(|pool| u64::from(pool.buffers) * (128 + 128 + u64::from(pool.data_room)))
         .sum();
-    prop_assert!(plan.memory.need > Octets(payload));
+    prop_assert!(plan.memory.need > ByteSize(payload));
     prop_assert!(plan.memory.amount >= plan.memory.need);
     if plan.memory.pages == Pages::Hugepages {
         let free: u64 = plan.pools.iter().map(|pool| host.memory.free_hugepages(pool.numa).0).sum();

@@ -1,18 +1,18 @@
-//! What the control groups of this process leave it.
+//! Reads the CPU and memory limits of this process's control groups.
 
 use super::root::Root;
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 use crate::cpu_set::CpuSet;
 
 /// The limits that control groups, version 1 or 2, put on this process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cgroup {
-    /// The CPUs of its cpuset.
+    /// The CPUs of the process's cpuset.
     pub(super) cpus: Option<CpuSet>,
-    /// CPU time, in thousandths of one CPU.
+    /// CPU quota, in thousandths of one CPU.
     pub(super) cpu_milli: Option<u64>,
-    /// Memory.
-    pub(super) memory: Option<Octets>,
+    /// Memory limit.
+    pub(super) memory: Option<ByteSize>,
 }
 
 impl Cgroup {
@@ -36,7 +36,7 @@ impl Cgroup {
         limits
     }
 
-    /// A limit of version 2 holds for a group and all below it: the smallest on the way up counts.
+    /// Reads cgroup v2 limits. They also apply to descendants, so the smallest on the path to the root counts.
     fn version_2(&mut self, root: &Root, path: &str) {
         let mut folder = Some(path.trim_end_matches('/'));
         while let Some(path) = folder {
@@ -51,7 +51,7 @@ impl Cgroup {
                 milli(quota.parse().ok()?, period.parse().ok()?)
             });
             self.cpu_milli = smaller(self.cpu_milli, quota);
-            let memory = root.number(format!("{base}/memory.max")).map(Octets);
+            let memory = root.number(format!("{base}/memory.max")).map(ByteSize);
             self.memory = smaller(self.memory, memory);
             folder = path.rfind('/').map(|slash| &path[..slash]);
         }
@@ -72,9 +72,9 @@ impl Cgroup {
                 self.cpu_milli = smaller(self.cpu_milli, limit);
             }
             "memory" => {
-                // "No limit" is the largest whole number of pages.
+                // cgroup v1 represents "no limit" as the largest page-aligned number.
                 let limit = root.number::<u64>(format!("{base}/memory.limit_in_bytes"));
-                let limit = limit.filter(|octets| *octets < 1 << 62).map(Octets);
+                let limit = limit.filter(|bytes| *bytes < 1 << 62).map(ByteSize);
                 self.memory = smaller(self.memory, limit);
             }
             _ => {}

@@ -1,4 +1,4 @@
-//! CPUs: which exist, which share a core, and which this process may use.
+//! Probes the CPUs: which are online, which share a core, and which this process may use.
 
 use super::cgroup::Cgroup;
 use super::root::Root;
@@ -7,13 +7,13 @@ use crate::cpu_set::CpuSet;
 /// The CPUs of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cpus {
-    /// The online ones, by number.
+    /// The online CPUs, in ascending order.
     pub online: Vec<Cpu>,
-    /// The ones that this process may run on, isolated ones included.
+    /// The CPUs that this process may run on, including isolated ones.
     pub allowed: CpuSet,
-    /// The ones that the kernel's scheduler leaves alone (`isolcpus=`).
+    /// The CPUs that are isolated from the kernel's scheduler (`isolcpus=`).
     pub isolated: CpuSet,
-    /// How much CPU time this process gets, in thousandths of one CPU; `None` is no limit.
+    /// CPU quota of this process, in thousandths of one CPU; `None` if unlimited.
     pub quota_milli: Option<u64>,
     /// The frequency governor of the first CPU.
     pub governor: Option<String>,
@@ -22,11 +22,11 @@ pub struct Cpus {
 /// One online CPU.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cpu {
-    /// The kernel's number of it.
+    /// The kernel's CPU number.
     pub id: u32,
-    /// The NUMA node it belongs to; 0 on a host without NUMA.
+    /// The CPU's NUMA node; 0 on a host without NUMA.
     pub numa: u32,
-    /// The hardware threads of its core, itself included.
+    /// The hardware threads of the same core, including this one.
     pub siblings: CpuSet,
 }
 
@@ -41,8 +41,8 @@ impl Cpus {
         let affinity = super::status_field(root, "Cpus_allowed_list")
             .and_then(|text| CpuSet::from_kernel(&text))
             .unwrap_or_else(|| online.clone());
-        // `isolcpus=` takes CPUs out of everybody's affinity; a process may still ask for them,
-        // unless its cpuset says otherwise.
+        // `isolcpus=` removes CPUs from the default affinity, but a process may still use them unless its cpuset
+        // excludes them.
         let in_reach = match &cgroup.cpus {
             Some(cpuset) => isolated.intersection(cpuset),
             None => isolated.clone(),

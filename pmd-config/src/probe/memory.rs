@@ -1,35 +1,35 @@
-//! Memory: hugepages per NUMA node, and what is left of the ordinary kind.
+//! Probes memory: hugepages per NUMA node, and available ordinary memory.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::cgroup::Cgroup;
 use super::root::Root;
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 
 /// The memory of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostMemory {
-    /// Hugepages, by node and then by page length.
+    /// Hugepages, by NUMA node and then by page size.
     pub hugepages: Vec<Hugepages>,
-    /// Ordinary memory that can be had without swapping, within the process's control group.
-    pub available: Octets,
-    /// All memory of the machine.
-    pub total: Octets,
+    /// Ordinary memory that is available without swapping, within the process's control group.
+    pub available: ByteSize,
+    /// Total memory of the machine.
+    pub total: ByteSize,
     /// Whether the kernel counts hugepages by NUMA node.
     has_numa: bool,
 }
 
-/// The hugepages of one length on one NUMA node.
+/// The hugepages of one size on one NUMA node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hugepages {
     /// The NUMA node; 0 on a host without NUMA.
     pub numa: u32,
-    /// The length of one page.
-    pub page: Octets,
-    /// How many pages the kernel has set aside.
+    /// The page size.
+    pub page: ByteSize,
+    /// Number of pages that the kernel has reserved.
     pub total: u64,
-    /// How many of them nobody uses.
+    /// Number of unused pages.
     pub free: u64,
 }
 
@@ -40,7 +40,7 @@ impl HostMemory {
             let rest = meminfo.lines().find_map(|line| line.strip_prefix(key));
             let kib =
                 rest.and_then(|rest| rest.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
-            Octets(kib.unwrap_or(0).saturating_mul(1024))
+            ByteSize(kib.unwrap_or(0).saturating_mul(1024))
         };
         let available = field("MemAvailable:");
         let available = cgroup.memory.map_or(available, |limit| available.min(limit));
@@ -55,8 +55,8 @@ impl HostMemory {
         Self { hugepages, available, total: field("MemTotal:"), has_numa }
     }
 
-    /// Counts as free the hugepages that the daemon `pid` gives back when it ends. Where they cannot
-    /// be seen, all pages in use are taken to be the daemon's.
+    /// Counts as free the hugepages that the daemon `pid` will release when it exits. If its maps cannot be read, all
+    /// used pages are assumed to be the daemon's.
     pub(crate) fn release(&mut self, root: &Root, pid: Option<u32>) {
         let maps = pid.and_then(|pid| root.text(format!("/proc/{pid}/numa_maps")));
         for pages in &mut self.hugepages {
@@ -67,11 +67,13 @@ impl HostMemory {
 
     /// Pretends that each of `nodes` has more hugepages than any plan needs.
     pub(crate) fn assume_hugepages(&mut self, nodes: impl Iterator<Item = u32>) {
-        let ample = |numa| Hugepages { numa, page: Octets::mib(2), total: 1 << 20, free: 1 << 20 };
+        let ample =
+            |numa| Hugepages { numa, page: ByteSize::mib(2), total: 1 << 20, free: 1 << 20 };
         self.hugepages = nodes.collect::<BTreeSet<u32>>().into_iter().map(ample).collect();
     }
 
-    /// The smallest hugepages of a node. The kernel can make those at any time, large ones only at boot.
+    /// The hugepages of the smallest size on a node. The kernel can allocate those at any time, large ones only at
+    /// boot.
     pub(crate) fn smallest_pages(&self, numa: u32) -> Option<Hugepages> {
         self.hugepages
             .iter()
@@ -80,21 +82,21 @@ impl HostMemory {
             .copied()
     }
 
-    /// The file that sets how many of `pages` there are.
+    /// The sysfs file that sets the number of `pages`.
     pub(crate) fn count_file(&self, pages: Hugepages) -> PathBuf {
         let folder = if self.has_numa { of_node(pages.numa) } else { WITHOUT_NUMA.to_owned() };
         format!("{folder}/hugepages-{}kB/nr_hugepages", pages.page.0 / 1024).into()
     }
 
-    /// Whether the kernel has set any hugepage aside.
+    /// Whether the kernel has reserved any hugepages.
     pub fn has_hugepages(&self) -> bool {
         self.hugepages.iter().any(|pages| pages.total > 0)
     }
 
-    /// What the free hugepages of `numa` add up to.
-    pub fn free_hugepages(&self, numa: u32) -> Octets {
+    /// Total size of the free hugepages on node `numa`.
+    pub fn free_hugepages(&self, numa: u32) -> ByteSize {
         let of_node = self.hugepages.iter().filter(|pages| pages.numa == numa);
-        Octets(of_node.map(|pages| pages.free.saturating_mul(pages.page.0)).sum())
+        ByteSize(of_node.map(|pages| pages.free.saturating_mul(pages.page.0)).sum())
     }
 }
 
@@ -104,7 +106,7 @@ fn of_node(numa: u32) -> String {
     format!("/sys/devices/system/node/node{numa}/hugepages")
 }
 
-/// How many of `pages` are in DPDK's own segments; the daemon maps the memory of VMs as well.
+/// Returns how many of `pages` are in DPDK's own segments, excluding VM memory that the daemon also maps.
 fn held_by_dpdk(numa_maps: &str, pages: &Hugepages) -> u64 {
     let (size, node) =
         (format!("kernelpagesize_kB={}", pages.page.0 / 1024), format!("N{}=", pages.numa));
@@ -123,7 +125,7 @@ fn pages_in(root: &Root, folder: &str, numa: u32) -> Vec<Hugepages> {
             let kib: u64 = name.strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
             Some(Hugepages {
                 numa,
-                page: Octets(kib.checked_mul(1024)?),
+                page: ByteSize(kib.checked_mul(1024)?),
                 total: root.number(format!("{folder}/{name}/nr_hugepages"))?,
                 free: root.number(format!("{folder}/{name}/free_hugepages"))?,
             })

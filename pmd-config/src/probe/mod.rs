@@ -1,7 +1,7 @@
-//! What this host has: CPUs, memory, network cards, kernel interfaces and permissions.
+//! Probes the host: CPUs, memory, NICs, kernel interfaces and permissions.
 //!
-//! Reading only, and never an error: what cannot be read is absent. Everything is read below a
-//! [`Root`], so that tests can make up a host.
+//! Probing only reads and never fails: anything unreadable counts as absent. All paths are below a [`Root`], so that
+//! tests can use a fake host.
 
 mod cgroup;
 mod cpu;
@@ -26,14 +26,14 @@ pub use self::root::Root;
 
 use crate::node::{Mac, PciAddress, PciSelector};
 
-/// What only the process's environment knows, handed in because only the daemon reads it.
+/// The relevant environment variables. The caller passes them in, because only the daemon reads the environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
     /// `SSH_CONNECTION`: client address and port, server address and port.
     pub ssh_connection: Option<String>,
     /// `RUNTIME_DIRECTORY`, which systemd sets and DPDK obeys.
     pub runtime_directory: Option<String>,
-    /// `XDG_RUNTIME_DIR`, where DPDK goes without root.
+    /// `XDG_RUNTIME_DIR`, which DPDK uses when not running as root.
     pub xdg_runtime_dir: Option<String>,
 }
 
@@ -44,41 +44,39 @@ impl Environment {
     }
 }
 
-/// What a host has.
+/// The probed state of a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Host {
-    /// Below which folder all of it was read.
+    /// The root directory that was probed.
     pub root: Root,
-    /// The kernel's name of the host.
+    /// The kernel's host name.
     pub hostname: String,
-    /// CPUs.
     pub cpus: Cpus,
-    /// Memory.
     pub memory: HostMemory,
-    /// Everything on the PCI bus, by address.
+    /// All PCI devices, by address.
     pub pci: Vec<PciDevice>,
     /// Kernel interfaces of this network namespace, by name.
     pub interfaces: Vec<KernelInterface>,
-    /// What the administrator reaches this host through.
+    /// The interfaces through which the administrator reaches this host.
     pub management: Management,
-    /// The kernel's addresses.
+    /// The IP addresses of the kernel's interfaces.
     pub addresses: Vec<InterfaceAddress>,
     /// The kernel interfaces that a gateway forwards on.
     pub claimed: BTreeSet<String>,
-    /// What this process may do.
+    /// The permissions of this process.
     pub process: Process,
-    /// Whether systemd is its service manager.
+    /// Whether systemd is the host's service manager.
     pub has_systemd: bool,
     /// Whether vfio's unsafe no-IOMMU mode is turned on.
     pub allows_no_iommu: bool,
-    /// What `sluice host setup` has done to it.
+    /// The record of the changes made by `sluice host setup`.
     pub setup: Record,
-    /// The environment that was handed in.
+    /// The environment that was passed to `probe`.
     pub environment: Environment,
 }
 
 impl Host {
-    /// Looks at the host below `root`.
+    /// Probes the host below `root`.
     pub fn probe(root: &Root, environment: &Environment) -> Self {
         let cgroup = cgroup::Cgroup::probe(root);
         let interfaces = net::interfaces(root);
@@ -107,7 +105,7 @@ impl Host {
         self.pci.iter().find(|device| device.address == address)
     }
 
-    /// Where the NIC that `selector` names is, or was when `sluice host setup` took it.
+    /// Resolves `selector` to a PCI address, using the setup's record for NICs that `sluice host setup` has bound.
     pub fn nic(&self, selector: &PciSelector) -> Option<PciAddress> {
         // A NIC that was moved to another slot is in the record twice.
         let recorded = |is_it: &dyn Fn(&RecordedNic) -> bool| {
@@ -119,7 +117,7 @@ impl Host {
         };
         match selector {
             PciSelector::Address(address) => Some(*address),
-            // The record comes first: the kernel gives a name like eth1 to the next NIC once it is free.
+            // Check the record first: the kernel reuses a name like eth1 for the next NIC once it is free.
             PciSelector::Kernel(name) => {
                 recorded(&|nic| nic.binding.is_some() && nic.names.contains(name))
                     .or_else(|| seen(&|device| device.kernel_names.contains(name)))
@@ -135,7 +133,7 @@ impl Host {
         device.kernel_names.iter().filter_map(|name| self.interface(name)?.detail.as_ref()?.mac)
     }
 
-    /// The kernel interfaces `names`, and all that they are made of.
+    /// The kernel interfaces `names` and, recursively, their lower interfaces.
     pub fn with_lower<'n>(&self, names: impl Iterator<Item = &'n str>) -> BTreeSet<String> {
         net::with_lower(names.map(str::to_owned).collect(), &self.interfaces)
     }
@@ -145,8 +143,8 @@ impl Host {
         self.interfaces.iter().find(|interface| interface.name == name)
     }
 
-    /// Whether `name` can be proposed for the gateway: it is here, and neither the kernel, the
-    /// administrator nor a gateway needs it.
+    /// Whether `name` can be suggested for the gateway: it exists, and neither the kernel, the administrator nor a
+    /// gateway uses it.
     pub fn is_free(&self, name: &str) -> bool {
         let management = &self.management;
         let is_used = management.reason(name).is_some()
@@ -158,7 +156,7 @@ impl Host {
         name != "lo" && !is_used && self.interface(name).is_some_and(|found| !is_member(found))
     }
 
-    /// The other members of a device's IOMMU group, bridges left out.
+    /// The other devices in a device's IOMMU group, excluding PCI bridges.
     pub fn group_of<'h>(&'h self, device: &'h PciDevice) -> impl Iterator<Item = &'h PciDevice> {
         self.pci.iter().filter(move |other| {
             device.iommu_group.is_some()
@@ -171,15 +169,15 @@ impl Host {
 
 /// The value of one line of `/proc/thread-self/status`.
 ///
-/// Of the calling thread rather than of the process: threads can have namespaces, CPUs and
-/// capabilities of their own, and the devices are opened by this one.
+/// Uses the calling thread's status rather than the process's: threads can have their own namespaces, CPUs and
+/// capabilities, and this thread opens the devices.
 fn status_field(root: &Root, key: &str) -> Option<String> {
     let status = root.text("/proc/thread-self/status")?;
     let value = status.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'))?;
     Some(value.trim().to_owned())
 }
 
-/// The numbers N of the entries `prefixN` in a folder, ascending.
+/// Returns the numbers N of a directory's entries named `prefixN`, in ascending order.
 fn numbered(root: &Root, folder: &str, prefix: &str) -> Vec<u32> {
     let names = root.names(folder);
     let mut numbers: Vec<u32> =

@@ -10,18 +10,18 @@ use crate::node::Mac;
 /// An interface of the kernel in this network namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KernelInterface {
-    /// The kernel's name of it.
+    /// The kernel interface name.
     pub name: String,
-    /// What sysfs says about it; `None` where sysfs shows another network namespace.
+    /// Details from sysfs; `None` if sysfs shows another network namespace.
     pub detail: Option<InterfaceDetail>,
 }
 
-/// What sysfs says about an interface.
+/// Details of an interface from sysfs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceDetail {
-    /// Its MAC address, if it is of Ethernet's kind.
+    /// The MAC address, if it is an Ethernet address.
     pub mac: Option<Mac>,
-    /// The largest layer-3 packet it carries, in octets.
+    /// The largest layer-3 packet, in bytes.
     pub mtu: Option<u32>,
     /// Whether it is administratively up.
     pub is_up: bool,
@@ -29,32 +29,31 @@ pub struct InterfaceDetail {
     pub is_tap: bool,
     /// The bridge or bond it is enslaved to.
     pub master: Option<String>,
-    /// The interfaces it is made of: a bond's members, a VLAN interface's parent.
+    /// The lower interfaces: a bond's members, or a VLAN interface's parent.
     pub lower: Vec<String>,
 }
 
-/// An IP address of the kernel.
+/// An IP address of a kernel interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceAddress {
-    /// The interface that has it.
+    /// The interface that has the address.
     pub interface: String,
-    /// The address.
     pub address: IpAddr,
 }
 
-/// The interfaces that must not be taken away from under the administrator.
+/// The interfaces that the administrator's access depends on, which must not be taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Management {
-    /// What default routes leave by, lower interfaces included.
+    /// Interfaces that carry a default route, including lower interfaces.
     pub default_route: BTreeSet<String>,
-    /// What SSH sessions come in by, lower interfaces included.
+    /// Interfaces that carry an SSH session, including lower interfaces.
     pub ssh: BTreeSet<String>,
-    /// What the kernel has routes by beside those that every interface has, lower interfaces included.
+    /// Interfaces with routes other than IPv6 link-local and multicast ones, including lower interfaces.
     pub routed: BTreeSet<String>,
 }
 
 impl Management {
-    /// Why `interface` must not be taken away: `your SSH session`, `the default route` or both.
+    /// The reason why `interface` must not be taken: `your SSH session`, `the default route` or both.
     pub fn reason(&self, interface: &str) -> Option<&'static str> {
         match (self.default_route.contains(interface), self.ssh.contains(interface)) {
             (true, true) => Some("the default route and your SSH session"),
@@ -69,7 +68,7 @@ pub(super) fn interfaces(root: &Root) -> Vec<KernelInterface> {
     let text = root.text("/proc/thread-self/net/dev").unwrap_or_default();
     let names: BTreeSet<String> =
         text.lines().filter_map(|line| Some(line.split_once(':')?.0.trim().to_owned())).collect();
-    // sysfs shows the namespace it was mounted in, procfs the one we are in.
+    // sysfs shows the namespace in which it was mounted, whereas procfs shows the current one.
     let in_sysfs: BTreeSet<String> = root
         .names("/sys/class/net")
         .into_iter()
@@ -97,7 +96,7 @@ fn detail(root: &Root, name: &str) -> InterfaceDetail {
     }
 }
 
-/// The addresses of the kernel's interfaces. No file lists those of IPv4, so a made-up host has none.
+/// Lists the addresses of the kernel's interfaces. No file lists IPv4 addresses, so a fake host has none.
 pub(super) fn addresses(root: &Root) -> Vec<InterfaceAddress> {
     let address = |entry: nix::ifaddrs::InterfaceAddress| {
         let socket = entry.address?;
@@ -125,7 +124,7 @@ pub(super) fn management(
     let routed = routed.map(|route| route.interface.clone()).collect();
     let ssh = ssh_peers(root, environment)
         .into_iter()
-        .filter_map(|peer| way_to(&routes, peer))
+        .filter_map(|peer| egress_interface(&routes, peer))
         .filter(|interface| interface != "lo")
         .collect();
     Management {
@@ -135,12 +134,12 @@ pub(super) fn management(
     }
 }
 
-/// IPv6 has link-local and multicast routes wherever a link is up, wanted or not.
+/// Whether `network` is IPv6 link-local or multicast, for which every interface that is up has a route.
 fn is_on_every_interface(network: IpAddr) -> bool {
     matches!(network, IpAddr::V6(network) if network.is_unicast_link_local() || network.is_multicast())
 }
 
-/// `names` and all they are made of.
+/// Returns `names` and, recursively, their lower interfaces.
 pub(super) fn with_lower(
     names: BTreeSet<String>,
     interfaces: &[KernelInterface],
@@ -161,8 +160,8 @@ pub(super) fn with_lower(
     all
 }
 
-/// The other ends of SSH sessions: the one we run in, and every connection to the SSH port, since
-/// sudo hides the former from us.
+/// Returns the remote addresses of SSH sessions: our own, and every connection to the SSH port, because sudo hides
+/// `SSH_CONNECTION`.
 fn ssh_peers(root: &Root, environment: &Environment) -> BTreeSet<IpAddr> {
     const SSH: u16 = 22;
     const ESTABLISHED: &str = "01";
@@ -197,11 +196,11 @@ fn tcp_address(text: &str) -> Option<IpAddr> {
     match text.len() {
         8 => Some(Ipv4Addr::from(word(0)?.to_ne_bytes()).into()),
         32 => {
-            let mut octets = [0; 16];
-            for (at, chunk) in octets.chunks_exact_mut(4).enumerate() {
+            let mut bytes = [0; 16];
+            for (at, chunk) in bytes.chunks_exact_mut(4).enumerate() {
                 chunk.copy_from_slice(&word(at)?.to_ne_bytes());
             }
-            Some(Ipv6Addr::from(octets).into())
+            Some(Ipv6Addr::from(bytes).into())
         }
         _ => None,
     }
@@ -250,8 +249,8 @@ fn route_v6(line: &str) -> Option<Route> {
     })
 }
 
-/// The interface that frames to `peer` leave by: the longest prefix, then the smallest metric.
-fn way_to(routes: &[Route], peer: IpAddr) -> Option<String> {
+/// Returns the egress interface for `peer`: longest prefix first, then lowest metric.
+fn egress_interface(routes: &[Route], peer: IpAddr) -> Option<String> {
     routes
         .iter()
         .filter(|route| covers(route, peer))

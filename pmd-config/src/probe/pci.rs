@@ -1,56 +1,53 @@
-//! Network cards on the PCI bus.
+//! Probes the devices on the PCI bus, in particular NICs.
 
 use std::fmt;
 
 use super::root::Root;
 use crate::node::PciAddress;
 
-/// A PCI function; only the network ones carry names, MACs and links.
+/// A PCI function. Only network controllers have kernel interface names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PciDevice {
-    /// Where it is plugged in.
     pub address: PciAddress,
-    /// What it is.
+    /// Vendor and device ID.
     pub id: PciId,
     /// Whether it is a network controller.
     pub is_network: bool,
-    /// Whether it is a bridge, which an IOMMU group may hold without harm.
+    /// Whether it is a PCI bridge, which is harmless in an IOMMU group.
     pub is_bridge: bool,
     /// The kernel driver it is bound to.
     pub driver: Option<String>,
-    /// The NUMA node next to it, where the firmware says so.
+    /// The device's NUMA node, if the firmware reports it.
     pub numa: Option<u32>,
-    /// What the kernel calls its interfaces: empty when no kernel network driver has it.
+    /// The names of its kernel interfaces; empty unless a kernel network driver is bound.
     pub kernel_names: Vec<String>,
     /// The IOMMU group it is in.
     pub iommu_group: Option<u32>,
-    /// Whether that group is a real one: vfio's no-IOMMU mode makes up groups.
+    /// Whether the IOMMU group is real: vfio's no-IOMMU mode creates fake groups.
     pub has_iommu: bool,
-    /// What it is a virtual function of, where the host can see that.
+    /// The parent and index, if this is a virtual function whose parent is visible.
     pub virtual_function: Option<VirtualFunction>,
-    /// How many virtual functions it has enabled.
+    /// Number of enabled virtual functions.
     pub virtual_functions: u32,
-    /// Lanes in use.
+    /// Number of PCIe lanes in use.
     pub link_width: Option<u32>,
-    /// Lanes that the card has.
+    /// Number of PCIe lanes that the device supports.
     pub link_width_max: Option<u32>,
 }
 
-/// The maker and model of a PCI function; displayed as `lspci -n` does.
+/// The vendor and device ID of a PCI function; displayed as by `lspci -n`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PciId {
-    /// The maker.
     pub vendor: u16,
-    /// The model.
     pub device: u16,
 }
 
-/// The place of an SR-IOV virtual function.
+/// Identifies an SR-IOV virtual function within its physical function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VirtualFunction {
-    /// Its physical function.
+    /// The address of the physical function.
     pub parent: PciAddress,
-    /// Its number there, as `ip link` counts.
+    /// The virtual function's index, as used by `ip link`.
     pub index: u32,
 }
 
@@ -96,7 +93,7 @@ impl PciDevice {
                 is_network: class == 0x02,
                 is_bridge: class == 0x06,
                 driver: root.link_name(format!("{folder}/driver")),
-                // -1 where the firmware does not say.
+                // The file holds -1 if the firmware reports no node.
                 numa: root.number(format!("{folder}/numa_node")),
                 kernel_names: kernel_names(root, &folder),
                 iommu_group,

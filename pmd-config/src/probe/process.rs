@@ -1,23 +1,23 @@
-//! What this process may do.
+//! Probes this process's user, capabilities and limits.
 
 use super::root::Root;
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 
 /// The permissions of this process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Process {
     /// The effective user id.
     pub user: u32,
-    /// The effective capabilities as the kernel prints them: one bit each.
+    /// The effective capabilities as a bit mask.
     capabilities: u64,
-    /// How much memory it may lock; `None` is no limit.
-    pub memlock: Option<Octets>,
+    /// Limit of locked memory; `None` if unlimited.
+    pub memlock: Option<ByteSize>,
 }
 
 /// A capability (capabilities(7)) that some kind of interface needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Capability {
-    /// Make and change interfaces.
+    /// Create and configure interfaces.
     NetAdmin = 12,
     /// Open packet sockets.
     NetRaw = 13,
@@ -44,7 +44,7 @@ impl Capability {
         }
     }
 
-    /// The names of `capabilities` with spaces between them, as a unit lists them.
+    /// Formats `capabilities` as a space-separated list, as in a systemd unit.
     pub fn list(capabilities: &[Self]) -> String {
         capabilities.iter().map(|capability| capability.as_str()).collect::<Vec<_>>().join(" ")
     }
@@ -61,11 +61,11 @@ impl Process {
             .lines()
             .find_map(|line| line.strip_prefix("Max locked memory"))
             .and_then(|rest| rest.split_whitespace().next()?.parse().ok())
-            .map(Octets);
+            .map(ByteSize);
         Self { user: user.unwrap_or(0), capabilities: capabilities.unwrap_or(0), memlock }
     }
 
-    /// Whether it has `capability`.
+    /// Whether the process has `capability`.
     pub const fn has(&self, capability: Capability) -> bool {
         self.capabilities >> capability as u32 & 1 != 0
     }

@@ -1,7 +1,7 @@
-//! What `sluice host setup` has done to this host: what `--undo` takes back, and what the NICs were
-//! called before they left their kernel drivers.
+//! The record of the changes made by `sluice host setup`: what `--undo` reverts, and the NICs' names before they left
+//! their kernel drivers.
 //!
-//! The record is written before the changes are made, so it may name more than was done, never less.
+//! The record is written before the changes are made, so it may list more than was done, but never less.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,7 +13,7 @@ use super::root::Root;
 use crate::nic::Binding;
 use crate::node::PciAddress;
 
-/// What the setup has changed, and what was there before.
+/// The setup's changes, and the previous state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
@@ -25,57 +25,55 @@ pub struct Record {
     pub found_running: bool,
     /// The text of the node file, if the setup wrote it.
     pub node_file: Option<String>,
-    /// The folders that the setup made.
+    /// The directories that the setup created.
     pub folders: BTreeSet<PathBuf>,
-    /// The other files that it wrote.
+    /// The other files that the setup wrote.
     pub files: Vec<RecordedFile>,
-    /// The NICs that it took.
+    /// The NICs that the setup took for DPDK.
     pub nics: Vec<RecordedNic>,
-    /// The hugepages that it reserved.
+    /// The hugepages that the setup reserved.
     pub hugepages: Vec<RecordedPages>,
 }
 
 /// A file that the setup wrote.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecordedFile {
-    /// Where it is.
     pub path: PathBuf,
-    /// Its former text, if it existed.
+    /// The file's previous content, if it existed.
     pub before: Option<String>,
 }
 
-/// A NIC that the setup took.
+/// A NIC that the setup took for DPDK.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecordedNic {
-    /// Where it is plugged in.
     #[serde(with = "address")]
     pub address: PciAddress,
-    /// What the kernel called its interfaces.
+    /// The names of the NIC's kernel interfaces.
     pub names: Vec<String>,
-    /// Their MACs, in lower case with colons.
+    /// The MACs of those interfaces, in lower case with colons.
     pub macs: Vec<String>,
-    /// The driver that the setup found it on.
+    /// The NIC's driver before the setup.
     pub driver_before: Option<String>,
-    /// What it is bound to; `None` if it stays on a bifurcated driver.
+    /// The NIC's binding; `None` if it stays on a bifurcated driver.
     pub binding: Option<Binding>,
-    /// The kernel modules that DPDK needs for it.
+    /// The kernel modules that DPDK needs for the NIC.
     pub modules: Vec<String>,
 }
 
 /// The hugepages of one NUMA node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecordedPages {
-    /// The node.
+    /// The NUMA node.
     pub numa: u32,
-    /// The file in `/sys` that holds their count.
+    /// The sysfs file that holds the page count.
     pub file: PathBuf,
-    /// The count that the setup found.
+    /// The page count before the setup.
     pub before: u64,
-    /// The count that every boot reaches at least.
+    /// The minimum page count that is reserved at every boot.
     pub count: u64,
 }
 
-/// The record exists and cannot be used.
+/// The record exists but cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot read {path}: {0}; restore the file, or delete it and undo the setup by hand \
@@ -85,7 +83,7 @@ pub struct RecordedPages {
 pub struct RecordError(String);
 
 impl Record {
-    /// Not in the state folder, which the daemon can write and a restore replaces.
+    /// Path of the record. It is outside the state directory, which the daemon can write and a restore replaces.
     pub const PATH: &str = "/var/lib/sluice-host/setup.toml";
 
     /// The record of the host below `root`; `None` if the host was never set up.

@@ -1,11 +1,11 @@
-//! Reading `/sys` and `/proc` below a folder of the caller's choice.
+//! Reads `/sys` and `/proc` below a caller-supplied root directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
 
-/// The folder that stands for `/`: the real one, or a made-up host in a test.
+/// The directory that stands for `/`: the real root, or a fake host in a test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Root(PathBuf);
 
@@ -16,33 +16,33 @@ impl Default for Root {
 }
 
 impl Root {
-    /// The host below `folder`.
+    /// A root at `folder`.
     pub fn at(folder: impl Into<PathBuf>) -> Self {
         Self(folder.into())
     }
 
-    /// Where `path`, absolute or not, is below this root.
+    /// Resolves `path`, absolute or relative, below this root.
     pub fn path(&self, path: impl AsRef<Path>) -> PathBuf {
         let path = path.as_ref();
         self.0.join(path.strip_prefix("/").unwrap_or(path))
     }
 
-    /// The text of a file without white space at its ends; `None` when it cannot be read.
+    /// Reads a file and trims white space; `None` if it cannot be read.
     pub fn text(&self, path: impl AsRef<Path>) -> Option<String> {
         Some(self.contents(path)?.trim().to_owned())
     }
 
-    /// The whole text of a file; `None` when it cannot be read.
+    /// Reads a file unchanged; `None` if it cannot be read.
     pub fn contents(&self, path: impl AsRef<Path>) -> Option<String> {
         fs::read_to_string(self.path(path)).ok()
     }
 
-    /// The number in a file.
+    /// Reads a file that holds one number.
     pub fn number<T: std::str::FromStr>(&self, path: impl AsRef<Path>) -> Option<T> {
         self.text(path)?.parse().ok()
     }
 
-    /// The names in a folder, sorted; none when it cannot be read.
+    /// Lists a directory's entries, sorted; empty if it cannot be read.
     pub fn names(&self, folder: impl AsRef<Path>) -> Vec<String> {
         let Ok(entries) = fs::read_dir(self.path(folder)) else { return Vec::new() };
         let mut names: Vec<String> =
@@ -51,7 +51,7 @@ impl Root {
         names
     }
 
-    /// The last component of what a symbolic link points to.
+    /// The last component of a symbolic link's target.
     pub fn link_name(&self, path: impl AsRef<Path>) -> Option<String> {
         let target = fs::read_link(self.path(path)).ok()?;
         Some(target.file_name()?.to_str()?.to_owned())
@@ -72,7 +72,7 @@ impl Root {
         access(&self.path(path), AccessFlags::R_OK).is_ok()
     }
 
-    /// Whether this process may make files in `folder`.
+    /// Whether this process may create files in `folder`.
     pub fn may_make_files(&self, folder: impl AsRef<Path>) -> bool {
         let path = self.path(folder);
         path.is_dir() && access(&path, AccessFlags::W_OK | AccessFlags::X_OK).is_ok()

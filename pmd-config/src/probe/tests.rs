@@ -1,21 +1,21 @@
-//! A made-up host in a temporary folder, and what the probe sees of it.
+//! A fake host in a temporary directory, and tests of the probe on it.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use super::*;
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 use crate::cpu_set::CpuSet;
 
-/// A host made of files. Two sockets of eight CPUs with two hardware threads per core.
+/// A fake host, made of `/sys` and `/proc` files in a temporary directory.
 pub(crate) struct FakeHost {
     folder: tempfile::TempDir,
     interfaces: Vec<String>,
 }
 
 impl FakeHost {
-    /// Nothing but a kernel: one CPU, all permissions, 8 GiB free, no hugepages, no interfaces.
+    /// A minimal host: one CPU, all permissions, 8 GiB free, no hugepages, no interfaces.
     pub(crate) fn bare() -> Self {
         let host = Self { folder: tempfile::tempdir().unwrap(), interfaces: Vec::new() };
         host.write("proc/sys/kernel/hostname", "gw-a\n");
@@ -30,12 +30,12 @@ impl FakeHost {
         host.write("run/.keep", "");
         host.write("var/lib/.keep", "");
         host.cpus(1, 1, 1);
-        host.may("000001ffffffffff", "0");
+        host.credentials("000001ffffffffff", "0");
         host
     }
 
-    /// `count` CPUs on `nodes` NUMA nodes, `threads` hardware threads per core. As Linux does, the
-    /// second threads of all cores are numbered after the first ones.
+    /// Sets `count` CPUs on `nodes` NUMA nodes, with `threads` hardware threads per core. As in Linux, the second
+    /// threads of all cores are numbered after the first ones.
     pub(crate) fn cpus(&self, count: u32, nodes: u32, threads: u32) -> &Self {
         let last = count - 1;
         self.write("sys/devices/system/cpu/online", &format!("0-{last}\n"));
@@ -72,8 +72,8 @@ impl FakeHost {
         self
     }
 
-    /// Capabilities as a mask, and how much memory may be locked.
-    pub(crate) fn may(&self, capabilities: &str, user: &str) -> &Self {
+    /// Sets the process's capabilities, as a hexadecimal mask, and its user ID.
+    pub(crate) fn credentials(&self, capabilities: &str, user: &str) -> &Self {
         let path = self.path("proc/thread-self/status");
         let old = fs::read_to_string(path).unwrap_or_default();
         let mut lines: Vec<&str> = old
@@ -94,7 +94,7 @@ impl FakeHost {
         self
     }
 
-    /// A kernel interface, up, with MTU 1500.
+    /// Adds a kernel interface that is up, with MTU 1500.
     pub(crate) fn interface(&mut self, name: &str, mac: &str) -> &mut Self {
         let folder = format!("sys/class/net/{name}");
         for (file, text) in
@@ -109,8 +109,8 @@ impl FakeHost {
         self
     }
 
-    /// A network card, optionally on a driver, with a kernel interface and in an IOMMU group.
-    pub(crate) fn card(
+    /// Adds a NIC, optionally with a driver, a kernel interface and an IOMMU group.
+    pub(crate) fn nic(
         &mut self,
         address: &str,
         driver: Option<&str>,
@@ -187,7 +187,7 @@ fn set(list: &str) -> CpuSet {
 }
 
 #[test]
-fn an_empty_folder_is_a_host_without_anything() {
+fn probing_empty_root_yields_empty_host() {
     let folder = tempfile::tempdir().unwrap();
     let host = Host::probe(&Root::at(folder.path()), &Environment::default());
     assert!(host.pci.is_empty() && host.interfaces.is_empty() && !host.memory.has_hugepages());
@@ -195,14 +195,14 @@ fn an_empty_folder_is_a_host_without_anything() {
 }
 
 #[test]
-fn the_real_host_can_be_read() {
+fn real_host_can_be_probed() {
     let host = Host::probe(&Root::default(), &Environment::default());
-    assert!(!host.cpus.allowed.is_empty() && host.memory.available > Octets::mib(1));
+    assert!(!host.cpus.allowed.is_empty() && host.memory.available > ByteSize::mib(1));
     assert!(!host.hostname.is_empty());
 }
 
 #[test]
-fn cpus_have_siblings_and_nodes() {
+fn cpu_siblings_and_numa_nodes_are_probed() {
     let fake = FakeHost::bare();
     fake.cpus(16, 2, 2);
     let cpus = fake.probe().cpus;
@@ -212,19 +212,19 @@ fn cpus_have_siblings_and_nodes() {
 }
 
 #[test]
-fn isolated_cpus_are_in_reach_although_nobody_is_put_there() {
+fn isolated_cpus_are_allowed_despite_affinity_mask() {
     let fake = FakeHost::bare();
     fake.cpus(8, 1, 1).allow("0-3");
     fake.write("sys/devices/system/cpu/isolated", "4-7");
     assert_eq!(fake.probe().cpus.allowed, set("0-7"));
-    // Unless the cpuset says otherwise.
+    // A cpuset can still exclude isolated CPUs.
     fake.write("proc/thread-self/cgroup", "0::/a/b\n");
     fake.write("sys/fs/cgroup/a/cpuset.cpus.effective", "0-5");
     assert_eq!(fake.probe().cpus.allowed, set("0-5"));
 }
 
 #[test]
-fn the_tightest_limit_of_the_control_groups_counts() {
+fn tightest_cgroup_v2_limit_applies() {
     let fake = FakeHost::bare();
     fake.write("proc/thread-self/cgroup", "0::/a/b\n");
     fake.write("sys/fs/cgroup/a/b/cpu.max", "max 100000");
@@ -233,11 +233,11 @@ fn the_tightest_limit_of_the_control_groups_counts() {
     fake.write("sys/fs/cgroup/a/memory.max", "max");
     let host = fake.probe();
     assert_eq!(host.cpus.quota_milli, Some(1500));
-    assert_eq!(host.memory.available, Octets::mib(1024));
+    assert_eq!(host.memory.available, ByteSize::mib(1024));
 }
 
 #[test]
-fn version_1_control_groups_count_too() {
+fn cgroup_v1_limits_apply() {
     let fake = FakeHost::bare();
     fake.write("proc/thread-self/cgroup", "4:memory:/x\n2:cpu,cpuacct:/x\n0::/\n");
     fake.write("sys/fs/cgroup/cpu/x/cpu.cfs_quota_us", "50000");
@@ -245,20 +245,20 @@ fn version_1_control_groups_count_too() {
     fake.write("sys/fs/cgroup/memory/x/memory.limit_in_bytes", "9223372036854771712");
     let host = fake.probe();
     assert_eq!(host.cpus.quota_milli, Some(500));
-    assert_eq!(host.memory.available, Octets::mib(8192), "that number means no limit");
+    assert_eq!(host.memory.available, ByteSize::mib(8192), "that number means no limit");
 }
 
 #[test]
-fn hugepages_are_counted_per_node_and_length() {
+fn hugepages_are_counted_per_node_and_page_size() {
     let fake = FakeHost::bare();
     fake.cpus(4, 2, 1).hugepages(0, 2048, 512, 500).hugepages(1, 1_048_576, 2, 1);
     let memory = fake.probe().memory;
-    assert_eq!(memory.free_hugepages(0), Octets::mib(1000));
-    assert_eq!(memory.free_hugepages(1), Octets::mib(1024));
+    assert_eq!(memory.free_hugepages(0), ByteSize::mib(1000));
+    assert_eq!(memory.free_hugepages(1), ByteSize::mib(1024));
 }
 
 #[test]
-fn a_daemon_gives_back_its_own_hugepages_and_not_those_of_vms() {
+fn only_daemons_own_hugepages_count_as_released() {
     let fake = FakeHost::bare();
     fake.hugepages(0, 2048, 100, 0).hugepages(1, 2048, 50, 0);
     fake.write(
@@ -271,34 +271,34 @@ fn a_daemon_gives_back_its_own_hugepages_and_not_those_of_vms() {
         host.memory.release(&host.root, Some(pid));
         [0, 1].map(|numa| host.memory.free_hugepages(numa))
     };
-    assert_eq!(free_after(77), [Octets::mib(24), Octets::mib(6)]);
-    assert_eq!(free_after(78), [Octets::mib(200), Octets::mib(100)], "its maps cannot be read");
+    assert_eq!(free_after(77), [ByteSize::mib(24), ByteSize::mib(6)]);
+    assert_eq!(free_after(78), [ByteSize::mib(200), ByteSize::mib(100)], "its maps cannot be read");
 }
 
 #[test]
-fn a_card_knows_its_driver_group_and_kernel_name() {
+fn nic_driver_iommu_group_and_kernel_name_are_probed() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:3b:00.0", Some("i40e"), Some("ens1f0"), Some(23));
-    fake.card("0000:3b:00.1", Some("vfio-pci"), None, Some(23));
+    fake.nic("0000:3b:00.0", Some("i40e"), Some("ens1f0"), Some(23));
+    fake.nic("0000:3b:00.1", Some("vfio-pci"), None, Some(23));
     let host = fake.probe();
-    let card = host.pci_device("3b:00.0".parse().unwrap()).unwrap();
-    assert_eq!(card.driver.as_deref(), Some("i40e"));
-    assert_eq!(card.kernel_names, ["ens1f0"]);
-    assert_eq!((card.iommu_group, card.numa, card.is_network), (Some(23), Some(0), true));
-    let others: Vec<_> = host.group_of(card).map(|other| other.address.to_string()).collect();
+    let nic = host.pci_device("3b:00.0".parse().unwrap()).unwrap();
+    assert_eq!(nic.driver.as_deref(), Some("i40e"));
+    assert_eq!(nic.kernel_names, ["ens1f0"]);
+    assert_eq!((nic.iommu_group, nic.numa, nic.is_network), (Some(23), Some(0), true));
+    let others: Vec<_> = host.group_of(nic).map(|other| other.address.to_string()).collect();
     assert_eq!(others, ["0000:3b:00.1"]);
 }
 
 #[test]
-fn a_virtio_card_finds_its_name_one_folder_down() {
+fn virtio_nic_name_is_found_in_child_device() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:00:03.0", Some("virtio-pci"), None, None);
+    fake.nic("0000:00:03.0", Some("virtio-pci"), None, None);
     fake.write("sys/bus/pci/devices/0000:00:03.0/virtio2/net/eth0/mtu", "1500");
     assert_eq!(fake.probe().pci[0].kernel_names, ["eth0"]);
 }
 
 #[test]
-fn what_sysfs_shows_of_another_namespace_is_not_believed() {
+fn sysfs_of_another_namespace_is_ignored() {
     let mut fake = FakeHost::bare();
     fake.interface("eth0", "52:54:00:00:00:01");
     assert!(fake.probe().interface("eth0").unwrap().detail.is_some());
@@ -309,7 +309,7 @@ fn what_sysfs_shows_of_another_namespace_is_not_believed() {
 }
 
 #[test]
-fn the_session_is_found_by_ssh_connection() {
+fn ssh_interface_is_found_from_ssh_connection_variable() {
     let fake = FakeHost::bare();
     fake.default_route("eth0");
     let environment = Environment {
@@ -322,7 +322,7 @@ fn the_session_is_found_by_ssh_connection() {
 }
 
 #[test]
-fn the_session_is_found_in_the_kernels_table_when_sudo_hides_it() {
+fn ssh_interface_is_found_from_tcp_table_under_sudo() {
     let fake = FakeHost::bare();
     fake.write(
         "proc/thread-self/net/route",
@@ -330,7 +330,7 @@ fn the_session_is_found_in_the_kernels_table_when_sudo_hides_it() {
          mgmt 000200C0 00000000 0001 0 0 0 00FFFFFF 0\n\
          data 00000000 010200C0 0003 0 0 0 00000000 0\n",
     );
-    // 192.0.2.2:22 <- 192.0.2.7:50000, established; and a listener, which is no session.
+    // An established connection from 192.0.2.7:50000 to 192.0.2.2:22, and a listener, which is not a session.
     fake.write(
         "proc/thread-self/net/tcp",
         "sl local rem st\n 0: 00000000:0016 00000000:0000 0A 0\n 1: 020200C0:0016 070200C0:C350 01 0\n",
@@ -341,7 +341,7 @@ fn the_session_is_found_in_the_kernels_table_when_sudo_hides_it() {
 }
 
 #[test]
-fn ipv6_sessions_and_the_members_of_a_bond_count() {
+fn ipv6_ssh_session_protects_bond_members() {
     let mut fake = FakeHost::bare();
     fake.interface("bond0", "52:54:00:00:00:01").interface("ens1", "52:54:00:00:00:01");
     fake.write("sys/class/net/bond0/lower_ens1", "");
@@ -362,22 +362,22 @@ fn ipv6_sessions_and_the_members_of_a_bond_count() {
 }
 
 #[test]
-fn permissions_are_read() {
+fn process_capabilities_user_and_memlock_are_probed() {
     let fake = FakeHost::bare();
-    fake.may("0000000000002000", "1000");
+    fake.credentials("0000000000002000", "1000");
     fake.write(
         "proc/thread-self/limits",
         "Max locked memory         8388608              8388608              bytes\n",
     );
     let process = fake.probe().process;
     assert!(process.has(Capability::NetRaw) && !process.has(Capability::NetAdmin));
-    assert_eq!((process.user, process.memlock), (1000, Some(Octets::mib(8))));
+    assert_eq!((process.user, process.memlock), (1000, Some(ByteSize::mib(8))));
 }
 
 #[test]
-fn garbage_in_every_file_is_no_reason_to_panic() {
+fn probe_never_panics_on_garbage_files() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:3b:00.0", Some("i40e"), Some("ens1f0"), Some(23)).default_route("ens1f0");
+    fake.nic("0000:3b:00.0", Some("i40e"), Some("ens1f0"), Some(23)).default_route("ens1f0");
     fake.write(&Record::PATH[1..], "");
     let files = walk(fake.folder.path());
     assert!(files.len() > 20);

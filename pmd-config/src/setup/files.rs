@@ -1,4 +1,4 @@
-//! The texts of the files that the setup writes.
+//! Generates the contents of the files that the setup writes.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -13,11 +13,11 @@ use crate::probe::{Capability, Host, Record, RecordedNic, RecordedPages};
 const UNITS: &str = "/etc/systemd/system";
 pub(super) const HEADER: &str = "# Written by `sluice host setup`, which replaces this file.\n";
 
-/// A file as it should be.
+/// A file and its desired content.
 pub(super) struct File {
     pub(super) path: PathBuf,
     pub(super) text: String,
-    /// Completes "write PATH: ".
+    /// The file's purpose, shown after "write PATH: ".
     pub(super) purpose: &'static str,
 }
 
@@ -27,7 +27,7 @@ impl File {
     }
 }
 
-/// The files that bring about at every boot what `record` says.
+/// Returns the files that reapply the changes in `record` at every boot.
 pub(super) fn at_boot(record: &Record) -> Vec<File> {
     let mut files = Vec::new();
     if !record.hugepages.is_empty() {
@@ -42,7 +42,7 @@ pub(super) fn at_boot(record: &Record) -> Vec<File> {
     }
     for nic in &record.nics {
         let (address, Some(binding)) = (nic.address, nic.binding) else { continue };
-        // What `driverctl set-override` saves; that command refuses a NIC that is absent.
+        // Write the file that `driverctl set-override` would save, because that command refuses an absent NIC.
         files.push(File {
             path: format!("/etc/driverctl.d/pci-{address}").into(),
             text: format!("{}\n", binding.driver()),
@@ -64,8 +64,8 @@ pub(super) fn modules(nics: &[RecordedNic]) -> BTreeSet<&str> {
     nics.iter().flat_map(|nic| &nic.modules).map(String::as_str).collect()
 }
 
-/// A unit rather than a line in `tmpfiles.d` or `sysctl.d`: those set a count, and would shrink a
-/// pool that the operator enlarges later for VMs.
+/// Builds the unit that reserves hugepages. A line in `tmpfiles.d` or `sysctl.d` would set an exact count, and so
+/// shrink a pool that the operator later enlarges for VMs.
 fn hugepage_unit(pages: &[RecordedPages]) -> String {
     let mut text = "[Unit]\n\
         Description=Hugepages for Sluice\n\
@@ -132,7 +132,7 @@ fn daemon_drop_in(nics: &[RecordedNic]) -> String {
     text
 }
 
-/// The first node file: one interface for each of `nics`, named as the kernel named it.
+/// Builds the initial node file: one interface for each of `nics`, under its kernel name.
 pub(super) fn node_file(host: &Host, nics: &[RecordedNic]) -> String {
     let mut text =
         "# The node file of this host. `sluice host setup` wrote it and will not change it.\n\

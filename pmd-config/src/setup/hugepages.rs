@@ -1,20 +1,20 @@
-//! How many hugepages each NUMA node gets.
+//! Computes the number of hugepages to reserve on each NUMA node.
 
 use super::step::Step;
 use super::survey::Survey;
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 use crate::check::{self, Findings};
 use crate::node::NodeFile;
 use crate::probe::{Record, RecordedPages};
 
-/// The room for interfaces that are added later, on each NUMA node in use. A NIC takes about 8 MiB
-/// for each worker, and three times as much with jumbo frames.
-const ROOM: Octets = Octets::mib(512);
-/// On a small host the room is at most this part of the memory.
+/// Spare memory on each used NUMA node, for interfaces that are added later. A NIC takes about 8 MiB per worker, and
+/// three times as much with jumbo frames.
+const ROOM: ByteSize = ByteSize::mib(512);
+/// On a small host, the spare memory is at most the total divided by this.
 const ROOM_DIVISOR: u64 = 16;
 
-/// Notes the counts in `record`, and returns the steps that reach them now. Sluice's pages come on
-/// top of those that the host had, which may be meant for VMs that are off.
+/// Stores the page counts in `record`, and returns the steps that apply them now. Sluice's pages are added to the
+/// existing ones, which may be meant for stopped VMs.
 pub(super) fn reserve(
     survey: &Survey,
     node: &NodeFile,
@@ -22,7 +22,7 @@ pub(super) fn reserve(
     findings: &mut Findings,
 ) -> Option<Vec<Step>> {
     let memory = &survey.host.memory;
-    // A power of two, because the total differs a little from boot to boot.
+    // Round down to a power of two, because the total varies slightly between boots.
     let room = ROOM.0.min(1 << (memory.total.0 / ROOM_DIVISOR).max(1).ilog2());
     let mut steps = Vec::new();
     let mut added = 0;
@@ -32,7 +32,7 @@ pub(super) fn reserve(
             findings.fail("hugepages", text, "boot a kernel with CONFIG_HUGETLBFS");
             continue;
         };
-        let count_of = |octets: u64| octets.div_ceil(pages.page.0.max(1));
+        let count_of = |bytes: u64| bytes.div_ceil(pages.page.0.max(1));
         let earlier = record.hugepages.iter().find(|earlier| earlier.numa == numa);
         let before = earlier.map_or(pages.total, |earlier| earlier.before);
         let mut count = earlier.map_or(0, |earlier| earlier.count);
@@ -40,7 +40,7 @@ pub(super) fn reserve(
         let coming = count.saturating_sub(pages.total) * pages.page.0;
         let free = memory.free_hugepages(numa).0;
         if free + coming < need.0 {
-            // Other programs have taken what was reserved.
+            // Other programs are using the pages that were reserved.
             count = pages.total + count_of(need.0 + room - free);
         }
         let file = memory.count_file(pages);
@@ -54,7 +54,7 @@ pub(super) fn reserve(
     }
     record.hugepages.sort_by_key(|pages| pages.numa);
     if added > memory.available.0 {
-        let text = format!("need {} more, only {} is available", Octets(added), memory.available);
+        let text = format!("need {} more, only {} is available", ByteSize(added), memory.available);
         findings.fail("hugepages", text, "free memory, or take fewer NICs with --nic");
     }
     Some(steps)

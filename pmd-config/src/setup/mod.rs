@@ -1,4 +1,4 @@
-//! `sluice host setup`: from a bare host to one that forwards after every boot, and back.
+//! `sluice host setup`: prepares a bare host to forward after every boot, and undoes that.
 //!
 //! ```text
 //!   /sys, /proc, systemd --Survey::take--> Survey --plan, undo--> Plan --apply--> the host
@@ -33,10 +33,10 @@ pub use self::step::StepError;
 pub use self::survey::{Programs, Survey, SurveyError, SystemPrograms};
 pub use self::undo::undo;
 
-/// What the operator asks for.
+/// The operator's inputs to the setup.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// The node file; without one, the setup writes the first.
+    /// The node file; if `None`, the setup writes an initial one.
     pub node: Option<&'a NodeFile>,
     /// The NICs named with `--nic`: kernel names, PCI addresses or MACs.
     pub nics: &'a [String],
@@ -48,7 +48,7 @@ impl Request<'_> {
     }
 }
 
-/// What was found, and the steps that follow from it. A plan with a failure has no steps.
+/// The findings and the resulting steps. A plan with a failure has no steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     findings: Vec<Finding>,
@@ -63,22 +63,22 @@ impl Plan {
         Self { findings: findings.into_vec(), steps }
     }
 
-    /// Whether something keeps the setup from changing anything.
+    /// Whether a failure prevents the setup from changing anything.
     pub fn is_refused(&self) -> bool {
         self.findings.iter().any(|finding| finding.severity == Severity::Fail)
     }
 
-    /// Differs between plans with different steps, so that only the plan that was shown is applied.
+    /// A hash of the steps, used to ensure that only the plan that was shown is applied.
     pub fn fingerprint(&self) -> String {
         let mut hasher = DefaultHasher::new();
         self.steps.hash(&mut hasher);
         format!("{:016x}", hasher.finish())
     }
 
-    /// Carries out the steps in order, and tells `done` of each.
+    /// Executes the steps in order, and calls `done` after each.
     ///
     /// # Errors
-    /// The first step that failed. Those before it stay done, and the record names them.
+    /// Returns the first step that failed. Earlier steps stay applied, and the record lists them.
     pub fn apply(
         &self,
         host: &Host,
@@ -117,7 +117,7 @@ fn steps(survey: &Survey, request: &Request<'_>, findings: &mut Findings) -> Opt
     record.nics = nics::choose(host, request, findings);
     survey.require_tools(&record.nics, findings);
     let first_node_file = request.node.is_none().then(|| files::node_file(host, &record.nics));
-    let node = nics::to_size_for(host, request, &record.nics, findings)?;
+    let node = nics::node_for_sizing(host, request, &record.nics, findings)?;
     let pages = hugepages::reserve(survey, &node, &mut record, findings)?;
 
     let binds = nics::binds(host, &record.nics);
@@ -129,7 +129,7 @@ fn steps(survey: &Survey, request: &Request<'_>, findings: &mut Findings) -> Opt
     steps.extend(binds);
     steps.extend(writes(host, files::at_boot(&record), &mut record));
     if let Some(text) = first_node_file {
-        note_folders(host, Path::new(NodeFile::DEFAULT_PATH), &mut record);
+        record_folders(host, Path::new(NodeFile::DEFAULT_PATH), &mut record);
         record.node_file = Some(text.clone());
         steps.push(Step::CreateNodeFile { text });
     }
@@ -151,13 +151,14 @@ fn steps(survey: &Survey, request: &Request<'_>, findings: &mut Findings) -> Opt
     }
     if record != host.setup {
         record.found_running |= !survey.is_set_up && survey.service.activity == Activity::Running;
-        note_folders(host, Path::new(Record::PATH), &mut record);
+        record_folders(host, Path::new(Record::PATH), &mut record);
         steps.insert(0, Step::Record(Box::new(record)));
     }
     Some(steps)
 }
 
-/// DPDK looks for vfio once, at its start, so the modules of absent NICs are loaded as well.
+/// Returns the steps that load missing modules. Those of absent NICs are included, because DPDK looks for vfio only at
+/// start.
 fn modules(host: &Host, nics: &[RecordedNic]) -> Vec<Step> {
     let is_loaded =
         |name: &str| host.root.exists(format!("/sys/module/{}", name.replace('-', "_")));
@@ -165,7 +166,7 @@ fn modules(host: &Host, nics: &[RecordedNic]) -> Vec<Step> {
     missing.map(|name| Step::LoadModule(name.to_owned())).collect()
 }
 
-/// The steps after which the setup's files are `wanted` and no others.
+/// Returns the steps that write the `wanted` files and restore the setup's other files.
 fn writes(host: &Host, wanted: Vec<File>, record: &mut Record) -> Vec<Step> {
     let is_wanted = |old: &&RecordedFile| wanted.iter().any(|file| file.path == old.path);
     let unwanted = record.files.iter().filter(|old| !is_wanted(old));
@@ -178,13 +179,13 @@ fn writes(host: &Host, wanted: Vec<File>, record: &mut Record) -> Vec<Step> {
         if record.files.iter().all(|file| file.path != path) {
             record.files.push(RecordedFile { path: path.clone(), before });
         }
-        note_folders(host, &path, record);
+        record_folders(host, &path, record);
         steps.push(Step::Write { path, text, purpose });
     }
     steps
 }
 
-fn note_folders(host: &Host, file: &Path, record: &mut Record) {
+fn record_folders(host: &Host, file: &Path, record: &mut Record) {
     let missing = file.ancestors().skip(1).take_while(|folder| !host.root.exists(folder));
     record.folders.extend(missing.map(PathBuf::from));
 }
@@ -213,7 +214,7 @@ fn service(
         record.enabled_service = true;
         steps.push(Step::Enable(Unit::Daemon));
     }
-    if let Some(holder) = survey.foreign_daemon() {
+    if let Some(holder) = survey.unmanaged_daemon() {
         let text =
             format!("sluiced ({holder}) runs outside systemd, so the service is not started");
         findings.warn("service", text, "stop that process, then repeat the setup");
@@ -224,7 +225,7 @@ fn service(
     steps
 }
 
-/// The bindings of `nics`, which decide what the service needs.
+/// The bindings of `nics`, which determine the capabilities that the service needs.
 fn bindings(nics: &[RecordedNic]) -> impl Iterator<Item = Binding> {
     nics.iter().filter_map(|nic| nic.binding)
 }

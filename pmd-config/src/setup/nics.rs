@@ -1,4 +1,4 @@
-//! Which NICs the setup takes, and which it refuses.
+//! Selects the NICs that the setup takes for DPDK.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,15 @@ use crate::nic::{self, Access, Binding, ENABLE_IOMMU, Obstacle};
 use crate::node::{Kind, NodeFile, PciAddress, PciSelector};
 use crate::probe::{Host, PciDevice, RecordedNic};
 
-/// Whether the operator has agreed to lose what the kernel uses a NIC for.
+/// Whether the operator has agreed to take a NIC that the kernel is using.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Consent {
     Given,
     Missing,
 }
 
-/// The NICs of an earlier setup, of the node file and of `--nic`. With neither a node file nor
-/// `--nic`, every free one.
+/// Selects the NICs of an earlier setup, of the node file and of `--nic`. With neither a node file nor `--nic`, selects
+/// every free NIC.
 pub(super) fn choose(
     host: &Host,
     request: &Request<'_>,
@@ -33,7 +33,7 @@ pub(super) fn choose(
             wanted.insert(address, Consent::Missing);
         } else {
             let fix = "correct the name, or name the NIC by address = so that it is bound when it appears";
-            findings.warn(check::subject(interface), check::absence(host, selector), fix);
+            findings.warn(check::subject(interface), check::describe_missing(host, selector), fix);
         }
     }
     wanted.extend(host.setup.nics.iter().map(|nic| (nic.address, Consent::Given)));
@@ -41,10 +41,10 @@ pub(super) fn choose(
         let selector = selector(text);
         if let Some(address) = host.nic(&selector) {
             wanted.insert(address, Consent::Given);
-            mention_if_unused(host, request, address, findings);
+            warn_if_unused(host, request, address, findings);
         } else {
             let fix = "name a NIC as `ip link` or `lspci -D` does";
-            findings.fail("NIC", check::absence(host, &selector), fix);
+            findings.fail("NIC", check::describe_missing(host, &selector), fix);
         }
     }
     if wanted.is_empty() && request.node.is_none() && request.nics.is_empty() {
@@ -65,8 +65,8 @@ fn selector(text: &str) -> PciSelector {
     address.or_else(mac).unwrap_or_else(|| PciSelector::Kernel(text.to_owned()))
 }
 
-/// The setup never edits a node file, so it says what is missing there.
-fn mention_if_unused(
+/// Warns if no interface of the node file uses the NIC, because the setup never edits a node file.
+fn warn_if_unused(
     host: &Host,
     request: &Request<'_>,
     address: PciAddress,
@@ -84,7 +84,7 @@ fn uses(host: &Host, node: &NodeFile, address: PciAddress) -> bool {
     })
 }
 
-/// The NICs that nobody needs. Says of the others why they are left alone.
+/// Returns the unused NICs, and records for each other NIC why it is skipped.
 fn free(host: &Host, findings: &mut Findings) -> BTreeSet<PciAddress> {
     let why_not = |device: &PciDevice| match nic::access(host, device) {
         Err(obstacle) => Some(obstacle.text),
@@ -190,8 +190,8 @@ fn absent(host: &Host, address: PciAddress, findings: &mut Findings) -> Recorded
     })
 }
 
-/// The node file with an interface for each of `nics`: what the hugepages must suffice for.
-pub(super) fn to_size_for(
+/// Returns the node file extended by an interface for each of `nics`, for sizing the hugepages.
+pub(super) fn node_for_sizing(
     host: &Host,
     request: &Request<'_>,
     nics: &[RecordedNic],
@@ -210,7 +210,7 @@ pub(super) fn to_size_for(
     Some(node)
 }
 
-/// A step for each NIC that is plugged in and on another driver than it should be.
+/// Returns a bind step for each NIC that is present and on the wrong driver.
 pub(super) fn binds(host: &Host, nics: &[RecordedNic]) -> Vec<Step> {
     let bind = |nic: &RecordedNic| {
         let (device, to) = (host.pci_device(nic.address)?, nic.binding?.driver());

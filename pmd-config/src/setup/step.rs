@@ -1,4 +1,4 @@
-//! One change to the host: how it is shown, and how it is made.
+//! The steps of a setup: displays and applies single changes to the host.
 
 use std::fmt;
 use std::fs::{self, File, Permissions};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::files::HEADER;
 use super::survey::Programs;
-use crate::amount::Octets;
+use crate::amount::ByteSize;
 use crate::nic::Binding;
 use crate::node::{NodeFile, PciAddress};
 use crate::probe::{Record, Root};
@@ -34,7 +34,7 @@ pub(super) enum Step {
     LoadModule(String),
     Hugepages {
         numa: u32,
-        page: Octets,
+        page: ByteSize,
         file: PathBuf,
         from: u64,
         to: u64,
@@ -45,7 +45,7 @@ pub(super) enum Step {
         from: Option<String>,
         to: &'static str,
     },
-    /// Gives a NIC back to the driver that it had, or to whichever the kernel chooses.
+    /// Returns a NIC to its previous driver, or to the one that the kernel chooses.
     Release {
         address: PciAddress,
         to: Option<String>,
@@ -119,16 +119,18 @@ impl Step {
 
     pub(super) fn apply(&self, root: &Root, programs: &mut impl Programs) -> Result<(), StepError> {
         let mut systemctl = |arguments: &[&str]| programs.run("systemctl", arguments).map(drop);
-        let said = |outcome: io::Result<()>| outcome.map_err(|error| error.to_string());
+        let describe = |outcome: io::Result<()>| outcome.map_err(|error| error.to_string());
         let outcome = match self {
             Self::Record(record) => {
                 toml::to_string(record).map_err(|error| error.to_string()).and_then(|text| {
-                    said(replace(&root.path(Record::PATH), &format!("{HEADER}{text}")))
+                    describe(replace(&root.path(Record::PATH), &format!("{HEADER}{text}")))
                 })
             }
-            Self::Write { path, text, .. } => said(replace(&root.path(path), text)),
-            Self::CreateNodeFile { text } => said(create(&root.path(NodeFile::DEFAULT_PATH), text)),
-            Self::Remove { path, folders } => said(remove(root, path, folders)),
+            Self::Write { path, text, .. } => describe(replace(&root.path(path), text)),
+            Self::CreateNodeFile { text } => {
+                describe(create(&root.path(NodeFile::DEFAULT_PATH), text))
+            }
+            Self::Remove { path, folders } => describe(remove(root, path, folders)),
             Self::Hugepages { file, to, .. } => set_hugepages(root, file, *to),
             Self::Reload => systemctl(&["daemon-reload"]),
             Self::Enable(unit) => systemctl(&["enable", unit.name()]),
@@ -139,7 +141,8 @@ impl Step {
             Self::LoadModule(name) => programs.run("modprobe", &[name]).map(drop),
             Self::Bind { address, from, to, .. } => {
                 bind(root, programs, *address, to).inspect_err(|_| {
-                    // driverctl leaves the NIC without any driver. The first error says more.
+                    // A failed bind leaves the NIC without a driver, so release it. The bind error is the one to
+                    // report.
                     _ = release(root, programs, *address, from.as_deref());
                 })
             }
@@ -178,11 +181,11 @@ fn release(
         return bind(root, programs, address, to);
     }
     let outcome = programs.run("driverctl", &["--nosave", "unset-override", &address.to_string()]);
-    // driverctl fails if no driver takes the NIC, which is right for one that had none.
+    // driverctl fails if no driver takes the NIC, which is expected for a NIC that had none.
     if to.is_none() && driver(root, address).is_none() { Ok(()) } else { outcome.map(drop) }
 }
 
-/// The kernel accepts any count, and reserves as many pages as it finds.
+/// Sets a hugepage count and reads it back: the kernel accepts any count, but reserves only the pages that it finds.
 fn set_hugepages(root: &Root, file: &Path, count: u64) -> Result<(), String> {
     fs::write(root.path(file), count.to_string()).map_err(|error| error.to_string())?;
     match root.number::<u64>(file) {
@@ -194,36 +197,36 @@ fn set_hugepages(root: &Root, file: &Path, count: u64) -> Result<(), String> {
 }
 
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    fs::rename(draft(path, text)?, path)?;
+    fs::rename(write_temp(path, text)?, path)?;
     sync_folder(path)
 }
 
-/// Fails if the file has appeared since the plan was made.
+/// Creates a file atomically. Fails if it has appeared since the plan was made.
 fn create(path: &Path, text: &str) -> io::Result<()> {
-    let draft = draft(path, text)?;
-    let linked = fs::hard_link(&draft, path);
-    fs::remove_file(draft)?;
+    let temp = write_temp(path, text)?;
+    let linked = fs::hard_link(&temp, path);
+    fs::remove_file(temp)?;
     linked?;
     sync_folder(path)
 }
 
-/// A hidden file beside `path`, so that no power cut leaves half a text under the real name.
-fn draft(path: &Path, text: &str) -> io::Result<PathBuf> {
+/// Writes `text` to a hidden file next to `path`, so that a power cut cannot leave a partial file under the real name.
+fn write_temp(path: &Path, text: &str) -> io::Result<PathBuf> {
     let missing: Vec<&Path> = path.ancestors().skip(1).take_while(|up| !up.exists()).collect();
     for folder in missing.into_iter().rev() {
         fs::create_dir(folder)?;
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
     }
-    let draft = path.with_file_name(".sluice-host-setup");
-    // The daemon may write in /etc/sluice, so a link of this name must not lead root to another file.
-    _ = fs::remove_file(&draft);
-    let written = File::create_new(&draft).and_then(|mut file| {
+    let temp = path.with_file_name(".sluice-host-setup");
+    // The daemon may write to /etc/sluice, so do not let a symlink of this name redirect root to another file.
+    _ = fs::remove_file(&temp);
+    let written = File::create_new(&temp).and_then(|mut file| {
         file.set_permissions(Permissions::from_mode(0o644))?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
     });
-    written.inspect_err(|_| _ = fs::remove_file(&draft))?;
-    Ok(draft)
+    written.inspect_err(|_| _ = fs::remove_file(&temp))?;
+    Ok(temp)
 }
 
 fn sync_folder(file: &Path) -> io::Result<()> {
@@ -233,7 +236,7 @@ fn sync_folder(file: &Path) -> io::Result<()> {
 fn remove(root: &Root, path: &Path, folders: &[PathBuf]) -> io::Result<()> {
     fs::remove_file(root.path(path))?;
     for folder in folders {
-        // Refused for a folder that holds anything.
+        // Fails harmlessly if the directory is not empty.
         _ = fs::remove_dir(root.path(folder));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! What the setup knows of a host: the probe, and what only systemd and `ip` can tell.
+//! The setup's view of a host: the probe, plus state from systemd and `ip`.
 
 use std::process::{Command, Stdio};
 
@@ -8,19 +8,19 @@ use crate::instance::{self, Holder};
 use crate::node::NodeFile;
 use crate::probe::{Environment, Host, Record, RecordError, RecordedNic, Root};
 
-/// Where programs are looked for. An operator's own `PATH` often lacks the `sbin` folders.
+/// Search path for programs. An operator's own `PATH` often lacks the `sbin` directories.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Runs the host's programs.
 pub trait Programs {
-    /// What `program` printed.
+    /// Runs `program` and returns its standard output.
     ///
     /// # Errors
-    /// What it complained of, if it failed.
+    /// Returns the program's error output if it fails.
     fn run(&mut self, program: &str, arguments: &[&str]) -> Result<String, String>;
 }
 
-/// The programs of this machine.
+/// Runs the real programs of this machine.
 #[derive(Clone, Copy, Debug)]
 pub struct SystemPrograms;
 
@@ -32,16 +32,16 @@ impl Programs for SystemPrograms {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        let complaint = complaint.split_whitespace().collect::<Vec<_>>().join(" ");
-        Err(format!("{program} ended with {}: {complaint}", output.status))
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let stderr = stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+        Err(format!("{program} ended with {}: {stderr}", output.status))
     }
 }
 
-/// Why no plan can be made.
+/// Errors that prevent planning.
 #[derive(Debug, thiserror::Error)]
 pub enum SurveyError {
-    /// The setup has no other way to act at boot.
+    /// systemd is not running, and the setup has no other means of acting at boot.
     #[error(
         "systemd is not running: prepare this host by hand, as `sluice check --host` advises, and \
          start sluiced yourself"
@@ -50,7 +50,7 @@ pub enum SurveyError {
     /// The record of an earlier setup is damaged.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// A program did not answer.
+    /// Running `systemctl` or `ip` failed.
     #[error("{0}; the setup needs working systemctl and ip commands (apt install iproute2)")]
     Program(String),
 }
@@ -58,12 +58,12 @@ pub enum SurveyError {
 /// A host as the setup sees it.
 #[derive(Clone, Debug)]
 pub struct Survey {
-    /// What the probe found.
+    /// The result of the probe.
     pub host: Host,
     pub(super) is_set_up: bool,
     pub(super) service: UnitState,
     pub(super) hugepages: UnitState,
-    /// The daemon that runs with the node file, in the service or not.
+    /// The daemon that runs with the node file, as the service or otherwise.
     pub(super) holder: Option<Holder>,
 }
 
@@ -83,7 +83,7 @@ pub(super) enum Activity {
 }
 
 impl Survey {
-    /// Looks at the host below `root`, and changes nothing.
+    /// Inspects the host below `root` without changing anything.
     pub fn take(
         root: &Root,
         environment: &Environment,
@@ -105,14 +105,14 @@ impl Survey {
         Ok(Self { host, is_set_up, service, hugepages, holder })
     }
 
-    /// A running daemon that systemd cannot stop.
-    pub(super) fn foreign_daemon(&self) -> Option<Holder> {
+    /// The running daemon, if it runs outside systemd.
+    pub(super) fn unmanaged_daemon(&self) -> Option<Holder> {
         self.holder.filter(|_| self.service.activity == Activity::Stopped)
     }
 
-    /// Whether there is a service to stop so that its NICs are closed. Refuses if that is not enough.
+    /// Whether the service must be stopped to close its NICs. Records a failure if a daemon runs outside systemd.
     pub(super) fn may_stop(&self, findings: &mut Findings) -> bool {
-        if let Some(holder) = self.foreign_daemon() {
+        if let Some(holder) = self.unmanaged_daemon() {
             let text = format!("sluiced ({holder}) runs outside systemd and has the NICs open");
             findings.fail("service", text, "stop that process, then repeat the command");
         }
@@ -132,8 +132,8 @@ impl Survey {
     }
 }
 
-/// `/proc` shows neither IPv4 addresses by interface, nor routing tables other than the main one,
-/// nor the further next hops of a route.
+/// Adds from `ip` what `/proc` lacks: IPv4 addresses by interface, routing tables other than the main one, and
+/// additional next hops.
 fn add_addresses_and_routes(host: &mut Host, programs: &mut impl Programs) -> Result<(), String> {
     let addresses = programs.run("ip", &["-o", "address", "show", "scope", "global"])?;
     let addressed = addresses.lines().filter_map(|line| line.split_whitespace().nth(1));

@@ -1,4 +1,4 @@
-//! The setup on made-up hosts, whose `systemctl` and `driverctl` act on the made-up files.
+//! Tests of the setup on fake hosts, whose `systemctl` and `driverctl` act on the fake files.
 
 mod machine;
 
@@ -12,9 +12,9 @@ const NODE_FILE: &str = "etc/sluice/sluice.toml";
 const PAGES: &str = "sys/devices/system/node/node0/hugepages/hugepages-2048kB/nr_hugepages";
 const DROP_IN: &str = "etc/systemd/system/sluiced.service.d/host-setup.conf";
 
-/// The plan for `nics` has no step, and one failure that says `expected`.
+/// Asserts that the plan for `nics` has no steps and exactly one failure, which contains `expected`.
 #[track_caller]
-fn refuses(machine: &mut Machine, nics: &[&str], expected: &str) {
+fn assert_refused(machine: &mut Machine, nics: &[&str], expected: &str) {
     let plan = machine.plan(nics);
     let lines: Vec<String> = plan.findings.iter().map(ToString::to_string).collect();
     let failures: Vec<&String> = lines.iter().filter(|line| line.contains("FAIL")).collect();
@@ -23,13 +23,13 @@ fn refuses(machine: &mut Machine, nics: &[&str], expected: &str) {
 }
 
 #[track_caller]
-fn passes_the_check(machine: &Machine) {
+fn assert_check_passes(machine: &Machine) {
     let report = check_for_operator(&machine.node().unwrap(), &machine.fake.probe());
     assert!(report.plan().is_some() && !report.to_string().contains("reboot"), "{report}");
 }
 
 #[test]
-fn a_bare_host_gets_its_free_nics_a_node_file_and_the_service() {
+fn setup_of_bare_host_binds_nics_writes_node_file_and_starts_service() {
     let mut machine = Machine::with_iommu();
     let steps = machine.set_up(&[]);
     let pages = machine.text(PAGES);
@@ -60,14 +60,14 @@ fn a_bare_host_gets_its_free_nics_a_node_file_and_the_service() {
             "start sluiced.service",
         ]
     );
-    passes_the_check(&machine);
+    assert_check_passes(&machine);
     assert!(pages.parse::<u64>().unwrap() > 256, "room for interfaces that come later");
     assert!(!machine.text(DROP_IN).contains("CAP_SYS_ADMIN"));
     assert_eq!(machine.set_up(&[]), Vec::<String>::new());
 }
 
 #[test]
-fn a_link_in_the_place_of_a_draft_is_not_followed() {
+fn symlink_at_temp_file_path_is_not_followed() {
     let mut machine = Machine::with_iommu();
     machine.fake.write("etc/other", "kept");
     machine.fake.link("../other", "etc/sluice/.sluice-host-setup");
@@ -76,11 +76,11 @@ fn a_link_in_the_place_of_a_draft_is_not_followed() {
 
     assert_eq!(machine.text("etc/other"), "kept");
     assert!(!machine.fake.path(NODE_FILE).is_symlink());
-    passes_the_check(&machine);
+    assert_check_passes(&machine);
 }
 
 #[test]
-fn undo_leaves_the_host_as_it_was_found() {
+fn undo_restores_original_host_state() {
     let mut machine = Machine::with_iommu();
     machine.fake.hugepages(0, 2048, 100, 100);
     machine.fake.write("etc/driverctl.d/pci-0000:3b:00.1", "i40e\n");
@@ -93,7 +93,7 @@ fn undo_leaves_the_host_as_it_was_found() {
 }
 
 #[test]
-fn after_a_failure_at_any_point_the_setup_can_be_undone_or_finished() {
+fn setup_can_be_undone_or_resumed_after_failure_at_any_step() {
     let mut whole = Machine::with_iommu();
     whole.set_up(&[]);
     assert!(whole.changes > 5);
@@ -115,7 +115,7 @@ fn after_a_failure_at_any_point_the_setup_can_be_undone_or_finished() {
 }
 
 #[test]
-fn a_nic_that_its_new_driver_refuses_goes_back_to_the_old_one() {
+fn failed_bind_returns_nic_to_old_driver() {
     let mut machine = Machine::with_iommu();
     machine.fails_at = Some(1);
     let plan = machine.plan(&["ens1"]);
@@ -128,7 +128,7 @@ fn a_nic_that_its_new_driver_refuses_goes_back_to_the_old_one() {
 }
 
 #[test]
-fn the_operators_node_file_is_kept_and_its_names_outlast_the_binding() {
+fn existing_node_file_is_kept_and_nic_names_resolve_after_binding() {
     let mut machine = Machine::with_iommu();
     let text = "[interfaces.a]\nkind = 'pci'\nkernel = 'ens1'\n\
                 [interfaces.b]\nkind = 'pci'\nmac = '52:54:00:00:00:02'\n";
@@ -137,16 +137,16 @@ fn the_operators_node_file_is_kept_and_its_names_outlast_the_binding() {
     assert!(
         machine.fake.probe().pci_device(NIC_1.parse().unwrap()).unwrap().kernel_names.is_empty()
     );
-    passes_the_check(&machine);
-    // The kernel gives the free name to another NIC.
-    machine.fake.card("0000:af:00.7", Some("i40e"), Some("ens1"), Some(7));
-    passes_the_check(&machine);
+    assert_check_passes(&machine);
+    // The kernel reuses the freed name for another NIC.
+    machine.fake.nic("0000:af:00.7", Some("i40e"), Some("ens1"), Some(7));
+    assert_check_passes(&machine);
     machine.undo();
     assert_eq!(machine.text(NODE_FILE), text);
 }
 
 #[test]
-fn a_node_file_that_appears_or_is_edited_meanwhile_is_not_lost() {
+fn node_file_created_after_planning_is_not_overwritten() {
     let mut machine = Machine::with_iommu();
     let plan = machine.plan(&[]);
     machine.fake.write(NODE_FILE, "name = 'mine'\n");
@@ -156,11 +156,15 @@ fn a_node_file_that_appears_or_is_edited_meanwhile_is_not_lost() {
 }
 
 #[test]
-fn the_nic_of_a_default_route_is_refused_even_by_name() {
+fn default_route_nic_is_refused_even_if_named() {
     let refusal = "is ens1, which carries the default route: refusing to take it";
-    refuses(&mut Machine::with_iommu(), &["eth0"], "is eth0, which carries the default route");
+    assert_refused(
+        &mut Machine::with_iommu(),
+        &["eth0"],
+        "is eth0, which carries the default route",
+    );
 
-    // IPv6, by a VLAN on a bridge over a bond.
+    // An IPv6 default route through a VLAN on a bridge over a bond.
     let mut machine = Machine::with_iommu();
     for (upper, lower) in [("bond0", "ens1"), ("br0", "bond0"), ("br0.7", "br0")] {
         machine.fake.interface(upper, "52:54:00:00:00:01");
@@ -170,16 +174,16 @@ fn the_nic_of_a_default_route_is_refused_even_by_name() {
     let route =
         format!("{any} 00 {any} 00 fe80{} 00000400 00000001 00000000 00000003 br0.7\n", &any[4..]);
     machine.fake.write("proc/thread-self/net/ipv6_route", &route);
-    refuses(&mut machine, &["ens1"], refusal);
+    assert_refused(&mut machine, &["ens1"], refusal);
 
-    // The second next hop of a route in another table.
+    // The NIC is the second next hop of a default route in another table.
     let mut machine = Machine::with_iommu();
     machine.routes = "default table 7 \\\tnexthop via 192.0.2.1 dev eth0 weight 1 \\\tnexthop via 198.51.100.1 dev ens1 weight 1\n";
-    refuses(&mut machine, &[NIC_1], refusal);
+    assert_refused(&mut machine, &[NIC_1], refusal);
 }
 
 #[test]
-fn a_nic_with_an_address_is_taken_only_by_name() {
+fn nic_with_ip_address_is_bound_only_if_named() {
     let addressed = || {
         let mut machine = Machine::with_iommu();
         machine.addresses =
@@ -195,16 +199,20 @@ fn a_nic_with_an_address_is_taken_only_by_name() {
     machine.fake.write(NODE_FILE, "[interfaces.a]\nkind = 'pci'\nkernel = 'ens1'\n");
     let expected =
         "has an address: it is taken only by name   fix: sluice host setup --nic 0000:3b:00.1";
-    refuses(&mut machine, &[], expected);
+    assert_refused(&mut machine, &[], expected);
     machine.set_up(&[NIC_1]);
-    passes_the_check(&machine);
+    assert_check_passes(&machine);
 }
 
 #[test]
-fn an_iommu_group_is_taken_whole_or_not_at_all() {
+fn iommu_group_is_bound_completely_or_not_at_all() {
     let mut machine = Machine::with_iommu();
-    machine.fake.card("0000:3b:00.3", Some("i40e"), Some("ens3"), Some(2));
-    refuses(&mut machine, &["ens2"], "too   fix: sluice host setup --nic ens2 --nic 0000:3b:00.3");
+    machine.fake.nic("0000:3b:00.3", Some("i40e"), Some("ens3"), Some(2));
+    assert_refused(
+        &mut machine,
+        &["ens2"],
+        "too   fix: sluice host setup --nic ens2 --nic 0000:3b:00.3",
+    );
     machine.fake.link("../br0", "sys/class/net/ens3/master");
     machine.set_up(&[]);
     assert_eq!(machine.node().unwrap().interfaces.len(), 1);
@@ -212,38 +220,41 @@ fn an_iommu_group_is_taken_whole_or_not_at_all() {
 }
 
 #[test]
-fn what_cannot_be_taken_is_refused_before_anything_changes() {
+fn unmet_prerequisites_refuse_setup_before_any_change() {
     let mut machine = Machine::with_iommu();
-    refuses(&mut machine, &["ens9"], "the kernel has no NIC ens9");
+    assert_refused(&mut machine, &["ens9"], "the kernel has no NIC ens9");
     machine.fake.write(NODE_FILE, "cores = '9'\n");
-    refuses(&mut machine, &[], "names CPU 9");
+    assert_refused(&mut machine, &[], "names CPU 9");
     fs::remove_file(machine.fake.path(NODE_FILE)).unwrap();
     machine.fake.write("proc/meminfo", "MemTotal: 16000000 kB\nMemAvailable: 1024 kB\n");
-    refuses(&mut machine, &[], "only 1MiB is available");
+    assert_refused(&mut machine, &[], "only 1MiB is available");
 
     let mut machine = Machine::with_iommu();
     fs::remove_file(machine.fake.path("usr/sbin/driverctl")).unwrap();
-    refuses(&mut machine, &[], "fix: apt install driverctl");
+    assert_refused(&mut machine, &[], "fix: apt install driverctl");
 }
 
 #[test]
-fn without_an_iommu_the_service_gets_what_uio_needs() {
+fn uio_binding_grants_service_cap_sys_admin() {
     let mut machine = Machine::without_iommu();
     machine.set_up(&[]);
     assert_eq!(machine.driver(NIC_1).as_deref(), Some("uio_pci_generic"));
     let drop_in = machine.text(DROP_IN);
     assert!(drop_in.contains("\nCapabilityBoundingSet=CAP_SYS_ADMIN\n"), "{drop_in}");
-    passes_the_check(&machine);
+    assert_check_passes(&machine);
 
-    // With an IOMMU after all, the NICs move on, which the daemon must not see.
+    // Once an IOMMU appears, the NICs move to vfio, and the daemon must be stopped meanwhile.
     for (nic, group) in [(NIC_1, 1), (NIC_2, 2)] {
         machine
             .fake
             .link(&format!("../{group}"), &format!("sys/bus/pci/devices/{nic}/iommu_group"));
     }
     let steps = machine.set_up(&[]);
-    let place = |start: &str| steps.iter().position(|step| step.starts_with(start)).unwrap();
-    assert!(place("stop") < place("move") && place("move") < place("start"), "{steps:#?}");
+    let position = |start: &str| steps.iter().position(|step| step.starts_with(start)).unwrap();
+    assert!(
+        position("stop") < position("move") && position("move") < position("start"),
+        "{steps:#?}"
+    );
     assert!(!machine.text(DROP_IN).contains("CAP_SYS_ADMIN"));
     machine.undo();
     assert_eq!(machine.driver(NIC_1).as_deref(), Some("i40e"));
@@ -252,7 +263,7 @@ fn without_an_iommu_the_service_gets_what_uio_needs() {
 #[test]
 fn a_bifurcated_nic_keeps_its_driver_and_gets_its_modules() {
     let mut machine = Machine::with_iommu();
-    machine.fake.card("0000:af:00.7", Some("mlx5_core"), Some("ens7"), Some(7));
+    machine.fake.nic("0000:af:00.7", Some("mlx5_core"), Some("ens7"), Some(7));
     machine.set_up(&["ens7"]);
     assert_eq!(machine.driver("0000:af:00.7").as_deref(), Some("mlx5_core"));
     assert!(machine.text("etc/modules-load.d/sluice.conf").ends_with("\nib_uverbs\nmlx5_ib\n"));
@@ -260,7 +271,7 @@ fn a_bifurcated_nic_keeps_its_driver_and_gets_its_modules() {
 }
 
 #[test]
-fn an_absent_nic_is_prepared_for() {
+fn absent_nic_gets_boot_time_binding() {
     let mut machine = Machine::with_iommu();
     let steps = machine.set_up(&["ens1", "af:00.0"]);
     assert_eq!(steps.iter().filter(|step| step.starts_with("move")).count(), 1);
@@ -270,7 +281,7 @@ fn an_absent_nic_is_prepared_for() {
 }
 
 #[test]
-fn hugepages_go_to_the_nodes_of_the_nics_on_top_of_what_others_reserved() {
+fn hugepages_are_added_to_existing_ones_on_nic_numa_nodes() {
     let mut machine = Machine::with_iommu();
     machine.fake.cpus(4, 2, 1).hugepages(1, 2048, 1000, 1000);
     machine.fake.write(&format!("sys/bus/pci/devices/{NIC_2}/numa_node"), "1");
@@ -283,7 +294,7 @@ fn hugepages_go_to_the_nodes_of_the_nics_on_top_of_what_others_reserved() {
         "{unit}"
     );
 
-    // A pool that somebody has enlarged since is not the setup's to shrink.
+    // Undo must not shrink a pool that was enlarged after the setup.
     machine.fake.hugepages(1, 2048, 4000, 4000);
     machine.undo();
     assert_eq!(machine.text(PAGES), "0");
@@ -291,7 +302,7 @@ fn hugepages_go_to_the_nodes_of_the_nics_on_top_of_what_others_reserved() {
 }
 
 #[test]
-fn hugepages_that_others_have_taken_are_replaced() {
+fn setup_reserves_more_hugepages_if_others_use_them() {
     let mut machine = Machine::with_iommu();
     machine.set_up(&[]);
     let pages: u64 = machine.text(PAGES).parse().unwrap();
@@ -301,7 +312,7 @@ fn hugepages_that_others_have_taken_are_replaced() {
 }
 
 #[test]
-fn a_running_service_is_not_interrupted_by_the_setup_and_outlives_the_undo() {
+fn running_service_survives_setup_and_undo() {
     let mut machine = Machine::with_iommu();
     machine.fake.write(NODE_FILE, "");
     machine.is_running = true;
@@ -314,7 +325,7 @@ fn a_running_service_is_not_interrupted_by_the_setup_and_outlives_the_undo() {
 }
 
 #[test]
-fn a_service_that_a_failed_step_left_stopped_runs_again_after_the_undo() {
+fn repeated_undo_restarts_service_stopped_by_failed_undo() {
     let mut machine = Machine::with_iommu();
     machine.fake.write(NODE_FILE, "");
     machine.is_running = true;
@@ -329,7 +340,7 @@ fn a_service_that_a_failed_step_left_stopped_runs_again_after_the_undo() {
 }
 
 #[test]
-fn nics_are_not_pulled_from_under_a_daemon_outside_systemd() {
+fn undo_is_refused_while_daemon_runs_outside_systemd() {
     let mut machine = Machine::with_iommu();
     machine.set_up(&[]);
     machine.is_running = false;

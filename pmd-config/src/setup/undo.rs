@@ -1,4 +1,4 @@
-//! `sluice host setup --undo`: the steps back, from the record and the present state of the host.
+//! `sluice host setup --undo`: plans the reverting steps from the record and the host's current state.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::check::{Findings, advice};
 use crate::node::NodeFile;
 use crate::probe::{Host, Record, RecordedFile, RecordedNic, RecordedPages};
 
-/// Plans to take back what the setup did, and nothing else.
+/// Plans to revert exactly the setup's changes.
 pub fn undo(survey: &Survey) -> Plan {
     let mut findings = Findings::default();
     let mut steps = Vec::new();
@@ -38,12 +38,12 @@ pub fn undo(survey: &Survey) -> Plan {
     // A setup or an undo that failed half-way may have left the service stopped.
     let was_left_stopped = record.found_running && survey.service.activity == Activity::Stopped;
     steps.extend((was_left_stopped || (stops && !record.started_service)).then_some(Step::Start));
-    // Last, so that an undo that fails can be repeated.
+    // Remove the record last, so that a failed undo can be repeated.
     steps.push(remove(host, Path::new(Record::PATH)));
     Plan::new(findings, steps)
 }
 
-/// The step that makes a file what it was before the setup, unless it is that.
+/// Returns the step that restores a file to its state before the setup, unless it is in that state.
 pub(super) fn restore(host: &Host, file: &RecordedFile) -> Option<Step> {
     if host.root.contents(&file.path) == file.before {
         return None;
@@ -72,7 +72,7 @@ fn node_file(host: &Host, findings: &mut Findings) -> Option<Step> {
 
 fn release(host: &Host, nic: &RecordedNic) -> Option<Step> {
     let (device, ours) = (host.pci_device(nic.address)?, nic.binding?.driver());
-    // A NIC has no driver after a binding that was interrupted.
+    // An interrupted bind leaves a NIC without a driver.
     let is_ours = device.driver.as_deref().is_none_or(|driver| driver == ours);
     (is_ours && device.is_network && device.driver != nic.driver_before)
         .then(|| Step::Release { address: nic.address, to: nic.driver_before.clone() })

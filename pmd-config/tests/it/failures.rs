@@ -1,4 +1,4 @@
-//! What cannot be brought up says why and what to do, and leaves the host as it was.
+//! Tests that a failed bring-up reports cause and fix, and leaves the host unchanged.
 
 use std::os::unix::net::UnixListener;
 
@@ -8,7 +8,7 @@ use pmd_config::check::Severity;
 use pmd_config::instance::InstanceLock;
 use pmd_config::probe::Environment;
 
-use crate::support::{enter_new_netns, ip, look, node, refused, start};
+use crate::support::{check_host, enter_new_netns, ip, node, refused, start};
 
 #[track_caller]
 fn problem(error: &StartError) -> String {
@@ -18,7 +18,7 @@ fn problem(error: &StartError) -> String {
 }
 
 #[test]
-fn an_absent_interface_is_named_with_those_that_are_there() {
+fn missing_interface_error_lists_available_ones() {
     enter_new_netns();
     ip("link add gw1 type veth peer name host1");
     let folder = tempfile::tempdir().unwrap();
@@ -56,7 +56,7 @@ fn without_permission_the_missing_capability_is_named() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_written_is_named() {
+fn unwritable_run_directory_fails_with_lock_file_error() {
     let folder = tempfile::tempdir().unwrap();
     let node = node(folder.path(), "[interfaces.a]\nkind = \"null\"\n");
     let (user, group) = (Uid::from_raw(65534), Gid::from_raw(65534));
@@ -74,7 +74,7 @@ fn a_folder_that_cannot_be_written_is_named() {
 }
 
 #[test]
-fn a_second_start_says_who_runs_and_disturbs_nothing() {
+fn second_start_reports_running_pid_and_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let text = format!(
         "[interfaces.m]\nkind = \"memif\"\nsocket = \"{}/m.sock\"\n",
@@ -112,7 +112,7 @@ fn two_nodes_with_one_state_folder_cannot_both_run() {
 }
 
 #[test]
-fn a_socket_that_somebody_listens_on_is_left_alone() {
+fn live_socket_of_another_process_is_not_disturbed() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("vm1.sock");
     let listener = UnixListener::bind(&socket).unwrap();
@@ -124,12 +124,15 @@ fn a_socket_that_somebody_listens_on_is_left_alone() {
 
     assert!(problem.contains("another process listens on"), "{problem}");
     assert!(socket.exists());
-    let heard = listener.accept().map_err(|error| error.kind());
-    assert!(matches!(heard, Err(std::io::ErrorKind::WouldBlock)), "the listener was not disturbed");
+    let accepted = listener.accept().map_err(|error| error.kind());
+    assert!(
+        matches!(accepted, Err(std::io::ErrorKind::WouldBlock)),
+        "the listener was not disturbed"
+    );
 }
 
 #[test]
-fn a_virtio_user_without_anybody_to_connect_to_is_refused_before_dpdk_starts() {
+fn virtio_user_without_peer_fails_before_dpdk_starts() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("absent.sock");
     let text =
@@ -139,18 +142,18 @@ fn a_virtio_user_without_anybody_to_connect_to_is_refused_before_dpdk_starts() {
     let problem = problem(&refused(&broken));
     assert!(problem.contains(&format!("the socket {} is missing", socket.display())), "{problem}");
 
-    // DPDK was not touched, so this process can still start it.
+    // DPDK was not started, so this process can still start it.
     let fine = node(folder.path(), "[interfaces.a]\nkind = \"null\"\n");
     assert!(bring_up::start(&fine, &Environment::default()).is_ok());
 }
 
 #[test]
-fn a_device_that_dpdk_refuses_is_named_by_its_interface() {
+fn dpdk_device_error_names_the_interface() {
     enter_new_netns();
-    // Not an Ethernet interface, which only the driver finds out.
+    // Use a broken capture file, which only the driver detects.
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("in.pcap");
-    // A valid magic number, and then nothing.
+    // The file has a valid magic number and nothing else.
     std::fs::write(&file, [0xd4, 0xc3, 0xb2, 0xa1]).unwrap();
     let text = format!("[interfaces.file]\nkind = \"pcap\"\nrx = \"{}\"\n", file.display());
 
@@ -161,16 +164,16 @@ fn a_device_that_dpdk_refuses_is_named_by_its_interface() {
 }
 
 #[test]
-fn a_check_beside_a_running_daemon_does_not_call_its_own_things_in_the_way() {
+fn check_does_not_report_running_daemons_resources_as_conflicts() {
     enter_new_netns();
     let folder = tempfile::tempdir().unwrap();
     let node = node(folder.path(), "[interfaces.vm1]\nkind = \"tap\"\n");
     let _running = start(&node);
-    // As another process would see it: the lock is held, by somebody else.
+    // Change the PID in the lock file, so that the lock appears to be held by another process.
     let script = format!("echo 1 > {}/run/sluiced.sock.pid", folder.path().display());
     assert!(std::process::Command::new("sh").args(["-c", &script]).status().unwrap().success());
 
-    let report = look(&node);
+    let report = check_host(&node);
 
     assert_eq!(report.problems(), 0, "{report}");
     let first = &report.findings()[0];

@@ -1,4 +1,4 @@
-//! Every virtual kind of the node file ends up able to carry frames.
+//! Tests that every virtual interface kind carries frames after bring-up.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -15,7 +15,7 @@ use crate::wire::Wire;
 #[test]
 fn af_packet_carries_frames_between_two_kernel_interfaces() {
     enter_new_netns();
-    // Down: bring-up sets its own side up.
+    // The gateway's ends stay down, because bring-up sets them up.
     ip("link add gw1 type veth peer name host1");
     ip("link add gw2 type veth peer name host2");
     ip("link set host1 up");
@@ -41,7 +41,7 @@ fn af_packet_carries_frames_between_two_kernel_interfaces() {
 }
 
 #[test]
-fn af_packet_receives_nothing_that_passed_another_interface_while_it_was_opened() {
+fn af_packet_receives_no_frames_of_other_interfaces_while_opening() {
     enter_new_netns();
     ip("link add gw1 type veth peer name host1");
     ip("link add mgmt type veth peer name far");
@@ -67,7 +67,7 @@ fn af_packet_receives_nothing_that_passed_another_interface_while_it_was_opened(
 }
 
 #[test]
-fn af_packet_carries_jumbo_frames_when_the_node_file_says_so() {
+fn af_packet_carries_jumbo_frames_with_configured_mtu() {
     enter_new_netns();
     ip("link add gw1 type veth peer name host1");
     ip("link set host1 up mtu 9000");
@@ -120,7 +120,7 @@ fn memif_carries_frames_between_its_server_and_its_client() {
 }
 
 #[test]
-fn virtio_user_finds_a_vhost_user_of_the_same_node_file_whatever_the_order() {
+fn virtio_user_connects_to_vhost_user_defined_later_in_file() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("vm1.sock");
     let section = |name, kind| {
@@ -141,7 +141,7 @@ fn virtio_user_finds_a_vhost_user_of_the_same_node_file_whatever_the_order() {
 }
 
 #[test]
-fn ring_gives_back_what_is_sent_and_null_gives_nothing() {
+fn ring_loops_frames_back_and_null_discards_them() {
     let folder = tempfile::tempdir().unwrap();
     let text = "[interfaces.loop]\nkind = \"ring\"\n[interfaces.void]\nkind = \"null\"\n";
     let node = node(folder.path(), text);
@@ -221,7 +221,7 @@ fn two_workers_get_a_queue_each_where_the_driver_has_two() {
 
     let cpus: Vec<u32> = started.running.workers.iter().map(|w| w.worker.cpu).collect();
     assert_eq!(cpus, two.iter().collect::<Vec<_>>());
-    // af_packet has one queue only: see the plan.
+    // The plan gives `af_packet` only one queue.
     let queues: Vec<usize> = started.running.workers.iter().map(|w| w.queues.len()).collect();
     assert_eq!(queues, [3, 2]);
     for (number, worker) in started.running.workers.iter().enumerate() {
@@ -231,7 +231,7 @@ fn two_workers_get_a_queue_each_where_the_driver_has_two() {
 }
 
 #[test]
-fn thirty_two_interfaces_of_jumbo_frames_fit_the_memory_that_was_planned() {
+fn thirty_two_jumbo_interfaces_fit_planned_memory() {
     let folder = tempfile::tempdir().unwrap();
     let text = (0..32).fold(String::new(), |mut text, n| {
         let _ = write!(text, "[interfaces.n{n}]\nkind = \"null\"\nmtu = 9600\n");
@@ -244,14 +244,14 @@ fn thirty_two_interfaces_of_jumbo_frames_fit_the_memory_that_was_planned() {
     assert_eq!(started.running.interfaces.len(), 32);
     assert_eq!(started.running.pool.capacity(), plan.pools[0].buffers + plan.pools[0].spare);
     assert!(plan.memory.amount >= plan.memory.need);
-    // This holds where the tests run without hugepages, and is what the plan must say then.
+    // On a test host without hugepages, the plan must have no busy-polling worker.
     if plan.memory.pages == Pages::Ordinary {
         assert!(plan.workers.iter().all(|worker| worker.share == Share::Shared));
     }
 }
 
 #[test]
-fn thirty_two_interfaces_of_the_hungriest_kinds_fit_the_memory_that_was_planned() {
+fn thirty_two_memory_intensive_interfaces_fit_planned_memory() {
     enter_new_netns();
     let folder = tempfile::tempdir().unwrap();
     let at = folder.path().display().to_string();

@@ -1,5 +1,5 @@
-//! Node files brought up on this host: every virtual kind carries frames, failures say why, and a
-//! killed predecessor is no obstacle.
+//! Integration tests that bring up node files on this host: every virtual kind carries frames, failures are explained,
+//! and a killed daemon does not block the next start.
 //!
 //! Each test starts DPDK, so each needs a process of its own, and a network namespace of its own:
 //! run as root with `cargo nextest run`.

@@ -1,5 +1,5 @@
-//! Shared-memory peers that come and go, by kill -9, while a worker polls: the gateway lives on, and
-//! the next peer gets frames again.
+//! Tests that the gateway survives shared-memory peers being killed with SIGKILL while a worker polls, and serves the
+//! next peer.
 
 use std::env;
 use std::path::Path;
@@ -9,16 +9,16 @@ use std::time::Instant;
 use arrayvec::ArrayVec;
 use rte_rs::{BURST, Mbuf};
 
-use crate::support::{PATIENCE, frame, node, receive, start};
+use crate::support::{TIMEOUT, frame, node, receive, start};
 
-/// Set for the process that plays the peer: the folder it works in.
+/// Environment variable that makes this process act as the peer. Its value is the working directory.
 const PEER: &str = "SLUICE_TEST_PEER";
 
-/// How often the peer is killed.
-const LIVES: u32 = 5;
+/// Number of times that the peer is killed.
+const KILLS: u32 = 5;
 
-/// The peer: sends as fast as it can until it is killed.
-fn play_peer(folder: &Path, section: &str) -> ! {
+/// Runs the peer, which sends as fast as it can until it is killed.
+fn run_peer(folder: &Path, section: &str) -> ! {
     let mut started = start(&node(&folder.join("peer"), section));
     let pool = started.running.pool.clone();
     let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
@@ -42,24 +42,24 @@ fn spawn_peer(folder: &Path, test: &str) -> Child {
         .unwrap()
 }
 
-/// Polls and sends without a pause, as a worker does, while peers come and are killed.
+/// Polls and sends continuously, like a worker, while peers are started and killed.
 #[track_caller]
-fn outlives(test: &str, ours: &str, theirs: &str) {
+fn check_survives_peer_kills(test: &str, ours: &str, theirs: &str) {
     if let Some(folder) = env::var_os(PEER) {
         let folder = Path::new(&folder);
-        play_peer(folder, &theirs.replace("FOLDER", &folder.display().to_string()));
+        run_peer(folder, &theirs.replace("FOLDER", &folder.display().to_string()));
     }
     let folder = tempfile::tempdir().unwrap();
     let ours = ours.replace("FOLDER", &folder.path().display().to_string());
     let mut started = start(&node(folder.path(), &ours));
     let pool = started.running.pool.clone();
     let mut out: ArrayVec<Mbuf, BURST> = ArrayVec::new();
-    for life in 0..LIVES {
+    for life in 0..KILLS {
         let mut peer = spawn_peer(folder.path(), test);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut received = 0;
         let mut killed = false;
-        // Some frames with the peer alive, and some polls after its death.
+        // Receive some frames while the peer is alive, and keep polling after it is killed.
         let mut polls_after = 0;
         while polls_after < 200_000 {
             assert!(Instant::now() < deadline, "life {life}: {received} frames");
@@ -81,7 +81,7 @@ fn outlives(test: &str, ours: &str, theirs: &str) {
 
 #[test]
 fn a_memif_client_that_is_killed_again_and_again_does_no_harm() {
-    outlives(
+    check_survives_peer_kills(
         "peers::a_memif_client_that_is_killed_again_and_again_does_no_harm",
         "[interfaces.m]\nkind = \"memif\"\nsocket = \"FOLDER/m.sock\"\n",
         "[interfaces.m]\nkind = \"memif\"\nrole = \"client\"\nsocket = \"FOLDER/m.sock\"\n",
@@ -90,7 +90,7 @@ fn a_memif_client_that_is_killed_again_and_again_does_no_harm() {
 
 #[test]
 fn a_memif_server_that_is_killed_with_our_buffers_does_no_harm() {
-    outlives(
+    check_survives_peer_kills(
         "peers::a_memif_server_that_is_killed_with_our_buffers_does_no_harm",
         "[interfaces.m]\nkind = \"memif\"\nrole = \"client\"\nzero_copy = true\nsocket = \"FOLDER/m.sock\"\n",
         "[interfaces.m]\nkind = \"memif\"\nsocket = \"FOLDER/m.sock\"\n",
@@ -99,7 +99,7 @@ fn a_memif_server_that_is_killed_with_our_buffers_does_no_harm() {
 
 #[test]
 fn a_virtual_machine_that_is_killed_again_and_again_does_no_harm() {
-    outlives(
+    check_survives_peer_kills(
         "peers::a_virtual_machine_that_is_killed_again_and_again_does_no_harm",
         "[interfaces.v]\nkind = \"vhost-user\"\nsocket = \"FOLDER/v.sock\"\n",
         "[interfaces.v]\nkind = \"virtio-user\"\nsocket = \"FOLDER/v.sock\"\n",

@@ -1,4 +1,4 @@
-//! What a killed daemon leaves does not keep the next one from starting.
+//! Tests that the leftovers of a killed daemon do not keep the next one from starting.
 
 use std::env;
 use std::fs;
@@ -13,7 +13,7 @@ use rte_rs::KernelLink;
 
 use crate::support::{cross, enter_new_netns, frame, ip, node, start};
 
-/// Set for the process that is to be killed: the folder it works in.
+/// Environment variable that makes this process act as the daemon to be killed. Its value is the working directory.
 const VICTIM: &str = "SLUICE_TEST_VICTIM";
 
 fn sections(folder: &Path) -> String {
@@ -27,7 +27,7 @@ fn sections(folder: &Path) -> String {
     )
 }
 
-/// Plays the daemon that gets killed, in a process of its own.
+/// Re-executes itself in a child process, which acts as the daemon that is killed.
 #[test]
 fn a_killed_daemon_does_not_keep_the_next_one_from_starting() {
     if let Some(folder) = env::var_os(VICTIM) {
@@ -52,14 +52,14 @@ fn a_killed_daemon_does_not_keep_the_next_one_from_starting() {
         .spawn()
         .unwrap();
     let lines = BufReader::new(victim.stderr.take().unwrap()).lines();
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     for line in lines {
-        said.push(line.unwrap());
-        if said.last().is_some_and(|line| line == "running") {
+        output.push(line.unwrap());
+        if output.last().is_some_and(|line| line == "running") {
             break;
         }
     }
-    assert_eq!(said.last().map(String::as_str), Some("running"), "{said:#?}");
+    assert_eq!(output.last().map(String::as_str), Some("running"), "{output:#?}");
     let node = node(folder.path(), &sections(folder.path()));
     let held = InstanceLock::take(&node).unwrap_err().to_string();
     assert!(held.contains(&format!("pid {}", victim.id())), "{held}");
@@ -81,7 +81,7 @@ fn a_killed_daemon_does_not_keep_the_next_one_from_starting() {
 }
 
 #[test]
-fn files_that_dpdk_left_under_our_prefix_are_removed_and_no_others() {
+fn clean_up_removes_only_dpdk_files_with_our_prefix() {
     let folder = tempfile::tempdir().unwrap();
     let node = node(folder.path(), "");
     let prefix = file_prefix(&node, "gw-a");
@@ -105,7 +105,7 @@ fn files_that_dpdk_left_under_our_prefix_are_removed_and_no_others() {
 }
 
 #[test]
-fn the_lock_outlives_neither_its_holder_nor_a_file_without_a_pid() {
+fn lock_holds_without_pid_and_is_released_on_drop() {
     let folder = tempfile::tempdir().unwrap();
     let node = node(folder.path(), "");
     let lock = InstanceLock::take(&node).unwrap();

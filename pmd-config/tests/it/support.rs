@@ -1,4 +1,4 @@
-//! A world for one test: its network namespace, its folders, its frames.
+//! Test fixtures: network namespace, node files and sample frames.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -14,11 +14,10 @@ use pmd_config::node::NodeFile;
 use pmd_config::probe::{Environment, Host, Root};
 use rte_rs::{BURST, Mbuf};
 
-/// Longer than any of these tests waits for anything on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout for any wait in these tests, generous enough for a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Moves the calling thread, and what it starts from now on, to a network namespace of its own, with
-/// the `/sys` that belongs to it.
+/// Moves the calling thread, and everything that it starts later, to a new network namespace with its own `/sys`.
 pub(crate) fn enter_new_netns() {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("these tests run as root");
     let none: Option<&str> = None;
@@ -27,11 +26,11 @@ pub(crate) fn enter_new_netns() {
     ip("link set lo up");
 }
 
-/// Runs `ip` with these words.
+/// Runs `ip` with these arguments.
 #[track_caller]
-pub(crate) fn ip(words: &str) {
-    let output = Command::new("ip").args(words.split_whitespace()).output().unwrap();
-    assert!(output.status.success(), "ip {words}: {}", String::from_utf8_lossy(&output.stderr));
+pub(crate) fn ip(args: &str) {
+    let output = Command::new("ip").args(args.split_whitespace()).output().unwrap();
+    assert!(output.status.success(), "ip {args}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// A node file that keeps everything in `folder`.
@@ -58,19 +57,19 @@ pub(crate) fn refused(node: &NodeFile) -> StartError {
     }
 }
 
-pub(crate) fn look(node: &NodeFile) -> Report {
+pub(crate) fn check_host(node: &NodeFile) -> Report {
     check(node, &Host::probe(&Root::default(), &Environment::default()))
 }
 
-/// A frame of our own: locally administered source, experimental `EtherType`, `number` in front.
-pub(crate) fn frame(number: u8, octets: usize) -> Vec<u8> {
+/// Builds a test frame: locally administered source, experimental `EtherType`, and `number` as payload.
+pub(crate) fn frame(number: u8, len: usize) -> Vec<u8> {
     let mut frame =
         vec![0x02, 0, 0, 0, 0, 1, 0x02, b'S', b'l', b'u', b'i', b'c', 0x88, 0xb5, number];
-    frame.resize(octets, number);
+    frame.resize(len, number);
     frame
 }
 
-/// Whether a frame is one of ours, not something that the kernel sent by itself.
+/// Whether a frame is a test frame rather than one that the kernel sent.
 pub(crate) fn is_ours(frame: &[u8]) -> bool {
     frame.get(6..14) == Some(&[0x02, b'S', b'l', b'u', b'i', b'c', 0x88, 0xb5])
 }
@@ -78,7 +77,7 @@ pub(crate) fn is_ours(frame: &[u8]) -> bool {
 /// Sends a frame out of interface `from` of the first worker until interface `to` has received it.
 #[track_caller]
 pub(crate) fn cross(running: &mut Running, from: usize, to: usize, frame: &[u8]) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let pool = running.pool.clone();
     let mut out: ArrayVec<Mbuf, BURST> = ArrayVec::new();
     loop {
@@ -94,14 +93,14 @@ pub(crate) fn cross(running: &mut Running, from: usize, to: usize, frame: &[u8])
     }
 }
 
-/// What interface `index` has received for the first worker.
+/// Returns the frames that the first worker has received on interface `index`.
 pub(crate) fn receive(running: &mut Running, index: usize) -> Vec<Vec<u8>> {
     let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
     running.workers[0].queues[index].0.receive(&mut burst);
     burst.iter().map(|mbuf| mbuf.bytes().to_vec()).collect()
 }
 
-/// Carries what arrives at `from` to `to` until `done` says so: what a gateway does with two ports.
+/// Forwards frames from interface `from` to interface `to`, like a two-port gateway, until `done` returns `true`.
 #[track_caller]
 pub(crate) fn forward(
     running: &mut Running,
@@ -109,7 +108,7 @@ pub(crate) fn forward(
     to: usize,
     mut done: impl FnMut() -> bool,
 ) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "nothing came out at the far end");
         let queues = &mut running.workers[0].queues;

@@ -8,11 +8,11 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, bind, recv, send, socket,
 };
 
-/// One end of a wire.
+/// A packet socket on the kernel's end of a test link.
 pub(crate) struct Wire(OwnedFd);
 
 impl Wire {
-    /// The wire at a kernel interface, which must be up.
+    /// Opens a packet socket on a kernel interface, which must be up.
     pub(crate) fn at(interface: &str) -> Self {
         let socket = socket(
             AddressFamily::Packet,
@@ -41,8 +41,8 @@ impl Wire {
     pub(crate) fn receive(&self) -> Option<Vec<u8>> {
         let mut buffer = vec![0; 16384];
         match recv(self.0.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
-            Ok(octets) => {
-                buffer.truncate(octets);
+            Ok(len) => {
+                buffer.truncate(len);
                 Some(buffer)
             }
             Err(nix::errno::Errno::EAGAIN) => None,

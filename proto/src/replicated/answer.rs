@@ -1,4 +1,4 @@
-//! Answers of the state machine, both ways.
+//! Converts the state machine's answers to and from protobuf.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::cluster::answer::Outcome;
 use crate::failure::Failure;
 
 impl cluster::Answer {
-    /// The answer to the command at `index`.
+    /// Encodes the answer to the command at `index`.
     pub fn new(index: u64, answer: &Answer) -> Self {
         let deadline = match answer {
             Answer::Changed(changed) => changed.deadline,
@@ -27,17 +27,17 @@ impl cluster::Answer {
         Self { index, outcome: Some(outcome), trial_deadline_ms: deadline.map(ms) }
     }
 
-    /// The answer to a command that was refused before it came to the state machine.
+    /// Encodes the answer to a command that was refused before it reached the state machine.
     pub fn refused(failure: &Failure) -> Self {
         let outcome = Some(Outcome::Refused(failure.into()));
         Self { index: 0, outcome, trial_deadline_ms: None }
     }
 }
 
-/// The index and the answer in a message, or the failure that it is.
+/// Decodes an answer message to its log index and answer, or to the failure that it carries.
 ///
 /// # Errors
-/// A field has no meaning, or a newer version made the answer.
+/// A field is invalid, or a newer version wrote the answer.
 pub fn answer(path: &str, message: &cluster::Answer) -> Read<Result<(u64, Answer), Failure>> {
     let answer = match &message.outcome {
         None => return Err(newer(&format!("{path}.outcome"), VERSION)),

@@ -1,8 +1,8 @@
-//! Changes of the site, both ways.
+//! Converts changes of the site to and from protobuf.
 
 use std::time::Duration;
 
-use bridge_model::replicated::{Change, Edit, Etag, Guards, Presence};
+use bridge_model::replicated::{Change, Edit, Etag, Preconditions, Presence};
 use bridge_model::topology::ObjectRef;
 use bridge_model::types::Revision;
 
@@ -20,13 +20,13 @@ impl From<&Change> for cluster::Change {
             object: object.to_string(),
             changed: etag.0.0,
         };
-        // Longer than any time that a change may be on trial for.
+        // Saturate at a value that exceeds any commit-confirmed timeout.
         let ms = |trial: Duration| u64::try_from(trial.as_millis()).unwrap_or(u64::MAX);
         Self {
             edits: change.edits.iter().map(Into::into).collect(),
-            expected_revision: change.guards.revision.map(|revision| revision.0),
-            guards: change.guards.etags.iter().map(guard).collect(),
-            trial_ms: change.trial.map(ms),
+            expected_revision: change.preconditions.revision.map(|revision| revision.0),
+            guards: change.preconditions.etags.iter().map(guard).collect(),
+            trial_ms: change.confirm_timeout.map(ms),
         }
     }
 }
@@ -52,10 +52,10 @@ impl From<&Edit> for cluster::change::Edit {
     }
 }
 
-/// The change in a message of a command of this version.
+/// Decodes the change in a command of log version `version`.
 ///
 /// # Errors
-/// A field has no meaning, or a newer version made the change.
+/// A field is invalid, or a newer version wrote the change.
 pub fn change(path: &str, version: u32, message: &cluster::Change) -> Read<Change> {
     let edits = each(&format!("{path}.edits"), &message.edits, |path, message| {
         message.edit.as_ref().map_or_else(|| Err(newer(path, version)), |wire| edit(path, wire))
@@ -66,8 +66,8 @@ pub fn change(path: &str, version: u32, message: &cluster::Change) -> Read<Chang
     })?;
     Ok(Change {
         edits,
-        guards: Guards { revision: message.expected_revision.map(Revision), etags },
-        trial: message.trial_ms.map(Duration::from_millis),
+        preconditions: Preconditions { revision: message.expected_revision.map(Revision), etags },
+        confirm_timeout: message.trial_ms.map(Duration::from_millis),
     })
 }
 

@@ -1,4 +1,4 @@
-//! Commands, both ways.
+//! Converts log commands to and from protobuf.
 
 use bridge_model::replicated::{
     Action, ClusterId, Command, LogVersion, NodeId, RequestId, TokenDigest, WallTime,
@@ -6,8 +6,8 @@ use bridge_model::replicated::{
 use bridge_model::types::Revision;
 
 use super::{
-    Read, author, change, member, ms, newer, octets, readable, required, rotation, site, term,
-    token,
+    Read, author, change, decode_assignment, fixed_bytes, member, ms, newer, readable, required,
+    rotation, site, token,
 };
 use crate::cluster;
 use crate::cluster::command::Action as Wire;
@@ -69,7 +69,9 @@ impl From<&Action> for Wire {
             Action::Restore(topology) => {
                 Self::Restore(cluster::Restore { site: Some((&**topology).into()) })
             }
-            Action::Grant(term) => Self::Grant(cluster::Grant { term: Some((&**term).into()) }),
+            Action::Grant(assignment) => {
+                Self::Grant(cluster::Grant { term: Some((&**assignment).into()) })
+            }
             Action::Drain { member, forced } => {
                 Self::Drain(cluster::Drain { id: member.0, forced: *forced })
             }
@@ -83,15 +85,15 @@ impl From<&Action> for Wire {
     }
 }
 
-/// The command in a message.
+/// Decodes a command from its message.
 ///
 /// # Errors
-/// A field has no meaning, or a newer version made the command.
+/// A field is invalid, or a newer version wrote the command.
 pub fn command(path: &str, message: &cluster::Command) -> Read<Command> {
     readable(path, message.version)?;
     let at = |field: &str| format!("{path}.{field}");
     let Some(wire) = &message.action else {
-        // An action of a later version is a field that this one does not know.
+        // An action from a later version arrives as an unknown field, which leaves `action` unset.
         return Err(newer(&at("action"), message.version));
     };
     Ok(Command {
@@ -128,12 +130,12 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
             expected: wire.expected_revision.map(Revision),
         },
         Wire::Found(wire) => Action::Found {
-            cluster: ClusterId(octets(&at("found.cluster_id"), &wire.cluster_id)?),
+            cluster: ClusterId(fixed_bytes(&at("found.cluster_id"), &wire.cluster_id)?),
             member: the_member("found.member", wire.member.as_ref())?,
         },
         Wire::Admit(wire) => Action::Admit {
             member: the_member("admit.member", wire.member.as_ref())?,
-            token: TokenDigest(octets(&at("admit.token_sha256"), &wire.token_sha256)?),
+            token: TokenDigest(fixed_bytes(&at("admit.token_sha256"), &wire.token_sha256)?),
             supported: LogVersion::from_wire(wire.supported_log_version),
         },
         Wire::Amend(wire) => Action::Amend(the_member("amend.member", wire.member.as_ref())?),
@@ -161,7 +163,7 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
         },
         Wire::Grant(wire) => {
             let path = at("grant.term");
-            Action::Grant(Box::new(term(&path, required(&path, wire.term.as_ref())?)?))
+            Action::Grant(Box::new(decode_assignment(&path, required(&path, wire.term.as_ref())?)?))
         }
     })
 }

@@ -1,4 +1,4 @@
-//! Failures, as members tell each other.
+//! Converts failures to and from the form that members exchange.
 
 use crate::cluster;
 use crate::failure::{BadField, Failure};
@@ -19,7 +19,7 @@ impl From<&Failure> for cluster::Failure {
     }
 }
 
-/// The failure in a message. A reason of a newer version is unspecified here; what it says stays.
+/// Decodes a failure. A reason from a newer version becomes unspecified, but the message is kept.
 pub fn failure(message: &cluster::Failure) -> Failure {
     let reason = ErrorReason::try_from(message.reason).unwrap_or_default();
     let field = |field: &cluster::failure::Field| BadField {

@@ -1,20 +1,20 @@
-//! Members, tokens and their roles, both ways.
+//! Converts members, tokens and their roles to and from protobuf.
 
 use bridge_model::replicated::{
     ApiRole, Member, MemberRole, NodeId, Purpose, Token, TokenDigest, WallTime,
 };
 
-use super::{Read, VERSION, ms, newer, octets};
+use super::{Read, VERSION, fixed_bytes, ms, newer};
 use crate::cluster;
 use crate::cluster::token::Purpose as Wire;
 use crate::failure::BadField;
 use crate::field::{bad, name};
 use crate::v1;
 
-/// A key that is not there yet.
+/// The key of a member that has none yet.
 const NO_KEY: [u8; 32] = [0; 32];
 
-/// The role of a member, as the number in a message.
+/// Returns the protobuf enum number of a member role.
 pub fn member_role_number(role: MemberRole) -> i32 {
     match role {
         MemberRole::Gateway => v1::MemberRole::Gateway.into(),
@@ -23,7 +23,7 @@ pub fn member_role_number(role: MemberRole) -> i32 {
     }
 }
 
-/// The role of a member that a message names by number.
+/// Decodes a member role from its protobuf enum number.
 pub fn member_role(path: &str, raw: i32) -> Result<MemberRole, BadField> {
     match v1::MemberRole::try_from(raw) {
         Ok(v1::MemberRole::Gateway) => Ok(MemberRole::Gateway),
@@ -35,7 +35,7 @@ pub fn member_role(path: &str, raw: i32) -> Result<MemberRole, BadField> {
     }
 }
 
-/// The role of a client, as the number in a message.
+/// Returns the protobuf enum number of an API role.
 pub fn api_role_number(role: ApiRole) -> i32 {
     match role {
         ApiRole::Viewer => v1::ApiRole::Viewer.into(),
@@ -44,7 +44,7 @@ pub fn api_role_number(role: ApiRole) -> i32 {
     }
 }
 
-/// The role of a client that a message names by number.
+/// Decodes an API role from its protobuf enum number.
 pub fn api_role(path: &str, raw: i32) -> Result<ApiRole, BadField> {
     match v1::ApiRole::try_from(raw) {
         Ok(v1::ApiRole::Viewer) => Ok(ApiRole::Viewer),
@@ -71,16 +71,16 @@ impl From<&Member> for cluster::Member {
     }
 }
 
-/// The member in a message.
+/// Decodes a member from its message.
 ///
 /// # Errors
-/// A field has no meaning.
+/// A field is invalid.
 pub fn member(path: &str, member: &cluster::Member) -> Read<Member> {
     let at = |field: &str| format!("{path}.{field}");
     let key = if member.key_sha256.is_empty() {
         NO_KEY
     } else {
-        octets(&at("key_sha256"), &member.key_sha256)?
+        fixed_bytes(&at("key_sha256"), &member.key_sha256)?
     };
     Ok(Member {
         id: NodeId(member.id),
@@ -108,10 +108,10 @@ impl From<&Token> for cluster::Token {
     }
 }
 
-/// The token in a message.
+/// Decodes a token from its message.
 ///
 /// # Errors
-/// A field has no meaning, or the token has a purpose of a newer version.
+/// A field is invalid, or the token's purpose is from a newer version.
 pub fn token(path: &str, token: &cluster::Token) -> Read<Token> {
     let at = |field: &str| format!("{path}.{field}");
     let purpose = match token.purpose {
@@ -120,7 +120,7 @@ pub fn token(path: &str, token: &cluster::Token) -> Read<Token> {
         None => return Err(newer(&at("purpose"), VERSION)),
     };
     Ok(Token {
-        digest: TokenDigest(octets(&at("sha256"), &token.sha256)?),
+        digest: TokenDigest(fixed_bytes(&at("sha256"), &token.sha256)?),
         name: token.name.clone(),
         purpose,
         expires: WallTime(token.expire_ms),

@@ -1,11 +1,9 @@
-//! The replicated state and everything that is said about it, as it is stored and sent
-//! (`sluice.cluster.v1`).
+//! The stored and transmitted form of the replicated state, its commands and their answers (`sluice.cluster.v1`).
 //!
-//! What is encoded here is decoded to the same value, and equal states have equal octets, so that the
-//! digest of the octets is that of the state. An entry that a newer version of the program wrote is
-//! never applied in part: [`DecodeError::Newer`] stops the reader.
+//! Every value decodes to what was encoded, and equal states have equal bytes, so the digest of the bytes identifies
+//! the state. An entry written by a newer version is never applied in part: [`DecodeError::Newer`] stops the reader.
 //!
-//! It must not know what the state machine does with any of it.
+//! This module must not depend on how the state machine processes these values.
 
 mod answer;
 mod change;
@@ -20,7 +18,7 @@ mod state;
 
 use prost::Message as _;
 
-use rights::{rights, term};
+use rights::{decode_assignment, decode_assignments};
 
 pub use answer::answer;
 pub use change::change;
@@ -36,31 +34,31 @@ use crate::cluster;
 use crate::failure::BadField;
 use crate::field::bad;
 
-/// The newest log version that this program reads. It writes the oldest that can express the content.
+/// The newest log version that this program reads. Each entry is written with the oldest version that can express it.
 pub const VERSION: u32 = LogVersion::NEWEST.get();
 
-/// Octets or a message that mean nothing here.
+/// An error in decoding bytes or a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// A newer version of the program made it.
+    /// A newer version of the program wrote the data.
     #[error(
         "{field}: written by a newer version of sluice (log version {version}, this one reads {VERSION}): install that version here too"
     )]
     Newer {
-        /// What is not understood.
+        /// The path of the field that is not understood.
         field: String,
-        /// The version that it says it needs.
+        /// The log version that the data requires.
         version: u32,
     },
-    /// These octets are no message.
+    /// The bytes are not a valid protobuf message.
     #[error("{what}: {source}")]
     Octets {
-        /// What they were expected to be.
+        /// The kind of message that was expected.
         what: &'static str,
-        /// Why they are not.
+        /// The underlying protobuf error.
         source: prost::DecodeError,
     },
-    /// A field has no value of the model.
+    /// A field's value is invalid in the model.
     #[error("{}: {}", .0.field, .0.description)]
     Field(BadField),
 }
@@ -73,37 +71,37 @@ impl From<BadField> for DecodeError {
 
 type Read<T> = Result<T, DecodeError>;
 
-/// The octets of a command.
+/// Encodes a command.
 pub fn encode_command(command: &Command) -> Vec<u8> {
     cluster::Command::from(command).encode_to_vec()
 }
 
-/// The command in `octets`.
+/// Decodes a command from `bytes`.
 ///
 /// # Errors
-/// There is none, or one of a newer version.
-pub fn decode_command(octets: &[u8]) -> Read<Command> {
+/// The bytes are not a valid command, or a newer version wrote it.
+pub fn decode_command(bytes: &[u8]) -> Read<Command> {
     let what = "command";
-    let message = cluster::Command::decode(octets);
+    let message = cluster::Command::decode(bytes);
     command(what, &message.map_err(|source| DecodeError::Octets { what, source })?)
 }
 
-/// The octets of a whole state. Equal states have equal octets.
+/// Encodes a whole state. Equal states have equal bytes.
 pub fn encode_state(state: &Replicated) -> Vec<u8> {
     cluster::State::from(state).encode_to_vec()
 }
 
-/// The state in `octets`.
+/// Decodes a state from `bytes`.
 ///
 /// # Errors
-/// There is none, or one of a newer version.
-pub fn decode_state(octets: &[u8]) -> Read<Replicated> {
+/// The bytes are not a valid state, or a newer version wrote it.
+pub fn decode_state(bytes: &[u8]) -> Read<Replicated> {
     let what = "state";
-    let message = cluster::State::decode(octets);
+    let message = cluster::State::decode(bytes);
     state(what, &message.map_err(|source| DecodeError::Octets { what, source })?)
 }
 
-/// Refuses what a newer version wrote.
+/// Refuses data without a version, or from a newer one.
 fn readable(path: &str, version: u32) -> Read<()> {
     match version {
         0 => Err(bad(&format!("{path}.version"), &"it has no version").into()),
@@ -116,18 +114,18 @@ fn newer(path: &str, version: u32) -> DecodeError {
     DecodeError::Newer { field: path.to_owned(), version }
 }
 
-/// A message within a message that has to be there.
+/// Unwraps a required nested message.
 fn required<'m, T>(path: &str, message: Option<&'m T>) -> Result<&'m T, BadField> {
     message.ok_or_else(|| bad(path, &"it is missing"))
 }
 
-/// Octets of a fixed length.
-fn octets<const N: usize>(path: &str, octets: &[u8]) -> Result<[u8; N], BadField> {
-    let why = || bad(path, &format!("{} bytes: expected {N}", octets.len()));
-    octets.try_into().map_err(|_| why())
+/// Converts a bytes field to an array of exactly `N` bytes.
+fn fixed_bytes<const N: usize>(path: &str, bytes: &[u8]) -> Result<[u8; N], BadField> {
+    let why = || bad(path, &format!("{} bytes: expected {N}", bytes.len()));
+    bytes.try_into().map_err(|_| why())
 }
 
-/// Each element of a list, with its own path.
+/// Decodes each element of a list, with its index in the error path.
 fn each<M, T, E>(
     path: &str,
     messages: &[M],
@@ -137,7 +135,7 @@ fn each<M, T, E>(
     messages.iter().enumerate().map(read).collect()
 }
 
-/// A text that is not there when it is empty.
+/// Returns `None` for an empty string.
 fn optional_text(text: &str) -> Option<String> {
     Some(text.to_owned()).filter(|text| !text.is_empty())
 }

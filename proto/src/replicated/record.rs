@@ -1,4 +1,4 @@
-//! Changes that were made: both ways, and as clients read them.
+//! Converts history records to and from protobuf, and to the form that API clients read.
 
 use bridge_model::replicated::{Author, Cause, Object, ObjectChange, Record, WallTime};
 use bridge_model::types::Revision;
@@ -17,7 +17,7 @@ impl From<&Author> for cluster::Author {
     }
 }
 
-/// The author in a message; without one, an author without name.
+/// Decodes an author. A missing message yields an author without a name.
 pub fn author(author: Option<&cluster::Author>) -> Author {
     let read = |author: &cluster::Author| Author {
         name: author.name.clone(),
@@ -26,7 +26,7 @@ pub fn author(author: Option<&cluster::Author>) -> Author {
     author.map(read).unwrap_or_default()
 }
 
-/// The revision that a cause speaks of.
+/// The revision that a cause refers to, if any.
 const fn target(cause: Cause) -> Option<Revision> {
     match cause {
         Cause::Rollback(target) | Cause::Expired(target) | Cause::Reverted(target) => Some(target),
@@ -60,10 +60,10 @@ impl From<&Record> for cluster::Record {
     }
 }
 
-/// The record in a message.
+/// Decodes a history record from its message.
 ///
 /// # Errors
-/// A field has no meaning.
+/// A field is invalid.
 pub fn record(path: &str, record: &cluster::Record) -> Read<Record> {
     let target = Revision(record.target);
     let cause = match Wire::try_from(record.cause) {
@@ -107,16 +107,16 @@ fn object_change(path: &str, change: &cluster::record::Object) -> Result<ObjectC
     Ok(ObjectChange { object, before, after })
 }
 
-/// A time, as the API says it.
+/// Converts a wall time to a protobuf timestamp.
 pub fn timestamp(time: WallTime) -> pbjson_types::Timestamp {
     let WallTime(ms) = time;
-    // At most 999 million.
+    // The nanoseconds are at most 999 million, so the conversion cannot fail.
     let nanos = i32::try_from(ms % 1000 * 1_000_000).unwrap_or_default();
     let seconds = i64::try_from(ms / 1000).unwrap_or(i64::MAX);
     pbjson_types::Timestamp { seconds, nanos }
 }
 
-/// A record as clients read it; `deadline` if the change is on trial.
+/// Converts a record to its API form. `deadline` is set if the change is pending confirmation.
 pub fn revision_record(record: &Record, deadline: Option<WallTime>) -> v1::RevisionRecord {
     use v1::revision_record::Cause as Said;
     let cause = match record.cause {

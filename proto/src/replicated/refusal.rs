@@ -1,4 +1,4 @@
-//! Refusals of the state machine, as errors of the API.
+//! Converts the state machine's refusals to API errors.
 
 use bridge_model::replicated::Refusal;
 use bridge_model::topology::TopologyError;
@@ -53,7 +53,7 @@ impl From<&Refusal> for Failure {
     }
 }
 
-/// The objects contradict each other: one field violation for each error.
+/// Returns the failure for an inconsistent site, with one field violation per error.
 fn limits(errors: &[TopologyError], message: String) -> Failure {
     let field = |error: &TopologyError| BadField {
         field: error.object().to_string(),

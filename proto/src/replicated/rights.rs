@@ -1,7 +1,7 @@
-//! The right to forward, both ways.
+//! Converts designated forwarder (DF) assignments to and from protobuf.
 
 use bridge_model::assignment::{
-    Arbiters, Assignment, Assignments, Generation, Incarnation, Line, Table,
+    Arbiters, Assignment, Assignments, DfPair, DfTable, Generation, Incarnation,
 };
 use bridge_model::replicated::NodeId;
 use bridge_model::types::VlanId;
@@ -12,61 +12,67 @@ use crate::failure::BadField;
 use crate::field::{bad, name};
 use crate::{cluster, resource};
 
-/// In [`Segment::line_of_vid`]: nobody forwards the VID.
+/// The value in [`Segment::line_of_vid`] for a VID that has no forwarder.
 const NO_LINE: u8 = u8::MAX;
-/// VIDs with 0 and 4095, which are never used.
+/// Number of VIDs, including 0 and 4095, which are never used.
 const VIDS: usize = 4096;
 
 impl From<&Assignment> for cluster::Term {
-    fn from(term: &Assignment) -> Self {
+    fn from(assignment: &Assignment) -> Self {
         let run = |(member, incarnation): (&NodeId, &Incarnation)| Run {
             member: member.0,
             incarnation: incarnation.0,
         };
         Self {
-            epoch: term.generation.0,
-            guards: term.arbiters.iter().map(|guard| guard.0).collect(),
-            runs: term.members.iter().map(run).collect(),
-            segments: term
+            epoch: assignment.generation.0,
+            guards: assignment.arbiters.iter().map(|arbiter| arbiter.0).collect(),
+            runs: assignment.members.iter().map(run).collect(),
+            segments: assignment
                 .segments
                 .iter()
                 .map(|(name, table)| segment(name.to_string(), table))
                 .collect(),
-            passed_over: term.passed_over.iter().map(ToString::to_string).collect(),
-            failover: term.failover.unless_default().as_ref().map(Into::into),
+            passed_over: assignment.passed_over.iter().map(ToString::to_string).collect(),
+            failover: assignment.failover.unless_default().as_ref().map(Into::into),
         }
     }
 }
 
-fn segment(gateway_bridge: String, table: &Table) -> Segment {
+fn segment(gateway_bridge: String, table: &DfTable) -> Segment {
     let mut line_of_vid = vec![NO_LINE; VIDS];
     for vid in VlanId::all() {
         if let Some(slot) = line_of_vid.get_mut(usize::from(vid.get())) {
-            *slot = table.number(vid).unwrap_or(NO_LINE);
+            *slot = table.pair_index(vid).unwrap_or(NO_LINE);
         }
     }
-    let line = |line: &Line| WireLine {
+    let line = |line: &DfPair| WireLine {
         designated: line.designated.0,
         backup: line.backup.map_or(0, |backup| backup.0),
     };
-    let lines = table.lines().iter().map(line).collect();
+    let lines = table.pairs().iter().map(line).collect();
     Segment { gateway_bridge, lines, line_of_vid: line_of_vid.into() }
 }
 
 impl From<&Assignments> for cluster::Rights {
-    fn from(rights: &Assignments) -> Self {
-        Self { term: Some(rights.current().into()), previous: rights.previous().map(Into::into) }
+    fn from(assignments: &Assignments) -> Self {
+        Self {
+            term: Some(assignments.current().into()),
+            previous: assignments.previous().map(Into::into),
+        }
     }
 }
 
-/// The term in a message.
+/// Decodes an assignment from its `Term` message.
 ///
 /// # Errors
-/// A field has no meaning.
-pub(super) fn term(path: &str, message: &cluster::Term) -> Result<Assignment, BadField> {
+/// A field is invalid.
+pub(super) fn decode_assignment(
+    path: &str,
+    message: &cluster::Term,
+) -> Result<Assignment, BadField> {
     let at = |field: &str| format!("{path}.{field}");
-    let guards = if message.guards.is_empty() {
-        Arbiters::nobody()
+    let arbiters = if message.guards.is_empty() {
+        Arbiters::none()
     } else {
         Arbiters::new(message.guards.iter().copied().map(NodeId))
             .map_err(|error| bad(&at("guards"), &error))?
@@ -76,7 +82,7 @@ pub(super) fn term(path: &str, message: &cluster::Term) -> Result<Assignment, Ba
     Ok(Assignment {
         failover: failover.transpose()?.unwrap_or_default(),
         generation: Generation(message.epoch),
-        arbiters: guards,
+        arbiters,
         members: runs.map(|run| (NodeId(run.member), Incarnation(run.incarnation))).collect(),
         segments: each(&at("segments"), &message.segments, |path, segment| {
             let gateway = name(&format!("{path}.gateway_bridge"), &segment.gateway_bridge)?;
@@ -90,7 +96,7 @@ pub(super) fn term(path: &str, message: &cluster::Term) -> Result<Assignment, Ba
     })
 }
 
-fn table(path: &str, segment: &Segment) -> Result<Table, BadField> {
+fn table(path: &str, segment: &Segment) -> Result<DfTable, BadField> {
     let path = format!("{path}.line_of_vid");
     if segment.line_of_vid.len() != VIDS {
         let why = format!("{} bytes: expected {VIDS}", segment.line_of_vid.len());
@@ -105,18 +111,25 @@ fn table(path: &str, segment: &Segment) -> Result<Table, BadField> {
         let line = segment.lines.get(usize::from(number));
         let line = line.ok_or_else(|| bad(&path, &format!("VID {vid} has no line {number}")))?;
         let backup = Some(NodeId(line.backup)).filter(|backup| backup.0 != 0);
-        lines.push((vid, Line { designated: NodeId(line.designated), backup }));
+        lines.push((vid, DfPair { designated: NodeId(line.designated), backup }));
     }
-    Table::new(lines).map_err(|error| bad(&path, &error))
+    DfTable::new(lines).map_err(|error| bad(&path, &error))
 }
 
-/// The rights in a message.
+/// Decodes the current and previous assignment from a `Rights` message.
 ///
 /// # Errors
-/// A field has no meaning.
-pub(super) fn rights(path: &str, message: &cluster::Rights) -> Result<Assignments, BadField> {
+/// A field is invalid.
+pub(super) fn decode_assignments(
+    path: &str,
+    message: &cluster::Rights,
+) -> Result<Assignments, BadField> {
     let at = |field: &str| format!("{path}.{field}");
-    let present = term(&at("term"), required(&at("term"), message.term.as_ref())?)?;
-    let previous = message.previous.as_ref().map(|wire| term(&at("previous"), wire)).transpose()?;
+    let present = decode_assignment(&at("term"), required(&at("term"), message.term.as_ref())?)?;
+    let previous = message
+        .previous
+        .as_ref()
+        .map(|wire| decode_assignment(&at("previous"), wire))
+        .transpose()?;
     Ok(Assignments::new(present, previous))
 }

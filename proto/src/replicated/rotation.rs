@@ -1,11 +1,11 @@
-//! CA rotations, both ways.
+//! Converts CA rotations to and from protobuf.
 
 use bridge_model::replicated::{
-    Authorities, CaId, NodeId, Replacement, Rotation, RotationPhase, RotationProgress, RotationStep,
+    CaId, CaState, NodeId, Replacement, Rotation, RotationPhase, RotationProgress, RotationStep,
 };
 use prost::bytes::Bytes;
 
-use super::{each, octets, required};
+use super::{each, fixed_bytes, required};
 use crate::cluster::rotate::Step;
 use crate::failure::BadField;
 use crate::field::bad;
@@ -42,8 +42,8 @@ impl From<&Replacement> for cluster::Replacement {
 fn replacement(path: &str, wire: Option<&cluster::Replacement>) -> Result<Replacement, BadField> {
     let wire = required(path, wire)?;
     Ok(Replacement {
-        old: CaId(octets(&format!("{path}.old_id"), &wire.old_id)?),
-        new: CaId(octets(&format!("{path}.new_id"), &wire.new_id)?),
+        old: CaId(fixed_bytes(&format!("{path}.old_id"), &wire.old_id)?),
+        new: CaId(fixed_bytes(&format!("{path}.new_id"), &wire.new_id)?),
         certificate: wire.certificate.to_vec(),
     })
 }
@@ -83,8 +83,9 @@ pub(super) fn step(path: &str, wire: &cluster::Rotate) -> Result<RotationStep, B
     })
 }
 
-/// `None` for a cluster that has never rotated, so that its state has the bytes of log version 1.
-pub(super) fn authorities_to_wire(authorities: &Authorities) -> Option<cluster::Authorities> {
+/// Encodes the CA state. Returns `None` for a cluster that has never rotated, so that its state encodes as in log
+/// version 1.
+pub(super) fn cas_to_wire(cas: &CaState) -> Option<cluster::Authorities> {
     let rotation = |rotation: &Rotation| cluster::Rotation {
         id: rotation.id,
         phase: phase_number(rotation.phase),
@@ -92,23 +93,21 @@ pub(super) fn authorities_to_wire(authorities: &Authorities) -> Option<cluster::
         client: Some((&rotation.client).into()),
         done: rotation.done.iter().map(|member| member.0).collect(),
     };
-    (*authorities != Authorities::default()).then(|| cluster::Authorities {
-        rotation: authorities.rotation.as_ref().map(rotation),
-        retired: authorities.retired.iter().map(id_to_wire).collect(),
+    (*cas != CaState::default()).then(|| cluster::Authorities {
+        rotation: cas.rotation.as_ref().map(rotation),
+        retired: cas.retired.iter().map(id_to_wire).collect(),
     })
 }
 
-pub(super) fn authorities(
+pub(super) fn decode_cas(
     path: &str,
     wire: Option<&cluster::Authorities>,
-) -> Result<Authorities, BadField> {
-    let Some(wire) = wire else { return Ok(Authorities::default()) };
-    let retired = each(&format!("{path}.retired"), &wire.retired, |path, id| octets(path, id))?;
+) -> Result<CaState, BadField> {
+    let Some(wire) = wire else { return Ok(CaState::default()) };
+    let retired =
+        each(&format!("{path}.retired"), &wire.retired, |path, id| fixed_bytes(path, id))?;
     let current = wire.rotation.as_ref().map(|wire| rotation(&format!("{path}.rotation"), wire));
-    Ok(Authorities {
-        rotation: current.transpose()?,
-        retired: retired.into_iter().map(CaId).collect(),
-    })
+    Ok(CaState { rotation: current.transpose()?, retired: retired.into_iter().map(CaId).collect() })
 }
 
 fn rotation(path: &str, wire: &cluster::Rotation) -> Result<Rotation, BadField> {

@@ -1,4 +1,4 @@
-//! A command is stamped with version 1 exactly when release 0.1.0 knows all of its fields.
+//! Tests that a command gets log version 1 exactly when release 0.1.0 knows all of its fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -67,7 +67,7 @@ proptest! {
         let mut newer = BTreeSet::new();
         find_newer_fields("cluster.v1.Command", &message.encode_to_vec(), &mut newer);
         newer.retain(|field| !DROPPABLE.contains(&field.as_str()));
-        // A removal or a guard names its object as text.
+        // A removal or an etag guard names its object as a string, so a newer kind shows in no field number.
         let names_newer_kind = format!("{message:?}").contains("object: \"failover/");
         prop_assert_eq!(
             message.version > 1,

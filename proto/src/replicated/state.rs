@@ -1,17 +1,17 @@
-//! The whole state, both ways: what a snapshot holds.
+//! Converts the whole replicated state, as held in a snapshot, to and from protobuf.
 
 use std::sync::Arc;
 
 use bridge_model::replicated::{
-    ClusterId, Drain, Drill, History, LogVersion, Members, NodeId, Object, Outcome, Remembered,
-    Replicated, Requests, Stamp, Tokens, Trial, WallTime,
+    AnsweredRequest, ClusterId, Drain, Drill, History, LogVersion, Members, NodeId, Object,
+    Outcome, PendingConfirm, Replicated, Requests, Stamp, Tokens, WallTime,
 };
 use bridge_model::topology::{ObjectRef, Topology};
 use bridge_model::types::{Revision, SharedMap};
 
 use super::command::request_id;
-use super::rotation::{authorities, authorities_to_wire};
-use super::{Read, each, member, ms, octets, readable, record, required, rights, token};
+use super::rotation::{cas_to_wire, decode_cas};
+use super::{Read, each, fixed_bytes, member, ms, readable, record, required, rights, token};
 use crate::cluster;
 use crate::failure::BadField;
 use crate::field::{bad, optional_name};
@@ -23,10 +23,10 @@ impl From<&Topology> for cluster::Site {
     }
 }
 
-/// The site in a message. Whether it keeps the limits is not looked at.
+/// Decodes a site from its message, without checking the site's limits.
 ///
 /// # Errors
-/// A field has no meaning, or an object stands there twice.
+/// A field is invalid, or an object is listed twice.
 pub fn site(path: &str, site: &cluster::Site) -> Result<Topology, BadField> {
     let mut topology = Topology::default();
     for (index, object) in site.objects.iter().enumerate() {
@@ -42,14 +42,14 @@ pub fn site(path: &str, site: &cluster::Site) -> Result<Topology, BadField> {
 
 impl From<&Replicated> for cluster::State {
     fn from(state: &Replicated) -> Self {
-        // One for each object, by the invariant of the state.
+        // This fallback is never used, because the state has a stamp for every object.
         let none = Stamp { created: Revision(0), changed: Revision(0) };
         let stamp = |object: ObjectRef| {
             let stamp = state.stamps.get(&object).unwrap_or(&none);
             cluster::Stamp { created: stamp.created.0, changed: stamp.changed.0 }
         };
         let objects = state.topology.all_objects();
-        let trial = |trial: &Trial| cluster::Trial {
+        let trial = |trial: &PendingConfirm| cluster::Trial {
             revision: trial.revision.0,
             deadline_ms: ms(trial.deadline),
         };
@@ -64,7 +64,7 @@ impl From<&Replicated> for cluster::State {
             history: state.history.records().map(|record| (&**record).into()).collect(),
             forgotten: state.history.oldest().0,
             requests: state.requests.iter().map(Into::into).collect(),
-            trial: state.trial.as_ref().map(trial),
+            trial: state.pending_confirm.as_ref().map(trial),
             members: state.members.iter().map(Into::into).collect(),
             further_addresses: state.further_addresses.iter().map(addresses_to_wire).collect(),
             expelled: state.members.expelled().map(|id| id.0).collect(),
@@ -73,7 +73,7 @@ impl From<&Replicated> for cluster::State {
             rights: state.assignments.as_deref().map(Into::into),
             drained: state.drained.iter().map(drained_to_wire).collect(),
             drill: state.drill.as_ref().map(drill_to_wire),
-            authorities: authorities_to_wire(&state.authorities),
+            authorities: cas_to_wire(&state.ca_state),
             drill_index: state.drill.as_ref().map_or(0, |drill| drill.index),
         }
     }
@@ -110,8 +110,8 @@ fn drill(path: &str, wire: &cluster::Drill, index: u64) -> Read<Drill> {
     Ok(Drill { member: NodeId(wire.id), gateway, index })
 }
 
-impl From<&Remembered> for cluster::Remembered {
-    fn from(remembered: &Remembered) -> Self {
+impl From<&AnsweredRequest> for cluster::Remembered {
+    fn from(remembered: &AnsweredRequest) -> Self {
         Self {
             request: Some((&remembered.request).into()),
             at_ms: ms(remembered.at),
@@ -122,9 +122,9 @@ impl From<&Remembered> for cluster::Remembered {
     }
 }
 
-fn remembered(path: &str, message: &cluster::Remembered) -> Read<Remembered> {
+fn remembered(path: &str, message: &cluster::Remembered) -> Read<AnsweredRequest> {
     let at_request = format!("{path}.request");
-    Ok(Remembered {
+    Ok(AnsweredRequest {
         request: request_id(&at_request, required(&at_request, message.request.as_ref())?)?,
         at: WallTime(message.at_ms),
         revision: Revision(message.revision),
@@ -136,10 +136,10 @@ fn remembered(path: &str, message: &cluster::Remembered) -> Read<Remembered> {
     })
 }
 
-/// The state in a message.
+/// Decodes a state from its message.
 ///
 /// # Errors
-/// A field has no meaning, or a newer version made the state.
+/// A field is invalid, or a newer version wrote the state.
 pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
     readable(path, message.version)?;
     let at = |field: &str| format!("{path}.{field}");
@@ -147,12 +147,12 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
     let history = each(&at("history"), &message.history, record)?.into_iter().map(Arc::new);
     let members = each(&at("members"), &message.members, member)?;
     let expelled = message.expelled.iter().copied().map(NodeId);
-    let trial = |trial: &cluster::Trial| Trial {
+    let trial = |trial: &cluster::Trial| PendingConfirm {
         revision: Revision(trial.revision),
         deadline: WallTime(trial.deadline_ms),
     };
     Ok(Replicated {
-        cluster: ClusterId(octets(&at("cluster_id"), &message.cluster_id)?),
+        cluster: ClusterId(fixed_bytes(&at("cluster_id"), &message.cluster_id)?),
         clock: WallTime(message.clock_ms),
         rewound: message.rewound_index,
         revision: Revision(message.revision),
@@ -160,17 +160,17 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
         topology: Arc::new(topology),
         history: History::new(history, Revision(message.forgotten)),
         requests: Requests::new(each(&at("requests"), &message.requests, remembered)?),
-        trial: message.trial.as_ref().map(trial),
+        pending_confirm: message.trial.as_ref().map(trial),
         confirmed: Some(Revision(message.confirmed)).filter(|revision| revision.0 > 0),
         members: Members::new(members, expelled),
         further_addresses: message.further_addresses.iter().map(addresses).collect(),
         tokens: Tokens::new(each(&at("tokens"), &message.tokens, token)?),
         assignments: match &message.rights {
             None => None,
-            Some(wire) => Some(Arc::new(rights(&at("rights"), wire)?)),
+            Some(wire) => Some(Arc::new(decode_assignments(&at("rights"), wire)?)),
         },
         drained: message.drained.iter().map(drained).collect(),
-        authorities: Arc::new(authorities(&at("authorities"), message.authorities.as_ref())?),
+        ca_state: Arc::new(decode_cas(&at("authorities"), message.authorities.as_ref())?),
         drill: match &message.drill {
             None => None,
             Some(wire) => Some(drill(&at("drill"), wire, message.drill_index)?),
@@ -179,7 +179,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
     })
 }
 
-/// One stamp for each object, in the order of the objects.
+/// Decodes the stamps, one per object and in the order of the objects.
 fn stamps(
     path: &str,
     topology: &Topology,

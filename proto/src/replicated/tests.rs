@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use bridge_model::replicated::{
-    Action, Answer, Author, Cause, Changed, Etag, NodeId, Refusal, Trial, WallTime,
+    Action, Answer, Author, Cause, Changed, Etag, NodeId, PendingConfirm, Refusal, WallTime,
 };
 use bridge_model::site as site_file;
 use bridge_model::topology::{Kind, ObjectRef};
@@ -17,63 +17,63 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn a_command_survives_the_log(command in testing::command()) {
+    fn command_round_trips_through_the_log_encoding(command in testing::command()) {
         prop_assert_eq!(decode_command(&encode_command(&command)), Ok(command));
     }
 
     #[test]
-    fn a_state_survives_a_snapshot_and_has_one_encoding(state in testing::state()) {
-        let octets = encode_state(&state);
-        let again = decode_state(&octets).unwrap();
+    fn state_round_trips_with_a_deterministic_encoding(state in testing::state()) {
+        let bytes = encode_state(&state);
+        let again = decode_state(&bytes).unwrap();
         prop_assert_eq!(&again, &state);
-        prop_assert_eq!(encode_state(&again), octets);
+        prop_assert_eq!(encode_state(&again), bytes);
     }
 
     #[test]
-    fn an_answer_survives_the_way_to_who_asked(index in any::<u64>(), given in testing::answer()) {
-        let octets = cluster::Answer::new(index, &given).encode_to_vec();
-        let message = cluster::Answer::decode(octets.as_slice()).unwrap();
+    fn answer_round_trips_through_protobuf(index in any::<u64>(), given in testing::answer()) {
+        let bytes = cluster::Answer::new(index, &given).encode_to_vec();
+        let message = cluster::Answer::decode(bytes.as_slice()).unwrap();
         prop_assert_eq!(answer("answer", &message), Ok(Ok((index, given))));
     }
 
     #[test]
-    fn a_failure_survives_the_way_to_who_asked(
+    fn failure_round_trips_through_protobuf(
         message in testing::text(), facts in testing::facts(), field in testing::text(),
     ) {
         let bad = BadField { field, description: message.clone() };
         let mut given = Failure::new(ErrorReason::LastVoter, message).with_fields([bad]);
         given.metadata = facts;
-        let octets = cluster::Failure::from(&given).encode_to_vec();
-        prop_assert_eq!(failure(&cluster::Failure::decode(octets.as_slice()).unwrap()), given);
+        let bytes = cluster::Failure::from(&given).encode_to_vec();
+        prop_assert_eq!(failure(&cluster::Failure::decode(bytes.as_slice()).unwrap()), given);
     }
 
     #[test]
-    fn arbitrary_octets_are_an_error_or_a_value_and_never_a_panic(
-        octets in prop::collection::vec(any::<u8>(), 0..64),
+    fn decoding_arbitrary_bytes_never_panics(
+        bytes in prop::collection::vec(any::<u8>(), 0..64),
     ) {
-        let _ = decode_command(&octets);
-        let _ = decode_state(&octets);
-        let _ = cluster::Answer::decode(octets.as_slice()).map(|m| answer("answer", &m));
-        let _ = cluster::Record::decode(octets.as_slice()).map(|m| record("record", &m));
-        let _ = cluster::Failure::decode(octets.as_slice()).map(|m| failure(&m));
-        let _ = v1::Resource::decode(octets.as_slice())
+        let _ = decode_command(&bytes);
+        let _ = decode_state(&bytes);
+        let _ = cluster::Answer::decode(bytes.as_slice()).map(|m| answer("answer", &m));
+        let _ = cluster::Record::decode(bytes.as_slice()).map(|m| record("record", &m));
+        let _ = cluster::Failure::decode(bytes.as_slice()).map(|m| failure(&m));
+        let _ = v1::Resource::decode(bytes.as_slice())
             .map(|m| crate::resource::read("resource", &m));
     }
 
-    /// One octet off is where decoders are most likely to be wrong.
+    /// Corrupts a single byte, the case that decoders are most likely to get wrong.
     #[test]
-    fn a_damaged_command_or_state_is_an_error_or_a_value_and_never_a_panic(
+    fn decoding_a_corrupted_command_or_state_never_panics(
         command in testing::command(), state in testing::state(),
-        at in any::<prop::sample::Index>(), octet in any::<u8>(),
+        at in any::<prop::sample::Index>(), byte in any::<u8>(),
     ) {
-        let mut octets = encode_command(&command);
-        *at.get_mut(&mut octets) = octet;
-        let _ = decode_command(&octets);
-        let mut octets = encode_state(&state);
-        *at.get_mut(&mut octets) = octet;
-        let _ = decode_state(&octets);
-        octets.truncate(at.index(octets.len()));
-        let _ = decode_state(&octets);
+        let mut bytes = encode_command(&command);
+        *at.get_mut(&mut bytes) = byte;
+        let _ = decode_command(&bytes);
+        let mut bytes = encode_state(&state);
+        *at.get_mut(&mut bytes) = byte;
+        let _ = decode_state(&bytes);
+        bytes.truncate(at.index(bytes.len()));
+        let _ = decode_state(&bytes);
     }
 }
 
@@ -91,7 +91,7 @@ fn empty_state() -> cluster::State {
     (&Replicated::default()).into()
 }
 
-/// The field that is at fault.
+/// Returns the path of the invalid field in a decoding error.
 #[track_caller]
 fn at_fault<T: std::fmt::Debug>(result: Read<T>) -> String {
     match result.unwrap_err() {
@@ -112,11 +112,11 @@ fn a_command_of_a_newer_version_stops_the_reader() {
 
 #[test]
 fn an_action_of_a_newer_version_is_never_skipped() {
-    let mut octets = cluster::Command { action: None, ..begin() }.encode_to_vec();
-    assert!(matches!(decode_command(&octets), Err(DecodeError::Newer { .. })));
+    let mut bytes = cluster::Command { action: None, ..begin() }.encode_to_vec();
+    assert!(matches!(decode_command(&bytes), Err(DecodeError::Newer { .. })));
     // Field 99, an empty message.
-    octets.extend([0x9a, 0x06, 0x00]);
-    let error = decode_command(&octets).unwrap_err();
+    bytes.extend([0x9a, 0x06, 0x00]);
+    let error = decode_command(&bytes).unwrap_err();
     assert_eq!(
         error,
         DecodeError::Newer { field: "command.action".into(), version: begin().version }
@@ -131,7 +131,7 @@ fn an_action_of_a_newer_version_is_never_skipped() {
 }
 
 #[test]
-fn what_is_no_message_says_so() {
+fn malformed_or_empty_bytes_give_a_decode_error() {
     let error = decode_command(&[0xff]).unwrap_err();
     assert!(matches!(error, DecodeError::Octets { what: "command", .. }), "{error:?}");
     assert_eq!(at_fault(decode_command(&[])), "command.version");
@@ -224,7 +224,7 @@ fn each_bad_field_of_a_state_is_named_with_its_path() {
 }
 
 #[test]
-fn a_condition_on_revision_0_is_not_the_same_as_none() {
+fn expected_revision_0_is_encoded_differently_from_none() {
     let rollback = |expected| Command {
         at: WallTime(0),
         author: Author::default(),
@@ -232,15 +232,15 @@ fn a_condition_on_revision_0_is_not_the_same_as_none() {
         action: Action::Rollback { to: Revision(1), expected },
     };
     for expected in [None, Some(Revision(0))] {
-        let octets = encode_command(&rollback(expected));
-        assert_eq!(decode_command(&octets), Ok(rollback(expected)));
+        let bytes = encode_command(&rollback(expected));
+        assert_eq!(decode_command(&bytes), Ok(rollback(expected)));
     }
 }
 
 #[test]
-fn a_refusal_arrives_as_the_failure_that_the_api_says() {
+fn refusal_decodes_to_the_matching_api_failure() {
     let web = ObjectRef::new(Kind::Bridge, "web");
-    let trial = Trial { revision: Revision(7), deadline: WallTime(1) };
+    let trial = PendingConfirm { revision: Revision(7), deadline: WallTime(1) };
     let check = |refusal: Refusal, reason: ErrorReason, facts: &[(&str, &str)]| {
         let message = cluster::Answer::new(9, &Answer::Refused(refusal.clone()));
         let failure = answer("answer", &message).unwrap().unwrap_err();
@@ -276,7 +276,7 @@ fn a_refusal_arrives_as_the_failure_that_the_api_says() {
 }
 
 #[test]
-fn limits_that_are_broken_are_one_violation_each() {
+fn each_site_error_becomes_one_field_violation() {
     let text = "vlanLinks:\n- {gatewayBridge: gw, vid: 1, bridge: web}\n";
     assert!(site_file::parse("site", text).is_err());
     let wire = v1::VlanLink {
@@ -300,7 +300,7 @@ fn limits_that_are_broken_are_one_violation_each() {
 }
 
 #[test]
-fn a_record_reads_as_who_did_what_when() {
+fn revision_record_has_author_cause_time_and_differences() {
     let bridge = bridge_model::topology::Bridge::new("web".parse().unwrap());
     let after = bridge_model::replicated::Object::Bridge(bridge);
     let change = bridge_model::replicated::ObjectChange {
@@ -318,15 +318,15 @@ fn a_record_reads_as_who_did_what_when() {
         objects: vec![change],
     };
 
-    let said = revision_record(&record, Some(WallTime(2000)));
+    let converted = revision_record(&record, Some(WallTime(2000)));
 
-    assert_eq!((said.revision, said.target), (9, 4));
-    assert_eq!((said.author.as_str(), said.origin.as_str()), ("ann", "gw-a"));
-    assert_eq!(said.cause(), v1::revision_record::Cause::Rollback);
-    let time = said.time.unwrap();
+    assert_eq!((converted.revision, converted.target), (9, 4));
+    assert_eq!((converted.author.as_str(), converted.origin.as_str()), ("ann", "gw-a"));
+    assert_eq!(converted.cause(), v1::revision_record::Cause::Rollback);
+    let time = converted.time.unwrap();
     assert_eq!((time.seconds, time.nanos), (1, 500_000_000));
-    assert_eq!(said.confirm_deadline.unwrap().seconds, 2);
-    assert_eq!(said.differences[0].text, "+ bridges/web");
+    assert_eq!(converted.confirm_deadline.unwrap().seconds, 2);
+    assert_eq!(converted.differences[0].text, "+ bridges/web");
     let changed = Answer::Changed(Changed { record: Arc::new(record), deadline: None });
     let message = cluster::Answer::new(9, &changed);
     assert_eq!(answer("answer", &message), Ok(Ok((9, changed))));

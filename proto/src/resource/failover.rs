@@ -1,4 +1,4 @@
-//! The fail-over timers, both ways.
+//! Converts the fail-over timers to and from protobuf.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ impl From<&Failover> for v1::Failover {
     }
 }
 
-/// The fail-over timers that a message describes; a field that is not set has its default.
+/// Converts a fail-over timers message to the model. An unset field takes its default.
 pub fn failover(path: &str, timers: &v1::Failover) -> Result<Failover, BadField> {
     let at_interval = format!("{path}.heartbeat_interval");
     let interval = match timers.heartbeat_interval {

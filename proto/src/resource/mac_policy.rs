@@ -1,8 +1,9 @@
-//! The three fields of a MAC policy, which bridges, trunks and access ports have alike.
+//! The three MAC policy fields that bridges, trunks and access ports share.
 
 use bridge_model::topology::MacPolicy;
 
-/// A field is set only where it differs from the default, so an object without a policy is encoded as in log version 1.
+/// The protobuf form of a MAC policy. A field is set only where it differs from the default, so an object without a
+/// policy is encoded as in log version 1.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PolicyFields {
     pub(super) learning: Option<bool>,

@@ -1,6 +1,6 @@
-//! Updates of some fields of an object, by field mask.
+//! Partial updates of an object by field mask.
 //!
-//! Works on the encoded messages and their descriptors, so that no list of fields has to be kept here.
+//! The merge works on the encoded messages and their descriptors, so no list of fields has to be maintained here.
 
 use bridge_model::nearest::nearest;
 use bridge_model::text::Quoted;
@@ -15,14 +15,13 @@ use crate::field::bad;
 use crate::messages::{self, Field};
 use crate::v1;
 
-/// The field that names the mask in errors.
+/// The field path that errors in the mask report.
 const PATH: &str = "update_mask";
 
-/// `current` with the fields of the spec that `mask` names as they are in `update`: those that
-/// `update` does not set are cleared. A path is the name of a field of the spec (`ageing`), further
-/// fields of it behind dots (`storm_control.broadcast`), also with the spec's own name in front
-/// (`bridge.ageing`). `description`, `labels` and `labels.KEY` name those of the resource, and need no
-/// spec. Without a path, or with `*`, all of it is replaced.
+/// Returns `current` with the fields that `mask` names taken from `update`. Those that `update` does not set are
+/// cleared. A path is a field of the spec (`ageing`) or a nested field (`storm_control.broadcast`), optionally prefixed
+/// by the spec's name (`bridge.ageing`). `description`, `labels` and `labels.KEY` refer to the resource itself, and
+/// need no spec. An empty mask or `*` replaces everything.
 pub fn merge(
     current: &v1::Resource,
     update: &v1::Resource,
@@ -71,17 +70,17 @@ fn merge_spec(
         }
         let numbers = resolve(root, path)?;
         merged = splice(&merged, &update, &numbers).unwrap_or(merged);
-        // `allowed` and `allowed_none` are one setting: without the second, none would become all.
+        // `allowed` and `allowed_none` form one setting. Without copying both, "no VLANs" would become "all VLANs".
         if says_allowed_none && numbers == resolve(root, "allowed")? {
             merged = splice(&merged, &update, &resolve(root, "allowed_none")?).unwrap_or(merged);
         }
     }
-    // What is decoded here was encoded here.
+    // Decoding should not fail, because these bytes were encoded above.
     let merged = v1::Resource::decode(merged.as_slice()).map_err(|why| bad(PATH, &why))?;
     Ok(merged.spec)
 }
 
-/// The numbers of the fields on the way from a resource to the field that `path` means.
+/// Returns the field numbers that lead from a resource to the field at `path`.
 fn resolve(root: &str, path: &str) -> Result<Vec<u32>, BadField> {
     let inner = path.strip_prefix(root).and_then(|rest| rest.strip_prefix('.'));
     let mut message = "sluice.v1.Resource";
@@ -93,13 +92,13 @@ fn resolve(root: &str, path: &str) -> Result<Vec<u32>, BadField> {
             return Err(unknown(path, &word, root, fields));
         };
         numbers.push(field.number);
-        // A list is set as a whole.
+        // A list can only be set as a whole, so a path cannot continue into it.
         message = field.message.as_deref().filter(|_| !field.is_list).unwrap_or_default();
     }
     Ok(numbers)
 }
 
-/// The name of a field as the contract has it: `nativeVid` is how JSON says `native_vid`.
+/// Converts a JSON field name to its protobuf name: `nativeVid` to `native_vid`.
 fn snake(word: &str) -> String {
     let mut snake = String::new();
     for letter in word.chars() {
@@ -125,7 +124,7 @@ fn unknown(path: &str, word: &str, root: &str, fields: &[Field]) -> BadField {
     bad(PATH, &why)
 }
 
-/// `current` with the field at `path` as `update` has it; `None` if one of them is no message.
+/// Returns `current` with the field at `path` taken from `update`, or `None` if either is not a valid message.
 fn splice(current: &[u8], update: &[u8], path: &[u32]) -> Option<Vec<u8>> {
     let (number, rest) = path.split_first()?;
     let (old, new) = (fields(current)?, fields(update)?);
@@ -159,9 +158,9 @@ fn splice(current: &[u8], update: &[u8], path: &[u32]) -> Option<Vec<u8>> {
 /// One field of an encoded message.
 struct Encoded<'m> {
     number: u32,
-    /// With key and length.
+    /// The encoded field, including its key and length.
     whole: &'m [u8],
-    /// Of a message: without them.
+    /// The field's value, without its key and length.
     content: &'m [u8],
 }
 

@@ -6,7 +6,7 @@ use crate::failure::BadField;
 use crate::field::bad;
 use crate::v1;
 
-/// Those that a request gives.
+/// Validates and returns a resource's description and labels.
 pub(super) fn read(path: &str, resource: &v1::Resource) -> Result<Metadata, BadField> {
     let v1::Resource { description, labels, .. } = resource;
     Metadata::check_description(description)
@@ -22,7 +22,7 @@ pub(super) fn is_path(path: &str) -> bool {
     matches!(path, "description" | "labels") || path.starts_with("labels.")
 }
 
-/// Sets what `path` names of them as `update` has it. A label that `update` lacks is removed.
+/// Copies the description or labels that `path` names from `update`. A label that `update` lacks is removed.
 pub(super) fn merge(merged: &mut v1::Resource, update: &v1::Resource, path: &str) {
     if matches!(path, "description" | "*") {
         merged.description.clone_from(&update.description);

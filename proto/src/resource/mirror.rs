@@ -1,4 +1,4 @@
-//! The two fields of a mirror, which trunks and access ports have alike.
+//! The two port mirroring fields that trunks and access ports share.
 
 use bridge_model::topology::{Direction, Mirror};
 
@@ -17,7 +17,7 @@ impl From<Option<Direction>> for TrafficDirection {
     }
 }
 
-/// The direction that a request names, if any.
+/// Decodes a traffic direction from its protobuf enum number. Unspecified yields `None`.
 pub fn direction(path: &str, number: i32) -> Result<Option<Direction>, BadField> {
     match TrafficDirection::try_from(number) {
         Ok(TrafficDirection::Unspecified) => Ok(None),
@@ -28,7 +28,7 @@ pub fn direction(path: &str, number: i32) -> Result<Option<Direction>, BadField>
     }
 }
 
-/// The mirror of the port at `path`.
+/// Decodes the mirror settings of the port at `path`.
 pub(super) fn mirror(path: &str, to: &str, number: i32) -> Result<Mirror, BadField> {
     Ok(Mirror {
         to: optional_name(&format!("{path}.mirror_to"), to)?,

@@ -1,4 +1,4 @@
-//! Bridges and the objects of the overlay, both ways.
+//! Converts hosts, bridges, tunnel zones and tunnels to and from protobuf.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn texts<T: ToString>(values: impl IntoIterator<Item = T>) -> Vec<String> {
     values.into_iter().map(|value| value.to_string()).collect()
 }
 
-/// Reads every element of a list, each with its own path.
+/// Parses every element of a list, with its index in the error path.
 fn each<T>(path: &str, texts: &[String], read: impl Fn(&str, &str) -> Read<T>) -> Read<Vec<T>> {
     let read = |(index, text): (usize, &String)| read(&format!("{path}[{index}]"), text);
     texts.iter().enumerate().map(read).collect()
@@ -47,7 +47,7 @@ impl From<&Host> for v1::Host {
     }
 }
 
-/// The host `id` that a request describes.
+/// Converts a host message to the model, with the name `id`.
 pub fn host(path: &str, id: Name, host: &v1::Host) -> Read<Host> {
     let mut vtep = Vtep::default();
     for (index, text) in host.vtep.iter().enumerate() {
@@ -67,7 +67,7 @@ pub fn host(path: &str, id: Name, host: &v1::Host) -> Read<Host> {
     let links =
         links.map(|(index, link)| underlay_link(&format!("{path}.underlay[{index}]"), link));
     let routes = host.routes.iter().enumerate();
-    let routes = routes.map(|(index, way)| route(&format!("{path}.routes[{index}]"), way));
+    let routes = routes.map(|(index, message)| route(&format!("{path}.routes[{index}]"), message));
     let anycast = host.anycast_vtep.as_deref().filter(|text| !text.is_empty());
     Ok(Host {
         name: id,
@@ -123,7 +123,7 @@ impl From<&Bridge> for v1::Bridge {
     }
 }
 
-/// The bridge `id` that a request describes.
+/// Converts a bridge message to the model, with the name `id`.
 pub fn bridge(path: &str, id: Name, bridge: &v1::Bridge) -> Read<Bridge> {
     let at = |field: &str| format!("{path}.{field}");
     let vni = bridge.vni.map(|raw| Vni::new(raw).map_err(|why| bad(&at("vni"), &why)));
@@ -162,7 +162,7 @@ pub fn bridge(path: &str, id: Name, bridge: &v1::Bridge) -> Read<Bridge> {
 
 impl From<BfdTimers> for v1::BfdTimers {
     fn from(timers: BfdTimers) -> Self {
-        // Both are small: at most a minute.
+        // Neither conversion can fail, because the interval is at most a minute.
         let seconds = i64::try_from(timers.interval.as_secs()).unwrap_or(i64::MAX);
         let nanos = i32::try_from(timers.interval.subsec_nanos()).unwrap_or_default();
         let interval = Some(pbjson_types::Duration { seconds, nanos });
@@ -238,8 +238,7 @@ impl From<&TunnelZone> for v1::TunnelZone {
     }
 }
 
-/// The tunnel zone `id` that a request describes. `bfd` that is not set means that hosts do not watch
-/// each other.
+/// Converts a tunnel zone message to the model, with the name `id`. An unset `bfd` disables BFD between the hosts.
 pub fn tunnel_zone(path: &str, id: Name, zone: &v1::TunnelZone) -> Read<TunnelZone> {
     use v1::tunnel_zone::{IpVersion, Kind, UdpChecksum as Checksum};
     let at = |field: &str| format!("{path}.{field}");
@@ -352,7 +351,7 @@ impl From<&Tunnel> for v1::Tunnel {
     }
 }
 
-/// The tunnel `id` that a request describes.
+/// Converts a tunnel message to the model, with the name `id`.
 pub fn tunnel(path: &str, id: Name, tunnel: &v1::Tunnel) -> Read<Tunnel> {
     let at = |field: &str| format!("{path}.{field}");
     Ok(Tunnel {

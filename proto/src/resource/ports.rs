@@ -1,4 +1,4 @@
-//! Gateway bridges and what frames enter by: trunks, access ports and aggregations, both ways.
+//! Converts gateway bridges, trunks, access ports and LAGs to and from protobuf.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
@@ -91,7 +91,7 @@ impl From<&TrunkPort> for v1::Trunk {
     }
 }
 
-/// What differs from what holds without a word.
+/// Returns the storm control limits that differ from the defaults in `standard`.
 fn storm_limits(limits: StormLimits, standard: StormLimits) -> Option<v1::StormControl> {
     let rate = |rate: Option<StormRate>, standard: Option<StormRate>| {
         (rate != standard).then(|| match rate {
@@ -162,7 +162,7 @@ impl From<&Lag> for v1::Lag {
     }
 }
 
-/// The limit that a request describes.
+/// Converts a MAC limit message to the model.
 pub(super) fn mac_limit(path: &str, limit: Option<&v1::MacLimit>) -> Read<Option<MacLimit>> {
     use v1::mac_limit::Policy;
     let Some(limit) = limit else { return Ok(None) };
@@ -180,7 +180,7 @@ pub(super) fn mac_limit(path: &str, limit: Option<&v1::MacLimit>) -> Read<Option
     Ok(Some(MacLimit { entries: limit.entries, over }))
 }
 
-/// The gateway bridge `id` that a request describes.
+/// Converts a gateway bridge message to the model, with the name `id`.
 pub fn gateway_bridge(path: &str, id: Name, gateway: &v1::GatewayBridge) -> Read<GatewayBridge> {
     use v1::gateway_bridge::Mode;
     let at = |field: &str| format!("{path}.{field}");
@@ -214,7 +214,7 @@ pub fn gateway_bridge(path: &str, id: Name, gateway: &v1::GatewayBridge) -> Read
     Ok(read)
 }
 
-/// `host` and `interface`, both or neither.
+/// Parses a binding, for which `host` and `interface` must both be set or both be empty.
 fn binding(path: &str, host: &str, interface: &str) -> Read<Option<Binding>> {
     let at = |field: &str| format!("{path}.{field}");
     let host = optional_name(&at("host"), host)?;
@@ -227,7 +227,7 @@ fn binding(path: &str, host: &str, interface: &str) -> Read<Option<Binding>> {
     }
 }
 
-/// The trunk `id` that a request describes.
+/// Converts a trunk message to the model, with the name `id`.
 pub fn trunk(path: &str, id: Name, trunk: &v1::Trunk) -> Read<TrunkPort> {
     let at = |field: &str| format!("{path}.{field}");
     let binding = binding(path, &trunk.host, &trunk.interface)?;
@@ -283,7 +283,7 @@ fn native_egress(path: &str, number: i32) -> Read<Option<NativeEgress>> {
     }
 }
 
-/// The VIDs of ranges, at a cost that does not grow with how much they overlap.
+/// Converts VID ranges to a set, at a cost that does not grow with their overlap.
 pub fn vids(path: &str, ranges: &[v1::VidRange]) -> Read<VlanSet> {
     let mut edges = BTreeMap::<u16, i64>::new();
     for (index, range) in ranges.iter().enumerate() {
@@ -347,7 +347,7 @@ fn storm_rates(path: &str, control: &v1::StormControl, standard: StormLimits) ->
     })
 }
 
-/// The access port `id` that a request describes.
+/// Converts an access port message to the model, with the name `id`.
 pub fn access_port(path: &str, id: Name, port: &v1::AccessPort) -> Read<AccessPort> {
     let at = |field: &str| format!("{path}.{field}");
     let storm_control = storm(&at("storm_control"), port.storm_control.as_ref())?;
@@ -375,7 +375,7 @@ pub fn access_port(path: &str, id: Name, port: &v1::AccessPort) -> Read<AccessPo
     })
 }
 
-/// The aggregation `id` that a request describes.
+/// Converts a LAG message to the model, with the name `id`.
 pub fn lag(path: &str, id: Name, lag: &v1::Lag) -> Read<Lag> {
     let member = |(index, member): (usize, &v1::lag::Member)| {
         let at = |field: &str| format!("{path}.members[{index}].{field}");

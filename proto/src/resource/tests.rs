@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing;
 
-/// Every key of the site file at a value other than its default; the overlay has its own.
+/// A site with every key of the site file at a non-default value. The overlay tests have their own.
 const SITE: &str = r#"
 hosts: [{name: gw-a}, {name: gw-b}]
 bridges:
@@ -57,9 +57,9 @@ fn name(text: &str) -> Name {
     text.parse().unwrap()
 }
 
-/// Every object of a site, there and back.
+/// Asserts that every object of a site round-trips through protobuf.
 #[track_caller]
-fn survives(site: &Topology) {
+fn assert_round_trip(site: &Topology) {
     for object in site.all_objects() {
         let wire = v1::Resource::from(&object);
         assert_eq!(read("resource", &wire).as_ref(), Ok(&object), "{wire:?}");
@@ -77,7 +77,7 @@ fn vid(raw: u16) -> VlanId {
 }
 
 #[test]
-fn the_keys_of_the_site_file_are_the_fields_of_the_contract() {
+fn site_file_keys_match_the_protobuf_fields() {
     use std::collections::BTreeSet;
 
     for section in site::reference() {
@@ -87,7 +87,7 @@ fn the_keys_of_the_site_file_are_the_fields_of_the_contract() {
         let fields = crate::messages::fields(spec.message.as_deref().unwrap());
         let fields: BTreeSet<&str> = fields.iter().map(|field| field.json.as_str()).collect();
 
-        // The name is a field of the resource.
+        // `name` is a field of the resource, not of its spec.
         let keys = section.keys.iter().filter(|key| key.name != "name");
         let keys = keys.flat_map(|key| key.api_fields.unwrap_or(std::slice::from_ref(&key.name)));
 
@@ -96,7 +96,7 @@ fn the_keys_of_the_site_file_are_the_fields_of_the_contract() {
 }
 
 #[test]
-fn every_kind_has_a_number_on_the_wire_and_zero_is_none() {
+fn every_kind_has_an_enum_number_and_zero_is_invalid() {
     let kinds: Vec<_> = (1..=11).map(|raw| kind("kind", raw).unwrap()).collect();
 
     assert!(Kind::ALL.iter().all(|kind| kinds.contains(kind)));
@@ -105,7 +105,7 @@ fn every_kind_has_a_number_on_the_wire_and_zero_is_none() {
 }
 
 #[test]
-fn a_resource_name_is_a_collection_and_an_identity() {
+fn resource_name_needs_a_known_collection_and_an_id() {
     assert_eq!(object("name", "vlanLinks/gw/10").unwrap().to_string(), "vlanLinks/gw/10");
     for text in ["", "bridges", "bridges/", "cities/rome", "/web"] {
         let bad = object("name", text).unwrap_err();
@@ -114,7 +114,7 @@ fn a_resource_name_is_a_collection_and_an_identity() {
 }
 
 #[test]
-fn a_trunk_arrives_with_its_ranges_tpid_and_limits() {
+fn trunk_message_carries_vid_ranges_tpid_and_storm_limits() {
     let binding = Binding { host: name("gw-a"), interface: name("eth1") };
     let mut trunk = TrunkPort::new(name("t0"), name("gw"), Some(binding));
     let mut allowed = VlanSet::default();
@@ -145,7 +145,7 @@ fn a_trunk_arrives_with_its_ranges_tpid_and_limits() {
 }
 
 #[test]
-fn a_static_mac_survives_the_journey_there_and_back() {
+fn static_mac_round_trips_through_protobuf() {
     let wire = v1::StaticMac {
         bridge: "web".into(),
         mac: "52:54:00:00:00:01".into(),
@@ -192,15 +192,15 @@ fn each_bad_field_of_a_static_mac_is_named_with_its_path() {
 }
 
 #[test]
-fn every_object_of_a_site_survives_the_journey_there_and_back() {
+fn every_object_of_a_site_round_trips_through_protobuf() {
     let site = parsed();
-    survives(&site);
+    assert_round_trip(&site);
     let listed: usize = Kind::ALL.iter().map(|kind| resources(&site, *kind).len()).sum();
     assert_eq!(listed, site.all_objects().len());
 }
 
 #[test]
-fn the_sites_of_the_manual_survive_the_journey_there_and_back() {
+fn example_sites_in_the_docs_round_trip_through_protobuf() {
     let manual = concat!(
         include_str!("../../../docs/first-site.md"),
         include_str!("../../../docs/ops/tunnels.md"),
@@ -211,12 +211,12 @@ fn the_sites_of_the_manual_survive_the_journey_there_and_back() {
     let sites: Vec<_> = examples.filter_map(|(text, _)| site::parse("manual", text).ok()).collect();
 
     assert!(sites.len() >= 2, "{}", sites.len());
-    sites.iter().for_each(survives);
+    sites.iter().for_each(assert_round_trip);
 }
 
 proptest! {
     #[test]
-    fn any_object_survives_the_journey_there_and_back(object in testing::object()) {
+    fn any_object_round_trips_through_protobuf_and_json(object in testing::object()) {
         let wire = v1::Resource::from(&object);
         prop_assert_eq!(read("resource", &wire), Ok(object), "{:?}", wire);
         let json = serde_json::to_string(&wire).unwrap();
@@ -225,7 +225,7 @@ proptest! {
 }
 
 #[test]
-fn a_name_that_the_spec_contains_may_be_left_out_and_others_may_not() {
+fn resource_name_is_optional_only_if_the_spec_contains_it() {
     for full in ["vlanLinks/gw/30.7", "staticMacs/raw/52:54:00:00:00:03/99"] {
         let mut wire = resource(full);
         wire.name.clear();
@@ -257,14 +257,14 @@ fn a_name_that_contradicts_the_spec_is_refused() {
 }
 
 #[test]
-fn an_address_in_a_name_may_be_written_in_any_form() {
+fn mac_in_a_resource_name_matches_the_spec_in_any_notation() {
     let mut wire = resource("staticMacs/web/52:54:00:00:00:01");
     wire.name = "staticMacs/web/52-54-00-00-00-01".into();
     assert!(read("resource", &wire).is_ok());
 }
 
 #[test]
-fn a_resource_without_spec_says_what_it_may_have() {
+fn missing_spec_error_lists_the_possible_specs() {
     let wire = v1::Resource { name: "bridges/web".into(), ..Default::default() };
     let bad = read("resource", &wire).unwrap_err();
     assert_eq!(bad.field, "resource");
@@ -272,7 +272,7 @@ fn a_resource_without_spec_says_what_it_may_have() {
 }
 
 #[test]
-fn what_a_request_leaves_out_is_at_the_default_of_the_site_file() {
+fn omitted_port_fields_take_the_site_file_defaults() {
     let id = || name("x");
     let gateway = v1::GatewayBridge::default();
     let default = bridge_model::topology::GatewayBridge::new(id());
@@ -293,7 +293,7 @@ fn what_a_request_leaves_out_is_at_the_default_of_the_site_file() {
     assert_eq!(limits.multicast, Some(StormRate { frames_per_second: 3, burst: 1 }));
 }
 
-/// A change of the spec of this object makes this field bad.
+/// Asserts that applying `change` to the spec of the object `of` causes an error at `field`.
 #[track_caller]
 fn refused(of: &str, change: impl Fn(&mut Spec), field: &str) {
     let mut wire = resource(of);
@@ -388,7 +388,7 @@ fn each_bad_field_of_a_link_an_access_port_or_a_gateway_bridge_is_named_with_its
 }
 
 #[test]
-fn overlapping_ranges_are_one_set_however_many_there_are() {
+fn many_overlapping_vid_ranges_merge_into_one_set() {
     let range = |first, last| v1::VidRange { first, last };
     let mut allowed = vec![range(1, 4094); 50_000];
     let wire = |allowed| v1::Trunk { gateway_bridge: "gw".into(), allowed, ..Default::default() };
@@ -400,7 +400,7 @@ fn overlapping_ranges_are_one_set_however_many_there_are() {
 }
 
 #[test]
-fn an_etag_comes_back_as_it_was_given() {
+fn etag_round_trips_through_text() {
     let given = Etag(Revision(u64::MAX));
     assert_eq!(etag("etag", &etag_text(given)), Ok(Some(given)));
     assert_eq!(etag("etag", ""), Ok(None));
@@ -408,7 +408,7 @@ fn an_etag_comes_back_as_it_was_given() {
 }
 
 #[test]
-fn the_mac_in_a_resource_name_may_have_any_spelling_but_in_the_log() {
+fn mac_in_a_resource_name_is_normalised_except_in_the_log() {
     let typed = "staticMacs/web/5254.00AA.bbcc/7";
     assert_eq!(object("name", typed).unwrap().id, "web/52:54:00:aa:bb:cc/7");
     assert_eq!(stored_object("name", typed).unwrap().to_string(), typed);

@@ -1,17 +1,17 @@
-//! Commands, answers and states.
+//! Proptest strategies for commands, answers and states.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::assignment::{
-    Arbiters, Assignment, Assignments, Generation, Incarnation, Line, Table,
+    Arbiters, Assignment, Assignments, DfPair, DfTable, Generation, Incarnation,
 };
 use bridge_model::replicated::{
-    Action, Answer, ApiRole, Author, Authorities, CaId, Cause, Change, Changed, ClusterId, Command,
-    Drain, Drill, Edit, Etag, Guards, History, LogVersion, Member, MemberRole, Members, NodeId,
-    ObjectChange, Outcome, Presence, Purpose, Record, Remembered, Replacement, Replicated,
-    RequestId, Requests, Rotation, RotationPhase, RotationStep, Stamp, Token, TokenDigest, Tokens,
-    Trial, WallTime,
+    Action, Answer, AnsweredRequest, ApiRole, Author, CaId, CaState, Cause, Change, Changed,
+    ClusterId, Command, Drain, Drill, Edit, Etag, History, LogVersion, Member, MemberRole, Members,
+    NodeId, ObjectChange, Outcome, PendingConfirm, Preconditions, Presence, Purpose, Record,
+    Replacement, Replicated, RequestId, Requests, Rotation, RotationPhase, RotationStep, Stamp,
+    Token, TokenDigest, Tokens, WallTime,
 };
 use bridge_model::types::{Revision, VlanId};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -93,42 +93,42 @@ fn change() -> BoxedStrategy<Change> {
         vec((object().prop_map(|object| object.reference()), revision().prop_map(Etag)), 0..3);
     let trial = option::of(any::<u64>().prop_map(Duration::from_millis));
     (vec(edit(), 0..3), option::of(revision()), etags, trial)
-        .prop_map(|(edits, revision, etags, trial)| Change {
+        .prop_map(|(edits, revision, etags, confirm_timeout)| Change {
             edits,
-            guards: Guards { revision, etags },
-            trial,
+            preconditions: Preconditions { revision, etags },
+            confirm_timeout,
         })
         .boxed()
 }
 
-fn table() -> impl Strategy<Value = Table> {
-    let line = (1..4_u64, option::of(1..4_u64)).prop_map(|(designated, backup)| Line {
+fn table() -> impl Strategy<Value = DfTable> {
+    let line = (1..4_u64, option::of(1..4_u64)).prop_map(|(designated, backup)| DfPair {
         designated: NodeId(designated),
         backup: backup.map(NodeId),
     });
     let vid = (1..=VlanId::MAX).prop_filter_map("a VID", |raw| VlanId::new(raw).ok());
-    // So few lines always fit.
-    btree_map(vid, line, 0..9).prop_filter_map("a table", |lines| Table::new(lines).ok())
+    // With at most eight entries, `Table::new` never runs out of lines.
+    btree_map(vid, line, 0..9).prop_filter_map("a table", |lines| DfTable::new(lines).ok())
 }
 
-fn term() -> BoxedStrategy<Assignment> {
-    let guards = prop_oneof![
-        Just(Arbiters::nobody()),
-        btree_set(id(), 3).prop_filter_map("three guards", |guards| Arbiters::new(guards).ok()),
+fn assignment() -> BoxedStrategy<Assignment> {
+    let arbiters = prop_oneof![
+        Just(Arbiters::none()),
+        btree_set(id(), 3).prop_filter_map("three guards", |arbiters| Arbiters::new(arbiters).ok()),
     ];
     let runs = btree_map(id(), any::<u64>().prop_map(Incarnation), 0..4);
     let passed_over = btree_set(name(), 0..3);
     (
         1..u64::MAX,
-        guards,
+        arbiters,
         runs,
         btree_map(name(), table(), 0..3),
         passed_over,
         option::of(super::failover()),
     )
-        .prop_map(|(epoch, guards, members, segments, passed_over, failover)| Assignment {
-            generation: Generation(epoch),
-            arbiters: guards,
+        .prop_map(|(generation, arbiters, members, segments, passed_over, failover)| Assignment {
+            generation: Generation(generation),
+            arbiters,
             members,
             segments,
             passed_over,
@@ -137,11 +137,11 @@ fn term() -> BoxedStrategy<Assignment> {
         .boxed()
 }
 
-fn rights() -> impl Strategy<Value = Assignments> {
-    (term(), option::of(term())).prop_map(|(term, previous)| {
-        let previous =
-            previous.map(|old| Assignment { generation: Generation(term.generation.0 - 1), ..old });
-        Assignments::new(term, previous)
+fn assignments() -> impl Strategy<Value = Assignments> {
+    (assignment(), option::of(assignment())).prop_map(|(current, previous)| {
+        let previous = previous
+            .map(|old| Assignment { generation: Generation(current.generation.0 - 1), ..old });
+        Assignments::new(current, previous)
     })
 }
 
@@ -176,7 +176,7 @@ fn rotation_step() -> BoxedStrategy<RotationStep> {
     .boxed()
 }
 
-fn authorities() -> BoxedStrategy<Authorities> {
+fn ca_state() -> BoxedStrategy<CaState> {
     let rotation = (any::<u64>(), phase(), replacement(), replacement(), vec(id(), 0..3)).prop_map(
         |(id, phase, peer, client, done)| Rotation {
             id,
@@ -187,7 +187,7 @@ fn authorities() -> BoxedStrategy<Authorities> {
         },
     );
     (option::of(rotation), vec(any::<[u8; 32]>().prop_map(CaId), 0..3))
-        .prop_map(|(rotation, retired)| Authorities {
+        .prop_map(|(rotation, retired)| CaState {
             rotation,
             retired: retired.into_iter().collect(),
         })
@@ -214,7 +214,7 @@ fn action() -> BoxedStrategy<Action> {
         1 => text().prop_map(Action::Revoke),
         1 => id().prop_map(Action::Begin),
         1 => topology().prop_map(|topology| Action::Restore(Box::new(topology))),
-        1 => term().prop_map(|term| Action::Grant(Box::new(term))),
+        1 => assignment().prop_map(|current| Action::Grant(Box::new(current))),
         1 => (id(), any::<bool>()).prop_map(|(member, forced)| Action::Drain { member, forced }),
         1 => rotation_step().prop_map(|step| Action::Rotate(Box::new(step))),
         1 => id().prop_map(Action::Undrain),
@@ -224,7 +224,7 @@ fn action() -> BoxedStrategy<Action> {
     .boxed()
 }
 
-/// Any command.
+/// Generates any command.
 pub(crate) fn command() -> BoxedStrategy<Command> {
     (time(), author(), option::of(request()), action())
         .prop_map(|(at, author, request, action)| Command { at, author, request, action })
@@ -262,7 +262,7 @@ fn record() -> BoxedStrategy<Record> {
         .boxed()
 }
 
-/// Any answer but a refusal.
+/// Generates any answer except a refusal.
 pub(crate) fn answer() -> BoxedStrategy<Answer> {
     let changed = (record(), option::of(time())).prop_map(|(record, deadline)| {
         Answer::Changed(Changed { record: Arc::new(record), deadline })
@@ -276,14 +276,19 @@ pub(crate) fn answer() -> BoxedStrategy<Answer> {
     .boxed()
 }
 
-fn remembered() -> BoxedStrategy<Remembered> {
+fn remembered() -> BoxedStrategy<AnsweredRequest> {
     let outcome = select(vec![Outcome::Changed, Outcome::Unchanged, Outcome::Refused]);
     (request(), time(), revision(), outcome)
-        .prop_map(|(request, at, revision, outcome)| Remembered { request, at, revision, outcome })
+        .prop_map(|(request, at, revision, outcome)| AnsweredRequest {
+            request,
+            at,
+            revision,
+            outcome,
+        })
         .boxed()
 }
 
-/// Any state that has a stamp for each object.
+/// Generates any state that has a stamp for each object.
 pub(crate) fn state() -> BoxedStrategy<Replicated> {
     let cluster = (any::<[u8; 16]>(), vec(member(), 0..3), vec(id(), 0..3), vec(token(), 0..3));
     let site = (topology(), revision(), revision(), vec(record(), 0..3), revision());
@@ -293,13 +298,14 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
         (time(), text(), any::<bool>()).prop_map(|(since, by, forced)| Drain { since, by, forced });
     let drill = (id(), option::of(name()), any::<u64>())
         .prop_map(|(member, gateway, index)| Drill { member, gateway, index });
-    let aside = (btree_map(id(), drain, 0..3), option::of(drill), authorities());
-    let rest = (trial, confirmed, option::of(rights()), aside, log_version());
+    let aside = (btree_map(id(), drain, 0..3), option::of(drill), ca_state());
+    let rest = (trial, confirmed, option::of(assignments()), aside, log_version());
     let further = vec((id(), vec(text(), 1..3)), 0..3);
     (cluster, further, site, (time(), any::<u64>()), vec(remembered(), 0..3), rest)
         .prop_map(|(cluster, further, site, (clock, rewound), requests, rest)| {
             let (cluster, members, expelled, tokens) = cluster;
-            let (trial, confirmed, rights, (drained, drill, authorities), log_version) = rest;
+            let (trial, confirmed, df_assignments, (drained, drill, authorities), log_version) =
+                rest;
             let (topology, created, changed, history, forgotten) = site;
             let stamp = Stamp { created, changed };
             let stamps = topology.objects().map(|object| (object, stamp)).collect();
@@ -313,14 +319,15 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
                 stamps,
                 history: History::new(history.into_iter().map(Arc::new), forgotten),
                 requests: Requests::new(requests),
-                trial: trial.map(|(revision, deadline)| Trial { revision, deadline }),
+                pending_confirm: trial
+                    .map(|(revision, deadline)| PendingConfirm { revision, deadline }),
                 confirmed,
                 members: Members::new(members, expelled),
                 tokens: Tokens::new(tokens),
-                assignments: rights.map(Arc::new),
+                assignments: df_assignments.map(Arc::new),
                 drained,
                 drill,
-                authorities: Arc::new(authorities),
+                ca_state: Arc::new(authorities),
                 log_version,
             }
         })

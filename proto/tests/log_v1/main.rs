@@ -1,4 +1,4 @@
-//! Entries of log version 1 are encoded, decided and hashed exactly as release 0.1.0 does it.
+//! Tests that entries of log version 1 are encoded, applied and hashed exactly as in release 0.1.0.
 //!
 //! A member replays its log at every start, and during an upgrade two releases apply the same
 //! entries. The hashes here come from running this test against 0.1.0's crates. **Never update
@@ -31,7 +31,7 @@ struct Replay {
 }
 
 impl Replay {
-    /// Applies an action as a member does that reads it from its log; returns the answer in a word.
+    /// Applies an action as a member would when reading it from its log. Returns the name of the answer.
     fn apply(&mut self, action: Action, request: Option<cluster::Request>) -> String {
         let author = cluster::Author { name: "alice".to_owned(), origin: "gw-a".to_owned() };
         let (at_ms, author, action) = (self.now_ms, Some(author), Some(action));
@@ -54,7 +54,7 @@ impl Replay {
         format!("{:x}", self.digest.clone().finalize())
     }
 
-    /// Applies `entries.yaml`, and compares each answer.
+    /// Applies `entries.yaml`, and checks each answer.
     fn of_script() -> Self {
         let (mut replay, mut labels) = (Self::default(), Labels::default());
         for item in script::items() {
@@ -87,7 +87,7 @@ fn outcome(answer: &Answer) -> String {
 }
 
 #[test]
-fn the_entries_break_every_rule() {
+fn script_violates_every_site_rule_at_least_once() {
     let answers: Vec<String> = script::items().iter().map(|item| text(&item["is"])).collect();
     let broken: BTreeSet<&str> = answers.iter().flat_map(|answer| answer.split(' ')).collect();
     let untested: Vec<_> = rules::ALL.iter().filter(|rule| !broken.contains(*rule)).collect();
@@ -95,7 +95,7 @@ fn the_entries_break_every_rule() {
 }
 
 #[test]
-fn the_entries_replay_to_the_state_of_release_0_1_0() {
+fn script_replays_to_the_state_of_release_0_1_0() {
     let mut replay = Replay::of_script();
     assert_eq!(decode_state(&encode_state(&replay.state)).as_ref(), Ok(&replay.state));
     assert_eq!(
@@ -104,14 +104,14 @@ fn the_entries_replay_to_the_state_of_release_0_1_0() {
     );
 }
 
-/// The script breaks one rule at a time. This mixes its objects, which also reaches the shortcuts
-/// that decide small changes.
+/// The script breaks one rule at a time. This test mixes its objects at random, which also covers the fast paths that
+/// validate small changes.
 #[test]
 fn random_changes_replay_to_the_state_of_release_0_1_0() {
     let items = script::items();
     let objects = |item: &Value| [resources(&item["put"]), resources(&item["replace"])].concat();
     let pool: Vec<_> = items.iter().flat_map(objects).collect();
-    // Its own generator: a library's sequence may change.
+    // Use an inline generator, because a library's sequence may change.
     let mut seed = 1_u64;
     let mut below = |bound: usize| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -136,7 +136,7 @@ fn random_changes_replay_to_the_state_of_release_0_1_0() {
     );
 }
 
-/// A host cannot run this site, but that is for a check before the proposal to say.
+/// No host can run this site, but refusing it is up to the checks before a proposal.
 #[test]
 fn the_log_does_not_limit_the_number_of_objects() {
     let mut site = json!({"hosts/a": {}, "hosts/b": {}, "bridges/one": {"vni": 1}});
@@ -163,7 +163,7 @@ fn the_log_does_not_limit_the_number_of_objects() {
 }
 
 #[test]
-fn history_and_request_ids_are_forgotten_as_in_release_0_1_0() {
+fn history_and_request_ids_are_evicted_as_in_release_0_1_0() {
     let mut replay = Replay::default();
     let bridges = [1, 2].map(|vni| resources(&json!({"bridges/b": {"vni": vni}})).remove(0));
     for bridge in bridges.iter().cycle().take(10_002) {

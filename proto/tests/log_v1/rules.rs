@@ -19,17 +19,17 @@ macro_rules! rules {
                 $(TopologyError::Overlay(OverlayError::$overlay { .. }) => {
                     concat!("Overlay.", stringify!($overlay))
                 })*
-                // Only content of version 2 breaks it.
+                // Only content of log version 2 can break this rule.
                 TopologyError::MlagNeedsLacp { .. } => "MlagNeedsLacp",
-                // Its key needs version 2.
+                // The key that can break this rule needs log version 2.
                 TopologyError::ProbesNeedMode { .. } => "ProbesNeedMode",
-                // Only `mirrorTo`, of version 2, can break it.
+                // Only `mirrorTo`, which needs log version 2, can break this rule.
                 TopologyError::MirrorTaken { .. } => "MirrorTaken",
-                // Such values do not decode, so no entry holds them.
+                // Out-of-range values do not decode, so no entry holds them.
                 TopologyError::Overlay(OverlayError::OutOfRange { .. }) => "Overlay.OutOfRange",
-                // Only `dot1qTunnel`, of version 2, can break it.
+                // Only `dot1qTunnel`, which needs log version 2, can break this rule.
                 TopologyError::TaggedTaken { .. } => "TaggedTaken",
-                // Only a site with a `floodGroup` breaks these, and that needs version 2.
+                // Only a site with a `floodGroup`, which needs log version 2, can break these rules.
                 TopologyError::Overlay(
                     OverlayError::NotAFloodGroup { .. }
                     | OverlayError::GroupWithoutVni { .. }

@@ -9,7 +9,7 @@ use proto::cluster::{self, token};
 use proto::v1::Resource;
 use serde_json::{Value, json};
 
-/// The indices of entries, by the names that `as` gave them.
+/// The log index of each entry, by the label that its `as` key gave it.
 #[derive(Default)]
 pub(crate) struct Labels(pub(crate) BTreeMap<String, u64>);
 
@@ -78,9 +78,9 @@ fn token(spec: &Value, now_ms: u64) -> cluster::Token {
     }
 }
 
-fn term(spec: &Value, labels: &Labels) -> cluster::Term {
-    let guards = spec["guards"].as_array().unwrap().iter();
-    let guards: Vec<u64> = guards.map(|guard| labels.index(guard)).collect();
+fn assignment(spec: &Value, labels: &Labels) -> cluster::Term {
+    let arbiters = spec["guards"].as_array().unwrap().iter();
+    let arbiters: Vec<u64> = arbiters.map(|arbiter| labels.index(arbiter)).collect();
     let segment = cluster::term::Segment {
         gateway_bridge: "gw".to_owned(),
         lines: vec![cluster::term::Line { designated: 1, backup: 12 }],
@@ -89,8 +89,8 @@ fn term(spec: &Value, labels: &Labels) -> cluster::Term {
     let run = |member: &u64| cluster::term::Run { member: *member, incarnation: 3 };
     cluster::Term {
         epoch: number(&spec["epoch"]),
-        runs: guards.iter().map(run).collect(),
-        guards,
+        runs: arbiters.iter().map(run).collect(),
+        guards: arbiters,
         segments: vec![segment],
         passed_over: vec!["gw-z".to_owned()],
         ..Default::default()
@@ -119,7 +119,7 @@ fn site(specs: &Value) -> cluster::Site {
     cluster::Site { objects: resources(specs), ..Default::default() }
 }
 
-/// What an item asks for.
+/// Converts a script item to its action.
 pub(crate) fn action(item: &Value, labels: &Labels, now_ms: u64) -> Action {
     const OPTIONS: [&str; 7] = ["as", "is", "wait", "request", "trial", "ifRevision", "ifEtag"];
     let mut keys = item.as_object().unwrap().iter();
@@ -155,7 +155,7 @@ pub(crate) fn action(item: &Value, labels: &Labels, now_ms: u64) -> Action {
         "mint" => Action::Mint(cluster::Mint { token: Some(token(argument, now_ms)) }),
         "revoke" => Action::Revoke(cluster::Revoke { name: text(argument) }),
         "begin" => Action::Begin(cluster::Begin { id: index() }),
-        "grant" => Action::Grant(cluster::Grant { term: Some(term(argument, labels)) }),
+        "grant" => Action::Grant(cluster::Grant { term: Some(assignment(argument, labels)) }),
         "drain" => {
             Action::Drain(cluster::Drain { id: index(), forced: argument["forced"] == true })
         }

@@ -1,8 +1,7 @@
-//! The dependency rule: who may depend on whom inside the workspace.
+//! Checks the dependency rule, which lists the dependencies that each workspace crate may have.
 //!
-//! The rule is what makes the architecture's absences hold: a crate that cannot name tokio or DPDK
-//! cannot block on one or crash in the other. Test and build dependencies count as well: a test
-//! that needs a forbidden crate belongs to another crate.
+//! The rule enforces the architecture: a crate that cannot depend on tokio or DPDK cannot block in one or crash in the
+//! other. Test and build dependencies count too, so a test that needs a forbidden crate belongs in another crate.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +9,12 @@ use cargo_metadata::{Dependency, DependencyKind, MetadataCommand};
 
 use crate::tree::{self, TreeError};
 
-/// Crate of the workspace -> the crates of the workspace that it may depend on, directly.
+/// Each workspace crate, with the workspace crates that it may depend on directly.
 ///
-/// A crate that is not in this table may not exist: add it here, with its reasons, first.
+/// A crate missing from this table fails the check: add it here first, with its reasons.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("user-text", &[]),
-    // Addresses are read from text as every other value is.
+    // `wire` parses addresses with the same text helpers as every other value.
     ("wire", &["user-text"]),
     ("bridge-model", &["user-text", "wire"]),
     ("protocols", &["bridge-model", "wire"]),
@@ -23,7 +22,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (ORACLE, &["bridge-model", "wire"]),
     ("proto", &["bridge-model"]),
     ("cluster-mac-sync", &["bridge-model", "proto"]),
-    // Its simulation shares MACs as well.
+    // The Raft simulation also covers MAC sync.
     ("cluster-raft", &["bridge-model", "cluster-mac-sync", "failover", "proto"]),
     ("cluster-security", &["bridge-model", "proto"]),
     (
@@ -42,17 +41,17 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fabric-ovsdb", &["bridge-model", "fabric"]),
     ("fwd", &["bridge-model", "wire"]),
     ("dpdk-sys", &[]),
-    // Finishes the checksums that senders leave to their NICs.
+    // `rte-rs` uses `wire` to complete checksums that senders offload to their NICs.
     ("rte-rs", &["dpdk-sys", "wire"]),
-    // Reads values as the site file does.
+    // `pmd-config` parses values in the same way as the site file.
     ("pmd-config", &["bridge-model", "rte-rs"]),
     ("fwd-worker", &["bridge-model", "fwd", "rte-rs", "wire"]),
-    // Opens devices as a gateway does, and knows addresses and tags; nothing of what it measures.
+    // `loadgen` opens devices as a gateway does and uses addresses and tags, but none of the code that it measures.
     ("loadgen", &["bridge-model", "pmd-config", "rte-rs", "wire"]),
     ("cli", &["bridge-model", "proto"]),
-    ("daemon", &EVERYTHING),
+    ("daemon", &DAEMON_DEPENDENCIES),
     ("perf", &["bridge-model", "fwd", "loadgen", "wire"]),
-    // Every crate with a parser. It links DPDK for the node file, and never starts it.
+    // `fuzz` uses every crate with a parser. It links DPDK for the node file, but never starts it.
     (
         "fuzz",
         &[
@@ -77,8 +76,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// What the composition root may see.
-const EVERYTHING: [&str; 15] = [
+/// The crates that the daemon, as the composition root, may depend on.
+const DAEMON_DEPENDENCIES: [&str; 15] = [
     "bridge-model",
     "fabric",
     "fabric-evpn",
@@ -96,14 +95,14 @@ const EVERYTHING: [&str; 15] = [
     "loadgen",
 ];
 
-/// The tests of any crate may use this one, and nothing else may.
+/// A crate that is allowed as a dev-dependency of any crate, and never as a normal one.
 const ORACLE: &str = "oracle";
 
-/// What a crate without side effects must not name, and the reason.
+/// External crates forbidden in crates without side effects, and the reason.
 const IMPURE: &[&str] = &["tokio", "libc", "nix", "rand", "parking_lot", "tracing"];
 const PURE: &str = "it decides, and does nothing else: no I/O, clock, thread or randomness";
 
-/// Crate, crates from outside that it must never name, and the reason.
+/// Each entry is a crate, the external crates that it must not depend on, and the reason.
 const NEVER: &[(&str, &[&str], &str)] = &[
     ("user-text", IMPURE, PURE),
     ("wire", IMPURE, PURE),
@@ -132,7 +131,7 @@ struct Edge {
     inside: bool,
 }
 
-/// What is wrong with the dependencies of this workspace.
+/// Returns the workspace's violations of the dependency rule.
 pub(crate) fn findings() -> Result<Vec<String>, TreeError> {
     let metadata =
         MetadataCommand::new().manifest_path(tree::root().join("Cargo.toml")).no_deps().exec()?;
@@ -151,19 +150,20 @@ pub(crate) fn findings() -> Result<Vec<String>, TreeError> {
             )
         })
         .collect();
-    Ok(judge(&members, &edges))
+    Ok(violations(&members, &edges))
 }
 
 fn is_oracle_in_tests(dependency: &Dependency) -> bool {
     dependency.name == ORACLE && dependency.kind == DependencyKind::Development
 }
 
-fn judge(members: &BTreeSet<String>, edges: &BTreeSet<Edge>) -> Vec<String> {
+fn violations(members: &BTreeSet<String>, edges: &BTreeSet<Edge>) -> Vec<String> {
     let unknown = members.iter().filter(|name| allowed(name).is_none()).map(|name| {
         format!("{name} is not in the dependency rule: give it a row in scripts/xtask/src/deps.rs")
     });
-    let broken =
-        edges.iter().filter_map(|edge| if edge.inside { inner(edge) } else { outer(edge) });
+    let broken = edges
+        .iter()
+        .filter_map(|edge| if edge.inside { check_internal(edge) } else { check_external(edge) });
     unknown.chain(broken).collect()
 }
 
@@ -171,7 +171,7 @@ fn allowed(name: &str) -> Option<&'static [&'static str]> {
     ALLOWED.iter().find(|(from, _)| *from == name).map(|(_, to)| *to)
 }
 
-fn inner(edge: &Edge) -> Option<String> {
+fn check_internal(edge: &Edge) -> Option<String> {
     // A crate whose tests need a feature of its own depends on itself.
     if edge.from == edge.to {
         return None;
@@ -187,7 +187,7 @@ fn inner(edge: &Edge) -> Option<String> {
     ))
 }
 
-fn outer(edge: &Edge) -> Option<String> {
+fn check_external(edge: &Edge) -> Option<String> {
     let (_, _, reason) = NEVER
         .iter()
         .find(|(from, never, _)| *from == edge.from && never.contains(&edge.to.as_str()))?;

@@ -1,7 +1,7 @@
-//! `cargo run -p xtask -- COMMAND`: checks of the tree that are longer than 50 lines of shell.
+//! `cargo run -p xtask -- COMMAND`: repository checks that would take more than 50 lines of shell.
 //!
-//! Architecture invariant: it reads the tree and nothing else; no crate of the product depends on
-//! it, and it depends on none of them.
+//! Architecture invariant: xtask only reads the repository. No product crate depends on it, and it depends on none of
+//! them.
 
 mod deps;
 mod tidy;
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Writes the text to the stream that its exit code calls for.
+/// Writes `text` to stdout if `code` is 0, and to stderr otherwise.
 fn report(text: &str, code: u8) -> ExitCode {
     let written = if code == 0 {
         std::io::stdout().write_all(text.as_bytes())

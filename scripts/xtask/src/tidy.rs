@@ -1,4 +1,4 @@
-//! Checks of the tree that no compiler makes.
+//! Repository checks that the compiler does not make.
 //!
 //! Each check is a function from files to findings, so that a test can hand it a bad file.
 
@@ -12,8 +12,8 @@ use crate::tree::{self, File, TreeError};
 /// The length at which a source file is too long, in lines; aim for half of it.
 const LONGEST_FILE: usize = 600;
 
-/// Where `unsafe` may stand: the bindings, and the kernels that need an instruction set.
-const UNSAFE_HOME: &[&str] = &["pmd-config/", "fwd/src/mac/kernel", "fwd/src/isa.rs"];
+/// Path prefixes in which `unsafe` is allowed: the bindings, and the kernels that need an instruction set.
+const UNSAFE_PATHS: &[&str] = &["pmd-config/", "fwd/src/mac/kernel", "fwd/src/isa.rs"];
 
 /// Words that mark unfinished work, split so that this file does not find itself.
 const LEFT_OVERS: &[&str] =
@@ -30,12 +30,12 @@ const MACHINE_PATHS: &[&str] = &[
 /// The folders of `daemon/src`, lowest first. A folder imports only from those before it, so none is in a cycle.
 const DAEMON_LAYERS: &[&str] = &["state", "status", "drivers", "control", "api", "startup"];
 
-/// What is wrong with the tree.
+/// Runs all checks and returns their findings.
 pub(crate) fn findings() -> Result<Vec<String>, TreeError> {
     let files = tree::files()?;
     let mut found = Vec::new();
     for file in &files {
-        found.extend(unsafe_outside_its_home(file));
+        found.extend(misplaced_unsafe(file));
         found.extend(too_long(file));
         found.extend(left_overs(file));
         found.extend(machine_paths(file));
@@ -64,7 +64,7 @@ fn is_source(path: &str) -> bool {
             && (path.starts_with("scripts/") || path.starts_with(".ci/")))
 }
 
-/// `path:line: what`, for every line that `judge` finds something in.
+/// Returns `path:line: message` for every line on which `judge` returns a message.
 fn per_line(file: &File, judge: impl Fn(&str) -> Option<String>) -> Vec<String> {
     file.text
         .lines()
@@ -75,13 +75,13 @@ fn per_line(file: &File, judge: impl Fn(&str) -> Option<String>) -> Vec<String> 
         .collect()
 }
 
-fn unsafe_outside_its_home(file: &File) -> Vec<String> {
-    if !is_rust(&file.path) || UNSAFE_HOME.iter().any(|home| file.path.starts_with(home)) {
+fn misplaced_unsafe(file: &File) -> Vec<String> {
+    if !is_rust(&file.path) || UNSAFE_PATHS.iter().any(|home| file.path.starts_with(home)) {
         return Vec::new();
     }
     per_line(file, |line| {
         has_word(code_of(line), "unsafe").then(|| {
-            format!("`unsafe` belongs to {} only: find a safe way", UNSAFE_HOME.join(", "))
+            format!("`unsafe` belongs to {} only: find a safe way", UNSAFE_PATHS.join(", "))
         })
     })
 }
@@ -92,7 +92,7 @@ fn code_of(line: &str) -> &str {
     &line[..end]
 }
 
-/// Whether a word stands in the text, not as part of a longer identifier.
+/// Whether `word` occurs in `text`, other than as part of a longer identifier.
 fn has_word(text: &str, word: &str) -> bool {
     text.split(|c: char| !(c.is_alphanumeric() || c == '_')).any(|found| found == word)
 }
@@ -126,7 +126,7 @@ fn machine_paths(file: &File) -> Vec<String> {
     })
 }
 
-/// Paths in the daemon that lead to a higher layer, and modules that belong to none.
+/// Finds imports in the daemon from a higher layer, and modules outside all layers.
 fn upward_imports(file: &File) -> Vec<String> {
     let path = file.path.strip_prefix("daemon/src/");
     let Some(path) = path.filter(|path| is_rust(path) && !["lib.rs", "main.rs"].contains(path))
@@ -138,7 +138,7 @@ fn upward_imports(file: &File) -> Vec<String> {
     let Some(own) = DAEMON_LAYERS.iter().position(|layer| *layer == folder) else {
         return vec![format!("{}: move it into one of the folders {layers}", file.path)];
     };
-    // So many `super::` lead from this file to the root of the crate.
+    // Number of `super::` steps from this file to the crate root.
     let depth = path.trim_end_matches("/mod.rs").split('/').count();
     let roots = ["crate::".to_owned(), "super::".repeat(depth)];
     per_line(file, |line| {

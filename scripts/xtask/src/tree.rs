@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Why the tree could not be read.
+/// Errors in reading the repository.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TreeError {
     /// `git ls-files` did not run: no git, or not a clone.
@@ -17,7 +17,6 @@ pub(crate) enum TreeError {
     Read {
         /// Path relative to the root.
         path: String,
-        /// What the system said.
         error: std::io::Error,
     },
 }
@@ -27,16 +26,15 @@ pub(crate) enum TreeError {
 pub(crate) struct File {
     /// Path relative to the root, with forward slashes.
     pub(crate) path: String,
-    /// Its content.
     pub(crate) text: String,
 }
 
-/// The root of the repository: this crate lies two folders below it.
+/// Returns the repository root, two folders above this crate.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Every file that is tracked, or would be if it were added, and is text.
+/// Returns all text files that git tracks or does not ignore.
 pub(crate) fn files() -> Result<Vec<File>, TreeError> {
     let root = root();
     let listed = Command::new("git")
@@ -54,7 +52,7 @@ pub(crate) fn files() -> Result<Vec<File>, TreeError> {
         .collect();
     paths.sort();
     paths.dedup();
-    // A path that is listed but absent was deleted in the work tree; one that is not UTF-8 is data.
+    // Skip files that were deleted in the work tree, and binary files that are not UTF-8.
     Ok(paths
         .into_iter()
         .filter_map(|path| {
@@ -64,7 +62,7 @@ pub(crate) fn files() -> Result<Vec<File>, TreeError> {
         .collect())
 }
 
-/// One file that has to exist.
+/// Reads a file that must exist, by its path relative to the root.
 pub(crate) fn read(path: &str) -> Result<String, TreeError> {
     std::fs::read_to_string(root().join(path))
         .map_err(|error| TreeError::Read { path: path.to_owned(), error })

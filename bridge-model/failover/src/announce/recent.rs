@@ -13,17 +13,17 @@ use bridge_model::types::{IndividualMac, Name, VlanId};
 
 /// The side of the gateway on which an end host is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whereabouts {
+pub enum MacSide {
     /// Behind an access port or an external VTEP.
     Overlay,
     /// In this VLAN of the physical network.
     Vlan(VlanId),
-    /// Behind another gateway, and so on either side. Announcing it on its own side would divert its traffic.
+    /// Behind another gateway, so the side is unknown. Announcing the MAC on its own side would divert its traffic.
     Uncertain,
 }
 
-impl Whereabouts {
-    /// Of a MAC table entry, given the hosts that have a trunk.
+impl MacSide {
+    /// Returns the side of a MAC table entry. `gateways` are the hosts that have a trunk.
     pub fn of(location: &Location, gateways: &BTreeSet<&Name>) -> Self {
         let is_gateway = |peer: &str| gateways.iter().any(|host| host.as_str() == peer);
         match location.vid {
@@ -37,13 +37,12 @@ impl Whereabouts {
 /// An end host that a gateway had in its MAC table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecentMac {
-    /// Its bridge.
+    /// The bridge on which the MAC was learned.
     pub bridge: Name,
-    /// Its address.
     pub mac: IndividualMac,
-    /// Where it was.
-    pub whereabouts: Whereabouts,
-    /// When it is no longer announced.
+    /// The side of the gateway on which the MAC was learned.
+    pub side: MacSide,
+    /// Time after which the MAC is no longer announced.
     pub expires: Duration,
 }
 
@@ -57,13 +56,14 @@ impl RecentMacs {
     /// Time for which a MAC stays after it has left the MAC table: twice the usual ageing time of a switch.
     pub const LIFETIME: Duration = Duration::from_secs(600);
 
-    /// Whether the MACs of a bridge are kept. Without a VNI, a backup would not hear of one that changes sides.
+    /// Whether the MACs of a bridge are kept. Without a VNI, a backup forwarder would not learn that a MAC has changed
+    /// sides.
     pub fn covers(site: &Topology, bridge: &Name) -> bool {
         site.bridges.get(bridge).is_some_and(|bridge| bridge.vni.is_some())
             && site.index().links_of_bridge(bridge).next().is_some()
     }
 
-    /// This list with the MACs that were `seen`. Of two entries for one MAC, the newer one stays.
+    /// Returns this list merged with the MACs in `seen`. The newer of two entries for one MAC is kept.
     #[must_use]
     pub fn merged(&self, now: Duration, site: &Topology, mut seen: Vec<RecentMac>) -> Self {
         seen.extend_from_slice(&self.0);
@@ -81,15 +81,11 @@ impl RecentMacs {
     /// Whether two lists differ at most in when their entries expire.
     pub fn has_same_macs(&self, other: &Self) -> bool {
         let [ours, theirs] = [self, other].map(|list| {
-            list.0
-                .iter()
-                .map(|one| ((one.mac, &one.bridge), one.whereabouts))
-                .collect::<BTreeMap<_, _>>()
+            list.0.iter().map(|one| ((one.mac, &one.bridge), one.side)).collect::<BTreeMap<_, _>>()
         });
         ours == theirs
     }
 
-    /// The entries.
     pub fn entries(&self) -> &[RecentMac] {
         &self.0
     }
@@ -106,12 +102,12 @@ bridges: [{name: blue, vni: 5001}]
 gatewayBridges: [{name: gw}]
 vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
 
-    fn mac(number: u64, whereabouts: Whereabouts, expires: u64) -> RecentMac {
+    fn mac(number: u64, side: MacSide, expires: u64) -> RecentMac {
         let mac = MacAddr::from_u64(number).try_into().unwrap();
         RecentMac {
             bridge: "blue".parse().unwrap(),
             mac,
-            whereabouts,
+            side,
             expires: Duration::from_secs(expires),
         }
     }
@@ -122,8 +118,8 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
     }
 
     #[test]
-    fn a_mac_stays_until_it_expires_or_its_bridge_is_gone() {
-        let known = [mac(1, Whereabouts::Overlay, 600)];
+    fn recent_mac_is_kept_until_it_expires_or_its_bridge_is_deleted() {
+        let known = [mac(1, MacSide::Overlay, 600)];
         assert_eq!(merged(&known, 599, &[]), known);
         assert_eq!(merged(&known, 600, &[]), []);
         assert_eq!(
@@ -133,21 +129,21 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
     }
 
     #[test]
-    fn the_newer_whereabouts_win_whichever_come_first() {
-        let (old, new) = ([mac(1, Whereabouts::Overlay, 5)], [mac(1, Whereabouts::Uncertain, 6)]);
+    fn merge_keeps_newer_entry_in_either_order() {
+        let (old, new) = ([mac(1, MacSide::Overlay, 5)], [mac(1, MacSide::Uncertain, 6)]);
         assert_eq!(merged(&old, 0, &new), new);
         assert_eq!(merged(&new, 0, &old), new);
     }
 
     #[test]
-    fn a_full_list_drops_its_oldest_mac() {
+    fn full_list_drops_oldest_mac() {
         let seen: Vec<_> =
-            (1..).take(RecentMacs::CAPACITY + 1).map(|n| mac(n, Whereabouts::Overlay, n)).collect();
+            (1..).take(RecentMacs::CAPACITY + 1).map(|n| mac(n, MacSide::Overlay, n)).collect();
         assert_eq!(merged(&[], 0, &seen).last(), seen.get(1));
     }
 
     #[test]
-    fn a_mac_behind_another_gateway_is_not_taken_for_a_vm() {
+    fn mac_behind_another_gateway_has_uncertain_side() {
         let [gateway, host]: [Name; 2] = ["gw-b", "cn-1"].map(|name| name.parse().unwrap());
         let of = |peer, vid| {
             let location = Location {
@@ -156,10 +152,10 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
                 vid,
                 inner_vid: None,
             };
-            Whereabouts::of(&location, &[&gateway].into())
+            MacSide::of(&location, &[&gateway].into())
         };
-        assert_eq!(of(&host, None), Whereabouts::Overlay);
-        assert_eq!(of(&gateway, None), Whereabouts::Uncertain);
-        assert_eq!(of(&gateway, Some(VlanId::MIN)), Whereabouts::Vlan(VlanId::MIN));
+        assert_eq!(of(&host, None), MacSide::Overlay);
+        assert_eq!(of(&gateway, None), MacSide::Uncertain);
+        assert_eq!(of(&gateway, Some(VlanId::MIN)), MacSide::Vlan(VlanId::MIN));
     }
 }

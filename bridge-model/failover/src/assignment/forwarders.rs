@@ -1,9 +1,9 @@
-//! When the assignment has to change, and to what.
+//! Decides when the assignment must change, and picks the DF and backup of each VID.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::assignment::{
-    Arbiters, Assignment, Assignments, Incarnation, Line, Segments, Table, TooManyLines,
+    Arbiters, Assignment, Assignments, DfPair, DfTable, Incarnation, Segments, TooManyPairs,
 };
 use bridge_model::election;
 use bridge_model::replicated::NodeId;
@@ -15,60 +15,60 @@ use crate::lease::PeerView;
 /// A trunk that could forward.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// The trunk; of one that hosts share, the host.
+    /// The trunk's name, or the host's name if several hosts share the trunk.
     pub trunk: Name,
-    /// Its host.
+    /// The host that has the trunk.
     pub host: NodeId,
-    /// The VIDs that it carries.
+    /// The VIDs that the trunk carries.
     pub vids: VlanSet,
 }
 
-/// What the configuration asks for, and how things look.
+/// Inputs for the next assignment: the configuration and the observed state of the members.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
-    /// The arbiters.
+pub struct Inputs {
+    /// The arbiters for the next assignment.
     pub arbiters: Arbiters,
-    /// The timers that the site asks for.
+    /// The fail-over timers configured in the site.
     pub failover: Failover,
     /// The trunks of each segment.
     pub segments: BTreeMap<Name, Vec<Candidate>>,
-    /// How the members look ([`crate::lease::LeaseMachine::view`]).
+    /// The observed state of each member ([`crate::lease::LeaseMachine::view`]).
     pub view: BTreeMap<NodeId, PeerView>,
-    /// Whom a majority has fenced ([`crate::lease::LeaseMachine::fenced`]).
+    /// Members fenced by a majority of arbiters ([`crate::lease::LeaseMachine::fenced`]).
     pub fenced: BTreeSet<NodeId>,
-    /// Whom at least one arbiter has, and hears again ([`crate::lease::LeaseMachine::doubted`]).
+    /// Members that at least one arbiter has fenced and hears again ([`crate::lease::LeaseMachine::doubted`]).
     pub doubted: BTreeSet<NodeId>,
 }
 
-/// The assignment that should replace the present one; `None` if that serves. Only for a member that
-/// [may propose](crate::lease::LeaseMachine::may_propose).
+/// Returns the assignment that should replace the current one, or `None` if no change is needed. Call it only on a
+/// member that [may propose](crate::lease::LeaseMachine::may_propose).
 ///
-/// Whoever forwards goes on (it is not revertive), and so does the backup that took over from one that
-/// was fenced. A part that somebody lost, or nobody has, goes to a member that has been steady for a while.
+/// The choice is non-revertive: the current DF keeps its VID, as does a backup that took over from a fenced DF. A
+/// vacant DF or backup role goes to a member that has been steady for a while.
 ///
 /// Any new generation ends the lease of a detached host. While one is DF or backup, the assignment therefore changes
 /// only if some VID needs that and none would be left without a forwarder.
 pub fn propose(
     present: Option<&Assignments>,
-    wanted: &Wanted,
-) -> Result<Option<Assignment>, TooManyLines> {
+    wanted: &Inputs,
+) -> Result<Option<Assignment>, TooManyPairs> {
     let old = present.map(Assignments::current).cloned().unwrap_or_default();
     let members = wanted.members(&old);
     let mut segments = Segments::new();
-    let mut stake = Stake::Nothing;
+    let mut impact = Impact::Nothing;
     let is_any_detached = wanted.view.values().any(PeerView::is_detached);
     for (name, candidates) in &wanted.segments {
-        // Places count in the present assignment.
-        let place = old.segments.keys().position(|other| other == name);
-        let place = place.and_then(|place| u16::try_from(place).ok());
-        let segment = Segment::new(wanted, (&old, &members), place, candidates);
-        segments.insert(name.clone(), Table::new(segment.lines(old.segments.get(name)))?);
+        // Segment indices refer to the current assignment.
+        let index = old.segments.keys().position(|other| other == name);
+        let index = index.and_then(|index| u16::try_from(index).ok());
+        let segment = Segment::new(wanted, (&old, &members), index, candidates);
+        segments.insert(name.clone(), DfTable::new(segment.lines(old.segments.get(name)))?);
         if is_any_detached {
-            let line = |vid| old.segments.get(name)?.line(vid);
-            stake = VlanId::all().map(|vid| segment.stake(vid, line(vid))).fold(stake, Ord::max);
+            let line = |vid| old.segments.get(name)?.pair(vid);
+            impact = VlanId::all().map(|vid| segment.impact(vid, line(vid))).fold(impact, Ord::max);
         }
     }
-    if matches!(stake, Stake::LosesHolder | Stake::LosesLastForwarder) {
+    if matches!(impact, Impact::LosesHolder | Impact::LosesLastForwarder) {
         return Ok(None);
     }
     let next = Assignment {
@@ -79,29 +79,29 @@ pub fn propose(
         passed_over: BTreeSet::new(),
         failover: wanted.failover,
     };
-    Ok(wanted.is_worth(&old, &next).then_some(next))
+    Ok(wanted.needs_new_generation(&old, &next).then_some(next))
 }
 
-/// The assignment that follows when too few members are left for arbiters: each VID is for good the host's that
-/// `holder` names, else that of the host that is designated. Nobody stops for it: whoever forwards a VID goes on
-/// as long as the old arbiters acknowledge that, and for ever once no other host is left in the old generation.
-pub fn conclude(
+/// Returns the final assignment, used when too few members are left for arbiters. Each VID goes permanently to the host
+/// that `holder` names, or else to its current DF. Forwarding does not stop: a DF continues while the old arbiters
+/// acknowledge it, and indefinitely once no other host is left in the old generation.
+pub fn final_assignment(
     present: &Assignments,
-    wanted: &Wanted,
+    wanted: &Inputs,
     holder: impl Fn(&Name, VlanId) -> Option<NodeId>,
-) -> Result<Assignment, TooManyLines> {
+) -> Result<Assignment, TooManyPairs> {
     let old = present.current();
     let mut segments = Segments::new();
     for (name, candidates) in &wanted.segments {
         let carries =
             |vid, host| candidates.iter().any(|one| one.host == host && one.vids.contains(vid));
-        let was = |vid| old.segments.get(name)?.line(vid).map(|line| line.designated);
+        let was = |vid| old.segments.get(name)?.pair(vid).map(|line| line.designated);
         let host = |vid| holder(name, vid).or_else(|| was(vid)).filter(|host| carries(vid, *host));
-        let lines = VlanId::all().filter_map(|vid| Some((vid, Line::alone(host(vid)?))));
-        segments.insert(name.clone(), Table::new(lines)?);
+        let lines = VlanId::all().filter_map(|vid| Some((vid, DfPair::alone(host(vid)?))));
+        segments.insert(name.clone(), DfTable::new(lines)?);
     }
     let members = wanted.members(old);
-    // The timers only say how long the last leases may still last.
+    // The old timers are kept because they bound how long the last leases can run.
     let failover = old.failover;
     Ok(Assignment {
         generation: old.generation.next(),
@@ -112,10 +112,10 @@ pub fn conclude(
     })
 }
 
-impl Wanted {
-    /// Whether `next` is a reason for another generation after `old`. The same tables are one for a member that can take part
-    /// again, and may not within a generation: it has restarted, was fenced, or has given up a segment whose trunk is back.
-    pub fn is_worth(&self, old: &Assignment, next: &Assignment) -> bool {
+impl Inputs {
+    /// Whether `next` justifies a new generation after `old`. Identical tables do if a member needs a new generation to
+    /// take part again: it has restarted, was fenced, or gave up a segment whose trunk has recovered.
+    pub fn needs_new_generation(&self, old: &Assignment, next: &Assignment) -> bool {
         let differs = next.arbiters != old.arbiters
             || next.failover != old.failover
             || next.members != old.members
@@ -128,7 +128,7 @@ impl Wanted {
         differs || self.view.iter().any(is_back)
     }
 
-    /// Arbiters and hosts with trunks, each with its run as far as it is known.
+    /// Returns the arbiters and the hosts with trunks, each with its latest known incarnation.
     fn members(&self, old: &Assignment) -> BTreeMap<NodeId, Incarnation> {
         let hosts = self.segments.values().flatten().map(|candidate| candidate.host);
         let run = |member: NodeId| {
@@ -145,48 +145,48 @@ impl Wanted {
 
 /// The effect of a new generation on a VID. The greatest over all VIDs decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Stake {
+enum Impact {
     Nothing,
     /// A working DF or backup is detached.
     LosesHolder,
-    /// Its DF has failed or is draining, and a host that follows the log can replace it.
+    /// The VID's DF has failed or is draining, and a host that follows the log can replace it.
     NeedsForwarder,
-    /// A detached host forwards it, and no other could.
+    /// A detached host forwards the VID, and no other host could.
     LosesLastForwarder,
 }
 
-/// The trunks of a segment, each with what its host may do there.
+/// The trunks of a segment, each with its host's eligibility.
 struct Segment<'a>(Vec<Contender<'a>>);
 
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about one host")]
 struct Contender<'a> {
     candidate: &'a Candidate,
-    /// Nothing has stopped it, whether it is heard here or not.
+    /// The host has not restarted, been fenced or lost the segment. It need not be reachable from here.
     works: bool,
-    /// It may keep a part that it has: it works, and is not draining.
+    /// The host may keep its DF or backup role: it works and is not draining.
     keeps: bool,
-    /// It may be given a part that it has not.
+    /// The host may be given a new DF or backup role.
     is_eligible: bool,
-    /// It would not learn of the next assignment.
+    /// The host would not learn of the next assignment.
     is_detached: bool,
 }
 
 impl Contender<'_> {
-    /// It keeps its part in the next assignment.
+    /// Whether the host keeps its role in the next assignment.
     const fn stays(&self) -> bool {
         self.keeps && !self.is_detached
     }
 }
 
 impl<'a> Segment<'a> {
-    /// With the segment's place in the present assignment, if it has one there.
+    /// `index` is the segment's position in the current assignment, if it has one.
     fn new(
-        wanted: &Wanted,
+        wanted: &Inputs,
         (old, members): (&Assignment, &BTreeMap<NodeId, Incarnation>),
-        place: Option<u16>,
+        index: Option<u16>,
         candidates: &'a [Candidate],
     ) -> Self {
-        let lost = |places: &BTreeSet<u16>| place.is_some_and(|place| places.contains(&place));
+        let lost = |indices: &BTreeSet<u16>| index.is_some_and(|index| indices.contains(&index));
         let contender = |candidate: &'a Candidate| {
             let host = candidate.host;
             let view = wanted.view.get(&host);
@@ -211,15 +211,15 @@ impl<'a> Segment<'a> {
         Self(candidates.iter().map(contender).collect())
     }
 
-    fn lines(&self, old: Option<&Table>) -> impl Iterator<Item = (VlanId, Line)> {
+    fn lines(&self, old: Option<&DfTable>) -> impl Iterator<Item = (VlanId, DfPair)> {
         let mut vids = VlanSet::default();
         self.0.iter().for_each(|one| vids.add(&one.candidate.vids));
-        let line = move |vid| Some((vid, self.line(vid, old.and_then(|table| table.line(vid)))?));
+        let line = move |vid| Some((vid, self.line(vid, old.and_then(|table| table.pair(vid)))?));
         VlanId::all().filter(move |vid| vids.contains(*vid)).filter_map(line)
     }
 
-    fn line(&self, vid: VlanId, old: Option<Line>) -> Option<Line> {
-        let old_holders = || old.into_iter().flat_map(Line::holders);
+    fn line(&self, vid: VlanId, old: Option<DfPair>) -> Option<DfPair> {
+        let old_holders = || old.into_iter().flat_map(DfPair::holders);
         let carries = |host: NodeId, test: fn(&Contender<'a>) -> bool| {
             self.carriers(vid).any(|one| one.candidate.host == host && test(one))
         };
@@ -228,30 +228,31 @@ impl<'a> Segment<'a> {
             .or_else(|| self.elect(vid, None))
             .or_else(|| old_holders().find(|host| carries(*host, |one| one.works)))
             .or_else(|| old_holders().find(|host| carries(*host, |_| true)))?;
-        // The backup that there was may have been fenced, if it is back.
+        // The previous backup stays even if it was fenced, provided that it is eligible again.
         let stays = |host: &NodeId| {
             *host != designated && carries(*host, |one| one.stays() || one.is_eligible)
         };
         let backup = old_holders().find(stays).or_else(|| self.elect(vid, Some(designated)));
-        Some(Line { designated, backup })
+        Some(DfPair { designated, backup })
     }
 
-    fn stake(&self, vid: VlanId, old: Option<Line>) -> Stake {
+    fn impact(&self, vid: VlanId, old: Option<DfPair>) -> Impact {
         let carrier = |host| self.carriers(vid).find(|one| one.candidate.host == host);
-        let working =
-            || old.into_iter().flat_map(Line::holders).filter_map(carrier).filter(|one| one.works);
+        let working = || {
+            old.into_iter().flat_map(DfPair::holders).filter_map(carrier).filter(|one| one.works)
+        };
         let is_leased = old.is_some_and(|line| !line.is_alone());
         let has_successor =
             working().any(Contender::stays) || self.carriers(vid).any(|one| one.is_eligible);
         let has_df = old.and_then(|line| carrier(line.designated)).is_some_and(|one| one.keeps);
         if is_leased && !has_successor && working().next().is_some_and(|one| one.is_detached) {
-            Stake::LosesLastForwarder
+            Impact::LosesLastForwarder
         } else if !has_df && has_successor {
-            Stake::NeedsForwarder
+            Impact::NeedsForwarder
         } else if is_leased && working().any(|one| one.is_detached) {
-            Stake::LosesHolder
+            Impact::LosesHolder
         } else {
-            Stake::Nothing
+            Impact::Nothing
         }
     }
 
@@ -259,7 +260,7 @@ impl<'a> Segment<'a> {
         self.0.iter().filter(move |one| one.candidate.vids.contains(vid))
     }
 
-    /// Rendezvous hashing over the trunks of hosts that may be given a part.
+    /// Picks a host by rendezvous hashing over the trunks of eligible hosts.
     fn elect(&self, vid: VlanId, but: Option<NodeId>) -> Option<NodeId> {
         let able = || {
             let others = self.carriers(vid).filter(|one| Some(one.candidate.host) != but);

@@ -1,7 +1,7 @@
-//! Which assignment the cluster should have next.
+//! Computes the cluster's next assignment of DFs, backups and arbiters.
 
 mod forwarders;
 mod next;
 
-pub use forwarders::{Candidate, Wanted, conclude, propose};
+pub use forwarders::{Candidate, Inputs, final_assignment, propose};
 pub(crate) use next::next_assignment;

@@ -1,26 +1,26 @@
-//! The arbiters, and the rules for the first, second and last assignment.
+//! Selects the arbiters, and applies the special rules for the first, second and last assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bridge_model::assignment::{Arbiters, Assignment, Assignments, Line, Table, TooManyLines};
+use bridge_model::assignment::{Arbiters, Assignment, Assignments, DfPair, DfTable, TooManyPairs};
 use bridge_model::compile::forwarders;
 use bridge_model::replicated::{MemberRole, NodeId, Replicated};
 use bridge_model::topology::{TrunkPort, VlanSet};
 use bridge_model::types::{Name, VlanId};
 
-use super::{Candidate, Wanted, conclude, propose};
+use super::{Candidate, Inputs, final_assignment, propose};
 use crate::member::Overview;
 
-/// The assignment that should replace the present one, by the site, the members, and how they look.
+/// Returns the assignment that should replace the current one, given the site and the members' observed state.
 pub(crate) fn next_assignment(
     state: &Replicated,
     overview: &Overview,
-) -> Result<Option<Assignment>, TooManyLines> {
+) -> Result<Option<Assignment>, TooManyPairs> {
     let present = state.assignments.as_deref();
     let old = present.map(Assignments::current);
     let arbiters = arbiters(state, overview, old);
     let has_arbiters = old.is_some_and(Assignment::has_arbiters);
-    let wanted = wanted(state, overview, arbiters);
+    let wanted = inputs(state, overview, arbiters);
     if wanted.arbiters.iter().next().is_none() {
         return present
             .filter(|_| has_arbiters)
@@ -33,10 +33,10 @@ pub(crate) fn next_assignment(
     let is_first = !has_arbiters;
     if is_first && !(hosts.iter().copied().all(is_steady) && wanted.arbiters.iter().all(is_steady))
     {
-        // Whoever does not know of leases yet forwards without one: all have to be there.
+        // A host that does not know of leases yet forwards without one, so all hosts must be up.
         return Ok(None);
     }
-    // The same for whoever has not got the newest assignment: nobody may take over from it before.
+    // Likewise, no backup may be assigned until every host has the newest assignment.
     let generation = old.map(|old| old.generation);
     let has_it =
         |id: NodeId| is_steady(id) && wanted.view.get(&id).map(|view| view.claimed) >= generation;
@@ -46,56 +46,57 @@ pub(crate) fn next_assignment(
         return Ok(None);
     }
     let Some(next) = propose(present, &wanted)? else { return Ok(None) };
-    // Whoever forwards by the site when leases begin goes on: the first assignment opens its gates without a lease.
+    // When leases begin, the statically elected DF keeps its VIDs: under the first assignment it forwards without a
+    // lease.
     let passed_over = old.map(|old| old.passed_over.clone()).unwrap_or_default();
     let elected = is_first.then(|| forwarders(&state.topology, &passed_over));
-    let line = |name: &Name, vid, line: Line| {
+    let line = |name: &Name, vid, line: DfPair| {
         let candidates = wanted.segments.get(name).into_iter().flatten();
         let carriers = candidates.filter(|one| one.vids.contains(vid)).map(|one| one.host);
         let carries = |host: NodeId| carriers.clone().any(|carrier| carrier == host);
-        let was = old.and_then(|old| old.segments.get(name)?.line(vid));
+        let was = old.and_then(|old| old.segments.get(name)?.pair(vid));
         match was.filter(|was| was.is_alone() && !has_it(was.designated)) {
-            // It forwards without a lease, and nobody could tell it to stop.
+            // The DF forwards without a lease and lacks the newest assignment, so it cannot be stopped.
             Some(was) if carries(was.designated) => was,
             _ if carriers.clone().all(|carrier| carrier == line.designated) => {
-                Line::alone(line.designated)
+                DfPair::alone(line.designated)
             }
             _ if is_first => {
                 let elected = elected.as_ref().and_then(|hosts| hosts.get(&(name, vid)));
                 let elected = elected.and_then(|host| state.members.by_name(host));
                 let elected = elected.map(|member| member.id).filter(|id| carries(*id));
-                Line { designated: elected.unwrap_or(line.designated), backup: None }
+                DfPair { designated: elected.unwrap_or(line.designated), backup: None }
             }
             _ => line,
         }
     };
-    let table = |(name, table): (&Name, &Table)| {
+    let table = |(name, table): (&Name, &DfTable)| {
         let lines = table.iter().map(|(vid, one)| (vid, line(name, vid, one)));
-        // As many different lines as before, or fewer.
-        Some((name.clone(), Table::new(lines).ok()?))
+        // `Table::new` cannot fail here, because the number of distinct entries does not grow.
+        Some((name.clone(), DfTable::new(lines).ok()?))
     };
     let assignment =
         Assignment { segments: next.segments.iter().filter_map(table).collect(), ..next };
-    Ok(old.is_none_or(|old| wanted.is_worth(old, &assignment)).then_some(assignment))
+    Ok(old.is_none_or(|old| wanted.needs_new_generation(old, &assignment)).then_some(assignment))
 }
 
-fn wanted(state: &Replicated, overview: &Overview, arbiters: Arbiters) -> Wanted {
+fn inputs(state: &Replicated, overview: &Overview, arbiters: Arbiters) -> Inputs {
     let mut view = overview.view.clone();
     for (_, drained) in view.iter_mut().filter(|(id, _)| state.drained.contains_key(*id)) {
         drained.flags.draining = true;
     }
     let (fenced, doubted) = (overview.failed.members.clone(), overview.doubted.clone());
     let failover = state.topology.failover_timers();
-    Wanted { arbiters, failover, segments: segments(state), view, fenced, doubted }
+    Inputs { arbiters, failover, segments: segments(state), view, fenced, doubted }
 }
 
-/// Two cannot tell a dead host from a cut link, so who forwards follows from the site again: but for the hosts that
-/// have no part now, because they are dead, drained or no members any more.
+/// Returns the assignment that ends leases. Two voters cannot tell a dead host from a cut link, so the static election
+/// decides again. It skips hosts that are dead, drained or no longer members.
 fn last_assignment(
     state: &Replicated,
     present: &Assignments,
-    wanted: &Wanted,
-) -> Result<Assignment, TooManyLines> {
+    wanted: &Inputs,
+) -> Result<Assignment, TooManyPairs> {
     let site = &state.topology;
     let has_part = |host: &Name| {
         let member = state.members.by_name(host).map(|member| member.id);
@@ -111,11 +112,11 @@ fn last_assignment(
         let member = state.members.by_name(elected.get(&(gateway, vid))?)?;
         Some(member.id)
     };
-    Ok(Assignment { passed_over, ..conclude(present, wanted, holder)? })
+    Ok(Assignment { passed_over, ..final_assignment(present, wanted, holder)? })
 }
 
-/// Three arbiters, or five where there are so many: those that are, as long as they live, then whoever is
-/// steady. Nobody if there are not three that could.
+/// Selects three arbiters, or five if there are that many voters: live current arbiters first, then steady members.
+/// Returns an empty set if there are fewer than three voters.
 ///
 /// Only gateways have the underlay as a second path, so they displace witnesses if that makes them a majority.
 fn arbiters(state: &Replicated, overview: &Overview, old: Option<&Assignment>) -> Arbiters {
@@ -145,8 +146,8 @@ fn arbiters(state: &Replicated, overview: &Overview, old: Option<&Assignment>) -
     Arbiters::new(able.into_iter().take(count).map(|(_, id)| id)).unwrap_or_default()
 }
 
-/// The trunks that could forward, by gateway bridge. A trunk without an allowed list takes every VID, linked or
-/// not: a new link needs no new assignment.
+/// Returns the trunks that could forward, by gateway bridge. A trunk without an allowed list takes every VID, linked or
+/// not, so that a new VLAN link needs no new assignment.
 fn segments(state: &Replicated) -> BTreeMap<Name, Vec<Candidate>> {
     let site = &state.topology;
     let mut segments: BTreeMap<Name, Vec<Candidate>> = BTreeMap::new();
@@ -158,8 +159,8 @@ fn segments(state: &Replicated) -> BTreeMap<Name, Vec<Candidate>> {
     segments
 }
 
-/// A host that is drained by force gives up also what only drained hosts carry beside it; any other drained one
-/// keeps that.
+/// Makes a force-drained host give up even the VIDs that no undrained host carries. After a normal drain the host keeps
+/// those VIDs.
 fn without_forced(state: &Replicated, mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     let is_forced = |one: &Candidate| state.drained.get(&one.host).is_some_and(|one| one.forced);
     if candidates.iter().any(is_forced) {
@@ -173,7 +174,8 @@ fn without_forced(state: &Replicated, mut candidates: Vec<Candidate>) -> Vec<Can
     candidates
 }
 
-/// A trunk on one host, or on each of those that share its LAG: then their names tell them apart.
+/// Returns one candidate for a trunk, or one per host if hosts share its LAG. Those candidates are named after their
+/// hosts.
 fn candidates(state: &Replicated, trunk: &TrunkPort) -> Vec<Candidate> {
     let links = state.topology.links_of_trunk(trunk).iter();
     let hosts: BTreeSet<&Name> = links.map(|link| &link.host).collect();
@@ -228,7 +230,7 @@ trunks:
         }
     }
 
-    /// Everyone is well and runs this generation.
+    /// Returns an overview in which all members are healthy and run generation `claimed`.
     fn overview(members: u64, claimed: u64) -> Overview {
         let flags = Flags { ready: true, hears: true, ..Flags::default() };
         let view = |id| PeerView {
@@ -256,13 +258,13 @@ trunks:
     }
 
     fn backups(assignment: &Assignment) -> BTreeSet<Option<NodeId>> {
-        assignment.segments.values().flat_map(Table::lines).map(|line| line.backup).collect()
+        assignment.segments.values().flat_map(DfTable::pairs).map(|line| line.backup).collect()
     }
 
     const TRIO: [MemberRole; 3] = [MemberRole::Gateway, MemberRole::Gateway, MemberRole::Witness];
 
     #[test]
-    fn nobody_takes_over_before_every_host_knows_of_leases() {
+    fn no_backup_is_assigned_until_every_host_has_the_first_assignment() {
         let mut state = state(&TRIO);
         let first = next_assignment(&state, &overview(3, 0)).unwrap();
         assert!(first.has_arbiters());
@@ -278,7 +280,7 @@ trunks:
     }
 
     #[test]
-    fn the_first_assignment_moves_no_vlan_from_the_host_that_forwards_it_by_the_site() {
+    fn first_assignment_keeps_statically_elected_forwarders() {
         for mode in ["lease", "stp-transparent"] {
             let bridges: Vec<_> = (1..=16).map(|vid| format!("{{name: b{vid}}}")).collect();
             let link = |vid| format!("{{gatewayBridge: gw, vid: {vid}, bridge: b{vid}}}");
@@ -294,14 +296,14 @@ trunks:
 
             assert_eq!(before.len(), 16);
             for ((gateway, vid), host) in before {
-                let designated = first.segments[gateway].line(vid).unwrap().designated;
+                let designated = first.segments[gateway].pair(vid).unwrap().designated;
                 assert_eq!(designated, state.members.by_name(host).unwrap().id, "{mode}: {vid}");
             }
         }
     }
 
     #[test]
-    fn other_timers_in_the_site_make_one_new_assignment_that_moves_nothing() {
+    fn changing_timers_makes_one_new_assignment_and_moves_no_vlan() {
         let mut state = state(&TRIO);
         for generation in [0, 1] {
             let assignment = next_assignment(&state, &overview(3, generation)).unwrap();
@@ -319,7 +321,7 @@ trunks:
     }
 
     #[test]
-    fn leases_begin_only_when_all_who_forward_are_there() {
+    fn leases_begin_only_when_all_gateways_are_up() {
         let state = state(&TRIO);
         let mut overview = overview(3, 0);
         overview.view.remove(&NodeId(2));
@@ -327,7 +329,7 @@ trunks:
     }
 
     #[test]
-    fn a_host_whose_trunk_is_the_only_one_needs_no_lease_until_it_knows_of_another() {
+    fn host_with_the_only_trunk_needs_no_lease_until_it_learns_of_a_second() {
         let mut state = state(&TRIO);
         let both = Arc::clone(&state.topology);
         let mut one = Topology::clone(&both);
@@ -338,10 +340,10 @@ trunks:
             assignment
                 .segments
                 .values()
-                .flat_map(|table| table.lines().to_vec())
+                .flat_map(|table| table.pairs().to_vec())
                 .collect::<BTreeSet<_>>()
         };
-        let alone = BTreeSet::from([Line::alone(NodeId(1))]);
+        let alone = BTreeSet::from([DfPair::alone(NodeId(1))]);
         assert_eq!(lines(&first), alone);
         grant(&mut state, first);
         assert_eq!(next_assignment(&state, &overview(3, 1)), None);
@@ -356,7 +358,7 @@ trunks:
     }
 
     #[test]
-    fn two_members_have_no_leases_and_who_has_had_them_goes_back_to_the_site() {
+    fn two_member_cluster_uses_static_election_instead_of_leases() {
         let two = [MemberRole::Gateway, MemberRole::Gateway];
         assert_eq!(next_assignment(&state(&two), &overview(2, 0)), None);
 
@@ -367,7 +369,7 @@ trunks:
         let last = next_assignment(&three, &overview(2, 1)).unwrap();
         assert!(!last.has_arbiters() && last.passed_over.is_empty());
         let holders = |assignment: &Assignment| {
-            let lines = assignment.segments.values().flat_map(Table::iter);
+            let lines = assignment.segments.values().flat_map(DfTable::iter);
             lines.map(|(vid, line)| (vid, line.designated)).collect::<Vec<_>>()
         };
         assert_eq!(holders(&last), holders(&first), "nothing moves for it");
@@ -375,7 +377,7 @@ trunks:
         assert_eq!(next_assignment(&three, &overview(2, 2)), None);
     }
 
-    /// [`SITE`] with VLANs 1 to 40.
+    /// Returns [`SITE`] with VLANs 1 to 40 linked.
     fn linked() -> Arc<Topology> {
         let each = |line: fn(u16) -> String| (1..=40).map(line).collect::<String>();
         let bridges = each(|vid| format!("- {{name: b{vid}}}\n"));
@@ -384,14 +386,14 @@ trunks:
         Arc::new(site::parse("site.yaml", &text).unwrap())
     }
 
-    /// The lines of VLANs 1 to 40.
-    fn lines(assignment: &Assignment) -> BTreeSet<Line> {
+    /// Returns the distinct DF and backup pairs of VLANs 1 to 40.
+    fn lines(assignment: &Assignment) -> BTreeSet<DfPair> {
         let table = &assignment.segments[&"gw".parse::<Name>().unwrap()];
-        (1..=40).map(|vid| table.line(VlanId::new(vid).unwrap()).unwrap()).collect()
+        (1..=40).map(|vid| table.pair(VlanId::new(vid).unwrap()).unwrap()).collect()
     }
 
     #[test]
-    fn without_arbiters_who_is_gone_or_dead_or_drained_is_passed_over_until_there_are_some_again() {
+    fn static_election_skips_removed_dead_and_drained_hosts_until_arbiters_return() {
         let drain = Drain { since: WallTime(1), by: "x".to_owned(), forced: false };
         for what in ["gone", "dead", "drained"] {
             let mut state = Replicated { topology: linked(), ..state(&TRIO) };
@@ -411,13 +413,14 @@ trunks:
             state.members = Members::new(left, [removed]);
             let last = next_assignment(&state, &seen).unwrap();
             assert_eq!(last.passed_over, BTreeSet::from(["gw-2".parse().unwrap()]), "{what}");
-            assert_eq!(lines(&last), BTreeSet::from([Line::alone(NodeId(1))]), "{what}");
+            assert_eq!(lines(&last), BTreeSet::from([DfPair::alone(NodeId(1))]), "{what}");
             grant(&mut state, last);
 
-            // Arbiters again: who forwards goes on, and the other host is its backup in the end.
+            // With arbiters restored, the DF keeps forwarding, and the other host becomes its backup in the second
+            // assignment.
             state.members = trio;
             state.drained.clear();
-            let mut expected = Line { designated: NodeId(1), backup: None };
+            let mut expected = DfPair { designated: NodeId(1), backup: None };
             for generation in [3, 4] {
                 let assignment = next_assignment(&state, &overview(3, generation)).unwrap();
                 assert!(assignment.has_arbiters() && assignment.passed_over.is_empty());
@@ -429,7 +432,7 @@ trunks:
     }
 
     #[test]
-    fn a_drained_host_hands_over_what_others_carry_and_by_force_gives_up_the_rest() {
+    fn drain_moves_shared_vlans_and_forced_drain_releases_the_rest() {
         let mut state = state(&TRIO);
         let mut site = Topology::clone(&state.topology);
         let only = |vids: &[u16]| {
@@ -466,7 +469,7 @@ trunks:
     }
 
     #[test]
-    fn a_detached_gateway_keeps_its_vlans_until_another_has_to_and_can_take_them() {
+    fn detached_gateway_keeps_its_vlans_until_a_takeover_is_needed_and_possible() {
         let mut state = Replicated { topology: linked(), ..state(&TRIO) };
         for generation in [0, 1] {
             let assignment = next_assignment(&state, &overview(3, generation)).unwrap();
@@ -485,21 +488,21 @@ trunks:
         assert_eq!(next(&state, 2, |other| other.flags.draining = true), None);
 
         let repaired = next(&state, 2, |other| other.given_up = [0].into()).unwrap();
-        assert_eq!(lines(&repaired), [Line { designated: NodeId(2), backup: None }].into());
+        assert_eq!(lines(&repaired), [DfPair { designated: NodeId(2), backup: None }].into());
         assert_eq!(next(&state, 1, |own| own.unusable = [0].into()).as_ref(), Some(&repaired));
         grant(&mut state, repaired);
         assert_eq!(next(&state, 1, |_| ()), None, "it gets no part until it follows the log");
     }
 
     #[test]
-    fn gateways_are_a_majority_of_the_arbiters_if_they_can_be() {
+    fn gateways_form_the_arbiter_majority_when_possible() {
         let state = state(&[[MemberRole::Witness; 2], [MemberRole::Gateway; 2]].concat());
         let arbiters = arbiters(&state, &overview(4, 0), None);
         assert_eq!(arbiters.iter().collect::<Vec<_>>(), [1, 3, 4].map(NodeId));
     }
 
     #[test]
-    fn an_arbiter_that_is_gone_is_replaced_by_one_that_is_there() {
+    fn dead_arbiter_is_replaced_by_a_live_voter() {
         let four =
             [MemberRole::Gateway, MemberRole::Gateway, MemberRole::Witness, MemberRole::Witness];
         let state = state(&four);

@@ -1,4 +1,4 @@
-//! Chooses the VIDs that this host withholds, requests and adopts (rules C3 to C7).
+//! Chooses the VIDs that this host withholds, requests and adopts (rules CL3 to CL7).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,16 +12,16 @@ use super::peers::{Peer, Rank};
 use super::segment::Segment;
 use super::{Basis, Context};
 
-/// Whether a sibling takes part in a hand-over.
+/// A sibling's ability to take part in a hand-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     /// A live member that can forward.
     Ready,
     /// A live member that gives its VIDs up.
     Resigned,
-    /// Known, or declared, to forward nothing (rule C5).
+    /// Known, or declared, to forward nothing (rule CL5).
     Absent,
-    /// It sends heartbeats and no claims, so it runs an older release, which ignores an adoption.
+    /// Sends heartbeats but no claims: an older release, which ignores adoptions.
     Legacy,
     /// Silent, or outside this cluster.
     Unknown,
@@ -73,7 +73,7 @@ impl Segment {
     pub(super) fn presence(&self, context: &Context<'_>, host: &Name) -> Presence {
         let (now, runs) = (context.now, self.runs_of(host));
         let live = runs.clone().filter(|run| run.is_live(now) && !run.has_left(now));
-        match live.max_by_key(|run| run.heard) {
+        match live.max_by_key(|run| run.last_heard) {
             Some(run) if run.is_member() && run.claim.flags.has_resigned => Presence::Resigned,
             Some(run) if run.is_member() => Presence::Ready,
             Some(_) if context.is_alone => Presence::Absent,
@@ -93,14 +93,14 @@ impl Segment {
         }
     }
 
-    /// The VIDs that siblings carry whose presence satisfies `test`.
+    /// Returns the VIDs carried by the siblings whose presence satisfies `test`.
     fn carried_by(&self, context: &Context<'_>, test: impl Fn(Presence) -> bool) -> VlanSet {
         let siblings = self.layout.siblings.iter();
         let chosen = siblings.filter(|(host, _)| test(self.presence(context, host)));
         chosen.fold(VlanSet::default(), |all, (_, share)| all.union(&share.carried))
     }
 
-    /// The peers whose claims stand.
+    /// Returns the peers whose claims are still in force.
     pub(super) fn rivals<'a>(&'a self, context: &'a Context<'_>) -> impl Iterator<Item = &'a Peer> {
         self.peers.values().filter(|peer| {
             let host = &peer.claim.host;
@@ -118,7 +118,8 @@ impl Segment {
         })
     }
 
-    /// Whether a sibling goes by leases of which this host knows nothing.
+    /// Whether this host uses the static election while a sibling uses leases, so that this host's state is out of
+    /// date.
     pub(super) fn is_behind(&self, context: &Context<'_>) -> bool {
         context.basis == Basis::Static
             && self.rivals(context).any(|peer| {
@@ -129,7 +130,7 @@ impl Segment {
             })
     }
 
-    /// Rule C3.
+    /// Returns the VIDs to withhold because other hosts forward or request them (rule CL3).
     fn claimed_elsewhere(&self, context: &Context<'_>) -> VlanSet {
         let is_closed = self.is_behind(context) || context.is_leaving;
         let mut claimed = if is_closed { self.layout.shared.clone() } else { VlanSet::default() };
@@ -147,7 +148,8 @@ impl Segment {
         claimed
     }
 
-    /// Rule C7. A claim that was sent before this host opened a VID shows no conflict.
+    /// Yields contested VIDs to higher-ranking peers (rule CL7). A claim sent before this host opened a VID does not
+    /// count as a conflict.
     fn settle_conflicts(&mut self, context: &Context<'_>) {
         let rank = self.rank(context);
         for peer in self.peers.values_mut().filter(|peer| peer.is_verified()) {
@@ -159,7 +161,7 @@ impl Segment {
         }
     }
 
-    /// The VIDs that this host stops forwarding for another one (rules C4, C6 and C7).
+    /// Returns the VIDs that this host stops forwarding in favour of another host (rules CL4, CL6 and CL7).
     fn given_up(&self, context: &Context<'_>) -> VlanSet {
         let mut vids =
             if context.is_leaving { self.layout.shared.clone() } else { VlanSet::default() };
@@ -186,7 +188,8 @@ impl Segment {
         vids
     }
 
-    /// Rule C6: an adoption ends without a gap where this host is entitled, unless it stands in for the arbiters.
+    /// Ends, without a gap, the adoption of VIDs to which this host is entitled (rule CL6). An adoption that replaces
+    /// the need for a lease stays.
     fn end_adoptions(&mut self, context: &Context<'_>) {
         if self.adopted.is_empty() {
             return;
@@ -206,7 +209,7 @@ impl Segment {
         vids.difference(&self.carried_by(context, |presence| presence != Presence::Absent))
     }
 
-    /// The VIDs that this host should adopt (rules C4 and C5).
+    /// Returns the VIDs that this host should adopt (rules CL4 and CL5).
     fn adoptable(&mut self, context: &Context<'_>) -> VlanSet {
         let mut taken = self.adopted.clone();
         for peer in self.rivals(context) {
@@ -232,7 +235,8 @@ impl Segment {
         if is_overdue { self.won_among_ready(context, vacant).union(&alone) } else { alone }
     }
 
-    /// Rendezvous hashing, so that two hosts seldom request one VID.
+    /// Keeps the `vids` that this host wins by rendezvous hashing among the ready hosts, so that two hosts seldom
+    /// request the same VID.
     fn won_among_ready(&self, context: &Context<'_>, mut vids: VlanSet) -> VlanSet {
         let host = &context.site.host;
         let siblings = self.layout.siblings.iter().filter(|_| !context.is_alone);
@@ -261,11 +265,11 @@ impl Segment {
         confirmed
     }
 
-    /// Where to send the frames of VIDs that siblings have adopted. The newest claim for a VID counts.
+    /// Returns the VIDs that siblings have adopted, by host. The newest claim for a VID counts.
     pub(super) fn adopted_elsewhere(&self, context: &Context<'_>) -> BTreeMap<Name, VlanSet> {
         let runs = self.layout.siblings.keys().flat_map(|host| self.runs_of(host));
         let mut runs: Vec<&Peer> = runs.filter(|run| !run.is_expired(context.now)).collect();
-        runs.sort_by_key(|run| Reverse(run.heard));
+        runs.sort_by_key(|run| Reverse(run.last_heard));
         let (mut adopted, mut newer) = (BTreeMap::new(), VlanSet::default());
         for Peer { claim, .. } in runs {
             adopted.entry(claim.host.clone()).or_insert_with(|| claim.adopted.difference(&newer));

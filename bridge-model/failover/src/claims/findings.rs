@@ -11,16 +11,16 @@ use super::peers::Peer;
 use super::segment::Segment;
 use super::{Basis, Context};
 
-/// Another gateway that claims VLANs of this host without being in step with it.
+/// Another gateway that claims this host's VLANs without coordinating with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     /// The gateway bridge.
     pub gateway: Name,
     /// The host name in the other gateway's claim.
     pub host: Name,
-    /// Its VTEP.
+    /// The other gateway's VTEP.
     pub vtep: Option<IpAddr>,
-    /// Why there are two.
+    /// Why both gateways claim the VLANs.
     pub cause: Cause,
     /// The contested VIDs that this host forwards.
     pub kept: VlanSet,
@@ -31,11 +31,11 @@ pub struct Conflict {
 /// Why two gateways claim one VLAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// They run the same site in different clusters.
+    /// The gateways run the same site in different clusters.
     SplitCluster,
-    /// They run different sites.
+    /// The gateways run different sites.
     OtherSite,
-    /// They have the same keys, and different ideas of the site.
+    /// The gateways share the cluster key but disagree about the site.
     Diverged,
     /// The claim may be forged.
     Unverified,
@@ -76,7 +76,8 @@ impl fmt::Display for Conflict {
 }
 
 impl Segment {
-    /// Notes since when each peer has been in conflict. A start or a hand-over looks like one for a moment.
+    /// Records when each peer's conflict is due to be reported. The delay hides the brief overlap of claims during a
+    /// start or hand-over.
     pub(super) fn time_conflicts(&mut self, context: &Context<'_>) {
         let found: Vec<_> = self.peers.values().map(|peer| self.conflict(context, peer)).collect();
         for (peer, conflict) in self.peers.values_mut().zip(found) {
@@ -97,7 +98,8 @@ impl Segment {
         } else if !peer.is_member() && is_one_static {
             (Cause::SplitCluster, own)
         } else {
-            // An entitled host asks for what was adopted from it, and a resigned one is asked.
+            // Not a conflict: an entitled host requesting VIDs that were adopted from it, or a request to a resigned
+            // host.
             let entitled = self.entitled.difference(&self.adopted);
             let contested = claim.entitled.union(&claim.requested).intersection(&entitled);
             let doubled = peer.forwarded().intersection(&self.forwarded.vids);

@@ -1,6 +1,6 @@
 //! The wire format of a claim. Numbers are big endian.
 //!
-//! | octets | field |
+//! | bytes | field |
 //! |---|---|
 //! | 4, 1 | `SLCL`, version 1 |
 //! | 1, 1 | [`Flags`], [`Basis`] |
@@ -21,7 +21,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, VlanId};
 
 const MAGIC: [u8; 5] = *b"SLCL\x01";
-/// The most echoes in one claim. With more peers they take turns.
+/// Maximum number of echoes in one claim. With more peers, successive claims rotate through them.
 pub(super) const MAX_ECHOES: usize = 3;
 const FIXED_LEN: usize = 71;
 const MAX_STATES_LEN: usize = 1024;
@@ -30,7 +30,7 @@ const _: () = assert!(
         <= crate::heartbeat::MAX_LEN
 );
 
-/// Identifies one run of a gateway's process. The lower one wins a tie.
+/// Identifies one run of a gateway's process. The lower value wins a tie.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Run(pub u64);
 
@@ -57,24 +57,25 @@ pub enum Basis {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "one for each flag of the packet")]
 pub struct Flags {
-    /// It keeps shared VIDs closed by rule C2.
+    /// The sender keeps shared VIDs closed while it listens (rule CL2).
     pub is_listening: bool,
-    /// Its workers obey every claim that it echoes.
+    /// The sender's workers obey every claim that it echoes.
     pub is_settled: bool,
-    /// It gives up any VID that a member requests.
+    /// The sender gives up any VID that a member requests.
     pub has_resigned: bool,
-    /// Its process is about to end, and opens nothing any more.
+    /// The sender's process is about to exit and opens no more VIDs.
     pub is_leaving: bool,
     /// This copy goes to a host that the sender counts as a sibling.
     pub is_for_sibling: bool,
 }
 
-/// Where one VLAN of the sender leads. Hosts of different sites compare this.
+/// Identifies the overlay that one of the sender's VLANs is linked to. Hosts of different sites compare it to detect
+/// conflicts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Overlay {
-    /// The VLAN.
+    /// The VLAN that is described.
     pub vid: Option<VlanId>,
-    /// The VNI of its bridge; zero without one.
+    /// The VNI of the VLAN's bridge; zero if it has none.
     pub vni: u32,
     /// Digests of some VTEPs of the sender's site.
     pub vteps: [u32; 4],
@@ -83,46 +84,45 @@ pub struct Overlay {
 /// A gateway's announcement for one segment. The three sets of VIDs are disjoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The sender.
+    /// The sender's host name.
     pub host: Name,
-    /// Its VTEP.
+    /// The sender's VTEP.
     pub vtep: Option<IpAddr>,
-    /// Its run.
+    /// Identifies this run of the sender's process.
     pub run: Run,
-    /// Its clock, which orders the claims of a run.
+    /// The sender's clock, which orders the claims of one run.
     pub stamp: Duration,
-    /// The silence after which it counts as gone.
+    /// The silence after which the sender counts as gone.
     pub hold_time: Duration,
     /// A digest of the gateway bridge's name.
     pub segment: u32,
     /// The source of the sender's entitlement.
     pub basis: Basis,
-    /// Its state.
+    /// The sender's state on the segment.
     pub flags: Flags,
-    /// Where one of its VLANs leads.
+    /// The overlay that one of the sender's VLANs is linked to.
     pub overlay: Overlay,
-    /// The newest time stamps that it has received.
+    /// The newest time stamps that the sender has received from its peers.
     pub echoes: Vec<(Run, Duration)>,
-    /// VIDs that it keeps closed and wants to open.
+    /// VIDs that the sender keeps closed and wants to open.
     pub requested: VlanSet,
-    /// VIDs that it forwards by its basis.
+    /// VIDs that the sender forwards by lease or static election.
     pub entitled: VlanSet,
-    /// VIDs that it has adopted.
+    /// VIDs that the sender has adopted.
     pub adopted: VlanSet,
 }
 
-/// A claim that has arrived.
+/// A parsed claim and the result of its authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// Its content.
     pub claim: Claim,
-    /// It is sealed with this cluster's key.
+    /// The claim is sealed with this cluster's key.
     pub is_authentic: bool,
 }
 
 impl Claim {
-    /// Whether a payload is meant as a claim.
-    pub fn is_in(payload: &[u8]) -> bool {
+    /// Whether a payload starts with the magic number of a claim.
+    pub fn has_magic(payload: &[u8]) -> bool {
         payload.starts_with(&MAGIC)
     }
 
@@ -131,7 +131,7 @@ impl Claim {
         self.entitled.union(&self.adopted)
     }
 
-    /// The payload of a datagram or of a probe's envelope.
+    /// Serializes and authenticates the claim, as the payload of a datagram or loop probe.
     pub fn seal(&self, key: Option<&ClusterKey>) -> Vec<u8> {
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let vtep = match self.vtep {
@@ -141,7 +141,7 @@ impl Claim {
         };
         let (name, states) = (self.host.as_str().as_bytes(), self.states());
         let mut bytes = MAGIC.to_vec();
-        bytes.extend([self.flags.to_octet(), self.basis as u8]);
+        bytes.extend([self.flags.to_byte(), self.basis as u8]);
         bytes.extend(self.run.0.to_be_bytes());
         bytes.extend(nanos(self.stamp).to_be_bytes());
         bytes.extend(u16::try_from(self.hold_time.as_millis()).unwrap_or(u16::MAX).to_be_bytes());
@@ -173,7 +173,7 @@ impl Claim {
         states
     }
 
-    /// Reads a payload, whatever key has sealed it. Padding may follow.
+    /// Parses a payload, even one sealed with another key. Trailing padding is allowed.
     pub fn open(payload: &[u8], key: Option<&ClusterKey>) -> Option<Received> {
         let mut reader = Reader(payload.strip_prefix(&MAGIC)?);
         let claim = Self::read(&mut reader)?;
@@ -201,7 +201,7 @@ impl Claim {
         let echoes = (0..echo_count).map(|_| reader.stamp()).collect::<Option<_>>()?;
         let states_len = reader.u16()?.into();
         let states = reader.slice(states_len)?.iter();
-        let states = states.flat_map(|octet| [0, 2, 4, 6].map(|shift| octet >> shift & 3));
+        let states = states.flat_map(|byte| [0, 2, 4, 6].map(|shift| byte >> shift & 3));
         let mut sets: [VlanSet; 4] = Default::default();
         for (vid, state) in VlanId::all().zip(states.skip(1)) {
             sets[usize::from(state)].insert(vid);
@@ -215,7 +215,7 @@ impl Claim {
             hold_time,
             segment,
             basis,
-            flags: Flags::from_octet(flags),
+            flags: Flags::from_byte(flags),
             overlay,
             echoes,
             requested,
@@ -226,16 +226,16 @@ impl Claim {
 }
 
 impl Flags {
-    fn from_octet(octet: u8) -> Self {
+    fn from_byte(byte: u8) -> Self {
         let [is_listening, is_settled, has_resigned, is_leaving, is_for_sibling] =
-            std::array::from_fn(|bit| octet >> bit & 1 == 1);
+            std::array::from_fn(|bit| byte >> bit & 1 == 1);
         Self { is_listening, is_settled, has_resigned, is_leaving, is_for_sibling }
     }
 
-    fn to_octet(self) -> u8 {
+    fn to_byte(self) -> u8 {
         let Self { is_listening, is_settled, has_resigned, is_leaving, is_for_sibling } = self;
         let bits = [is_listening, is_settled, has_resigned, is_leaving, is_for_sibling];
-        bits.into_iter().rfold(0, |octet, bit| octet << 1 | u8::from(bit))
+        bits.into_iter().rfold(0, |byte, bit| byte << 1 | u8::from(bit))
     }
 }
 

@@ -1,7 +1,8 @@
 //! Claims: gateways announce what they forward, listen before they open a VLAN, and hand VLANs over without arbiters.
 //! `docs/design/claims.md` has the rules.
 //!
-//! The [`Gateway`](crate::gateway::Gateway) owns this machine, and has its [`Verdict`]s compiled.
+//! The [`Gateway`](crate::gateway::Gateway) owns this state machine, and has its [`Verdict`]s compiled into the
+//! forwarding tables.
 
 mod decide;
 mod findings;
@@ -27,18 +28,18 @@ use self::site::{Layout, Site};
 use crate::gateway::Host;
 use crate::{Timing, Vids};
 
-/// By which path a claim has come.
+/// The path on which a claim arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// By this trunk, in this VLAN.
+    /// On this trunk, in this VLAN.
     Trunk(Name, VlanId),
     /// Over the underlay, from this address.
     Underlay(IpAddr),
-    /// By the socket of the heartbeats.
+    /// On the management network, through the heartbeat socket.
     Management,
 }
 
-/// Where a claim goes.
+/// The path on which a claim is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
     /// Into this trunk, in this VLAN.
@@ -52,9 +53,8 @@ pub enum Destination {
 /// A claim to seal and send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
-    /// The claim.
     pub claim: Claim,
-    /// Where to.
+    /// The paths to send the claim on.
     pub to: Vec<Destination>,
 }
 
@@ -65,13 +65,13 @@ pub enum Setting {
     Drained(bool),
     /// Whether a member runs a release that does not follow claims.
     LegacyMembers(bool),
-    /// Whether the operator has declared the silent siblings off.
+    /// Whether the operator has declared the silent siblings down (`sluice cluster forward-alone`).
     Alone(bool),
-    /// The process ends once it [has left](Claims::has_left).
+    /// The host is shutting down. The process exits once it [has left](Claims::has_left).
     Leaving,
 }
 
-/// The gateway's leases, links and heartbeats at a turn.
+/// The gateway's lease, link and heartbeat state, as input to one poll.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
     /// The VIDs that the assignment gives this host now; `None`: the static election decides.
@@ -83,7 +83,7 @@ pub(crate) struct Facts {
     pub(crate) heartbeating: BTreeSet<Name>,
 }
 
-/// The inputs of a turn that are common to all segments.
+/// The inputs of one poll that are common to all segments.
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Context<'a> {
@@ -113,18 +113,18 @@ pub struct Claims {
     site: Site,
     basis: Basis,
     segments: BTreeMap<Name, Segment>,
-    /// The time of the last turn. Time stamps must rise.
+    /// The time of the last poll. Time stamps must strictly increase.
     stamp: Duration,
     leaving_since: Option<Duration>,
     is_drained: bool,
     is_alone: bool,
     has_legacy_members: bool,
-    /// A verdict has changed since the gateway last asked.
-    has_news: bool,
+    /// A verdict has changed since the last `take_changed`.
+    has_changed: bool,
 }
 
 impl Claims {
-    /// For a host that runs its first tables.
+    /// Creates the state machine when a host starts its first tables.
     pub(crate) fn new(now: Duration, run: Run, host: Host<'_>) -> Self {
         let mut claims = Self {
             run,
@@ -136,20 +136,21 @@ impl Claims {
             is_drained: false,
             is_alone: false,
             has_legacy_members: false,
-            has_news: false,
+            has_changed: false,
         };
         claims.publish(now, host);
         claims
     }
 
-    /// The tables of `host` are about to be published. Returns the VIDs that the static election moves here with them.
+    /// Records that the tables of `host` are about to be published. Returns the VIDs that the static election moves to
+    /// this host with them.
     pub(crate) fn publish(&mut self, now: Duration, host: Host<'_>) -> Vids {
         let mut gained = Vids::new();
         let Some(verdicts) = &host.view.verdicts else { return gained };
         let layouts = Layout::of_all(host);
         self.site = Site::new(host);
         self.segments.retain(|name, _| layouts.contains_key(name));
-        self.has_news |= verdicts.keys().any(|name| !layouts.contains_key(name));
+        self.has_changed |= verdicts.keys().any(|name| !layouts.contains_key(name));
         for (name, layout) in layouts {
             let verdict = verdicts.get(&name).cloned().unwrap_or_default();
             let segment =
@@ -161,7 +162,7 @@ impl Claims {
         gained
     }
 
-    /// Every worker runs the tables that were published last.
+    /// Records that every worker runs the tables that were published last.
     pub(crate) fn retire_tables(&mut self) {
         self.segments.values_mut().for_each(Segment::retire_tables);
     }
@@ -180,18 +181,18 @@ impl Claims {
         self.invalidate();
     }
 
-    /// The [`Facts`] have changed.
+    /// Forces a new decision on every segment after the [`Facts`] have changed.
     pub(crate) fn invalidate(&mut self) {
         self.segments.values_mut().for_each(|segment| segment.is_dirty = true);
     }
 
-    /// When the next turn has work, even without a received claim.
+    /// Returns when the next poll is due if no claim arrives before.
     pub fn due(&self) -> Option<Duration> {
         self.segments.values().map(Segment::due).min()
     }
 
-    /// Takes claims in, decides, and returns the claims to send.
-    pub(crate) fn turn(
+    /// Processes received claims, updates the verdicts, and returns the claims to send.
+    pub(crate) fn poll(
         &mut self,
         now: Duration,
         facts: &Facts,
@@ -224,8 +225,8 @@ impl Claims {
             }
             if segment.due() <= now {
                 let before = segment.verdict.clone();
-                outgoing.extend(segment.review(&context));
-                self.has_news |= segment.verdict != before;
+                outgoing.extend(segment.update(&context));
+                self.has_changed |= segment.verdict != before;
             }
         }
         let is_back = |segment: &Segment| {
@@ -246,11 +247,11 @@ impl Claims {
         Timing::of(self.site.topology.failover_timers())
     }
 
-    pub(crate) fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    pub(crate) fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
     }
 
-    /// The verdicts for the next tables, and the VIDs that they open and `running` does not.
+    /// Returns the verdicts for the next tables, and the VIDs that they open in addition to `running`.
     pub(crate) fn issue_verdicts(&mut self, running: &Verdicts) -> (Verdicts, Vids) {
         let (mut verdicts, mut gained) = (Verdicts::new(), Vids::new());
         for (name, segment) in &mut self.segments {
@@ -264,7 +265,7 @@ impl Claims {
         (verdicts, gained)
     }
 
-    /// Until when workers may forward VIDs of a segment that a sibling would open on silence.
+    /// Returns the forwarding deadline for the VIDs of a segment that a sibling would open if this host went silent.
     pub(crate) fn deadline(&self, segment: &Name) -> Duration {
         self.segments.get(segment).map_or(Duration::ZERO, |segment| segment.deadline)
     }
@@ -292,7 +293,7 @@ impl Claims {
         segments.all(|one| one.layout.own.carried.difference(&one.forwarded.vids).is_empty())
     }
 
-    /// Whether the operator's word that the silent siblings are off still holds.
+    /// Whether `sluice cluster forward-alone` is still in effect.
     pub const fn is_alone(&self) -> bool {
         self.is_alone
     }
@@ -306,7 +307,7 @@ impl Claims {
         self.segments.get(segment).is_some_and(|segment| !segment.layout.shared.is_empty())
     }
 
-    /// Whether this host stands in for its siblings, and none of them could take over.
+    /// Whether this host forwards in place of its siblings, and none of them could take over.
     pub(crate) fn is_last_gateway(&self) -> bool {
         let has_successor = |(name, segment): (&Name, &Segment)| {
             segment.layout.siblings.keys().any(|host| self.is_ready(host, name))
@@ -321,8 +322,8 @@ impl Claims {
         runs.any(|run| run.is_member() && run.is_live(self.stamp) && !run.claim.flags.has_resigned)
     }
 
-    /// By host, the VIDs that live gateways of this site announce as forwarded.
-    pub fn of_peers(&self, now: Duration) -> BTreeMap<Name, Vids> {
+    /// Returns, by host, the VIDs that live gateways of this site announce as forwarded.
+    pub fn forwarded_by_peers(&self, now: Duration) -> BTreeMap<Name, Vids> {
         let mut forwarded: BTreeMap<Name, Vids> = BTreeMap::new();
         for (name, segment) in &self.segments {
             let runs = segment.layout.siblings.keys().flat_map(|host| segment.runs_of(host));
@@ -341,7 +342,7 @@ impl Claims {
         timed.filter(|(due, _)| self.stamp >= *due).map(|(_, conflict)| conflict.clone()).collect()
     }
 
-    /// Whether the siblings of a leaving host have taken its place, or have had the time for it.
+    /// Whether this host may exit: its siblings have confirmed its departure, or the hold time has passed.
     pub fn has_left(&self, now: Duration) -> bool {
         let is_confirmed = |segment: &Segment| {
             let left_at = segment.transmitter.left_at();

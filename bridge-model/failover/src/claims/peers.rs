@@ -1,4 +1,4 @@
-//! The other claimants of a segment: which claims are taken in, how far they are trusted, and when they expire.
+//! The other claimants of a segment: which claims are accepted, how far they are trusted, and when they expire.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -9,41 +9,41 @@ use bridge_model::types::Name;
 use super::segment::Segment;
 use super::{Basis, Claim, Conflict, Context, Received, Run, Source};
 
-/// The most peers of a segment at each level of trust. An end host can make up any number.
+/// Maximum number of peers per segment and trust level, because an end host can forge any number of them.
 const MAX_PEERS: usize = 32;
-/// A claim that expires does so after this many hold times, since some come only once in each.
+/// Lifetime of an expiring claim, in hold times. Some gateways send only one claim per hold time.
 const EXPIRY: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Trust {
     /// An end host could have sent the claim.
     Unverified,
-    /// It came from the underlay, without this cluster's seal.
-    Foreign,
+    /// The claim came over the underlay, but is not sealed with this cluster's key.
+    OtherCluster,
     Member,
 }
 
-/// The higher rank keeps a contested VID (rule C7).
+/// The higher rank keeps a contested VID (rule CL7).
 pub(super) type Rank = (bool, Basis, Reverse<Run>);
 
-/// One run of another gateway.
+/// One run of another gateway's process.
 #[derive(Debug)]
 pub(super) struct Peer {
-    /// The newest one.
+    /// The peer's newest claim.
     pub(super) claim: Claim,
     pub(super) trust: Trust,
-    pub(super) heard: Duration,
-    /// When it last showed that it is on this segment.
+    pub(super) last_heard: Duration,
+    /// When a claim last showed that the peer is on this segment.
     seen_on_segment: Duration,
-    /// The newest time stamp of this host that it has echoed.
+    /// The newest time stamp of this host that the peer has echoed.
     pub(super) echo: Option<Duration>,
-    /// It runs this site, or another revision of it, so all its VIDs mean the same here.
+    /// The peer runs some revision of this site, so all its VIDs have the same meaning here.
     pub(super) is_same_site: bool,
-    /// Otherwise: the VIDs that it joins to the same overlay.
+    /// For a peer of another site: the VIDs that it links to the same overlay as this host.
     overlap: VlanSet,
-    /// The VIDs that this host has yielded to it.
+    /// The VIDs that this host has yielded to the peer.
     pub(super) won: VlanSet,
-    /// The conflict with it, and from when that is reported.
+    /// The conflict with the peer, and the time from which it is reported.
     pub(super) conflict: Option<(Duration, Conflict)>,
 }
 
@@ -52,7 +52,7 @@ impl Peer {
         Self {
             claim,
             trust,
-            heard: now,
+            last_heard: now,
             seen_on_segment: now,
             echo: None,
             is_same_site: false,
@@ -71,20 +71,20 @@ impl Peer {
     }
 
     pub(super) fn is_live(&self, now: Duration) -> bool {
-        now < self.heard + self.claim.hold_time
+        now < self.last_heard + self.claim.hold_time
     }
 
     pub(super) fn is_expired(&self, now: Duration) -> bool {
         now >= self.seen_on_segment + self.claim.hold_time * EXPIRY
     }
 
-    /// Whether it has stopped in order.
+    /// Whether the peer has shut down cleanly.
     pub(super) fn has_left(&self, now: Duration) -> bool {
         let flags = self.claim.flags;
         self.is_member() && flags.is_leaving && (flags.is_settled || !self.is_live(now))
     }
 
-    /// Whether its claim is an answer to what this host has announced since `stamp`.
+    /// Whether the peer has echoed a claim that this host sent at `stamp` or later.
     pub(super) fn has_seen(&self, stamp: Duration) -> bool {
         self.echo >= Some(stamp)
     }
@@ -111,7 +111,8 @@ impl Peer {
 }
 
 impl Segment {
-    /// The verified runs of a host of this site. There are two after a quick restart, or of a clone.
+    /// Returns the verified runs of a host of this site. There are two after a quick restart, or if the host was
+    /// cloned.
     pub(super) fn runs_of<'a>(&'a self, host: &'a Name) -> impl Iterator<Item = &'a Peer> + Clone {
         let verified = self.peers.values().filter(|peer| peer.is_verified() && peer.is_same_site);
         verified.filter(move |peer| peer.claim.host == *host)
@@ -139,7 +140,7 @@ impl Segment {
                 && claim.vtep == site.vtep(&claim.host);
         let is_other_segment = claim.segment != self.digest;
         if is_of_site && is_other_segment {
-            // Two segments of one site on one VLAN are for loop detection to judge.
+            // Two segments of one site on the same VLAN are left to loop detection.
             return;
         }
         let vni = claim.overlay.vid.and_then(|vid| site.vni(&self.name, vid));
@@ -147,7 +148,7 @@ impl Segment {
             && (self.peers.contains_key(&key) || site.shares_vtep(claim));
         let is_same_site = received.is_authentic
             || is_of_site && self.layout.siblings.contains_key(&claim.host)
-            || is_same_overlay && claim.flags.is_for_sibling && trust == Trust::Foreign;
+            || is_same_overlay && claim.flags.is_for_sibling && trust == Trust::OtherCluster;
         let vid = match source {
             Source::Trunk(_, vid) => Some(*vid).filter(|vid| claim.overlay.vid == Some(*vid)),
             Source::Underlay(_) | Source::Management => None,
@@ -183,12 +184,12 @@ impl Segment {
             }
             peer.is_same_site = is_same_site || peer.is_same_site && peer.is_verified();
             peer.echo = echo.or(peer.echo.filter(|_| peer.is_verified()));
-            (peer.claim, peer.trust, peer.heard) = (claim.clone(), trust, now);
+            (peer.claim, peer.trust, peer.last_heard) = (claim.clone(), trust, now);
             let announced = if peer.is_verified() { claim.hold_time } else { Duration::ZERO };
             peer.claim.hold_time = announced.max(context.hold_time());
         }
         if is_on_segment && peer.is_live(now) {
-            peer.seen_on_segment = peer.heard;
+            peer.seen_on_segment = peer.last_heard;
             self.transmitter.prefer(vid.filter(|_| trust >= peer.trust || !peer.is_member()));
         }
         self.is_dirty = true;
@@ -213,7 +214,7 @@ impl Segment {
         };
         match (is_verified, is_authentic) {
             (true, true) => Trust::Member,
-            (true, false) => Trust::Foreign,
+            (true, false) => Trust::OtherCluster,
             (false, _) => Trust::Unverified,
         }
     }
@@ -221,7 +222,7 @@ impl Segment {
     fn make_room(&mut self, trust: Trust) {
         let alike = self.peers.iter().filter(|(_, peer)| peer.trust == trust);
         if alike.clone().count() >= MAX_PEERS
-            && let Some((&oldest, _)) = alike.min_by_key(|(_, peer)| peer.heard)
+            && let Some((&oldest, _)) = alike.min_by_key(|(_, peer)| peer.last_heard)
         {
             self.peers.remove(&oldest);
         }
@@ -235,7 +236,7 @@ impl Segment {
             if !(peer.is_verified() && is_sibling) || self.layout.trunks.is_empty() {
                 return peer.is_expired(now);
             }
-            let has_restarted = self.runs_of(host).any(|run| run.heard > peer.heard);
+            let has_restarted = self.runs_of(host).any(|run| run.last_heard > peer.last_heard);
             if peer.has_left(now) {
                 return has_restarted;
             }
@@ -249,6 +250,6 @@ impl Segment {
 
     /// Silence counts only while this host runs and its trunk is up.
     pub(super) fn is_silent(&self, now: Duration, peer: &Peer) -> bool {
-        now >= peer.heard.max(self.listening_since) + peer.claim.hold_time
+        now >= peer.last_heard.max(self.listening_since) + peer.claim.hold_time
     }
 }

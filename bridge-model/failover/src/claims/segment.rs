@@ -1,4 +1,5 @@
-//! This host's state on one segment: listening (rule C2), the workers' deadline, and which tables may still run.
+//! This host's state on one segment: listening (rule CL2), the forwarding deadline, and the verdicts that workers may
+//! still run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,18 +26,19 @@ pub(super) struct Segment {
     /// By run, and by the digest of the peer's gateway bridge.
     pub(super) peers: BTreeMap<(Run, u32), Peer>,
     pub(super) transmitter: Transmitter,
-    /// Something has happened since the last review.
+    /// An input has changed since the last `update`.
     pub(super) is_dirty: bool,
-    /// When the segment was configured, until this host has been able to use it.
+    /// When the segment was configured; `None` once it has been usable or the grace period has ended.
     starting_since: Option<Duration>,
     /// Since when the trunk has been up and this host has run without a stall.
     pub(super) listening_since: Duration,
-    /// It has listened for long enough since then.
+    /// This host has listened long enough since `listening_since`.
     pub(super) is_informed: bool,
-    /// The deadline has passed, and is not renewed before the workers run an informed verdict.
+    /// The deadline has passed. It is renewed only once this host has listened again and the workers run the resulting
+    /// verdict.
     is_suspended: bool,
     pub(super) has_resigned: bool,
-    /// Until when workers may forward VIDs that a sibling would open on silence.
+    /// Forwarding deadline for the VIDs that a sibling would open if this host went silent.
     pub(super) deadline: Duration,
     pub(super) verdict: Verdict,
     /// The verdicts of all tables that run or are being compiled, oldest first.
@@ -53,7 +55,7 @@ pub(super) struct Segment {
     pub(super) vacant_since: Option<Duration>,
 }
 
-/// VIDs that this host announces. A claim that echoes `grown` or a later time stamp knows of them all.
+/// A set of VIDs that this host announces. A peer that echoes `grown` or a later time stamp has seen all of them.
 #[derive(Debug, Default)]
 pub(super) struct Tracked {
     pub(super) vids: VlanSet,
@@ -96,12 +98,12 @@ impl Segment {
         }
     }
 
-    /// When the next review is due.
+    /// Returns when the next `update` is due.
     pub(super) const fn due(&self) -> Duration {
         if self.is_dirty { Duration::ZERO } else { self.transmitter.next_round() }
     }
 
-    /// Tables with this layout and verdict are about to be published.
+    /// Records that tables with this layout and verdict are about to be published.
     pub(super) fn publish(&mut self, now: Duration, layout: Layout, verdict: Verdict) {
         if !self.layout.is_connected() {
             self.listening_since = now;
@@ -116,7 +118,8 @@ impl Segment {
         (self.layout, self.published, self.is_dirty) = (layout, verdict, true);
     }
 
-    /// The VIDs that the static election takes from other hosts with the next tables, because leases end or trunks go.
+    /// Returns the VIDs that the static election moves here with the next tables, because leases end or trunks are
+    /// removed.
     pub(super) fn newly_elected(&self, layout: &Layout, verdict: &Verdict) -> VlanSet {
         let open = layout.own.elected.difference(&verdict.closed(&layout.shared));
         open.intersection(&self.layout.shared)
@@ -132,7 +135,7 @@ impl Segment {
         self.verdict.clone()
     }
 
-    /// Every worker runs the newest published tables.
+    /// Records that every worker runs the newest published tables.
     pub(super) fn retire_tables(&mut self) {
         let running = self.in_tables.iter().rposition(|verdict| *verdict == self.published);
         self.in_tables.drain(..running.unwrap_or_default());
@@ -149,7 +152,7 @@ impl Segment {
         entitled.union(&verdict.adopted_by(host))
     }
 
-    /// The entitled and the adopted VIDs that a worker may forward, now or with the next tables (rule C1).
+    /// Returns the entitled and the adopted VIDs that a worker may forward, now or with the next tables (rule CL1).
     pub(super) fn exposed(&self, host: &Name) -> (VlanSet, VlanSet) {
         let (mut entitled, mut adopted) = (VlanSet::default(), self.adopted.clone());
         let candidates = self.entitled.union(&self.elected_before);
@@ -160,8 +163,8 @@ impl Segment {
         (entitled.difference(&adopted), adopted)
     }
 
-    /// Decides anew, and sends what is due.
-    pub(super) fn review(&mut self, context: &Context<'_>) -> Vec<Outgoing> {
+    /// Recomputes the verdict, and returns the claims that are due.
+    pub(super) fn update(&mut self, context: &Context<'_>) -> Vec<Outgoing> {
         self.is_dirty = false;
         if self.layout.trunks.is_empty() {
             self.expire_peers(context);

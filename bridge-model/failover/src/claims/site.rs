@@ -20,7 +20,7 @@ pub(super) struct Site {
     fabric: Arc<Learned>,
 }
 
-/// Who can forward on one segment.
+/// The hosts and trunks that can forward on one segment.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
     /// This host's trunks.
@@ -43,7 +43,7 @@ pub(super) struct Trunk {
 #[derive(Debug, Default)]
 pub(super) struct Share {
     pub(super) carried: VlanSet,
-    /// The VIDs that it wins in the static election; none while leases decide.
+    /// The VIDs that the host wins in the static election; empty while leases decide.
     pub(super) elected: VlanSet,
     pub(super) is_passed_over: bool,
 }
@@ -87,10 +87,10 @@ impl Layout {
     }
 }
 
-/// Runs the static election while this host still stands among the siblings.
+/// Runs the static election. Call it before this host is removed from `siblings`.
 fn elect(layouts: &mut BTreeMap<Name, Layout>, Host { topology, view }: Host<'_>) {
     if !layouts.values().any(|layout| !layout.trunks.is_empty() && layout.siblings.len() > 1) {
-        // An election costs a hash for each VID, at every change.
+        // Skip the election when there is no sibling: it costs one hash per VID at every change.
         for own in layouts.values_mut().filter_map(|layout| layout.siblings.get_mut(&view.host)) {
             own.elected = own.carried.clone();
         }
@@ -141,7 +141,7 @@ impl Site {
                     || self.all_vteps().any(|vtep| vtep == address))
     }
 
-    /// The VNI that a VLAN leads to; for QinQ, that of its first pair.
+    /// Returns the VNI that a VLAN is linked to; for QinQ, that of its first VID pair.
     pub(super) fn vni(&self, gateway: &Name, vid: VlanId) -> Option<u32> {
         let key = |inner_vid| LinkKey { gateway_bridge: gateway.clone(), vid, inner_vid };
         let pairs = key(None)..=key(VlanId::new(VlanId::MAX).ok());
@@ -150,9 +150,10 @@ impl Site {
         Some(vni.or_else(|| self.fabric.vnis.get(&link.bridge).copied())?.get())
     }
 
-    /// Successive `turn`s name all VTEPs of the site.
-    pub(super) fn overlay(&self, gateway: &Name, vid: VlanId, turn: usize) -> Overlay {
-        let first = turn.wrapping_mul(4).checked_rem(self.all_vteps().count()).unwrap_or_default();
+    /// Describes the overlay of a VLAN. Successive values of `sequence` rotate through all VTEPs of the site.
+    pub(super) fn overlay(&self, gateway: &Name, vid: VlanId, sequence: usize) -> Overlay {
+        let first =
+            sequence.wrapping_mul(4).checked_rem(self.all_vteps().count()).unwrap_or_default();
         let mut digests = self.all_vteps().skip(first).chain(self.all_vteps()).map(vtep_digest);
         let vteps = std::array::from_fn(|_| digests.next().unwrap_or_default());
         Overlay { vid: Some(vid), vni: self.vni(gateway, vid).unwrap_or_default(), vteps }

@@ -1,4 +1,5 @@
-//! Claims back to back, with tables that run at once. The simulation adds delays, leases and faults.
+//! Tests of directly connected claim state machines whose tables take effect at once. The simulation crate adds delays,
+//! leases and faults.
 
 use bridge_model::compile::{HostView, InterfaceView, Leases, Link};
 use bridge_model::key::ClusterKey;
@@ -67,7 +68,7 @@ struct Net {
     runs: u64,
     is_underlay_down: bool,
     allows_overlap: bool,
-    /// What an end host has seen on the trunk.
+    /// The claims that an end host could have captured on the trunk.
     recorded: Vec<(VlanId, Vec<u8>)>,
 }
 
@@ -89,7 +90,7 @@ impl Net {
         self.runs += 1;
         let claims =
             Claims::new(self.now, Run(self.runs), Host { topology: &topology, view: &view });
-        let (facts, key) = (Facts::default(), key.map(|octet| ClusterKey::new([octet; 32])));
+        let (facts, key) = (Facts::default(), key.map(|byte| ClusterKey::new([byte; 32])));
         self.nodes.insert(number, Node { claims, topology, view, facts, key, inbox: Vec::new() });
     }
 
@@ -103,7 +104,7 @@ impl Net {
         self.nodes.get_mut(&number).unwrap().claims.set(self.now, setting);
     }
 
-    /// `None`: the host goes by leases and has none.
+    /// Puts a host in lease mode with a lease for `vids`, or without a lease if `None`.
     fn lease(&mut self, number: u8, vids: Option<VlanSet>) {
         self.change(number, |node| {
             (node.view.leases, node.facts.has_lease) = (Some(Leases::none()), vids.is_some());
@@ -121,11 +122,11 @@ impl Net {
         self.now += STEP;
         let mut sent = Vec::new();
         for node in self.nodes.values_mut() {
-            for one in node.claims.turn(self.now, &node.facts, &std::mem::take(&mut node.inbox)) {
+            for one in node.claims.poll(self.now, &node.facts, &std::mem::take(&mut node.inbox)) {
                 let (from, payload) = (one.claim.vtep.unwrap(), one.claim.seal(node.key.as_ref()));
                 sent.extend(one.to.into_iter().map(|to| (from, to, payload.clone())));
             }
-            if node.claims.take_news() {
+            if node.claims.take_changed() {
                 node.run_tables(self.now);
             }
         }
@@ -175,7 +176,7 @@ impl Net {
 }
 
 #[test]
-fn the_longest_claim_reads_back_and_is_authentic_only_with_its_key() {
+fn longest_claim_round_trips_and_is_authentic_only_with_its_key() {
     let (_, payload) = Net::pair("").recorded.pop().unwrap();
     let every = |rest| VlanId::all().filter(|vid| vid.get() % 4 == rest).collect();
     let claim = Claim {
@@ -187,7 +188,7 @@ fn the_longest_claim_reads_back_and_is_authentic_only_with_its_key() {
         adopted: every(3),
         ..Claim::open(&payload, None).unwrap().claim
     };
-    let [key, other] = [1, 2].map(|octet| ClusterKey::new([octet; 32]));
+    let [key, other] = [1, 2].map(|byte| ClusterKey::new([byte; 32]));
     let sealed = claim.seal(Some(&key));
 
     assert!(sealed.len() <= crate::heartbeat::MAX_LEN);
@@ -197,7 +198,7 @@ fn the_longest_claim_reads_back_and_is_authentic_only_with_its_key() {
 }
 
 #[test]
-fn c2_a_lone_gateway_opens_at_once_and_one_with_a_silent_sibling_after_the_hold_time() {
+fn cl2_gateway_forwards_at_once_if_alone_and_after_hold_time_if_sibling_is_silent() {
     let share = Net::pair("").counts()[0];
     for (gateways, before, after) in [(&[1][..], ALL, ALL), (&[1, 2], 0, share)] {
         let mut net = Net::default();
@@ -210,7 +211,7 @@ fn c2_a_lone_gateway_opens_at_once_and_one_with_a_silent_sibling_after_the_hold_
 }
 
 #[test]
-fn c3_a_gateway_without_its_state_opens_nothing_beside_a_lease_holder() {
+fn cl3_gateway_with_lost_state_defers_to_a_lease_holder() {
     for is_underlay_down in [false, true] {
         let mut net = Net { is_underlay_down, ..Net::pair("") };
         net.nodes.remove(&2);
@@ -226,7 +227,7 @@ fn c3_a_gateway_without_its_state_opens_nothing_beside_a_lease_holder() {
 }
 
 #[test]
-fn c4_vlans_follow_each_trunk_failure_and_drain_and_do_not_move_back() {
+fn cl4_vlans_move_on_trunk_failure_or_drain_and_do_not_move_back() {
     let mut net = Net::pair("");
     for (number, expected) in [(1, [0, ALL]), (2, [ALL, 0])] {
         for link in [Link::Down, Link::Up] {
@@ -243,7 +244,7 @@ fn c4_vlans_follow_each_trunk_failure_and_drain_and_do_not_move_back() {
 }
 
 #[test]
-fn c4_gateways_without_leases_share_the_vlans_until_one_has_a_lease() {
+fn cl4_gateways_without_leases_share_the_vlans_until_one_has_a_lease() {
     let mut net = Net::pair("");
     net.lease(1, None);
     net.lease(2, None);
@@ -257,7 +258,7 @@ fn c4_gateways_without_leases_share_the_vlans_until_one_has_a_lease() {
 }
 
 #[test]
-fn c5_silence_moves_vlans_only_with_the_key() {
+fn cl5_silent_sibling_loses_vlans_only_with_failover_without_witness() {
     let share = Net::pair("").counts()[0];
     for (keys, expected) in [("", share), ("failoverWithoutWitness: true", ALL)] {
         let mut net = Net::pair(keys);
@@ -268,7 +269,7 @@ fn c5_silence_moves_vlans_only_with_the_key() {
 }
 
 #[test]
-fn c5_a_sibling_that_is_heard_on_the_trunk_alone_is_not_absent() {
+fn cl5_sibling_heard_only_on_the_trunk_keeps_its_vlans() {
     let mut net = Net::pair("failoverWithoutWitness: true");
     let before = net.counts();
     net.is_underlay_down = true;
@@ -277,7 +278,7 @@ fn c5_a_sibling_that_is_heard_on_the_trunk_alone_is_not_absent() {
 }
 
 #[test]
-fn c5_the_survivor_of_an_orderly_stop_needs_no_lease() {
+fn cl5_last_gateway_needs_no_lease_after_sibling_stops_cleanly() {
     let mut net = Net::pair("");
     net.lease(1, Some(VlanSet::all()));
     net.lease(2, Some(VlanSet::default()));
@@ -291,7 +292,7 @@ fn c5_the_survivor_of_an_orderly_stop_needs_no_lease() {
 }
 
 #[test]
-fn c5_forwarding_alone_is_reversible_and_ends_when_the_cluster_is_back() {
+fn cl5_forward_alone_can_be_undone_and_ends_when_the_cluster_recovers() {
     let mut net = Net::pair("");
     net.nodes.remove(&2);
     net.lease(1, None);
@@ -309,7 +310,7 @@ fn c5_forwarding_alone_is_reversible_and_ends_when_the_cluster_is_back() {
 }
 
 #[test]
-fn c5_forwarding_alone_overrides_a_drain_and_ends_with_the_last_sibling() {
+fn cl5_forward_alone_overrides_drain_and_ends_when_last_sibling_is_removed() {
     let mut net = Net::pair("");
     net.set(1, Setting::Drained(true));
     net.run(1);
@@ -324,7 +325,7 @@ fn c5_forwarding_alone_overrides_a_drain_and_ends_with_the_last_sibling() {
 }
 
 #[test]
-fn c6_vlans_move_back_while_a_member_runs_an_older_release() {
+fn cl6_vlans_move_back_while_a_member_runs_an_older_release() {
     let mut net = Net::pair("");
     let before = net.counts();
     net.set(1, Setting::LegacyMembers(true));
@@ -336,7 +337,7 @@ fn c6_vlans_move_back_while_a_member_runs_an_older_release() {
 }
 
 #[test]
-fn c7_the_later_of_two_sites_yields_only_if_the_overlay_is_the_same() {
+fn cl7_later_started_site_yields_vlans_only_if_it_has_the_same_overlay() {
     for (vni, counts, causes) in [(100, [0, ALL], &[Cause::OtherSite; 2][..]), (200, [ALL; 2], &[])]
     {
         let mut net = Net { allows_overlap: true, ..Net::default() };
@@ -359,9 +360,9 @@ fn forged_and_replayed_claims_neither_stop_a_forwarder_nor_delay_a_takeover() {
     let mut net = Net::pair("failoverWithoutWitness: true");
     let (recorded, share) = (net.recorded.clone(), net.counts()[0]);
     net.nodes.remove(&2);
-    for (turn, (vid, payload)) in (0..300).zip(recorded.iter().cycle()) {
+    for (round, (vid, payload)) in (0..300).zip(recorded.iter().cycle()) {
         let seen = Claim::open(payload, None).unwrap().claim;
-        for run in [Run(0), seen.run, Run(100 + turn)] {
+        for run in [Run(0), seen.run, Run(100 + round)] {
             let (entitled, requested) = (VlanSet::all(), VlanSet::default());
             let (basis, stamp, echoes) = (Basis::Leased, net.now * 2, vec![(Run(1), net.now)]);
             let forged = Claim { run, stamp, basis, echoes, requested, entitled, ..seen.clone() };

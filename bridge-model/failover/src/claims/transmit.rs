@@ -1,4 +1,4 @@
-//! When claims are sent, and where to (rule C1).
+//! Decides when claims are sent, and on which paths (rule CL1).
 
 use std::time::Duration;
 
@@ -9,19 +9,20 @@ use super::format::MAX_ECHOES;
 use super::segment::Segment;
 use super::{Claim, Context, Destination, Flags, Outgoing, Overlay, Run};
 
-/// Rounds in one hold time.
+/// Number of claim rounds per hold time.
 const ROUNDS: u8 = 5;
-/// VLANs of the lap in one round: at rest, and while listening or beside a gateway of another site.
+/// Number of VLANs that one round covers in the cycle through all VLANs: normally, and while listening or next to a
+/// gateway of another site.
 const LAP_STEPS: (usize, usize) = (1, 16);
-/// Rounds in which the site's other hosts hear that an adoption has begun or ended.
+/// Number of rounds that notify the site's other hosts that an adoption has begun or ended.
 const REPEATS: u8 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Transmitter {
     next_round: Duration,
     rounds: usize,
-    /// Counts the claims, for what takes turns in them.
-    turn: usize,
+    /// Number of claims sent; used to rotate their echoes and VTEP digests.
+    sequence: usize,
     valid_until: Duration,
     /// The last claim, and since when its state has been announced.
     last: Option<(Claim, Duration)>,
@@ -31,7 +32,7 @@ pub(super) struct Transmitter {
     unanswered: VlanSet,
     /// The VLAN in which a peer was last heard.
     preferred: Option<VlanId>,
-    /// Where the lap stands.
+    /// The last VLAN visited in the cycle through all VLANs.
     lap: Option<VlanId>,
     repeats_left: u8,
 }
@@ -41,7 +42,7 @@ impl Transmitter {
         self.next_round
     }
 
-    /// No sibling can take this host for silent before then.
+    /// Returns the earliest time at which a sibling could consider this host silent.
     pub(super) const fn valid_until(&self) -> Duration {
         self.valid_until
     }
@@ -81,7 +82,7 @@ impl Transmitter {
 }
 
 impl Claim {
-    /// Whether two claims of one run differ only in what changes with every claim.
+    /// Whether two claims of one run are equal, ignoring the fields that change with every claim.
     pub(super) fn has_same_state(&self, other: &Self) -> bool {
         let flags = |claim: &Self| Flags { is_for_sibling: false, ..claim.flags };
         (self.basis, flags(self), self.hold_time) == (other.basis, flags(other), other.hold_time)
@@ -103,7 +104,7 @@ impl Segment {
             return Vec::new();
         }
         transmitter.last = Some((claim.clone(), since.unwrap_or(now)));
-        transmitter.turn = transmitter.turn.wrapping_add(1);
+        transmitter.sequence = transmitter.sequence.wrapping_add(1);
         let is_slow_round = is_round && transmitter.rounds.is_multiple_of(ROUNDS.into());
         let informs_hosts =
             transmitter.repeats_left > 0 || is_slow_round && !claim.adopted.is_empty();
@@ -135,7 +136,8 @@ impl Segment {
             basis: context.basis,
             flags: Flags {
                 is_listening: !self.verdict.has_listened,
-                // A host that has left opens nothing again. Retracting that would end the adoption that it compiles.
+                // A host that has left opens no more VIDs. Clearing the flag would end the adoption that it is
+                // compiling.
                 is_settled: self.is_settled() || self.transmitter.left_at().is_some(),
                 has_resigned: self.has_resigned || context.is_leaving,
                 is_leaving: context.is_leaving,
@@ -149,10 +151,10 @@ impl Segment {
         }
     }
 
-    /// Verified peers come first, so that forged ones cannot crowd them out.
+    /// Returns the time stamps to echo. Verified peers come first, so that forged peers cannot crowd them out.
     fn echoes(&self, now: Duration) -> Vec<(Run, Duration)> {
         let mut peers: Vec<_> = self.peers.values().filter(|peer| peer.is_live(now)).collect();
-        let first = self.transmitter.turn.checked_rem(peers.len()).unwrap_or_default();
+        let first = self.transmitter.sequence.checked_rem(peers.len()).unwrap_or_default();
         peers.rotate_left(first);
         peers.sort_by_key(|peer| !peer.is_verified());
         peers.iter().take(MAX_ECHOES).map(|peer| (peer.claim.run, peer.claim.stamp)).collect()
@@ -175,7 +177,7 @@ impl Segment {
     fn frames(&self, context: &Context<'_>, claim: &Claim, vid: VlanId) -> Outgoing {
         let trunks = self.layout.trunks.iter();
         let trunks = trunks.filter(|(_, trunk)| trunk.is_connected && trunk.carried.contains(vid));
-        let overlay = context.site.overlay(&self.name, vid, self.transmitter.turn);
+        let overlay = context.site.overlay(&self.name, vid, self.transmitter.sequence);
         Outgoing {
             claim: Claim { overlay, ..claim.clone() },
             to: trunks.map(|(name, _)| Destination::Trunk(name.clone(), vid)).collect(),
@@ -193,22 +195,22 @@ impl Segment {
         let management = siblings.keys().cloned().map(Destination::Management);
         let to_siblings: Vec<_> = underlay.map(Destination::Underlay).chain(management).collect();
 
-        let strangers = self
+        let other_gateways = self
             .peers
             .values()
             .filter_map(|peer| peer.claim.vtep.filter(|vtep| site.trusts(&peer.claim, *vtep)));
         let hosts = informs_hosts.then(|| site.topology.hosts.keys()).into_iter().flatten();
-        let others = hosts.flat_map(|host| site.addresses(host)).chain(strangers);
+        let others = hosts.flat_map(|host| site.addresses(host)).chain(other_gateways);
         let others = others.filter(|to| site.addresses(&site.host).all(|own| own != *to));
         let to_others: Vec<_> =
             others.map(Destination::Underlay).filter(|to| !to_siblings.contains(to)).collect();
         if to_siblings.is_empty() && to_others.is_empty() {
             return Vec::new();
         }
-        let Transmitter { turn, .. } = self.transmitter;
+        let Transmitter { sequence, .. } = self.transmitter;
         let carried = &self.layout.own.carried;
-        let vid = turn.checked_rem(carried.len()).and_then(|nth| carried.iter().nth(nth));
-        let overlay = vid.map(|vid| site.overlay(&self.name, vid, turn)).unwrap_or_default();
+        let vid = sequence.checked_rem(carried.len()).and_then(|nth| carried.iter().nth(nth));
+        let overlay = vid.map(|vid| site.overlay(&self.name, vid, sequence)).unwrap_or_default();
         let copy = |is_for_sibling, to| {
             let flags = Flags { is_for_sibling, ..claim.flags };
             Outgoing { claim: Claim { flags, overlay, ..claim.clone() }, to }

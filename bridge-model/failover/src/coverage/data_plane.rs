@@ -5,27 +5,27 @@ use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
 use crate::Vids;
-use crate::gateway::{Cell, Host};
+use crate::gateway::{DeadlineSlot, Host};
 
 /// The state of a host's workers.
 #[derive(Clone, Copy, Debug)]
 pub struct DataPlane<'a> {
-    /// What the tables were compiled from.
+    /// The site and host view that the tables were compiled from.
     pub host: Host<'a>,
-    /// The tables. They reflect carrier, withdrawn trunks and blocked VLANs.
+    /// The running tables. They reflect carrier, withdrawn trunks and blocked VLANs.
     pub tables: &'a Tables,
-    /// Their standby entries that are in force.
+    /// The standby entries that are in force.
     pub failed_over: &'a FailedOver,
-    /// The interfaces that a stalled worker should poll.
+    /// The interfaces whose worker has stalled.
     pub stalled: &'a [InterfaceId],
     /// See [`Gateway::is_cut_off`](crate::gateway::Gateway::is_cut_off).
     pub is_cut_off: bool,
 }
 
 impl DataPlane<'_> {
-    /// The linked VLANs that pass between a trunk and their bridge in both directions, BUM included. `is_open` says
-    /// whether a deadline of the workers is still ahead.
-    pub fn forwarded(self, is_open: impl Fn(&Cell) -> bool) -> Vids {
+    /// Returns the linked VLANs that pass between a trunk and their bridge in both directions, BUM included. `is_open`
+    /// says whether a forwarding deadline is still running.
+    pub fn forwarded(self, is_open: impl Fn(&DeadlineSlot) -> bool) -> Vids {
         let has_taken_over = !self.failed_over.taken.is_empty();
         let changed = has_taken_over.then(|| self.tables.failed_over(self.failed_over));
         let running = DataPlane { tables: changed.as_ref().unwrap_or(self.tables), ..self };
@@ -34,9 +34,9 @@ impl DataPlane<'_> {
         for trunk in topology.trunks.values() {
             let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
             let mut interfaces = here.filter_map(|link| view.interface_id(&link.interface));
-            // The members of a LAG have the same classes.
-            if let Some(id) =
-                interfaces.find(|id| self.works(*id) && is_open(&self.cell(trunk, *id)))
+            // All members of a LAG classify VLANs alike, so one working member is enough.
+            if let Some(id) = interfaces
+                .find(|id| self.is_working(*id) && is_open(&self.deadline_slot(trunk, *id)))
             {
                 let gateway = &trunk.gateway_bridge;
                 forwarded.entry(gateway.clone()).or_default().add(&running.bridged(gateway, id));
@@ -46,16 +46,16 @@ impl DataPlane<'_> {
         forwarded
     }
 
-    fn works(self, id: InterfaceId) -> bool {
+    fn is_working(self, id: InterfaceId) -> bool {
         let has_carrier = self.host.view.interface(id).is_some_and(|one| one.link == Link::Up);
         has_carrier && !self.stalled.contains(&id)
     }
 
-    fn cell(self, trunk: &TrunkPort, id: InterfaceId) -> Cell {
+    fn deadline_slot(self, trunk: &TrunkPort, id: InterfaceId) -> DeadlineSlot {
         let gateway = self.host.topology.gateway_bridges.get(&trunk.gateway_bridge);
         let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);
         let lag = self.host.topology.lag_of_trunk(trunk).filter(|_| is_mlag);
-        lag.map_or(Cell::Trunk(id), |lag| Cell::Bum(lag.name.clone()))
+        lag.map_or(DeadlineSlot::Trunk(id), |lag| DeadlineSlot::Bum(lag.name.clone()))
     }
 
     /// The VLANs of a gateway bridge that the tables join to a bridge on this interface.
@@ -64,10 +64,10 @@ impl DataPlane<'_> {
         let Some(TaggedClasses::Trunk { classes, .. }) = tagged else { return VlanSet::default() };
         let has_lost_underlay = self.has_lost_underlay();
         let is_bridged = |class: &Class| {
-            let Class::Forward { fid, member } = class else { return false };
+            let Class::Forward { fid, bridge_port } = class else { return false };
             self.tables.fids.get(fid.index()).is_some_and(|domain| {
-                let is_stranded = has_lost_underlay && self.is_tunnelled(domain);
-                !domain.is_transit && domain.takes_floods(*member) && !is_stranded
+                let is_unreachable = has_lost_underlay && self.is_tunnelled(domain);
+                !domain.is_transit && domain.takes_floods(*bridge_port) && !is_unreachable
             })
         };
         let mut vids = self.host.topology.linked_vids(gateway);
@@ -80,7 +80,8 @@ impl DataPlane<'_> {
 
     fn has_lost_underlay(self) -> bool {
         let links = &self.tables.underlay.links;
-        self.is_cut_off || !links.is_empty() && !links.iter().any(|link| self.works(link.interface))
+        self.is_cut_off
+            || !links.is_empty() && !links.iter().any(|link| self.is_working(link.interface))
     }
 
     fn is_tunnelled(self, domain: &FidTable) -> bool {

@@ -1,4 +1,4 @@
-//! Combines what members report into what is known of each host with a trunk.
+//! Combines the members' reports into the known forwarding state of each host with a trunk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,25 +9,25 @@ use crate::Vids;
 
 /// The hosts that one member knows to be running, each with the VLANs that it forwards, if those are known.
 ///
-/// A member lists itself and the gateways that it hears on any path. So the witness learns of a gateway that has only
-/// lost its management link.
+/// A member lists itself and the gateways that it hears on any path, so a witness learns of a gateway that has lost
+/// only its management link.
 pub type Sightings = BTreeMap<Name, Option<Vids>>;
 
-/// What one member knows of the hosts with a trunk. A host that is in neither field counts as down.
+/// One member's view of the hosts with a trunk. A host that is in neither field counts as down.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    /// What each host forwards.
+    /// The VLANs that each host forwards.
     pub forwarding: BTreeMap<Name, Vids>,
     /// The hosts that may be forwarding any VLAN of their trunks.
     pub unknown: BTreeSet<Name>,
 }
 
 impl Evidence {
-    /// Combines the [fresh](super::FRESH) `reports` of members, the observer's own included. A host's word on itself
-    /// overrides that of others.
+    /// Combines the [fresh](super::FRESH) `reports` of members, including the observer's own. A host's report on itself
+    /// overrides those of others.
     ///
-    /// A host that nobody has sighted counts as down, unless the observer `may_be_cut_off` from it,
-    /// as one in a minority is.
+    /// A host that no report mentions counts as down, unless the observer `may_be_cut_off` from it, for example in a
+    /// minority partition.
     pub fn gather(
         site: &Topology,
         reports: &BTreeMap<Name, Sightings>,

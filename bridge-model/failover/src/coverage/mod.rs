@@ -1,8 +1,8 @@
 //! Finds the linked VLANs that have no working forwarder, or several.
 //!
-//! Each host reads what it forwards from its [`DataPlane`] and tells the other members. Each member combines what it
-//! hears into [`Evidence`], which its [`Monitor`] compares with the site. Assignments and elections play no part, so a
-//! mistake in them cannot hide an outage.
+//! Each host reads the VLANs that it forwards from its [`DataPlane`] and reports them to the other members. Each member
+//! combines the reports into [`Evidence`], which its [`Monitor`] compares with the site. Assignments and elections are
+//! not consulted, so a mistake in them cannot hide an outage.
 
 mod data_plane;
 mod evidence;
@@ -22,8 +22,8 @@ use crate::{Timing, Vids, vids};
 /// Maximum age of a report that counts as evidence. Members report every second.
 pub const FRESH: Duration = Duration::from_millis(2500);
 
-/// Minimum duration of a fault on the default timers. It exceeds [`FRESH`], so that the last report of a dead
-/// forwarder cannot make its successor a second one.
+/// Time that a fault must last before it is reported, on the default timers. It exceeds [`FRESH`], so that a dead
+/// forwarder's last report cannot make its successor look like a duplicate.
 pub const HOLD: Duration = Duration::from_secs(3);
 
 /// One member's verdict on the linked VLANs.
@@ -33,12 +33,12 @@ pub struct Coverage {
     pub unforwarded: Vids,
     /// The VLANs that several hosts forward.
     pub duplicated: Vids,
-    /// What the verdict rests on.
+    /// The reports on which the verdict is based.
     pub evidence: Evidence,
 }
 
 impl Coverage {
-    /// The verdict at one instant. Reports differ in age, so it can be wrong while VLANs move.
+    /// Computes the verdict for one instant. Reports differ in age, so it can be wrong while VLANs move.
     pub fn of(site: &Topology, evidence: Evidence) -> Self {
         let (mut forwarded, mut duplicated) = (Vids::new(), Vids::new());
         for of_host in evidence.forwarding.values() {
@@ -103,7 +103,7 @@ fn in_service(site: &Topology, all: &Vids) -> Vids {
     found
 }
 
-/// Reports the faults that outlast a switchover, and clears them at once.
+/// Reports the faults that last longer than a switchover, and clears them as soon as they end.
 #[derive(Debug, Default)]
 pub struct Monitor {
     unforwarded: Onsets,
@@ -111,13 +111,13 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// The faults that every call has found for [`HOLD`] and the slack of the site's timers.
-    pub fn judge(&mut self, now: Duration, site: &Topology, evidence: Evidence) -> Coverage {
+    /// Returns the faults that every call has found for at least [`HOLD`] plus the slack of the site's timers.
+    pub fn evaluate(&mut self, now: Duration, site: &Topology, evidence: Evidence) -> Coverage {
         let hold = HOLD + Timing::of(site.failover_timers()).slack;
         let Coverage { unforwarded, duplicated, evidence } = Coverage::of(site, evidence);
         Coverage {
-            unforwarded: self.unforwarded.lasting(now, hold, unforwarded),
-            duplicated: self.duplicated.lasting(now, hold, duplicated),
+            unforwarded: self.unforwarded.persistent_faults(now, hold, unforwarded),
+            duplicated: self.duplicated.persistent_faults(now, hold, duplicated),
             evidence,
         }
     }
@@ -129,8 +129,8 @@ impl Monitor {
 struct Onsets(BTreeMap<Duration, Vids>);
 
 impl Onsets {
-    /// Returns those of the `faulty` VLANs that have been so for `hold`.
-    fn lasting(&mut self, now: Duration, hold: Duration, mut faulty: Vids) -> Vids {
+    /// Returns the `faulty` VLANs whose fault has lasted for at least `hold`.
+    fn persistent_faults(&mut self, now: Duration, hold: Duration, mut faulty: Vids) -> Vids {
         let mut lasting = Vids::new();
         self.0.retain(|since, known| {
             vids::keep(known, &faulty);

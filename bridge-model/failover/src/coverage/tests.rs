@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use bridge_model::assignment::{Assignment, Assignments, Line, Table};
+use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{
     FailedOver, HostView, InterfaceView, Leases, Link, Numbering, compile,
@@ -43,24 +43,24 @@ fn vlans(raw: &[u16]) -> Vids {
     (!vids.is_empty()).then(|| (name("gw"), vids)).into_iter().collect()
 }
 
-/// Who reports, on whom, and which VLANs.
-type Said<'a> = (&'a str, &'a str, Option<&'a [u16]>);
+/// The reporting member, the host that it reports on, and that host's VLANs.
+type Sighting<'a> = (&'a str, &'a str, Option<&'a [u16]>);
 
-fn evidence(said: &[Said<'_>], may_be_cut_off: bool) -> Evidence {
+fn evidence(sightings: &[Sighting<'_>], may_be_cut_off: bool) -> Evidence {
     let mut reports: BTreeMap<Name, Sightings> = BTreeMap::new();
-    for (by, of, vids) in said {
+    for (by, of, vids) in sightings {
         reports.entry(name(by)).or_default().insert(name(of), vids.map(vlans));
     }
     Evidence::gather(&site(), &reports, may_be_cut_off)
 }
 
 #[track_caller]
-fn check(said: &[Said<'_>], unforwarded: &[u16], duplicated: &[u16]) {
-    let found = Coverage::of(&site(), evidence(said, false));
+fn check(sightings: &[Sighting<'_>], unforwarded: &[u16], duplicated: &[u16]) {
+    let found = Coverage::of(&site(), evidence(sightings, false));
     assert_eq!((found.unforwarded, found.duplicated), (vlans(unforwarded), vlans(duplicated)));
 }
 
-const A: Said<'_> = ("a", "a", Some(&[10, 30]));
+const A: Sighting<'_> = ("a", "a", Some(&[10, 30]));
 
 #[test]
 fn each_vlan_in_service_needs_exactly_one_forwarder() {
@@ -71,7 +71,7 @@ fn each_vlan_in_service_needs_exactly_one_forwarder() {
 }
 
 #[test]
-fn a_gateway_without_management_is_judged_by_what_its_peer_hears() {
+fn gateway_without_management_link_is_evaluated_from_its_peers_report() {
     check(&[A, ("a", "b", Some(&[20]))], &[], &[]);
     check(&[A, ("a", "b", Some(&[]))], &[20], &[]);
     check(&[A, ("a", "b", None)], &[], &[]);
@@ -79,12 +79,12 @@ fn a_gateway_without_management_is_judged_by_what_its_peer_hears() {
 }
 
 #[test]
-fn an_old_release_may_forward_what_its_trunks_carry_and_nothing_else() {
+fn host_with_old_release_is_assumed_to_forward_only_its_trunk_vlans() {
     check(&[("a", "a", Some(&[])), ("b", "b", None)], &[30], &[]);
 }
 
 #[test]
-fn a_member_in_a_minority_concludes_nothing_from_silence() {
+fn minority_member_does_not_report_vlans_of_silent_hosts_as_unforwarded() {
     let unforwarded = |minority| Coverage::of(&site(), evidence(&[A], minority)).unforwarded;
     assert_eq!([unforwarded(false), unforwarded(true)], [vlans(&[20]), vlans(&[])]);
 }
@@ -93,7 +93,7 @@ fn a_member_in_a_minority_concludes_nothing_from_silence() {
 fn each_vlan_fails_after_its_own_hold_time_and_recovers_at_once() {
     let (mut monitor, step) = (Monitor::default(), Duration::from_millis(1));
     let mut unforwarded = |now, forwarded: &[u16]| {
-        monitor.judge(now, &site(), evidence(&[("a", "a", Some(forwarded))], false)).unforwarded
+        monitor.evaluate(now, &site(), evidence(&[("a", "a", Some(forwarded))], false)).unforwarded
     };
     assert_eq!(unforwarded(step, &[20, 30]), vlans(&[]));
     assert_eq!(unforwarded(HOLD, &[30]), vlans(&[]));
@@ -114,8 +114,8 @@ struct Workers {
 fn forwarded(change: impl FnOnce(&mut Workers)) -> Vids {
     let interface =
         |one| InterfaceView { name: name(one), mtu: 1600, mac: MacAddr::ZERO, link: Link::Up };
-    let line = Line { designated: NodeId(2), backup: Some(NodeId(1)) };
-    let table = Table::new([(VlanId::new(20).unwrap(), line)]).unwrap();
+    let line = DfPair { designated: NodeId(2), backup: Some(NodeId(1)) };
+    let table = DfTable::new([(VlanId::new(20).unwrap(), line)]).unwrap();
     let assignment = Assignment { segments: [(name("gw"), table)].into(), ..Assignment::default() };
     let mut view = HostView::new(name("a"), ["p0", "up"].map(interface).into());
     view.leases = Some(Leases {
@@ -135,24 +135,28 @@ fn forwarded(change: impl FnOnce(&mut Workers)) -> Vids {
 }
 
 #[test]
-fn a_host_forwards_what_its_tables_and_standby_entries_open() {
+fn forwarded_vlans_include_tables_and_active_standby_entries() {
     assert_eq!(forwarded(|_| ()), vlans(&[10, 30]));
     assert_eq!(forwarded(|a| a.failed_over.taken = vlans(&[20])), vlans(&[10, 20, 30]));
 }
 
 #[test]
-fn a_vlan_needs_its_deadline_carrier_a_worker_and_no_block() {
+fn vlan_is_not_forwarded_if_expired_down_stalled_or_blocked() {
     assert_eq!(forwarded(|a| a.is_open = false), vlans(&[]));
     assert_eq!(forwarded(|a| a.view.interfaces[0].link = Link::Down), vlans(&[]));
     assert_eq!(forwarded(|a| a.stalled.push(InterfaceId(0))), vlans(&[]));
     let block = |a: &mut Workers| {
-        a.view.shut.entry(name("ta")).or_default().add(VlanId::new(10).ok(), DropReason::GuardShut);
+        a.view
+            .blocked
+            .entry(name("ta"))
+            .or_default()
+            .add(VlanId::new(10).ok(), DropReason::GuardShut);
     };
     assert_eq!(forwarded(block), vlans(&[30]));
 }
 
 #[test]
-fn only_a_bridge_without_tunnels_works_without_the_underlay() {
+fn only_bridges_without_tunnels_forward_after_underlay_loss() {
     assert_eq!(forwarded(|a| a.is_cut_off = true), vlans(&[30]));
     assert_eq!(forwarded(|a| a.view.interfaces[1].link = Link::Down), vlans(&[30]));
     assert_eq!(forwarded(|a| a.stalled.push(InterfaceId(1))), vlans(&[30]));

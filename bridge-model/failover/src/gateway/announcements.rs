@@ -1,4 +1,4 @@
-//! When MACs are announced (redundancy rule 6). [`crate::announce`] says to whom.
+//! Schedules MAC announcements (redundancy rule 6). [`crate::announce`] selects their targets.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ pub struct Round {
     pub gained: Vids,
     /// VIDs whose new forwarder may have forgotten this host's VMs.
     pub lost: Vids,
-    /// How many rounds came before since VIDs last moved.
+    /// The number of earlier rounds since VIDs last moved.
     pub number: usize,
-    /// MACs that have received a frame since the first round are left out.
+    /// Whether to skip MACs that have received a frame since the first round.
     pub skips_reached: bool,
 }
 
-/// The time in which workers watch for a takeover and its effects.
+/// The period in which workers watch for a takeover and its effects.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     next: Round,
     due: Duration,
-    /// Some VIDs have moved without a change of leases, as they also can on a host that has none.
+    /// Some VIDs have moved without a change of leases, which can also happen on a host without leases.
     is_rerouted: bool,
 }
 
@@ -36,7 +36,8 @@ impl Watch {
 }
 
 impl Gateway {
-    /// The first copy of a duplicated frame may arrive before any VID opens, so the watch begins with the news.
+    /// Starts the watch as soon as a change is reported, because the first copy of a duplicated frame may arrive before
+    /// any VID opens.
     pub(super) fn begin_watch(&mut self, now: Duration) -> &mut Watch {
         self.actions.push(Action::BeginWatch);
         let end = now + self.timing().takeover_watch();
@@ -62,7 +63,7 @@ impl Gateway {
         if gained.is_empty() {
             return;
         }
-        // VIDs that have moved before may still wait for their tables, and must not lose a round.
+        // VIDs that moved earlier may still be waiting for their tables, and must not miss a round.
         let is_alone = !self.watch.as_ref().is_some_and(Watch::has_moved);
         let [wait, ..] = self.timing().announcement_waits();
         let skips_reached = self.is_switchover_complete(now);
@@ -89,8 +90,8 @@ impl Gateway {
         let running = widened.as_ref().or(running);
         let is_closed =
             running.is_some_and(|running| self.is_closed(now, running, &watch.next.gained));
-        if is_closed && now < watch.due + self.timing().patience {
-            // So would a worker that has the tables and no lease yet.
+        if is_closed && now < watch.due + self.timing().lease_timeout {
+            // A worker that has the tables but no lease yet would also drop the announcements.
             self.watch = Some(watch);
             return;
         }
@@ -98,7 +99,7 @@ impl Gateway {
         let Some(wait) = waits.get(watch.next.number).filter(|_| watch.has_moved()) else {
             return self.actions.push(Action::EndWatch);
         };
-        // Traffic that another host forwards by now must not be drawn here again.
+        // Do not announce VIDs that another host forwards by now: that would attract their traffic again.
         match running {
             Some(running) => {
                 let mut open = self.claims.adopted();
@@ -109,13 +110,14 @@ impl Gateway {
             None => watch.next.gained.clear(),
         }
         self.actions.push(Action::Announce(watch.next.clone()));
-        // While other hosts send to the old forwarder, what it relays draws their MACs back to its trunk.
+        // While other hosts still send to the old forwarder, the frames that it relays move their MACs back to its
+        // trunk.
         watch.next.skips_reached = self.is_switchover_complete(now);
         (watch.next.number, watch.due) = (watch.next.number + 1, now + *wait);
         self.watch = Some(watch);
     }
 
-    /// Whether `running` has some of the `gained` VIDs, and may forward none of them now.
+    /// Whether `running` includes some of the `gained` VIDs, but the deadlines of all of them have expired.
     fn is_closed(&self, now: Duration, running: &Leases, gained: &Vids) -> bool {
         let Leases { assignments, hosts, .. } = running;
         let mut gained = vids::without(gained, &self.claims.adopted());
@@ -123,8 +125,8 @@ impl Gateway {
         if gained.is_empty() {
             return false;
         }
-        let mut open = vids::of_gates(assignments, |id, gate| {
-            let requirement = self.requirement(assignments, hosts, gate);
+        let mut open = vids::of_groups(assignments, |id, group| {
+            let requirement = self.requirement(assignments, hosts, group);
             self.open_until(assignments.generation(), id, requirement) > now
         });
         vids::keep(&mut open, &gained);

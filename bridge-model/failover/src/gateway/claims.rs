@@ -10,32 +10,32 @@ use crate::Vids;
 use crate::claims::{Claims, Facts, Received, Source};
 
 impl Gateway {
-    /// The claims of this host, and what it has heard of others.
+    /// Returns the claims state machine, with this host's claims and those received from others.
     pub const fn claims(&self) -> &Claims {
         &self.claims
     }
 
-    /// By host, the VIDs that other gateways announce as forwarded.
+    /// Returns, by host, the VIDs that other gateways announce as forwarded.
     pub fn peer_claims(&self, now: Duration) -> BTreeMap<Name, Vids> {
-        self.claims.of_peers(now)
+        self.claims.forwarded_by_peers(now)
     }
 
-    pub(super) fn turn_claims(&mut self, now: Duration, received: &[(Source, Received)]) {
+    pub(super) fn poll_claims(&mut self, now: Duration, received: &[(Source, Received)]) {
         if !received.is_empty() || self.claims.due().is_some_and(|due| due <= now) {
-            let outgoing = self.claims.turn(now, &self.facts(now), received);
+            let outgoing = self.claims.poll(now, &self.facts(now), received);
             if self.needs_claim_deadline() {
                 self.set_deadlines();
             }
             self.actions.extend(outgoing.into_iter().map(|one| Action::SendClaim(Box::new(one))));
         }
-        if self.claims.take_news() {
-            self.has_news = true;
+        if self.claims.take_changed() {
+            self.needs_compile = true;
             self.actions.push(Action::Wake);
         }
     }
 
     fn facts(&self, now: Duration) -> Facts {
-        // A host that dies falls silent in heartbeats well before it does in claims.
+        // Use half the hold time, so that a dead host's heartbeats count as lost well before its claims do.
         let recent = self.claims.timing().claim_hold() / 2;
         let age = now.saturating_sub(self.overview_at);
         let members = self.overview.view.iter();

@@ -1,11 +1,11 @@
-//! Until when workers may forward (rule L2), and when they need no lease at all.
+//! Computes the workers' forwarding deadlines (rule L2), and decides which VIDs need no lease.
 //!
-//! All VIDs of a trunk share one deadline: the earliest among the gates that any running tables need.
+//! All VIDs of a trunk share one deadline: the earliest among the VLAN groups that any running tables need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, Gate, GateId, Generation};
+use bridge_model::assignment::{Assignments, Generation, VlanGroup, VlanGroupId};
 use bridge_model::compile::Leases;
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
@@ -13,47 +13,48 @@ use bridge_model::types::{InterfaceId, Name};
 
 use super::{Action, Gateway, Host};
 
-/// The deadline of what needs no lease.
+/// The deadline of VIDs that need no lease.
 pub const NEVER: Duration = Duration::MAX;
 
-/// What has a deadline.
+/// Identifies the traffic that one forwarding deadline controls.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cell {
+pub enum DeadlineSlot {
     /// Data between bridges and the trunk on this interface, in both directions.
     Trunk(InterfaceId),
     /// BUM into this shared LAG.
     Bum(Name),
 }
 
-/// The gates that one set of tables needs for one cell.
+/// The VLAN groups whose leases one set of tables needs for one deadline slot.
 #[derive(Debug)]
 pub(super) struct Need {
-    cell: Cell,
+    slot: DeadlineSlot,
     generation: Generation,
-    pub(super) gates: BTreeMap<GateId, Requirement>,
-    /// All gates with a VID that the cell's trunk may carry.
-    carried: BTreeSet<GateId>,
-    /// The segment whose claims must be renewed, if a sibling would take silence for absence.
+    pub(super) groups: BTreeMap<VlanGroupId, Requirement>,
+    /// All VLAN groups with a VID that the slot's trunk may carry.
+    carried: BTreeSet<VlanGroupId>,
+    /// The segment whose claims must be renewed, if a sibling would take over when this host goes silent.
     claim: Option<Name>,
 }
 
 impl Need {
-    /// Standby entries have opened these gates.
-    pub(super) fn add_taken(&mut self, taken: &BTreeSet<GateId>) {
-        self.gates.extend(self.carried.intersection(taken).map(|id| (*id, Requirement::Lease)));
+    /// Adds the VLAN groups that standby entries have taken over.
+    pub(super) fn add_taken(&mut self, taken: &BTreeSet<VlanGroupId>) {
+        self.groups.extend(self.carried.intersection(taken).map(|id| (*id, Requirement::Lease)));
     }
 }
 
-/// What a host needs to forward by a gate.
+/// The condition under which a host may forward a VLAN group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Requirement {
     Lease,
-    /// A lease, once it has had one. The first assignment with arbiters has no backups, and the second waits for
-    /// every host, so whoever forwarded before may go on until then.
+    /// A lease, but only once the host has had one. The first assignment with arbiters has no backups, and the second
+    /// waits for every host, so the previous forwarder may continue until then.
     LeaseOnceHeld,
-    /// That the gate has opened once. The site has no other trunk for these VIDs, but had one before.
+    /// The VLAN group must have had a running deadline once. The site has no other trunk for these VIDs, but had one
+    /// before.
     OpenedOnce,
-    /// Nothing: no other host has or had a trunk for these VIDs.
+    /// No condition: no other host has or had a trunk for these VIDs.
     Nothing,
 }
 
@@ -62,16 +63,16 @@ impl Gateway {
         &self,
         assignments: &Assignments,
         hosts: &BTreeMap<NodeId, Name>,
-        gate: &Gate,
+        group: &VlanGroup,
     ) -> Requirement {
-        let line = gate.line;
+        let line = group.pair;
         if hosts.get(&line.designated) != Some(&self.host) || !assignments.current().has_arbiters()
         {
-            // Without arbiters a lease never ends, once it is sure that no other host has one.
+            // Without arbiters a lease never ends, once it is certain that no other host has one.
             Requirement::Lease
         } else if line.is_alone() {
             let was_alone =
-                gate.was.is_none_or(|was| was.holders().all(|one| one == line.designated));
+                group.previous.is_none_or(|was| was.holders().all(|one| one == line.designated));
             let never_shared = was_alone || self.is_irreplaceable;
             if never_shared { Requirement::Nothing } else { Requirement::OpenedOnce }
         } else if assignments.needs_lease(line) {
@@ -84,10 +85,10 @@ impl Gateway {
     pub(super) fn open_until(
         &self,
         generation: Generation,
-        gate: GateId,
+        group: VlanGroupId,
         requirement: Requirement,
     ) -> Duration {
-        match (requirement, self.openings.get(&(generation, gate))) {
+        match (requirement, self.deadlines.get(&(generation, group))) {
             (Requirement::Nothing, _)
             | (Requirement::LeaseOnceHeld, None)
             | (Requirement::OpenedOnce, Some(_)) => NEVER,
@@ -95,13 +96,13 @@ impl Gateway {
         }
     }
 
-    /// What the tables of `host` need.
+    /// Returns the leases and claims that the tables of `host` need, per deadline slot.
     pub(super) fn needs_of(&self, Host { topology, view }: Host<'_>) -> Vec<Need> {
-        // What needs no lease now must not keep a deadline from earlier tables.
-        let free = |cell| Need {
-            cell,
+        // A slot that needs no lease must not keep a deadline from earlier tables.
+        let free = |slot| Need {
+            slot,
             generation: Generation(0),
-            gates: BTreeMap::new(),
+            groups: BTreeMap::new(),
             carried: BTreeSet::new(),
             claim: None,
         };
@@ -121,32 +122,41 @@ impl Gateway {
             let claim = (is_exposed || !adopted.is_empty()).then_some(segment);
             let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
             for interface in here.filter_map(|link| view.interface_id(&link.interface)) {
-                let cell = lag.map_or(Cell::Trunk(interface), |lag| Cell::Bum(lag.name.clone()));
-                let claimed = Need { claim: claim.cloned(), ..free(cell.clone()) };
-                needs.extend([free(Cell::Trunk(interface)), claimed]);
+                let slot = lag.map_or(DeadlineSlot::Trunk(interface), |lag| {
+                    DeadlineSlot::Bum(lag.name.clone())
+                });
+                let claimed = Need { claim: claim.cloned(), ..free(slot.clone()) };
+                needs.extend([free(DeadlineSlot::Trunk(interface)), claimed]);
                 let leases = view.leases.as_ref();
-                needs.extend(leases.map(|leases| self.need(leases, cell, trunk, &overruled)));
+                needs.extend(leases.map(|leases| self.need(leases, slot, trunk, &overruled)));
             }
         }
         needs
     }
 
-    /// A trunk without an open VID needs nothing, so that data may pass to other trunks. Nor do VIDs that claims have `overruled`.
-    fn need(&self, leases: &Leases, cell: Cell, trunk: &TrunkPort, overruled: &VlanSet) -> Need {
+    /// Returns the leases that a trunk needs. A trunk without an open VID needs none, so that data can pass to other
+    /// trunks. VIDs that claims have `overruled` need none either.
+    fn need(
+        &self,
+        leases: &Leases,
+        slot: DeadlineSlot,
+        trunk: &TrunkPort,
+        overruled: &VlanSet,
+    ) -> Need {
         let Leases { assignments, hosts, .. } = leases;
         let open = leases.open.get(&trunk.gateway_bridge).cloned().unwrap_or_default();
         let open = open.intersection(trunk.allowed.as_ref().unwrap_or(&open)).difference(overruled);
-        let gates = assignments.gates_of(&trunk.gateway_bridge);
-        let gates = gates.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
-        let gates = gates.map(|(id, gate, _)| (id, self.requirement(assignments, hosts, gate)));
-        let carried = assignments.gates_of(&trunk.gateway_bridge).filter(|(_, _, vids)| {
+        let groups = assignments.vlan_groups_of(&trunk.gateway_bridge);
+        let groups = groups.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
+        let groups = groups.map(|(id, group, _)| (id, self.requirement(assignments, hosts, group)));
+        let carried = assignments.vlan_groups_of(&trunk.gateway_bridge).filter(|(_, _, vids)| {
             trunk.allowed.as_ref().is_none_or(|allowed| !allowed.intersection(vids).is_empty())
         });
         let carried = carried.map(|(id, ..)| id).collect();
         Need {
-            cell,
+            slot,
             generation: assignments.generation(),
-            gates: gates.collect(),
+            groups: groups.collect(),
             carried,
             claim: None,
         }
@@ -157,16 +167,16 @@ impl Gateway {
     }
 
     pub(super) fn set_deadlines(&mut self) {
-        let mut cells = BTreeMap::new();
+        let mut slots = BTreeMap::new();
         for need in self.needs.values().flatten() {
-            let deadline = cells.entry(need.cell.clone()).or_insert(NEVER);
+            let deadline = slots.entry(need.slot.clone()).or_insert(NEVER);
             if let Some(segment) = &need.claim {
                 *deadline = self.claims.deadline(segment).min(*deadline);
             }
-            for (gate, requirement) in &need.gates {
-                *deadline = self.open_until(need.generation, *gate, *requirement).min(*deadline);
+            for (group, requirement) in &need.groups {
+                *deadline = self.open_until(need.generation, *group, *requirement).min(*deadline);
             }
         }
-        self.actions.push(Action::Deadlines(cells));
+        self.actions.push(Action::Deadlines(slots));
     }
 }

@@ -1,4 +1,5 @@
-//! Which segments this host cannot use, and whether it is cut off from the underlay or is the last gateway left.
+//! Determines which segments this host cannot use, and whether it is cut off from the underlay or is the last gateway
+//! left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,26 +21,27 @@ pub struct Underlay<'a> {
     pub carrier: Link,
     /// The other ends of all tunnels.
     pub peers: &'a [Peer<'a>],
-    /// Some peer has no BFD or a session that is up. After a restart a peer drops our frames until then.
+    /// Some peer has no BFD, or a BFD session that is up. After a restart, a peer drops this host's frames until its
+    /// session is up.
     pub is_answered: bool,
-    /// Down if the host has a controller, and external VTEPs do not know of the host. Also down if its tables lack
-    /// VLANs of the site: either way it forwards only as a last resort.
+    /// Down if the host has a controller but external VTEPs do not know of the host, or if its tables lack VLANs of the
+    /// site. In both cases it forwards only as a last resort.
     pub controller: Link,
 }
 
 /// The other end of a tunnel.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer<'a> {
-    /// The host or tunnel.
+    /// The name of the host or tunnel.
     pub name: &'a Name,
-    /// BFD watches it.
+    /// BFD monitors the peer.
     pub is_watched: bool,
-    /// It is not known to be down.
+    /// The peer is not known to be down.
     pub is_up: bool,
 }
 
 impl Peer<'_> {
-    /// Whether none of a host's `peers` is reached. This stops at the first watched one that is up.
+    /// Whether none of a host's `peers` is reachable. Returns early at the first peer whose BFD session is up.
     pub fn are_lost(peers: impl Iterator<Item = Self>) -> bool {
         let (mut is_any_down, mut is_watched_down, mut is_any_up) = (false, false, false);
         for peer in peers {
@@ -57,9 +59,9 @@ impl Peer<'_> {
 /// Why a host stays out of shared LAGs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LagHold {
-    /// It has not reached a peer yet.
+    /// The host has not reached a peer yet.
     Starting,
-    /// It is isolated.
+    /// The host is isolated from the underlay.
     Isolated,
 }
 
@@ -75,19 +77,19 @@ pub(super) struct Uplink {
     /// The segments that this host cannot use.
     pub(super) unusable: BTreeSet<Name>,
     /// Since when this host has been isolated and no other gateway could use its segment.
-    nobody_left_since: Option<Duration>,
-    /// The gateways with lower numbers have had their turns to resume.
+    all_unusable_since: Option<Duration>,
+    /// The gateways with lower IDs have had their time to resume forwarding.
     is_overdue: bool,
     hold: Option<LagHold>,
-    /// Down while the host is isolated.
-    found: Link,
-    /// The same, as far as other members have been told.
+    /// The detected state: down while the host is isolated.
+    detected: Link,
+    /// The isolation state that has been reported to other members.
     pub(super) in_effect: Link,
 }
 
 impl Uplink {
     pub(super) const fn new(started: Duration) -> Self {
-        let (found, in_effect) = (Link::Up, Link::Up);
+        let (detected, in_effect) = (Link::Up, Link::Up);
         Self {
             started,
             has_reached_peer: false,
@@ -95,10 +97,10 @@ impl Uplink {
             replaceable_since: None,
             segments: BTreeSet::new(),
             unusable: BTreeSet::new(),
-            nobody_left_since: None,
+            all_unusable_since: None,
             is_overdue: false,
             hold: None,
-            found,
+            detected,
             in_effect,
         }
     }
@@ -107,43 +109,43 @@ impl Uplink {
 impl Gateway {
     /// Whether this host is isolated because it has lost its underlay.
     pub fn is_cut_off(&self) -> bool {
-        self.uplink.found == Link::Down && self.uplink.lost_since.is_some()
+        self.uplink.detected == Link::Down && self.uplink.lost_since.is_some()
     }
 
-    pub(super) fn tell_unusable(&mut self, host: Host<'_>) {
+    pub(super) fn report_unusable(&mut self, host: Host<'_>) {
         self.uplink.segments = unusable(host, Link::Down);
         self.uplink.unusable = unusable(host, self.uplink.in_effect);
         self.claims.invalidate();
-        self.tell(Order::Unusable(self.uplink.unusable.clone()));
+        self.send_order(Order::Unusable(self.uplink.unusable.clone()));
     }
 
     pub(super) fn follow_underlay(&mut self, now: Duration, underlay: Underlay<'_>) {
         let Underlay { carrier, peers, is_answered, controller } = underlay;
-        self.wait_for_turn(now);
-        // That a peer without BFD counts as up proves nothing.
+        self.update_resume_timer(now);
+        // A peer without BFD always counts as up, so it proves nothing.
         let are_all_down = !peers.iter().any(|peer| peer.is_up);
-        let telling = peers.iter().filter(|peer| are_all_down || peer.is_watched);
+        let conclusive = peers.iter().filter(|peer| are_all_down || peer.is_watched);
         let is_unanswered = Peer::are_lost(peers.iter().copied());
         let is_lost = carrier == Link::Down || is_unanswered;
         let lost_since = is_lost.then(|| self.uplink.lost_since.unwrap_or(now));
         let is_certain = lost_since.is_some_and(|at| now >= at + self.timing().underlay_lost());
-        // A lost carrier is far more often this host's own trouble than the death of the host at the other end.
+        // A lost carrier is far more often a local fault than the death of the host at the other end.
         let is_isolated = (is_certain || carrier == Link::Down)
-            && self.is_isolated(telling.map(|peer| peer.name), carrier);
-        // While this host reaches other peers, one that it does not reach is the one that is cut off.
+            && self.is_isolated(conclusive.map(|peer| peer.name), carrier);
+        // If this host reaches other peers, an unreachable peer is the one that is cut off.
         let cut_off = peers.iter().filter(|peer| !is_lost && !peer.is_up);
-        let steps_back = self.steps_back(now, controller, cut_off.map(|peer| peer.name));
+        let yields = self.should_yield(now, controller, cut_off.map(|peer| peer.name));
         let is_answered = is_answered && controller == Link::Up;
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
-        let hold = if is_isolated && is_certain || steps_back {
+        let hold = if is_isolated && is_certain || yields {
             Some(LagHold::Isolated)
         } else {
             uplink.has_reached_peer |= is_answered || now >= uplink.started + Timing::FIRST_PEER;
             (!uplink.has_reached_peer && !peers.is_empty()).then_some(LagHold::Starting)
         };
-        let link = if is_isolated || steps_back { Link::Down } else { Link::Up };
-        if std::mem::replace(&mut uplink.found, link) != link {
+        let link = if is_isolated || yields { Link::Down } else { Link::Up };
+        if std::mem::replace(&mut uplink.detected, link) != link {
             self.actions.push(Action::Uplink(link));
         }
         if std::mem::replace(&mut uplink.hold, hold) != hold {
@@ -151,13 +153,13 @@ impl Gateway {
         }
     }
 
-    /// Each other gateway, with the place of each segment that it has a part in.
+    /// Returns each other gateway with the index of each segment in which it is DF or backup.
     fn other_gateways(&self) -> BTreeSet<(NodeId, u16)> {
         let mut parts: BTreeSet<(NodeId, u16)> = match &self.assignments {
             Some(known) => {
-                let gates = known.gates().iter();
-                gates
-                    .flat_map(|gate| gate.line.holders().map(|host| (host, gate.segment)))
+                let groups = known.vlan_groups().iter();
+                groups
+                    .flat_map(|group| group.pair.holders().map(|host| (host, group.segment)))
                     .collect()
             }
             None => self.overview.view.keys().map(|member| (*member, 0)).collect(),
@@ -171,33 +173,34 @@ impl Gateway {
         self.overview.view.get(&member).is_some_and(|view| view.is_alive)
     }
 
-    fn can_use(&self, (gateway, place): &(NodeId, u16)) -> bool {
+    fn can_use(&self, (gateway, index): &(NodeId, u16)) -> bool {
         let view = self.overview.view.get(gateway);
-        view.is_some_and(|view| view.is_alive && !view.unusable.contains(place))
+        view.is_some_and(|view| view.is_alive && !view.unusable.contains(index))
     }
 
-    /// Heartbeats do not say why a gateway cannot use a segment. One that does not resume in its turn has lost its trunk.
-    fn wait_for_turn(&mut self, now: Duration) {
-        let is_nobody_left = self.uplink.in_effect == Link::Down
+    /// Tracks whether the gateways with lower IDs are overdue to resume. Heartbeats do not say why a gateway cannot use
+    /// a segment, so one that does not resume in time is assumed to have lost its trunk.
+    fn update_resume_timer(&mut self, now: Duration) {
+        let are_all_unusable = self.uplink.in_effect == Link::Down
             && !self.other_gateways().iter().any(|part| self.can_use(part));
-        let since = is_nobody_left.then(|| self.uplink.nobody_left_since.unwrap_or(now));
+        let since = are_all_unusable.then(|| self.uplink.all_unusable_since.unwrap_or(now));
         self.uplink.is_overdue = since.is_some_and(|since| {
             let me = self.me();
             let before = self.overview.view.keys().filter(|member| Some(**member) < me).count();
             now >= since + self.timing().underlay_lost() * u32::try_from(before).unwrap_or(u32::MAX)
         });
-        self.uplink.nobody_left_since = since;
+        self.uplink.all_unusable_since = since;
     }
 
-    fn goes_on(&self, part @ (gateway, _): &(NodeId, u16)) -> bool {
-        // When all have stepped back for each other, the one with the lowest number resumes.
+    fn keeps_forwarding(&self, part @ (gateway, _): &(NodeId, u16)) -> bool {
+        // If all gateways have yielded to each other, the one with the lowest ID resumes.
         let resumes = self.uplink.in_effect == Link::Down && Some(*gateway) < self.me();
         self.can_use(part) || resumes && !self.uplink.is_overdue && self.is_alive(*gateway)
     }
 
-    /// Whether this host leaves its segments to another gateway because its controller is down. Gateways that lose a
-    /// controller together take turns, the highest number first, so that the last one never stops.
-    fn steps_back<'a>(
+    /// Whether this host yields its segments to another gateway because its controller is down. Gateways that lose a
+    /// controller together yield one by one, highest ID first, so that the last one never stops.
+    fn should_yield<'a>(
         &mut self,
         now: Duration,
         controller: Link,
@@ -208,12 +211,12 @@ impl Gateway {
             && controller == Link::Down
             && self.has_arbiters()
         {
-            let is_ours = |place: u16| {
-                let name = known.current().segments.keys().nth(place.into());
+            let is_ours = |index: u16| {
+                let name = known.current().segments.keys().nth(index.into());
                 name.is_some_and(|name| self.uplink.segments.contains(name))
             };
             let parts = self.other_gateways();
-            let parts = parts.iter().filter(|part| is_ours(part.1) && self.goes_on(part));
+            let parts = parts.iter().filter(|part| is_ours(part.1) && self.keeps_forwarding(part));
             others.extend(parts.map(|(gateway, _)| *gateway));
         } else if controller == Link::Down {
             let is_ready =
@@ -225,12 +228,12 @@ impl Gateway {
         }
         let since = (!others.is_empty()).then(|| self.uplink.replaceable_since.unwrap_or(now));
         self.uplink.replaceable_since = since;
-        let turn = 1 + others.iter().filter(|other| Some(**other) > self.me()).count();
-        let wait = self.timing().underlay_lost() * u32::try_from(turn).unwrap_or(u32::MAX);
-        since.is_some_and(|since| self.uplink.found == Link::Down || now >= since + wait)
+        let position = 1 + others.iter().filter(|other| Some(**other) > self.me()).count();
+        let wait = self.timing().underlay_lost() * u32::try_from(position).unwrap_or(u32::MAX);
+        since.is_some_and(|since| self.uplink.detected == Link::Down || now >= since + wait)
     }
 
-    /// Whether the fabric is better left to the other gateways, now that this host has `lost` all its peers.
+    /// Whether this host should leave forwarding to the other gateways, given that it has `lost` all its peers.
     pub(super) fn is_isolated<'a>(
         &self,
         mut lost: impl Iterator<Item = &'a Name>,
@@ -238,19 +241,19 @@ impl Gateway {
     ) -> bool {
         let lacks_lease = self.has_arbiters() && self.overview.lease.is_none();
         if !self.is_attached || lacks_lease && !self.claims.is_last_gateway() {
-            // It knows nothing of the others, or does not hear the arbiters either.
+            // This host knows nothing of the other gateways, or cannot hear the arbiters either.
             return true;
         }
         let parts = self.other_gateways();
         let is_gateway =
             |peer: &Name| parts.iter().any(|(gateway, _)| Some(*gateway) == self.member(peer));
-        // Gateways that have lost only each other are equally cut off, so all go on.
-        parts.iter().any(|part| self.goes_on(part))
+        // Gateways that have lost only each other are equally cut off, so all keep forwarding.
+        parts.iter().any(|part| self.keeps_forwarding(part))
             && (carrier == Link::Down || lost.any(|peer| !is_gateway(peer)))
     }
 }
 
-/// The segments to which no working trunk of this host leads. A VLAN that loop detection has blocked does not count,
+/// Returns the segments on which this host has no working trunk. A VLAN blocked by loop detection does not count,
 /// because another forwarder would close the same loop.
 pub(super) fn unusable(host: Host<'_>, uplink: Link) -> BTreeSet<Name> {
     let Host { topology, view } = host;
@@ -266,13 +269,13 @@ pub(super) fn unusable(host: Host<'_>, uplink: Link) -> BTreeSet<Name> {
     usable.into_iter().filter(|(_, usable)| !usable).map(|(name, _)| name.clone()).collect()
 }
 
-/// Whether a trunk is up, has carrier on this host, and is not err-disabled as a whole by a guard.
+/// Whether a trunk is up, has carrier on this host, and is not err-disabled as a whole by BPDU guard or root guard.
 pub(crate) fn is_connected(Host { topology, view }: Host<'_>, trunk: &TrunkPort) -> bool {
     let has_carrier = |link: &Binding| {
         let interface = view.interface_id(&link.interface).and_then(|id| view.interface(id));
         link.host == view.host && interface.is_some_and(|one| one.link == Link::Up)
     };
-    let blocked = view.shut.get(&trunk.name).and_then(|shut| shut.port);
+    let blocked = view.blocked.get(&trunk.name).and_then(|port_blocks| port_blocks.port);
     trunk.admin.is_up()
         && topology.links_of_trunk(trunk).iter().any(has_carrier)
         && topology.lag_of_trunk(trunk).is_none_or(|lag| view.lags_up.contains(&lag.name))

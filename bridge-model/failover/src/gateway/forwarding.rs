@@ -1,9 +1,9 @@
-//! Which VIDs the next tables forward, and what a restart may assume.
+//! Decides which VIDs the next tables forward, and whether a restart must wait for a lease.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bridge_model::assignment::Gate;
+use bridge_model::assignment::VlanGroup;
 use bridge_model::compile::{Leases, Scope, Verdicts};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::{Topology, TrunkPort};
@@ -13,38 +13,39 @@ use super::deadlines::Requirement;
 use super::{Action, Gateway, Host};
 use crate::{Vids, vids};
 
-/// What to compile next.
+/// The fail-over inputs of the next compile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// For the host's view; `None`: the static election decides.
+    /// The leases for the host view; `None` if the static election decides.
     pub leases: Option<Leases>,
-    /// For the host's view: who comes last in the static election.
+    /// The hosts that come last in the static election, for the host view.
     pub passed_over: BTreeSet<Name>,
-    /// For the host's view.
+    /// The verdicts of the claims, for the host view.
     pub verdicts: Option<Verdicts>,
     /// The hosts that were fenced since the last compile.
     pub fenced: Vec<Name>,
-    /// Whether a restart must wait for a lease, and not forward by the site file. To be stored before the compile.
+    /// Whether a restart must wait for a lease instead of forwarding by the site file. Must be stored before the
+    /// compile.
     pub needs_lease: bool,
 }
 
 impl Change {
-    /// Where learned MACs are void.
-    pub fn void(&self) -> Vec<Scope> {
+    /// Returns the scopes whose learned MACs must be flushed.
+    pub fn flush_scopes(&self) -> Vec<Scope> {
         self.fenced.iter().map(|host| Scope::Port(Name::of_peer(host))).collect()
     }
 }
 
 impl Gateway {
-    /// The leases for a site that has arbiters before the heartbeat thread knows of them: this host has just joined, or
-    /// leases have just begun. Of what the host forwarded without a lease, it keeps what nobody can take from it.
+    /// Returns the leases for a site that has arbiters before the heartbeat thread knows of them, because this host has
+    /// just joined or leases have just begun. The host keeps those of its unleased VIDs that no other host can take.
     pub fn first_leases(&self, running: Option<&Leases>) -> Option<Leases> {
         let assignments = self.of_site.clone().filter(|_| !self.has_arbiters())?;
         if let Some(running) = running {
             return Some(running.clone());
         }
-        let open = vids::of_gates(&assignments, |_, gate| {
-            let requirement = self.requirement(&assignments, &self.hosts, gate);
+        let open = vids::of_groups(&assignments, |_, group| {
+            let requirement = self.requirement(&assignments, &self.hosts, group);
             matches!(requirement, Requirement::LeaseOnceHeld | Requirement::Nothing)
         });
         Some(Leases { assignments, hosts: self.hosts.clone(), open, ..Leases::none() })
@@ -68,13 +69,13 @@ impl Gateway {
         }
         let is_replaceable = leases.as_ref().is_some_and(|new| self.is_replaceable(new, topology));
         self.is_irreplaceable &= !is_replaceable;
-        // By the site file alone, a host that is passed over would forward what others do.
+        // With only the site file, a host that is passed over would forward the same VIDs as other hosts.
         let needs_lease = is_replaceable
             || passed_over.contains(&self.host)
-            || !self.is_told && self.restart_needs_lease;
+            || !self.knows_assignments && self.restart_needs_lease;
         self.restart_needs_lease = needs_lease;
         let lost = running.zip(leases.as_ref()).filter(|(old, new)| self.was_fenced(old, new));
-        let lost = lost.map(|(_, new)| vids::of_gates(&new.assignments, |_, _| true));
+        let lost = lost.map(|(_, new)| vids::of_groups(&new.assignments, |_, _| true));
         let mut lost = lost.unwrap_or_default();
         let [before, after] =
             [&view.verdicts, &verdicts].map(|one| self.adopted_by_siblings(one.as_ref()));
@@ -87,7 +88,8 @@ impl Gateway {
         }
     }
 
-    /// An adopter may lack the cluster's MACs, and its recent ones leave out the VMs of other gateways.
+    /// Returns the VIDs that siblings have adopted. This host must announce its VMs there: an adopter may lack the
+    /// cluster's MACs, and its recent MACs exclude the VMs of other gateways.
     fn adopted_by_siblings(&self, verdicts: Option<&Verdicts>) -> Vids {
         let mut adopted = Vids::new();
         for (segment, verdict) in verdicts.into_iter().flatten() {
@@ -100,28 +102,30 @@ impl Gateway {
         adopted
     }
 
-    /// Whether other hosts may have forgotten this host's VMs. They learn them anew only when the fence has ended, so its
-    /// end counts too. A host may never hear of its fence if it has missed a generation, or has lost VIDs along with its leases.
+    /// Whether other hosts may have flushed the MACs of this host's VMs. They relearn them only after the fence has
+    /// ended, so the end of a fence counts too. A host may never learn of its fence if it has missed a generation, or
+    /// has lost VIDs along with its leases.
     fn was_fenced(&self, old: &Leases, new: &Leases) -> bool {
         let has_missed_one = new.assignments.generation() > old.assignments.generation().next();
         let is_replaced = self.had_lost_leases && !vids::without(&old.open, &new.open).is_empty();
         has_missed_one
             || is_replaced
-            || old.fallen.contains(&self.host) != new.fallen.contains(&self.host)
+            || old.fenced.contains(&self.host) != new.fenced.contains(&self.host)
     }
 
     fn names<'a>(&'a self, members: &'a BTreeSet<NodeId>) -> impl Iterator<Item = Name> + 'a {
         members.iter().filter_map(|member| self.hosts.get(member)).cloned()
     }
 
-    /// What is open now is forwarded. A VID whose lease has lapsed stays in the tables, because the lease may return
-    /// at once. It goes when this host is fenced or gives the segment up: its own VMs must then reach the fabric
-    /// through the backup, and without a Raft leader no new assignment follows.
+    /// Returns the leases for the next tables, which forward every VID that is leased now. A VID whose lease has lapsed
+    /// stays in the tables, because the lease may return at once. It is removed when this host is fenced or gives up
+    /// the segment: local VMs must then reach the physical network through the backup, and without a Raft leader no new
+    /// assignment follows.
     pub(super) fn leases(&mut self, now: Duration, running: Option<&Leases>) -> Option<Leases> {
         if let Some(first) = self.first_leases(running) {
             return Some(first);
         }
-        if !self.is_told {
+        if !self.knows_assignments {
             return running.cloned();
         }
         let assignments = self.assignments.clone()?;
@@ -130,8 +134,9 @@ impl Gateway {
         }
         let (generation, me) = (assignments.generation(), self.me());
         let is_fenced = me.is_some_and(|me| self.fenced.contains(&me));
-        let mut open = vids::of_gates(&assignments, |id, gate| {
-            self.open_until(generation, id, self.requirement(&assignments, &self.hosts, gate)) > now
+        let mut open = vids::of_groups(&assignments, |id, group| {
+            self.open_until(generation, id, self.requirement(&assignments, &self.hosts, group))
+                > now
         });
         let leased = open.clone();
         if let Some(old) = running.filter(|old| old.assignments.generation() == generation)
@@ -140,23 +145,31 @@ impl Gateway {
             vids::add(&mut open, &old.open);
         }
         if open.is_empty() && !is_fenced {
-            // What this host is about to forward again needs no second compile: the deadline keeps it closed.
-            open = vids::of_gates(&assignments, |_, gate| {
-                Some(gate.line.designated) == me && gate.was.map(|was| was.designated) == me
+            // Compile in the VIDs that this host is about to forward again, to avoid a second compile. The deadline
+            // keeps them closed until then.
+            open = vids::of_groups(&assignments, |_, group| {
+                Some(group.pair.designated) == me && group.previous.map(|was| was.designated) == me
             });
         }
         let given_up = self.own_unusable_segments();
         open.retain(|segment, _| leased.contains_key(segment) || !given_up.contains(segment));
-        let named = |(member, place): &(NodeId, u16)| {
-            Some((self.segment(*place)?, self.hosts.get(member)?.clone()))
+        let named = |(member, index): &(NodeId, u16)| {
+            Some((self.segment(*index)?, self.hosts.get(member)?.clone()))
         };
-        let stranded = self.unusable.iter().filter_map(named).collect();
-        let fallen = self.names(&self.fenced).collect();
-        let passing = self.switchover_vids(running);
-        Some(Leases { assignments, hosts: self.hosts.clone(), open, fallen, stranded, passing })
+        let trunk_down = self.unusable.iter().filter_map(named).collect();
+        let fenced = self.names(&self.fenced).collect();
+        let switchover = self.switchover_vids(running);
+        Some(Leases {
+            assignments,
+            hosts: self.hosts.clone(),
+            open,
+            fenced,
+            trunk_down,
+            switchover,
+        })
     }
 
-    /// The VIDs that this host forwards by `new` and did not by `old`, or not without a break.
+    /// Returns the VIDs that this host forwards under `new` and did not forward, or not continuously, under `old`.
     pub(super) fn gained(&mut self, old: Option<&Leases>, new: &Leases) -> Vids {
         let mut gained = vids::without(&new.open, old.map_or(&Vids::new(), |old| &old.open));
         let is_next =
@@ -172,23 +185,23 @@ impl Gateway {
 
     pub(super) fn own_unusable_segments(&self) -> Vec<Name> {
         let own = self.unusable.iter().filter(|(member, _)| Some(*member) == self.me());
-        own.filter_map(|(_, place)| self.segment(*place)).collect()
+        own.filter_map(|(_, index)| self.segment(*index)).collect()
     }
 
-    /// The segment at this place in the assignment.
-    fn segment(&self, place: u16) -> Option<Name> {
-        self.assignments.as_ref()?.current().segments.keys().nth(usize::from(place)).cloned()
+    /// Returns the name of the segment at this index in the assignment.
+    fn segment(&self, index: u16) -> Option<Name> {
+        self.assignments.as_ref()?.current().segments.keys().nth(usize::from(index)).cloned()
     }
 
     /// Whether another host may have replaced this one by the time it restarts.
     pub(super) fn is_replaceable(&self, leases: &Leases, topology: &Topology) -> bool {
         let Leases { assignments, hosts, .. } = leases;
-        let is_alone = |gate: &Gate| {
-            let requirement = self.requirement(assignments, hosts, gate);
+        let is_alone = |group: &VlanGroup| {
+            let requirement = self.requirement(assignments, hosts, group);
             matches!(requirement, Requirement::OpenedOnce | Requirement::Nothing)
         };
-        let assigned = vids::of_gates(assignments, |_, _| true);
-        // A VID that is nobody's now, as after a forced drain, may be anybody's by then.
+        let assigned = vids::of_groups(assignments, |_, _| true);
+        // A VID that has no DF now, as after a forced drain, may have any DF by the time of the restart.
         let is_vacant = |trunk: &TrunkPort| {
             let segment = &trunk.gateway_bridge;
             let assigned = assigned.get(segment).cloned().unwrap_or_default();
@@ -200,12 +213,12 @@ impl Gateway {
                 && trunk.admin.is_up()
                 && assignments.current().segments.contains_key(segment)
         };
-        // By the site alone: an interface that is missing now may be there at the next start.
+        // Use only the site, not the host view: an interface that is missing now may exist at the next start.
         let is_here = |trunk: &&TrunkPort| {
             topology.links_of_trunk(trunk).iter().any(|link| link.host == self.host)
         };
         let mut trunks = topology.trunks.values().filter(is_here).peekable();
-        let is_shared = !assignments.gates().iter().all(is_alone);
+        let is_shared = !assignments.vlan_groups().iter().all(is_alone);
         trunks.peek().is_some() && (is_shared || trunks.any(is_vacant))
     }
 }

@@ -1,8 +1,8 @@
-//! What a host forwards, until when, and what it announces.
+//! The gateway state machine: which VIDs a host forwards, until when, and which MACs it announces.
 //!
-//! A lease ends by time alone: workers compare their clock with a deadline. A fail-over puts standby entries of
-//! the running tables in force; any other start needs new tables. The machine only says what to do, so the heartbeat and
-//! takeover threads, which share it with the control and protocol threads, never wait for a compile.
+//! A lease ends by time alone: workers compare their clock with a deadline. A fail-over activates standby entries of
+//! the running tables; any other start of forwarding needs new tables. The machine only returns actions, so the
+//! heartbeat and takeover threads, which share it with the control and protocol threads, never wait for a compile.
 
 mod announcements;
 mod claims;
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, GateId, Generation};
+use bridge_model::assignment::{Assignments, Generation, VlanGroupId};
 use bridge_model::compile::{FailedOver, HostView, Leases, Link};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Topology;
@@ -31,7 +31,7 @@ use crate::switchover::digest::FrameDigest;
 use crate::{Timing, Vids, vids};
 
 pub use announcements::Round;
-pub use deadlines::{Cell, NEVER};
+pub use deadlines::{DeadlineSlot, NEVER};
 pub(crate) use eligibility::is_connected;
 pub use eligibility::{LagHold, Peer, Underlay};
 pub use forwarding::Change;
@@ -39,34 +39,35 @@ pub use peers::Cover;
 pub use standby::Progress;
 pub use takeover::Takeover;
 
-/// What a host's tables are compiled from.
+/// The inputs from which a host's tables are compiled.
 #[derive(Clone, Copy, Debug)]
 pub struct Host<'a> {
-    /// The site.
+    /// The site configuration.
     pub topology: &'a Topology,
     /// The host's links and leases.
     pub view: &'a HostView,
 }
 
-/// What happens to a gateway.
+/// An input to the [`Gateway`].
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// The heartbeat thread runs, and takes orders.
+    /// The heartbeat thread has started and accepts orders.
     Attached,
-    /// The heartbeat thread reports.
+    /// A report from the heartbeat thread.
     Report(Report),
     /// A site is about to be installed, with these members and assignments.
     Site(BTreeMap<NodeId, Name>, Option<Arc<Assignments>>),
-    /// The control thread looks for news.
+    /// The control thread checks for changes to compile.
     Poll,
-    /// The control thread has looked at the workers, which it does while the gateway [waits](Gateway::is_waiting).
+    /// The control thread has checked the workers, which it does while the gateway [waits](Gateway::is_waiting).
     Workers {
-        /// The host.
+        /// The current site and host view.
         host: Host<'a>,
-        /// All have emptied their queues since [`Action::MarkQueues`].
+        /// All workers have emptied their queues since [`Action::MarkQueues`].
         have_emptied_queues: bool,
     },
-    /// The takeover thread has looked at the workers, which it does when woken and [from then on](Gateway::is_failing_over).
+    /// The takeover thread has checked the workers, which it does when woken and [during a
+    /// fail-over](Gateway::is_failing_over).
     Standby(Progress),
     /// These tables are about to be published, with [some standby entries](Gateway::failed_over) in force.
     Publishing(Epoch, Host<'a>),
@@ -74,21 +75,23 @@ pub enum Event<'a> {
     Running(Epoch, Option<&'a Leases>),
     /// A link has gone down or come up.
     Links(Host<'a>),
-    /// The protocol thread has looked at the underlay.
+    /// The protocol thread has checked the underlay.
     Underlay(Underlay<'a>),
     /// The control thread has received [`Action::Uplink`].
     Uplink(Link, Host<'a>),
-    /// The tunnel to a gateway is back, which [may forward these VIDs](crate::announce::vids_of_peer).
+    /// The tunnel to a gateway that [may forward these VIDs](crate::announce::vids_of_peer) is up again.
     TunnelUp(Vids),
-    /// The newest tables forward these VIDs by another trunk than before, or by one that the switch did not hear.
+    /// The newest tables forward these VIDs on a different trunk, or on one whose frames did not reach the switch
+    /// before.
     Rerouted(Vids),
-    /// The control thread looks whether announcements are due. The tables have these leases.
+    /// The control thread checks whether announcements are due. Carries the leases of the running tables.
     Announce(Option<&'a Leases>),
-    /// The last round had this many frames.
+    /// The last announcement round sent this many frames.
     Announced(usize),
     /// The relay has received these frames and not forwarded them.
     NotForwarded(Vec<FrameDigest>),
-    /// The claims thread takes a turn, with the claims that have come. It does so for each, and when one [is due](Claims::due).
+    /// The claims thread polls with the claims that it has received: on every arrival, and when a poll [is
+    /// due](Claims::due).
     Claims(&'a [(Source, Received)]),
     /// A setting of the claims has changed.
     Set(Setting),
@@ -96,17 +99,17 @@ pub enum Event<'a> {
     Stop,
 }
 
-/// What the driver must do, in this order.
+/// An action that the caller must perform. Actions are performed in the order returned.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
     /// Store these deadlines for the workers, before any other event is handled.
-    Deadlines(BTreeMap<Cell, Duration>),
-    /// Give the heartbeat thread an order.
-    Tell(Order),
+    Deadlines(BTreeMap<DeadlineSlot, Duration>),
+    /// Send an order to the heartbeat thread.
+    SendOrder(Order),
     /// Wake the takeover thread and the control thread.
     Wake,
-    /// Note how far each worker is. Frames that another host has forwarded may still wait in its queues, and must not
-    /// leave by a trunk that is about to open.
+    /// Record each worker's progress through its queues. Frames that another host has forwarded may still be queued,
+    /// and must not leave on a trunk that is about to open.
     MarkQueues,
     /// Publish the newest tables again, with these standby entries in force.
     FailOver(FailedOver),
@@ -118,9 +121,9 @@ pub enum Action {
     BeginWatch,
     /// Send a round of announcements, and answer with [`Event::Announced`].
     Announce(Round),
-    /// Add what workers saw to the takeover records, and end the watch.
+    /// Add the workers' observations to the takeover records, and end the watch.
     EndWatch,
-    /// Tell the control thread that the host is isolated (`Down`), or is no longer.
+    /// Notify the control thread that the host is isolated (`Down`) or is no longer isolated (`Up`).
     Uplink(Link),
     /// Stay out of shared LAGs, or join them.
     HoldLags(Option<LagHold>),
@@ -128,60 +131,60 @@ pub enum Action {
     SendClaim(Box<Outgoing>),
     /// Stop the process, after [`Setting::Leaving`].
     Exit {
-        /// After this delay.
+        /// The delay before the exit.
         after: Duration,
         /// False if no other host took over in time.
         is_handed_over: bool,
     },
 }
 
-/// See the module. Its time is the workers' clock.
+/// State machine that decides which VIDs this host forwards and until when. Times are on the workers' clock.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Gateway {
     host: Name,
     is_attached: bool,
-    /// The log has said whether there are assignments.
-    is_told: bool,
+    /// The Raft log has reported whether there are assignments.
+    knows_assignments: bool,
     /// Since before this start, no other host could forward in place of this one.
     is_irreplaceable: bool,
-    /// The disk says that a restart must wait for a lease.
+    /// The stored restart marker says that a restart must wait for a lease.
     restart_needs_lease: bool,
-    /// The newest tables have leases of which the disk knows nothing yet.
+    /// The newest tables have leases, and the restart marker is not stored yet.
     is_marker_due: bool,
-    has_news: bool,
+    needs_compile: bool,
     /// Every worker runs the newest tables.
     is_quiescent: bool,
     assignments: Option<Arc<Assignments>>,
     /// The assignments that the newest site came with, if they have arbiters.
     of_site: Option<Arc<Assignments>>,
     hosts: BTreeMap<NodeId, Name>,
-    /// The same, with the members that were removed since this process started.
+    /// Like `hosts`, but including the members removed since this process started.
     all_hosts: BTreeMap<NodeId, Name>,
     overview: Arc<Overview>,
     overview_at: Duration,
     claims: Claims,
     /// VIDs that the static election has moved here, until the workers forward them.
     newly_elected: Vids,
-    /// Until when each gate is open.
-    openings: BTreeMap<(Generation, GateId), Duration>,
-    /// A gate has opened after all had closed, so another host may have forwarded in between.
+    /// The forwarding deadline of each VLAN group.
+    deadlines: BTreeMap<(Generation, VlanGroupId), Duration>,
+    /// A lease was renewed after all deadlines had expired, so another host may have forwarded in between.
     has_lapsed: bool,
-    /// All gates were closed when the current generation came, so other hosts may have fenced this one.
+    /// All deadlines had expired when the current generation arrived, so other hosts may have fenced this one.
     had_lost_leases: bool,
-    /// What each set of tables needs that a worker may still run.
+    /// The leases needed by each set of tables that a worker may still run.
     needs: BTreeMap<Epoch, Vec<deadlines::Need>>,
     /// Members that were fenced in the current generation.
     fenced: BTreeSet<NodeId>,
     /// Members that were fenced since the last compile.
     newly_fenced: BTreeSet<NodeId>,
-    /// Members that cannot use a segment, by its place in the assignment.
+    /// Members that cannot use a segment, with the segment's index in the assignment.
     unusable: BTreeSet<(NodeId, u16)>,
     /// Segments that this host has given up in the running generation.
     given_up: BTreeSet<Name>,
-    /// When the static election resumes, because nobody can hold a lease any more.
+    /// When the static election resumes, because all leases have ended by then.
     static_from: Option<Duration>,
-    /// Since when news has waited to be compiled.
+    /// Since when a change has been waiting for a compile.
     waiting_since: Option<Duration>,
     standby: standby::Standby,
     uplink: eligibility::Uplink,
@@ -189,23 +192,25 @@ pub struct Gateway {
     /// An old or new forwarder has failed during the last switchover.
     is_switchover_disturbed: bool,
     stopping: Option<switchover::Stopping>,
-    /// Gates that were another host's and that workers do not forward by yet, with that host's last sign of life.
-    successions: BTreeMap<(Generation, GateId), (Succession, Duration)>,
+    /// VLAN groups gained from another host that workers do not forward yet, with the time when that host was last
+    /// heard.
+    successions: BTreeMap<(Generation, VlanGroupId), (Succession, Duration)>,
     watch: Option<announcements::Watch>,
     actions: Vec<Action>,
 }
 
 impl Gateway {
-    /// For a host that starts with these tables. They have leases if its last run [asked for that](Change::needs_lease).
+    /// Creates the state machine for a host's first tables. They have leases if the previous run [required
+    /// that](Change::needs_lease).
     pub fn new(now: Duration, run: Run, host @ Host { view, .. }: Host<'_>) -> Self {
         Self {
             host: view.host.clone(),
             is_attached: false,
-            is_told: false,
+            knows_assignments: false,
             is_irreplaceable: view.leases.is_none(),
             restart_needs_lease: view.leases.is_some(),
             is_marker_due: false,
-            has_news: false,
+            needs_compile: false,
             is_quiescent: false,
             assignments: None,
             of_site: None,
@@ -215,7 +220,7 @@ impl Gateway {
             overview_at: now,
             newly_elected: Vids::new(),
             claims: Claims::new(now, run, host),
-            openings: BTreeMap::new(),
+            deadlines: BTreeMap::new(),
             has_lapsed: false,
             had_lost_leases: false,
             needs: BTreeMap::new(),
@@ -236,22 +241,22 @@ impl Gateway {
         }
     }
 
-    /// Takes an event in.
+    /// Handles an event and returns the actions to perform.
     pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
         match event {
             Event::Attached => {
                 self.is_attached = true;
-                self.tell(Order::Readiness(Readiness::Ready));
+                self.send_order(Order::Readiness(Readiness::Ready));
             }
-            Event::Report(report) => self.take_report(now, report),
+            Event::Report(report) => self.handle_report(now, report),
             Event::Site(hosts, assignments) => {
                 let of_site = assignments.filter(|of_site| of_site.current().has_arbiters());
                 // The heartbeat thread may have reported the last assignment first, and `first_leases` held it back.
-                self.has_news |= self.of_site.is_some() && of_site.is_none();
+                self.needs_compile |= self.of_site.is_some() && of_site.is_none();
                 self.of_site = of_site;
                 if self.hosts != hosts {
                     self.all_hosts.extend(hosts.clone());
-                    (self.hosts, self.has_news) = (hosts, true);
+                    (self.hosts, self.needs_compile) = (hosts, true);
                 }
             }
             Event::Poll => self.poll(now),
@@ -274,12 +279,12 @@ impl Gateway {
                         .leases
                         .as_ref()
                         .is_some_and(|new| self.is_replaceable(new, host.topology));
-                self.has_news |= self.is_marker_due;
+                self.needs_compile |= self.is_marker_due;
                 vids::add(&mut self.newly_elected, &self.claims.publish(now, host));
                 self.needs.insert(tables, self.needs_of(host));
                 self.stand_by(tables, host.view.leases.as_ref());
                 self.set_deadlines();
-                self.tell_unusable(host);
+                self.report_unusable(host);
             }
             Event::Running(tables, leases) => {
                 self.is_quiescent = true;
@@ -290,24 +295,24 @@ impl Gateway {
                 if !elected.is_empty() {
                     self.announce_rerouted(now, &elected);
                 }
-                // A backup is named once this host claims the generation, so the need for a lease must be durable first.
+                // A backup is named once this host claims the generation, so the restart marker must be stored first.
                 if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
-                    self.tell(Order::Applied(leases.assignments.generation()));
+                    self.send_order(Order::Applied(leases.assignments.generation()));
                     self.record_takeovers(now, leases);
                 }
             }
-            Event::Links(host) => self.tell_unusable(host),
+            Event::Links(host) => self.report_unusable(host),
             Event::Underlay(underlay) => self.follow_underlay(now, underlay),
             Event::Uplink(link, host) => {
                 self.uplink.in_effect = link;
-                self.tell_unusable(host);
+                self.report_unusable(host);
             }
             Event::TunnelUp(vids) => self.announce_moved(now, &Vids::new(), &vids),
             Event::Rerouted(vids) => self.announce_rerouted(now, &vids),
             Event::Announce(running) => self.announce(now, running),
             Event::Announced(frames) => self.allow_for_sending(frames),
             Event::NotForwarded(frames) => self.send_digests(frames),
-            Event::Claims(received) => self.turn_claims(now, received),
+            Event::Claims(received) => self.poll_claims(now, received),
             Event::Set(setting) => self.claims.set(now, setting),
             Event::Stop => self.stop(now),
         }
@@ -320,18 +325,18 @@ impl Gateway {
         Timing::of(timers.unwrap_or_default())
     }
 
-    /// Whether news waits to be compiled.
+    /// Whether a change is waiting for a compile.
     pub const fn is_waiting(&self) -> bool {
         self.waiting_since.is_some()
     }
 
-    fn tell(&mut self, order: Order) {
+    fn send_order(&mut self, order: Order) {
         if self.is_attached {
-            self.actions.push(Action::Tell(order));
+            self.actions.push(Action::SendOrder(order));
         }
     }
 
-    /// The member that a host is.
+    /// Returns the member ID of a host.
     pub fn member(&self, host: &Name) -> Option<NodeId> {
         self.hosts.iter().find(|(_, name)| *name == host).map(|(id, _)| *id)
     }
@@ -352,24 +357,24 @@ impl Gateway {
         self.fenced.contains(&host) || self.unusable.contains(&(host, segment))
     }
 
-    fn take_report(&mut self, now: Duration, report: Report) {
+    fn handle_report(&mut self, now: Duration, report: Report) {
         match report {
             Report::Committed(assignments) => self.commit(now, assignments),
-            Report::Gate { generation, gate, left, succession } => {
+            Report::Deadline { generation, group, left, succession } => {
                 let until = if left.is_zero() { Duration::ZERO } else { now + left };
-                self.has_lapsed |= !left.is_zero() && self.have_all_gates_closed(now);
-                let before = self.openings.insert((generation, gate), until).unwrap_or_default();
+                self.has_lapsed |= !left.is_zero() && self.have_all_leases_expired(now);
+                let before = self.deadlines.insert((generation, group), until).unwrap_or_default();
                 self.set_deadlines();
                 if let Some(succession) = succession {
-                    self.note_succession(now, (generation, gate), succession);
+                    self.note_succession(now, (generation, group), succession);
                 }
                 if left.is_zero() || before > now {
                     return;
                 }
             }
-            Report::Inherited(generation, gates) => {
-                for (gate, succession) in gates {
-                    self.note_succession(now, (generation, gate), succession);
+            Report::Inherited(generation, groups) => {
+                for (group, succession) in groups {
+                    self.note_succession(now, (generation, group), succession);
                 }
                 return;
             }
@@ -377,8 +382,8 @@ impl Gateway {
                 self.newly_fenced.extend(failed.members.difference(&self.fenced));
                 self.fenced.extend(failed.members);
                 self.unusable = failed.trunks;
-                self.is_switchover_disturbed |= self.has_party_failed();
-                // A trunk may be back before the next compile, and the switch has forgotten its MACs all the same.
+                self.is_switchover_disturbed |= self.has_participant_failed();
+                // The trunk may be up again before the next compile, but the switch has still flushed its MACs.
                 self.given_up.extend(self.own_unusable_segments());
             }
             Report::Overview(overview) => {
@@ -390,24 +395,24 @@ impl Gateway {
             }
         }
         self.claims.invalidate();
-        self.has_news = true;
+        self.needs_compile = true;
         self.actions.push(Action::Wake);
     }
 
-    fn have_all_gates_closed(&self, now: Duration) -> bool {
-        !self.openings.is_empty() && self.openings.values().rev().all(|until| *until <= now)
+    fn have_all_leases_expired(&self, now: Duration) -> bool {
+        !self.deadlines.is_empty() && self.deadlines.values().rev().all(|until| *until <= now)
     }
 
     fn commit(&mut self, now: Duration, assignments: Option<Arc<Assignments>>) {
         let before = self.generation();
-        let has_forwarded = !self.openings.is_empty();
-        let are_gates_closed = self.have_all_gates_closed(now);
-        (self.assignments, self.is_told) = (assignments, true);
+        let has_forwarded = !self.deadlines.is_empty();
+        let have_leases_expired = self.have_all_leases_expired(now);
+        (self.assignments, self.knows_assignments) = (assignments, true);
         if let Some(known) = &self.assignments {
             let first = known.previous().unwrap_or(known.current()).generation;
-            self.openings.retain(|(generation, _), _| *generation >= first);
+            self.deadlines.retain(|(generation, _), _| *generation >= first);
         }
-        // A host that needed no lease when it started did not wait for others before, either.
+        // A host that started without needing a lease has never waited for other hosts, and does not wait now.
         let is_free = before.is_none() && self.is_irreplaceable;
         let wait = if is_free { Duration::ZERO } else { self.timing().last_leases() };
         let is_last = self.assignments.is_some() && !self.has_arbiters();
@@ -416,24 +421,24 @@ impl Gateway {
             // A host that has just started has missed the switchover.
             self.switchover = before.and_then(|_| self.begin_switchover(now));
             self.fenced.clear();
-            self.had_lost_leases = are_gates_closed;
+            self.had_lost_leases = have_leases_expired;
             if self.switchover.is_some() {
                 // A restart takes the trunk down, even if it is too quick to get the host fenced.
-                self.is_switchover_disturbed = self.has_party_failed() || !has_forwarded;
+                self.is_switchover_disturbed = self.has_participant_failed() || !has_forwarded;
             }
         }
     }
 
     fn poll(&mut self, now: Duration) {
         if self.static_from.take_if(|from| now >= *from).is_some() {
-            self.has_news = true;
-            // The next assignment with arbiters waits for this.
+            self.needs_compile = true;
+            // The next assignment with arbiters waits for this confirmation.
             if let Some(generation) = self.generation() {
-                self.tell(Order::Applied(generation));
+                self.send_order(Order::Applied(generation));
             }
         }
-        self.has_news |= self.switchover.take_if(|switchover| now >= switchover.end).is_some();
-        if std::mem::take(&mut self.has_news) {
+        self.needs_compile |= self.switchover.take_if(|switchover| now >= switchover.end).is_some();
+        if std::mem::take(&mut self.needs_compile) {
             self.begin_watch(now);
             self.waiting_since = Some(now);
             self.actions.push(Action::MarkQueues);

@@ -1,8 +1,8 @@
-//! What other gateways say of their trunks and shared LAGs.
+//! The state that other gateways report for their trunks and shared LAGs.
 
 use std::collections::BTreeMap;
 
-use bridge_model::lacp::{Elsewhere, SharedLag};
+use bridge_model::lacp::{RemoteLagState, SharedLag};
 use bridge_model::types::Name;
 
 use super::Gateway;
@@ -10,11 +10,11 @@ use super::Gateway;
 /// Whether a host could forward on a segment in place of a trunk of this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cover {
-    /// It could not.
+    /// The host cannot take over.
     None,
-    /// It could, after a new assignment.
+    /// The host can take over after a new assignment.
     Possible,
-    /// It is DF or backup there, needs no assignment, or is this host itself.
+    /// The host is DF or backup on the segment, needs no assignment, or is this host.
     Assigned,
 }
 
@@ -31,8 +31,8 @@ impl Gateway {
             return Cover::None;
         }
         let member = self.member(host);
-        let gates = self.assignments.iter().flat_map(|known| known.gates_of(segment));
-        let mut holders = gates.flat_map(|(_, gate, _)| gate.line.holders());
+        let groups = self.assignments.iter().flat_map(|known| known.vlan_groups_of(segment));
+        let mut holders = groups.flat_map(|(_, group, _)| group.pair.holders());
         if holders.any(|holder| Some(holder) == member) { Cover::Assigned } else { Cover::Possible }
     }
 
@@ -40,17 +40,20 @@ impl Gateway {
     pub fn hears(&self, host: &Name, segment: &Name) -> bool {
         let mut segments =
             self.assignments.iter().flat_map(|known| known.current().segments.keys());
-        let place = segments.position(|name| name == segment).and_then(|at| u16::try_from(at).ok());
+        let index = segments.position(|name| name == segment).and_then(|at| u16::try_from(at).ok());
         let member = self.member(host).filter(|_| *host != self.host);
         member.and_then(|id| self.overview.view.get(&id)).is_some_and(|view| {
-            let is_unusable = place.is_some_and(|place| view.unusable.contains(&place));
+            let is_unusable = index.is_some_and(|index| view.unusable.contains(&index));
             view.is_alive && view.flags.ready && !view.flags.draining && !is_unusable
         })
     }
 
-    /// What live hosts say of the LAGs that this host has its `own` parts of. A drained host has no say, because its
-    /// links may be recabled meanwhile.
-    pub fn elsewhere(&self, own: &BTreeMap<Name, SharedLag>) -> BTreeMap<Name, Elsewhere> {
+    /// Returns the state that other live hosts report for the shared LAGs in `own`. Drained hosts are ignored, because
+    /// their links may be recabled.
+    pub fn remote_lag_states(
+        &self,
+        own: &BTreeMap<Name, SharedLag>,
+    ) -> BTreeMap<Name, RemoteLagState> {
         let Some(me) = self.me().filter(|_| self.is_attached) else { return BTreeMap::new() };
         let elsewhere = own.iter().map(|(name, own)| {
             let others = self.overview.view.iter();
@@ -59,7 +62,7 @@ impl Gateway {
             let others = others.filter_map(|(id, peer)| {
                 Some((*id, *peer.lags.iter().find(|lag| lag.lag == own.lag)?))
             });
-            (name.clone(), Elsewhere::of(me, own, &others.collect()))
+            (name.clone(), RemoteLagState::of(me, own, &others.collect()))
         });
         elsewhere.collect()
     }

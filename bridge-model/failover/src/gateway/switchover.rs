@@ -1,17 +1,17 @@
 //! The order in which hosts change their tables, so that a planned switchover loses no frame (redundancy rule 7).
 //!
 //! ```text
-//!   new forwarder   keeps copies of BUM ............. forwards, and replays what nobody forwarded
+//!   new forwarder   keeps copies of BUM ............. forwards, and replays unforwarded frames
 //!   old forwarder   forwards ............ stops
 //!   other hosts     send to the old forwarder ...... send to the new one
 //! ```
 //!
-//! That two hosts never forward at once does not depend on this order, only on leases.
+//! Only leases, not this order, guarantee that two hosts never forward at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bridge_model::assignment::{Gate, GateId, Generation, Line};
+use bridge_model::assignment::{DfPair, Generation, VlanGroup, VlanGroupId};
 use bridge_model::compile::Leases;
 use bridge_model::replicated::NodeId;
 
@@ -34,7 +34,7 @@ pub(super) struct Switchover {
     copying_since: Option<Duration>,
 }
 
-/// A process that was asked to stop.
+/// The state of a shutdown in progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stopping {
     deadline: Duration,
@@ -46,8 +46,8 @@ impl Gateway {
         let assignments = self.assignments.as_deref()?;
         assignments.previous().filter(|previous| previous.has_arbiters())?;
         let (mut old_forwarders, mut new_forwarders) = (BTreeSet::new(), BTreeSet::new());
-        let vids = vids::of_gates(assignments, |_, gate| {
-            let (old, new) = (gate.was.map(|was| was.designated), gate.line.designated);
+        let vids = vids::of_groups(assignments, |_, group| {
+            let (old, new) = (group.previous.map(|was| was.designated), group.pair.designated);
             let old = old.filter(|old| *old != new && !self.fenced.contains(old));
             old_forwarders.extend(old);
             new_forwarders.extend(old.map(|_| new));
@@ -64,19 +64,19 @@ impl Gateway {
     }
 
     /// Whether an old or new forwarder of the switchover is fenced or has lost its trunk.
-    pub(super) fn has_party_failed(&self) -> bool {
-        let mut gates = self.assignments.iter().flat_map(|known| known.gates());
+    pub(super) fn has_participant_failed(&self) -> bool {
+        let mut groups = self.assignments.iter().flat_map(|known| known.vlan_groups());
         self.switchover.is_some()
-            && gates.any(|gate| {
-                let (old, new) = (gate.was.map(|was| was.designated), gate.line.designated);
+            && groups.any(|group| {
+                let (old, new) = (group.previous.map(|was| was.designated), group.pair.designated);
                 let old = old.filter(|old| *old != new);
                 old.is_some_and(|old| {
-                    self.has_failed(old, gate.segment) || self.has_failed(new, gate.segment)
+                    self.has_failed(old, group.segment) || self.has_failed(new, group.segment)
                 })
             })
     }
 
-    /// What the relay may assume of the switch. It forgets the MACs behind a trunk that has failed.
+    /// Returns what the relay may assume about the switch's MAC table. A switch flushes the MACs behind a failed trunk.
     pub const fn switch(&self) -> Switch {
         if self.is_switchover_disturbed { Switch::Floods } else { Switch::KnowsMacs }
     }
@@ -99,7 +99,7 @@ impl Gateway {
         switchover.vids.clone()
     }
 
-    /// Whether it is this host's turn to compile the news that it got `waited` ago.
+    /// Whether this host may compile a change that it received `waited` ago, given its role in the switchover.
     pub(super) fn may_compile(
         &mut self,
         now: Duration,
@@ -111,14 +111,18 @@ impl Gateway {
         if self.is_about_to_take_over(now, me, generation) {
             return waited >= timing.takeover_compile();
         }
-        if (self.awaits_gate() || self.is_failing_over(now)) && waited < timing.takeover_compile() {
+        if (self.awaits_takeover() || self.is_failing_over(now))
+            && waited < timing.takeover_compile()
+        {
             return false;
         }
         let is_first = running.is_none_or(|running| self.is_outdated(running));
-        // Nobody waits for a fenced gateway. A dead witness is fenced anew in every generation.
-        let gates = self.assignments.iter().flat_map(|known| known.gates());
-        let lines = gates.flat_map(|gate| gate.was.into_iter().chain([gate.line]));
-        let is_urgent = lines.flat_map(Line::holders).any(|host| self.newly_fenced.contains(&host));
+        // Do not wait if a gateway was fenced. Witnesses do not count, because a dead one is fenced again in every
+        // generation.
+        let groups = self.assignments.iter().flat_map(|known| known.vlan_groups());
+        let lines = groups.flat_map(|group| group.previous.into_iter().chain([group.pair]));
+        let is_urgent =
+            lines.flat_map(DfPair::holders).any(|host| self.newly_fenced.contains(&host));
         let Some(switchover) = self.switchover.as_mut().filter(|_| !is_urgent) else {
             return true;
         };
@@ -137,31 +141,37 @@ impl Gateway {
         if switchover.copying_since.is_none() && switchover.new_forwarders.iter().all(keeps_copies)
         {
             switchover.copying_since = Some(now);
-            // The workers must empty their queues again: nobody has a copy of what is in them now.
-            self.has_news = true;
+            // The workers must empty their queues again, because no new forwarder has a copy of the frames queued so
+            // far.
+            self.needs_compile = true;
         }
         switchover.copying_since.is_some_and(|since| now >= since + timing.switchover_overlap())
-            || now >= switchover.begin + timing.switchover_patience()
+            || now >= switchover.begin + timing.switchover_timeout()
     }
 
     /// Whether this host is the backup of a failed forwarder, and may not forward yet.
     fn is_about_to_take_over(&self, now: Duration, me: NodeId, generation: Generation) -> bool {
-        let gates = self.assignments.iter().flat_map(|known| known.gates());
-        (0..=u16::MAX).map(GateId).zip(gates).any(|(id, gate)| {
-            gate.line.backup == Some(me)
-                && self.has_just_failed(gate)
+        let groups = self.assignments.iter().flat_map(|known| known.vlan_groups());
+        (0..=u16::MAX).map(VlanGroupId).zip(groups).any(|(id, group)| {
+            group.pair.backup == Some(me)
+                && self.has_just_failed(group)
                 && !self.is_open(now, generation, id)
         })
     }
 
-    /// Whether the DF of a gate was fenced since the last compile, or has lost the segment.
-    pub(super) fn has_just_failed(&self, gate: &Gate) -> bool {
-        let host = gate.line.designated;
-        self.newly_fenced.contains(&host) || self.unusable.contains(&(host, gate.segment))
+    /// Whether the DF of a VLAN group was fenced since the last compile, or has lost the segment.
+    pub(super) fn has_just_failed(&self, group: &VlanGroup) -> bool {
+        let host = group.pair.designated;
+        self.newly_fenced.contains(&host) || self.unusable.contains(&(host, group.segment))
     }
 
-    pub(super) fn is_open(&self, now: Duration, generation: Generation, gate: GateId) -> bool {
-        self.openings.get(&(generation, gate)).is_some_and(|until| *until > now)
+    pub(super) fn is_open(
+        &self,
+        now: Duration,
+        generation: Generation,
+        group: VlanGroupId,
+    ) -> bool {
+        self.deadlines.get(&(generation, group)).is_some_and(|until| *until > now)
     }
 
     /// Whether all hosts send to the new forwarders by now.
@@ -179,15 +189,15 @@ impl Gateway {
     pub(super) fn send_digests(&mut self, frames: Vec<FrameDigest>) {
         // The tables may still be those of an earlier switchover, whose frames another host has forwarded.
         if let Some(switchover) = self.own_switchover() {
-            self.tell(Order::SendDigests(switchover.new_forwarders.clone(), frames));
+            self.send_order(Order::SendDigests(switchover.new_forwarders.clone(), frames));
         }
     }
 
     /// Asks other hosts to take over, and lets the process exit once they have.
     pub(super) fn stop(&mut self, now: Duration) {
-        self.tell(Order::Readiness(Readiness::Draining));
+        self.send_order(Order::Readiness(Readiness::Draining));
         let (timing, forwards) = (self.timing(), self.forwards_with_backup(now));
-        let first = Stopping { deadline: now + timing.stop_patience(), linger: Duration::ZERO };
+        let first = Stopping { deadline: now + timing.stop_timeout(), linger: Duration::ZERO };
         let Stopping { deadline, linger } = self.stopping.unwrap_or(first);
         if forwards && now < deadline {
             self.stopping = Some(Stopping { deadline, linger: Timing::STOP_LINGER });
@@ -202,10 +212,10 @@ impl Gateway {
     /// Whether workers forward a VID that another host could take.
     fn forwards_with_backup(&self, now: Duration) -> bool {
         let Some(assignments) = &self.assignments else { return false };
-        self.needs.values().flatten().flat_map(|need| need.gates.keys()).any(|gate| {
-            let line = assignments.gates().get(gate.index()).map(|gate| gate.line);
+        self.needs.values().flatten().flat_map(|need| need.groups.keys()).any(|group| {
+            let line = assignments.vlan_groups().get(group.index()).map(|group| group.pair);
             line.is_some_and(|line| line.backup.is_some() && !line.is_alone())
-                && self.is_open(now, assignments.generation(), *gate)
+                && self.is_open(now, assignments.generation(), *group)
         })
     }
 }

@@ -1,8 +1,9 @@
-//! How long a VID had no forwarder: from the last sign of the old one until this host's workers forward it.
+//! Measures the gap of a takeover: from when the old forwarder was last heard until this host's workers forward the
+//! VID.
 
 use std::time::Duration;
 
-use bridge_model::assignment::{GateId, Generation};
+use bridge_model::assignment::{Generation, VlanGroupId};
 use bridge_model::compile::Leases;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::Name;
@@ -13,20 +14,20 @@ use crate::lease::Succession;
 /// VIDs that this host has taken over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Takeover {
-    /// Their gateway bridge.
+    /// The gateway bridge of the VIDs.
     pub gateway: Name,
-    /// The VIDs.
     pub vids: VlanSet,
-    /// The host that forwarded them before.
+    /// The previous forwarder.
     pub from: Name,
-    /// It was a fail-over, and not a switchover.
+    /// True for a fail-over, false for a switchover.
     pub had_failed: bool,
-    /// The longest that they can have been without a forwarder.
+    /// Upper bound on the time for which the VIDs had no forwarder.
     pub gap: Duration,
 }
 
 impl Takeover {
-    /// The part that concerns linked VLANs, if any. This takes a while on a large site, so the machine leaves it out.
+    /// Restricts the takeover to linked VLANs; `None` if it has none. This is slow on a large site, so the state
+    /// machine leaves it to the caller.
     pub fn of_linked(self, topology: &Topology) -> Option<Self> {
         let vids = self.vids.intersection(&topology.linked_vids(&self.gateway));
         (!vids.is_empty()).then_some(Self { vids, ..self })
@@ -37,13 +38,13 @@ impl Gateway {
     pub(super) fn note_succession(
         &mut self,
         now: Duration,
-        gate: (Generation, GateId),
+        group: (Generation, VlanGroupId),
         succession: Succession,
     ) {
-        self.successions.insert(gate, (succession, now.saturating_sub(succession.silence)));
+        self.successions.insert(group, (succession, now.saturating_sub(succession.silence)));
     }
 
-    /// Every worker runs tables with these leases.
+    /// Records the takeovers that are complete once every worker runs tables with these leases.
     pub(super) fn record_takeovers(&mut self, now: Duration, leases: &Leases) {
         let generation = leases.assignments.generation();
         self.successions.retain(|(of, _), _| of.next() >= generation);
@@ -52,17 +53,17 @@ impl Gateway {
         }
         for (gateway, open) in &leases.open {
             let previous = leases.assignments.previous();
-            let place_before =
+            let index_before =
                 previous.and_then(|old| old.segments.keys().position(|name| name == gateway));
-            let gates = leases.assignments.gates_of(gateway);
-            let gates = gates.map(|(id, gate, vids)| (id, gate, vids.intersection(open)));
-            for (id, gate, vids) in gates.filter(|(_, _, vids)| !vids.is_empty()) {
-                // A gate can open in one generation and get its tables only in the next.
-                let is_its = |key: &(Generation, GateId), succession: &Succession| {
+            let groups = leases.assignments.vlan_groups_of(gateway);
+            let groups = groups.map(|(id, group, vids)| (id, group, vids.intersection(open)));
+            for (id, group, vids) in groups.filter(|(_, _, vids)| !vids.is_empty()) {
+                // A VLAN group can get its lease in one generation and its tables only in the next.
+                let is_its = |key: &(Generation, VlanGroupId), succession: &Succession| {
                     *key == (generation, id)
                         || key.0.next() == generation
-                            && Some(succession.gate.line) == gate.was
-                            && Some(usize::from(succession.gate.segment)) == place_before
+                            && Some(succession.group.pair) == group.previous
+                            && Some(usize::from(succession.group.segment)) == index_before
                 };
                 let newest = self.successions.iter().rfind(|(key, (one, _))| is_its(key, one));
                 let Some((_, &(succession, last_sign))) = newest else { continue };

@@ -1,4 +1,4 @@
-use bridge_model::assignment::{Arbiters, Assignment, Incarnation, Line, Table};
+use bridge_model::assignment::{Arbiters, Assignment, DfPair, DfTable, Incarnation};
 use bridge_model::compile::InterfaceView;
 use bridge_model::site;
 use bridge_model::topology::VlanSet;
@@ -30,8 +30,8 @@ fn vid(raw: u16) -> VlanId {
     VlanId::new(raw).unwrap()
 }
 
-fn assignment(generation: u64, lines: impl IntoIterator<Item = (u16, Line)>) -> Assignment {
-    let table = Table::new(lines.into_iter().map(|(raw, line)| (vid(raw), line))).unwrap();
+fn assignment(generation: u64, lines: impl IntoIterator<Item = (u16, DfPair)>) -> Assignment {
+    let table = DfTable::new(lines.into_iter().map(|(raw, line)| (vid(raw), line))).unwrap();
     Assignment {
         generation: Generation(generation),
         arbiters: Arbiters::new([HERE, THERE, NodeId(3)]).unwrap(),
@@ -40,14 +40,14 @@ fn assignment(generation: u64, lines: impl IntoIterator<Item = (u16, Line)>) -> 
     }
 }
 
-/// VID 10 is forwarded here and VID 20 there, each with the other host as backup.
+/// Returns an assignment in which `HERE` is DF of VID 10 and `THERE` of VID 20, each with the other as backup.
 fn paired(generation: u64) -> Assignment {
-    let line = |designated, backup| Line { designated, backup: Some(backup) };
+    let line = |designated, backup| DfPair { designated, backup: Some(backup) };
     assignment(generation, [(10, line(HERE, THERE)), (20, line(THERE, HERE))])
 }
 
-const fn unbacked(designated: NodeId) -> Line {
-    Line { designated, backup: None }
+const fn unbacked(designated: NodeId) -> DfPair {
+    DfPair { designated, backup: None }
 }
 
 fn only(raw: u16) -> Vids {
@@ -82,11 +82,11 @@ impl Bench {
         Self::of("gw-a", "p0", Some(Leases::none()))
     }
 
-    /// With a lease for VID 10 in generation 7, which is compiled.
+    /// Returns a gateway with a compiled lease for VID 10 in generation 7.
     fn leased() -> Self {
         let mut bench = Self::new();
         bench.commit(paired(7), None);
-        bench.set_gate(10, LEASE);
+        bench.set_lease(10, LEASE);
         assert_eq!(bench.compile(), [10]);
         bench
     }
@@ -107,30 +107,31 @@ impl Bench {
         self.gateway.handle(NOW, Event::Report(report))
     }
 
-    fn set_gate(&mut self, raw: u16, left: Duration) {
+    fn set_lease(&mut self, raw: u16, left: Duration) {
         let known = self.gateway.assignments.clone().unwrap();
-        let (generation, gate) = (known.generation(), known.gate(&name("gw"), vid(raw)).unwrap());
-        self.report(Report::Gate { generation, gate, left, succession: None });
+        let (generation, group) =
+            (known.generation(), known.vlan_group(&name("gw"), vid(raw)).unwrap());
+        self.report(Report::Deadline { generation, group, left, succession: None });
     }
 
     fn host(&self) -> Host<'_> {
         Host { topology: &self.topology, view: &self.view }
     }
 
-    /// Takes the next leases into the view, and returns the open VIDs.
+    /// Applies the next leases to the host view, and returns the open VIDs.
     fn compile(&mut self) -> Vec<u16> {
         self.view.leases = self.gateway.leases(NOW, self.view.leases.as_ref());
         self.view.leases.as_ref().map(open).unwrap_or_default()
     }
 
-    /// Returns the trunk's deadline.
+    /// Publishes the next tables, and returns the trunk's deadline.
     fn publish(&mut self) -> Duration {
         self.tables += 1;
         let host = Host { topology: &self.topology, view: &self.view };
         deadline(&self.gateway.handle(NOW, Event::Publishing(Epoch(self.tables), host)))
     }
 
-    /// One turn of the takeover thread.
+    /// Runs one iteration of the takeover thread.
     fn stand_by(&mut self, have_emptied_queues: bool) -> Vec<Action> {
         let progress =
             Progress { tables: Epoch(self.tables), have_emptied_queues, are_current: true };
@@ -149,12 +150,12 @@ impl Bench {
 }
 
 fn deadline(actions: &[Action]) -> Duration {
-    let Some(Action::Deadlines(cells)) = actions.first() else { panic!("{actions:?}") };
-    cells[&Cell::Trunk(InterfaceId(0))]
+    let Some(Action::Deadlines(slots)) = actions.first() else { panic!("{actions:?}") };
+    slots[&DeadlineSlot::Trunk(InterfaceId(0))]
 }
 
 #[test]
-fn a_host_that_has_just_joined_forwards_nothing_that_another_host_may() {
+fn newly_joined_host_forwards_no_shared_vlan() {
     let mut bench = Bench::new();
     assert_eq!(bench.gateway.first_leases(None), None, "no cluster, no leases");
     bench.install(paired(7), None);
@@ -162,17 +163,17 @@ fn a_host_that_has_just_joined_forwards_nothing_that_another_host_may() {
 }
 
 #[test]
-fn a_host_with_the_only_trunk_goes_on_after_a_restart_whoever_had_one_before() {
+fn host_with_the_only_trunk_keeps_its_vlans_after_restart() {
     for (leases, until) in [(None, NEVER), (Some(Leases::none()), Duration::ZERO)] {
         let mut bench = Bench::of("gw-a", "p0", leases);
-        bench.commit(assignment(7, [(10, Line::alone(HERE))]), Some(paired(6)));
+        bench.commit(assignment(7, [(10, DfPair::alone(HERE))]), Some(paired(6)));
         assert_eq!(bench.compile(), [10]);
         assert_eq!(bench.publish(), until);
     }
 }
 
 #[test]
-fn a_host_that_forwarded_before_leases_began_goes_on() {
+fn host_keeps_forwarding_when_leases_begin() {
     let mut bench = Bench::new();
     bench.install(assignment(1, [(10, unbacked(HERE)), (20, unbacked(THERE))]), None);
     assert_eq!(bench.compile(), [10]);
@@ -180,28 +181,28 @@ fn a_host_that_forwarded_before_leases_began_goes_on() {
 }
 
 #[test]
-fn a_trunk_forwards_as_long_as_the_shortest_gate_that_any_running_tables_need() {
+fn trunk_deadline_is_the_earliest_lease_end_of_all_running_tables() {
     let mut bench = Bench::leased();
     assert_eq!(bench.publish(), NOW + LEASE);
 
-    bench.set_gate(20, LEASE / 2);
+    bench.set_lease(20, LEASE / 2);
     assert_eq!(bench.compile(), [10, 20]);
     assert_eq!(bench.publish(), NOW + LEASE / 2);
 
-    // A lease that lapses takes nothing out of the tables: it may be back at once.
-    bench.gateway.openings.clear();
+    // A lapsed lease removes nothing from the tables, because it may return at once.
+    bench.gateway.deadlines.clear();
     assert_eq!(bench.compile(), [10, 20]);
     assert_eq!(deadline(&bench.run()), Duration::ZERO);
 }
 
 #[test]
-fn case_63_a_backup_takes_over_without_a_compile_once_its_gate_is_open_and_its_queues_are_empty() {
+fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
     let mut bench = Bench::leased();
     bench.publish();
     bench.report(Report::Failed(Failed { members: [THERE].into(), ..Failed::default() }));
     assert_eq!(bench.stand_by(true), [], "the fence alone opens nothing");
 
-    bench.set_gate(20, LEASE / 2);
+    bench.set_lease(20, LEASE / 2);
     assert_eq!(bench.stand_by(true), [Action::MarkQueues, Action::BeginWatch]);
     assert_eq!(bench.stand_by(false), []);
     let actions = bench.stand_by(true);
@@ -215,10 +216,10 @@ fn case_63_a_backup_takes_over_without_a_compile_once_its_gate_is_open_and_its_q
 }
 
 #[test]
-fn a_takeover_outlasts_tables_that_were_compiled_before_it_and_not_its_generation() {
+fn takeover_survives_older_tables_and_ends_with_its_generation() {
     let mut bench = Bench::leased();
     bench.publish();
-    bench.set_gate(20, LEASE / 2);
+    bench.set_lease(20, LEASE / 2);
     bench.settle();
 
     bench.publish();
@@ -232,13 +233,13 @@ fn a_takeover_outlasts_tables_that_were_compiled_before_it_and_not_its_generatio
 }
 
 #[test]
-fn case_67_the_compile_after_a_takeover_does_not_start_the_announcements_again() {
+fn case_67_compile_after_takeover_does_not_restart_announcements() {
     let mut bench = Bench::new();
     bench.commit(paired(7), None);
-    bench.set_gate(10, Duration::ZERO);
+    bench.set_lease(10, Duration::ZERO);
     assert!(bench.compile().is_empty());
     bench.publish();
-    bench.set_gate(20, LEASE);
+    bench.set_lease(20, LEASE);
     bench.settle();
 
     bench.gateway.handle(NOW, Event::Poll);
@@ -249,7 +250,7 @@ fn case_67_the_compile_after_a_takeover_does_not_start_the_announcements_again()
 }
 
 #[test]
-fn another_host_sends_to_the_backup_exactly_while_only_the_forwarder_has_failed() {
+fn other_hosts_reroute_to_the_backup_only_while_df_is_down_and_backup_is_up() {
     let mut bench = Bench::of("w", "p0", None);
     bench.commit(paired(7), None);
     bench.compile();
@@ -270,14 +271,13 @@ fn another_host_sends_to_the_backup_exactly_while_only_the_forwarder_has_failed(
 }
 
 #[test]
-fn when_the_arbiters_go_what_is_open_goes_on_until_the_static_election_resumes() {
+fn leased_vlans_stay_forwarded_after_arbiter_removal_until_static_election_resumes() {
     let mut bench = Bench::new();
-    let last = assignment(8, [(10, Line::alone(HERE)), (20, Line::alone(THERE))]);
+    let last = assignment(8, [(10, DfPair::alone(HERE)), (20, DfPair::alone(THERE))]);
     let passed_over = BTreeSet::from([name("gw-b")]);
-    let last =
-        Assignment { arbiters: Arbiters::nobody(), passed_over: passed_over.clone(), ..last };
+    let last = Assignment { arbiters: Arbiters::none(), passed_over: passed_over.clone(), ..last };
     bench.commit(last, Some(paired(7)));
-    bench.set_gate(10, LEASE);
+    bench.set_lease(10, LEASE);
     assert_eq!(bench.compile(), [10]);
 
     let later = NOW + Timing::default().last_leases();
@@ -295,13 +295,13 @@ fn when_the_arbiters_go_what_is_open_goes_on_until_the_static_election_resumes()
 }
 
 #[test]
-fn the_last_assignment_is_compiled_if_the_heartbeat_thread_has_it_before_the_site() {
+fn final_assignment_is_compiled_when_reported_before_the_site_is_installed() {
     let mut bench = Bench::leased();
     let last =
-        Assignment { arbiters: Arbiters::nobody(), ..assignment(8, [(10, Line::alone(HERE))]) };
+        Assignment { arbiters: Arbiters::none(), ..assignment(8, [(10, DfPair::alone(HERE))]) };
     let known = Assignments::new(last.clone(), Some(paired(7)));
     bench.report(Report::Committed(Some(Arc::new(known))));
-    bench.set_gate(10, LEASE);
+    bench.set_lease(10, LEASE);
     bench.gateway.handle(NOW, Event::Poll);
     bench.compile();
 
@@ -313,12 +313,12 @@ fn the_last_assignment_is_compiled_if_the_heartbeat_thread_has_it_before_the_sit
 }
 
 #[test]
-fn tables_without_leases_do_not_keep_the_deadline_of_earlier_ones() {
+fn tables_without_leases_have_no_deadline() {
     assert_eq!(Bench::new().publish(), NEVER);
 }
 
 #[test]
-fn of_gained_vlans_those_are_left_out_that_another_host_has_got_since() {
+fn gained_vlans_exclude_those_since_moved_to_another_host() {
     let sets = |sets: &[(&str, &[u16])]| -> Vids {
         let set = |raw: &[u16]| raw.iter().copied().map(vid).collect();
         sets.iter().map(|(gateway, raw)| (name(gateway), set(raw))).collect()
@@ -329,7 +329,7 @@ fn of_gained_vlans_those_are_left_out_that_another_host_has_got_since() {
 }
 
 #[test]
-fn a_trunk_is_unusable_without_its_interface_and_on_an_isolated_host() {
+fn trunk_is_unusable_without_its_interface_or_on_an_isolated_host() {
     let count = |interface, uplink| {
         eligibility::unusable(Bench::of("gw-a", interface, None).host(), uplink).len()
     };
@@ -342,24 +342,24 @@ fn a_trunk_is_unusable_without_its_interface_and_on_an_isolated_host() {
 #[test]
 fn a_fenced_host_leaves_its_vlans_to_the_backup() {
     let mut bench = Bench::leased();
-    bench.set_gate(10, Duration::ZERO);
+    bench.set_lease(10, Duration::ZERO);
     assert_eq!(bench.compile(), [10]);
     bench.report(Report::Failed(Failed { members: [HERE].into(), ..Failed::default() }));
     assert!(bench.compile().is_empty());
 }
 
 #[test]
-fn only_a_host_that_has_all_its_vids_alone_may_start_by_the_site_file() {
+fn only_sole_forwarder_of_all_vids_may_restart_without_a_lease() {
     for (own, is_replaceable) in [(4094, false), (4093, true), (0, true)] {
         let mut bench = Bench::new();
-        bench.commit(assignment(7, (1..=own).map(|raw| (raw, Line::alone(HERE)))), None);
+        bench.commit(assignment(7, (1..=own).map(|raw| (raw, DfPair::alone(HERE)))), None);
         let leases = bench.gateway.leases(NOW, None).unwrap();
         assert_eq!(bench.gateway.is_replaceable(&leases, &bench.topology), is_replaceable);
     }
 }
 
 #[test]
-fn a_host_that_gets_the_interface_of_its_trunk_by_a_restart_waits_for_a_lease() {
+fn host_with_missing_trunk_interface_still_needs_a_lease_after_restart() {
     let mut bench = Bench::of("gw-a", "other", Some(Leases::none()));
     bench.commit(paired(7), None);
     let leases = bench.gateway.leases(NOW, None).unwrap();
@@ -367,7 +367,7 @@ fn a_host_that_gets_the_interface_of_its_trunk_by_a_restart_waits_for_a_lease() 
 }
 
 #[test]
-fn the_old_forwarder_stops_relaying_before_others_stop_accepting_that() {
+fn old_forwarder_stops_relaying_before_other_hosts_stop_accepting_relayed_frames() {
     let end = |host| {
         let mut bench = Bench::of(host, "p0", None);
         bench.commit(paired(6), None);
@@ -378,38 +378,38 @@ fn the_old_forwarder_stops_relaying_before_others_stop_accepting_that() {
 }
 
 #[test]
-fn a_takeover_is_reported_once_even_if_the_next_generation_overtakes_its_tables() {
+fn takeover_is_reported_once_if_next_generation_arrives_before_its_tables() {
     let mut bench = Bench::leased();
     let old = bench.gateway.assignments.clone().unwrap();
-    let gate = old.gate(&name("gw"), vid(20)).unwrap();
+    let group = old.vlan_group(&name("gw"), vid(20)).unwrap();
     let succession = Succession {
         from: THERE,
         silence: LEASE,
         had_failed: true,
-        gate: old.gates()[gate.index()],
+        group: old.vlan_groups()[group.index()],
     };
     let (generation, succession) = (old.generation(), Some(succession));
-    bench.report(Report::Gate { generation, gate, left: LEASE, succession });
+    bench.report(Report::Deadline { generation, group, left: LEASE, succession });
     bench.commit(assignment(8, [10, 20].map(|raw| (raw, unbacked(HERE)))), Some(paired(7)));
-    bench.set_gate(10, LEASE);
-    bench.set_gate(20, LEASE);
+    bench.set_lease(10, LEASE);
+    bench.set_lease(20, LEASE);
     bench.compile();
 
     let mut reported = || {
-        let told = |action| match action {
+        let describe = |action| match action {
             Action::TookOver(one) => {
                 Some(format!("{} from {} in {:?}", one.vids, one.from, one.gap))
             }
             _ => None,
         };
-        bench.run().into_iter().filter_map(told).collect::<Vec<_>>()
+        bench.run().into_iter().filter_map(describe).collect::<Vec<_>>()
     };
     assert_eq!(reported(), ["20 from gw-b in 20ms"]);
     assert!(reported().is_empty());
 }
 
 #[test]
-fn vlans_that_a_host_gave_up_with_its_trunk_are_gained_in_the_next_generation() {
+fn vlans_lost_to_a_trunk_failure_count_as_gained_in_the_next_generation() {
     let open = Vids::from([(name("gw"), [vid(10)].into_iter().collect())]);
     let leases = |generation: u64| Leases {
         assignments: Arc::new(Assignments::new(paired(generation), None)),
@@ -428,8 +428,8 @@ fn vlans_that_a_host_gave_up_with_its_trunk_are_gained_in_the_next_generation() 
     assert_eq!(gained.collect::<Vec<_>>(), [none(), open, none()]);
 }
 
-/// `host` in a healthy cluster, but for what `change` does to its overview.
-fn seeing(host: &str, change: impl FnOnce(&mut Overview)) -> Gateway {
+/// Returns the gateway of `host` in a healthy cluster, with `change` applied to its overview.
+fn with_overview(host: &str, change: impl FnOnce(&mut Overview)) -> Gateway {
     let seen = PeerView {
         incarnation: Incarnation(1),
         silence: Duration::ZERO,
@@ -451,10 +451,10 @@ fn seeing(host: &str, change: impl FnOnce(&mut Overview)) -> Gateway {
 }
 
 #[test]
-fn the_last_gateway_goes_on_and_one_that_is_cut_off_from_live_ones_does_not() {
+fn gateway_without_peers_is_isolated_unless_it_is_the_last_one() {
     let kill = |overview: &mut Overview| overview.view.get_mut(&THERE).unwrap().is_alive = false;
-    let (last, well) = (seeing("gw-a", kill), seeing("gw-a", |_| {}));
-    let deaf = seeing("gw-a", |overview| {
+    let (last, well) = (with_overview("gw-a", kill), with_overview("gw-a", |_| {}));
+    let deaf = with_overview("gw-a", |overview| {
         kill(overview);
         overview.lease = None;
     });
@@ -470,9 +470,9 @@ fn the_last_gateway_goes_on_and_one_that_is_cut_off_from_live_ones_does_not() {
 }
 
 #[test]
-fn of_gateways_that_have_all_lost_the_underlay_one_goes_on() {
+fn one_gateway_keeps_forwarding_when_all_lose_the_underlay() {
     let is_isolated = |host, uplink| {
-        let mut gateway = seeing(host, |overview| {
+        let mut gateway = with_overview(host, |overview| {
             overview.view.values_mut().for_each(|view| view.unusable = [0].into());
         });
         gateway.uplink.in_effect = uplink;
@@ -483,7 +483,7 @@ fn of_gateways_that_have_all_lost_the_underlay_one_goes_on() {
 }
 
 #[test]
-fn a_host_that_runs_no_site_can_use_no_segment() {
+fn host_that_refused_its_site_can_use_no_segment() {
     let Bench { topology: refused, mut view, .. } = Bench::new();
     let topology = &Topology::default();
     view.left_out.add_refused(&refused, topology, &view.host);

@@ -1,8 +1,8 @@
-//! The two heartbeat formats, and how lists of any length travel in datagrams that are never fragmented.
+//! The two heartbeat formats, and the paging of long lists so that datagrams are never fragmented.
 //!
-//! A list that does not fit is sent a page at a time, in turn by the heartbeat's sequence number. Receivers
-//! accumulate fences and given-up segments, so those need nothing more. The other lists replace what was said
-//! before, so a page of them names the range of keys that it speaks for, which only format 3 has room for.
+//! A list that does not fit is sent one page at a time, selected by the heartbeat's sequence number. Receivers
+//! accumulate fences and given-up segments, so those need nothing more. The other lists replace their previous
+//! contents, so each page names the range of keys that it covers. Only format 3 has room for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -13,26 +13,26 @@ use bridge_model::types::Name;
 
 use crate::heartbeat::Heartbeat;
 
-/// This many of the newest fences are in every heartbeat, so that a fail-over never waits for their turn.
+/// Number of newest fences included in every heartbeat, so that a fail-over never waits for their page.
 const NEWEST_FENCES: usize = 4;
 const ALL_KEYS: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// A version of the heartbeat's layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// Every release reads it, so it is sent whenever everything fits.
+    /// Readable by every release, and therefore used whenever all lists fit.
     #[default]
     V2,
     /// Adds [`Coverage`].
     V3,
 }
 
-/// How many entries of each list one heartbeat holds.
+/// Maximum number of entries of each list in one heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capacity {
     pub(super) fences: usize,
     pub(super) missing: usize,
-    /// Of given-up segments, and again of unusable ones.
+    /// The limit for given-up segments and, separately, for unusable ones.
     pub(super) segments: usize,
     pub(super) lags: usize,
 }
@@ -46,12 +46,12 @@ impl Capacity {
 }
 
 impl Format {
-    /// The newest format that members which support this log version read.
+    /// Returns the newest format that members with this log version can read.
     pub fn of(version: LogVersion) -> Self {
         if version >= LogVersion::V2 { Self::V3 } else { Self::V2 }
     }
 
-    /// Its number in a datagram.
+    /// Returns the version number on the wire.
     pub const fn number(self) -> u8 {
         match self {
             Self::V2 => 2,
@@ -67,19 +67,20 @@ impl Format {
     }
 }
 
-/// The keys for which a heartbeat's lists are complete. For other keys, what earlier heartbeats said still holds.
+/// The key ranges for which a heartbeat's lists are complete. For other keys, the values from earlier heartbeats still
+/// hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage {
-    /// Member numbers.
+    /// The range of member IDs.
     pub missing: RangeInclusive<u64>,
-    /// Places of segments.
+    /// The range of segment indices.
     pub unusable: RangeInclusive<u64>,
-    /// Digests of LAG names.
+    /// The range of LAG name digests.
     pub lags: RangeInclusive<u64>,
 }
 
 impl Coverage {
-    /// Every list is whole.
+    /// The coverage of a heartbeat whose lists are all complete.
     pub const ALL: Self = Self { missing: ALL_KEYS, unusable: ALL_KEYS, lags: ALL_KEYS };
 }
 
@@ -89,28 +90,31 @@ impl Heartbeat {
         [fences.len(), missing.len(), given_up.len(), unusable.len(), lags.len()]
     }
 
-    /// The oldest format that can carry it.
+    /// Returns the oldest format that can carry this heartbeat.
     pub fn format(&self) -> Format {
         let fits = self.coverage == Coverage::ALL && Format::V2.capacity().holds(self.lengths());
         if fits { Format::V2 } else { Format::V3 }
     }
 
-    /// Whether format 2 would leave something out for good.
+    /// Whether format 2 would truncate a list that it cannot page.
     pub fn overflows_format_2(&self) -> bool {
         let [_, missing, _, unusable, lags] = self.lengths();
         !Format::V2.capacity().holds([0, missing, 0, unusable, lags])
     }
 
-    /// The part of a whole heartbeat that one datagram carries to members which read formats up to `newest`.
+    /// Reduces a complete heartbeat to the page that one datagram carries, for members that read formats up to
+    /// `newest`.
     #[must_use]
     pub fn paged(mut self, newest: Format) -> Self {
         let format = if self.overflows_format_2() { newest } else { Format::V2 };
-        let (capacity, turn) = (format.capacity(), self.sequence);
+        let (capacity, sequence) = (format.capacity(), self.sequence);
         if self.fences.len() > capacity.fences {
             let older = self.fences.split_off(NEWEST_FENCES);
-            self.fences.extend(&older[page(older.len(), capacity.fences - NEWEST_FENCES, turn)]);
+            self.fences
+                .extend(&older[page(older.len(), capacity.fences - NEWEST_FENCES, sequence)]);
         }
-        self.given_up = self.given_up[page(self.given_up.len(), capacity.segments, turn)].to_vec();
+        self.given_up =
+            self.given_up[page(self.given_up.len(), capacity.segments, sequence)].to_vec();
         match format {
             Format::V2 => {
                 self.missing.truncate(capacity.missing);
@@ -119,11 +123,11 @@ impl Heartbeat {
             }
             Format::V3 => {
                 self.coverage = Coverage {
-                    missing: keep_page(&mut self.missing, capacity.missing, turn, |id| id.0),
-                    unusable: keep_page(&mut self.unusable, capacity.segments, turn, |at| {
+                    missing: keep_page(&mut self.missing, capacity.missing, sequence, |id| id.0),
+                    unusable: keep_page(&mut self.unusable, capacity.segments, sequence, |at| {
                         (*at).into()
                     }),
-                    lags: keep_page(&mut self.lags, capacity.lags, turn, |lag| lag.lag.into()),
+                    lags: keep_page(&mut self.lags, capacity.lags, sequence, |lag| lag.lag.into()),
                 };
             }
         }
@@ -131,30 +135,30 @@ impl Heartbeat {
     }
 }
 
-/// The indices of the page whose turn it is.
-fn page(count: usize, per_page: usize, turn: u64) -> std::ops::Range<usize> {
+/// Returns the index range of the page that `sequence` selects.
+fn page(count: usize, per_page: usize, sequence: u64) -> std::ops::Range<usize> {
     let pages = count.div_ceil(per_page).max(1) as u64;
-    let start = usize::try_from(turn % pages).unwrap_or_default() * per_page;
+    let start = usize::try_from(sequence % pages).unwrap_or_default() * per_page;
     start..count.min(start + per_page)
 }
 
-/// Cuts a list down to the page whose turn it is, and returns the keys that the page covers. The ranges of all pages
-/// join without a gap, so that an entry which is gone is also withdrawn.
+/// Reduces a list to the page that `sequence` selects, and returns the keys that the page covers. The ranges of all
+/// pages join without a gap, so that a removed entry is also withdrawn.
 fn keep_page<T: Copy>(
     list: &mut Vec<T>,
     per_page: usize,
-    turn: u64,
+    sequence: u64,
     key: fn(&T) -> u64,
 ) -> RangeInclusive<u64> {
     list.sort_unstable_by_key(key);
-    let page = page(list.len(), per_page, turn);
+    let page = page(list.len(), per_page, sequence);
     let first = list.get(page.start).filter(|_| page.start > 0).map_or(0, key);
     let last = list.get(page.end).map_or(u64::MAX, |next| key(next).saturating_sub(1));
     *list = list[page].to_vec();
     first..=last
 }
 
-/// A host that has more to say than format 2 carries.
+/// A host whose heartbeat lists exceed the limits of format 2.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("hosts/{host} would have {count} {what}, and heartbeats of release 0.1.0 carry {limit}")]
 pub struct Overflow {
@@ -165,7 +169,8 @@ pub struct Overflow {
 }
 
 impl Overflow {
-    /// A host that a change from the site `older` to `newer` takes past the limits of format 2, or further past them.
+    /// Finds a host that the change from site `older` to `newer` takes past the limits of format 2, or further past
+    /// them.
     pub fn of(older: &Topology, newer: &Topology) -> Option<Self> {
         let Capacity { segments, lags, .. } = Format::V2.capacity();
         let check =

@@ -1,15 +1,15 @@
-//! What members say to each other every few milliseconds: one small authenticated datagram.
+//! The heartbeat: a small authenticated datagram that members exchange every few milliseconds.
 //!
-//! | octets | field |
+//! | bytes | field |
 //! |---|---|
 //! | 4 | `SLRF` |
 //! | 1 | [`Format`]: 2 or 3 |
 //! | 1 | flags |
-//! | 8, 8 | sender, receiver: a packet for one member means nothing to another |
-//! | 8, 8 | the sender's incarnation, and its sequence number in that |
+//! | 8, 8 | sender, receiver: a packet is valid only for its receiver |
+//! | 8, 8 | the sender's incarnation, and the sequence number within it |
 //! | 8 | the sender's clock, in nanoseconds: a stamp |
 //! | 8, 8, 8 | generation committed, generation applied, floor |
-//! | 4, 4 | version of the sender's fences, and that of the receiver's that it has |
+//! | 4, 4 | version of the sender's fences, and of the receiver's fences that the sender has seen |
 //! | 8, 8, 8 | ack: stamp, lowest and highest generation; zero without one |
 //! | 1, 1, 1, 1, 1 | how many fences, missing members, given up and unusable segments, and LAGs follow |
 //! | 8, 8, three times | format 3 only: first and last key of the [`Coverage`] |
@@ -19,8 +19,8 @@
 //! | 4, 4, 1 each | LAG that hosts share: digest of its name and of its partner, usable links |
 //! | 16 | HMAC-SHA256 over all before it, first half (RFC 2104 section 5) |
 //!
-//! Numbers are big endian. Reading makes no judgement but about form and key; whether a packet is a
-//! replay, or its sender may say this, the machines decide.
+//! Numbers are big endian. Parsing checks only the format and the key. The state machines decide whether a packet is a
+//! replay, and whether its sender is authorized.
 
 mod format;
 
@@ -35,7 +35,7 @@ use wire::bytes::array;
 use format::Capacity;
 pub use format::{Coverage, Format, Overflow};
 
-/// No heartbeat is longer, in octets, so it fits any path.
+/// Maximum length of a heartbeat in bytes, small enough for any path.
 pub const MAX_LEN: usize = 1228;
 const _: () = assert!(longest(Format::V2) <= MAX_LEN && longest(Format::V3) <= MAX_LEN);
 const _: () = assert!(MAX_LEN <= wire::host_message::MAX_LEN);
@@ -45,7 +45,7 @@ const FIXED_LEN: usize = 107;
 const COVERAGE_LEN: usize = 48;
 const LAG_LEN: usize = 9;
 
-/// Where the lists begin.
+/// Returns the offset at which the lists begin.
 const fn header_len(format: Format) -> usize {
     match format {
         Format::V2 => FIXED_LEN,
@@ -58,58 +58,59 @@ const fn longest(format: Format) -> usize {
     header_len(format) + fences * 16 + missing * 8 + 2 * segments * 2 + lags * LAG_LEN + TAG_LEN
 }
 
-/// Why a datagram is no heartbeat for us.
+/// Why a datagram was rejected as a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    /// Not even the beginning fits, or lengths disagree.
+    /// The magic number is wrong, or the lengths are inconsistent.
     #[error("not a heartbeat, or truncated")]
     Malformed,
-    /// Another version of the format.
+    /// An unsupported format version.
     #[error("heartbeat of version {0}, expected 2 or 3: finish the upgrade of all members")]
     Version(u8),
-    /// Sealed with another key, or changed under way.
+    /// Sealed with another key, or altered in transit.
     #[error(
         "heartbeat failed authentication: it is from another cluster, or was altered in transit"
     )]
     Seal,
 }
 
-/// An arbiter's answer to a stamp: it has not fenced the receiver in any of these generations, and will not
-/// before it has heard nothing for the dead interval (rule G).
+/// An arbiter's acknowledgement of a time stamp. The arbiter has not fenced the receiver in any of these generations,
+/// and will not until the receiver has been silent for the dead interval (rule G).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// The receiver's own stamp.
+    /// The acknowledged time stamp, on the receiver's own clock.
     pub stamp: Duration,
-    /// The first generation that this is true of.
+    /// The first generation that the acknowledgement covers.
     pub low: Generation,
-    /// The last.
+    /// The last generation that the acknowledgement covers.
     pub high: Generation,
 }
 
 /// An arbiter has fenced a member in a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fence {
-    /// Who.
+    /// The fenced member.
     pub member: NodeId,
-    /// In which generation.
+    /// The generation in which the member is fenced.
     pub generation: Generation,
 }
 
-/// What a member says about itself.
+/// The sender's state, as carried in a heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "one for each flag of the packet")]
 pub struct Flags {
-    /// The receiver is to answer with an ack.
+    /// The sender requests an ack.
     pub asks: bool,
-    /// It has given up its lease of the generation that it claims, for good.
+    /// The sender has permanently released its lease of the generation that it claims.
     pub released: bool,
-    /// Its data plane forwards.
+    /// The sender's data plane is forwarding.
     pub ready: bool,
-    /// It is about to leave, and wants its share moved.
+    /// The sender is about to leave, and wants its VIDs moved.
     pub draining: bool,
-    /// It has heard a majority of arbiters lately.
+    /// The sender has recently heard a majority of the arbiters.
     pub hears: bool,
-    /// It cannot follow the log, so it would not learn of a new assignment. Releases before 0.3.0 ignore this.
+    /// The sender cannot follow the log, so it would not learn of a new assignment. Releases before 0.3.0 ignore this
+    /// flag.
     pub detached: bool,
 }
 
@@ -125,68 +126,69 @@ impl Flags {
         ]
     }
 
-    fn from_octet(octet: u8) -> Self {
+    fn from_byte(byte: u8) -> Self {
         let mut flags = Self::default();
         for (bit, field) in flags.fields().into_iter().enumerate() {
-            *field = octet >> bit & 1 == 1;
+            *field = byte >> bit & 1 == 1;
         }
         flags
     }
 
-    fn to_octet(mut self) -> u8 {
+    fn to_byte(mut self) -> u8 {
         let bits = self.fields().into_iter().enumerate();
-        bits.fold(0, |octet, (bit, field)| octet | u8::from(*field) << bit)
+        bits.fold(0, |byte, (bit, field)| byte | u8::from(*field) << bit)
     }
 }
 
-/// A heartbeat.
+/// A decoded heartbeat datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Who says so.
+    /// The sending member.
     pub from: NodeId,
-    /// To whom.
+    /// The receiving member.
     pub to: NodeId,
-    /// The sender's run.
+    /// Identifies this run of the sender's process.
     pub incarnation: Incarnation,
-    /// Its number among all that this run sent.
+    /// The sequence number within the sender's incarnation.
     pub sequence: u64,
     /// The sender's clock.
     pub stamp: Duration,
     /// The newest generation that the sender knows.
     pub committed: Generation,
-    /// The newest that its data plane runs: what it claims.
+    /// The generation that the sender claims: the newest that its data plane runs.
     pub claimed: Generation,
-    /// As an arbiter it acknowledges nobody that claims less.
+    /// As an arbiter, the sender acknowledges no member that claims an older generation than this.
     pub floor: Generation,
-    /// About itself.
+    /// The sender's state.
     pub flags: Flags,
     /// Counts the changes of the sender's fences.
     pub version: u32,
     /// The version of the receiver's fences that the sender has.
     pub seen: u32,
-    /// The answer to a heartbeat that asked.
+    /// The acknowledgement of a heartbeat that requested one.
     pub ack: Option<Ack>,
-    /// Whom the sender has fenced, as an arbiter, newest first.
+    /// The members that the sender has fenced as an arbiter, newest first.
     pub fences: Vec<Fence>,
     /// Members that the sender does not hear now.
     pub missing: Vec<NodeId>,
-    /// Segments that it has given up in the generation that it claims, by their place in that assignment.
+    /// Segments that the sender has given up in the generation that it claims, by their index in that assignment.
     pub given_up: Vec<u16>,
-    /// Segments that it has no working trunk of, by their place in the assignment of `committed`.
+    /// Segments on which the sender has no working trunk, by their index in the assignment of `committed`.
     pub unusable: Vec<u16>,
-    /// Its part of the LAGs that it shares with others.
+    /// The state of the sender's links in shared LAGs.
     pub lags: Vec<SharedLag>,
-    /// Which part of the lists this is.
+    /// The key ranges that this heartbeat's lists cover.
     pub coverage: Coverage,
 }
 
 impl Heartbeat {
-    /// The datagram's payload, in the oldest format that carries it. Long lists have to be [paged](Self::paged) first.
+    /// Serializes and authenticates the heartbeat in the oldest format that can carry it. Long lists must be
+    /// [paged](Self::paged) first.
     pub fn seal(&self, key: &ClusterKey) -> Vec<u8> {
         let format = self.format();
         let mut bytes = Vec::with_capacity(MAX_LEN);
         bytes.extend(MAGIC);
-        bytes.extend([format.number(), self.flags.to_octet()]);
+        bytes.extend([format.number(), self.flags.to_byte()]);
         for number in [self.from.0, self.to.0, self.incarnation.0, self.sequence, nanos(self.stamp)]
         {
             bytes.extend(number.to_be_bytes());
@@ -221,7 +223,7 @@ impl Heartbeat {
         bytes
     }
 
-    /// Reads a datagram's payload.
+    /// Authenticates and parses a datagram's payload.
     pub fn open(bytes: &[u8], key: &ClusterKey) -> Result<Self, Unreadable> {
         if bytes.len() > MAX_LEN || !bytes.starts_with(&MAGIC) {
             return Err(Unreadable::Malformed);
@@ -280,7 +282,7 @@ impl Heartbeat {
             high: Generation(word(94)?),
         };
         Some(Self {
-            flags: Flags::from_octet(*body.get(5)?),
+            flags: Flags::from_byte(*body.get(5)?),
             from: NodeId(word(6)?),
             to: NodeId(word(14)?),
             incarnation: Incarnation(word(22)?),

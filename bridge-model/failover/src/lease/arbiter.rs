@@ -1,4 +1,4 @@
-//! An arbiter: acknowledges hosts that it hears, and fences those that it does not.
+//! The arbiter role: acknowledges heartbeats, and fences hosts that go silent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use bridge_model::replicated::NodeId;
 use crate::heartbeat::{Ack, Fence, Heartbeat};
 use crate::{DeriveTiming, Timing};
 
-/// When a member is fenced in an assignment, unless it is heard before.
+/// The time at which a member is fenced in an assignment unless a heartbeat arrives first.
 #[derive(Clone, Copy, Debug)]
 struct DeadTimer {
     interval: Duration,
@@ -18,35 +18,35 @@ struct DeadTimer {
 }
 
 impl DeadTimer {
-    /// Never brings the end forward: a lease may rest on it.
+    /// Restarts the timer. The expiry never moves earlier, because a lease may depend on it.
     fn restart(&mut self, now: Duration, interval: Duration) {
         *self = Self { interval, expires: self.expires.max(now + interval) };
     }
 
-    /// As if it had been started with `interval`, if that is longer.
+    /// Returns the timer as if it had been started with `interval`, if that is longer.
     fn prolonged(self, interval: Duration) -> Self {
         Self { interval, expires: self.expires + interval.saturating_sub(self.interval) }
     }
 }
 
-/// What one member knows as an arbiter.
+/// One member's state as an arbiter.
 #[derive(Debug)]
 pub(super) struct Arbiter {
     derive: DeriveTiming,
     me: NodeId,
     incarnation: Incarnation,
     assignments: Option<Arc<Assignments>>,
-    /// Whether it has been an arbiter in the previous generation, in this run, and so knows what it did then.
+    /// Whether this incarnation was an arbiter in the previous generation, and so knows its acks and fences from then.
     remembers: bool,
-    /// When hosts that have not applied the present generation are given up.
+    /// When the arbiter stops acknowledging hosts that have not applied the current generation.
     grace_end: Duration,
     /// Hosts of generations before this one are not acknowledged.
     floor: Generation,
-    /// For each fence that silence would lead to.
+    /// The running timers, keyed by the fence that their expiry causes.
     dead_timers: BTreeMap<Fence, DeadTimer>,
-    /// Newest first.
+    /// The fences issued, newest first.
     fenced: Vec<Fence>,
-    /// Counts the changes of what is fenced.
+    /// Incremented whenever `fenced` changes.
     version: u32,
 }
 
@@ -66,9 +66,9 @@ impl Arbiter {
         }
     }
 
-    /// Whether the assignments make this run of this member an arbiter, of the present generation or, for hosts that
-    /// are still in it, of the previous one.
-    pub(super) fn acts(&self) -> bool {
+    /// Whether this incarnation is an arbiter of the current generation, or of the previous one for hosts that still
+    /// run it.
+    pub(super) fn is_active(&self) -> bool {
         let acts =
             |assignments: &Assignments| self.remembers || self.is_named_in(assignments.current());
         self.assignments.as_deref().is_some_and(acts)
@@ -78,7 +78,7 @@ impl Arbiter {
         assignment.arbiters.contains(self.me) && assignment.admits(self.me, self.incarnation)
     }
 
-    /// Below this generation nobody is acknowledged.
+    /// Returns the oldest generation that is still acknowledged.
     pub(super) const fn floor(&self) -> Generation {
         self.floor
     }
@@ -91,7 +91,7 @@ impl Arbiter {
         self.version
     }
 
-    /// A new assignment is committed.
+    /// Applies a newly committed assignment.
     pub(super) fn commit(&mut self, now: Duration, assignments: Arc<Assignments>) {
         let known = self.assignments.as_deref().map(Assignments::generation);
         let before = assignments.previous();
@@ -109,10 +109,11 @@ impl Arbiter {
         self.fenced.retain(|fence| fence.generation >= first);
         self.version = self.version.wrapping_add(1);
         let running = std::mem::take(&mut self.dead_timers);
-        // A silence that began in the previous assignment counts on, or each new assignment would prolong an outage.
+        // A silence that began in the previous assignment keeps counting; otherwise each new assignment would prolong
+        // an outage.
         let inherited = |member: NodeId, run: Incarnation| {
             let old = before.filter(|old| self.remembers && old.admits(member, run))?;
-            // A timer is gone from its expiry until the member is heard again.
+            // An expired timer is absent from the map until the member is heard again.
             let expired =
                 DeadTimer { interval: (self.derive)(old.failover).dead_interval, expires: now };
             let timer = running.get(&Fence { member, generation: old.generation });
@@ -136,7 +137,8 @@ impl Arbiter {
         assignments.previous().map_or(present, |old| present.blended((self.derive)(old.failover)))
     }
 
-    /// A member that has not heard of the present assignment sends heartbeats, and holds its lease, by the previous one.
+    /// Restarts a member's dead timers. A member that does not know the current assignment yet sends heartbeats and
+    /// holds its lease by the previous timers.
     fn restart_dead_timers(
         &mut self,
         now: Duration,
@@ -156,9 +158,9 @@ impl Arbiter {
         }
     }
 
-    /// A member's heartbeat. What is answered, if anything.
-    pub(super) fn hear(&mut self, now: Duration, heartbeat: &Heartbeat) -> Option<Ack> {
-        let assignments = self.assignments.clone().filter(|_| self.acts())?;
+    /// Handles a member's heartbeat, and returns the ack to send, if any.
+    pub(super) fn handle_heartbeat(&mut self, now: Duration, heartbeat: &Heartbeat) -> Option<Ack> {
+        let assignments = self.assignments.clone().filter(|_| self.is_active())?;
         let (member, run) = (heartbeat.from, heartbeat.incarnation);
         let generation = assignments.generation();
         let old = assignments.previous().filter(|_| self.remembers);
@@ -185,7 +187,7 @@ impl Arbiter {
             .map(|assignment| assignment.generation);
         let ack = |low, high| Some(Ack { stamp: heartbeat.stamp, low, high });
         match (low, high) {
-            // It claims what it held before: that is what has to be clean.
+            // The member may still claim the previous generation, so it must be unfenced in that one too.
             (Some(low), true) if heartbeat.claimed >= low => ack(low, generation),
             (Some(low), false) if heartbeat.claimed == low || !is_arbiter_now => ack(low, low),
             (None, true) if heartbeat.claimed >= generation => ack(generation, generation),
@@ -193,9 +195,11 @@ impl Arbiter {
         }
     }
 
-    /// Time has passed: fences who was not heard for too long.
+    /// Fences the members whose dead timer has expired.
     pub(super) fn tick(&mut self, now: Duration) {
-        let Some(assignments) = self.assignments.clone().filter(|_| self.acts()) else { return };
+        let Some(assignments) = self.assignments.clone().filter(|_| self.is_active()) else {
+            return;
+        };
         if now >= self.grace_end {
             self.floor = assignments.generation();
         }
@@ -207,14 +211,14 @@ impl Arbiter {
         }
     }
 
-    /// This member itself did not run for a while: what it did not hear, it cannot blame on others.
-    pub(super) fn forgive(&mut self, now: Duration) {
+    /// Restarts all dead timers after this member has stalled, because the silence may have been its own fault.
+    pub(super) fn recover_from_stall(&mut self, now: Duration) {
         self.dead_timers.values_mut().for_each(|timer| timer.restart(now, timer.interval));
     }
 
-    /// When [`Self::tick`] has something to do.
+    /// Returns when [`Self::tick`] is next due.
     pub(super) fn due(&self) -> Option<Duration> {
-        let assignments = self.assignments.as_deref().filter(|_| self.acts())?;
+        let assignments = self.assignments.as_deref().filter(|_| self.is_active())?;
         let silence = self.dead_timers.values().map(|timer| timer.expires).min();
         let grace = (self.floor < assignments.generation()).then_some(self.grace_end);
         [silence, grace].into_iter().flatten().min()

@@ -1,11 +1,11 @@
-//! A holder: what this host may forward, and for how long.
+//! The lease holder role: which VLAN groups this host may forward, and for how long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::assignment::{
-    Assignment, Assignments, Gate, Generation, Incarnation, Line, Table,
+    Assignment, Assignments, DfPair, DfTable, Generation, Incarnation, VlanGroup,
 };
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Failover;
@@ -16,52 +16,54 @@ use super::peers::Peers;
 use crate::heartbeat::{Ack, Fence};
 use crate::{DeriveTiming, Timing};
 
-/// The end of what nobody arbitrates: no process lasts so long (34 years).
+/// The end of a lease that has no arbiters: 34 years, longer than any process runs.
 const FOREVER: Duration = Duration::from_secs(1 << 30);
 
-/// What others are known to have done: this member's own arbiter, and the heartbeats of the others.
+/// The sources of knowledge about other members: this member's own arbiter, and the heartbeats received.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence<'a> {
     pub(super) arbiter: &'a Arbiter,
     pub(super) peers: &'a Peers,
 }
 
-/// What one host claims.
+/// One host's state as a lease holder.
 #[derive(Debug)]
 pub(super) struct Holder {
     derive: DeriveTiming,
-    /// What the member runs with at present. The length of a lease comes from its assignment instead.
+    /// The timers in use. The length of a lease comes from its assignment instead.
     pub(super) timing: Timing,
     pub(super) me: NodeId,
     pub(super) incarnation: Incarnation,
     /// The newest assignments; the data plane may not run them yet.
     pub(super) committed: Option<Arc<Assignments>>,
-    /// Those that all workers of the data plane run.
+    /// The assignments that all workers of the data plane run.
     pub(super) applied: Option<Arc<Assignments>>,
     applied_at: Duration,
-    /// When it learned of each generation that still matters.
+    /// When this host learned of each generation that still matters.
     learned_at: BTreeMap<Generation, Duration>,
-    /// The newest own stamp that an arbiter acknowledged, for each generation that the acknowledgement names.
+    /// The newest acknowledged time stamp of this host, by generation and arbiter.
     stamps: BTreeMap<(Generation, NodeId), Duration>,
-    /// Gates of the applied assignment whose VIDs this host already forwarded under the previous ones.
+    /// For each VLAN group of the applied assignment, whether this host already forwarded its VIDs under the previous
+    /// one.
     pub(super) retained: Vec<bool>,
-    /// When each gate of the applied assignment opens that nothing but the skew keeps closed.
+    /// For each VLAN group of the applied assignment that waits only for the skew, when forwarding may start.
     pub(super) opens_at: Vec<Option<Duration>>,
-    /// A lease of the applied generation was there.
+    /// This host has held a lease of the applied generation.
     has_held: bool,
-    /// Until when a lease that is over may still come back.
-    excused: Duration,
-    /// It is given up for good.
+    /// After a stall of this host, the time until which an expired lease is not released.
+    stall_grace_end: Duration,
+    /// The lease of the applied generation is permanently released.
     pub(super) released: bool,
-    /// Segments given up for good in the applied generation, by place.
+    /// Indices of the segments that are permanently given up in the applied generation.
     pub(super) given_up: BTreeSet<u16>,
-    /// Gates of the applied assignment whose designated host has stopped for good.
+    /// VLAN groups of the applied assignment whose DF has stopped permanently.
     vacated: BTreeSet<usize>,
-    /// Segments that no trunk of this host leads to.
+    /// Segments on which this host has no working trunk.
     unusable: BTreeSet<Name>,
-    /// Hosts that cannot forward under the generation before the applied one any more.
+    /// Hosts that can no longer forward under the generation before the applied one.
     cleared: BTreeSet<NodeId>,
-    /// When the last lease of that generation ends, for hosts that a majority of its arbiters is known not to acknowledge any more.
+    /// For each host that a majority of the previous generation's arbiters no longer acknowledges, when its last lease
+    /// of that generation ends.
     unacknowledged: BTreeMap<NodeId, Duration>,
 }
 
@@ -80,7 +82,7 @@ impl Holder {
             retained: Vec::new(),
             opens_at: Vec::new(),
             has_held: false,
-            excused: Duration::ZERO,
+            stall_grace_end: Duration::ZERO,
             released: false,
             given_up: BTreeSet::new(),
             vacated: BTreeSet::new(),
@@ -94,7 +96,7 @@ impl Holder {
         self.applied.as_deref().map_or(Generation(0), Assignments::generation)
     }
 
-    /// A new assignment is committed; the data plane does not run it yet.
+    /// Records a newly committed assignment, which the data plane does not run yet.
     pub(super) fn commit(&mut self, now: Duration, assignments: Arc<Assignments>) {
         self.learned_at.insert(assignments.generation(), now);
         self.committed = Some(assignments);
@@ -103,7 +105,7 @@ impl Holder {
         self.learned_at.retain(|generation, _| *generation >= first);
     }
 
-    /// All workers run the committed assignment, and none those before.
+    /// Records that all workers run the committed assignment, and none runs an older one.
     pub(super) fn apply(&mut self, now: Duration, retained: Vec<bool>) {
         self.applied.clone_from(&self.committed);
         self.applied_at = now;
@@ -117,27 +119,27 @@ impl Holder {
         self.unacknowledged.clear();
     }
 
-    /// The segments that no working trunk of this host leads to.
+    /// Sets the segments on which this host has no working trunk.
     pub(super) fn set_unusable(&mut self, segments: BTreeSet<Name>) {
         self.unusable = segments;
     }
 
-    /// Segments without a working trunk, by their place in the committed assignment.
+    /// Returns the segments without a working trunk, by their index in the committed assignment.
     pub(super) fn unusable(&self) -> Vec<u16> {
         self.committed
             .as_deref()
-            .map_or(Vec::new(), |assignments| self.places(assignments.current()))
+            .map_or(Vec::new(), |assignments| self.unusable_indices(assignments.current()))
     }
 
-    fn places(&self, assignment: &Assignment) -> Vec<u16> {
-        let place = |(index, name): (usize, &Name)| {
+    fn unusable_indices(&self, assignment: &Assignment) -> Vec<u16> {
+        let unusable_index = |(index, name): (usize, &Name)| {
             self.unusable.contains(name).then(|| u16::try_from(index).unwrap_or(u16::MAX))
         };
-        assignment.segments.keys().enumerate().filter_map(place).collect()
+        assignment.segments.keys().enumerate().filter_map(unusable_index).collect()
     }
 
-    /// An arbiter acknowledges this host.
-    pub(super) fn acknowledged(
+    /// Records an arbiter's acknowledgement of this host.
+    pub(super) fn record_ack(
         &mut self,
         now: Duration,
         arbiter: NodeId,
@@ -163,8 +165,8 @@ impl Holder {
         }
     }
 
-    /// Until when a majority of an assignment's arbiters acknowledges this host in one of these generations, if an acknowledged stamp
-    /// is good for `lasts(stamp)`.
+    /// Returns until when a majority of an assignment's arbiters acknowledges this host in one of `generations`. An
+    /// acknowledged stamp is valid for `lasts(stamp)`.
     fn acknowledged_until(
         &self,
         assignment: &Assignment,
@@ -182,19 +184,20 @@ impl Holder {
         })
     }
 
-    /// When the lease of an assignment ends (rule L1).
+    /// Returns when the lease of an assignment ends (rule L1).
     pub(super) fn lease(&self, assignment: &Assignment) -> Option<Duration> {
         self.acknowledged_until(assignment, &[assignment.generation], |_| {
             assignment.failover.lease()
         })
     }
 
-    /// When what this host forwards in two generations has to end: it goes on as long as the arbiters of the
-    /// first acknowledge that, and no majority of those of the second can fence it.
-    pub(super) fn bridge(&self, old: &Assignment, new: &Assignment) -> Option<Duration> {
+    /// Returns the deadline for VIDs that this host forwards in both generations. It lasts while the old arbiters
+    /// acknowledge the host, and no majority of the new arbiters can fence it.
+    pub(super) fn transition_lease(&self, old: &Assignment, new: &Assignment) -> Option<Duration> {
         let learned_at = self.learned_at.get(&new.generation).copied().unwrap_or_default();
         let (before, after) = (old.failover.lease(), new.failover.lease());
-        // For a heartbeat that did not know of the new assignment, arbiters wait the longer dead interval.
+        // Arbiters apply the longer dead interval to a heartbeat that was sent before its host knew of the new
+        // assignment.
         let lasts = |stamp| if stamp < learned_at { before.max(after) } else { after };
         Some(self.lease(old)?.min(self.acknowledged_until(
             new,
@@ -203,54 +206,54 @@ impl Holder {
         )?))
     }
 
-    /// When the last lease of the applied generation ends.
+    /// Returns when the last lease of the applied generation ends.
     pub(super) fn held_until(&self) -> Option<Duration> {
         let assignments = self.applied.as_deref()?;
         let bridge = assignments.previous().filter(|_| self.retained.contains(&true));
-        let bridge = bridge.and_then(|old| self.bridge(old, assignments.current()));
+        let bridge = bridge.and_then(|old| self.transition_lease(old, assignments.current()));
         self.lease(assignments.current()).max(bridge)
     }
 
-    /// This host did not run for a while. If the arbiters did not either, because all stood still together, they
-    /// acknowledge it again at once: it forwards nothing until then, and gives nothing up.
-    pub(super) fn excuse(&mut self, now: Duration) {
-        self.excused = now + self.timing.lease;
+    /// Delays the release of an expired lease after this host has stalled. If the arbiters stalled too, they
+    /// acknowledge the host again at once. Until then it forwards nothing.
+    pub(super) fn recover_from_stall(&mut self, now: Duration) {
+        self.stall_grace_end = now + self.timing.lease;
     }
 
-    /// What time alone ends, and what cannot be used: given up for good (rule L3).
+    /// Permanently releases an expired lease, and gives up unusable segments (rule L3).
     ///
-    /// Giving up is what lets a backup replace a host that the arbiters hear and that does not hear them. Where no
-    /// backup waits for it, it would only turn an arbiter's late answer into an outage until the next assignment, so the
-    /// lease is given time to come back. That is as safe as the first one: an arbiter that has fenced acknowledges no more.
+    /// The release lets a backup replace a host that the arbiters hear but that cannot hear them. Without a backup, it
+    /// would only turn a late ack into an outage until the next assignment, so the lease gets time to return. A
+    /// returning lease is as safe as the first, because an arbiter never acknowledges a host that it has fenced.
     pub(super) fn give_up(&mut self, now: Duration, evidence: Evidence<'_>) {
         let Some(assignments) = self.applied.clone() else { return };
         let is_held = self.held_until().is_some_and(|end| now < end);
         self.has_held |= is_held;
-        if !is_held && !self.released && now >= self.excused {
-            self.released = now >= self.patience_end()
+        if !is_held && !self.released && now >= self.stall_grace_end {
+            self.released = now >= self.lease_wait_end()
                 || self.has_held && self.has_backup(evidence, &assignments);
         }
-        self.given_up.extend(self.places(assignments.current()));
+        self.given_up.extend(self.unusable_indices(assignments.current()));
     }
 
-    /// Until when it waits for a lease of the applied generation: the first one, or the next.
-    fn patience_end(&self) -> Duration {
-        self.held_until().unwrap_or_default().max(self.applied_at) + self.timing.patience
+    /// Returns until when this host waits for a first or renewed lease of the applied generation.
+    fn lease_wait_end(&self) -> Duration {
+        self.held_until().unwrap_or_default().max(self.applied_at) + self.timing.lease_timeout
     }
 
     /// Whether another host could take over from this one without a new assignment.
     fn has_backup(&self, evidence: Evidence<'_>, assignments: &Assignments) -> bool {
-        let own = assignments.gates().iter().filter(|gate| gate.line.designated == self.me);
-        own.filter_map(|gate| gate.line.backup)
+        let own = assignments.vlan_groups().iter().filter(|group| group.pair.designated == self.me);
+        own.filter_map(|group| group.pair.backup)
             .any(|host| host != self.me && !self.is_fenced(evidence, assignments.current(), host))
     }
 
-    /// When, after `now`, time alone changes something.
+    /// Returns the next timer expiry after `now`.
     pub(super) fn due(&self, now: Duration) -> Option<Duration> {
         let lapse = self.held_until().filter(|_| !self.released);
         let skew = self.opens_at.iter().flatten().copied();
         let cleared = self.unacknowledged.values().copied();
-        let waits = [self.patience_end(), self.excused];
+        let waits = [self.lease_wait_end(), self.stall_grace_end];
         skew.chain(cleared).chain(lapse).chain(waits).filter(|at| *at > now).min()
     }
 
@@ -282,9 +285,9 @@ impl Holder {
         }
     }
 
-    /// Whether a member's lease of an assignment cannot be extended any more: a majority of its arbiters has fenced the
-    /// member or left the assignment, each one either. An arbiter that has restarted can only do the second, and the others
-    /// do that only after [`Timing::grace`].
+    /// Whether a member's lease of an assignment can no longer be extended, because each of a majority of its arbiters
+    /// has either fenced the member or left the assignment. A restarted arbiter can only leave; the others leave only
+    /// after [`Timing::grace`].
     fn is_unacknowledged(
         &self,
         evidence: Evidence<'_>,
@@ -302,17 +305,17 @@ impl Holder {
         })
     }
 
-    /// Finds out whose gates are free: the designated host has stopped for good, being fenced or by
-    /// its own word (rule T1).
+    /// Records the VLAN groups whose DF has stopped permanently, because it was fenced or has reported so itself (rule
+    /// T1).
     pub(super) fn note_vacated(&mut self, evidence: Evidence<'_>) {
         let Some(assignments) = self.applied.clone() else { return };
         let assignment = assignments.current();
-        for (index, gate) in assignments.gates().iter().enumerate() {
-            let host = gate.line.designated;
+        for (index, group) in assignments.vlan_groups().iter().enumerate() {
+            let host = group.pair.designated;
             let said_so = evidence.peers.get(host).is_some_and(|peer| {
                 let is_it = assignment.admits(host, peer.incarnation)
                     && peer.claimed == assignment.generation;
-                is_it && (peer.flags.released || peer.given_up.contains(&gate.segment))
+                is_it && (peer.flags.released || peer.given_up.contains(&group.segment))
             });
             if said_so || self.is_fenced(evidence, assignment, host) {
                 self.vacated.insert(index);
@@ -320,17 +323,17 @@ impl Holder {
         }
     }
 
-    /// Whether the designated host of a gate of the applied assignment has stopped for good.
-    pub(super) fn is_vacated(&self, gate: usize) -> bool {
-        self.vacated.contains(&gate)
+    /// Whether the DF of a VLAN group of the applied assignment has stopped permanently.
+    pub(super) fn is_vacated(&self, group: usize) -> bool {
+        self.vacated.contains(&group)
     }
 
-    /// Finds out who cannot forward under the previous generation any more.
-    pub(super) fn clear(&mut self, now: Duration, evidence: Evidence<'_>) {
+    /// Records the hosts that can no longer forward under the previous generation.
+    pub(super) fn note_cleared(&mut self, now: Duration, evidence: Evidence<'_>) {
         let Some(assignments) = self.applied.clone() else { return };
         let Some(old) = assignments.previous() else { return };
         let generation = assignments.generation();
-        let holders = old.segments.values().flat_map(Table::lines);
+        let holders = old.segments.values().flat_map(DfTable::pairs);
         let holders: BTreeSet<NodeId> = holders.flat_map(|line| line.holders()).collect();
         for host in holders.difference(&self.cleared.clone()).copied() {
             if self.is_unacknowledged(evidence, old, host) {
@@ -351,8 +354,8 @@ impl Holder {
         }
     }
 
-    /// Whether a member of the cluster knows of an assignment after the applied one, which is only proposed
-    /// when all before the applied one are over.
+    /// Whether any member knows of an assignment after the applied one. That is proposed only once all generations
+    /// before the applied one are over.
     pub(super) fn is_outdated(&self, evidence: Evidence<'_>) -> bool {
         let claimed = self.claimed();
         let committed =
@@ -360,19 +363,19 @@ impl Holder {
         committed || evidence.peers.newest() > claimed
     }
 
-    /// Whether nobody but this host can forward by the old line of a gate.
-    pub(super) fn is_clear(&self, evidence: Evidence<'_>, gate: &Gate) -> bool {
-        let old = gate.was.into_iter().flat_map(Line::holders);
+    /// Whether no other host can still forward a VLAN group as its previous DF or backup.
+    pub(super) fn is_clear(&self, evidence: Evidence<'_>, group: &VlanGroup) -> bool {
+        let old = group.previous.into_iter().flat_map(DfPair::holders);
         self.is_outdated(evidence) || old.into_iter().all(|host| self.cleared.contains(&host))
     }
 
-    /// Whether no host can forward under a generation before the applied one, and that is the newest. VIDs
-    /// that have no line any more count as well.
+    /// Whether the applied generation is the newest, and no host can forward under an older one. This includes VIDs
+    /// that are no longer assigned.
     pub(super) fn is_settled(&self, evidence: Evidence<'_>) -> bool {
         let Some(assignments) = self.applied.as_deref() else { return self.committed.is_none() };
         let old =
             assignments.previous().into_iter().flat_map(|assignment| assignment.segments.values());
-        let mut holders = old.flat_map(Table::lines).flat_map(|line| line.holders());
+        let mut holders = old.flat_map(DfTable::pairs).flat_map(|line| line.holders());
         !self.is_outdated(evidence) && holders.all(|host| self.cleared.contains(&host))
     }
 }

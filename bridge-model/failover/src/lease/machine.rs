@@ -1,10 +1,10 @@
-//! One member: its arbiter and its holder, and what they say to the others.
+//! The lease state machine of one member: combines its arbiter and holder roles, and builds its heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, GateId, Generation, Incarnation};
+use bridge_model::assignment::{Assignments, Generation, Incarnation, VlanGroupId};
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Failover;
@@ -17,68 +17,68 @@ use crate::heartbeat::Coverage;
 use crate::heartbeat::{Ack, Fence, Flags, Heartbeat};
 use crate::{DeriveTiming, Timing};
 
-/// Something that happens to a member.
+/// An input to the [`LeaseMachine`].
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The members to keep in touch with, itself or not.
+    /// The members to exchange heartbeats with. The set may include this member.
     Contacts(BTreeSet<NodeId>),
-    /// The timers that the site asks for. They count only while no assignment has arbiters.
+    /// The timers configured in the site. They apply only while no assignment has arbiters.
     Configured(Failover),
     /// The cluster committed an assignment.
     Committed(Arc<Assignments>),
-    /// Every worker runs the tables of this generation, and none those before. A member without a data
-    /// plane says so at once.
+    /// Every worker runs the tables of this generation, and no older ones. A member without a data plane reports this
+    /// at once.
     Applied(Generation),
-    /// Authentic heartbeats: all that waited, in the order in which they came.
+    /// All queued authentic heartbeats, in order of arrival.
     Received(Vec<Heartbeat>),
-    /// The segments that no working trunk of this host leads to.
+    /// The segments on which this host has no working trunk.
     Unusable(BTreeSet<Name>),
-    /// Its part of the LAGs that it shares with others.
+    /// The state of this host's links in shared LAGs.
     Lags(Vec<SharedLag>),
-    /// What it is ready for.
+    /// This member's readiness to forward.
     Readiness(Readiness),
-    /// Whether it cannot follow the log.
+    /// Whether this member is unable to follow the log.
     Detached(bool),
-    /// Nothing but that the deadline has come.
+    /// The deadline has passed without any other event.
     Tick,
 }
 
-/// What a member is ready for.
+/// Whether a member may be assigned VIDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Readiness {
-    /// Not ready to be given a part.
+    /// Not ready to be DF or backup yet.
     #[default]
     Starting,
-    /// Ready.
+    /// Ready to be DF or backup.
     Ready,
-    /// About to leave: gives its part away by a planned move.
+    /// About to leave: its VIDs move by a planned switchover.
     Draining,
 }
 
-/// Something that has to be done, in this order.
+/// An action that the caller must perform. Actions are performed in the order returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// The gate is open until this instant of the own clock; zero: closed.
-    Gate {
-        /// The generation that the number belongs to.
+    /// The forwarding deadline of a VLAN group has changed.
+    Deadline {
+        /// The generation that the group ID belongs to.
         generation: Generation,
-        /// Which.
-        gate: GateId,
-        /// When it closes by itself.
+        /// The VLAN group.
+        group: VlanGroupId,
+        /// The new deadline on this member's clock; zero if forwarding must stop.
         open_until: Duration,
     },
-    /// To be [paged](Heartbeat::paged), sealed and sent to its receiver.
+    /// A heartbeat to [page](Heartbeat::paged), seal and send to its receiver.
     Send(Box<Heartbeat>),
 }
 
-/// The fast repeats of a new fence.
+/// The schedule of the fast retransmissions of a new fence.
 #[derive(Clone, Copy, Debug)]
 struct Repeating {
     next: Duration,
     end: Duration,
 }
 
-/// Since when a generation has been settled with so many other members running it.
+/// Since when a generation has been settled with this number of other members running it.
 #[derive(Clone, Copy, Debug)]
 struct Settled {
     generation: Generation,
@@ -86,12 +86,12 @@ struct Settled {
     since: Duration,
 }
 
-/// A member's machine. Time is its own monotonic clock.
+/// The lease state machine of one member. Times are on the member's monotonic clock.
 #[derive(Debug)]
 pub struct LeaseMachine {
     derive: DeriveTiming,
     configured: Failover,
-    /// What it runs with at present.
+    /// The timers in use.
     timing: Timing,
     me: NodeId,
     incarnation: Incarnation,
@@ -101,25 +101,26 @@ pub struct LeaseMachine {
     contacts: BTreeSet<NodeId>,
     readiness: Readiness,
     is_detached: bool,
-    /// Since when it has been detached while others know a newer assignment.
+    /// Since when this member has been detached while others know a newer assignment.
     behind_since: Option<Duration>,
     lags: Vec<SharedLag>,
     sequences: BTreeMap<NodeId, u64>,
     next_heartbeat: Duration,
     last_run: Option<Duration>,
-    /// Since when it has heard a majority of arbiters.
+    /// Since when this member has heard a majority of the arbiters.
     hears_since: Option<Duration>,
-    /// What was said last about the gates.
-    openings: BTreeMap<(Generation, GateId), Duration>,
+    /// The last reported deadline of each VLAN group.
+    deadlines: BTreeMap<(Generation, VlanGroupId), Duration>,
     repeated: u32,
     repeating: Option<Repeating>,
     settled: Option<Settled>,
-    /// The generation that the data plane runs. The first one comes with the site, and may run before it is known here.
+    /// The generation that the data plane runs. The first one comes with the site, and may run before this machine
+    /// knows it.
     running: Generation,
 }
 
 impl LeaseMachine {
-    /// A member that has just started.
+    /// Creates the state machine of a member that has just started.
     pub fn new(now: Duration, me: NodeId, incarnation: Incarnation, derive: DeriveTiming) -> Self {
         Self {
             derive,
@@ -139,7 +140,7 @@ impl LeaseMachine {
             next_heartbeat: now,
             last_run: None,
             hears_since: None,
-            openings: BTreeMap::new(),
+            deadlines: BTreeMap::new(),
             repeated: 0,
             repeating: None,
             settled: None,
@@ -147,26 +148,26 @@ impl LeaseMachine {
         }
     }
 
-    /// What has to be done about an event. Packets that wait are to be handed in before a tick.
+    /// Handles an event and returns the actions to perform. Pass in any queued heartbeats before a tick.
     pub fn handle(&mut self, now: Duration, event: Event) -> Vec<Action> {
-        // Whoever did not run has not listened either.
+        // While this member was stalled it received nothing, so the silence of others proves nothing.
         if self.last_run.is_some_and(|last| now > last + self.timing.stall) {
-            self.arbiter.forgive(now);
-            self.holder.excuse(now);
+            self.arbiter.recover_from_stall(now);
+            self.holder.recover_from_stall(now);
         }
         self.last_run = Some(now);
-        // Before anything that could look like an extension: what is over is over.
+        // Release an expired lease first, so that this event cannot extend it.
         self.holder.give_up(now, Evidence { arbiter: &self.arbiter, peers: &self.peers });
-        let standing = self.standing();
-        let answers = self.take(now, event);
+        let urgent_state = self.urgent_state();
+        let answers = self.apply_event(now, event);
         self.follow_timers(now);
         self.arbiter.tick(now);
         self.note_hearing(now);
         self.release_if_left_behind(now);
-        if self.standing() != standing
+        if self.urgent_state() != urgent_state
             && self.timing.interval > Failover::DEFAULT.heartbeat_interval()
         {
-            // Others wait for this news, and the next heartbeat may be seconds away.
+            // Other members are waiting for this change, and the next heartbeat may be seconds away.
             self.next_heartbeat = now;
         }
         let is_due = now >= self.next_heartbeat;
@@ -176,20 +177,20 @@ impl LeaseMachine {
         }
         let evidence = Evidence { arbiter: &self.arbiter, peers: &self.peers };
         self.holder.note_vacated(evidence);
-        self.holder.clear(now, evidence);
+        self.holder.note_cleared(now, evidence);
         self.holder.give_up(now, evidence);
         self.note_settled(now);
-        let mut actions = self.gates(now);
-        let said = self.say(now, is_due);
-        actions.extend(said.into_iter().chain(answers).map(|(to, flags, ack)| {
+        let mut actions = self.update_deadlines(now);
+        let due = self.due_heartbeats(now, is_due);
+        actions.extend(due.into_iter().chain(answers).map(|(to, flags, ack)| {
             let heartbeat = self.heartbeat(now, to, flags, ack);
             Action::Send(Box::new(heartbeat))
         }));
         actions
     }
 
-    /// Runs with the timers of the committed assignment, blended with those of the previous one until the change is
-    /// over: nobody forwards by that assignment, and every member that is heard knows the new one.
+    /// Selects the timers of the committed assignment. They are blended with the previous assignment's until no host
+    /// forwards under that one and every member that is heard knows the new one.
     fn follow_timers(&mut self, now: Duration) {
         let assignments = self.committed();
         let assignment = assignments
@@ -214,12 +215,12 @@ impl LeaseMachine {
         self.holder.timing = timing;
     }
 
-    /// The intervals that it runs with at present.
+    /// Returns the timers in use.
     pub const fn timing(&self) -> Timing {
         self.timing
     }
 
-    /// When it wants [`Event::Tick`] at the latest.
+    /// Returns the latest time at which [`Event::Tick`] is due.
     pub fn deadline(&self) -> Duration {
         let now = self.last_run.unwrap_or_default();
         let repeat = self.repeating.map(|repeating| repeating.next);
@@ -227,28 +228,28 @@ impl LeaseMachine {
         due.into_iter().flatten().fold(self.next_heartbeat, Duration::min)
     }
 
-    /// The newest assignments that it knows.
+    /// Returns the newest known assignments.
     pub fn committed(&self) -> Option<&Arc<Assignments>> {
         self.holder.committed.as_ref()
     }
 
-    /// The generation that its data plane runs.
+    /// Returns the generation that this member's data plane runs.
     pub fn claimed(&self) -> Generation {
         self.holder.claimed()
     }
 
-    /// When its lease ends, if it has one; `None` as well if it gave it up.
+    /// Returns when this member's lease ends; `None` if it has none or has released it.
     pub fn lease(&self) -> Option<Duration> {
         self.holder.held_until().filter(|_| !self.holder.released)
     }
 
-    /// Whether nobody can forward under a generation before the committed one, which this host has applied.
+    /// Whether this host has applied the committed generation, and no host can forward under an older one.
     pub fn is_settled(&self) -> bool {
         self.holder.is_settled(Evidence { arbiter: &self.arbiter, peers: &self.peers })
     }
 
-    /// Whether the next generation may be proposed: the committed one is settled, and its gates have had time to open.
-    /// A gate that is still waiting for the skew would wait again in the next generation.
+    /// Whether the next generation may be proposed: the committed one is settled, and its VLAN groups have had time to
+    /// start forwarding. A group that still waits for the skew would have to wait again in the next generation.
     pub fn may_propose(&self, now: Duration) -> bool {
         self.settled.is_some_and(|settled| now >= settled.since + self.timing.skew * 2)
     }
@@ -262,8 +263,8 @@ impl LeaseMachine {
             self.is_settled().then(|| same.unwrap_or(Settled { generation, running, since: now }));
     }
 
-    /// Members that a majority of arbiters has fenced in the committed generation, or that gave up their
-    /// lease of it.
+    /// Returns the members that a majority of arbiters has fenced in the committed generation, or that have released
+    /// their lease of it.
     pub fn fenced(&self) -> BTreeSet<NodeId> {
         let evidence = Evidence { arbiter: &self.arbiter, peers: &self.peers };
         self.select(|assignments, member| {
@@ -278,27 +279,27 @@ impl LeaseMachine {
         })
     }
 
-    /// Members that cannot forward on a segment, by its place in the assignment, itself included. A repaired trunk stays
-    /// given up until the next assignment, which needs a leader.
-    pub fn stranded(&self) -> BTreeSet<(NodeId, u16)> {
+    /// Returns the members, this one included, that cannot forward on a segment, each with the segment's index in the
+    /// assignment. A repaired trunk stays given up until the next assignment, which needs a leader.
+    pub fn trunks_down(&self) -> BTreeSet<(NodeId, u16)> {
         let generation = self.generation();
         let given_up = self.holder.given_up.iter().filter(|_| self.claimed() == generation);
         let own = self.holder.unusable().into_iter().chain(given_up.copied());
-        self.peers.stranded(generation).chain(own.map(|place| (self.me, place))).collect()
+        self.peers.trunks_down(generation).chain(own.map(|index| (self.me, index))).collect()
     }
 
-    /// What [`Event::Detached`] said last.
+    /// Returns the value of the last [`Event::Detached`].
     pub const fn is_detached(&self) -> bool {
         self.is_detached
     }
 
-    /// Whether a DF or backup that is not fenced is heard only by other members. It may be detached.
+    /// Whether an unfenced DF or backup is heard only by other members. Such a host may be detached.
     pub fn has_hidden_holder(&self, now: Duration) -> bool {
         let since = now.saturating_sub(self.timing.path_silent());
         let hidden = self.select(|assignments, member| {
             member != self.me
                 && self.peers.is_hidden(member, assignments.generation(), since)
-                && assignments.leased().any(|line| line.holders().any(|host| host == member))
+                && assignments.leased_pairs().any(|line| line.holders().any(|host| host == member))
         });
         !hidden.is_empty() && !hidden.is_subset(&self.fenced())
     }
@@ -307,14 +308,15 @@ impl LeaseMachine {
         self.committed().map_or(Generation(0), |assignments| assignments.generation())
     }
 
-    /// A detached host releases its lease once the others have moved on, or its successors would wait out the grace time.
+    /// Releases the lease of a detached host once others know a newer generation. Its successors would otherwise wait
+    /// out the grace time.
     fn release_if_left_behind(&mut self, now: Duration) {
         let is_behind = self.is_detached && self.peers.newest() > self.generation();
         self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
         self.holder.released |= self.behind_since.is_some_and(|at| now >= at + self.timing.lease);
     }
 
-    /// Members that at least one arbiter has fenced in the committed generation although it hears them now.
+    /// Returns the members that at least one arbiter has fenced in the committed generation and now hears again.
     pub fn doubted(&self, now: Duration) -> BTreeSet<NodeId> {
         let missing = self.missing(now, self.timing.dead_interval);
         self.select(|assignments, member| {
@@ -329,10 +331,10 @@ impl LeaseMachine {
         })
     }
 
-    /// Members that were silent for longer than this.
+    /// Returns the members that have been silent for longer than `silence`.
     fn missing(&self, now: Duration, silence: Duration) -> Vec<NodeId> {
         let is_heard = |member: NodeId| {
-            let heard = self.peers.get(member).map(|peer| peer.heard);
+            let heard = self.peers.get(member).map(|peer| peer.last_heard);
             member == self.me || heard.is_some_and(|heard| now <= heard + silence)
         };
         let members = self
@@ -348,7 +350,7 @@ impl LeaseMachine {
         members.filter(|member| test(assignments, *member)).collect()
     }
 
-    /// How the members look from here, itself included.
+    /// Returns the observed state of all members, including this one.
     pub fn view(&self, now: Duration) -> BTreeMap<NodeId, PeerView> {
         let mut view = self.peers.view(now, &self.timing);
         let steady = |since: Duration| now >= since + self.timing.steady;
@@ -367,13 +369,14 @@ impl LeaseMachine {
         view
     }
 
-    /// What other members act on at once: the generation that it claims, and the segments without a working trunk.
-    fn standing(&self) -> (Generation, Vec<u16>) {
+    /// Returns the state that other members act on at once: the claimed generation, and the segments without a working
+    /// trunk.
+    fn urgent_state(&self) -> (Generation, Vec<u16>) {
         (self.claimed(), self.holder.unusable())
     }
 
-    /// Takes an event in, and says what is answered at once.
-    fn take(&mut self, now: Duration, event: Event) -> Vec<(NodeId, Flags, Option<Ack>)> {
+    /// Applies an event, and returns the replies to send at once.
+    fn apply_event(&mut self, now: Duration, event: Event) -> Vec<(NodeId, Flags, Option<Ack>)> {
         match event {
             Event::Contacts(mut contacts) => {
                 contacts.remove(&self.me);
@@ -424,10 +427,11 @@ impl LeaseMachine {
         if self.claimed() >= generation {
             return;
         }
-        let gates = 0..u16::try_from(assignments.gates().len()).unwrap_or(u16::MAX);
-        let is_open =
-            |gate| self.openings.get(&(generation, GateId(gate))).is_some_and(|end| *end > now);
-        let retained = gates.map(is_open).collect();
+        let groups = 0..u16::try_from(assignments.vlan_groups().len()).unwrap_or(u16::MAX);
+        let is_open = |group| {
+            self.deadlines.get(&(generation, VlanGroupId(group))).is_some_and(|end| *end > now)
+        };
+        let retained = groups.map(is_open).collect();
         self.holder.apply(now, retained);
     }
 
@@ -439,27 +443,27 @@ impl LeaseMachine {
         if heartbeat.to != self.me || heartbeat.from == self.me {
             return None;
         }
-        if self.peers.hear(now, heartbeat, &self.timing) == Freshness::Stale {
+        if self.peers.receive(now, heartbeat, &self.timing) == Freshness::Stale {
             return None;
         }
         if let Some(ack) = heartbeat.ack {
-            self.holder.acknowledged(now, heartbeat.from, heartbeat.incarnation, ack);
+            self.holder.record_ack(now, heartbeat.from, heartbeat.incarnation, ack);
         }
-        let ack = self.arbiter.hear(now, heartbeat).filter(|_| heartbeat.flags.asks)?;
+        let ack = self.arbiter.handle_heartbeat(now, heartbeat).filter(|_| heartbeat.flags.asks)?;
         Some((heartbeat.from, self.flags(), Some(ack)))
     }
 
-    /// An arbiter of its own hears it without a network.
+    /// Passes this member's heartbeat directly to its own arbiter.
     fn acknowledge_itself(&mut self, now: Duration) {
         let heartbeat = self.heartbeat(now, self.me, Flags { asks: true, ..self.flags() }, None);
-        if let Some(ack) = self.arbiter.hear(now, &heartbeat) {
-            self.holder.acknowledged(now, self.me, self.incarnation, ack);
+        if let Some(ack) = self.arbiter.handle_heartbeat(now, &heartbeat) {
+            self.holder.record_ack(now, self.me, self.incarnation, ack);
         }
     }
 
     fn note_hearing(&mut self, now: Duration) {
         let missing = self.missing(now, self.timing.gone);
-        // Without arbiters nobody can be missed, and the next ones are chosen among the steady ones.
+        // Without arbiters this is always true, so that members can become steady and be chosen as the next arbiters.
         let hears = self.committed().is_none_or(|assignments| {
             let assignment = assignments.current();
             !assignment.has_arbiters()
@@ -472,27 +476,27 @@ impl LeaseMachine {
         Evidence { arbiter: &self.arbiter, peers: &self.peers }
     }
 
-    /// The gates that changed.
-    fn gates(&mut self, now: Duration) -> Vec<Action> {
+    /// Returns an action for each VLAN group whose deadline has changed.
+    fn update_deadlines(&mut self, now: Duration) -> Vec<Action> {
         let evidence = Evidence { arbiter: &self.arbiter, peers: &self.peers };
-        let openings: BTreeMap<_, _> = self.holder.openings(now, evidence).into_iter().collect();
+        let deadlines: BTreeMap<_, _> = self.holder.deadlines(now, evidence).into_iter().collect();
         let mut actions = Vec::new();
-        let gone = self.openings.keys().filter(|key| !openings.contains_key(key));
+        let gone = self.deadlines.keys().filter(|key| !deadlines.contains_key(key));
         let gone = gone.map(|key| (*key, Duration::ZERO));
-        for ((generation, gate), open_until) in
-            openings.iter().map(|(key, end)| (*key, *end)).chain(gone)
+        for ((generation, group), open_until) in
+            deadlines.iter().map(|(key, end)| (*key, *end)).chain(gone)
         {
-            let before = self.openings.get(&(generation, gate)).copied().unwrap_or_default();
+            let before = self.deadlines.get(&(generation, group)).copied().unwrap_or_default();
             if before != open_until {
-                actions.push(Action::Gate { generation, gate, open_until });
+                actions.push(Action::Deadline { generation, group, open_until });
             }
         }
-        self.openings = openings;
+        self.deadlines = deadlines;
         actions
     }
 
-    /// Whom to tell something now.
-    fn say(&mut self, now: Duration, is_due: bool) -> Vec<(NodeId, Flags, Option<Ack>)> {
+    /// Returns the members to send a heartbeat to now, as a regular heartbeat or to repeat a fence.
+    fn due_heartbeats(&mut self, now: Duration, is_due: bool) -> Vec<(NodeId, Flags, Option<Ack>)> {
         let version = self.arbiter.version();
         if self.repeated != version {
             self.repeated = version;

@@ -1,4 +1,4 @@
-//! Leases (redundancy rule 2): who may forward a VID of an Ethernet segment at this instant.
+//! Leases (redundancy rule 2): decides which host may forward each VID of an Ethernet segment at any instant.
 //!
 //! * An *arbiter* acknowledges the heartbeats that it hears, and fences a host that falls silent.
 //! * A *holder* has a lease while a majority of the arbiters acknowledges it. As a backup it takes over from a
@@ -7,7 +7,7 @@
 //! `docs/design/failover.md` shows why two hosts never forward at once, without a common clock.
 
 mod arbiter;
-mod gates;
+mod deadlines;
 mod holder;
 mod machine;
 mod peers;

@@ -1,4 +1,4 @@
-//! What is known about the other members, from their heartbeats.
+//! The state of the other members, as learned from their heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,82 +10,82 @@ use bridge_model::replicated::NodeId;
 use crate::Timing;
 use crate::heartbeat::{Fence, Flags, Heartbeat};
 
-/// How far behind the newest heartbeat a late one may be: what a 64-bit window remembers.
+/// Size of the 64-bit anti-replay window: how many sequence numbers a late heartbeat may lag behind the newest.
 const WINDOW: u64 = 64;
 
-/// What a heartbeat is worth.
+/// How a heartbeat is ordered among those received from its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Freshness {
-    /// None is newer.
+    /// The newest heartbeat so far.
     Newest,
-    /// A newer one overtook it: its stamps are good, its state is not.
+    /// Overtaken by a newer heartbeat: its time stamps are valid, its state is not.
     Late,
-    /// It was here before, is too old to tell, or from a run that is over.
+    /// A duplicate, older than the replay window, or from an earlier incarnation.
     Stale,
 }
 
-/// A member.
+/// The last known state of another member.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     pub(super) incarnation: Incarnation,
     sequence: u64,
-    /// Bit n: the heartbeat n before the newest was here.
+    /// Anti-replay window: bit n is set if the heartbeat n before the newest was received.
     window: u64,
-    pub(super) heard: Duration,
-    /// Since when no break was longer than [`Timing::gone`], and the member heard the others.
+    pub(super) last_heard: Duration,
+    /// Since when the member has heard the others, and has been heard without a break longer than [`Timing::gone`].
     steady: Option<Duration>,
     pub(super) committed: Generation,
     pub(super) claimed: Generation,
     pub(super) floor: Generation,
     pub(super) flags: Flags,
-    /// The version of our fences that it has, and of its own.
+    /// The version of this member's fences that the peer has seen. `version` is that of the peer's own fences.
     pub(super) seen: u32,
     pub(super) version: u32,
-    /// All that it has ever fenced in generations that matter.
+    /// Every fence that the peer has issued in the generations that still matter.
     pub(super) fences: BTreeSet<Fence>,
-    /// Whom it does not hear now.
+    /// The members that the peer does not hear now.
     missing: BTreeSet<NodeId>,
     pub(super) given_up: BTreeSet<u16>,
     unusable: BTreeSet<u16>,
     lags: Vec<SharedLag>,
-    /// When it last claimed each of the two newest generations that it did, without having released it.
+    /// When the peer last claimed each of its two newest generations without having released it.
     held: BTreeMap<Generation, Duration>,
-    /// When it was last heard before it gave up a segment of one of them.
+    /// When the peer was last heard before it gave up a segment in one of those generations.
     until: BTreeMap<(Generation, u16), Duration>,
 }
 
-/// How a member looks from here, for proposals and for `status`.
+/// The observed state of a member, for proposals and for `status`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerView {
-    /// Its run.
+    /// Identifies the current run of the member's process.
     pub incarnation: Incarnation,
-    /// How long ago it was heard.
+    /// The time since the member's last heartbeat.
     pub silence: Duration,
-    /// It has been heard, and has heard a majority of arbiters, without a break for
-    /// [`Timing::steady`]. It is not detached.
+    /// The member has been heard, and has heard a majority of arbiters, without a break for [`Timing::steady`], and is
+    /// not detached.
     pub is_steady: bool,
-    /// Whether it was heard within [`Timing::gone`].
+    /// Whether the member was heard within [`Timing::gone`].
     pub is_alive: bool,
-    /// The generation that it claims.
+    /// The generation that the member's data plane runs.
     pub claimed: Generation,
-    /// What it says about itself.
+    /// The flags of the member's last heartbeat.
     pub flags: Flags,
-    /// Segments that it has given up in that generation.
+    /// Segments that the member has given up in the generation that it claims.
     pub given_up: BTreeSet<u16>,
-    /// Segments that it has no working trunk of, by their place in the committed assignment.
+    /// Segments on which the member has no working trunk, by their index in the committed assignment.
     pub unusable: BTreeSet<u16>,
-    /// Its part of LAGs that it shares with others.
+    /// The state of the member's links in shared LAGs.
     pub lags: Vec<SharedLag>,
 }
 
 impl PeerView {
-    /// Whether it is heard, and would not learn of a new assignment.
+    /// Whether the member is alive but would not learn of a new assignment.
     pub const fn is_detached(&self) -> bool {
         self.is_alive && self.flags.detached
     }
 }
 
-/// All members that were heard.
+/// All members from which a heartbeat was received.
 #[derive(Debug, Default)]
 pub(super) struct Peers(BTreeMap<NodeId, Peer>);
 
@@ -94,8 +94,8 @@ impl Peers {
         self.0.get(&member)
     }
 
-    /// Takes a heartbeat in, and says what it is worth.
-    pub(super) fn hear(
+    /// Records a heartbeat and returns its freshness.
+    pub(super) fn receive(
         &mut self,
         now: Duration,
         heartbeat: &Heartbeat,
@@ -111,20 +111,20 @@ impl Peers {
         }
         self.0
             .get_mut(&heartbeat.from)
-            .map_or(Freshness::Stale, |peer| peer.hear(now, heartbeat, timing))
+            .map_or(Freshness::Stale, |peer| peer.receive(now, heartbeat, timing))
     }
 
-    /// The newest generation that any of them knows.
+    /// Returns the newest generation that any peer knows.
     pub(super) fn newest(&self) -> Generation {
         self.0.values().map(|peer| peer.committed).max().unwrap_or_default()
     }
 
-    /// Whether a member that was heard after `since` has not heard of `generation` yet.
+    /// Whether a member heard after `since` does not know `generation` yet.
     pub(super) fn is_any_behind(&self, generation: Generation, since: Duration) -> bool {
-        self.0.values().any(|peer| peer.committed < generation && peer.heard >= since)
+        self.0.values().any(|peer| peer.committed < generation && peer.last_heard >= since)
     }
 
-    /// How many members run `generation`.
+    /// Returns the number of peers that run `generation`.
     pub(super) fn count_running(&self, generation: Generation) -> usize {
         self.0.values().filter(|peer| peer.claimed == generation).count()
     }
@@ -136,7 +136,7 @@ impl Peers {
         }
     }
 
-    /// Whether a member, as an arbiter of `assignment`, fenced somebody in it.
+    /// Whether `arbiter`, as an arbiter of `assignment`, has fenced `member` in it.
     pub(super) fn has_fenced(
         &self,
         arbiter: NodeId,
@@ -149,19 +149,20 @@ impl Peers {
         })
     }
 
-    /// Whether a member says that it does not hear another one.
+    /// Whether `arbiter` reports that it does not hear `member`.
     pub(super) fn misses(&self, arbiter: NodeId, member: NodeId) -> bool {
         self.0.get(&arbiter).is_some_and(|peer| peer.missing.contains(&member))
     }
 
-    /// Who has no working trunk of a segment, or has given the segment up in `generation`, by its own word.
-    pub(super) fn stranded(
+    /// Returns each member and segment for which the member reports no working trunk, or which it has given up in
+    /// `generation`.
+    pub(super) fn trunks_down(
         &self,
         generation: Generation,
     ) -> impl Iterator<Item = (NodeId, u16)> + '_ {
         self.0.iter().flat_map(move |(member, peer)| {
             let given_up = peer.given_up.iter().filter(move |_| peer.claimed == generation);
-            peer.unusable.iter().chain(given_up).map(|place| (*member, *place))
+            peer.unusable.iter().chain(given_up).map(|index| (*member, *index))
         })
     }
 
@@ -173,12 +174,14 @@ impl Peers {
         since: Duration,
     ) -> bool {
         let hears_it = |peer: &Peer| {
-            peer.heard >= since && peer.committed == generation && !peer.missing.contains(&member)
+            peer.last_heard >= since
+                && peer.committed == generation
+                && !peer.missing.contains(&member)
         };
-        self.get(member).is_none_or(|peer| peer.heard < since) && self.0.values().any(hears_it)
+        self.get(member).is_none_or(|peer| peer.last_heard < since) && self.0.values().any(hears_it)
     }
 
-    /// How everyone looks from here.
+    /// Returns the observed state of every peer.
     pub(super) fn view(&self, now: Duration, timing: &Timing) -> BTreeMap<NodeId, PeerView> {
         self.0.iter().map(|(member, peer)| (*member, peer.view(now, timing))).collect()
     }
@@ -190,7 +193,7 @@ impl Peer {
             incarnation: heartbeat.incarnation,
             sequence: heartbeat.sequence,
             window: 1,
-            heard: now,
+            last_heard: now,
             steady: None,
             committed: Generation(0),
             claimed: Generation(0),
@@ -206,11 +209,11 @@ impl Peer {
             held: BTreeMap::new(),
             until: BTreeMap::new(),
         };
-        peer.take(now, heartbeat);
+        peer.update(now, heartbeat);
         peer
     }
 
-    fn hear(&mut self, now: Duration, heartbeat: &Heartbeat, timing: &Timing) -> Freshness {
+    fn receive(&mut self, now: Duration, heartbeat: &Heartbeat, timing: &Timing) -> Freshness {
         if let Some(behind) = self.sequence.checked_sub(heartbeat.sequence) {
             let bit = if behind < WINDOW { 1 << behind } else { self.window };
             if self.window & bit != 0 {
@@ -222,21 +225,21 @@ impl Peer {
         let ahead = heartbeat.sequence - self.sequence;
         self.window = if ahead < WINDOW { self.window << ahead | 1 } else { 1 };
         self.sequence = heartbeat.sequence;
-        if now.saturating_sub(self.heard) > timing.gone {
+        if now.saturating_sub(self.last_heard) > timing.gone {
             self.steady = None;
         }
-        self.take(now, heartbeat);
+        self.update(now, heartbeat);
         Freshness::Newest
     }
 
-    /// When it was last known to hold what it had of a segment of a generation. If it fell silent before that
-    /// generation, its last sign is from an earlier one.
+    /// Returns when the peer was last known to hold its VIDs of a segment in a generation. If it fell silent before
+    /// that generation, the time is from an earlier one.
     pub(super) fn held(&self, generation: Generation, segment: u16) -> Option<Duration> {
         let held = self.held.range(..=generation).next_back().map(|(_, at)| *at)?;
         Some(self.until.get(&(generation, segment)).map_or(held, |until| held.min(*until)))
     }
 
-    /// Whether it gave up a segment of one of these generations, having no trunk for it that works.
+    /// Whether the peer gave up a segment in this generation because it had no working trunk.
     pub(super) fn gave_up(&self, generation: Generation, segment: u16) -> bool {
         self.until.contains_key(&(generation, segment))
     }
@@ -244,7 +247,7 @@ impl Peer {
     fn note_held(&mut self, now: Duration, heartbeat: &Heartbeat) {
         let generation = heartbeat.claimed;
         for segment in &heartbeat.given_up {
-            self.until.entry((generation, *segment)).or_insert(self.heard);
+            self.until.entry((generation, *segment)).or_insert(self.last_heard);
         }
         if !heartbeat.flags.released {
             self.held.insert(generation, now);
@@ -256,9 +259,9 @@ impl Peer {
         self.until.retain(|(generation, _), _| *generation >= first);
     }
 
-    fn take(&mut self, now: Duration, heartbeat: &Heartbeat) {
+    fn update(&mut self, now: Duration, heartbeat: &Heartbeat) {
         self.note_held(now, heartbeat);
-        self.heard = now;
+        self.last_heard = now;
         self.steady = if heartbeat.flags.hears { self.steady.or(Some(now)) } else { None };
         self.committed = heartbeat.committed;
         if self.claimed != heartbeat.claimed {
@@ -266,7 +269,7 @@ impl Peer {
         }
         self.claimed = heartbeat.claimed;
         self.floor = heartbeat.floor;
-        // Whether it asks is of this heartbeat alone: how a member looks would change a hundred times a second.
+        // Drop `asks`, which is per heartbeat: otherwise the peer's view would change a hundred times a second.
         self.flags = Flags { asks: false, ..heartbeat.flags };
         self.seen = heartbeat.seen;
         self.version = heartbeat.version;
@@ -275,7 +278,7 @@ impl Peer {
         self.missing.retain(|member| !covered.missing.contains(&member.0));
         self.missing.extend(&heartbeat.missing);
         self.given_up.extend(&heartbeat.given_up);
-        self.unusable.retain(|place| !covered.unusable.contains(&u64::from(*place)));
+        self.unusable.retain(|index| !covered.unusable.contains(&u64::from(*index)));
         self.unusable.extend(&heartbeat.unusable);
         self.lags.retain(|lag| !covered.lags.contains(&u64::from(lag.lag)));
         self.lags.extend(&heartbeat.lags);
@@ -283,7 +286,7 @@ impl Peer {
     }
 
     fn view(&self, now: Duration, timing: &Timing) -> PeerView {
-        let silence = now.saturating_sub(self.heard);
+        let silence = now.saturating_sub(self.last_heard);
         let is_alive = silence <= timing.gone;
         PeerView {
             incarnation: self.incarnation,

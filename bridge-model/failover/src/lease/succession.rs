@@ -1,48 +1,52 @@
-//! From whom this host has taken over, and when that one was last known to forward: what a takeover is
-//! measured by, on one clock.
+//! Finds the previous forwarder of a VLAN group and when it was last known to forward, so that a takeover can be timed
+//! on one clock.
 
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, Gate, GateId, Line};
+use bridge_model::assignment::{Assignments, DfPair, VlanGroup, VlanGroupId};
 use bridge_model::replicated::NodeId;
 
 use super::holder::{Evidence, Holder};
 use crate::lease::LeaseMachine;
 
-/// Another host forwarded by a gate before this one.
+/// The host that forwarded a VLAN group before this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Succession {
-    /// Which host.
+    /// The previous forwarder.
     pub from: NodeId,
-    /// How long ago its last heartbeat came that said so. It stopped then or later.
+    /// The time since the last heartbeat in which that host still held the group. It stopped then or later.
     pub silence: Duration,
-    /// It had failed, as a majority of arbiters or it itself said.
+    /// The previous forwarder had failed, according to a majority of arbiters or its own report.
     pub had_failed: bool,
-    /// The gate that opened.
-    pub gate: Gate,
+    /// The VLAN group that was taken over.
+    pub group: VlanGroup,
 }
 
 impl LeaseMachine {
-    /// Who forwarded by a gate of the applied assignment before this host. `None`: nobody, or it is not known.
-    pub fn succession(&self, now: Duration, gate: GateId) -> Option<Succession> {
-        self.holder.succession(now, self.evidence(), gate.index())
+    /// Returns the previous forwarder of a VLAN group of the applied assignment; `None` if there was none or it is
+    /// unknown.
+    pub fn succession(&self, now: Duration, group: VlanGroupId) -> Option<Succession> {
+        self.holder.succession(now, self.evidence(), group.index())
     }
 
-    /// The same for each gate of `assignments` that makes this host the DF of VIDs in which it had no part.
+    /// Returns the previous forwarder of each VLAN group that `assignments` gives to this host as DF, if the host was
+    /// neither DF nor backup of it before.
     pub fn inheritance(
         &self,
         now: Duration,
         assignments: &Assignments,
-    ) -> Vec<(GateId, Succession)> {
+    ) -> Vec<(VlanGroupId, Succession)> {
         let me = self.holder.me;
-        let is_new = |gate: &Gate| {
-            gate.line.designated == me
-                && gate.was.is_some_and(|was| was.holders().all(|host| host != me))
+        let is_new = |group: &VlanGroup| {
+            group.pair.designated == me
+                && group.previous.is_some_and(|was| was.holders().all(|host| host != me))
         };
-        let succession = |gate| self.holder.planned(now, self.evidence(), assignments, gate);
-        let new =
-            (0..=u16::MAX).map(GateId).zip(assignments.gates()).filter(|(_, gate)| is_new(gate));
-        new.filter_map(|(id, gate)| Some((id, succession(gate)?))).collect()
+        let succession = |group| self.holder.planned(now, self.evidence(), assignments, group);
+        let new = (0..=u16::MAX)
+            .map(VlanGroupId)
+            .zip(assignments.vlan_groups())
+            .filter(|(_, group)| is_new(group));
+        new.filter_map(|(id, group)| Some((id, succession(group)?))).collect()
     }
 }
 
@@ -54,37 +58,39 @@ impl Holder {
         index: usize,
     ) -> Option<Succession> {
         let assignments = self.applied.as_deref()?;
-        let gate = assignments.gates().get(index)?;
+        let group = assignments.vlan_groups().get(index)?;
         if self.retained.get(index) == Some(&true) {
             return None;
         }
-        if gate.line.designated != self.me {
-            let from = gate.line.designated;
+        if group.pair.designated != self.me {
+            let from = group.pair.designated;
             let last_sign =
-                evidence.peers.get(from)?.held(assignments.generation(), gate.segment)?;
+                evidence.peers.get(from)?.held(assignments.generation(), group.segment)?;
             return Some(Succession {
                 from,
                 silence: now.saturating_sub(last_sign),
                 had_failed: true,
-                gate: *gate,
+                group: *group,
             });
         }
-        self.planned(now, evidence, assignments, gate)
+        self.planned(now, evidence, assignments, group)
     }
 
-    /// Who held the gate's VIDs in the generation before: of two that might have, the one heard last.
+    /// Returns the host that forwarded the group's VIDs in the previous generation. If both DF and backup may have, it
+    /// is the one heard last.
     fn planned(
         &self,
         now: Duration,
         evidence: Evidence<'_>,
         assignments: &Assignments,
-        gate: &Gate,
+        group: &VlanGroup,
     ) -> Option<Succession> {
         let old = assignments.previous()?;
-        let name = assignments.current().segments.keys().nth(usize::from(gate.segment))?;
+        let name = assignments.current().segments.keys().nth(usize::from(group.segment))?;
         let segment = old.segments.keys().position(|other| other == name)?;
         let segment = u16::try_from(segment).ok()?;
-        let others = gate.was.into_iter().flat_map(Line::holders).filter(|host| *host != self.me);
+        let others =
+            group.previous.into_iter().flat_map(DfPair::holders).filter(|host| *host != self.me);
         let sign = |from: NodeId| {
             let peer = evidence.peers.get(from)?;
             let last_sign = peer.held(old.generation, segment)?;
@@ -94,10 +100,10 @@ impl Holder {
                 from,
                 silence: now.saturating_sub(last_sign),
                 had_failed,
-                gate: *gate,
+                group: *group,
             })
         };
-        // The designated one comes first, and its backup forwarded only if that one had failed.
+        // The DF comes first. Its backup can have forwarded only if the DF had failed.
         let mut signs = others.filter_map(sign);
         let first = signs.next()?;
         if !first.had_failed {

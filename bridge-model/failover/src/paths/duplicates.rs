@@ -9,8 +9,8 @@ use super::Path;
 /// Maximum number of messages that wait for their second copy.
 const MAX_UNPAIRED: usize = 4096;
 
-/// Switchover messages have no sequence number, and equal ones stand for equal frames. So copies are paired off
-/// across the two paths, and a repeat on the same path counts again.
+/// Duplicate filter for switchover messages. They have no sequence number, and equal frames give equal messages, so
+/// copies are paired across the two paths, and a repeat on the same path counts as new.
 #[derive(Debug, Default)]
 pub struct Duplicates {
     cluster: VecDeque<[u8; TAG_LEN]>,

@@ -1,4 +1,5 @@
-//! The paths of heartbeats, and which of them are lost. Leases use whichever copy arrives first, and never ask here.
+//! Tracks the heartbeat paths and which of them are lost. Leases do not depend on this: they use the first copy that
+//! arrives.
 
 mod duplicates;
 pub mod notice;
@@ -37,16 +38,16 @@ impl fmt::Display for Path {
 /// The state of a path to a member that is heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// Heartbeats arrive, or it is too early to say.
+    /// Heartbeats arrive on this path, or it is too early to say.
     Up,
-    /// They arrive on other paths only.
+    /// Heartbeats arrive only on other paths.
     Lost,
 }
 
 /// The paths to the members that are heard.
 pub type PathView = BTreeMap<(NodeId, Path), Health>;
 
-/// The VTEP address at which `from` reaches `to`, if they share a tunnel zone.
+/// Returns the VTEP address at which `from` reaches `to`, if they share a tunnel zone.
 pub fn underlay_address(site: &Topology, from: &Member, to: &Member) -> Option<IpAddr> {
     if from.id == to.id || [from.role, to.role].contains(&MemberRole::Witness) {
         return None;
@@ -65,7 +66,8 @@ pub fn underlay_address(site: &Topology, from: &Member, to: &Member) -> Option<I
 
 #[derive(Clone, Copy, Debug)]
 struct Record {
-    /// Silence before this time does not count: the path is newer, or the member was silent on all paths.
+    /// Silence before this time does not count, because the path was not configured yet or the member was silent on all
+    /// paths.
     since: Duration,
     heard: Option<Duration>,
 }
@@ -91,8 +93,14 @@ impl Paths {
         }
     }
 
-    /// Notes an authentic heartbeat. A source that is none of the member's addresses, as behind NAT, counts for the first.
-    pub fn hear(&mut self, now: Duration, member: NodeId, source: Path, timing: &Timing) {
+    /// Records an authentic heartbeat. An unknown source address, as behind NAT, counts as the member's first address.
+    pub fn record_heartbeat(
+        &mut self,
+        now: Duration,
+        member: NodeId,
+        source: Path,
+        timing: &Timing,
+    ) {
         let Some(records) = self.0.get_mut(&member) else { return };
         if last_heard(records, |_| true).is_none_or(|heard| now > heard + timing.steady) {
             for record in records.values_mut() {
@@ -119,8 +127,8 @@ impl Paths {
         })
     }
 
-    /// A member that is silent on all paths is left out. So is a cluster address from which a member has never sent
-    /// while it uses another: that may be on a network which this member is not.
+    /// Returns the health of each path, omitting members that are silent on all paths. It also omits a cluster address
+    /// that a member has never sent from while it uses another, because this member may not be on that network.
     pub fn view(&self, now: Duration, timing: &Timing) -> PathView {
         let mut view = PathView::new();
         for (member, records) in &self.0 {

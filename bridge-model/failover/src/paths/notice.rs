@@ -1,6 +1,7 @@
-//! Failure notices, by which a gateway tells members of role `host` over the underlay what has failed.
+//! Failure notices, which a gateway sends over the underlay to report failed members and trunks to members of role
+//! `host`.
 //!
-//! | octets | field |
+//! | bytes | field |
 //! |---|---|
 //! | 4, 1 | `SLFN`; version, 1 |
 //! | 8, 8, 8 | sender, sequence number, generation |
@@ -26,7 +27,7 @@ use crate::member::Failed;
 
 /// The first bytes of every notice.
 pub const HEAD: [u8; 5] = *b"SLFN\x01";
-/// Hosts that are told in one turn, so that notices leave room for heartbeats and announcements.
+/// Maximum number of hosts notified per poll, so that notices leave room for heartbeats and announcements.
 const BATCH: usize = 128;
 
 /// The key of one gateway's notices.
@@ -44,14 +45,15 @@ impl fmt::Debug for Secret {
 pub struct Notice {
     /// The sender.
     pub from: NodeId,
-    /// Grows with each change of `failed`.
+    /// Incremented with each change of `failed`.
     pub sequence: u64,
-    /// The sender's generation, and what has failed in it.
+    /// The sender's generation, and the failures in it.
     pub failed: (Generation, Failed),
 }
 
 impl Notice {
-    /// The payload of a host message. Members that do not fit are left to the reports.
+    /// Serializes and authenticates the notice as the payload of a host message. Members that do not fit are omitted;
+    /// hosts learn of them from status reports.
     pub fn seal(&self, secret: Secret) -> Vec<u8> {
         let (generation, Failed { members, trunks }) = &self.failed;
         let mut bytes = HEAD.to_vec();
@@ -61,10 +63,10 @@ impl Notice {
         let named: BTreeSet<_> = trunks.iter().map(|(member, _)| member).chain(members).collect();
         for &member in named {
             let mut bitmap = Vec::new();
-            for (_, place) in trunks.range((member, 0)..=(member, u16::MAX)) {
-                let at = usize::from(place / 8);
+            for (_, index) in trunks.range((member, 0)..=(member, u16::MAX)) {
+                let at = usize::from(index / 8);
                 bitmap.resize(at + 1, 0_u8);
-                bitmap[at] |= 1 << (place % 8);
+                bitmap[at] |= 1 << (index % 8);
             }
             let Ok(len) = u8::try_from(bitmap.len()) else { continue };
             let header = [u8::from(members.contains(&member)), len];
@@ -94,7 +96,7 @@ impl Notice {
         while !entries.is_empty() {
             let (member, [is_fenced, len]) = (NodeId(word(entries, 0)?), array(entries, 8)?);
             let (bitmap, rest) = entries.get(10..)?.split_at_checked(len.into())?;
-            let is_lost = |place: &u16| bitmap[usize::from(place / 8)] >> (place % 8) & 1 == 1;
+            let is_lost = |index: &u16| bitmap[usize::from(index / 8)] >> (index % 8) & 1 == 1;
             failed.trunks.extend((0..u16::from(len) * 8).filter(is_lost).map(|at| (member, at)));
             failed.members.extend((is_fenced != 0).then_some(member));
             entries = rest;
@@ -104,34 +106,34 @@ impl Notice {
     }
 }
 
-/// Decides when a gateway sends notices: at each change, and then at doubling intervals until the next generation.
+/// Schedules a gateway's notices: at each change, and then at doubling intervals until the next generation.
 #[derive(Debug)]
 pub struct Notifier {
     notice: Notice,
     /// The start of the next round. `None` while nothing has failed in this generation.
     next_round: Option<Duration>,
     interval: Duration,
-    /// The hosts that the current round has yet to tell.
+    /// The hosts not yet notified in the current round.
     pending: Vec<IpAddr>,
 }
 
 impl Notifier {
-    /// For a gateway whose earlier notices, if it keeps their secret, had numbers up to `sequence`.
+    /// Creates a notifier. `sequence` is the highest sequence number already sent with the same secret.
     pub fn new(from: NodeId, sequence: u64) -> Self {
         let notice = Notice { from, sequence, failed: Default::default() };
         Self { notice, next_round: None, interval: Duration::ZERO, pending: Vec::new() }
     }
 
-    /// The notice, and those of `hosts` that get it now. To be called at each change and each review.
-    pub fn turn(
+    /// Returns the notice and the subset of `hosts` to send it to now. Call it at each change and each review.
+    pub fn poll(
         &mut self,
         now: Duration,
         failed: (Generation, Failed),
         hosts: &[IpAddr],
     ) -> (&Notice, Vec<IpAddr>) {
         if failed != self.notice.failed {
-            let is_news = failed.0 == self.notice.failed.0 || failed.1 != Failed::default();
-            (self.next_round, self.interval) = (is_news.then_some(now), Timing::REVIEW);
+            let must_notify = failed.0 == self.notice.failed.0 || failed.1 != Failed::default();
+            (self.next_round, self.interval) = (must_notify.then_some(now), Timing::REVIEW);
             self.notice.failed = failed;
             self.notice.sequence += 1;
             self.pending.clear();
@@ -145,13 +147,13 @@ impl Notifier {
     }
 }
 
-/// The newest notice of each gateway, on a host.
+/// The newest notice that a host has received from each gateway.
 #[derive(Debug, Default)]
 pub struct Notices(BTreeMap<NodeId, (Secret, Notice)>);
 
 impl Notices {
-    /// Keeps a notice unless it is forged, replayed or overtaken.
-    pub fn hear(&mut self, bytes: &[u8], secret_of: impl FnOnce(NodeId) -> Option<Secret>) {
+    /// Stores a notice unless it is forged, replayed or outdated.
+    pub fn receive(&mut self, bytes: &[u8], secret_of: impl FnOnce(NodeId) -> Option<Secret>) {
         let Some(secret) = Notice::sender(bytes).and_then(secret_of) else { return };
         let Some(notice) = Notice::open(bytes, secret) else { return };
         let known = self.0.get(&notice.from).filter(|(of_run, _)| *of_run == secret);
@@ -160,8 +162,8 @@ impl Notices {
         }
     }
 
-    /// What the gateways say, for [`Failed::as_told`].
-    pub fn told(&self) -> impl Iterator<Item = &(Generation, Failed)> {
+    /// Returns the failures that the gateways report, for [`Failed::merge_reports`].
+    pub fn reports(&self) -> impl Iterator<Item = &(Generation, Failed)> {
         self.0.values().map(|(_, notice)| &notice.failed)
     }
 }

@@ -26,12 +26,12 @@ fn expecting(expected: &[Path]) -> Paths {
     paths
 }
 
-/// The paths that are lost after heartbeats from `sources` during these milliseconds.
+/// Returns the paths that are lost after heartbeats from `sources` during this range of milliseconds.
 fn lost_after(paths: &mut Paths, during: Range<u64>, sources: &[Path]) -> Vec<Path> {
     let (end, timing) = (ms(during.end), Timing::default());
     for now in during.step_by(5) {
         for source in sources {
-            paths.hear(ms(now), PEER, *source, &timing);
+            paths.record_heartbeat(ms(now), PEER, *source, &timing);
         }
     }
     let lost = paths.view(end, &timing).into_iter().filter(|(_, health)| *health == Health::Lost);
@@ -39,7 +39,7 @@ fn lost_after(paths: &mut Paths, during: Range<u64>, sources: &[Path]) -> Vec<Pa
 }
 
 #[test]
-fn a_path_is_lost_after_three_seconds_in_which_another_works() {
+fn path_is_lost_after_three_silent_seconds_while_another_works() {
     for (works, fails) in [(FIRST, Path::Underlay), (Path::Underlay, FIRST)] {
         let paths = &mut expecting(&[works, fails]);
         assert_eq!(lost_after(paths, 0..3000, &[works]), []);
@@ -57,7 +57,7 @@ fn a_member_that_is_down_or_starting_has_no_lost_path() {
 }
 
 #[test]
-fn the_underlay_of_a_member_counts_from_its_upgrade() {
+fn underlay_silence_counts_from_when_the_path_is_configured() {
     let paths = &mut expecting(&[FIRST]);
     assert_eq!(lost_after(paths, 0..9000, &[address(9)]), [], "behind NAT");
     paths.configure(ms(9000), [(PEER, FIRST), (PEER, Path::Underlay)].into());
@@ -66,7 +66,7 @@ fn the_underlay_of_a_member_counts_from_its_upgrade() {
 }
 
 #[test]
-fn a_second_cluster_address_counts_once_it_was_heard() {
+fn second_cluster_address_is_monitored_only_after_its_first_heartbeat() {
     let paths = &mut expecting(&[FIRST, SECOND]);
     assert_eq!(lost_after(paths, 0..5000, &[FIRST]), []);
     assert_eq!(lost_after(paths, 5000..5100, &[FIRST, SECOND]), []);
@@ -74,18 +74,18 @@ fn a_second_cluster_address_counts_once_it_was_heard() {
 }
 
 #[test]
-fn the_loss_of_all_cluster_addresses_is_news_until_raft_can_know() {
+fn loss_of_all_cluster_addresses_is_reported_until_raft_can_detect_it() {
     let paths = &mut expecting(&[FIRST, Path::Underlay]);
     lost_after(paths, 0..5, &[FIRST]);
-    for (during, is_news) in [(0..20, false), (20..25, true), (25..3000, false)] {
+    for (during, is_detected) in [(0..20, false), (20..25, true), (25..3000, false)] {
         let end = ms(during.end);
         lost_after(paths, during, &[Path::Underlay]);
-        assert_eq!(paths.has_just_lost_cluster(end, &Timing::default()), is_news);
+        assert_eq!(paths.has_just_lost_cluster(end, &Timing::default()), is_detected);
     }
 }
 
 #[test]
-fn a_message_counts_as_often_as_the_better_path_delivered_it() {
+fn duplicate_filter_passes_as_many_copies_as_the_better_path_delivered() {
     for order in 0..1_u32 << 6 {
         let mut duplicates = Duplicates::default();
         let paths = (0..6).map(|bit| if order >> bit & 1 == 1 { FIRST } else { Path::Underlay });
@@ -94,8 +94,8 @@ fn a_message_counts_as_often_as_the_better_path_delivered_it() {
     }
 }
 
-fn failed(generation: u64, places: &[u16]) -> (Generation, Failed) {
-    let trunks = places.iter().map(|place| (PEER, *place)).collect();
+fn failed(generation: u64, segments: &[u16]) -> (Generation, Failed) {
+    let trunks = segments.iter().map(|segment| (PEER, *segment)).collect();
     (Generation(generation), Failed { trunks, ..Failed::default() })
 }
 
@@ -106,26 +106,26 @@ fn a_host_keeps_the_newest_authentic_notice() {
     let other = |sequence| Notice { from: PEER, sequence, failed: failed(7, &[]) };
     let (mut notices, next_run) = (Notices::default(), Secret([2; 32]));
     for sealed in [newest.seal(SECRET), other(1).seal(SECRET), other(3).seal(next_run)] {
-        notices.hear(&sealed, |_| Some(SECRET));
-        assert!(notices.told().eq([&newest.failed]));
+        notices.receive(&sealed, |_| Some(SECRET));
+        assert!(notices.reports().eq([&newest.failed]));
     }
-    notices.hear(&other(1).seal(next_run), |_| Some(next_run));
-    assert!(notices.told().eq([&failed(7, &[])]));
+    notices.receive(&other(1).seal(next_run), |_| Some(next_run));
+    assert!(notices.reports().eq([&failed(7, &[])]));
 }
 
 #[test]
-fn every_host_is_told_of_a_failure_repeatedly_until_the_next_generation() {
+fn failure_notice_is_repeated_to_every_host_until_the_next_generation() {
     let hosts: Vec<IpAddr> = (0..200).map(|host| [10, 0, 0, host].into()).collect();
     let mut notifier = Notifier::new(PEER, 0);
-    let mut told = |during: Range<u64>, generation, places: &[u16]| {
-        let turn = |now| notifier.turn(ms(now), failed(generation, places), &hosts).1;
-        let mut told: Vec<_> = during.step_by(10).flat_map(turn).collect();
-        told.sort();
-        told
+    let mut notified = |during: Range<u64>, generation, segments: &[u16]| {
+        let poll = |now| notifier.poll(ms(now), failed(generation, segments), &hosts).1;
+        let mut notified: Vec<_> = during.step_by(10).flat_map(poll).collect();
+        notified.sort();
+        notified
     };
-    assert!(told(0..1000, 7, &[]).is_empty());
-    assert_eq!(told(1000..1020, 7, &[0]), hosts);
-    told(1020..5000, 7, &[0]);
-    assert_eq!(told(5000..6000, 7, &[0]), hosts);
-    assert!(told(6000..9000, 8, &[]).is_empty());
+    assert!(notified(0..1000, 7, &[]).is_empty());
+    assert_eq!(notified(1000..1020, 7, &[0]), hosts);
+    notified(1020..5000, 7, &[0]);
+    assert_eq!(notified(5000..6000, 7, &[0]), hosts);
+    assert!(notified(6000..9000, 8, &[]).is_empty());
 }

@@ -2,7 +2,7 @@
 //!
 //! A probe travels through the physical network, inside a [`wire::probe::Envelope`]:
 //!
-//! | octets | field |
+//! | bytes | field |
 //! |---|---|
 //! | 4, 1 | `SLTP`; version, 1 |
 //! | 8 | the sending trunk |
@@ -12,7 +12,7 @@
 //!
 //! A report travels like a heartbeat:
 //!
-//! | octets | field |
+//! | bytes | field |
 //! |---|---|
 //! | 4, 1 | `SLTR`; version, 1 |
 //! | 8, 8 | the sending and the receiving trunk |
@@ -23,7 +23,7 @@
 //! | 0 or 512 | a bit for each VID that the receiver's switch port lacks, least significant first |
 //! | 16 | HMAC-SHA256 over all before it, first half |
 
-use bridge_model::compile::Hashed;
+use bridge_model::compile::NameHash;
 use bridge_model::key::{ClusterKey, TAG_LEN};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::VlanId;
@@ -43,7 +43,7 @@ const RECEIVES: u8 = 1;
 const SEES_FLOODS: u8 = 2;
 const WITHDRAWN: u8 = 4;
 
-/// When a message was sent.
+/// Identifies the round in which a message was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
     /// The run of the sender's process.
@@ -52,53 +52,54 @@ pub struct Stamp {
     pub round: u64,
 }
 
-/// What a trunk sends into a VLAN.
+/// A probe that a trunk sends into a VLAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// The sender.
-    pub trunk: Hashed,
-    /// When it was sent.
+    /// The hashed name of the sending trunk.
+    pub trunk: NameHash,
+    /// The round in which the probe was sent.
     pub stamp: Stamp,
-    /// It changes only after the sender has probed in each of its VLANs.
+    /// The sender's count of sweeps, incremented only after it has probed each of its VLANs.
     pub lap: u32,
-    /// The VLAN that it was sent in.
+    /// The VLAN in which the probe was sent.
     pub vid: VlanId,
 }
 
 /// Whether one trunk receives the probes of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hearing {
-    /// It is too early to say.
+    /// Too early to say.
     Unsure,
-    /// It does.
+    /// The probes arrive.
     Yes,
-    /// It does not, although they are sent.
+    /// The probes are sent but do not arrive.
     No,
 }
 
-/// What one trunk knows about the path to another.
+/// One trunk's observations of the path to another trunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// Whether the other's probes arrive.
+    /// Whether the other trunk's probes arrive.
     pub hearing: Hearing,
-    /// They do not, and other frames have lately: this trunk can receive.
+    /// The other trunk's probes do not arrive, but other frames recently have, so this trunk can receive.
     pub receives: bool,
-    /// The other does not hear this trunk, which has lately received a flooded frame that was due there too.
+    /// The other trunk does not hear this one, which has recently received a flooded frame that should have reached
+    /// both.
     pub sees_floods: bool,
 }
 
-/// What one trunk tells another in each round. It also proves that the round's probes were sent.
+/// The report that one trunk sends to another in each round. It also proves that the round's probes were sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The sending trunk.
-    pub from: Hashed,
+    pub from: NameHash,
     /// The receiving trunk.
-    pub to: Hashed,
-    /// When it was sent.
+    pub to: NameHash,
+    /// The round in which the report was sent.
     pub stamp: Stamp,
-    /// The stamp of the receiver's last report, so that a late or replayed report counts for nothing.
+    /// The stamp of the receiver's last report, so that a late or replayed report is ignored.
     pub echo: Stamp,
-    /// What the sender knows.
+    /// The sender's observations of the path.
     pub evidence: Evidence,
     /// The sender is withdrawn, and can take no VLAN.
     pub is_withdrawn: bool,
@@ -107,7 +108,7 @@ pub struct Report {
 }
 
 impl Probe {
-    /// The body of the frame.
+    /// Serializes and authenticates the probe as the body of a frame.
     pub fn seal(&self, key: &ClusterKey) -> Vec<u8> {
         let words = [self.trunk.0, self.stamp.run, self.stamp.round];
         let mut bytes = begin(PROBE_HEAD, &words);
@@ -117,11 +118,11 @@ impl Probe {
         bytes
     }
 
-    /// Reads the body of a frame, which may be padded. `None` of anything else, and of another cluster's probe.
+    /// Parses the body of a frame, which may be padded. Returns `None` unless it is a probe of this cluster.
     pub fn open(bytes: &[u8], key: &ClusterKey) -> Option<Self> {
         let body = verified(bytes.get(..PROBE_LEN + TAG_LEN)?, PROBE_HEAD, key)?;
         Some(Self {
-            trunk: Hashed(word(body, 5)?),
+            trunk: NameHash(word(body, 5)?),
             stamp: stamp(body, 13)?,
             lap: u32::from_be_bytes(array(body, 29)?),
             vid: VlanId::new(u16::from_be_bytes(array(body, 33)?)).ok()?,
@@ -130,7 +131,7 @@ impl Probe {
 }
 
 impl Report {
-    /// The datagram's payload.
+    /// Serializes and authenticates the report as a datagram's payload.
     pub fn seal(&self, key: &ClusterKey) -> Vec<u8> {
         let Self { from, to, stamp, echo, evidence, .. } = self;
         let words = [from.0, to.0, stamp.run, stamp.round, echo.run, echo.round];
@@ -148,8 +149,8 @@ impl Report {
         );
         if !self.lacking.is_empty() {
             let mut bitmap = [0; BITMAP_LEN];
-            for (octet, bit) in self.lacking.iter().map(place) {
-                bitmap[octet] |= bit;
+            for (byte, bit) in self.lacking.iter().map(bit_position) {
+                bitmap[byte] |= bit;
             }
             bytes.extend(bitmap);
         }
@@ -157,12 +158,12 @@ impl Report {
         bytes
     }
 
-    /// Reads a datagram's payload. `None` of anything else, and of another cluster's report.
+    /// Parses a datagram's payload. Returns `None` unless it is a report of this cluster.
     pub fn open(bytes: &[u8], key: &ClusterKey) -> Option<Self> {
         let (body, bitmap) = verified(bytes, REPORT_HEAD, key)?.split_at_checked(REPORT_LEN)?;
         let is_set = |vid: &VlanId| {
-            let (octet, bit) = place(*vid);
-            bitmap[octet] & bit != 0
+            let (byte, bit) = bit_position(*vid);
+            bitmap[byte] & bit != 0
         };
         let lacking = match bitmap.len() {
             0 => VlanSet::default(),
@@ -176,8 +177,8 @@ impl Report {
             sees_floods: flags & SEES_FLOODS != 0,
         };
         Some(Self {
-            from: Hashed(word(body, 5)?),
-            to: Hashed(word(body, 13)?),
+            from: NameHash(word(body, 5)?),
+            to: NameHash(word(body, 13)?),
             stamp: stamp(body, 21)?,
             echo: stamp(body, 37)?,
             evidence,
@@ -191,7 +192,7 @@ fn begin(head: [u8; 5], words: &[u64]) -> Vec<u8> {
     head.into_iter().chain(words.iter().flat_map(|word| word.to_be_bytes())).collect()
 }
 
-/// The message without its seal.
+/// Verifies a message's header and tag, and returns the message without the tag.
 fn verified<'a>(bytes: &'a [u8], head: [u8; 5], key: &ClusterKey) -> Option<&'a [u8]> {
     let (body, tag) = bytes.split_at_checked(bytes.len().checked_sub(TAG_LEN)?)?;
     (body.starts_with(&head) && key.verifies(body, tag)).then_some(body)
@@ -205,8 +206,8 @@ fn stamp(body: &[u8], at: usize) -> Option<Stamp> {
     Some(Stamp { run: word(body, at)?, round: word(body, at + 8)? })
 }
 
-/// The octet of a VID in the bitmap, and its bit there.
-fn place(vid: VlanId) -> (usize, u8) {
+/// Returns the byte index and bit mask of a VID in the bitmap.
+fn bit_position(vid: VlanId) -> (usize, u8) {
     (usize::from(vid.get() / 8), 1 << (vid.get() % 8))
 }
 
@@ -214,7 +215,7 @@ fn place(vid: VlanId) -> (usize, u8) {
 mod tests {
     use super::*;
 
-    /// `open` reads `sealed` as `message`, and nothing that differs from it in a bit, its length or its key.
+    /// Checks that a message round-trips, and that `open` rejects a flipped bit, a truncation and a wrong key.
     fn check<T: std::fmt::Debug + PartialEq>(
         message: T,
         seal: fn(&T, &ClusterKey) -> Vec<u8>,
@@ -233,18 +234,18 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_read_as_they_were_written_and_nothing_else_is() {
+    fn probes_and_reports_round_trip_and_reject_tampering() {
         let [first, last] = [1, 4094].map(|vid| VlanId::new(vid).unwrap());
         let (stamp, echo) = (Stamp { run: 3, round: 4 }, Stamp { run: 5, round: 6 });
-        check(Probe { trunk: Hashed(1), stamp, lap: 7, vid: last }, Probe::seal, Probe::open);
+        check(Probe { trunk: NameHash(1), stamp, lap: 7, vid: last }, Probe::seal, Probe::open);
         for (hearing, receives, lacking) in [
             (Hearing::Unsure, false, vec![]),
             (Hearing::Yes, false, vec![first, last]),
             (Hearing::No, true, vec![]),
         ] {
             let report = Report {
-                from: Hashed(1),
-                to: Hashed(2),
+                from: NameHash(1),
+                to: NameHash(2),
                 stamp,
                 echo,
                 evidence: Evidence { hearing, receives, sees_floods: !receives },

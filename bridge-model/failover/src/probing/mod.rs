@@ -1,25 +1,25 @@
 //! Trunk probes: finds a trunk whose link is up while the switch passes nothing (redundancy rule 8).
 //!
 //! In every *round* each trunk sends [`Probe`]s through the physical network, and a [`Report`] to each other trunk of
-//! its gateway bridge by the path of the heartbeats. A report without a probe shows a break. Which end is at fault
-//! follows from what else the two trunks receive.
+//! its gateway bridge over the heartbeat path. A report without a probe indicates a break. The other traffic that the
+//! two trunks receive shows which end is at fault.
 //!
-//! The machine can only *withdraw* a trunk of its own host, which then counts as one without carrier. Leases do the
-//! rest, so no verdict, right or wrong, can make two forwarders.
+//! The machine can only *withdraw* a trunk of its own host, which then counts as having no carrier. Leases do the rest,
+//! so even a wrong verdict cannot cause two forwarders.
 //!
-//! Silence is counted in rounds and not in time: a host that stalls neither accuses nor is accused.
+//! Silence is counted in rounds, not in time, so a stalled host causes no false verdict at either end.
 
 mod format;
 mod path;
+mod problem;
 mod site;
-mod trouble;
 mod trunk;
 mod vlans;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::compile::Hashed;
+use bridge_model::compile::NameHash;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::{Name, VlanId};
 
@@ -27,10 +27,10 @@ use crate::Timing;
 use crate::gateway::{Cover, Gateway, Host};
 
 pub use format::{Evidence, Hearing, Probe, Report, Stamp};
-pub use trouble::{Direction, Fault, Outcome, Trouble};
+pub use problem::{Direction, Fault, Outcome, Problem};
 use trunk::Trunk;
 
-/// What happens to the trunks of a host.
+/// An input to the [`Prober`].
 #[derive(Debug)]
 pub enum Event<'a> {
     /// The site or a link has changed.
@@ -39,43 +39,45 @@ pub enum Event<'a> {
     Probe(&'a Name, Probe),
     /// An authentic report has arrived.
     Report(Report),
-    /// A trunk has received a data frame. Some of them are enough, and only while the machine
-    /// [is in doubt](Prober::is_in_doubt).
+    /// A trunk has received a data frame. A sample is enough, and only while the machine [is in
+    /// doubt](Prober::is_in_doubt).
     Frame(&'a Name, Sighting),
-    /// A round [is due](Prober::is_due). Probes and reports that wait are to be handed in first.
+    /// A round [is due](Prober::is_due). Pass in any queued probes and reports first.
     Round(&'a Readings),
 }
 
 /// A data frame on a trunk.
 #[derive(Clone, Copy, Debug)]
 pub struct Sighting {
-    /// Its VLAN.
+    /// The frame's VLAN.
     pub vid: VlanId,
-    /// An end host of the physical network sent it to a group, so the other trunks must have received it too.
+    /// The frame is a broadcast or multicast from an end host of the physical network, so the other trunks must have
+    /// received it too.
     pub is_physical_flood: bool,
 }
 
-/// What the driver reads for a round.
+/// The inputs that the caller collects for a round.
 #[derive(Debug, Default)]
 pub struct Readings {
     /// The timers of the current assignment.
     pub timing: Timing,
-    /// By trunk of this host.
+    /// The counters of each trunk of this host.
     pub counters: BTreeMap<Name, Counters>,
-    /// From [`Prober::covers`].
+    /// The result of [`Prober::covers`].
     pub covers: BTreeMap<Name, Cover>,
 }
 
 /// The counters of a trunk. Only their changes matter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Data frames received in its VLANs, forwarded or not. What a switch sends by itself, such as LLDP, is no data.
+    /// Data frames received in the trunk's VLANs, forwarded or not. Frames that a switch originates, such as LLDP, do
+    /// not count.
     pub data: u64,
-    /// Frames that this host lost for lack of room, and that may have been probes.
+    /// Frames that this host dropped for lack of buffer space, which may have included probes.
     pub overruns: u64,
 }
 
-/// What the driver must do, in this order.
+/// An action that the caller must perform. Actions are performed in the order returned.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a probe on this trunk, in the VLAN that it names.
@@ -84,24 +86,24 @@ pub enum Action {
     Report(Name, Report),
     /// Compile tables with these [withdrawn trunks](bridge_model::compile::HostView::withdrawn_trunks).
     Withdrawn(BTreeSet<Name>),
-    /// Tell the gateway that what this host forwards of this gateway bridge is
+    /// Notify the gateway that this host's VLANs of this gateway bridge are
     /// [rerouted](crate::gateway::Event::Rerouted).
     Announce(Name),
 }
 
-/// See the module.
+/// State machine that probes this host's trunks and withdraws those that pass no traffic.
 #[derive(Debug)]
 pub struct Prober {
     host: Name,
     stamp: Stamp,
     next_round: Duration,
     trunks: BTreeMap<Name, Trunk>,
-    /// What the driver was told last.
+    /// The withdrawn trunks that were last reported to the caller.
     withdrawn: BTreeSet<Name>,
 }
 
 impl Prober {
-    /// The prober of `host`. `run` must differ from start to start.
+    /// Creates the prober of `host`. `run` must differ from start to start.
     pub fn new(host: Name, run: u64) -> Self {
         Self {
             host,
@@ -112,19 +114,19 @@ impl Prober {
         }
     }
 
-    /// Takes an event in. Only a round has actions.
+    /// Handles an event. Only a round returns actions.
     pub fn handle(&mut self, now: Duration, event: Event<'_>) -> Vec<Action> {
         match event {
             Event::Configured(host) => self.configure(host),
             Event::Probe(trunk, probe) => {
                 if let Some(trunk) = self.trunks.get_mut(trunk) {
-                    trunk.take_probe(now, &probe);
+                    trunk.record_probe(now, &probe);
                 }
             }
-            Event::Report(report) => self.take_report(report),
+            Event::Report(report) => self.record_report(report),
             Event::Frame(trunk, sighting) => {
                 if let Some(trunk) = self.trunks.get_mut(trunk) {
-                    trunk.take_frame(now, sighting);
+                    trunk.record_frame(now, sighting);
                 }
             }
             Event::Round(readings) => return self.round(now, readings),
@@ -132,7 +134,7 @@ impl Prober {
         Vec::new()
     }
 
-    /// Whether it is time for [`Event::Round`]. It never is on a host without trunk probes.
+    /// Whether [`Event::Round`] is due. Always false on a host without trunk probes.
     pub fn is_due(&self, now: Duration) -> bool {
         now >= self.next_round && !(self.trunks.is_empty() && self.withdrawn.is_empty())
     }
@@ -142,7 +144,7 @@ impl Prober {
         self.trunks.keys()
     }
 
-    /// Whether [`Event::Frame`] of this trunk could settle anything.
+    /// Whether an [`Event::Frame`] on this trunk could help to locate a fault.
     pub fn is_in_doubt(&self, trunk: &Name) -> bool {
         self.trunks.get(trunk).is_some_and(Trunk::is_in_doubt)
     }
@@ -152,7 +154,7 @@ impl Prober {
         self.trunks.get(trunk).map(Trunk::missing_vlans).unwrap_or_default()
     }
 
-    /// For each trunk that this host's trunks exchange probes with: whether it could take their VLANs.
+    /// Returns, for each trunk that this host's trunks exchange probes with, whether it could take over their VLANs.
     pub fn covers(&self, gateway: &Gateway) -> BTreeMap<Name, Cover> {
         let mut covers = BTreeMap::new();
         for plan in self.trunks.values().map(Trunk::plan) {
@@ -163,11 +165,11 @@ impl Prober {
         covers
     }
 
-    /// What an operator should know, by trunk of this host.
-    pub fn troubles(&self) -> Vec<(&Name, Trouble)> {
+    /// Returns the problems to report to the operator, by trunk of this host.
+    pub fn problems(&self) -> Vec<(&Name, Problem)> {
         let mut all = Vec::new();
         for (name, trunk) in &self.trunks {
-            all.extend(trunk.troubles().into_iter().map(|trouble| (name, trouble)));
+            all.extend(trunk.problems().into_iter().map(|problem| (name, problem)));
         }
         all
     }
@@ -184,10 +186,10 @@ impl Prober {
         }
     }
 
-    fn take_report(&mut self, report: Report) {
-        let found = self.trunks.iter_mut().find(|(name, _)| Hashed::of(name) == report.to);
+    fn record_report(&mut self, report: Report) {
+        let found = self.trunks.iter_mut().find(|(name, _)| NameHash::of(name) == report.to);
         if let Some((_, trunk)) = found {
-            trunk.take_report(self.stamp, report);
+            trunk.record_report(self.stamp, report);
         }
     }
 
@@ -210,7 +212,7 @@ impl Prober {
             }
         }
         for report in local {
-            self.take_report(report);
+            self.record_report(report);
         }
         let withdrawn = self.trunks.iter().filter(|(_, trunk)| trunk.is_withdrawn());
         let withdrawn: BTreeSet<Name> = withdrawn.map(|(name, _)| name.clone()).collect();

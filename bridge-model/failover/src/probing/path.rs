@@ -1,4 +1,4 @@
-//! The path through the physical network between a trunk of this host and one peer, and which end has broken it.
+//! The path through the physical network between a local trunk and one peer, and which end is at fault when it breaks.
 
 use std::time::Duration;
 
@@ -6,16 +6,17 @@ use super::vlans::Vlans;
 use super::{Direction, Evidence, Fault, Hearing, Probe, Report, Sighting, Stamp};
 use crate::Timing;
 
-/// Reports without a probe after which received frames count as evidence. The first may have overtaken its probe.
+/// Number of reports without a probe after which received frames count as evidence. The first report may have overtaken
+/// its probe.
 const DOUBTFUL: u32 = 2;
-/// Reports without a probe after which the peer is not heard.
+/// Number of reports without a probe after which the peer counts as not heard.
 const BROKEN: u32 = 4;
-/// Reports that must support a finding, so that both ends have told what they saw at one time.
+/// Number of reports that must support a finding, so that the evidence of both ends covers the same period.
 const CONFIRMED: u32 = 3;
-/// Rounds after which a report or a probe is too old.
+/// Number of rounds after which a report or a probe is stale.
 const STALE: u64 = 8;
 
-/// What the evidence of both ends says.
+/// The conclusion from the evidence of both ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Finding {
     /// The peer does not report.
@@ -24,7 +25,7 @@ pub(super) enum Finding {
     Passing,
     /// This trunk is at fault.
     Here(Fault),
-    /// The peer is.
+    /// The peer's trunk is at fault.
     There(Fault),
     /// Probes are lost, and too little else arrives to tell why.
     Unclear(Direction),
@@ -33,7 +34,7 @@ pub(super) enum Finding {
 }
 
 impl Finding {
-    /// The peer computes the mirror image. `None` while either end is unsure.
+    /// Combines the evidence of both ends; `None` while either is unsure. The peer computes the mirror image.
     fn of(here: Evidence, there: Evidence) -> Option<Self> {
         Some(match (here.hearing, there.hearing) {
             (Hearing::Unsure, _) | (_, Hearing::Unsure) => return None,
@@ -54,7 +55,7 @@ impl Finding {
     }
 }
 
-/// What a trunk's counters say of the round that ends.
+/// A summary of a trunk's counters for the round that is ending.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Intake {
     pub(super) has_data: bool,
@@ -67,14 +68,14 @@ pub(super) struct Path {
     pub(super) vlans: Vlans,
     /// The stamp of the peer's newest report.
     pub(super) stamp: Stamp,
-    /// All that is forgotten when the peer stops reporting.
+    /// The state that is discarded when the peer stops reporting.
     session: Option<Session>,
 }
 
 #[derive(Debug)]
 struct Session {
     report: Report,
-    /// Rounds that have ended since that report came.
+    /// The number of rounds since `report` arrived.
     report_age: u64,
     has_probe: bool,
     /// Reports since the last probe; `None` before the first probe and the first loss.
@@ -83,7 +84,7 @@ struct Session {
     grace: usize,
     /// When this trunk last received anything while it missed the peer.
     received_at: Option<Duration>,
-    /// When it last received a flooded frame while the peer missed it.
+    /// When this trunk last received a flooded frame while the peer missed its probes.
     flooded_at: Option<Duration>,
     evidence: Evidence,
     candidate: Option<Finding>,
@@ -104,14 +105,14 @@ impl Path {
         self.session.as_ref().map_or(NO_EVIDENCE, |session| session.evidence)
     }
 
-    /// Whether single frames could be evidence.
+    /// Whether individual data frames could help to locate a fault.
     pub(super) fn is_in_doubt(&self) -> bool {
         let is_missed = |report: &Report| report.evidence.hearing == Hearing::No;
         self.report().is_some_and(|report| is_missed(report) || !self.vlans.missing.is_empty())
     }
 
-    /// `own` is this host's stamp. The peer's sweep takes up to `lap_rounds`.
-    pub(super) fn take_report(&mut self, own: Stamp, report: Report, lap_rounds: usize) {
+    /// Records a report of the peer. `own` is this host's stamp. The peer's sweep takes up to `lap_rounds`.
+    pub(super) fn record_report(&mut self, own: Stamp, report: Report, lap_rounds: usize) {
         if report.stamp.run != self.stamp.run {
             self.session = None;
         } else if report.stamp.round <= self.stamp.round {
@@ -130,18 +131,18 @@ impl Path {
         }
     }
 
-    /// False for a probe that is late or replayed.
-    pub(super) fn take_probe(&mut self, probe: &Probe) -> bool {
+    /// Records a probe of the peer. Returns false if the probe is late or replayed.
+    pub(super) fn record_probe(&mut self, probe: &Probe) -> bool {
         let session = self.session.as_mut().filter(|_| is_fresh(probe.stamp, self.stamp));
         let Some(session) = session else { return false };
         session.has_probe = true;
-        self.vlans.take_probe(probe);
+        self.vlans.record_probe(probe);
         true
     }
 
-    /// Takes a frame that is no probe of this peer.
-    pub(super) fn take_frame(&mut self, now: Duration, sighting: Sighting) {
-        self.vlans.take_frame(sighting.vid);
+    /// Records a received frame other than a probe of this peer.
+    pub(super) fn record_frame(&mut self, now: Duration, sighting: Sighting) {
+        self.vlans.record_frame(sighting.vid);
         let Some(session) = &mut self.session else { return };
         session.note_reception(now);
         let is_due_there = sighting.is_physical_flood && self.vlans.shared.contains(sighting.vid);
@@ -161,11 +162,11 @@ impl Path {
         if std::mem::take(&mut session.has_probe) {
             (session.missed, session.grace, session.received_at) = (Some(0), 0, None);
         } else if has_report && !intake.is_overrun {
-            session.miss();
+            session.record_miss();
         }
-        session.weigh(now, timing);
+        session.update_evidence(now, timing);
         if has_report {
-            session.conclude();
+            session.update_finding();
         }
         if intake.is_overrun || session.evidence.hearing != Hearing::Yes {
             self.vlans.restart();
@@ -199,7 +200,7 @@ impl Session {
         }
     }
 
-    fn miss(&mut self) {
+    fn record_miss(&mut self) {
         if self.grace > 0 {
             self.grace -= 1;
         } else {
@@ -207,7 +208,7 @@ impl Session {
         }
     }
 
-    fn weigh(&mut self, now: Duration, timing: &Timing) {
+    fn update_evidence(&mut self, now: Duration, timing: &Timing) {
         if self.report.evidence.hearing != Hearing::No {
             self.flooded_at = None;
         }
@@ -219,12 +220,13 @@ impl Session {
                 _ => Hearing::Unsure,
             },
             receives: self.received_at.is_some_and(|at| now < at + memory),
-            // A frame that reached both trunks must be forgotten here first, or it would accuse the peer.
+            // This evidence expires in half the time: a flood that reached both trunks must be forgotten here first, or
+            // the peer would be blamed.
             sees_floods: self.flooded_at.is_some_and(|at| now < at + memory / 2),
         };
     }
 
-    fn conclude(&mut self) {
+    fn update_finding(&mut self) {
         let candidate = Finding::of(self.evidence, self.report.evidence);
         let is_same = std::mem::replace(&mut self.candidate, candidate) == candidate;
         self.support = if is_same { self.support.saturating_add(1) } else { 1 };
@@ -234,7 +236,7 @@ impl Session {
     }
 }
 
-/// Whether `stamp` is of the run of `newest`, and not far behind it.
+/// Whether `stamp` is from the same run as `newest`, and at most `STALE` rounds older.
 const fn is_fresh(stamp: Stamp, newest: Stamp) -> bool {
     stamp.run == newest.run && newest.round.saturating_sub(stamp.round) <= STALE
 }

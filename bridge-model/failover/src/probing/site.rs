@@ -1,4 +1,4 @@
-//! Which trunks of a host probe, with whom, and in which VLANs.
+//! Derives from the site which trunks of a host probe, their peers, and the VLANs to probe.
 
 use bridge_model::topology::{GatewayBridge, TrunkPort, VlanSet};
 use bridge_model::types::Name;
@@ -10,11 +10,11 @@ use crate::gateway::{Host, is_connected};
 pub(super) struct Plan {
     pub(super) name: Name,
     pub(super) gateway_bridge: Name,
-    /// The VLANs that it shares with any peer.
+    /// The VLANs that the trunk shares with any peer.
     pub(super) vids: VlanSet,
-    /// It carries a linked VLAN that no peer does, and that a withdrawal would leave without a forwarder.
+    /// The trunk carries a linked VLAN that no peer does, which a withdrawal would leave without a forwarder.
     pub(super) is_irreplaceable: bool,
-    /// How many VLANs its gateway bridge links. No peer probes in more.
+    /// The number of linked VLANs of the gateway bridge: an upper bound on the VLANs that a peer probes.
     pub(super) linked_count: usize,
     pub(super) peers: Vec<Peer>,
 }

@@ -1,4 +1,5 @@
-//! Probers around one switch, round by round. The simulation adds leases, clocks and other faults.
+//! Tests of probers attached to one simulated switch, round by round. The simulation adds leases, clocks and other
+//! faults.
 
 use bridge_model::compile::{HostView, InterfaceView, Link};
 use bridge_model::topology::Topology;
@@ -40,7 +41,7 @@ struct Bench {
     probers: Vec<Prober>,
     ports: Vec<Port>,
     cover: Cover,
-    /// What each port that can receive gets in every round.
+    /// The frame that each working port receives in every round.
     traffic: Option<Sighting>,
     is_split: bool,
     stalled: Option<usize>,
@@ -50,7 +51,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Trunks on these hosts, with the VLANs 1 to `vlans`.
+    /// Creates one trunk on each of `hosts`, with the VLANs 1 to `vlans`.
     fn new(hosts: &[usize], vlans: u16) -> Self {
         Self::edited(hosts, vlans, |text| text)
     }
@@ -83,7 +84,7 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
         }
     }
 
-    /// The same with one VLAN, after a second without a fault.
+    /// Creates a bench with one VLAN, and runs it for a second without a fault.
     fn settled(hosts: &[usize], traffic: Option<Sighting>) -> Self {
         let mut bench = Self { traffic, ..Self::new(hosts, 1) };
         bench.run(SECOND);
@@ -138,14 +139,14 @@ trunks: [{}]\nbridges: [{}]\nvlanLinks: [{}]",
         self.probers[self.ports[at].host].withdrawn.contains(&trunk(at))
     }
 
-    fn troubles(&self) -> Vec<String> {
-        let all = self.probers.iter().flat_map(Prober::troubles);
-        all.map(|(trunk, trouble)| format!("{trunk}: {trouble}")).collect()
+    fn problems(&self) -> Vec<String> {
+        let all = self.probers.iter().flat_map(Prober::problems);
+        all.map(|(trunk, problem)| format!("{trunk}: {problem}")).collect()
     }
 
     fn reasons(&self) -> Vec<&'static str> {
-        let all = self.probers.iter().flat_map(Prober::troubles);
-        all.map(|(_, trouble)| trouble.reason().word()).collect()
+        let all = self.probers.iter().flat_map(Prober::problems);
+        all.map(|(_, problem)| problem.reason().word()).collect()
     }
 }
 
@@ -177,13 +178,13 @@ fn frames(is_physical_flood: bool) -> Sighting {
 const FAULTS: [Fault; 3] = [Fault::Mute, Fault::Deaf, Fault::Dead];
 
 #[test]
-fn r8_the_trunk_at_fault_is_withdrawn_within_half_a_second_given_a_third_party() {
+fn r8_faulty_trunk_is_withdrawn_within_500_ms_given_other_traffic() {
     let busy = Some(frames(true));
     let layouts: [(&[usize], _); 3] = [(&[0, 1], busy), (&[0, 0], busy), (&[0, 1, 2], None)];
     for (hosts, traffic) in layouts {
         for (fault, at) in FAULTS.into_iter().flat_map(|fault| [(fault, 0), (fault, 1)]) {
             let mut bench = Bench::settled(hosts, traffic);
-            assert_eq!(bench.troubles(), [""; 0]);
+            assert_eq!(bench.problems(), [""; 0]);
 
             bench.ports[at].fault = Some(fault);
             bench.run(SECOND / 2);
@@ -191,10 +192,10 @@ fn r8_the_trunk_at_fault_is_withdrawn_within_half_a_second_given_a_third_party()
             assert!(bench.is_withdrawn(at), "{hosts:?}, {fault:?} at {at}");
             bench.run(2 * SECOND);
             assert_eq!(bench.blamed, [trunk(at)].into());
-            let troubles = bench.probers[hosts[at]].troubles();
+            let problems = bench.probers[hosts[at]].problems();
             assert!(
-                matches!(troubles[..], [(_, Trouble::Silent { fault: found, .. })] if found == fault),
-                "{hosts:?}, {fault:?}: {troubles:?}"
+                matches!(problems[..], [(_, Problem::Silent { fault: found, .. })] if found == fault),
+                "{hosts:?}, {fault:?}: {problems:?}"
             );
             assert!(bench.announcements > 0, "VLANs may have moved to another trunk of the host");
         }
@@ -202,7 +203,7 @@ fn r8_the_trunk_at_fault_is_withdrawn_within_half_a_second_given_a_third_party()
 }
 
 #[test]
-fn r8_in_a_quiet_network_nothing_moves_until_one_broadcast_decides() {
+fn r8_faulty_trunk_in_idle_network_is_withdrawn_only_after_a_broadcast() {
     for fault in FAULTS {
         let mut bench = Bench::settled(&[0, 1], None);
         bench.ports[0].fault = Some(fault);
@@ -220,7 +221,7 @@ fn r8_in_a_quiet_network_nothing_moves_until_one_broadcast_decides() {
 }
 
 #[test]
-fn r8_a_trunk_is_not_deaf_for_missing_what_it_sent_itself_or_what_is_unicast_to_another() {
+fn r8_only_floods_from_the_physical_network_prove_a_receive_fault() {
     let mut bench = Bench::settled(&[0, 1], None);
     bench.ports[0].fault = Some(Fault::Mute);
     for _ in 0..5 * SECOND {
@@ -232,7 +233,7 @@ fn r8_a_trunk_is_not_deaf_for_missing_what_it_sent_itself_or_what_is_unicast_to_
 }
 
 #[test]
-fn r8_a_split_network_moves_nothing_and_its_repair_is_announced() {
+fn r8_split_network_withdraws_no_trunk_and_repair_triggers_announcements() {
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
     bench.is_split = true;
     bench.run(30 * SECOND);
@@ -240,11 +241,11 @@ fn r8_a_split_network_moves_nothing_and_its_repair_is_announced() {
 
     bench.is_split = false;
     bench.run(SECOND);
-    assert_eq!((bench.blamed.len(), bench.troubles().len(), bench.announcements), (0, 0, 2));
+    assert_eq!((bench.blamed.len(), bench.problems().len(), bench.announcements), (0, 0, 2));
 }
 
 #[test]
-fn r8_a_host_that_stalls_or_drops_probes_itself_accuses_nobody() {
+fn r8_host_stall_or_rx_overrun_withdraws_no_trunk() {
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
     for rounds in 1..SECOND {
         bench.stalled = Some(0);
@@ -252,13 +253,13 @@ fn r8_a_host_that_stalls_or_drops_probes_itself_accuses_nobody() {
         bench.stalled = None;
         bench.run(rounds);
     }
-    // To the second host, the first looks mute.
+    // To the second host, the first appears unable to transmit.
     bench.ports[0].fault = Some(Fault::Mute);
     for _ in 0..5 * SECOND {
         bench.ports[1].counters.overruns += 1;
         bench.run(1);
     }
-    assert_eq!((bench.blamed.len(), bench.troubles().len()), (0, 0));
+    assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
 }
 
 #[test]
@@ -267,7 +268,7 @@ fn r8_the_last_trunk_is_never_withdrawn() {
     (bench.ports[0].fault, bench.cover) = (Some(Fault::Dead), Cover::None);
     bench.run(SECOND);
     assert!(bench.blamed.is_empty());
-    assert!(bench.troubles()[0].ends_with("other trunks cannot take all its VLANs"));
+    assert!(bench.problems()[0].ends_with("other trunks cannot take all its VLANs"));
 
     bench.cover = Cover::Possible;
     bench.run(1);
@@ -279,7 +280,7 @@ fn r8_the_last_trunk_is_never_withdrawn() {
 }
 
 #[test]
-fn r8_a_trunk_with_a_vlan_of_its_own_is_never_withdrawn() {
+fn r8_trunk_with_an_unshared_vlan_is_never_withdrawn() {
     let narrow = |text: String| text.replace("interface: p1", "interface: p1, allowed: [1]");
     let mut bench = Bench { traffic: Some(frames(true)), ..Bench::edited(&[0, 1], 2, narrow) };
     bench.run(SECOND);
@@ -289,7 +290,7 @@ fn r8_a_trunk_with_a_vlan_of_its_own_is_never_withdrawn() {
 }
 
 #[test]
-fn r8_the_hold_down_doubles_and_ends_when_no_other_trunk_has_a_part() {
+fn r8_hold_down_doubles_and_ends_early_if_no_other_trunk_is_assigned() {
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
     let fail_and_repair = |bench: &mut Bench| {
         bench.ports[0].fault = Some(Fault::Dead);
@@ -301,7 +302,7 @@ fn r8_the_hold_down_doubles_and_ends_when_no_other_trunk_has_a_part() {
         bench.run(seconds * SECOND);
         assert!(bench.is_withdrawn(0), "{seconds} s");
         bench.run(SECOND / 2);
-        assert_eq!((bench.is_withdrawn(0), bench.troubles().len()), (false, 0), "{seconds} s");
+        assert_eq!((bench.is_withdrawn(0), bench.problems().len()), (false, 0), "{seconds} s");
     }
     fail_and_repair(&mut bench);
     bench.cover = Cover::Possible;
@@ -310,13 +311,13 @@ fn r8_the_hold_down_doubles_and_ends_when_no_other_trunk_has_a_part() {
 }
 
 #[test]
-fn r8_a_missing_vlan_is_named_and_then_the_port_that_lacks_it() {
+fn r8_missing_vlan_is_reported_and_traffic_identifies_the_switch_port() {
     let mut bench = Bench::new(&[0, 1], 30);
     bench.run(SECOND);
     bench.ports[1].pruned = [vid(7)].into_iter().collect();
     bench.run(7 * SECOND);
     assert_eq!(
-        bench.troubles(),
+        bench.problems(),
         [
             "t0: the switch port of this trunk or that of trunks/t1 does not carry VLAN 7",
             "t1: the switch port of this trunk or that of trunks/t0 does not carry VLAN 7"
@@ -325,28 +326,28 @@ fn r8_a_missing_vlan_is_named_and_then_the_port_that_lacks_it() {
 
     bench.traffic = Some(Sighting { vid: vid(7), is_physical_flood: false });
     bench.run(SECOND);
-    assert_eq!(bench.troubles(), ["t1: the switch port of this trunk does not carry VLAN 7"]);
+    assert_eq!(bench.problems(), ["t1: the switch port of this trunk does not carry VLAN 7"]);
 
     bench.ports[1].pruned = VlanSet::default();
     bench.run(2 * SECOND);
-    assert_eq!((bench.blamed.len(), bench.troubles().len()), (0, 0));
+    assert_eq!((bench.blamed.len(), bench.problems().len()), (0, 0));
 }
 
 #[test]
-fn r8_a_port_that_carries_one_vlan_of_many_is_not_silent() {
+fn r8_trunk_with_one_working_vlan_of_many_is_not_withdrawn() {
     let mut bench = Bench::new(&[0, 1, 2], 300);
     bench.ports[2].pruned = (1..=300).filter(|number| *number != 290).map(vid).collect();
     bench.run(10 * SECOND);
     assert!(bench.blamed.is_empty());
     let named = "t2: the switch port of this trunk does not carry VLANs 1-289,291-300";
-    assert_eq!(bench.troubles(), [named]);
+    assert_eq!(bench.problems(), [named]);
 }
 
 #[test]
-fn r8_old_probes_and_reports_count_for_nothing() {
+fn r8_stale_probes_and_reports_are_ignored() {
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
     let (stamp, echo) = (bench.probers[1].stamp, bench.probers[0].stamp);
-    let (from, to) = (Hashed::of(&trunk(1)), Hashed::of(&trunk(0)));
+    let (from, to) = (NameHash::of(&trunk(1)), NameHash::of(&trunk(0)));
     bench.run(SECOND);
     bench.stalled = Some(1);
     for round in 1000..1020 {

@@ -1,39 +1,39 @@
-//! One trunk of this host: what it sends, and whether it is withdrawn, by the findings of all its paths.
+//! One trunk of this host: its probes and reports, and whether the findings of its paths withdraw it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::compile::Hashed;
+use bridge_model::compile::NameHash;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
 use super::path::{Finding, Intake, Path};
 use super::site::{Peer, Plan};
 use super::vlans::{PER_ROUND, Sweep};
-use super::{Counters, Fault, Outcome, Probe, Readings, Report, Sighting, Stamp, Trouble};
+use super::{Counters, Fault, Outcome, Probe, Problem, Readings, Report, Sighting, Stamp};
 use crate::Timing;
 use crate::gateway::Cover;
 
-/// The hold-down doubles with each withdrawal, so many times at most.
+/// Maximum number of times that the hold-down doubles with repeated withdrawals.
 const DOUBLINGS: u32 = 5;
 
 #[derive(Debug)]
 pub(super) struct Trunk {
     plan: Plan,
-    /// One for each peer of the plan, in its order.
+    /// One path per peer, in the order of `plan.peers`.
     paths: Vec<Path>,
     sweep: Sweep,
     counters: Option<Counters>,
     overrun_at: Option<Duration>,
     withdrawal: Option<Withdrawal>,
-    /// When it was last withdrawn, and how often its hold-down was doubled then.
+    /// When the trunk was last withdrawn, and how many times its hold-down was doubled then.
     record: Option<(Duration, u32)>,
 }
 
 #[derive(Debug)]
 struct Withdrawal {
     fault: Fault,
-    /// The peer whose evidence decided.
+    /// The peer whose evidence identified the fault.
     peer: Name,
     /// For how long probes must pass before the trunk is used again.
     hold_down: Duration,
@@ -54,7 +54,7 @@ impl Trunk {
         empty.with_plan(plan)
     }
 
-    /// Keeps what is known of the peers that stay.
+    /// Applies a new plan, keeping the state of the peers that remain.
     pub(super) fn with_plan(self, plan: Plan) -> Self {
         let names = self.plan.peers.into_iter().map(|peer| peer.name);
         let mut known: BTreeMap<Name, Path> = names.zip(self.paths).collect();
@@ -87,34 +87,35 @@ impl Trunk {
         self.plan.peers.iter().zip(&self.paths)
     }
 
-    fn position(&self, peer: Hashed) -> Option<usize> {
-        self.plan.peers.iter().position(|one| Hashed::of(&one.name) == peer)
+    fn position(&self, peer: NameHash) -> Option<usize> {
+        self.plan.peers.iter().position(|one| NameHash::of(&one.name) == peer)
     }
 
-    pub(super) fn take_report(&mut self, own: Stamp, report: Report) {
+    pub(super) fn record_report(&mut self, own: Stamp, report: Report) {
         if let Some(at) = self.position(report.from) {
-            self.paths[at].take_report(own, report, self.plan.linked_count.div_ceil(PER_ROUND));
+            self.paths[at].record_report(own, report, self.plan.linked_count.div_ceil(PER_ROUND));
         }
     }
 
-    pub(super) fn take_probe(&mut self, now: Duration, probe: &Probe) {
+    pub(super) fn record_probe(&mut self, now: Duration, probe: &Probe) {
         let Some(sender) = self.position(probe.trunk) else { return };
-        if !self.paths[sender].take_probe(probe) {
+        if !self.paths[sender].record_probe(probe) {
             return;
         }
-        // To the other paths, a third trunk is an end host that never falls silent.
+        // For the other paths, this peer's probe counts as a flood from an end host.
         for (_, path) in self.paths.iter_mut().enumerate().filter(|(at, _)| *at != sender) {
-            path.take_frame(now, Sighting { vid: probe.vid, is_physical_flood: true });
+            path.record_frame(now, Sighting { vid: probe.vid, is_physical_flood: true });
         }
     }
 
-    pub(super) fn take_frame(&mut self, now: Duration, sighting: Sighting) {
+    pub(super) fn record_frame(&mut self, now: Duration, sighting: Sighting) {
         for path in &mut self.paths {
-            path.take_frame(now, sighting);
+            path.record_frame(now, sighting);
         }
     }
 
-    /// True if the switch may have missed announcements, or VLANs move between the trunks of this host.
+    /// Evaluates the round. Returns true if MACs must be announced: the switch may have missed announcements, or VLANs
+    /// move between the trunks of this host.
     pub(super) fn end_round(&mut self, now: Duration, readings: &Readings) -> bool {
         let counters = readings.counters.get(&self.plan.name).copied().unwrap_or_default();
         let before = self.counters.replace(counters).unwrap_or(counters);
@@ -127,7 +128,7 @@ impl Trunk {
         };
         let mut is_repaired = false;
         for path in &mut self.paths {
-            // Without a peer's reports, the trunk may have been mute unnoticed.
+            // Without a peer's reports, a transmit fault of the trunk may have gone unnoticed.
             let was_unproven = !matches!(path.finding(), Finding::Passing | Finding::There(_));
             path.end_round(now, &readings.timing, intake);
             is_repaired |= was_unproven && path.finding() == Finding::Passing;
@@ -135,7 +136,7 @@ impl Trunk {
         let was_withdrawn = self.is_withdrawn();
         self.withdrawal = match self.withdrawal.take() {
             _ if self.plan.is_irreplaceable => None,
-            Some(withdrawal) => self.review(now, readings, withdrawal),
+            Some(withdrawal) => self.review_withdrawal(now, readings, withdrawal),
             None => self.withdraw(now, readings),
         };
         is_repaired || was_withdrawn != self.is_withdrawn()
@@ -145,8 +146,9 @@ impl Trunk {
         self.paths.iter().any(|path| path.finding() == Finding::Passing)
     }
 
-    /// The peers whose evidence is against this trunk. One peer that exchanges probes with it outweighs them.
-    fn accusers(&self) -> impl Iterator<Item = (&Peer, &Path, Fault)> {
+    /// Returns the peers whose evidence shows this trunk to be at fault; none if any peer still exchanges probes with
+    /// it.
+    fn fault_reports(&self) -> impl Iterator<Item = (&Peer, &Path, Fault)> {
         let is_passing = self.is_passing();
         self.peers().filter_map(move |(peer, path)| match path.finding() {
             Finding::Here(fault) if !is_passing => Some((peer, path, fault)),
@@ -155,8 +157,9 @@ impl Trunk {
     }
 
     fn withdraw(&mut self, now: Duration, readings: &Readings) -> Option<Withdrawal> {
-        let (peer, _, fault) =
-            self.accusers().find(|(peer, path, _)| cover(readings, peer, path) != Cover::None)?;
+        let (peer, _, fault) = self
+            .fault_reports()
+            .find(|(peer, path, _)| cover(readings, peer, path) != Cover::None)?;
         let peer = peer.name.clone();
         let recent = self.record.filter(|(at, _)| now < *at + Timing::PROBE_RECORD);
         let doublings = recent.map_or(0, |(_, doublings)| DOUBLINGS.min(doublings + 1));
@@ -165,14 +168,15 @@ impl Trunk {
         Some(Withdrawal { fault, peer, hold_down, passing_since: None })
     }
 
-    /// A withdrawal outlasts the evidence for it. It ends with evidence against it, or when no peer could do better.
-    fn review(
+    /// Returns the withdrawal if it continues. It outlasts its evidence, and ends once probes have passed for the
+    /// hold-down or no peer could replace the trunk.
+    fn review_withdrawal(
         &self,
         now: Duration,
         readings: &Readings,
         mut withdrawal: Withdrawal,
     ) -> Option<Withdrawal> {
-        if let Some((peer, _, fault)) = self.accusers().next() {
+        if let Some((peer, _, fault)) = self.fault_reports().next() {
             (withdrawal.peer, withdrawal.fault) = (peer.name.clone(), fault);
         }
         let since = self.is_passing().then(|| withdrawal.passing_since.unwrap_or(now));
@@ -191,16 +195,16 @@ impl Trunk {
             self.paths.iter().any(|path| path.report().is_some() && !path.vlans.is_any_working());
         let mut vids = self.sweep.advance(now, &self.plan.vids, is_searching);
         vids.extend(self.paths.iter().flat_map(|path| path.vlans.pick(stamp.round)));
-        let (trunk, lap) = (Hashed::of(&self.plan.name), self.sweep.lap);
+        let (trunk, lap) = (NameHash::of(&self.plan.name), self.sweep.lap);
         vids.iter().map(|vid| Probe { trunk, stamp, lap, vid }).collect()
     }
 
-    /// Each with the host of its receiver.
+    /// Returns this round's reports, each with the host of its receiver.
     pub(super) fn reports(&self, stamp: Stamp) -> impl Iterator<Item = (&Name, Report)> {
         self.peers().map(move |(peer, path)| {
             let report = Report {
-                from: Hashed::of(&self.plan.name),
-                to: Hashed::of(&peer.name),
+                from: NameHash::of(&self.plan.name),
+                to: NameHash::of(&peer.name),
                 stamp,
                 echo: path.stamp,
                 evidence: path.evidence(),
@@ -211,48 +215,48 @@ impl Trunk {
         })
     }
 
-    pub(super) fn troubles(&self) -> Vec<Trouble> {
+    pub(super) fn problems(&self) -> Vec<Problem> {
         if let Some(Withdrawal { fault, peer, hold_down, passing_since }) = &self.withdrawal {
             let outcome = passing_since.map_or(Outcome::Withdrawn, |_| Outcome::Held(*hold_down));
-            return vec![Trouble::Silent { fault: *fault, peer: peer.clone(), outcome }];
+            return vec![Problem::Silent { fault: *fault, peer: peer.clone(), outcome }];
         }
-        if let Some((peer, _, fault)) = self.accusers().next() {
-            return vec![Trouble::Silent {
+        if let Some((peer, _, fault)) = self.fault_reports().next() {
+            return vec![Problem::Silent {
                 fault,
                 peer: peer.name.clone(),
                 outcome: Outcome::Kept,
             }];
         }
-        let mut troubles = self.vlan_troubles();
-        troubles.extend(self.peers().filter_map(|(peer, path)| {
+        let mut problems = self.vlan_problems();
+        problems.extend(self.peers().filter_map(|(peer, path)| {
             let peer = peer.name.clone();
             // A withdrawn peer has a condition of its own, also after the evidence has aged.
             if path.report()?.is_withdrawn {
                 return None;
             }
             match path.finding() {
-                Finding::Unclear(direction) => Some(Trouble::Unclear { peer, direction }),
-                Finding::Split | Finding::Here(_) => Some(Trouble::Split { peer }),
+                Finding::Unclear(direction) => Some(Problem::Unclear { peer, direction }),
+                Finding::Split | Finding::Here(_) => Some(Problem::Split { peer }),
                 Finding::Unknown | Finding::Passing | Finding::There(_) => None,
             }
         }));
-        troubles
+        problems
     }
 
-    fn vlan_troubles(&self) -> Vec<Trouble> {
+    fn vlan_problems(&self) -> Vec<Problem> {
         let passing = || self.peers().filter(|(_, path)| path.finding() == Finding::Passing);
         let reports = passing().filter_map(|(_, path)| path.report());
         let lacking: VlanSet = reports.flat_map(|report| report.lacking.iter()).collect();
-        let mut troubles = Vec::new();
+        let mut problems = Vec::new();
         for (peer, path) in passing() {
             let vids =
                 path.vlans.missing.difference(&path.vlans.lacking_there).difference(&lacking);
             if !vids.is_empty() {
-                troubles.push(Trouble::VlansLost { peer: peer.name.clone(), vids });
+                problems.push(Problem::VlansLost { peer: peer.name.clone(), vids });
             }
         }
-        troubles.extend((!lacking.is_empty()).then_some(Trouble::VlansLacking { vids: lacking }));
-        troubles
+        problems.extend((!lacking.is_empty()).then_some(Problem::VlansLacking { vids: lacking }));
+        problems
     }
 }
 

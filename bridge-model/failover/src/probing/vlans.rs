@@ -1,4 +1,4 @@
-//! In which VLANs a trunk probes, and in which it misses the probes of another.
+//! Selects the VLANs in which a trunk probes, and tracks those in which a peer's probes are missing.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use super::Probe;
 
 /// VLANs that the sweep visits in one round: 4094 take 17 s on the default timers.
 pub(super) const PER_ROUND: usize = 12;
-/// A lap takes at least this long, which gives every host time to learn of a new VLAN.
+/// Minimum duration of a lap through all VLANs, which gives every host time to learn of a new VLAN.
 const LAP: Duration = Duration::from_secs(1);
-/// A VLAN is missing if so many laps brought no probe in it.
+/// Number of laps without a probe after which a VLAN counts as missing.
 const LAPS: u8 = 3;
 /// A prime, so that consecutive rounds pick VLANs that are far apart, and in time all of them.
 const STRIDE: u64 = 2_654_435_761;
@@ -25,7 +25,8 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    /// The VLANs of this round. Between laps there are none, unless some peer has yet to be found in any VLAN.
+    /// Returns the VLANs to probe in this round. Between laps there are none, unless some peer has not been heard in
+    /// any VLAN yet.
     pub(super) fn advance(&mut self, now: Duration, vids: &VlanSet, is_searching: bool) -> VlanSet {
         if self.next >= vids.len() {
             if now >= self.lap_began + LAP {
@@ -41,17 +42,17 @@ impl Sweep {
     }
 }
 
-/// The VLANs between a trunk and one peer.
+/// The state of the VLANs between a trunk and one peer.
 #[derive(Debug, Default)]
 pub(super) struct Vlans {
-    /// Those that the site has on both.
+    /// The VLANs that the site configures on both trunks.
     pub(super) shared: VlanSet,
-    /// Those in which the peer was heard, and is not missed.
+    /// The VLANs in which the peer was heard and is not missing.
     working: VlanSet,
     pub(super) missing: VlanSet,
-    /// The missing ones in which this trunk receives other frames, so that the peer's switch port lacks them.
+    /// The missing VLANs in which this trunk receives other frames, which shows that the peer's switch port lacks them.
     pub(super) lacking_there: VlanSet,
-    /// Those in which the peer was heard during the last `laps`.
+    /// The VLANs in which the peer was heard during the last `laps`.
     heard: VlanSet,
     laps: u8,
     lap: u32,
@@ -68,7 +69,7 @@ impl Vlans {
         }
     }
 
-    /// Probes may have been lost for a reason that concerns all VLANs.
+    /// Restarts the lap count, because probes may have been lost for a reason that affects all VLANs.
     pub(super) fn restart(&mut self) {
         self.laps = 0;
     }
@@ -77,7 +78,7 @@ impl Vlans {
         !self.working.is_empty()
     }
 
-    /// Two VLANs that should reach the peer, so that one missing VLAN does not look like a dead trunk.
+    /// Picks two VLANs that should reach the peer, so that one missing VLAN does not look like a dead trunk.
     pub(super) fn pick(&self, round: u64) -> impl Iterator<Item = VlanId> {
         let vids = if self.is_any_working() { &self.working } else { &self.shared };
         let count = vids.len().max(1);
@@ -85,7 +86,7 @@ impl Vlans {
         [first, (first + count / 2) % count].into_iter().filter_map(move |at| vids.iter().nth(at))
     }
 
-    pub(super) fn take_probe(&mut self, probe: &Probe) {
+    pub(super) fn record_probe(&mut self, probe: &Probe) {
         if !self.shared.contains(probe.vid) {
             return;
         }
@@ -103,8 +104,8 @@ impl Vlans {
         }
     }
 
-    /// The trunk has received a frame in this VLAN that is no probe of the peer.
-    pub(super) fn take_frame(&mut self, vid: VlanId) {
+    /// Records a frame in this VLAN other than a probe of the peer.
+    pub(super) fn record_frame(&mut self, vid: VlanId) {
         if self.missing.contains(vid) {
             self.lacking_there.insert(vid);
         }

@@ -5,8 +5,8 @@ use bridge_model::replicated::{Member, MemberRole, Replicated};
 use super::View;
 use crate::paths::{Health, Path, PathView, underlay_address};
 
-/// The failure in words. A member measures only its own `paths`, and takes the others from the site. So a gateway of an
-/// older release counts as it will after its upgrade.
+/// Describes the network whose failure would end all leases, if there is one. A member measures only its own `paths`
+/// and derives the others from the site, so a gateway of an older release is treated as if it were upgraded.
 pub(super) fn shared(state: &Replicated, view: &View, paths: &PathView) -> Option<&'static str> {
     let arbiters = &state.assignments.as_deref()?.current().arbiters;
     let is_alive = |member: &&Member| view.get(&member.id).is_some_and(|seen| seen.is_alive);

@@ -1,13 +1,13 @@
-//! The switchover message, in which the old forwarder names the BUM frames that it received and did not forward.
+//! The switchover message, in which the old forwarder lists the BUM frames that it received and did not forward.
 //!
-//! | octets | field |
+//! | bytes | field |
 //! |---|---|
 //! | 4 | `SLHO` |
 //! | 1 | version, 1 |
 //! | 8 each | digest of a frame, its VLAN and its side |
 //! | 16 | HMAC-SHA256 over all before it, first half (RFC 2104 section 5) |
 //!
-//! Numbers are big endian. A message that is lost costs the frames that it names, and doubles none.
+//! Numbers are big endian. If a message is lost, the frames that it lists are lost too, but none is duplicated.
 
 use bridge_model::key::{ClusterKey, TAG_LEN};
 use bridge_model::switchover::Side;
@@ -16,22 +16,22 @@ use sha2::{Digest as _, Sha256};
 
 const HEAD: [u8; 5] = *b"SLHO\x01";
 const DIGEST_LEN: usize = 8;
-/// Frames that one message names at most: it is no longer than a heartbeat may be.
+/// Maximum number of digests per message, which keeps it within the size limit of a heartbeat.
 pub const MAX_FRAMES: usize = 128;
 const _: () = assert!(
     HEAD.len() + MAX_FRAMES * DIGEST_LEN + TAG_LEN <= crate::heartbeat::MAX_LEN,
     "it is read into the buffer of a heartbeat"
 );
 
-/// Stands for one frame on one side of one VLAN, on every host.
+/// Identifies one frame on one side of one VLAN, identically on every host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FrameDigest(u64);
 
 impl FrameDigest {
-    /// Of a frame as its bridge sees it. Zeros at its end do not count: a tag that was taken off may have left it
+    /// Hashes a frame as its bridge sees it. Trailing zeros are ignored, because removing a tag may have left the frame
     /// padded.
     pub fn of((gateway_bridge, vid): (&Name, VlanId), side: Side, frame: &[u8]) -> Self {
-        let end = frame.iter().rposition(|octet| *octet != 0).map_or(0, |last| last + 1);
+        let end = frame.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let hash = Sha256::new()
             .chain_update(gateway_bridge.as_str())
             .chain_update([side as u8])
@@ -41,7 +41,7 @@ impl FrameDigest {
     }
 }
 
-/// The message that names `frames`, of which the first [`MAX_FRAMES`] have room.
+/// Builds an authenticated message from the first [`MAX_FRAMES`] of `frames`.
 pub fn seal(frames: &[FrameDigest], key: &ClusterKey) -> Vec<u8> {
     let digests = frames.iter().take(MAX_FRAMES).flat_map(|frame| frame.0.to_be_bytes());
     let mut bytes: Vec<u8> = HEAD.into_iter().chain(digests).collect();
@@ -49,7 +49,7 @@ pub fn seal(frames: &[FrameDigest], key: &ClusterKey) -> Vec<u8> {
     bytes
 }
 
-/// The frames that a message names; `None` of anything else, and of what another cluster has sealed.
+/// Parses a message. Returns `None` unless it is a switchover message of this cluster.
 pub fn open(bytes: &[u8], key: &ClusterKey) -> Option<Vec<FrameDigest>> {
     let (body, tag) = bytes.split_at_checked(bytes.len().checked_sub(TAG_LEN)?)?;
     let (digests, rest) = body.strip_prefix(&HEAD)?.as_chunks::<DIGEST_LEN>();
@@ -67,14 +67,14 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_known_again_with_padding_and_in_its_own_vlan_only() {
+    fn frame_digest_ignores_padding_and_depends_on_the_vlan() {
         assert_eq!(digest(100, &[1, 2, 3]), digest(100, &[1, 2, 3, 0, 0]));
         assert_ne!(digest(100, &[1, 2, 3]), digest(100, &[1, 2, 4]));
         assert_ne!(digest(100, &[1, 2, 3]), digest(101, &[1, 2, 3]));
     }
 
     #[test]
-    fn a_message_is_read_as_it_was_written_and_nothing_else_is() {
+    fn switchover_message_round_trips_and_rejects_tampering() {
         let (key, other) = (ClusterKey::new([1; 32]), ClusterKey::new([2; 32]));
         let frames: Vec<FrameDigest> = (0..200).map(|number| digest(100, &[number])).collect();
         let sealed = seal(&frames, &key);

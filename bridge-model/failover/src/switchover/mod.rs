@@ -1,4 +1,4 @@
-//! The frames of a planned switchover (redundancy rule 7). The [gateway](crate::gateway) orders its steps.
+//! Frame handling during a planned switchover (redundancy rule 7). The [gateway](crate::gateway) sequences its steps.
 
 pub mod digest;
 mod relay;

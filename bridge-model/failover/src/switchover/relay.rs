@@ -1,30 +1,31 @@
-//! Sends on, from copies, the frames that neither the old nor the new forwarder has forwarded.
+//! Replays, from copies, the frames that neither the old nor the new forwarder has forwarded.
 //!
-//! BUM reaches both hosts. The new forwarder keeps what it gets before it may forward, the old one names what it gets
-//! after it has stopped, and what is both kept and named is replayed. Nothing is concluded from silence, so a late host
-//! duplicates no frame. Known unicast reaches one host only, which sends it on at once.
+//! BUM reaches both hosts. The new forwarder queues the frames that it receives before it may forward. The old one
+//! reports digests of the frames that it receives after it has stopped. A frame that is both queued and reported is
+//! replayed. Nothing is concluded from silence, so a late host duplicates no frame. Known unicast reaches only one
+//! host, which relays it at once.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use bridge_model::compile::{PassingRole, PassingTable};
-use bridge_model::switchover::{Copies, Seen, Side, Sight};
+use bridge_model::compile::{SwitchoverRole, SwitchoverTable};
+use bridge_model::switchover::{Copies, FrameOutcome, FrameReport, Side};
 use bridge_model::topology::NativeEgress;
-use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, VlanTag};
+use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, VlanTag};
 use wire::ethernet::{ADDRESSES_LEN, Header, TAG_LEN, has_tag_at};
 
 use super::digest::FrameDigest;
 use crate::{Timing, Vids};
 
-/// Frames of one VLAN that wait at most, and digests.
-const WAITING: usize = 8192;
-/// Stations that are remembered at most.
-const TAUGHT: usize = 4096;
-/// The type field of an announcement.
+/// Maximum number of queued frames per VLAN, and of pending digests.
+const MAX_QUEUED: usize = 8192;
+/// Maximum number of relayed source MACs that are remembered per VLAN.
+const MAX_RELAYED_SOURCES: usize = 4096;
+/// The `EtherType` of a RARP announcement.
 const RARP: [u8; 2] = [0x80, 0x35];
 
 #[derive(Debug)]
-struct Waiting {
+struct QueuedFrame {
     side: Side,
     digest: FrameDigest,
     since: Duration,
@@ -33,42 +34,42 @@ struct Waiting {
 
 #[derive(Debug)]
 struct Vlan {
-    table: PassingTable,
-    /// What this host has had to do with it, each from an image on, oldest first.
-    roles: Vec<(Epoch, PassingRole)>,
-    /// When it began its switchover.
+    table: SwitchoverTable,
+    /// This host's roles in the VLAN's switchover, each with the first image in which it applies, oldest first.
+    roles: Vec<(Epoch, SwitchoverRole)>,
+    /// When the VLAN's switchover began.
     since: Duration,
-    /// What waits for longer is nobody's any more.
-    stale: Duration,
-    waiting: VecDeque<Waiting>,
-    /// Stations of the bridge that this host has shown to the fabric.
-    taught: BTreeSet<[u8; 6]>,
-    /// All workers run the tables that say so.
-    runs: bool,
+    /// Maximum age of a queued frame.
+    max_age: Duration,
+    queue: VecDeque<QueuedFrame>,
+    /// Source MACs of the bridge whose frames this host has relayed to the physical network.
+    relayed_sources: BTreeSet<[u8; 6]>,
+    /// All workers run the tables that contain `table`.
+    is_running: bool,
 }
 
-type Left = HashMap<FrameDigest, i32>;
+type DigestCounts = HashMap<FrameDigest, i32>;
 
 /// A frame to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// To the fabric, tagged as its VLAN leaves the trunk.
-    ToFabric(PassingTable, Vec<u8>),
-    /// Into the bridge, from the segment.
-    ToBridge(PassingTable, Vec<u8>),
+    /// Send to the physical network, tagged as the VLAN is on the trunk.
+    ToFabric(SwitchoverTable, Vec<u8>),
+    /// Inject into the bridge, as if received from the segment.
+    ToBridge(SwitchoverTable, Vec<u8>),
 }
 
-/// What the switch does with unicast frames for the overlay.
+/// How the switch forwards unicast frames addressed to the overlay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Switch {
-    /// It sends each to one trunk.
+    /// The switch sends each frame to one trunk.
     #[default]
     KnowsMacs,
-    /// It may send each to all trunks.
+    /// The switch may flood each frame to all trunks.
     Floods,
 }
 
-/// The VLANs in switchover.
+/// Queues and replays the frames of the VLANs in switchover.
 #[derive(Debug, Default)]
 pub struct Relay {
     timing: Timing,
@@ -76,136 +77,141 @@ pub struct Relay {
     /// The newest image whose tables are known here.
     image: Epoch,
     vlans: Vec<Vlan>,
-    /// What workers saw that run a newer one.
-    early: Vec<(Sight, (Fid, MemberId), Vec<u8>)>,
-    /// Digests of old forwarders that do not count yet, and when they came.
-    heard: VecDeque<(Duration, FrameDigest)>,
-    /// When the frames that wait were looked at last.
-    looked: Duration,
-    /// How often old forwarders have left a frame that this one has not carried either.
-    left: Left,
-    /// What this host has left, as an old one.
+    /// Frames from workers that already run a newer image than `image`.
+    early: Vec<(FrameReport, (Fid, BridgePortId), Vec<u8>)>,
+    /// Digests from old forwarders that are still within the digest delay, with their arrival times.
+    received: VecDeque<(Duration, FrameDigest)>,
+    /// When the queues were last checked.
+    last_tick: Duration,
+    /// Per digest, how many copies the old forwarders did not forward, minus those that this host has forwarded.
+    unforwarded: DigestCounts,
+    /// Digests of the frames that this host, as old forwarder, did not forward.
     own: Vec<FrameDigest>,
 }
 
 impl Relay {
-    /// Follows the timers of the current assignment.
+    /// Sets the timers to those of the current assignment.
     pub const fn set_timing(&mut self, timing: Timing) {
         self.timing = timing;
     }
 
-    /// Follows [`Gateway::switch`](crate::gateway::Gateway::switch). This does not wait for new tables, because the
-    /// new forwarder may be back before they are compiled.
+    /// Sets the value of [`Gateway::switch`](crate::gateway::Gateway::switch). This does not wait for new tables,
+    /// because the new forwarder may be back before they are compiled.
     pub const fn set_switch(&mut self, switch: Switch) {
         self.switch = switch;
     }
 
-    /// Follows the tables of an image, which workers may run already.
+    /// Applies the switchover tables of an image, which workers may already run.
     pub fn configure(
         &mut self,
         now: Duration,
-        (image, tables): (Epoch, &[PassingTable]),
+        (image, tables): (Epoch, &[SwitchoverTable]),
     ) -> Vec<Step> {
         let mut before = std::mem::take(&mut self.vlans);
-        let vlan = |table: &PassingTable| {
+        let vlan = |table: &SwitchoverTable| {
             let same = |old: &Vlan| {
                 let (old, new) = (&old.table, table);
-                (old.fid, old.member, old.vid) == (new.fid, new.member, new.vid)
+                (old.fid, old.bridge_port, old.vid) == (new.fid, new.bridge_port, new.vid)
             };
             let known = before.iter().position(same).map(|at| before.swap_remove(at));
-            let known = known.filter(|known| known.goes_on_as(table.role));
+            let known = known.filter(|known| known.is_same_switchover(table.role));
             let mut vlan =
                 known.unwrap_or_else(|| Vlan::new(now, self.timing.copy_lifetime(), table.clone()));
             if vlan.roles.last().is_none_or(|(_, role)| *role != table.role) {
                 vlan.roles.push((image, table.role));
             }
-            Vlan { table: table.clone(), runs: false, ..vlan }
+            Vlan { table: table.clone(), is_running: false, ..vlan }
         };
         self.vlans = tables.iter().map(vlan).collect();
         self.image = image;
-        if !self.inherits() {
-            self.heard.clear();
-            self.left.clear();
+        if !self.is_new_forwarder() {
+            self.received.clear();
+            self.unforwarded.clear();
         }
         let early = std::mem::take(&mut self.early);
-        let take = |(sight, place, frame): (_, _, Vec<u8>)| self.take(now, sight, place, &frame);
+        let take = |(sight, location, frame): (_, _, Vec<u8>)| {
+            self.handle_frame(now, sight, location, &frame)
+        };
         early.into_iter().flat_map(take).collect()
     }
 
-    fn inherits(&self) -> bool {
-        self.vlans.iter().any(|vlan| vlan.table.role != PassingRole::Leaver)
+    fn is_new_forwarder(&self) -> bool {
+        self.vlans.iter().any(|vlan| vlan.table.role != SwitchoverRole::OldDf)
     }
 
-    /// All workers run the newest tables.
-    pub fn runs(&mut self) {
+    /// Records that all workers run the newest tables.
+    pub fn mark_running(&mut self) {
         for vlan in &mut self.vlans {
-            vlan.runs = true;
+            vlan.is_running = true;
         }
     }
 
-    /// A worker has seen a frame, at `place` if that is known.
-    pub fn take(
+    /// Handles a frame that a worker has copied. `location` is its learning domain and bridge port, if known.
+    pub fn handle_frame(
         &mut self,
         now: Duration,
-        sight: Sight,
-        place: (Fid, MemberId),
+        sight: FrameReport,
+        location: (Fid, BridgePortId),
         frame: &[u8],
     ) -> Vec<Step> {
         let is_early = sight.image > self.image;
-        if sight.missed || is_early && self.early.len() == WAITING {
-            // This host may have carried frames that are equal to those that wait, and that will be named.
+        if sight.missed || is_early && self.early.len() == MAX_QUEUED {
+            // Copies were lost, so this host may have forwarded frames equal to queued ones. Drop the queues to avoid
+            // duplicates.
             for vlan in &mut self.vlans {
-                vlan.waiting.clear();
+                vlan.queue.clear();
             }
         }
         if is_early {
-            if self.early.len() < WAITING {
-                self.early.push((Sight { missed: false, ..sight }, place, frame.to_vec()));
+            if self.early.len() < MAX_QUEUED {
+                self.early.push((FrameReport { missed: false, ..sight }, location, frame.to_vec()));
             }
             return Vec::new();
         }
-        let (copies, is_known) = match sight.seen {
-            Seen::Standby(interface) => {
+        let (copies, is_known) = match sight.outcome {
+            FrameOutcome::Standby(interface) => {
                 return self.on_trunk(now, (interface, sight.image), frame).into_iter().collect();
             }
-            Seen::Distant(copies) => (copies, true),
-            Seen::Flooded(copies) => (copies, false),
+            FrameOutcome::RemoteSegment(copies) => (copies, true),
+            FrameOutcome::Flooded(copies) => (copies, false),
         };
         let mut steps = Vec::new();
-        for vlan in self.vlans.iter_mut().filter(|vlan| vlan.table.fid == place.0) {
-            // The place is where a known station is, and else where the frame is from.
-            let side = match (is_known, vlan.table.member == place.1) {
+        for vlan in self.vlans.iter_mut().filter(|vlan| vlan.table.fid == location.0) {
+            // `location` is the destination's bridge port for known unicast, and otherwise the ingress port.
+            let side = match (is_known, vlan.table.bridge_port == location.1) {
                 (true, false) => continue,
                 (false, true) => Side::Fabric,
                 _ => Side::Bridge,
             };
             match (vlan.role_in(sight.image), side, copies) {
-                (Some(PassingRole::Holder), ..) if !vlan.waiting.is_empty() => {
-                    vlan.count_carried(&mut self.left, side, frame);
+                (Some(SwitchoverRole::NewDf), ..) if !vlan.queue.is_empty() => {
+                    vlan.count_forwarded(&mut self.unforwarded, side, frame);
                 }
-                (Some(PassingRole::Holder) | None, ..) | (_, Side::Fabric, _) => {}
-                (_, _, Copies::HereAlone) => steps.push(vlan.send_on(frame)),
-                (Some(PassingRole::Leaver), ..) => self.own.extend(vlan.name(now, side, frame)),
-                (Some(PassingRole::Heir), ..) => vlan.keep(now, side, frame),
+                (Some(SwitchoverRole::NewDf) | None, ..) | (_, Side::Fabric, _) => {}
+                (_, _, Copies::OnlyHere) => steps.push(vlan.relay_unicast(frame)),
+                (Some(SwitchoverRole::OldDf), ..) => {
+                    self.own.extend(vlan.digest_to_report(now, side, frame))
+                }
+                (Some(SwitchoverRole::PendingDf), ..) => vlan.enqueue(now, side, frame),
             }
         }
         steps
     }
 
-    /// Other hosts have got these frames and not carried them.
-    pub fn hear(&mut self, now: Duration, frames: &[FrameDigest]) {
-        if self.inherits() {
-            let room = WAITING.saturating_sub(self.heard.len());
-            self.heard.extend(frames.iter().take(room).map(|frame| (now, *frame)));
+    /// Records the digests of frames that old forwarders received and did not forward.
+    pub fn receive_digests(&mut self, now: Duration, frames: &[FrameDigest]) {
+        if self.is_new_forwarder() {
+            let room = MAX_QUEUED.saturating_sub(self.received.len());
+            self.received.extend(frames.iter().take(room).map(|frame| (now, *frame)));
         }
     }
 
-    /// What this host has got and not carried since the last call.
-    pub fn take_left(&mut self) -> Vec<FrameDigest> {
+    /// Returns the digests of the frames that this host received and did not forward since the last call.
+    pub fn take_digests(&mut self) -> Vec<FrameDigest> {
         std::mem::take(&mut self.own)
     }
 
-    /// A frame came by a trunk that stands by.
+    /// Handles a frame received on a standby trunk.
     fn on_trunk(
         &mut self,
         now: Duration,
@@ -225,23 +231,25 @@ impl Relay {
         let role = vlan.role_in(image)?;
         let untagged = [frame.get(..ADDRESSES_LEN)?, rest].concat();
         if rest.starts_with(&RARP) {
-            // Both forwarders' announcements are equal. Replayed, one would move a VM's MAC to the segment.
+            // Both forwarders send identical announcements. Replaying one would move a VM's MAC to the segment.
             return None;
         }
         if untagged.first()? & 1 != 0 {
             match role {
-                PassingRole::Leaver => self.own.extend(vlan.name(now, Side::Fabric, &untagged)),
-                PassingRole::Heir => vlan.keep(now, Side::Fabric, &untagged),
-                PassingRole::Holder => {}
+                SwitchoverRole::OldDf => {
+                    self.own.extend(vlan.digest_to_report(now, Side::Fabric, &untagged))
+                }
+                SwitchoverRole::PendingDf => vlan.enqueue(now, Side::Fabric, &untagged),
+                SwitchoverRole::NewDf => {}
             }
             return None;
         }
-        // A switch sends it here because it takes the station for ours, or because it does not know it: then
-        // the other host has it, too.
+        // A switch sends unicast here either because it has learned the MAC on this trunk, or because it floods, in
+        // which case the other host has a copy too.
         let is_ours = match role {
-            PassingRole::Leaver => self.switch == Switch::KnowsMacs,
-            PassingRole::Heir => vlan.taught.contains(untagged.get(..6)?),
-            PassingRole::Holder => false,
+            SwitchoverRole::OldDf => self.switch == Switch::KnowsMacs,
+            SwitchoverRole::PendingDf => vlan.relayed_sources.contains(untagged.get(..6)?),
+            SwitchoverRole::NewDf => false,
         };
         is_ours.then(|| Step::ToBridge(vlan.table.clone(), untagged))
     }
@@ -251,41 +259,42 @@ impl Relay {
         self.vlans.is_empty()
     }
 
-    /// When [`tick`](Self::tick) has something to do.
+    /// Returns when [`tick`](Self::tick) is next due.
     pub fn due(&self) -> Option<Duration> {
         self.vlans
             .iter()
-            .any(|vlan| !vlan.waiting.is_empty())
-            .then_some(self.looked + Timing::REPLAY_INTERVAL)
+            .any(|vlan| !vlan.queue.is_empty())
+            .then_some(self.last_tick + Timing::REPLAY_INTERVAL)
     }
 
-    /// Replays what is this host's to carry, in the VLANs that it has [`leased`](crate::gateway::Gateway::leased).
+    /// Replays the queued frames that old forwarders have reported, in the VLANs that this host has
+    /// [`leased`](crate::gateway::Gateway::leased).
     pub fn tick(&mut self, now: Duration, leased: &Vids) -> Vec<Step> {
-        self.looked = now;
+        self.last_tick = now;
         let delay = self.timing.digest_delay();
-        let left = &mut self.left;
-        let settled = self.heard.partition_point(|(since, _)| now >= *since + delay);
-        for (_, frame) in self.heard.drain(..settled) {
-            *left.entry(frame).or_default() += 1;
+        let unforwarded = &mut self.unforwarded;
+        let settled = self.received.partition_point(|(since, _)| now >= *since + delay);
+        for (_, frame) in self.received.drain(..settled) {
+            *unforwarded.entry(frame).or_default() += 1;
         }
-        self.vlans.iter_mut().flat_map(|vlan| vlan.settle(now, left, leased)).collect()
+        self.vlans.iter_mut().flat_map(|vlan| vlan.replay(now, unforwarded, leased)).collect()
     }
 }
 
 impl Vlan {
-    fn new(since: Duration, stale: Duration, table: PassingTable) -> Self {
-        let (roles, waiting, taught) = (Vec::new(), VecDeque::new(), BTreeSet::new());
-        Self { table, roles, since, stale, waiting, taught, runs: false }
+    fn new(since: Duration, max_age: Duration, table: SwitchoverTable) -> Self {
+        let (roles, queued, relayed_sources) = (Vec::new(), VecDeque::new(), BTreeSet::new());
+        Self { table, roles, since, max_age, queue: queued, relayed_sources, is_running: false }
     }
 
-    /// Whether this role belongs to the same move, and not to the next one.
-    fn goes_on_as(&self, role: PassingRole) -> bool {
+    /// Whether `role` continues the current switchover instead of starting the next.
+    fn is_same_switchover(&self, role: SwitchoverRole) -> bool {
         let was = self.table.role;
-        was == role || (was, role) == (PassingRole::Heir, PassingRole::Holder)
+        was == role || (was, role) == (SwitchoverRole::PendingDf, SwitchoverRole::NewDf)
     }
 
-    /// What this host had to do with it when a worker saw a frame: by the image that the worker ran.
-    fn role_in(&self, image: Epoch) -> Option<PassingRole> {
+    /// Returns this host's role in the VLAN under the image that a worker ran when it saw a frame.
+    fn role_in(&self, image: Epoch) -> Option<SwitchoverRole> {
         let mut roles = self.roles.iter().rev();
         roles.find(|(first, _)| *first <= image).map(|(_, role)| *role)
     }
@@ -294,60 +303,65 @@ impl Vlan {
         FrameDigest::of((&self.table.gateway_bridge, self.table.vid), side, frame)
     }
 
-    /// The digest for a frame that this host has left, while another one may wait for it.
-    fn name(&self, now: Duration, side: Side, frame: &[u8]) -> Option<FrameDigest> {
-        (now < self.since + self.stale).then(|| self.digest(side, frame))
+    /// Returns the digest of an unforwarded frame, while the new forwarder may still have the frame queued.
+    fn digest_to_report(&self, now: Duration, side: Side, frame: &[u8]) -> Option<FrameDigest> {
+        (now < self.since + self.max_age).then(|| self.digest(side, frame))
     }
 
-    fn keep(&mut self, now: Duration, side: Side, frame: &[u8]) {
-        // The oldest frames are the ones that the old forwarder has most likely carried itself.
-        if self.waiting.len() == WAITING {
-            self.waiting.pop_front();
+    fn enqueue(&mut self, now: Duration, side: Side, frame: &[u8]) {
+        // Drop the oldest frame, which the old forwarder has most likely forwarded itself.
+        if self.queue.len() == MAX_QUEUED {
+            self.queue.pop_front();
         }
         let digest = self.digest(side, frame);
-        self.waiting.push_back(Waiting { side, digest, since: now, frame: frame.to_vec() });
+        self.queue.push_back(QueuedFrame { side, digest, since: now, frame: frame.to_vec() });
     }
 
-    /// Uses up the digests for a frame that this host carries. One that goes to the fabric the old forwarder may get a second
-    /// time, by its trunk.
-    fn count_carried(&self, left: &mut Left, from: Side, frame: &[u8]) {
-        *left.entry(self.digest(Side::Fabric, frame)).or_default() -= 1;
+    /// Uses up the digests of a frame that this host forwards. A frame sent to the physical network may reach the old
+    /// forwarder a second time, on its trunk.
+    fn count_forwarded(&self, unforwarded: &mut DigestCounts, from: Side, frame: &[u8]) {
+        *unforwarded.entry(self.digest(Side::Fabric, frame)).or_default() -= 1;
         if from == Side::Bridge {
-            *left.entry(self.digest(Side::Bridge, frame)).or_default() -= 1;
+            *unforwarded.entry(self.digest(Side::Bridge, frame)).or_default() -= 1;
         }
     }
 
-    fn settle(&mut self, now: Duration, left: &mut Left, leased: &Vids) -> Vec<Step> {
-        self.waiting.retain(|waiting| now < waiting.since + self.stale);
+    fn replay(
+        &mut self,
+        now: Duration,
+        unforwarded: &mut DigestCounts,
+        leased: &Vids,
+    ) -> Vec<Step> {
+        self.queue.retain(|queued| now < queued.since + self.max_age);
         let mut steps = Vec::new();
-        // Until then the old forwarder may still take from the fabric what is sent there.
-        if self.table.role != PassingRole::Holder || !self.runs {
+        // Until all workers forward here, the old forwarder may still pick up frames replayed to the physical network.
+        if self.table.role != SwitchoverRole::NewDf || !self.is_running {
             return steps;
         }
-        // So may the next one, once the lease has ended.
+        // Once this host's lease has ended, the next forwarder may pick them up too.
         if !leased.get(&self.table.gateway_bridge).is_some_and(|vids| vids.contains(self.table.vid))
         {
             return steps;
         }
-        for waiting in std::mem::take(&mut self.waiting) {
-            if left.get(&waiting.digest).is_none_or(|count| *count <= 0) {
-                self.waiting.push_back(waiting);
+        for queued in std::mem::take(&mut self.queue) {
+            if unforwarded.get(&queued.digest).is_none_or(|count| *count <= 0) {
+                self.queue.push_back(queued);
                 continue;
             }
-            self.count_carried(left, waiting.side, &waiting.frame);
-            steps.push(match waiting.side {
-                Side::Bridge => self.to_fabric(&waiting.frame),
-                Side::Fabric => Step::ToBridge(self.table.clone(), waiting.frame),
+            self.count_forwarded(unforwarded, queued.side, &queued.frame);
+            steps.push(match queued.side {
+                Side::Bridge => self.to_fabric(&queued.frame),
+                Side::Fabric => Step::ToBridge(self.table.clone(), queued.frame),
             });
         }
         steps
     }
 
-    /// A frame that no other host has. The switch learns from it that its source is here.
-    fn send_on(&mut self, frame: &[u8]) -> Step {
+    /// Relays a frame of which no other host has a copy. The switch then learns its source MAC on this trunk.
+    fn relay_unicast(&mut self, frame: &[u8]) -> Step {
         let source = frame.get(6..12).and_then(|source| source.try_into().ok());
-        if self.taught.len() < TAUGHT {
-            self.taught.extend::<Option<[u8; 6]>>(source);
+        if self.relayed_sources.len() < MAX_RELAYED_SOURCES {
+            self.relayed_sources.extend::<Option<[u8; 6]>>(source);
         }
         self.to_fabric(frame)
     }

@@ -1,4 +1,4 @@
-//! What members say to each other, octet by octet.
+//! Tests of the heartbeat wire format.
 
 use std::time::Duration;
 
@@ -90,14 +90,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_is_sealed_is_opened_to_the_same(heartbeat in any_heartbeat()) {
+    fn heartbeat_round_trips(heartbeat in any_heartbeat()) {
         let bytes = heartbeat.seal(&key());
         prop_assert!(bytes.len() <= MAX_LEN);
         prop_assert_eq!(Heartbeat::open(&bytes, &key()), Ok(heartbeat));
     }
 
     #[test]
-    fn octets_that_nobody_sealed_are_refused(bytes in vec(any::<u8>(), 0..300)) {
+    fn random_bytes_are_rejected(bytes in vec(any::<u8>(), 0..300)) {
         prop_assert!(Heartbeat::open(&bytes, &key()).is_err());
         let dressed = [&b"SLRF\x02"[..], &bytes].concat();
         prop_assert!(Heartbeat::open(&dressed, &key()).is_err());
@@ -105,7 +105,7 @@ proptest! {
 }
 
 #[test]
-fn the_longest_heartbeat_fits_any_path() {
+fn longest_heartbeat_fits_the_minimum_ipv6_mtu() {
     const { assert!(MAX_LEN <= 1232, "what the least path of IPv6 carries of a datagram") };
     let mut long = Heartbeat { sequence: 0, ..heartbeat() };
     long.fences = vec![Fence { member: NodeId(1), generation: Generation(1) }; 100];
@@ -122,7 +122,7 @@ fn the_longest_heartbeat_fits_any_path() {
 }
 
 #[test]
-fn the_newest_fence_is_on_every_page() {
+fn newest_fence_is_in_every_page_of_a_heartbeat() {
     let fence = |member| Fence { member: NodeId(member), generation: Generation(1) };
     for sequence in 0..20 {
         let long = Heartbeat { sequence, fences: (0..200).map(fence).collect(), ..heartbeat() };
@@ -140,7 +140,7 @@ fn format_3_is_format_2_with_the_coverage_before_the_lists() {
 }
 
 #[test]
-fn a_heartbeat_that_is_cut_short_longer_or_changed_in_one_bit_is_refused() {
+fn truncated_extended_or_corrupted_heartbeat_is_rejected() {
     let good = heartbeat().seal(&key());
     for length in 0..good.len() {
         assert!(Heartbeat::open(&good[..length], &key()).is_err(), "{length} octets");
@@ -154,7 +154,7 @@ fn a_heartbeat_that_is_cut_short_longer_or_changed_in_one_bit_is_refused() {
 }
 
 #[test]
-fn what_is_wrong_with_a_heartbeat_is_told_apart() {
+fn wrong_key_version_and_format_give_distinct_errors() {
     let good = heartbeat().seal(&key());
     assert_eq!(Heartbeat::open(&good, &ClusterKey::new([8; 32])), Err(Unreadable::Seal));
     let newer = [&b"SLRF\x04"[..], &good[5..]].concat();
@@ -164,7 +164,7 @@ fn what_is_wrong_with_a_heartbeat_is_told_apart() {
 }
 
 #[test]
-fn the_octets_of_a_heartbeat_stay_what_they_are() {
+fn heartbeat_wire_format_is_stable() {
     let bytes = heartbeat().seal(&key());
     assert_eq!(&bytes[..6], b"SLRF\x02\x01");
     let words: Vec<u8> = (1..=8_u64).flat_map(u64::to_be_bytes).collect();

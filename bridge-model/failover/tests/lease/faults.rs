@@ -1,4 +1,4 @@
-//! What happens to the network and its members, in classes.
+//! The classes of faults injected into the network and the members.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -7,9 +7,9 @@ use bridge_model::topology::Failover;
 
 use crate::support::{MS, Random};
 
-/// How long a fault of the network lasts that ends at all.
+/// Maximum duration of a temporary network fault.
 const LONGEST: u64 = 400 * MS;
-/// Packets lost, of 1000, that a network which works may lose for good.
+/// The packet loss, per 1000, that a healthy network may have permanently.
 const LEAST_LOSS: u64 = 10;
 
 /// One class of faults. Member 1 forwards, member 2 is its backup, member 3 is a witness.
@@ -32,7 +32,7 @@ pub(crate) enum Fault {
     RestartForwarder,
     RestartWitness,
     Mixture,
-    /// The forwarder is cut off while an arbiter has forgotten it: no majority can fence it.
+    /// The forwarder is isolated while an arbiter restarts, so no majority can fence it.
     IsolateAndRestart,
     /// The last arbiter that a lease depends on answers late.
     IsolateAndPause,
@@ -70,7 +70,7 @@ impl Fault {
         Self::BothTrunks,
     ];
 
-    /// Whether another host has to take over, and fast.
+    /// Whether the fault requires a fast takeover by another host.
     pub(crate) const fn takes_over(self) -> bool {
         matches!(
             self,
@@ -84,30 +84,30 @@ impl Fault {
     }
 }
 
-/// What one seed of a class does.
+/// The fault schedule that one seed of a class produces.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// When it begins, in nanoseconds of true time.
+    /// When the fault begins, in nanoseconds of true time.
     pub(crate) begin: u64,
-    /// When links work again; `u64::MAX`: never.
+    /// The time at which the cut links work again; `u64::MAX` for never.
     pub(crate) heal: u64,
-    /// Directions that carry nothing meanwhile.
+    /// The (from, to) directions that drop all packets between `begin` and `heal`.
     pub(crate) cut: BTreeSet<(u64, u64)>,
-    /// Who stops, and when it starts again.
+    /// The member that crashes, and when it restarts.
     pub(crate) crash: Option<(u64, Option<u64>)>,
-    /// Who does not run, and when.
+    /// The member that is paused, and the period.
     pub(crate) pause: Option<(u64, Range<u64>)>,
-    /// Whose trunk does not work, and when.
+    /// The members whose trunk is down, and the periods.
     pub(crate) trunks: Vec<(u64, Range<u64>)>,
-    /// Packets lost, of 1000, until [`Self::loss`] falls to what every network has.
+    /// The packet loss per 1000, until [`Self::loss`] falls to the background level.
     loss: u64,
-    /// When too few members are left for arbiters. From then on member 1 is to forward everything, for good.
+    /// When too few members are left for arbiters. From then on member 1 must forward all VIDs permanently.
     pub(crate) retire: Option<u64>,
     /// The timers of the first assignment.
     pub(crate) timers: Failover,
-    /// When the site asks for which other ones, in order.
+    /// The changes of the site's timers, in order of time.
     pub(crate) retimed: Vec<(u64, Failover)>,
-    /// A planted mistake: members take the previous assignment to have had the timers of the present one.
+    /// An injected bug: members assume that the previous assignment had the timers of the current one.
     pub(crate) forgets_old_timers: bool,
     /// A member that gets no log entries for a time, while its heartbeats pass.
     pub(crate) log_stall: Option<(u64, Range<u64>)>,
@@ -196,17 +196,17 @@ impl Plan {
         }
     }
 
-    /// The timers that the site asks for at this time.
+    /// Returns the timers configured in the site at this time.
     pub(crate) fn timers_at(&self, now: u64) -> Failover {
         self.retimed.iter().rfind(|(at, _)| *at <= now).map_or(self.timers, |(_, timers)| *timers)
     }
 
-    /// The same faults on a network that loses nothing else.
+    /// Returns the same plan without random packet loss.
     pub(crate) fn lossless(self) -> Self {
         Self { loss: 0, ..self }
     }
 
-    /// The same faults, this much later.
+    /// Returns the same plan, delayed by `by` nanoseconds.
     pub(crate) fn delayed(mut self, by: u64) -> Self {
         let later = |time: &mut u64| *time = time.saturating_add(by);
         let pause = self.pause.iter_mut().chain(&mut self.trunks);
@@ -216,24 +216,24 @@ impl Plan {
         self
     }
 
-    /// Whether a packet gets through at this time, but for loss.
+    /// Whether a packet gets through at this time, apart from random loss.
     pub(crate) fn connects(&self, now: u64, from: u64, to: u64) -> bool {
         !(self.begin..self.heal).contains(&now) || !self.cut.contains(&(from, to))
     }
 
-    /// Packets lost at this time, of 1000. Heavy loss ends as every other fault does: while a third is
-    /// lost, leases go on breaking, and no limit for the time without a forwarder holds.
+    /// Returns the packet loss per 1000 at this time. Heavy loss ends like every other fault: while a third of packets
+    /// is lost, leases keep breaking, and the time without a forwarder has no bound.
     pub(crate) fn loss(&self, now: u64) -> u64 {
         if now < self.begin + LONGEST { self.loss } else { self.loss.min(LEAST_LOSS) }
     }
 
-    /// Whether it takes this long, in nanoseconds: after a shorter one nobody may have had to take over.
+    /// Whether the fault lasts longer than `time` nanoseconds. A shorter fault may not need a takeover.
     pub(crate) fn outlasts(&self, time: u64) -> bool {
         let back = self.crash.and_then(|(_, back)| back).unwrap_or(u64::MAX);
         self.heal.min(back) > self.begin + time
     }
 
-    /// Whether the network works again in the end. One gateway has a trunk and a majority then, whatever else is broken.
+    /// Whether the network recovers in the end. One gateway then has a trunk and a majority, whatever else is broken.
     pub(crate) fn heals(&self) -> bool {
         self.cut.is_empty() || self.heal != u64::MAX
     }

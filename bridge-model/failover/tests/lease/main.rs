@@ -1,7 +1,7 @@
-//! the DF role, executed: the machines of production on a simulated network with clocks that
-//! drift, judged by true time.
+//! Runs the production lease machines on a simulated network with drifting clocks, and checks DF roles against true
+//! time.
 //!
-//! `./scripts/sim --right` runs many seeds of it; see `faults` for what happens to the network.
+//! `./scripts/sim --right` runs many seeds. The `faults` module lists the injected faults.
 
 #[cfg(test)]
 mod codec;

@@ -1,10 +1,10 @@
-//! Lists that outgrow one heartbeat still arrive, through real datagrams from one member to another.
+//! Tests that lists too long for one heartbeat still arrive, using real datagrams between two members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignment, Assignments, Generation, Incarnation, Table};
+use bridge_model::assignment::{Assignment, Assignments, DfTable, Generation, Incarnation};
 use bridge_model::key::ClusterKey;
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
@@ -17,7 +17,7 @@ use failover::lease::{Action, Event, LeaseMachine};
 
 use crate::world::{first_assignment, line, vid};
 
-/// Members 1 and 2 of an assignment. Nobody else is heard.
+/// Members 1 and 2 of an assignment. All other members are silent.
 struct Pair {
     nodes: [LeaseMachine; 2],
     now: Duration,
@@ -33,21 +33,21 @@ impl Pair {
         let mut pair = Self { nodes, now: Duration::ZERO, newest, sent: BTreeSet::new() };
         let assignments = Arc::new(Assignments::new(assignment, None));
         for member in 0..2 {
-            pair.tell(member, Event::Contacts([1, 2].map(NodeId).into()));
-            pair.tell(member, Event::Committed(Arc::clone(&assignments)));
-            pair.tell(member, Event::Applied(Generation(1)));
+            pair.deliver(member, Event::Contacts([1, 2].map(NodeId).into()));
+            pair.deliver(member, Event::Committed(Arc::clone(&assignments)));
+            pair.deliver(member, Event::Applied(Generation(1)));
         }
         pair
     }
 
-    fn tell(&mut self, member: usize, event: Event) {
+    fn deliver(&mut self, member: usize, event: Event) {
         let key = ClusterKey::new([7; 32]);
         for action in self.nodes[member].handle(self.now, event) {
             if let Action::Send(heartbeat) = action {
                 let datagram = heartbeat.paged(self.newest).seal(&key);
                 assert!(datagram.len() <= MAX_LEN);
                 self.sent.insert(datagram[4]);
-                self.tell(
+                self.deliver(
                     1 - member,
                     Event::Received(vec![Heartbeat::open(&datagram, &key).unwrap()]),
                 );
@@ -58,8 +58,8 @@ impl Pair {
     fn run(&mut self, heartbeats: u32) {
         for _ in 0..heartbeats {
             self.now += Timing::default().interval;
-            self.tell(0, Event::Tick);
-            self.tell(1, Event::Tick);
+            self.deliver(0, Event::Tick);
+            self.deliver(1, Event::Tick);
         }
     }
 }
@@ -75,23 +75,23 @@ fn with_silent_members(count: u64) -> Assignment {
 }
 
 #[test]
-fn hundreds_of_shared_lags_arrive_and_are_withdrawn_again() {
+fn paged_heartbeats_add_and_withdraw_hundreds_of_shared_lags() {
     let mut pair = Pair::new(first_assignment(1), Format::V3);
     for own in [lags(0..256), lags((0..256).step_by(3)), lags(5..7)] {
-        pair.tell(0, Event::Lags(own.clone()));
+        pair.deliver(0, Event::Lags(own.clone()));
         pair.run(8);
         assert_eq!(pair.nodes[1].view(pair.now)[&NodeId(1)].lags, own);
     }
 }
 
 #[test]
-fn hundreds_of_segments_without_a_trunk_arrive() {
+fn paged_heartbeats_carry_hundreds_of_unusable_segments() {
     let names: Vec<Name> = (0..200).map(|number| format!("gw{number}").parse().unwrap()).collect();
-    let table = Table::new([(vid(10), line(1, 2))]).unwrap();
+    let table = DfTable::new([(vid(10), line(1, 2))]).unwrap();
     let segments = names.iter().map(|name| (name.clone(), table.clone())).collect();
     let mut pair = Pair::new(Assignment { segments, ..first_assignment(1) }, Format::V3);
 
-    pair.tell(0, Event::Unusable(names.into_iter().collect()));
+    pair.deliver(0, Event::Unusable(names.into_iter().collect()));
     pair.run(4);
 
     let seen = &pair.nodes[1].view(pair.now)[&NodeId(1)];
@@ -103,13 +103,13 @@ fn every_fence_arrives_when_a_hundred_members_have_failed() {
     for newest in [Format::V2, Format::V3] {
         let mut pair = Pair::new(with_silent_members(100), newest);
         pair.run(16);
-        // Member 3 is silent too, and each fence needs both arbiters that are left.
+        // Member 3 is silent too, and each fence needs both remaining arbiters.
         assert_eq!(pair.nodes[1].fenced().len(), 101, "{newest:?}");
     }
 }
 
 #[test]
-fn no_failed_member_is_taken_for_one_that_is_back_when_a_hundred_have_failed() {
+fn no_failed_member_appears_recovered_when_a_hundred_have_failed() {
     let mut pair = Pair::new(with_silent_members(100), Format::V3);
     pair.run(16);
     assert_eq!(pair.nodes[1].doubted(pair.now), BTreeSet::new());
@@ -121,13 +121,13 @@ fn format_3_is_sent_only_when_it_is_needed_and_every_member_reads_it() {
         [(9, Format::V3, vec![2]), (10, Format::V2, vec![2]), (10, Format::V3, vec![2, 3])]
     {
         let mut pair = Pair::new(first_assignment(1), newest);
-        pair.tell(0, Event::Lags(lags(0..count)));
+        pair.deliver(0, Event::Lags(lags(0..count)));
         pair.run(2);
         assert_eq!(Vec::from_iter(pair.sent), expected, "{count} LAGs, {newest:?}");
     }
 }
 
-/// Two hosts with this many shared LAGs, and one of them with this many plain trunks.
+/// Returns a site of two hosts with `lags` shared LAGs, and `trunks` plain trunks on one of them.
 fn site_with(lags: usize, trunks: usize) -> Topology {
     let list =
         |count, item: fn(usize) -> String| (0..count).map(item).collect::<Vec<_>>().join(",");

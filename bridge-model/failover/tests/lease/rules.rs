@@ -1,10 +1,11 @@
-//! The rules of the DF role, one by one.
+//! Tests of the individual lease rules.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::assignment::{
-    Arbiters, Assignment, Assignments, GateId, Generation, Incarnation, InvalidArbiters, Table,
+    Arbiters, Assignment, Assignments, DfTable, Generation, Incarnation, InvalidArbiters,
+    VlanGroupId,
 };
 use bridge_model::replicated::NodeId;
 use failover::Timing;
@@ -35,20 +36,20 @@ impl Member {
         member
     }
 
-    fn event(&mut self, event: Event) -> Vec<(Generation, GateId, Duration)> {
-        let mut gates = Vec::new();
+    fn event(&mut self, event: Event) -> Vec<(Generation, VlanGroupId, Duration)> {
+        let mut deadlines = Vec::new();
         for action in self.node.handle(self.now, event) {
             match action {
-                Action::Gate { generation, gate, open_until } => {
-                    gates.push((generation, gate, open_until));
+                Action::Deadline { generation, group, open_until } => {
+                    deadlines.push((generation, group, open_until));
                 }
                 Action::Send(heartbeat) => self.sent.push(*heartbeat),
             }
         }
-        gates
+        deadlines
     }
 
-    /// Runs for some time, whenever it is due, without hearing anything.
+    /// Runs the member's timers for `time` without any received heartbeat.
     fn wait(&mut self, time: Duration) {
         let end = self.now + time;
         while self.node.deadline() <= end {
@@ -85,7 +86,8 @@ impl Member {
         }
     }
 
-    /// The witness answers its newest heartbeat, and has fenced member 1 in the first generation or not.
+    /// Delivers the witness's ack of the newest heartbeat. With `fences`, the witness has fenced member 1 in the first
+    /// generation.
     fn hear_witness(&mut self, fences: bool) {
         let stamp = self.sent.iter().rfind(|sent| sent.flags.asks).unwrap().stamp;
         let generation = self.node.claimed();
@@ -97,7 +99,7 @@ impl Member {
         self.event(Event::Received(vec![answer]));
     }
 
-    /// Runs for so many heartbeats with nobody but the witness.
+    /// Runs for this many heartbeat intervals in which only the witness answers.
     fn run_with_witness(&mut self, heartbeats: u32, fences: bool) {
         for _ in 0..heartbeats {
             self.wait(Timing::default().interval);
@@ -105,7 +107,7 @@ impl Member {
         }
     }
 
-    /// Whether the last event made it answer with an ack.
+    /// Delivers a heartbeat, and returns whether the member answered with an ack.
     fn acknowledges(&mut self, heartbeat: Heartbeat) -> bool {
         self.sent.clear();
         self.event(Event::Received(vec![heartbeat]));
@@ -132,12 +134,12 @@ fn there_are_three_or_five_arbiters() {
         Some(5)
     );
     assert_eq!(arbiters.majority(|arbiter| (arbiter == NodeId(1)).then_some(1)), None);
-    assert_eq!(Arbiters::nobody().majority(Some), None);
-    assert!(!Arbiters::nobody().has_majority(|_| true));
+    assert_eq!(Arbiters::none().majority(Some), None);
+    assert!(!Arbiters::none().has_majority(|_| true));
 }
 
 #[test]
-fn l1_without_a_second_arbiter_there_is_no_lease_and_with_one_it_ends_20_ms_after_the_own_stamp() {
+fn l1_lease_needs_a_majority_and_ends_20_ms_after_the_acked_stamp() {
     let mut member = Member::new(1, 1);
     member.wait(100 * MS);
     assert_eq!(member.node.lease(), None);
@@ -148,21 +150,25 @@ fn l1_without_a_second_arbiter_there_is_no_lease_and_with_one_it_ends_20_ms_afte
     member.now += 3 * MS;
     let mut answer = member.heartbeat(2);
     answer.ack = Some(Ack { stamp: asked.stamp, low: Generation(1), high: Generation(1) });
-    let gates = member.event(Event::Received(vec![answer]));
+    let deadlines = member.event(Event::Received(vec![answer]));
     let end = asked.stamp + 20 * MS;
     assert_eq!(member.node.lease(), Some(end));
     let assignments = Assignments::new(first_assignment(1), None);
-    let own = assignments.gate(&segment(), vid(10)).unwrap();
-    assert_eq!(assignments.gates()[own.index()].line, line(1, 2));
-    assert_eq!(gates, [(Generation(1), own, end)], "its own gate, and not that of the other host");
-    // L3: at its end the lease is given up, and with it the generation.
+    let own = assignments.vlan_group(&segment(), vid(10)).unwrap();
+    assert_eq!(assignments.vlan_groups()[own.index()].pair, line(1, 2));
+    assert_eq!(
+        deadlines,
+        [(Generation(1), own, end)],
+        "its own gate, and not that of the other host"
+    );
+    // Rule L3: when the lease expires, it is released for the rest of the generation.
     member.wait(20 * MS);
     assert_eq!(member.node.lease(), None);
     assert!(member.sent.iter().any(|sent| sent.flags.released));
 }
 
 #[test]
-fn l3_a_lease_that_no_backup_waits_for_comes_back_when_an_arbiter_was_only_late() {
+fn l3_late_ack_restores_a_lease_only_if_there_is_no_live_backup() {
     for (backup_is_dead, late, comes_back) in
         [(true, 100, true), (false, 100, false), (true, 300, false)]
     {
@@ -181,7 +187,7 @@ fn l3_a_lease_that_no_backup_waits_for_comes_back_when_an_arbiter_was_only_late(
 }
 
 #[test]
-fn a_host_that_died_while_another_arbiter_restarted_is_not_waited_for_longer_than_its_lease() {
+fn restarted_arbiter_waits_only_one_dead_interval_for_a_fenced_host() {
     for fences in [true, false] {
         let mut member = Member::new(2, 2);
         let mut assignment = first_assignment(2);
@@ -199,21 +205,21 @@ fn a_host_that_died_while_another_arbiter_restarted_is_not_waited_for_longer_tha
 }
 
 #[test]
-fn what_a_new_assignment_takes_from_a_host_without_a_trunk_is_no_planned_move() {
+fn reassignment_from_a_host_without_a_trunk_counts_as_failover() {
     for has_no_trunk in [false, true] {
         let mut member = Member::new(2, 1);
         let mut heartbeat = member.heartbeat(1);
         heartbeat.given_up.extend(has_no_trunk.then_some(0));
         member.event(Event::Received(vec![heartbeat]));
         let mut assignment = first_assignment(2);
-        assignment.segments.insert(segment(), Table::new([(vid(10), line(2, 1))]).unwrap());
+        assignment.segments.insert(segment(), DfTable::new([(vid(10), line(2, 1))]).unwrap());
         member.event(Event::Committed(Arc::new(Assignments::new(
             assignment,
             Some(first_assignment(1)),
         ))));
         member.event(Event::Applied(Generation(2)));
 
-        let before = member.node.succession(member.now, GateId(0)).unwrap();
+        let before = member.node.succession(member.now, VlanGroupId(0)).unwrap();
 
         assert_eq!((before.from, before.had_failed), (NodeId(1), has_no_trunk));
     }
@@ -254,7 +260,7 @@ fn a_fenced_member_that_is_still_silent_is_fenced_in_the_next_assignment_at_once
 }
 
 #[test]
-fn an_assignment_is_claimed_also_if_the_workers_run_it_before_it_is_known_to_be_committed() {
+fn generation_is_claimed_even_if_applied_before_it_is_committed() {
     let now = Duration::ZERO;
     let mut node = LeaseMachine::new(now, NodeId(1), Incarnation(1), Timing::of);
     node.handle(now, Event::Applied(Generation(1)));
@@ -274,7 +280,7 @@ fn an_assignment_is_claimed_also_if_the_workers_run_it_before_it_is_known_to_be_
 }
 
 #[test]
-fn no_assignment_is_proposed_until_the_gates_of_every_member_have_had_time_to_open() {
+fn proposals_wait_until_every_member_has_had_time_to_start_forwarding() {
     let skew = Timing::default().skew;
     let mut member = Member::new(3, 1);
     member.wait(skew);
@@ -292,27 +298,27 @@ fn no_assignment_is_proposed_until_the_gates_of_every_member_have_had_time_to_op
 }
 
 #[test]
-fn g_an_arbiter_fences_after_22_ms_of_silence_and_not_before_and_never_takes_it_back() {
+fn g_arbiter_fences_permanently_after_exactly_22_ms_of_silence() {
     let mut arbiter = Member::new(3, 1);
     arbiter.wait(21 * MS);
     assert!(arbiter.sent.iter().all(|sent| sent.fences.is_empty()));
     arbiter.wait(MS);
-    let told = arbiter.sent.iter().rfind(|sent| sent.to == NodeId(2)).unwrap();
-    assert_eq!(told.fences.iter().map(|fence| fence.member).max(), Some(NodeId(2)));
+    let sent_to_backup = arbiter.sent.iter().rfind(|sent| sent.to == NodeId(2)).unwrap();
+    assert_eq!(sent_to_backup.fences.iter().map(|fence| fence.member).max(), Some(NodeId(2)));
     let heartbeat = arbiter.heartbeat(1);
     assert!(!arbiter.acknowledges(heartbeat), "fenced stays fenced");
 }
 
 #[test]
-fn g_one_who_gives_up_is_fenced_at_once() {
+fn g_host_that_releases_its_lease_is_fenced_at_once() {
     let mut arbiter = Member::new(3, 1);
     let heartbeat = arbiter.heartbeat(1);
     assert!(arbiter.acknowledges(heartbeat));
     let mut released = arbiter.heartbeat(1);
     released.flags.released = true;
     assert!(!arbiter.acknowledges(released));
-    let told = arbiter.sent.iter().find(|sent| sent.to == NodeId(2)).unwrap();
-    assert_eq!(told.fences.len(), 1, "repeated with the same event");
+    let sent_to_backup = arbiter.sent.iter().find(|sent| sent.to == NodeId(2)).unwrap();
+    assert_eq!(sent_to_backup.fences.len(), 1, "repeated with the same event");
 }
 
 #[test]
@@ -333,8 +339,7 @@ fn g_a_fence_is_repeated_every_millisecond_until_it_is_acknowledged() {
 }
 
 #[test]
-fn g_an_arbiter_that_restarted_acknowledges_and_fences_nothing_until_a_generation_that_names_its_run()
- {
+fn g_restarted_arbiter_is_inactive_until_an_assignment_names_it() {
     let mut arbiter = Member::new(3, 2);
     let heartbeat = arbiter.heartbeat(1);
     assert!(!arbiter.acknowledges(heartbeat));
@@ -355,7 +360,7 @@ fn g_an_arbiter_that_restarted_acknowledges_and_fences_nothing_until_a_generatio
 }
 
 #[test]
-fn a_heartbeat_of_another_run_or_for_another_member_or_twice_counts_for_nothing() {
+fn stale_misaddressed_or_replayed_heartbeat_is_ignored() {
     let mut arbiter = Member::new(3, 1);
     let mut other_run = arbiter.heartbeat(1);
     other_run.incarnation = Incarnation(0);
@@ -374,7 +379,7 @@ fn a_heartbeat_of_another_run_or_for_another_member_or_twice_counts_for_nothing(
 }
 
 #[test]
-fn an_arbiter_that_did_not_run_blames_nobody_for_what_it_did_not_hear() {
+fn stalled_arbiter_does_not_fence_hosts_for_its_own_stall() {
     let mut arbiter = Member::new(3, 1);
     arbiter.now += 500 * MS;
     arbiter.event(Event::Tick);
@@ -383,7 +388,7 @@ fn an_arbiter_that_did_not_run_blames_nobody_for_what_it_did_not_hear() {
 }
 
 #[test]
-fn a_member_is_never_due_at_once_whatever_it_is_ready_for() {
+fn next_tick_is_always_in_the_future_in_every_readiness_state() {
     for readiness in [Readiness::Starting, Readiness::Ready, Readiness::Draining] {
         for me in 1..=3 {
             let mut member = Member::new(me, 1);
@@ -395,7 +400,7 @@ fn a_member_is_never_due_at_once_whatever_it_is_ready_for() {
 }
 
 #[test]
-fn how_a_member_looks_does_not_change_with_each_heartbeat() {
+fn peer_view_ignores_the_ack_request_flag() {
     let mut member = Member::new(1, 1);
     let mut looks = |asks| {
         let mut heartbeat = member.heartbeat(2);
@@ -403,12 +408,12 @@ fn how_a_member_looks_does_not_change_with_each_heartbeat() {
         member.event(Event::Received(vec![heartbeat]));
         member.node.view(member.now)
     };
-    // Whoever proposes assignments looks a hundred times a second, and reckons only when something has changed.
+    // The proposer compares views a hundred times a second, and recomputes the assignment only after a change.
     assert_eq!(looks(true), looks(false));
 }
 
 #[test]
-fn a_member_is_steady_where_nobody_arbiters_so_that_arbiters_can_be_chosen_again() {
+fn member_becomes_steady_in_a_cluster_without_arbiters() {
     let mut member = Member::new(1, 1);
     member.wait(100 * MS);
     let is_steady = |member: &Member| member.node.view(member.now)[&NodeId(1)].is_steady;

@@ -1,4 +1,4 @@
-//! Many seeds of each class of faults, and what they have to satisfy.
+//! Runs many seeds of each fault class, and checks safety and takeover times.
 
 use std::time::Duration;
 
@@ -9,15 +9,15 @@ use crate::faults::{Fault, Plan};
 use crate::support::{MS, Random};
 use crate::world::{VIDS, World};
 
-/// Seeds of each class, unless `SLUICE_LEASE_SEEDS` says another number.
+/// Number of seeds per class, unless `SLUICE_LEASE_SEEDS` overrides it.
 const SEEDS: u64 = 3;
-/// From when on everything runs, and how long.
+/// The start of the measured period, when all members are running. `END` is its end.
 const BEGIN: u64 = 60 * MS;
 const END: u64 = 1400 * MS;
-/// In 99 of 100 cases another host has taken over after this time.
+/// Limit for the 99th percentile of the takeover time.
 const TAKEOVER: u64 = 50 * MS;
 
-/// As in production, but for what would only make the runs longer.
+/// The production timers, with shorter grace and steady times to speed up the runs.
 pub(crate) const TIMING: DeriveTiming = |timers| {
     let timing = Timing::of(timers);
     let grace = Duration::from_millis(200) + timing.slack * 3;
@@ -37,10 +37,10 @@ fn run(fault: Fault, seed: u64, timing: DeriveTiming, has_log: bool) -> (World, 
     (world, plan)
 }
 
-/// Sorted times, in nanoseconds.
+/// Returns the median, 99th percentile and maximum of `times`, in nanoseconds.
 fn quantiles(mut times: Vec<u64>) -> [u64; 3] {
     times.sort_unstable();
-    // The least time that so many do not exceed.
+    // Nearest-rank percentile.
     let at = |percent: usize| {
         let rank = (times.len() * percent).div_ceil(100);
         times.get(rank.saturating_sub(1)).copied().unwrap_or(0)
@@ -48,7 +48,7 @@ fn quantiles(mut times: Vec<u64>) -> [u64; 3] {
     [at(50), at(99), at(100)]
 }
 
-fn shown(times: [u64; 3]) -> String {
+fn format_times(times: [u64; 3]) -> String {
     let ms = times.map(|time| format!("{}.{}", time / MS, time % MS / (MS / 10)));
     format!("{:>6}{:>7}{:>7}", ms[0], ms[1], ms[2])
 }
@@ -66,7 +66,7 @@ fn class(fault: Fault, has_log: bool) {
         gaps.push(world.gap(10, BEGIN, END));
         generations += world.generation().0 - 1;
         if has_log && plan.heals() {
-            // Without a backup, a lease that a lost packet breaks comes back by a new assignment.
+            // Without a backup, a lease broken by packet loss returns only with a new assignment.
             let longest = if plan.ends() { 45 * MS } else { 250 * MS };
             for vid in VIDS {
                 let gap = world.gap(vid, END - 300 * MS, END);
@@ -82,8 +82,8 @@ fn class(fault: Fault, has_log: bool) {
         "{:<20} {:<6} 0/{count:<6} {taken:>6} {} {} {generations:>6}",
         format!("{fault:?}"),
         if has_log { "yes" } else { "no" },
-        shown(times),
-        shown(quantiles(gaps)),
+        format_times(times),
+        format_times(quantiles(gaps)),
     );
     if fault.takes_over() {
         assert!(times[1] <= TAKEOVER, "{fault:?}: 99 % within {} ns", times[1]);
@@ -104,7 +104,7 @@ fn no_two_hosts_ever_forward_one_vlan_and_another_takes_over_in_time() {
 }
 
 #[test]
-fn when_the_arbiters_go_nobody_stops_for_it_and_still_no_two_hosts_forward_one_vlan() {
+fn removing_the_arbiters_causes_no_outage_and_no_second_forwarder() {
     for fault in Fault::ALL {
         for seed in 0..seeds().max(20) {
             let mut random = Random::new(seed << 8 | fault as u64);
@@ -123,10 +123,10 @@ fn when_the_arbiters_go_nobody_stops_for_it_and_still_no_two_hosts_forward_one_v
     }
 }
 
-/// `SLUICE_LEASE_SEED=7 SLUICE_LEASE_FAULT=IsolateForwarder` shows who forwarded when.
+/// Prints each host's forwarding periods for one seed, e.g. `SLUICE_LEASE_SEED=7 SLUICE_LEASE_FAULT=IsolateForwarder`.
 #[test]
 #[ignore = "a tool: SLUICE_LEASE_SEED=7 cargo test -p failover --test lease a_seed -- --ignored --nocapture"]
-fn a_seed_that_is_asked_for_is_shown() {
+fn a_seed_from_the_environment_prints_its_forwarding_timeline() {
     let seed = std::env::var("SLUICE_LEASE_SEED").expect("SLUICE_LEASE_SEED names the seed");
     let name = std::env::var("SLUICE_LEASE_FAULT").unwrap_or_default();
     let chosen = |fault: &Fault| name.is_empty() || format!("{fault:?}") == name;
@@ -146,7 +146,7 @@ fn a_seed_that_is_asked_for_is_shown() {
 }
 
 #[test]
-fn an_arbiter_that_fences_before_a_lease_can_have_ended_is_caught() {
+fn simulation_detects_a_dead_interval_shorter_than_the_lease() {
     let timing =
         |timers: Failover| Timing { dead_interval: timers.lease() * 3 / 5, ..TIMING(timers) };
     let count = seeds().max(40);

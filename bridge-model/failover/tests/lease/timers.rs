@@ -1,4 +1,4 @@
-//! The timers change on a running cluster, with and without faults.
+//! Tests of timer changes on a running cluster, with and without faults.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use crate::statistics::{TIMING, seeds};
 use crate::support::{MS, Random};
 use crate::world::{VIDS, World};
 
-/// By then every member has its first lease, whatever the timers.
+/// The time by which every member has its first lease, for any timers.
 const RUNNING: u64 = 300 * MS;
 
 fn timers(interval_ms: u64, multiplier: u64) -> Failover {
     Failover::new(Duration::from_millis(interval_ms), multiplier).unwrap()
 }
 
-/// Faster and slower, and a shorter interval with a longer lease.
+/// Returns timer changes to test: slower, faster, and between a short interval with a long lease and the reverse.
 fn changes() -> [(Failover, Failover); 4] {
     let (default, slow) = (Failover::DEFAULT, timers(40, 5));
     [
@@ -33,9 +33,13 @@ fn run(plan: &Plan, random: Random, end: u64) -> World {
     world
 }
 
-/// A fault, a change of the timers from 60 ms before it to 40 ms after, and one back a little later. In half
-/// of the plans the change comes earlier, and one member learns of it late.
-fn amid(fault: Fault, (from, to): (Failover, Failover), random: &mut Random) -> Plan {
+/// Returns a plan with a fault, a timer change between 60 ms before it and 40 ms after, and perhaps a change back. In
+/// half of the plans the change comes earlier, and one member learns of it late.
+fn plan_with_timer_change(
+    fault: Fault,
+    (from, to): (Failover, Failover),
+    random: &mut Random,
+) -> Plan {
     let mut plan = Plan::new(fault, random).delayed(RUNNING);
     let at = plan.begin - 60 * MS + random.below(100 * MS);
     plan.timers = from;
@@ -58,7 +62,7 @@ fn no_two_hosts_forward_one_vlan_when_the_timers_change_amid_faults() {
         for seed in 0..seeds() * 4 {
             let mut random = Random::new(seed << 8 | fault as u64);
             let change = changes()[usize::try_from(seed % 4).unwrap()];
-            let plan = amid(fault, change, &mut random);
+            let plan = plan_with_timer_change(fault, change, &mut random);
             let world = run(&plan, random, END);
             let overlaps = world.overlaps();
             assert!(overlaps.is_empty(), "{fault:?} seed {seed}: {overlaps:?}");
@@ -78,7 +82,7 @@ fn no_two_hosts_forward_one_vlan_when_the_timers_change_amid_faults() {
 }
 
 #[test]
-fn without_a_fault_a_change_of_the_timers_stops_and_moves_nothing() {
+fn timer_change_without_faults_interrupts_and_moves_no_vlan() {
     const END: u64 = 900 * MS;
     let lab = [(Failover::DEFAULT, timers(100, 10)), (timers(100, 10), Failover::DEFAULT)];
     for (from, to) in changes().into_iter().chain(lab) {
@@ -99,7 +103,7 @@ fn without_a_fault_a_change_of_the_timers_stops_and_moves_nothing() {
 }
 
 #[test]
-fn after_a_change_a_backup_takes_over_within_the_new_timers() {
+fn takeover_time_follows_the_new_timers_after_a_change() {
     let (default, lab) = (Failover::DEFAULT, timers(100, 10));
     for (from, to, within) in [(lab, default, 0..50 * MS), (default, lab, 1000 * MS..1300 * MS)] {
         for seed in 0..seeds() {
@@ -116,11 +120,14 @@ fn after_a_change_a_backup_takes_over_within_the_new_timers() {
 }
 
 #[test]
-fn a_member_that_forgets_the_previous_timers_is_caught() {
+fn simulation_detects_a_member_that_ignores_the_previous_timers() {
     let overlaps = |seed: u64| {
         let mut random = Random::new(seed);
-        let mut plan =
-            amid(Fault::IsolateForwarder, (timers(40, 5), Failover::DEFAULT), &mut random);
+        let mut plan = plan_with_timer_change(
+            Fault::IsolateForwarder,
+            (timers(40, 5), Failover::DEFAULT),
+            &mut random,
+        );
         plan.forgets_old_timers = true;
         !run(&plan, random, 900 * MS).overlaps().is_empty()
     };

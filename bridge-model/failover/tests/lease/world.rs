@@ -1,4 +1,4 @@
-//! Members, their clocks, the network between them, and a replicated log that is a few lines long.
+//! The simulated world: members, their clocks, the network between them, and a minimal replicated log.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -6,48 +6,48 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::assignment::{
-    Arbiters, Assignment, Assignments, GateId, Generation, Incarnation, Line, Table,
+    Arbiters, Assignment, Assignments, DfPair, DfTable, Generation, Incarnation, VlanGroupId,
 };
 use bridge_model::compile::Link;
 use bridge_model::replicated::NodeId;
 use bridge_model::types::{Name, VlanId};
 use failover::DeriveTiming;
-use failover::assignment::{Candidate, Wanted, conclude, propose};
+use failover::assignment::{Candidate, Inputs, final_assignment, propose};
 use failover::heartbeat::Heartbeat;
 use failover::lease::{Action, Event, LeaseMachine, Readiness};
 
 use crate::faults::Plan;
 use crate::support::{Clock, MS, Random};
 
-/// The VIDs: 10 is member 1's, 20 that of member 2.
+/// The VIDs in use: member 1 is DF of 10, and member 2 of 20.
 pub(crate) const VIDS: [u16; 2] = [10, 20];
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
 #[derive(Clone, Debug)]
-enum Happening {
+enum SimEvent {
     Arrives(Box<Heartbeat>),
     Wakes,
-    /// The log entry is there.
+    /// A committed log entry reaches the member.
     Commits(Arc<Assignments>),
     /// A worker runs the tables of a generation.
     Switches(usize, Generation),
     Crashes,
     Starts,
-    /// Its trunk loses its carrier, or has it again.
+    /// The member's trunk loses or regains carrier.
     Trunk(Link),
-    /// Looks whether a change should be proposed, and catches up with the log.
-    Looks,
+    /// The member catches up with the log, and checks whether to propose an assignment.
+    Reviews,
 }
 
-/// A happening at a member, at a time; the number keeps the order of what happens at once.
+/// A scheduled event at a member. `number` orders simultaneous events.
 #[derive(Clone, Debug)]
 struct Entry {
     at: u64,
     number: u64,
     member: u64,
-    /// Which run of the member it belongs to, if it does not outlive it.
+    /// The run of the member that the event belongs to; `None` if it survives a restart.
     run: Option<u64>,
-    what: Happening,
+    what: SimEvent,
 }
 
 impl PartialEq for Entry {
@@ -70,25 +70,25 @@ impl Ord for Entry {
     }
 }
 
-/// A host as the world sees it.
+/// A simulated host.
 #[derive(Debug)]
 struct Host {
     clock: Clock,
     node: Option<LeaseMachine>,
     run: u64,
     wakes_at: u64,
-    /// Packets that its thread has not read yet.
+    /// Packets that the heartbeat thread has not read yet.
     waiting: Vec<Heartbeat>,
-    /// What each of two workers runs.
+    /// The generation that each of two workers runs.
     workers: [Generation; 2],
-    gates: BTreeMap<(Generation, GateId), Duration>,
-    /// Assignments that it has seen in this run.
+    deadlines: BTreeMap<(Generation, VlanGroupId), Duration>,
+    /// The assignments that the host has seen in this run.
     known: BTreeMap<Generation, Arc<Assignments>>,
-    /// By VID when it began to forward, and when that ends if nothing changes.
+    /// By VID, when the host began to forward it, and when that ends if nothing changes.
     forwards: BTreeMap<u16, (u64, u64)>,
 }
 
-/// When somebody forwarded a VID: host, begin, end.
+/// A period in which a host forwarded a VID: host, begin, end.
 pub(crate) type Span = (u64, u64, u64);
 
 #[derive(Debug)]
@@ -103,7 +103,7 @@ pub(crate) struct World {
     queue: BinaryHeap<Reverse<Entry>>,
     entries: u64,
     pub(crate) spans: BTreeMap<u16, Vec<Span>>,
-    /// What was proposed when.
+    /// The time and description of each proposal.
     pub(crate) commits: Vec<(u64, String)>,
 }
 
@@ -115,13 +115,14 @@ pub(crate) fn vid(raw: u16) -> VlanId {
     VlanId::new(raw).unwrap()
 }
 
-pub(crate) fn line(designated: u64, backup: u64) -> Line {
-    Line { designated: NodeId(designated), backup: Some(NodeId(backup)) }
+pub(crate) fn line(designated: u64, backup: u64) -> DfPair {
+    DfPair { designated: NodeId(designated), backup: Some(NodeId(backup)) }
 }
 
-/// Member 1 has VID 10, member 2 VID 20, each is the other's backup; all three are arbiters.
+/// Returns an assignment in which member 1 is DF of VID 10 and member 2 of VID 20, each the other's backup. All three
+/// members are arbiters.
 pub(crate) fn first_assignment(generation: u64) -> Assignment {
-    let table = Table::new([(vid(10), line(1, 2)), (vid(20), line(2, 1))]).unwrap();
+    let table = DfTable::new([(vid(10), line(1, 2)), (vid(20), line(2, 1))]).unwrap();
     Assignment {
         generation: Generation(generation),
         arbiters: Arbiters::new(MEMBERS.map(NodeId)).unwrap(),
@@ -140,7 +141,7 @@ impl World {
             wakes_at: u64::MAX,
             waiting: Vec::new(),
             workers: [Generation(0); 2],
-            gates: BTreeMap::new(),
+            deadlines: BTreeMap::new(),
             known: BTreeMap::new(),
             forwards: BTreeMap::new(),
         };
@@ -162,28 +163,28 @@ impl World {
         };
         for member in MEMBERS {
             let at = world.random.below(MS);
-            world.push(at, member, None, Happening::Starts);
-            world.push(10 * MS + at, member, None, Happening::Looks);
+            world.push(at, member, None, SimEvent::Starts);
+            world.push(10 * MS + at, member, None, SimEvent::Reviews);
         }
         if let Some((member, back)) = world.plan.crash {
-            world.push(world.plan.begin, member, None, Happening::Crashes);
+            world.push(world.plan.begin, member, None, SimEvent::Crashes);
             if let Some(back) = back {
-                world.push(back, member, None, Happening::Starts);
+                world.push(back, member, None, SimEvent::Starts);
             }
         }
         for (member, down) in world.plan.trunks.clone() {
-            world.push(down.start, member, None, Happening::Trunk(Link::Down));
-            world.push(down.end, member, None, Happening::Trunk(Link::Up));
+            world.push(down.start, member, None, SimEvent::Trunk(Link::Down));
+            world.push(down.end, member, None, SimEvent::Trunk(Link::Up));
         }
         world
     }
 
-    fn push(&mut self, at: u64, member: u64, run: Option<u64>, what: Happening) {
+    fn push(&mut self, at: u64, member: u64, run: Option<u64>, what: SimEvent) {
         self.entries += 1;
         self.queue.push(Reverse(Entry { at, number: self.entries, member, run, what }));
     }
 
-    /// Runs until an instant and closes what is open.
+    /// Runs until `end`, and then closes the open forwarding spans.
     pub(crate) fn run(&mut self, end: u64) {
         while let Some(Reverse(entry)) = self.queue.pop() {
             if entry.at > end {
@@ -192,11 +193,11 @@ impl World {
             let paused = self.plan.pause.clone();
             let paused =
                 paused.filter(|(who, when)| *who == entry.member && when.contains(&entry.at));
-            // Workers run on, and see the gates as they were left.
-            let is_worker = matches!(entry.what, Happening::Switches(..));
+            // Workers keep running during a pause, with the deadlines as last set.
+            let is_worker = matches!(entry.what, SimEvent::Switches(..));
             match paused.filter(|_| !is_worker) {
                 Some((_, when)) => self.push(when.end, entry.member, entry.run, entry.what),
-                None => self.happen(entry),
+                None => self.dispatch(entry),
             }
         }
         for (member, host) in &mut self.hosts {
@@ -206,51 +207,51 @@ impl World {
         }
     }
 
-    fn happen(&mut self, entry: Entry) {
+    fn dispatch(&mut self, entry: Entry) {
         let (now, member) = (entry.at, entry.member);
         let host = self.hosts.get_mut(&member).unwrap();
         if entry.run.is_some_and(|run| run != host.run) {
             return;
         }
         match entry.what {
-            Happening::Arrives(_) if host.node.is_none() => {}
-            Happening::Arrives(heartbeat) => {
+            SimEvent::Arrives(_) if host.node.is_none() => {}
+            SimEvent::Arrives(heartbeat) => {
                 host.waiting.push(*heartbeat);
                 if now < host.wakes_at {
                     self.wake(member, now);
                 }
             }
-            Happening::Wakes if now >= host.wakes_at => {
+            SimEvent::Wakes if now >= host.wakes_at => {
                 let heartbeats = std::mem::take(&mut host.waiting);
                 let event =
                     if heartbeats.is_empty() { Event::Tick } else { Event::Received(heartbeats) };
                 self.handle(now, member, event);
             }
-            Happening::Wakes => {}
-            Happening::Commits(assignments) => self.commit(now, member, assignments),
-            Happening::Switches(worker, generation) => {
+            SimEvent::Wakes => {}
+            SimEvent::Commits(assignments) => self.commit(now, member, assignments),
+            SimEvent::Switches(worker, generation) => {
                 let worker = &mut host.workers[worker];
                 *worker = generation.max(*worker);
                 let [a, b] = host.workers;
-                self.judge(now, member);
+                self.record_forwarding(now, member);
                 if a == generation && b == generation {
                     self.handle(now, member, Event::Applied(generation));
                 }
             }
-            Happening::Crashes => {
+            SimEvent::Crashes => {
                 host.node = None;
                 host.waiting.clear();
                 host.run += 1;
                 host.workers = [Generation(0); 2];
-                host.gates.clear();
-                self.judge(now, member);
+                host.deadlines.clear();
+                self.record_forwarding(now, member);
             }
-            Happening::Starts => self.start(now, member),
-            Happening::Trunk(link) => {
+            SimEvent::Starts => self.start(now, member),
+            SimEvent::Trunk(link) => {
                 let unusable = (link == Link::Down).then(segment).into_iter().collect();
                 self.handle(now, member, Event::Unusable(unusable));
             }
-            Happening::Looks => self.look(now, member),
+            SimEvent::Reviews => self.review(now, member),
         }
     }
 
@@ -285,7 +286,7 @@ impl World {
         let longest = if member == 3 { 1 } else { 60 };
         for worker in 0..2 {
             let at = now + self.random.between(MS / 2, longest * MS);
-            self.push(at, member, Some(run), Happening::Switches(worker, generation));
+            self.push(at, member, Some(run), SimEvent::Switches(worker, generation));
         }
     }
 
@@ -301,25 +302,25 @@ impl World {
         let mut changed = false;
         for action in actions {
             match action {
-                Action::Gate { generation, gate, open_until } => {
+                Action::Deadline { generation, group, open_until } => {
                     let host = self.hosts.get_mut(&member).unwrap();
-                    host.gates.insert((generation, gate), open_until);
+                    host.deadlines.insert((generation, group), open_until);
                     changed = true;
                 }
                 Action::Send(heartbeat) => self.send(now, heartbeat),
             }
         }
         if changed {
-            self.judge(now, member);
+            self.record_forwarding(now, member);
         }
     }
 
-    /// Has a member's thread run at `at`, or a little later: never at the very instant.
+    /// Schedules a member's thread for `at`, plus a small random delay.
     fn wake(&mut self, member: u64, at: u64) {
         let host = self.hosts.get_mut(&member).unwrap();
         host.wakes_at = at;
         let (run, late) = (host.run, self.random.below(MS / 10));
-        self.push(at + late, member, Some(run), Happening::Wakes);
+        self.push(at + late, member, Some(run), SimEvent::Wakes);
     }
 
     fn send(&mut self, now: u64, heartbeat: Box<Heartbeat>) {
@@ -331,16 +332,16 @@ impl World {
         let is_slow = self.random.below(100) < 3;
         let delay = if is_slow { (300, 40_000) } else { (20, 300) };
         let delay = self.random.between(delay.0, delay.1) * 1000;
-        self.push(now + delay, to, None, Happening::Arrives(heartbeat));
+        self.push(now + delay, to, None, SimEvent::Arrives(heartbeat));
     }
 
-    /// Notes who forwards from now on, by the same comparison as a worker's.
-    fn judge(&mut self, now: u64, member: u64) {
+    /// Updates a host's forwarding spans, by the same deadline comparison as a worker.
+    fn record_forwarding(&mut self, now: u64, member: u64) {
         let host = self.hosts.get_mut(&member).unwrap();
         for raw in VIDS {
             let end = |generation: &Generation| {
-                let gate = host.known.get(generation)?.gate(&segment(), vid(raw))?;
-                let until = host.gates.get(&(*generation, gate)).copied()?;
+                let group = host.known.get(generation)?.vlan_group(&segment(), vid(raw))?;
+                let until = host.deadlines.get(&(*generation, group)).copied()?;
                 (!until.is_zero()).then(|| host.clock.when(until))
             };
             let end = host.workers.iter().filter_map(end).max().filter(|end| *end > now);
@@ -358,9 +359,9 @@ impl World {
         }
     }
 
-    /// The log: whoever reaches a majority may propose, and gets what is committed.
-    fn look(&mut self, now: u64, member: u64) {
-        self.push(now + 10 * MS, member, None, Happening::Looks);
+    /// Models the log: a member that reaches a majority receives committed entries and may propose.
+    fn review(&mut self, now: u64, member: u64) {
+        self.push(now + 10 * MS, member, None, SimEvent::Reviews);
         let is_up = |other: u64| self.hosts[&other].node.is_some();
         let reaches = |other: &u64| {
             let both =
@@ -380,7 +381,7 @@ impl World {
             && self.proposed.is_none_or(|at| at <= now)
         {
             let at = now + self.random.between(MS / 10, 5 * MS);
-            self.push(at, member, Some(run), Happening::Commits(newest));
+            self.push(at, member, Some(run), SimEvent::Commits(newest));
         } else if self.proposed.is_none_or(|at| at <= now) {
             self.propose(now, member);
         }
@@ -401,7 +402,7 @@ impl World {
             host: NodeId(host),
             vids: VIDS.map(vid).into_iter().collect(),
         };
-        let wanted = Wanted {
+        let wanted = Inputs {
             arbiters: Arbiters::new(MEMBERS.map(NodeId)).unwrap(),
             segments: [(segment(), vec![candidate(1), candidate(2)])].into(),
             failover: self.plan.timers_at(now),
@@ -413,7 +414,7 @@ impl World {
             // Without arbiters nothing is proposed any more.
             _ if !newest.current().has_arbiters() => None,
             Some(at) if at <= now => {
-                Some(conclude(newest, &wanted, |_, _| Some(NodeId(1))).unwrap())
+                Some(final_assignment(newest, &wanted, |_, _| Some(NodeId(1))).unwrap())
             }
             _ => propose(Some(newest), &wanted).unwrap(),
         };
@@ -423,17 +424,17 @@ impl World {
                 previous.failover = assignment.failover;
             }
             let assignments = Arc::new(Assignments::new(assignment, Some(previous)));
-            let lines = VIDS.map(|raw| assignments.current().segments[&segment()].line(vid(raw)));
+            let lines = VIDS.map(|raw| assignments.current().segments[&segment()].pair(vid(raw)));
             let members = &assignments.current().members;
-            let told =
+            let description =
                 format!("member {member}: {} {lines:?} {members:?}", assignments.generation());
-            self.commits.push((now, told));
+            self.commits.push((now, description));
             self.log.push(assignments);
             self.proposed = Some(now + self.random.between(2 * MS, 20 * MS));
         }
     }
 
-    /// Every span with another one of the same VID on another host at the same time.
+    /// Returns all pairs of spans in which two hosts forwarded the same VID at once.
     pub(crate) fn overlaps(&self) -> Vec<(u16, Span, Span)> {
         let mut found = Vec::new();
         for (vid, spans) in &self.spans {
@@ -446,13 +447,13 @@ impl World {
         found
     }
 
-    /// When a host began to forward a VID for the first time at or after an instant.
+    /// Returns when a host first began to forward a VID at or after `from`.
     pub(crate) fn begins(&self, raw: u16, member: u64, from: u64) -> Option<u64> {
         let spans = self.spans[&raw].iter();
         spans.filter(|span| span.0 == member && span.1 >= from).map(|span| span.1).min()
     }
 
-    /// The longest time between two instants in which nobody forwarded a VID.
+    /// Returns the longest period between `from` and `end` in which no host forwarded a VID.
     pub(crate) fn gap(&self, raw: u16, from: u64, end: u64) -> u64 {
         let ordered: BTreeSet<(u64, u64)> = self.spans[&raw].iter().map(|s| (s.1, s.2)).collect();
         let mut covered = from;
@@ -469,7 +470,7 @@ impl World {
         self.log.last().unwrap().current()
     }
 
-    /// The heartbeat interval that each running member keeps.
+    /// Returns the heartbeat intervals that the running members use.
     pub(crate) fn heartbeat_intervals(&self) -> BTreeSet<Duration> {
         self.hosts.values().filter_map(|host| Some(host.node.as_ref()?.timing().interval)).collect()
     }

@@ -1,7 +1,7 @@
-//! What every run must satisfy.
+//! The invariants that every simulation run must satisfy.
 
 use crate::cluster::ORIGINAL;
-use crate::faults::{Class, Kind, Promise, SILENT};
+use crate::faults::{Class, Expectation, Kind, SILENT};
 use crate::site::{self, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, FABRIC, SERVER, Sent};
@@ -32,9 +32,9 @@ fn no_frame_arrives_twice(world: &World) -> Verdict {
 
 fn has_arrived(world: &World, Sent { frame, copies, .. }: &Sent) -> bool {
     if frame.destination == BROADCAST {
-        world.plan.places().chain([FABRIC]).all(|place| copies[place] > 0)
+        world.plan.vm_locations().chain([FABRIC]).all(|location| copies[location] > 0)
     } else {
-        copies[traffic::place(frame.destination)] > 0
+        copies[traffic::location(frame.destination)] > 0
     }
 }
 
@@ -57,22 +57,22 @@ fn every_takeover_is_recorded(world: &World) -> Verdict {
 }
 
 fn is_promised(world: &World, host: usize) -> bool {
-    match world.plan.promise {
-        Promise::Majority => world.cluster_of(host) == Some(ORIGINAL) && world.has_quorum(host),
-        Promise::Survivor => true,
-        Promise::Nothing => false,
+    match world.plan.expectation {
+        Expectation::Majority => world.cluster_of(host) == Some(ORIGINAL) && world.has_quorum(host),
+        Expectation::Survivor => true,
+        Expectation::Nothing => false,
     }
 }
 
-/// Whether a gateway is [expected to forward](Promise). The only gateway needs no majority.
+/// Whether a gateway is [expected to forward](Expectation). The only gateway needs no majority.
 fn works(world: &World, host: usize) -> bool {
     let is_single = world.plan.layout == Layout::Single && !world.hosts[host].disk.needs_lease;
     let has_port = world.has_trunk(host) && !world.has(host, &SILENT);
     has_port && !world.is_drained(host) && (is_single || is_promised(world, host))
 }
 
-/// With a working gateway, every VLAN has a forwarder. If such a gateway has its underlay too, the server and the VMs
-/// reach each other. The server goes first, so that the switch must already know where the VMs are.
+/// Checks that every VLAN has a forwarder if any gateway works. If such a gateway has its underlay too, the server and
+/// the VMs must reach each other. The server sends first, so the switch must already know where the VMs are.
 fn forwarding_has_returned(world: &mut World) -> Verdict {
     let working: Vec<usize> =
         world.plan.layout.gateways().filter(|host| works(world, *host)).collect();
@@ -98,11 +98,11 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     if !working.iter().any(|host| world.has_underlay(*host)) {
         return Ok(());
     }
-    // A host without the log does not know who forwards.
+    // A host without the log does not know which gateway forwards.
     let is_served = |host: &usize| {
         world.is_external(*host) || world.has_underlay(*host) && is_promised(world, *host)
     };
-    let vms: Vec<u8> = world.plan.places().filter(is_served).flat_map(traffic::vms).collect();
+    let vms: Vec<u8> = world.plan.vm_locations().filter(is_served).flat_map(traffic::vms).collect();
     let mut numbers = Vec::new();
     let probes = vms.iter().map(|vm| (SERVER, *vm)).chain(vms.iter().map(|vm| (*vm, SERVER)));
     for (source, destination) in probes {
@@ -119,14 +119,14 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     lost.map_or(Ok(()), |sent| Err(format!("unreachable: {}", describe(sent))))
 }
 
-/// While at most one switch port is at fault, no other trunk is ever withdrawn.
+/// Checks that no healthy trunk is ever withdrawn while at most one switch port is at fault.
 fn no_working_trunk_is_withdrawn(world: &World) -> Verdict {
     let faults = || world.plan.faults.iter().filter(|fault| SILENT.contains(&fault.kind));
     let wronged = world.withdrawals.iter().find(|host| faults().all(|fault| fault.host != **host));
     wronged.map_or(Ok(()), |host| Err(format!("wrong verdict: the trunk of h{host} is withdrawn")))
 }
 
-/// A port that stays silent for long enough has lost its VLANs by then.
+/// Checks that the VLANs of a silent switch port move to another host within the time limit.
 fn a_silent_port_loses_its_vlans_in_time(world: &mut World) -> Verdict {
     let fault = world.plan.faults[0];
     let round = u64::try_from(world.plan.timing().probe_round().as_nanos()).unwrap();
@@ -141,8 +141,8 @@ fn a_silent_port_loses_its_vlans_in_time(world: &mut World) -> Verdict {
     late.map_or(Ok(()), |vlan| Err(format!("late: VLAN {vlan} has not left h{}", fault.host)))
 }
 
-/// No VLAN has moved, and the host at fault has this condition.
-fn nothing_moves_and_a_condition_says_so(world: &World, reason: &str) -> Verdict {
+/// Checks that no VLAN has moved, and that the faulty host reports the condition `reason`.
+fn no_vlan_moves_and_condition_is_raised(world: &World, reason: &str) -> Verdict {
     let (fault, reasons) = (world.plan.faults[0], world.probe_reasons(world.plan.faults[0].host));
     if let Some(moved) = world.forwarders.moves.iter().find(|one| one.at >= fault.begin) {
         return Err(format!("without evidence: {moved:?}"));
@@ -150,8 +150,8 @@ fn nothing_moves_and_a_condition_says_so(world: &World, reason: &str) -> Verdict
     if reasons.contains(&reason) { Ok(()) } else { Err(format!("no {reason}: {reasons:?}")) }
 }
 
-/// What is expected of a site with trunk probes, beyond one forwarder and no duplicate.
-fn judge_probes(world: &mut World) -> Verdict {
+/// Checks what a site with trunk probes must satisfy beyond a single forwarder and no duplicates.
+fn check_probes(world: &mut World) -> Verdict {
     if world.plan.class == Class::PortsAndOther {
         return Ok(());
     }
@@ -160,19 +160,19 @@ fn judge_probes(world: &mut World) -> Verdict {
         (Class::ProbedTwo, _) => forwarding_has_returned(world),
         (_, Kind::Pruned) => {
             world.run_until(world.now + 3000 * MS);
-            nothing_moves_and_a_condition_says_so(world, "VLAN_MISSING")
+            no_vlan_moves_and_condition_is_raised(world, "VLAN_MISSING")
         }
-        (_, Kind::Apart) => nothing_moves_and_a_condition_says_so(world, "TRUNK_PROBES_LOST"),
+        (_, Kind::Apart) => no_vlan_moves_and_condition_is_raised(world, "TRUNK_PROBES_LOST"),
         (Class::SilentAndQuiet, _) if world.plan.layout == Layout::Pair => {
-            nothing_moves_and_a_condition_says_so(world, "TRUNK_PROBES_LOST")
+            no_vlan_moves_and_condition_is_raised(world, "TRUNK_PROBES_LOST")
         }
         _ => forwarding_has_returned(world),
     }
 }
 
-pub(crate) fn judge(world: &mut World) -> Verdict {
+pub(crate) fn check_run(world: &mut World) -> Verdict {
     if world.plan.class == Class::WhileCompiling {
-        // Hosts without heartbeats hear of it at their next tick.
+        // Hosts without heartbeats learn of the failure at their next tick.
         let timing = world.plan.timing();
         let dead = u64::try_from((timing.dead_interval + timing.skew).as_nanos()).unwrap();
         world.run_until(world.plan.faults[0].begin + dead + world.plan.scaled(40));
@@ -194,7 +194,7 @@ pub(crate) fn judge(world: &mut World) -> Verdict {
         return Err(format!("slow: {outage}"));
     }
     if world.plan.class.has_probes() {
-        return judge_probes(world);
+        return check_probes(world);
     }
     forwarding_has_returned(world)?;
     let is_restarted = world.plan.faults.iter().any(|fault| fault.kind == Kind::Stop);

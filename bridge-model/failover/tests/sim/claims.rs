@@ -12,7 +12,7 @@ use crate::process::{Io, Output, Task};
 use crate::site::VOTERS;
 use crate::support::MS;
 
-/// The least time between two turns.
+/// Minimum time between two iterations of the claims thread.
 const PAUSE: u64 = 2 * MS;
 
 #[derive(Debug)]
@@ -20,9 +20,9 @@ pub(crate) struct ClaimsThread {
     /// Only gateways and witnesses have the cluster's key.
     key: Option<ClusterKey>,
     received: Vec<(Source, Received)>,
-    last_turn: u64,
-    next_turn: u64,
-    /// The disk was told that the host forwards alone.
+    last_iteration: u64,
+    next_iteration: u64,
+    /// The forward-alone marker was written to the disk.
     is_marked: bool,
 }
 
@@ -36,8 +36,8 @@ impl ClaimsThread {
         Self {
             key,
             received: Vec::new(),
-            last_turn: 0,
-            next_turn: u64::MAX,
+            last_iteration: 0,
+            next_iteration: u64::MAX,
             is_marked: disk.is_alone,
         }
     }
@@ -61,19 +61,20 @@ impl DataPlane {
         let thread = &mut self.claims;
         let due =
             if thread.received.is_empty() { self.gateway.claims().due() } else { Some(io.own) };
-        let at = due
-            .map_or(u64::MAX, |due| io.clock.when(due).max(io.now).max(thread.last_turn + PAUSE));
-        if at < thread.next_turn {
-            thread.next_turn = at;
+        let at = due.map_or(u64::MAX, |due| {
+            io.clock.when(due).max(io.now).max(thread.last_iteration + PAUSE)
+        });
+        if at < thread.next_iteration {
+            thread.next_iteration = at;
             io.outputs.push(Output::Later(at - io.now + io.random.below(MS / 5), Task::Claims));
         }
     }
 
-    pub(crate) fn turn_claims(&mut self, io: &mut Io<'_>) {
-        if io.now < self.claims.next_turn {
+    pub(crate) fn poll_claims(&mut self, io: &mut Io<'_>) {
+        if io.now < self.claims.next_iteration {
             return;
         }
-        (self.claims.last_turn, self.claims.next_turn) = (io.now, u64::MAX);
+        (self.claims.last_iteration, self.claims.next_iteration) = (io.now, u64::MAX);
         let received = std::mem::take(&mut self.claims.received);
         self.handle(io, Event::Claims(&received));
         let is_alone = self.gateway.claims().is_alone();

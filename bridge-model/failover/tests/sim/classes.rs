@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::checks::judge;
+use crate::checks::check_run;
 use crate::faults::{Class, Plan};
-use crate::status::{conflicts_are_named, status_follows_the_frames};
+use crate::status::{conflicts_are_reported, status_matches_forwarding};
 use crate::support::{MS, Random};
 use crate::world::World;
 
@@ -39,9 +39,9 @@ fn check(class: Class) {
     for &seed in &seeds {
         let mut random = Random::new(seed << 8 | class as u64);
         let mut world = World::new(Plan::new(class, seed, &mut random), random);
-        let verdict = judge(&mut world)
-            .and_then(|()| status_follows_the_frames(&mut world))
-            .and_then(|()| conflicts_are_named(&world));
+        let verdict = check_run(&mut world)
+            .and_then(|()| status_matches_forwarding(&mut world))
+            .and_then(|()| conflicts_are_reported(&world));
         for (at, line) in world.trace.iter().filter(|_| shown.is_some()) {
             println!("{:>6}.{:03} {line}", at / MS, at % MS / 1000);
         }
@@ -71,48 +71,48 @@ macro_rules! classes {
 
 classes! {
     a_drain_loses_and_duplicates_nothing: Switchover,
-    a_process_or_its_heartbeats_may_fail: Process,
-    a_trunk_or_the_underlay_may_fail: Link,
+    cluster_survives_a_process_or_heartbeat_fault: Process,
+    cluster_survives_a_trunk_or_underlay_fault: Link,
     silent_vms_are_reached_when_an_underlay_returns: UnderlayReturns,
     every_drill_ends_with_a_takeover_record: Drills,
-    a_trunk_may_flap_just_after_a_drain: FlapAfterDrain,
-    the_trunk_of_the_last_gateway_may_flap: LastGateway,
-    one_gateway_goes_on_when_all_have_lost_the_underlay: NoUnderlay,
+    cluster_survives_a_trunk_flap_just_after_a_drain: FlapAfterDrain,
+    cluster_survives_a_trunk_flap_on_the_last_gateway: LastGateway,
+    one_gateway_keeps_forwarding_when_all_lose_the_underlay: NoUnderlay,
     vlans_leave_a_gateway_without_its_controller_unless_it_is_the_last: NoController,
-    a_controller_may_fail_with_any_fault: ControllerAndOther,
-    a_host_whose_vlans_were_nobodys_restarts_without_them: Vacancy,
+    cluster_survives_controller_loss_with_any_other_fault: ControllerAndOther,
+    force_drained_host_does_not_forward_its_old_vlans_after_restart: Vacancy,
     two_drains_in_a_row_duplicate_nothing: TwoDrains,
-    any_two_faults_may_come_at_once: Two,
-    any_three_faults_may_come_at_once: Three,
+    cluster_survives_any_two_faults: Two,
+    cluster_survives_any_three_faults: Three,
     case_63_a_fail_over_waits_for_no_compile_on_any_host: WhileCompiling,
-    any_two_faults_may_come_amid_changes: TwoAmidChanges,
+    cluster_survives_any_two_faults_during_config_changes: TwoAmidChanges,
     r8_a_silent_switch_port_fails_over: Silent,
-    r8_in_a_quiet_network_only_a_third_trunk_decides: SilentAndQuiet,
-    r8_a_missing_vlan_or_a_split_network_is_named_and_moves_nothing: Misconfigured,
-    r8_a_silent_switch_port_may_come_with_any_fault: SilentAndOther,
-    r8_wrong_verdicts_make_no_second_forwarder: PortsAndOther,
-    r8_other_faults_withdraw_no_trunk: ProbedTwo,
+    r8_idle_network_needs_a_third_trunk_to_locate_a_silent_port: SilentAndQuiet,
+    r8_missing_vlan_or_split_network_is_reported_and_moves_no_vlan: Misconfigured,
+    r8_cluster_survives_a_silent_switch_port_with_any_other_fault: SilentAndOther,
+    r8_wrong_probe_verdicts_cause_no_second_forwarder: PortsAndOther,
+    r8_faults_other_than_switch_ports_withdraw_no_trunk: ProbedTwo,
     an_anycast_pair_survives_any_two_faults: Anycast,
     losing_the_management_switch_costs_no_frame: NoManagement,
     fail_over_works_without_the_management_switch: NoManagementAndOther,
-    forwarding_returns_with_the_shared_switches: Switches,
-    c2_a_gateway_may_boot_from_any_disk: WrongDisk,
-    c2_a_wrong_disk_may_come_with_other_faults: WrongDiskAndOther,
+    forwarding_resumes_when_shared_switches_recover: Switches,
+    cl2_gateway_boots_safely_from_an_empty_old_or_cloned_disk: WrongDisk,
+    cl2_cluster_survives_a_stale_or_cloned_disk_with_other_faults: WrongDiskAndOther,
     fail_over_works_with_a_full_or_hung_disk: FullDisk,
-    a_host_may_crash_at_any_step_of_forming_a_cluster: Forming,
-    a_host_may_crash_at_any_step_of_shrinking_a_cluster: Shrinking,
-    c3_lost_hosts_may_boot_beside_a_refounded_cluster: Refounded,
-    c5_a_survivor_forwards_alone_and_the_others_may_boot: Alone,
-    c4_two_boxes_hand_their_vlans_over: TwoBoxes,
-    c4_two_boxes_recover_from_any_three_faults: TwoBoxesAndThree,
-    c4_a_degraded_pair_recovers_from_any_three_faults: Degraded,
-    c5_an_orderly_stop_needs_no_witness: WitnessDown,
+    cluster_survives_a_crash_at_any_step_of_forming: Forming,
+    cluster_survives_a_crash_at_any_step_of_removing_a_voter: Shrinking,
+    cl3_old_members_boot_safely_next_to_a_recreated_cluster: Refounded,
+    cl5_hosts_boot_safely_while_the_last_gateway_forwards_alone: Alone,
+    cl4_two_gateways_without_witness_hand_over_vlans: TwoBoxes,
+    cl4_two_gateways_without_witness_recover_from_any_three_faults: TwoBoxesAndThree,
+    cl4_pair_that_lost_its_witness_recovers_from_any_three_faults: Degraded,
+    cl5_clean_stop_hands_over_vlans_while_the_witness_is_down: WitnessDown,
     forged_and_replayed_claims_cost_no_frame: Forgery,
     forged_and_replayed_claims_prevent_no_recovery: ForgeryAndOther,
 }
 
 #[test]
-fn every_planted_bug_still_fits_the_source() {
+fn every_planted_bug_patch_applies_to_the_source() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for entry in fs::read_dir(root.join("tests/planted")).unwrap() {
         let path = entry.unwrap().path();

@@ -49,7 +49,7 @@ impl World {
         self.clusters.push(Cluster { state, index: 0, voters, leader: None, election_ends: 0 });
     }
 
-    /// The cluster whose log reaches `host`. None reaches a clone, a removed member or a damaged store.
+    /// Returns the cluster whose log reaches `host`; `None` for a clone, a removed member or a damaged store.
     pub(crate) fn cluster_of(&self, host: usize) -> Option<usize> {
         let disk = &self.hosts[host].disk;
         let Identity { cluster, member } = disk.identity?;
@@ -68,7 +68,7 @@ impl World {
             && self.cluster_of(one).is_some_and(|cluster| self.cluster_of(other) == Some(cluster))
     }
 
-    /// On a full disk the log still has its reserve.
+    /// Whether `host` can write the log. A full disk can, because the log has reserved space.
     fn can_store(&self, host: usize) -> bool {
         !self.has(host, &[Kind::HungDisk])
     }
@@ -107,7 +107,7 @@ impl World {
         cluster.leader
     }
 
-    /// The leader and its state, if `host` reaches one. The host stores that state.
+    /// Returns the leader and its state if `host` reaches one, and stores that state on the host.
     pub(crate) fn replicate(&mut self, host: usize) -> Option<(NodeId, Arc<Replicated>)> {
         let cluster = self.cluster_of(host)?;
         let leader =
@@ -163,7 +163,7 @@ impl World {
         Some(identity)
     }
 
-    /// Deletes the trunks of all hosts but `kept` from the site of a cluster, if it has a leader.
+    /// Deletes the trunks of all hosts except `kept` from the site of a cluster, if it has a leader.
     pub(crate) fn keep_trunks(&mut self, cluster: usize, kept: &[usize]) -> Option<()> {
         self.elect(cluster)?;
         let topology = site::topology(&self.plan, kept);

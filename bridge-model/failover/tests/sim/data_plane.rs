@@ -11,7 +11,7 @@ use bridge_model::compile::{
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Epoch, MacAddr, Name};
-use failover::announce::{Audience, Plan, RecentMac, Site, Whereabouts, vids_of_peer};
+use failover::announce::{Audience, MacSide, Plan, RecentMac, Site, vids_of_peer};
 use failover::claims::{Run, Setting};
 use failover::gateway::{Action, Event, Gateway, Host, LagHold, Peer, Progress, Round, Underlay};
 use failover::switchover::{Relay, Step};
@@ -39,22 +39,22 @@ pub(crate) struct DataPlane {
     pub(crate) probes: Probes,
     /// Trunk probes have asked for announcements, which follow the next tables.
     is_rerouted: bool,
-    /// As it was compiled.
+    /// The newest image as compiled, without standby entries applied.
     pub(crate) published: Rc<Image>,
-    /// How many publications there were, and which of them each worker runs.
+    /// The number of publications so far. `running` has the one that each worker runs.
     publications: u64,
     running: [u64; 2],
     is_takeover_due: bool,
-    /// While the control thread compiles: where MACs are void.
+    /// While the control thread compiles: the scopes whose MACs are to be flushed.
     compiling: Option<Vec<Scope>>,
     is_quiescent: bool,
     is_control_due: bool,
     is_replay_due: bool,
-    /// A daemon that has no cluster by then starts without one.
+    /// The time at which a daemon that has no cluster yet starts without one.
     attach_by: Option<u64>,
     installed: Option<Arc<Replicated>>,
     to_install: Option<Arc<Replicated>>,
-    /// What the protocol thread and the devices have to tell the control thread.
+    /// Peers reported down by the protocol thread. This and the next fields are pending inputs to the control thread.
     peers_down: BTreeSet<Name>,
     uplink: Option<Link>,
     trunk: Link,
@@ -77,7 +77,7 @@ fn image(
 }
 
 impl DataPlane {
-    /// Starts by the site file, and by the notes beside it.
+    /// Starts from the site file and the marker files next to it.
     pub(crate) fn new(io: &mut Io<'_>, disk: &Disk) -> Self {
         let (host, topology) = (disk.name, Arc::clone(&disk.site));
         let interface = |name: &str| InterfaceView {
@@ -103,7 +103,7 @@ impl DataPlane {
         };
         let mut probes = Probes::new(host, io.now);
         probes.configure(io.own, Host { topology: &topology, view: &view });
-        // Wall clocks are wrong by any amount.
+        // Wall clocks may be wrong by any amount.
         let run = Run::new(Duration::from_secs(io.random.below(1000)), io.random.below(u64::MAX));
         let mut gateway = Gateway::new(io.own, run, Host { topology: &topology, view: &view });
         gateway.handle(io.own, Event::Set(Setting::Alone(disk.is_alone)));
@@ -152,12 +152,16 @@ impl DataPlane {
             }
             Task::Frame(ingress, frame) => {
                 if matches!(ingress, Ingress::Trunk) {
-                    self.probes.take_frame(io.own, frame, self.workers.forwards_until(frame.vlan));
+                    self.probes.record_frame(
+                        io.own,
+                        frame,
+                        self.workers.forwards_until(frame.vlan),
+                    );
                 }
                 self.workers.receive(io, ingress, frame);
             }
-            Task::Probe(probe) => self.probes.take_probe(io.own, probe),
-            Task::TrunkReport(report) => self.probes.take_report(io.own, *report),
+            Task::Probe(probe) => self.probes.record_probe(io.own, probe),
+            Task::TrunkReport(report) => self.probes.record_report(io.own, *report),
             Task::Replay => {
                 self.is_replay_due = false;
                 let steps = self.relay.tick(io.own, &self.gateway.leased(io.own));
@@ -165,7 +169,7 @@ impl DataPlane {
             }
             Task::Stop => self.is_stopping = true,
             Task::Leave => self.leave(io),
-            Task::Claims => self.turn_claims(io),
+            Task::Claims => self.poll_claims(io),
             Task::Claim(source, payload) => self.claims.receive(source, &payload),
             Task::ForwardAlone(is_alone) => self.handle(io, Event::Set(Setting::Alone(is_alone))),
             _ => {}
@@ -176,11 +180,11 @@ impl DataPlane {
     fn serve_relay(&mut self, io: &mut Io<'_>) {
         self.relay.set_switch(self.gateway.switch());
         while !self.workers.copies.is_empty() {
-            let (sight, place, bytes) = self.workers.copies.remove(0);
-            let steps = self.relay.take(io.own, sight, place, &bytes);
+            let (sight, location, bytes) = self.workers.copies.remove(0);
+            let steps = self.relay.handle_frame(io.own, sight, location, &bytes);
             self.carry(io, steps);
         }
-        let left = self.relay.take_left();
+        let left = self.relay.take_digests();
         if !left.is_empty() {
             self.handle(io, Event::NotForwarded(left));
         }
@@ -199,7 +203,7 @@ impl DataPlane {
                     io.outputs.push(Output::Trunk(Frame::from_bytes(&bytes)));
                 }
                 Step::ToBridge(table, bytes) => {
-                    let from = (table.fid, table.member);
+                    let from = (table.fid, table.bridge_port);
                     self.workers.relay(io, from, table.segment, Frame::from_bytes(&bytes));
                 }
             }
@@ -244,11 +248,11 @@ impl DataPlane {
         self.control(io);
     }
 
-    /// MAC sync: the VMs of other hosts are known, unless those hosts are fenced. A controller names those of
-    /// an external VTEP.
+    /// Models MAC sync: the VMs of other hosts are known unless those hosts are fenced. A controller supplies the MACs
+    /// of an external VTEP.
     fn share_macs(&mut self, around: &Surroundings) {
         let image = &self.published;
-        let fenced = self.view.leases.as_ref().map(|leases| &leases.fallen);
+        let fenced = self.view.leases.as_ref().map(|leases| &leases.fenced);
         let is_fenced =
             |host| fenced.is_some_and(|all| all.iter().any(|one| site::index_of(one) == host));
         let external = self.topology.tunnels.keys().map(|_| &EXTERNAL);
@@ -260,7 +264,7 @@ impl DataPlane {
         }
     }
 
-    /// One turn of the control thread. A compile ends the turn, and the next follows at once.
+    /// Runs one iteration of the control thread. A compile ends the iteration, and the next follows at once.
     fn control(&mut self, io: &mut Io<'_>) {
         let steps = [
             Self::install,
@@ -306,7 +310,7 @@ impl DataPlane {
             }
         }
         if self.attach_by.take_if(|by| self.installed.is_some() || io.now >= *by).is_some() {
-            io.outputs.push(Output::Tell(member::Event::Attached));
+            io.outputs.push(Output::ToMember(member::Event::Attached));
             self.handle(io, Event::Attached);
         }
     }
@@ -352,9 +356,9 @@ impl DataPlane {
         if self.peers_down != self.view.peers_down {
             let before = std::mem::replace(&mut self.view.peers_down, self.peers_down.clone());
             self.tunnels_up.extend(&before - &self.peers_down);
-            let void =
+            let flushed =
                 self.peers_down.difference(&before).map(|peer| Scope::Port(Name::of_peer(peer)));
-            self.compile(io, void.collect());
+            self.compile(io, flushed.collect());
         }
     }
 
@@ -363,7 +367,7 @@ impl DataPlane {
         if !self.is_quiescent && self.workers.images.iter().all(|image| image.epoch == epoch) {
             self.is_quiescent = true;
             self.handle_with_host(io, |host| Event::Running(epoch, host.view.leases.as_ref()));
-            self.relay.runs();
+            self.relay.mark_running();
         }
         self.handle_with_host(io, |host| Event::Announce(host.view.leases.as_ref()));
     }
@@ -384,8 +388,8 @@ impl DataPlane {
         }
     }
 
-    fn compile(&mut self, io: &mut Io<'_>, void: Vec<Scope>) {
-        self.compiling = Some(void);
+    fn compile(&mut self, io: &mut Io<'_>, flushed: Vec<Scope>) {
+        self.compiling = Some(flushed);
         let longest = io.random.pick(&[1000, 1000, 5000, 30_000]);
         io.soon(200, longest, Task::Publish);
     }
@@ -403,7 +407,7 @@ impl DataPlane {
         self.send(io, &self.gateway.failed_over());
         self.wake_takeover(io);
         self.relay.set_timing(self.gateway.timing());
-        let steps = self.relay.configure(io.own, (epoch, &self.published.tables.passing));
+        let steps = self.relay.configure(io.own, (epoch, &self.published.tables.switchovers));
         self.carry(io, steps);
         for peer in std::mem::take(&mut self.tunnels_up) {
             self.handle_with_host(io, |host| Event::TunnelUp(vids_of_peer(host, &peer)));
@@ -423,7 +427,7 @@ impl DataPlane {
         }
     }
 
-    /// One turn of the takeover thread.
+    /// Runs one iteration of the takeover thread.
     fn take_over(&mut self, io: &mut Io<'_>) {
         self.is_takeover_due = false;
         let (tables, are_current) = (self.published.epoch, self.running == [self.publications; 2]);
@@ -442,7 +446,7 @@ impl DataPlane {
         }
     }
 
-    /// Begins to compile a change of the site that takes so many microseconds.
+    /// Begins to compile a site change that takes `lasts` microseconds.
     fn compile_for(&mut self, io: &mut Io<'_>, lasts: u64) {
         if self.compiling.is_none() {
             self.compiling = Some(Vec::new());
@@ -465,7 +469,9 @@ impl DataPlane {
         for action in actions {
             match action {
                 Action::Deadlines(deadlines) => self.workers.deadlines.extend(deadlines),
-                Action::Tell(order) => io.outputs.push(Output::Tell(member::Event::Order(order))),
+                Action::SendOrder(order) => {
+                    io.outputs.push(Output::ToMember(member::Event::Order(order)))
+                }
                 Action::Wake => {
                     self.wake_takeover(io);
                     self.wake(io, 100);
@@ -483,7 +489,7 @@ impl DataPlane {
                         io.outputs.push(Output::Note(format!("compiles {:?}", change.verdicts)));
                     }
                     io.outputs.extend(change.leases.as_ref().map(describe).map(Output::Note));
-                    self.compile(io, change.void());
+                    self.compile(io, change.flush_scopes());
                     (self.view.leases, self.view.passed_over) = (change.leases, change.passed_over);
                     self.view.verdicts = change.verdicts;
                 }
@@ -517,7 +523,7 @@ impl DataPlane {
                 let recent = RecentMac {
                     bridge,
                     mac: address,
-                    whereabouts: Whereabouts::Overlay,
+                    side: MacSide::Overlay,
                     expires: Duration::MAX,
                 };
                 let is_new = |fid| audiences.iter().all(|one| (one.0, one.1) != (fid, mac));
@@ -544,9 +550,9 @@ impl DataPlane {
 }
 
 fn describe(leases: &Leases) -> String {
-    let Leases { assignments, open, fallen, stranded, passing, .. } = leases;
+    let Leases { assignments, open, fenced, trunk_down: trunks_down, switchover, .. } = leases;
     let generation = assignments.generation();
     format!(
-        "compiles {generation}: {open:?}, fenced {fallen:?}, unusable {stranded:?}, switchover {passing:?}"
+        "compiles {generation}: {open:?}, fenced {fenced:?}, unusable {trunks_down:?}, switchover {switchover:?}"
     )
 }

@@ -1,4 +1,4 @@
-//! A host's disk, and the ways in which it can be wrong at a start.
+//! A host's disk, and the ways in which it can be stale or damaged at boot.
 
 use std::sync::Arc;
 
@@ -21,13 +21,13 @@ pub(crate) struct Disk {
     /// The host that the node file names.
     pub(crate) name: usize,
     pub(crate) site: Arc<Topology>,
-    /// `None`: the next start founds a cluster.
+    /// The host's cluster identity; `None` if the next start founds a cluster.
     pub(crate) identity: Option<Identity>,
     /// The state in the Raft store; `None`: the store is damaged.
     pub(crate) store: Option<Arc<Replicated>>,
     pub(crate) needs_lease: bool,
     pub(crate) is_alone: bool,
-    /// The list of recent MACs has the VMs of the host that is no gateway.
+    /// The stored list of recent MACs has the VMs of the compute host.
     pub(crate) has_recent_macs: bool,
 }
 
@@ -56,7 +56,7 @@ pub(crate) enum Write {
 }
 
 impl World {
-    /// The disk of `host`, to be changed. Its present content becomes a backup.
+    /// Returns the disk of `host` for modification, after saving its current content as a backup.
     pub(crate) fn disk_mut(&mut self, host: usize) -> &mut Disk {
         let host = &mut self.hosts[host];
         host.backups.push(host.disk.clone());
@@ -66,7 +66,7 @@ impl World {
     pub(crate) fn write(&mut self, host: usize, write: Write) {
         let (is_full, is_hung) =
             (self.has(host, &[Kind::FullDisk]), self.has(host, &[Kind::HungDisk]));
-        // A note is cleared by deleting its file, which needs no space.
+        // A marker is cleared by deleting its file, which needs no space.
         let needs_space = !matches!(write, Write::NeedsLease(false) | Write::Alone(false));
         if is_hung || is_full && needs_space {
             return;
@@ -80,14 +80,14 @@ impl World {
         }
     }
 
-    /// The disk of `host` at any time so far.
+    /// Returns a random past or present state of the disk of `host`.
     fn any_backup(&mut self, host: usize) -> Disk {
         let host = &self.hosts[host];
         let all: Vec<&Disk> = host.backups.iter().chain([&host.disk]).collect();
         self.random.pick(&all).clone()
     }
 
-    /// Gives a host that is off the disk that `kind` describes.
+    /// Replaces the disk of a powered-off host with the one that `kind` describes.
     pub(crate) fn replace_disk(&mut self, host: usize, kind: Kind) {
         let (own, other) = (self.hosts[host].disk.clone(), usize::from(host == 0));
         *self.disk_mut(host) = match kind {

@@ -1,4 +1,4 @@
-//! What goes wrong in a run, in classes.
+//! The kinds and classes of faults injected into a run.
 
 use std::time::Duration;
 
@@ -9,33 +9,33 @@ use crate::scenarios::Script;
 use crate::site::{Arbitration, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
 
-/// What befalls one host. When it ends, the host is started, repaired or undrained.
+/// A fault of one host. When it ends, the host is started, repaired or undrained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Crash,
-    /// SIGTERM.
+    /// The process receives SIGTERM.
     Stop,
-    /// Its threads stall, while its workers go on.
+    /// The host's threads stall while its workers keep running.
     Pause,
-    /// Its management link is cut, and the underlay passes everything but its heartbeats.
+    /// The management link is cut, and the underlay passes everything except the host's heartbeats.
     Partition,
-    /// The same for what it receives.
+    /// Like `Partition`, for received packets only.
     Deaf,
-    /// The same for what it sends.
+    /// Like `Partition`, for sent packets only.
     Mute,
-    /// A fifth of its heartbeats is lost.
+    /// A fifth of the host's heartbeats is lost.
     Loss,
     Trunk,
-    /// Its underlay link loses carrier.
+    /// The underlay link loses carrier.
     Dark,
-    /// Its underlay link keeps carrier, and passes nothing.
+    /// The underlay link keeps carrier but passes nothing.
     Blackhole,
     Drain,
     ForcedDrain,
     Undrain,
     Drill,
     TrunkDrill,
-    /// Its switch port keeps carrier, and passes nothing.
+    /// The host's switch port keeps carrier but passes nothing.
     PortDead,
     /// The port drops what the host sends.
     PortMute,
@@ -45,47 +45,47 @@ pub(crate) enum Kind {
     Pruned,
     /// The port reaches the server, and no other trunk.
     Apart,
-    /// Its controller is down.
+    /// The host's controller is down.
     Controller,
-    /// Its management link is cut.
+    /// The host's management link is cut.
     Management,
     /// A switch that all hosts share is off.
     ManagementSwitch,
     UnderlaySwitch,
     TrunkSwitch,
-    /// It crashes, and boots with its site file and no state.
+    /// The host crashes, and boots with its site file and no state.
     EmptyDisk,
-    /// It crashes, and boots from a backup of any age.
+    /// The host crashes, and boots from a backup of any age.
     OldDisk,
-    /// It crashes, and boots with files of different ages. Its store may be damaged.
+    /// The host crashes, and boots with files of different ages. Its store may be damaged.
     TornDisk,
-    /// It crashes, and then refuses its store.
+    /// The host crashes, and boots with a damaged store.
     DamagedStore,
-    /// It crashes, and boots with the state folder of another gateway.
+    /// The host crashes, and boots with the state folder of another gateway.
     ClonedState,
-    /// The same, with that gateway's node file too. Packets for their addresses reach the original.
+    /// Like `ClonedState`, with that gateway's node file too. Packets for the shared addresses reach the original.
     ClonedDisk,
-    /// It can write only to the log's reserve.
+    /// The host can write only to the log's reserved space.
     FullDisk,
-    /// It can write nothing, and follows the log in memory.
+    /// The host can write nothing, and follows the log in memory.
     HungDisk,
-    /// The operator stops it, and moves `state/cluster` aside.
+    /// The operator stops the host, and moves `state/cluster` aside.
     Refound,
     /// `sluice cluster forward-alone`, and at the end `--undo`.
     ForwardAlone,
-    /// It joins the original cluster.
+    /// The host joins the original cluster.
     Join,
     /// `sluice cluster remove`.
     Remove,
     DeleteTrunk,
-    /// The operator deletes the trunks of all other hosts from its cluster's site.
+    /// The operator deletes the trunks of all other hosts from the site of this host's cluster.
     DeleteOtherTrunks,
     /// An end host replays and forges claims.
     Forgery,
 }
 
 impl Kind {
-    /// What the failure of a shared switch is for each host.
+    /// Returns the per-host fault that the failure of a shared switch causes.
     pub(crate) const fn on_each_host(self) -> Option<Self> {
         match self {
             Self::ManagementSwitch => Some(Self::Management),
@@ -138,7 +138,7 @@ pub(crate) struct Fault {
     pub(crate) kind: Kind,
     pub(crate) host: usize,
     pub(crate) begin: u64,
-    /// `None`: it lasts.
+    /// When the fault ends; `None` if it is permanent.
     pub(crate) end: Option<u64>,
 }
 
@@ -152,7 +152,7 @@ pub(crate) enum Class {
     Link,
     /// An underlay fails for long enough that the other gateway takes over, and is repaired.
     UnderlayReturns,
-    /// Drills, also of one gateway while that of the other is not over.
+    /// Drills, including one that begins while the other gateway's drill is still running.
     Drills,
     /// The new forwarder's trunk flaps just after a drain.
     FlapAfterDrain,
@@ -160,7 +160,7 @@ pub(crate) enum Class {
     LastGateway,
     /// All gateways lose the underlay.
     NoUnderlay,
-    /// All gateways are drained. One restarts after the other is called back, perhaps without claims or a store to go by.
+    /// All gateways are drained. One restarts after the other is undrained, perhaps without claims or a usable store.
     Vacancy,
     /// Any two faults.
     Two,
@@ -170,7 +170,7 @@ pub(crate) enum Class {
     TwoDrains,
     /// One switch port passes nothing, both ways or one way.
     Silent,
-    /// The same in a network without traffic, where only a third trunk can tell which port it is.
+    /// A silent switch port in an idle network, where only a third trunk can identify the port.
     SilentAndQuiet,
     /// A switch port lacks a VLAN, or does not reach the other trunks.
     Misconfigured,
@@ -188,17 +188,17 @@ pub(crate) enum Class {
     WhileCompiling,
     /// Any two faults during a stream of changes.
     TwoAmidChanges,
-    /// Any two faults, on gateways that are one VTEP to an external one.
+    /// Any two faults, on gateways that appear as one anycast VTEP to an external VTEP.
     Anycast,
     /// The management switch fails.
     NoManagement,
-    /// Then a gateway or its trunk fails too.
+    /// The management switch fails, and then a gateway or its trunk.
     NoManagementAndOther,
     /// Shared switches fail twice, and a gateway has a fault.
     Switches,
     /// A gateway boots from an empty, old, torn or cloned disk, with or without management.
     WrongDisk,
-    /// The same between two other faults.
+    /// A gateway boots from a wrong disk between two other faults.
     WrongDiskAndOther,
     /// Two faults while a disk is full or hung.
     FullDisk,
@@ -208,44 +208,44 @@ pub(crate) enum Class {
     Shrinking,
     /// The last gateway founds a new cluster.
     Refounded,
-    /// The last gateway is told to forward alone.
+    /// The operator runs `forward-alone` on the last gateway.
     Alone,
     /// Without a witness, a gateway gives its VLANs up.
     TwoBoxes,
     /// Without a witness, any three faults come and go.
     TwoBoxesAndThree,
-    /// A gateway stops in order while the witness is down.
+    /// A gateway stops cleanly while the witness is down.
     WitnessDown,
     /// An end host replays and forges claims.
     Forgery,
-    /// The same during two faults.
+    /// An end host replays and forges claims during two faults.
     ForgeryAndOther,
     /// Any three faults come and go while the witness or the management switch stays off.
     Degraded,
 }
 
-/// Which gateways are expected to forward in the end, of those that run, have a trunk and are not drained.
+/// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Promise {
-    /// Those that reach a majority of the original cluster.
+pub(crate) enum Expectation {
+    /// The gateways that reach a majority of the original cluster.
     Majority,
-    /// All.
+    /// All such gateways.
     Survivor,
-    /// None.
+    /// No gateway is required to forward.
     Nothing,
 }
 
 /// Faults whose times count from a step of the cluster: a commit, or a gateway's decision to compile.
 #[derive(Clone, Debug)]
 pub(crate) struct Trigger {
-    /// When the counting begins.
+    /// The time from which cluster steps are counted.
     pub(crate) from: u64,
     pub(crate) steps: u64,
     pub(crate) faults: Vec<Fault>,
 }
 
 impl Class {
-    /// The others have a [`Script`].
+    /// Whether the class tests only leases. The other classes have a [`Script`].
     pub(crate) const fn is_about_leases(self) -> bool {
         self as u8 <= Self::Anycast as u8
     }
@@ -271,14 +271,14 @@ pub(crate) struct Plan {
     pub(crate) timers: Failover,
     pub(crate) faults: Vec<Fault>,
     pub(crate) trigger: Option<Trigger>,
-    pub(crate) promise: Promise,
-    /// From then on no VLAN lacks a forwarder for longer than a hand-over takes.
+    pub(crate) expectation: Expectation,
+    /// The time from which no VLAN may lack a forwarder for longer than a hand-over takes.
     pub(crate) seamless_from: Option<u64>,
 }
 
 impl Plan {
-    /// Every fourth seed has slow timers. Heartbeats take most of the CPU time, so in classes that depend little on
-    /// their rate, every second seed sends a quarter as many.
+    /// Draws a plan. Every fourth seed has slow timers. Heartbeats take most of the CPU time, so in classes that depend
+    /// little on their rate, every second seed sends a quarter as many.
     pub(crate) fn new(class: Class, seed: u64, random: &mut Random) -> Self {
         let timers = match seed % 4 {
             0 => Failover::DEFAULT,
@@ -319,14 +319,14 @@ impl Plan {
             _ if class.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
             _ => &[Layout::Pair],
         };
-        let promise = match class {
+        let expectation = match class {
             Class::NoManagement
             | Class::NoManagementAndOther
             | Class::Refounded
             | Class::Alone
             | Class::WitnessDown
-            | Class::Degraded => Promise::Survivor,
-            _ => Promise::Majority,
+            | Class::Degraded => Expectation::Survivor,
+            _ => Expectation::Majority,
         };
         let (layout, arbitration) = (random.pick(layouts), Arbitration::Majority);
         let mut plan = Self {
@@ -337,7 +337,7 @@ impl Plan {
             faults: Vec::new(),
             trigger: None,
             seamless_from: None,
-            promise,
+            expectation,
         };
         match plan.draw(random) {
             Some(faults) => plan.faults = faults,
@@ -354,8 +354,8 @@ impl Plan {
         self.class == Class::Anycast
     }
 
-    /// The places that have VMs.
-    pub(crate) fn places(&self) -> impl Iterator<Item = usize> + use<> {
+    /// Returns the locations that have VMs.
+    pub(crate) fn vm_locations(&self) -> impl Iterator<Item = usize> + use<> {
         self.layout.forwarding_hosts().chain(self.has_anycast().then_some(EXTERNAL))
     }
 
@@ -363,12 +363,12 @@ impl Plan {
         Timing::of(self.timers)
     }
 
-    /// A time that is so many milliseconds on the default timers, and grows with the slack.
+    /// Converts `ms` milliseconds on the default timers to nanoseconds, scaled with the slack.
     pub(crate) fn scaled(&self, ms: u64) -> u64 {
         ms * MS + ms * u64::try_from(self.timing().slack.as_nanos()).unwrap() / 300
     }
 
-    /// By then the cluster has gone from the static election to an assignment with backups.
+    /// Returns the time by which the cluster has gone from the static election to an assignment with backups.
     pub(crate) fn ready(&self) -> u64 {
         self.scaled(1600)
     }
@@ -378,13 +378,13 @@ impl Plan {
         self.faults.iter().map(|fault| fault.end.unwrap_or(fault.begin)).max().unwrap_or(0)
     }
 
-    /// By then all that follows from the faults is over. Claims wait longer than leases do.
+    /// Returns the time by which all effects of the faults are over. Claims take longer than leases.
     pub(crate) fn end(&self) -> u64 {
         self.last_change()
-            + self.scaled(if self.promise == Promise::Survivor { 6000 } else { 4500 })
+            + self.scaled(if self.expectation == Expectation::Survivor { 6000 } else { 4500 })
     }
 
-    /// When a host begins to compile a change of the site, and for how long.
+    /// Returns the start time and duration of each compile of a site change.
     pub(crate) fn changes(&self, random: &mut Random) -> Vec<(u64, u64)> {
         match self.class {
             Class::WhileCompiling => vec![(self.ready() - MS, self.scaled(900))],
@@ -398,72 +398,74 @@ impl Plan {
         }
     }
 
-    /// `None`: the class has a [`Script`].
+    /// Draws random faults for the class; `None` if the class has a [`Script`].
     fn draw(&self, random: &mut Random) -> Option<Vec<Fault>> {
         let one = random.pick(&[0, 1]);
         let (other, start) = (1 - one, self.ready() + random.below(10 * MS));
         let within = |random: &mut Random, from, to| {
             self.scaled(from) + random.below(self.scaled(to - from))
         };
-        let lasting = |kind, host, after| Fault { kind, host, begin: start + after, end: None };
-        let passing = |kind, host, after, lasts| Fault {
+        let permanent = |kind, host, after| Fault { kind, host, begin: start + after, end: None };
+        let temporary = |kind, host, after, lasts| Fault {
             end: Some(start + after + lasts),
-            ..lasting(kind, host, after)
+            ..permanent(kind, host, after)
         };
         Some(match self.class {
             Class::Switchover => {
                 let lasts = within(random, 300, 3000);
-                vec![random.pick(&[lasting(Drain, one, 0), passing(Drain, one, 0, lasts)])]
+                vec![random.pick(&[permanent(Drain, one, 0), temporary(Drain, one, 0, lasts)])]
             }
             Class::Process => vec![self.any(&KINDS[..7], start, random)],
             Class::Link => vec![self.any(&[Trunk, Dark, Blackhole], start, random)],
             Class::UnderlayReturns => {
-                vec![passing(random.pick(&[Dark, Blackhole]), one, 0, within(random, 600, 1500))]
+                vec![temporary(random.pick(&[Dark, Blackhole]), one, 0, within(random, 600, 1500))]
             }
             Class::Drills => {
                 let before = random.pick(&[Drill, Drill, Drain, Stop]);
                 let kind = random.pick(&[Drill, if before == Drill { Drill } else { TrunkDrill }]);
                 let after = within(random, 50, 1800);
                 let after = random.pick(&[after, after / 8]);
-                vec![passing(before, other, 0, self.scaled(40)), lasting(kind, one, after)]
+                vec![temporary(before, other, 0, self.scaled(40)), permanent(kind, one, after)]
             }
             Class::FlapAfterDrain => {
-                let flap = passing(Trunk, other, within(random, 20, 1000), within(random, 15, 500));
-                vec![lasting(Drain, one, 0), flap]
+                let flap =
+                    temporary(Trunk, other, within(random, 20, 1000), within(random, 15, 500));
+                vec![permanent(Drain, one, 0), flap]
             }
             Class::LastGateway => {
-                let flap = passing(Trunk, other, within(random, 0, 500), within(random, 15, 500));
-                vec![lasting(random.pick(&[Crash, Drain, Trunk]), one, 0), flap]
+                let flap = temporary(Trunk, other, within(random, 0, 500), within(random, 15, 500));
+                vec![permanent(random.pick(&[Crash, Drain, Trunk]), one, 0), flap]
             }
             Class::NoUnderlay => {
                 let after = random.pick(&[0, 0, self.scaled(500)]);
-                let mut lose = |host, after| lasting(random.pick(&[Dark, Blackhole]), host, after);
+                let mut lose =
+                    |host, after| permanent(random.pick(&[Dark, Blackhole]), host, after);
                 vec![lose(one, 0), lose(other, after)]
             }
             Class::TwoDrains => {
                 let first = random.pick(&[0, 1, 2]);
                 vec![
-                    lasting(Drain, first, 0),
-                    lasting(Drain, (first + 1 + one) % 3, within(random, 0, 400)),
+                    permanent(Drain, first, 0),
+                    permanent(Drain, (first + 1 + one) % 3, within(random, 0, 400)),
                 ]
             }
             Class::Vacancy => self.vacancy(one, start, random),
-            Class::WhileCompiling => vec![lasting(Crash, one, 0)],
+            Class::WhileCompiling => vec![permanent(Crash, one, 0)],
             Class::Two | Class::Anycast | Class::ProbedTwo | Class::TwoAmidChanges => {
                 self.several(&[&KINDS, &KINDS], start, random)
             }
             Class::Three => self.several(&[&KINDS, &KINDS, &KINDS], start, random),
             Class::NoController => {
                 let both = [
-                    lasting(Controller, one, 0),
-                    lasting(Controller, other, random.pick(&[0, self.scaled(500)])),
+                    permanent(Controller, one, 0),
+                    permanent(Controller, other, random.pick(&[0, self.scaled(500)])),
                 ];
                 both[..random.pick(&[1, 2])].to_vec()
             }
             Class::ControllerAndOther => self.several(&[&[Controller], &KINDS], start, random),
             Class::Silent => vec![self.any(&SILENT, start, random)],
-            Class::SilentAndQuiet => vec![lasting(random.pick(&SILENT), one, self.scaled(500))],
-            Class::Misconfigured => vec![lasting(random.pick(&[Pruned, Apart]), one, 0)],
+            Class::SilentAndQuiet => vec![permanent(random.pick(&SILENT), one, self.scaled(500))],
+            Class::Misconfigured => vec![permanent(random.pick(&[Pruned, Apart]), one, 0)],
             Class::SilentAndOther => self.several(&[&SILENT, &KINDS], start, random),
             Class::PortsAndOther => self.several(
                 &[&SILENT, &[PortDead, PortMute, Pruned, Apart], &KINDS],

@@ -8,10 +8,10 @@ use failover::claims::{Basis, Claim, Flags, Run};
 use crate::site::{self, HOSTS};
 use crate::support::Random;
 use crate::traffic::FABRIC;
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
 impl World {
-    /// Sends one frame, and goes on until the run ends.
+    /// Sends one replayed or forged claim, and schedules the next.
     pub(crate) fn forge(&mut self) {
         let recorded: Vec<_> = self.trunk_claims.iter().collect();
         let newest = recorded.len().saturating_sub(4);
@@ -22,11 +22,11 @@ impl World {
             payload = altered(claim, &mut self.random).seal(None).into();
         }
         self.flood_claim(FABRIC, vlan, &payload);
-        self.soon(0, self.plan.scaled(60), Happening::Forge);
+        self.soon(0, self.plan.scaled(60), SimEvent::Forge);
     }
 }
 
-/// The echoes stay, so the claim looks fresh.
+/// Randomizes a claim. The echoes are kept, so that the claim looks fresh.
 fn altered(claim: Claim, random: &mut Random) -> Claim {
     let [is_listening, is_settled, has_resigned, is_leaving, is_for_sibling] =
         std::array::from_fn(|_| random.pick(&[true, false]));

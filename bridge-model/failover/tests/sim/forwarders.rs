@@ -1,4 +1,4 @@
-//! Who forwards each VLAN by true time, and when two hosts do.
+//! Tracks, in true time, which host forwards each VLAN, and detects when two hosts do.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use crate::world::World;
 /// The longest gap of a fail-over or a hand-over, in milliseconds on the default timers.
 const HAND_OVER: u64 = 400;
 
-/// A VLAN has got another forwarder.
+/// A change of a VLAN's forwarder.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Move {
     pub(crate) at: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Forwarders {
     pub(crate) moves: Vec<Move>,
     /// The first time that a VLAN had two forwarders, other than in a split brain.
     pub(crate) overlap: Option<String>,
-    /// When VLANs had two forwarders within the first limit of `docs/design/claims.md`.
+    /// The periods in which a VLAN had two forwarders as allowed by the first limit in `docs/design/claims.md`.
     pub(crate) split_brains: Vec<Range<u64>>,
     /// The first outage after [`Plan::seamless_from`](crate::faults::Plan::seamless_from).
     pub(crate) outage: Option<String>,
@@ -36,8 +36,8 @@ pub(crate) struct Forwarders {
 }
 
 impl World {
-    /// Notes until when a host forwards, and whether another one does too.
-    pub(crate) fn judge(&mut self, host: usize) {
+    /// Records until when a host forwards each VLAN, and any overlap with another host.
+    pub(crate) fn record_forwarding(&mut self, host: usize) {
         for vlan in 0..2 {
             let until =
                 self.data_plane(host).map_or(0, |plane| match plane.workers.forwards_until(vlan) {
@@ -101,12 +101,12 @@ impl World {
         } else if let Some(last) = split_brains.last_mut().filter(|last| last.contains(&now)) {
             last.end = now + 11 * MS;
         } else {
-            // Frames are under way, and the next look may be a tick away.
+            // Allow for frames in flight, and for the next check being a tick away.
             split_brains.push(now - 2 * MS..now + 11 * MS);
         }
     }
 
-    /// With a witness and intact disks, no loss of paths excuses two forwarders.
+    /// Whether a split brain is allowed. With a witness and intact disks, no loss of paths excuses two forwarders.
     fn may_split(&self) -> bool {
         match self.plan.arbitration {
             Arbitration::Majority => self.plan.class == Class::WrongDiskAndOther,
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Running gateways that regain contact have a round of claims and some compiles to end a conflict.
+    /// Gives running gateways that regain contact one round of claims and a few compiles to end a conflict.
     pub(crate) fn note_contacts(&mut self, host: usize) {
         let round = u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap() / 5;
         for other in self.plan.layout.gateways() {

@@ -7,13 +7,13 @@ use crate::faults::{Fault, Kind, POWER_OFF};
 use crate::process::Task;
 use crate::site::{self, HOSTS};
 use crate::support::MS;
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
 impl World {
     pub(crate) fn schedule(&mut self, fault: Fault) {
-        self.at(fault.begin, Happening::Begin(fault));
+        self.at(fault.begin, SimEvent::Begin(fault));
         if let Some(end) = fault.end {
-            self.at(end, Happening::End(fault));
+            self.at(end, SimEvent::End(fault));
         }
     }
 
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// The operator repeats these commands until they succeed.
+    /// Runs an operator command, and retries it until it succeeds.
     pub(crate) fn command(&mut self, kind: Kind, host: usize) {
         let done = match kind {
             Kind::Undrain => self.commit(ORIGINAL, Action::Undrain(self.member(host))).map(drop),
@@ -92,7 +92,7 @@ impl World {
             _ => Some(()),
         };
         if done.is_none() {
-            self.at(self.now + 100 * MS, Happening::Command(kind, host));
+            self.at(self.now + 100 * MS, SimEvent::Command(kind, host));
         }
     }
 
@@ -103,7 +103,7 @@ impl World {
         Some(())
     }
 
-    /// The number of `host` in the original cluster.
+    /// Returns the member ID of `host` in the original cluster.
     pub(crate) fn member(&self, host: usize) -> NodeId {
         let member = self.clusters[ORIGINAL].state.members.by_name(&site::name(host));
         member.map_or(site::id(host), |member| member.id)

@@ -1,5 +1,5 @@
-//! Whole clusters in virtual time, from a seed: the machines and the compiler that ship, between models of threads,
-//! workers, networks and the log. `./scripts/sim --failover` runs many seeds.
+//! Deterministic simulation of whole clusters in virtual time. It runs the production state machines and compiler
+//! against models of threads, workers, networks and the log. `./scripts/sim --failover` runs many seeds.
 
 #[cfg(test)]
 mod checks;

@@ -12,7 +12,7 @@ use crate::site::{self, EXTERNAL, HOSTS, Layout, VOTERS};
 use crate::support::MS;
 use crate::traffic::{BROADCAST, FABRIC, Frame};
 use crate::workers::{Ingress, Mark};
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
 /// How long BFD takes to declare a peer down.
 const BFD_DETECTION: u64 = 300 * MS;
@@ -59,7 +59,7 @@ impl World {
     fn deliver(&mut self, from: usize, to: usize, task: Task) {
         let is_lost = self.has(from, &[Kind::Loss]) && self.random.below(5) == 0;
         if self.share_key(from, to) && !is_lost {
-            self.transmit(Happening::Task(to, None, task));
+            self.transmit(SimEvent::Task(to, None, task));
         }
     }
 
@@ -85,7 +85,7 @@ impl World {
                 let to = site::index_at(*address);
                 if self.has_underlay(from) && self.has_underlay(to) {
                     let task = Task::Claim(Source::Underlay(site::vtep(from)), payload);
-                    self.transmit(Happening::Task(to, None, task));
+                    self.transmit(SimEvent::Task(to, None, task));
                 }
             }
             Destination::Trunk(_, vid) => {
@@ -96,8 +96,8 @@ impl World {
         }
     }
 
-    pub(crate) fn is_external(&self, place: usize) -> bool {
-        self.plan.has_anycast() && place == EXTERNAL
+    pub(crate) fn is_external(&self, location: usize) -> bool {
+        self.plan.has_anycast() && location == EXTERNAL
     }
 
     pub(crate) fn tunnel(&mut self, from: usize, to: usize, mark: Mark, frame: Frame) {
@@ -107,7 +107,7 @@ impl World {
         if self.is_external(to) {
             self.ledger.arrive(to, frame);
         } else if self.has_underlay(to) {
-            self.transmit(Happening::Task(
+            self.transmit(SimEvent::Task(
                 to,
                 None,
                 Task::Frame(Ingress::Tunnel(from, mark), frame),
@@ -127,7 +127,8 @@ impl World {
         }
     }
 
-    /// The two ends of a session come up at different times, further apart where threads may be late.
+    /// Returns whether `host` sees its BFD session to `peer` as up. The two ends come up at different times, further
+    /// apart on slow timers.
     pub(crate) fn bfd(&mut self, host: usize, peer: usize) -> bool {
         let works = self.has_underlay(host) && self.has_underlay(peer);
         let (is_up, follows_at) = &mut self.hosts[host].bfd[peer];
@@ -146,7 +147,7 @@ impl World {
         *is_up
     }
 
-    /// The link watchdog takes the trunk of a dead process down.
+    /// Whether the host's trunk has carrier. The link watchdog takes the trunk of a dead process down.
     pub(crate) fn has_trunk(&self, host: usize) -> bool {
         let is_gateway = self.plan.layout.gateways().contains(&host);
         is_gateway && self.is_running(host) && !self.has(host, &[Kind::Trunk])
@@ -160,7 +161,7 @@ impl World {
 
     pub(crate) fn flood_probe(&mut self, from: usize, probe: Probe) {
         for host in self.receivers(from, site::vlan(probe.vid), None) {
-            self.transmit(Happening::Task(host, None, Task::Probe(probe)));
+            self.transmit(SimEvent::Task(host, None, Task::Probe(probe)));
         }
     }
 
@@ -168,7 +169,7 @@ impl World {
         for host in self.receivers(from, vlan, None) {
             let trunk = self.plan.layout.trunk(self.hosts[host].disk.name);
             let task = Task::Claim(Source::Trunk(trunk, site::vids()[vlan]), Rc::clone(payload));
-            self.transmit(Happening::Task(host, None, task));
+            self.transmit(SimEvent::Task(host, None, task));
         }
     }
 
@@ -181,20 +182,20 @@ impl World {
             self.ledger.arrive(FABRIC, frame);
         }
         for host in self.receivers(from, frame.vlan, known) {
-            self.transmit(Happening::Task(host, None, Task::Frame(Ingress::Trunk, frame)));
+            self.transmit(SimEvent::Task(host, None, Task::Frame(Ingress::Trunk, frame)));
         }
     }
 
     /// In mode `mlag` all trunks are one port of the switch, which is numbered 0.
-    fn switch_port(&self, place: usize) -> usize {
-        if self.plan.layout == Layout::Mlag && place != FABRIC { 0 } else { place }
+    fn switch_port(&self, location: usize) -> usize {
+        if self.plan.layout == Layout::Mlag && location != FABRIC { 0 } else { location }
     }
 
     fn switch_takes(&self, from: usize, vlan: usize) -> bool {
         from == FABRIC || self.has_trunk(from) && self.port_takes(from, vlan)
     }
 
-    /// The hosts to which the switch sends a frame: by the `known` port, or else by all.
+    /// Returns the hosts to which the switch sends a frame: the `known` port, or all ports if it is unknown.
     fn receivers(&mut self, from: usize, vlan: usize, known: Option<usize>) -> Vec<usize> {
         let is_lag = self.plan.layout == Layout::Mlag;
         let receives = |&host: &usize| {

@@ -14,7 +14,7 @@ use failover::switchover::digest::FrameDigest;
 use crate::process::{Io, Output, Task};
 use crate::site;
 
-/// What the heartbeat threads exchange.
+/// A message between heartbeat threads.
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
     Heartbeat(Box<Heartbeat>),
@@ -86,7 +86,8 @@ impl Paths {
         io.outputs.push(Output::Send(host, task(management(self.me), message)));
     }
 
-    /// The lease machine discards copies of heartbeats itself.
+    /// Whether a datagram is the second copy of a message. Heartbeats are exempt, because the lease machine discards
+    /// their copies itself.
     pub(crate) fn is_copy(&mut self, Datagram { path, tag, message }: &Datagram) -> bool {
         !matches!(message, Message::Heartbeat(_))
             && !self.duplicates.is_first(*path, &u128::from(*tag).to_be_bytes())
@@ -94,14 +95,14 @@ impl Paths {
 
     pub(crate) fn notify(&mut self, io: &mut Io<'_>, state: &Replicated, overview: &Overview) {
         let failed = (overview.committed, overview.failed.clone());
-        let (notice, hosts) = self.notifier.turn(io.own, failed, &self.hosts);
+        let (notice, hosts) = self.notifier.poll(io.own, failed, &self.hosts);
         for host in hosts {
             let task = Task::Notice(notice.seal(secret(state, self.me).unwrap()));
             io.outputs.push(Output::SendByUnderlay(site::index_at(host), task));
         }
     }
 
-    pub(crate) fn hear_notice(&mut self, state: Option<&Replicated>, notice: &[u8]) {
-        self.notices.hear(notice, |member| secret(state?, member));
+    pub(crate) fn receive_notice(&mut self, state: Option<&Replicated>, notice: &[u8]) {
+        self.notices.receive(notice, |member| secret(state?, member));
     }
 }

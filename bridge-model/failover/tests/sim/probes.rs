@@ -1,4 +1,4 @@
-//! The control thread's part in trunk probing, and what a switch port with a silent fault lets through.
+//! Models the control thread's part in trunk probing, and the frames that a faulty switch port passes.
 
 use std::time::Duration;
 
@@ -36,16 +36,16 @@ impl Probes {
         self.prober.handle(now, Event::Configured(host));
     }
 
-    pub(crate) fn take_probe(&mut self, now: Duration, probe: Probe) {
+    pub(crate) fn record_probe(&mut self, now: Duration, probe: Probe) {
         self.prober.handle(now, Event::Probe(&self.trunk, probe));
     }
 
-    pub(crate) fn take_report(&mut self, now: Duration, report: Report) {
+    pub(crate) fn record_report(&mut self, now: Duration, report: Report) {
         self.prober.handle(now, Event::Report(report));
     }
 
-    /// Only frames of a VLAN that the trunk does not forward are sampled, which shows their addresses.
-    pub(crate) fn take_frame(&mut self, now: Duration, frame: Frame, forwards_until: Duration) {
+    /// Counts a data frame. Only frames of a VLAN that the trunk does not forward are sampled with their addresses.
+    pub(crate) fn record_frame(&mut self, now: Duration, frame: Frame, forwards_until: Duration) {
         self.counters.data += 1;
         if self.prober.is_in_doubt(&self.trunk) {
             let is_physical_flood =
@@ -69,12 +69,12 @@ impl Probes {
 }
 
 impl World {
-    /// Whether the switch takes what a port's host sends.
+    /// Whether the switch accepts frames from the host on `port`.
     pub(crate) fn port_takes(&self, port: usize, vlan: usize) -> bool {
         !self.has(port, &[Kind::PortDead, Kind::PortMute]) && self.port_carries(port, vlan)
     }
 
-    /// Whether the switch delivers to a port what has come in by `from`, a port or the server's.
+    /// Whether the switch delivers to `port` the frames from `from`, which is a host's port or the server's.
     pub(crate) fn port_delivers(&self, from: usize, port: usize, vlan: usize) -> bool {
         let is_apart =
             from < site::HOSTS && [from, port].iter().any(|one| self.has(*one, &[Kind::Apart]));
@@ -90,7 +90,7 @@ impl World {
     /// The conditions that trunk probes raise on a host.
     pub(crate) fn probe_reasons(&self, host: usize) -> Vec<&'static str> {
         let plane = self.data_plane(host);
-        let troubles = plane.into_iter().flat_map(|plane| plane.probes.prober.troubles());
-        troubles.map(|(_, trouble)| trouble.reason().word()).collect()
+        let problems = plane.into_iter().flat_map(|plane| plane.probes.prober.problems());
+        problems.map(|(_, problem)| problem.reason().word()).collect()
     }
 }

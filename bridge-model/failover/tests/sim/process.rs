@@ -24,22 +24,22 @@ use crate::traffic::Frame;
 use crate::workers::{Image, Ingress, Mark};
 use crate::world::Surroundings;
 
-/// Something for a process to do.
+/// A unit of work scheduled on a process.
 #[derive(Debug)]
 pub(crate) enum Task {
-    /// What its threads do every 10 ms.
+    /// The periodic work of the process's threads, every 10 ms.
     Tick,
-    /// A turn of the heartbeat thread.
-    Turn,
+    /// An iteration of the heartbeat thread.
+    Heartbeat,
     Datagram(Box<Datagram>),
     Notice(Vec<u8>),
-    /// The log has answered a proposal. If that registered this run, with its index.
+    /// The log has answered a proposal. Carries the log index if the proposal registered this run.
     Answer(Option<u64>),
-    /// A turn of the control thread.
+    /// An iteration of the control thread.
     Control,
-    /// A turn of the takeover thread.
+    /// An iteration of the takeover thread.
     Takeover,
-    /// The site changes, and its compile takes so many microseconds.
+    /// The site changes, and its compile takes this many microseconds.
     Change(u64),
     /// A compile has ended.
     Publish,
@@ -50,37 +50,37 @@ pub(crate) enum Task {
     Frame(Ingress, Frame),
     Probe(Probe),
     TrunkReport(Box<Report>),
-    /// A turn of the claims thread.
+    /// An iteration of the claims thread.
     Claims,
     Claim(Source, Rc<[u8]>),
-    /// The operator gives the command, or undoes it.
+    /// The operator runs `forward-alone`, or undoes it.
     ForwardAlone(bool),
     /// The host has joined another cluster.
     Joined(Identity),
-    /// SIGTERM.
+    /// The process receives SIGTERM.
     Stop,
     /// The leases are handed over, and the claims follow.
     Leave,
     Exit,
 }
 
-/// What a process does to the world.
+/// An effect of a process on the simulated world.
 #[derive(Debug)]
 pub(crate) enum Output {
-    /// After so many nanoseconds.
+    /// Schedule a task after this many nanoseconds.
     Later(u64, Task),
     /// A datagram to another member, over the management network.
     Send(usize, Task),
     SendByUnderlay(usize, Task),
-    /// For its own heartbeat thread to send.
+    /// A trunk report for the process's own heartbeat thread to send.
     TrunkReport(NodeId, Box<Report>),
     Claim(Destination, Rc<[u8]>),
     Propose(Box<replicated::Action>),
-    /// An order for its own heartbeat thread.
-    Tell(member::Event),
+    /// An event for the process's own heartbeat thread.
+    ToMember(member::Event),
     Trunk(Frame),
     Probe(Probe),
-    /// Trunk probes have withdrawn its trunk.
+    /// Trunk probes have withdrawn the host's trunk.
     Withdrawn,
     Vm(Frame),
     Tunnel(usize, Mark, Frame),
@@ -96,7 +96,7 @@ pub(crate) enum Output {
 #[derive(Debug)]
 pub(crate) struct Io<'a> {
     pub(crate) now: u64,
-    /// The same on the host's clock.
+    /// The current time on the host's own clock.
     pub(crate) own: Duration,
     pub(crate) clock: Clock,
     pub(crate) random: &'a mut Random,
@@ -104,7 +104,7 @@ pub(crate) struct Io<'a> {
 }
 
 impl Io<'_> {
-    /// Has a task run after `least` to `most` microseconds.
+    /// Schedules a task after `least` to `most` microseconds.
     pub(crate) fn soon(&mut self, least: u64, most: u64, task: Task) {
         let delay = self.random.between(least * 1000, most * 1000);
         self.outputs.push(Output::Later(delay, task));
@@ -116,7 +116,7 @@ pub(crate) struct Process {
     me: NodeId,
     role: MemberRole,
     member: Member,
-    next_turn: u64,
+    next_iteration: u64,
     heartbeats: Vec<Heartbeat>,
     orders: Vec<member::Event>,
     pub(crate) overview: Arc<Overview>,
@@ -130,9 +130,9 @@ pub(crate) struct Process {
     contacts: BTreeSet<NodeId>,
     pub(crate) paths: Paths,
     pub(crate) status: Status,
-    /// What a host without heartbeats has been told by the others.
-    hearsay: Failed,
-    hearsay_generation: Generation,
+    /// The failures that other members have reported to a host without heartbeats.
+    reported: Failed,
+    reported_generation: Generation,
     pub(crate) data_plane: Option<DataPlane>,
 }
 
@@ -143,7 +143,7 @@ impl Process {
             me,
             role,
             member: if data_plane.is_some() { Member::default() } else { Member::witness() },
-            next_turn: u64::MAX,
+            next_iteration: u64::MAX,
             heartbeats: Vec::new(),
             orders: Vec::new(),
             overview: Arc::default(),
@@ -156,18 +156,18 @@ impl Process {
             contacts: BTreeSet::new(),
             paths: Paths::new(me),
             status: Status::default(),
-            hearsay: Failed::default(),
-            hearsay_generation: Generation(0),
+            reported: Failed::default(),
+            reported_generation: Generation(0),
             data_plane,
         }
     }
 
     pub(crate) fn run(&mut self, io: &mut Io<'_>, task: Task) {
         match task {
-            Task::Turn if io.now >= self.next_turn => self.turn(io),
-            Task::Turn => {}
+            Task::Heartbeat if io.now >= self.next_iteration => self.run_heartbeat_thread(io),
+            Task::Heartbeat => {}
             Task::Datagram(datagram) => self.receive(io, *datagram),
-            Task::Notice(notice) => self.paths.hear_notice(self.state.as_deref(), &notice),
+            Task::Notice(notice) => self.paths.receive_notice(self.state.as_deref(), &notice),
             Task::Answer(_) if self.incarnation.is_some() => {
                 self.coordinate(io, coordinator::Event::Answered);
             }
@@ -196,32 +196,32 @@ impl Process {
         }
         match datagram.message {
             Message::Heartbeat(heartbeat) => {
-                self.tell(io, member::Event::Heard(heartbeat.from, datagram.path));
+                self.send_to_member(io, member::Event::Heard(heartbeat.from, datagram.path));
                 self.heartbeats.push(*heartbeat);
             }
-            Message::Digests(frames) => self.tell(io, member::Event::Digests(frames)),
+            Message::Digests(frames) => self.send_to_member(io, member::Event::Digests(frames)),
             Message::TrunkReport(report) => self.run(io, Task::TrunkReport(report)),
         }
     }
 
-    pub(crate) fn tell(&mut self, io: &mut Io<'_>, event: member::Event) {
+    pub(crate) fn send_to_member(&mut self, io: &mut Io<'_>, event: member::Event) {
         self.orders.push(event);
         self.wake(io, io.now);
     }
 
-    /// The thread runs a little after it is due.
+    /// Schedules the heartbeat thread for `at`, plus a small random delay.
     fn wake(&mut self, io: &mut Io<'_>, at: u64) {
-        if at < self.next_turn {
-            self.next_turn = at;
+        if at < self.next_iteration {
+            self.next_iteration = at;
             let late = io.random.below(MS / 10);
-            io.outputs.push(Output::Later(at - io.now + late, Task::Turn));
+            io.outputs.push(Output::Later(at - io.now + late, Task::Heartbeat));
         }
     }
 
-    fn turn(&mut self, io: &mut Io<'_>) {
-        let first = member::Event::Turn(std::mem::take(&mut self.heartbeats));
+    fn run_heartbeat_thread(&mut self, io: &mut Io<'_>) {
+        let first = member::Event::BeginIteration(std::mem::take(&mut self.heartbeats));
         let orders = std::mem::take(&mut self.orders);
-        for event in [first].into_iter().chain(orders).chain([member::Event::TurnEnded]) {
+        for event in [first].into_iter().chain(orders).chain([member::Event::EndIteration]) {
             for action in self.member.handle(io.own, event) {
                 match (action, &mut self.data_plane) {
                     (member::Action::Send(heartbeat), _) => {
@@ -234,7 +234,7 @@ impl Process {
                     }
                     (member::Action::Show(overview), _) => self.overview = overview,
                     (member::Action::Deliver(frames), Some(plane)) => {
-                        plane.relay.hear(io.own, &frames);
+                        plane.relay.receive_digests(io.own, &frames);
                     }
                     (member::Action::Report(report), Some(plane)) => {
                         plane.handle(io, gateway::Event::Report(report));
@@ -243,7 +243,7 @@ impl Process {
                 }
             }
         }
-        self.next_turn = u64::MAX;
+        self.next_iteration = u64::MAX;
         if let Some(deadline) = self.member.deadline() {
             self.wake(io, io.clock.when(deadline).max(io.now + 1));
         }
@@ -270,28 +270,29 @@ impl Process {
             self.followed.replace(Arc::clone(state)).is_none_or(|old| !Arc::ptr_eq(&old, state));
         if is_new || contacts != self.contacts {
             let paths = self.paths.configure(state, &contacts);
-            self.tell(io, member::Event::Paths(paths));
+            self.send_to_member(io, member::Event::Paths(paths));
             self.contacts.clone_from(&contacts);
-            self.tell(io, member::Event::Contacts(contacts));
+            self.send_to_member(io, member::Event::Contacts(contacts));
         }
         let logged = state.members.get(self.me).map(|member| Incarnation(member.incarnation));
         let Some(incarnation) = self.incarnation.filter(|own| logged >= Some(*own)) else { return };
         self.coordinate(io, coordinator::Event::State(state, incarnation));
         if !self.role.may_vote() {
             let generation = self.coordinator.generation().unwrap_or(Generation(0));
-            if std::mem::replace(&mut self.hearsay_generation, generation) != generation {
-                self.hearsay.members.clear();
+            if std::mem::replace(&mut self.reported_generation, generation) != generation {
+                self.reported.members.clear();
             }
-            let failed = self
-                .hearsay
-                .as_told(generation, around.gossip.iter().chain(self.paths.notices.told()));
-            if std::mem::replace(&mut self.hearsay, failed.clone()) != failed {
-                self.tell(io, member::Event::Order(Order::Failed(failed)));
+            let failed = self.reported.merge_reports(
+                generation,
+                around.gossip.iter().chain(self.paths.notices.reports()),
+            );
+            if std::mem::replace(&mut self.reported, failed.clone()) != failed {
+                self.send_to_member(io, member::Event::Order(Order::Failed(failed)));
             }
             return;
         }
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.tell(io, member::Event::Begin(self.me, incarnation));
+            self.send_to_member(io, member::Event::Begin(self.me, incarnation));
         }
         self.paths.notify(io, state, &self.overview);
         let (overview, leader) = (Arc::clone(&self.overview), around.log.as_ref().map(|log| log.0));
@@ -301,7 +302,9 @@ impl Process {
     fn coordinate(&mut self, io: &mut Io<'_>, event: coordinator::Event<'_>) {
         for action in self.coordinator.handle(io.own, event) {
             match action {
-                coordinator::Action::Tell(order) => self.tell(io, member::Event::Order(order)),
+                coordinator::Action::SendOrder(order) => {
+                    self.send_to_member(io, member::Event::Order(order))
+                }
                 coordinator::Action::Propose(assignment) => {
                     io.outputs
                         .push(Output::Propose(Box::new(replicated::Action::Grant(assignment))));

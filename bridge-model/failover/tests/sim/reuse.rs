@@ -1,15 +1,15 @@
 //! The class `Reuse`: VNIs and VIDs move between bridges while hosts run different revisions.
 //!
-//! Only the order of events matters here, so this model has steps in place of time. It drives the real replicated
-//! state, quarantine and incremental compiler, and judges every path that the tables allow.
+//! Only the order of events matters here, so this model uses steps instead of time. It drives the real replicated
+//! state, quarantine and incremental compiler, and checks every path that the tables allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignment, Assignments, Line, Table};
+use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
 use bridge_model::compile::{
-    Compilation, HostView, InterfaceView, Leases, Link, MemberRoute, Numbering, Tables, compile,
+    BridgePortRoute, Compilation, HostView, InterfaceView, Leases, Link, Numbering, Tables, compile,
 };
 use bridge_model::replicated::{
     Action, Answer, Author, ClusterId, Command, Member, MemberRole, Members, NodeId, Replicated,
@@ -62,7 +62,7 @@ struct Host {
     is_old_release: bool,
     has_management: bool,
     running: Replicated,
-    /// Every state that its disk has had.
+    /// Every state that the host's disk has had.
     disks: Vec<(Replicated, Marker)>,
     ledger: Ledger,
     peers: PeerRevisions,
@@ -130,27 +130,28 @@ impl Host {
         (!self.view.peers_down.contains(&peer.name)).then_some(id)
     }
 
-    /// The VNIs that it sends to `other`, now or after a fail-over.
+    /// Returns the VNIs that this host sends to `other`, now or after a fail-over.
     fn sends(&self, other: &Self) -> BTreeSet<Vni> {
         let fids = self.tables().fids.iter();
-        let members =
-            fids.flat_map(|fid| fid.standby.iter().map(|one| &one.becomes).chain(&fid.members));
-        let vnis = members.filter_map(|member| match member.route {
-            MemberRoute::Tunnel { peer, vni } if Some(peer) == self.peer(other) => Some(vni),
+        let entries = fids.flat_map(|fid| {
+            fid.standby.iter().map(|one| &one.replacement).chain(&fid.bridge_ports)
+        });
+        let vnis = entries.filter_map(|member| match member.route {
+            BridgePortRoute::Tunnel { peer, vni } if Some(peer) == self.peer(other) => Some(vni),
             _ => None,
         });
         vnis.collect()
     }
 
-    /// Whether it accepts a VNI from `other`, with any mark that this may set.
+    /// Whether this host accepts a VNI from `other`, with any mark that `other` may set.
     fn accepts(&self, other: &Self, vni: Vni) -> bool {
         self.tables().underlay.vnis.get(&vni).zip(self.peer(other)).is_some_and(|(table, peer)| {
-            let is_speaker = table.segments.values().any(|one| one.member_of(peer).is_some());
-            table.members.contains_key(&peer) || other.is_gateway() && is_speaker
+            let is_speaker = table.segments.values().any(|one| one.ingress_port(peer).is_some());
+            table.bridge_ports.contains_key(&peer) || other.is_gateway() && is_speaker
         })
     }
 
-    /// A tenant is one lifetime of a bridge.
+    /// Returns the tenant of a VNI: one lifetime of a bridge, identified by its name and creation revision.
     fn tenant(&self, vni: Vni) -> (&Name, Revision) {
         let bridge = self.running.topology.bridges.values().find(|one| one.vni == Some(vni));
         let bridge = &bridge.unwrap().name;
@@ -158,16 +159,16 @@ impl Host {
     }
 }
 
-/// Each gateway forwards every other VID, and keeps its lease without management.
+/// Returns leases in which the two gateways forward alternating VIDs. They keep them without management.
 fn leases(host: &str) -> Leases {
     let hosts: BTreeMap<_, _> = (1..).map(NodeId).zip(HOSTS.map(name)).collect();
     let lines = NUMBERS.map(|vid| {
         let [designated, backup] = [vid, vid + 1].map(|at| NodeId(u64::from(at % 2) + 1));
-        (VlanId::new(vid).unwrap(), Line { designated, backup: Some(backup) })
+        (VlanId::new(vid).unwrap(), DfPair { designated, backup: Some(backup) })
     });
     let own = lines.iter().filter(|(_, line)| hosts[&line.designated].as_str() == host);
     let open = [(name("gw"), own.map(|(vid, _)| *vid).collect())].into();
-    let segments = [(name("gw"), Table::new(lines).unwrap())].into();
+    let segments = [(name("gw"), DfTable::new(lines).unwrap())].into();
     let assignments = Assignments::new(Assignment { segments, ..Assignment::default() }, None);
     Leases { assignments: assignments.into(), hosts, open, ..Leases::none() }
 }
@@ -198,7 +199,7 @@ impl World {
             joined: WallTime(0),
             incarnation: 0,
         };
-        let members = Members::new((1..).zip(HOSTS).map(member), []);
+        let entries = Members::new((1..).zip(HOSTS).map(member), []);
         let owners = [Some("red"), Some("green"), Some("blue"), None];
         Self {
             encapsulation: random.pick(&["vxlan", "gre"]),
@@ -207,7 +208,7 @@ impl World {
             mode,
             vnis: owners,
             vids: owners,
-            state: Replicated { cluster: CLUSTER, members, ..Replicated::default() },
+            state: Replicated { cluster: CLUSTER, members: entries, ..Replicated::default() },
             hosts: HOSTS.map(|host| Host::new(host, mode, old_release == Some(host))),
         }
     }
@@ -216,7 +217,7 @@ impl World {
         usize::try_from(self.random.below(len as u64)).unwrap()
     }
 
-    /// Creates, deletes, renumbers, swaps or relinks.
+    /// Makes a random edit: creates, deletes or renumbers a bridge, swaps VNIs, or relinks a VID.
     fn edit(&mut self) {
         let [one, other] = [(); 2].map(|()| self.index(NUMBERS.len()));
         let bridge = Some(self.random.pick(&BRIDGES));
@@ -300,31 +301,31 @@ vlanLinks: [{links}]
                 let (state, marker) = host.disks[disk].clone();
                 (host.running, host.ledger) = (state, marker.into());
                 (host.peers, host.view.peers_down) = Default::default();
-                self.tell_others(Step::TunnelDown, at);
+                self.notify_others(Step::TunnelDown, at);
             }
-            Step::Bfd | Step::Report | Step::TunnelDown => self.tell_others(step, at),
+            Step::Bfd | Step::Report | Step::TunnelDown => self.notify_others(step, at),
         }
         self.hosts.iter_mut().try_for_each(Host::compile)?;
         self.pairs().try_for_each(|(from, to)| no_tunnel_joins_two_tenants(from, to))
     }
 
-    fn tell_others(&mut self, step: Step, from: usize) {
+    fn notify_others(&mut self, step: Step, from: usize) {
         let Host { is_old_release, has_management, .. } = self.hosts[from];
         let (runs, from) = ((CLUSTER, self.hosts[from].running.revision), name(HOSTS[from]));
         for host in self.hosts.iter_mut().filter(|host| host.view.host != from) {
             match step {
                 Step::TunnelDown => {
                     host.view.peers_down.insert(from.clone());
-                    host.peers.tunnel(self.now, from.clone(), None);
+                    host.peers.record_bfd(self.now, from.clone(), None);
                 }
                 Step::Bfd => {
                     host.view.peers_down.remove(&from);
                     if !is_old_release {
-                        host.peers.tunnel(self.now, from.clone(), Some(runs));
+                        host.peers.record_bfd(self.now, from.clone(), Some(runs));
                     }
                 }
                 Step::Report if has_management && host.has_management => {
-                    host.peers.report(self.now, from.clone(), runs);
+                    host.peers.record_report(self.now, from.clone(), runs);
                 }
                 _ => {}
             }

@@ -5,7 +5,7 @@ use crate::faults::Kind::{
     EmptyDisk, Forgery, ForwardAlone, FullDisk, HungDisk, Join, Management, ManagementSwitch,
     OldDisk, Pause, Refound, Remove, Stop, TornDisk, Trunk, TrunkSwitch, UnderlaySwitch,
 };
-use crate::faults::{Class, Fault, Kind, Plan, Promise, Trigger};
+use crate::faults::{Class, Expectation, Fault, Kind, Plan, Trigger};
 use crate::site::{Arbitration, Layout, WITNESS};
 use crate::support::{MS, Random};
 
@@ -13,7 +13,7 @@ const SWITCHES: [Kind; 3] = [ManagementSwitch, UnderlaySwitch, TrunkSwitch];
 const WRONG_DISKS: [Kind; 5] = [EmptyDisk, OldDisk, TornDisk, ClonedState, ClonedDisk];
 const OF_A_GATEWAY: [Kind; 8] = [Crash, Stop, Pause, Management, Trunk, Dark, Blackhole, Drain];
 
-/// Writes the faults of a plan in the order of their beginning. Times are milliseconds on the default timers.
+/// Builds the faults of a plan in order of their start. Times are milliseconds on the default timers.
 pub(crate) struct Script<'a> {
     plan: &'a mut Plan,
     random: &'a mut Random,
@@ -28,7 +28,7 @@ impl<'a> Script<'a> {
         let (one, now) = (random.pick(&[0, 1]), plan.ready() + random.below(200 * MS));
         let mut script = Self { plan, random, now, one, other: 1 - one };
         match script.plan.class {
-            Class::NoManagement => script.lasting_or_passing(&[ManagementSwitch], 0),
+            Class::NoManagement => script.permanent_or_temporary(&[ManagementSwitch], 0),
             Class::NoManagementAndOther => script.fail_over_without_management(),
             Class::Switches => script.switches(),
             Class::WrongDisk => script.wrong_disk(),
@@ -44,9 +44,9 @@ impl<'a> Script<'a> {
             Class::Forgery | Class::ForgeryAndOther => script.forgery(),
             _ => {}
         }
-        // The clone runs in place of a gateway that is silent for good, and nothing says which of the two is the original.
+        // The clone replaces a gateway that stays silent, and nothing shows which of the two is the original.
         if script.plan.has(&[ClonedDisk]) && script.plan.arbitration != Arbitration::Majority {
-            script.plan.promise = Promise::Nothing;
+            script.plan.expectation = Expectation::Nothing;
         }
     }
 
@@ -58,7 +58,7 @@ impl<'a> Script<'a> {
         self.now += self.time(least, most);
     }
 
-    /// A time near that of a compile, of a round of claims, or of the hold time.
+    /// Returns a random duration on the scale of a compile, a round of claims, or the hold time.
     fn any_time(&mut self) -> u64 {
         let most = self.random.pick(&[60, 400, 2500]);
         self.time(15, most)
@@ -79,24 +79,24 @@ impl<'a> Script<'a> {
         self.plan.faults[fault].end = Some(self.now);
     }
 
-    fn passing(&mut self, kinds: &[Kind], host: usize) {
+    fn temporary(&mut self, kinds: &[Kind], host: usize) {
         let fault = self.begin(kinds, host);
         self.plan.faults[fault].end = Some(self.now + self.any_time());
     }
 
-    fn lasting_or_passing(&mut self, kinds: &[Kind], host: usize) {
+    fn permanent_or_temporary(&mut self, kinds: &[Kind], host: usize) {
         if self.maybe() {
             self.begin(kinds, host);
         } else {
-            self.passing(kinds, host);
+            self.temporary(kinds, host);
         }
     }
 
-    /// A passing fault of either gateway, some time later.
+    /// Adds a temporary fault of either gateway, some time later.
     fn then_any(&mut self, kinds: &[Kind]) {
         self.now += self.any_time() - self.plan.scaled(15);
         let host = self.random.pick(&[0, 1]);
-        self.passing(kinds, host);
+        self.temporary(kinds, host);
     }
 
     fn after_all(&mut self, least: u64, most: u64) {
@@ -108,7 +108,7 @@ impl<'a> Script<'a> {
         self.plan.seamless_from = Some(self.now);
     }
 
-    /// Perhaps a last hand-over, which shows whether the faults have left something behind.
+    /// Randomly adds a final hand-over, which shows whether the faults have left stale state behind.
     fn maybe_hand_over(&mut self) {
         if self.maybe() {
             self.after_all(4500, 5000);
@@ -125,10 +125,11 @@ impl<'a> Script<'a> {
 
     fn without_witness(&mut self) {
         self.plan.arbitration = self.random.pick(&[Arbitration::None, Arbitration::Silence]);
-        self.plan.promise = Promise::Survivor;
+        self.plan.expectation = Expectation::Survivor;
     }
 
-    /// Only three gateways have a majority without the management network and a dead host.
+    /// Fails a gateway without the management network. A crash is included only with three gateways, because only they
+    /// keep a majority then.
     fn fail_over_without_management(&mut self) {
         self.begin(&[ManagementSwitch], 0);
         self.wait(0, 1500);
@@ -139,12 +140,12 @@ impl<'a> Script<'a> {
 
     fn switches(&mut self) {
         self.maybe_two_boxes();
-        self.passing(&SWITCHES, 0);
+        self.temporary(&SWITCHES, 0);
         self.then_any(&SWITCHES);
         self.then_any(&OF_A_GATEWAY);
     }
 
-    /// In mode `mlag` no claim reaches a full clone, which is a known limit.
+    /// Returns the disk faults to draw from. In mode `mlag` no claim reaches a full clone, which is a known limit.
     fn wrong_disks(&self) -> &'static [Kind] {
         &WRONG_DISKS[..if self.plan.layout == Layout::Mlag { 4 } else { 5 }]
     }
@@ -157,7 +158,7 @@ impl<'a> Script<'a> {
         if self.plan.arbitration == Arbitration::Majority {
             self.expect_no_outage();
         }
-        self.passing(self.wrong_disks(), self.one);
+        self.temporary(self.wrong_disks(), self.one);
         if self.plan.faults[0].kind == EmptyDisk {
             self.after_all(100, 2500);
             self.begin(&[Join], self.one);
@@ -175,7 +176,7 @@ impl<'a> Script<'a> {
         let host = self.random.pick(&[0, 1, WITNESS]);
         let fault = self.begin(&[FullDisk, FullDisk, HungDisk], host);
         if self.plan.faults[fault].kind == FullDisk && self.maybe() {
-            // The host cannot note that it needs a lease.
+            // The disk is full from the start, so the host cannot store its needs-lease marker.
             self.plan.faults[fault].begin = 0;
         }
         self.then_any(&[Trunk, Crash, Stop]);
@@ -227,12 +228,12 @@ impl<'a> Script<'a> {
         self.maybe_two_boxes();
         let mut lost = [self.other, WITNESS].map(|host| self.begin(&[Crash], host));
         if self.maybe() {
-            self.passing(&[Crash], self.one);
+            self.temporary(&[Crash], self.one);
         }
         self.after_all(100, 1500);
         let mut alone = None;
         if self.plan.class == Class::Refounded {
-            self.passing(&[Refound], self.one);
+            self.temporary(&[Refound], self.one);
             self.after_all(100, 1500);
             self.begin(&[DeleteOtherTrunks], self.one);
         } else {
@@ -243,7 +244,7 @@ impl<'a> Script<'a> {
             alone = Some(self.begin(&[ForwardAlone], self.one));
             self.wait(10, 1500);
             if self.maybe() {
-                self.passing(&[Crash, Stop, Trunk, Pause], self.one);
+                self.temporary(&[Crash, Stop, Trunk, Pause], self.one);
             }
         }
         self.after_all(100, 2500);
@@ -268,7 +269,7 @@ impl<'a> Script<'a> {
         let kinds = [Trunk, Drain, Stop, Dark, Crash];
         let kinds = &kinds[..if self.plan.arbitration == Arbitration::Silence { 5 } else { 4 }];
         if self.maybe() {
-            self.passing(kinds, self.other);
+            self.temporary(kinds, self.other);
             self.after_all(1500, 2000);
         }
         let last = self.begin(kinds, self.one);
@@ -296,7 +297,7 @@ impl<'a> Script<'a> {
             self.begin(&[Drain], self.one);
             self.wait(0, 1000);
         }
-        self.lasting_or_passing(&[Stop], self.one);
+        self.permanent_or_temporary(&[Stop], self.one);
         if self.maybe() {
             self.wait(0, 3000);
             self.end(witness);

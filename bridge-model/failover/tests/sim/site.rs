@@ -16,7 +16,7 @@ pub(crate) const HOSTS: usize = 4;
 pub(crate) const VOTERS: usize = 3;
 /// The witness, or the third gateway.
 pub(crate) const WITNESS: usize = 2;
-/// The place of the VMs behind an external VTEP. It is free in the layouts that have one.
+/// The location index of the VMs behind an external VTEP. No host with VMs uses it in the layouts that have one.
 pub(crate) const EXTERNAL: usize = WITNESS;
 pub(crate) const INTERFACES: [&str; 4] = ["vm0", "vm1", "trunk", "underlay"];
 pub(crate) const TRUNK: InterfaceId = InterfaceId(2);
@@ -36,7 +36,7 @@ pub(crate) enum Layout {
     Single,
 }
 
-/// What decides that a silent gateway has failed.
+/// The mechanism that declares a silent gateway failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arbitration {
     /// A majority of three voters.
@@ -48,7 +48,7 @@ pub(crate) enum Arbitration {
 }
 
 impl Layout {
-    /// A member that has never run.
+    /// Returns the record of a member that has never run.
     pub(crate) fn member(self, id: NodeId) -> Member {
         Member {
             id,
@@ -92,7 +92,7 @@ pub(crate) const fn id(host: usize) -> NodeId {
     NodeId(host as u64 + 1)
 }
 
-/// A host that joins again gets a number that is higher by a multiple of [`HOSTS`].
+/// Returns the host index of a member. A host that rejoins gets an ID that is higher by a multiple of [`HOSTS`].
 pub(crate) fn index(id: NodeId) -> usize {
     usize::try_from(id.0 - 1).unwrap() % HOSTS
 }

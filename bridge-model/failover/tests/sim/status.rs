@@ -1,4 +1,4 @@
-//! What `sluice status` says of the VLANs on each member, compared with what the workers do.
+//! Compares the VLAN status that `sluice status` reports on each member with what the workers forward.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use crate::data_plane::DataPlane;
 use crate::faults::Kind;
 use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
 use crate::support::MS;
-use crate::world::{Happening, World};
+use crate::world::{SimEvent, World};
 
 const INTERVAL: u64 = 250 * MS;
 
-/// The part of a process that judges the coverage of VLANs.
+/// The part of a process that evaluates VLAN coverage.
 #[derive(Debug, Default)]
 pub(crate) struct Status {
-    /// The newest report of each member, and when it came.
+    /// The newest report of each member, and when it arrived.
     reports: BTreeMap<Name, (Duration, Sightings)>,
     monitor: Monitor,
     coverage: Coverage,
@@ -37,7 +37,7 @@ impl DataPlane {
             is_cut_off: self.gateway.is_cut_off(),
         };
         let own =
-            plane.forwarded(|cell| self.workers.deadlines.get(cell).is_none_or(|end| now < *end));
+            plane.forwarded(|slot| self.workers.deadlines.get(slot).is_none_or(|end| now < *end));
         let reached = coverage::trunk_hosts(&self.topology)
             .into_iter()
             .filter(|host| !self.view.peers_down.contains(*host));
@@ -51,15 +51,15 @@ impl DataPlane {
 }
 
 impl World {
-    /// Each member reports to those that it reaches, and judges what it has heard.
+    /// Has each member report to the members that it reaches, and evaluate the reports that it has received.
     pub(crate) fn review_status(&mut self) {
         for host in 0..HOSTS {
             if self.is_running(host) && !self.has(host, &[Kind::Pause]) {
                 self.report(host);
-                self.judge_coverage(host);
+                self.evaluate_coverage(host);
             }
         }
-        self.at(self.now + INTERVAL, Happening::Status);
+        self.at(self.now + INTERVAL, SimEvent::Status);
     }
 
     fn report(&mut self, host: usize) {
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    fn judge_coverage(&mut self, host: usize) {
+    fn evaluate_coverage(&mut self, host: usize) {
         let host = &mut self.hosts[host];
         let (Some(process), Some(state)) = (&mut host.process, &host.disk.store) else { return };
         let (status, now) = (&mut process.status, host.clock.read(self.now));
@@ -86,11 +86,11 @@ impl World {
         let heard = voters().filter(|member| reports.contains_key(&member.name)).count();
         let may_be_cut_off = state.members.iter().count() == 1 || heard * 2 < voters().count();
         let evidence = Evidence::gather(&state.topology, &reports, may_be_cut_off);
-        status.coverage = status.monitor.judge(now, &state.topology, evidence);
+        status.coverage = status.monitor.evaluate(now, &state.topology, evidence);
     }
 
-    /// The first member whose status is wrong. One that lacks a majority, or has lost sight of a gateway, may be unable
-    /// to tell; other conditions say so.
+    /// Describes the first member whose status is wrong. A member that lacks a majority or cannot reach a gateway may
+    /// be unable to know; other conditions report that.
     fn wrong_status(&self) -> Option<String> {
         let running =
             (0..HOSTS).filter_map(|host| Some((host, self.hosts[host].process.as_ref()?)));
@@ -119,8 +119,8 @@ impl World {
     }
 }
 
-/// A VLAN that stays down is reported, and no other.
-pub(crate) fn status_follows_the_frames(world: &mut World) -> Verdict {
+/// Checks that a VLAN which stays down is reported, and no other.
+pub(crate) fn status_matches_forwarding(world: &mut World) -> Verdict {
     if (0..2).any(|vlan| world.is_down(vlan)) {
         let delay = u64::try_from((FRESH + HOLD).as_nanos()).unwrap() + 4 * INTERVAL;
         world.run_until(world.now.max(world.plan.last_change() + world.plan.scaled(1000) + delay));
@@ -128,10 +128,11 @@ pub(crate) fn status_follows_the_frames(world: &mut World) -> Verdict {
     world.wrong_status().map_or(Ok(()), Err)
 }
 
-/// Gateways of two clusters both name the conflict, if one of them holds leases. Those of one cluster report none.
-pub(crate) fn conflicts_are_named(world: &World) -> Verdict {
+/// Checks that gateways of two clusters both report the conflict if one of them holds leases, and that gateways of one
+/// cluster report none.
+pub(crate) fn conflicts_are_reported(world: &World) -> Verdict {
     let gateways = || world.plan.layout.gateways().filter(|host| world.is_running(*host));
-    // An old disk rightly shows as a conflict until the log reaches it.
+    // A host booted from an old disk correctly reports a conflict until the log reaches it.
     let is_current = |host| world.has_quorum(host) || !world.plan.has(&[Kind::OldDisk]);
     let is_one_cluster =
         gateways().all(|host| world.cluster_of(host) == Some(ORIGINAL) && is_current(host));

@@ -1,4 +1,4 @@
-//! Numbered frames between VMs and a server, the switch between the trunks, and who has received what.
+//! Numbered frames between VMs and a server, the switch between the trunks, and the record of received copies.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::site::HOSTS;
 pub(crate) const SERVER: u8 = 0xf0;
 pub(crate) const BROADCAST: u8 = 0xff;
 const VMS: u8 = 3;
-/// The place of the server; those of VMs are their hosts.
+/// The location index of the server. A VM's location is the index of its host.
 pub(crate) const FABRIC: usize = HOSTS;
 
 pub(crate) fn vms(host: usize) -> std::ops::Range<u8> {
@@ -18,7 +18,7 @@ pub(crate) fn vms(host: usize) -> std::ops::Range<u8> {
     first..first + VMS
 }
 
-pub(crate) fn place(mac: u8) -> usize {
+pub(crate) fn location(mac: u8) -> usize {
     usize::from(mac / 16).min(FABRIC)
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Frame {
     pub(crate) vlan: usize,
     pub(crate) source: u8,
     pub(crate) destination: u8,
-    /// 0: an announcement.
+    /// The frame's sequence number; 0 for an announcement.
     pub(crate) number: u32,
 }
 
@@ -52,14 +52,14 @@ impl Frame {
     }
 }
 
-/// A switch whose entries never age. Its ports are numbered like places.
+/// A switch whose entries never age. Its port numbers are location indices.
 #[derive(Debug, Default)]
 pub(crate) struct Switch {
     macs: BTreeMap<(usize, u8), usize>,
 }
 
 impl Switch {
-    /// The port of the destination; `None`: the frame is flooded.
+    /// Learns the source, and returns the port of the destination; `None` if the frame is flooded.
     pub(crate) fn learn_and_look_up(&mut self, from: usize, frame: Frame) -> Option<usize> {
         self.macs.insert((frame.vlan, frame.source), from);
         self.macs.get(&(frame.vlan, frame.destination)).copied()
@@ -74,11 +74,11 @@ impl Switch {
 pub(crate) struct Sent {
     pub(crate) frame: Frame,
     pub(crate) at: u64,
-    /// How often each place has had it, counting the sender's own.
+    /// The number of copies that each location has had, including the sender's own.
     pub(crate) copies: [u8; FABRIC + 1],
 }
 
-/// Every numbered frame.
+/// The record of every numbered frame that was sent.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger(pub(crate) Vec<Sent>);
 
@@ -87,19 +87,20 @@ impl Ledger {
         let number = u32::try_from(self.0.len()).unwrap() + 1;
         let frame = Frame { vlan, source, destination, number };
         let mut copies = [0; FABRIC + 1];
-        copies[place(source)] = u8::from(destination == BROADCAST);
+        copies[location(source)] = u8::from(destination == BROADCAST);
         self.0.push(Sent { frame, at, copies });
         frame
     }
 
-    /// A frame that has arrived three times has shown a loop, and need not go round any longer.
+    /// Whether a frame has arrived three times. That proves a loop, so the frame need not circulate any longer.
     pub(crate) fn is_looping(&self, frame: Frame) -> bool {
         frame.number > 0
             && self.0[frame.number as usize - 1].copies.iter().any(|copies| *copies > 2)
     }
 
     pub(crate) fn arrive(&mut self, at: usize, frame: Frame) {
-        if frame.number > 0 && (frame.destination == BROADCAST || place(frame.destination) == at) {
+        if frame.number > 0 && (frame.destination == BROADCAST || location(frame.destination) == at)
+        {
             let copies = &mut self.0[frame.number as usize - 1].copies[at];
             *copies = copies.saturating_add(1);
         }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bridge_model::compile::{Class, MemberRoute, Numbering, Redirect, Tables, TaggedClasses};
-use bridge_model::switchover::{Copies, Seen, Sight};
+use bridge_model::compile::{BridgePortRoute, Class, Numbering, Redirect, Tables, TaggedClasses};
+use bridge_model::switchover::{Copies, FrameOutcome, FrameReport};
 use bridge_model::topology::SendsTo;
-use bridge_model::types::{Epoch, Fid, MemberId, PeerId, SegmentId, VlanId};
-use failover::gateway::{Cell, NEVER};
+use bridge_model::types::{BridgePortId, Epoch, Fid, PeerId, SegmentId, VlanId};
+use failover::gateway::{DeadlineSlot, NEVER};
 
 use crate::process::{Io, Output};
 use crate::site::{self, TRUNK};
@@ -23,7 +23,7 @@ pub(crate) struct Image {
     pub(crate) fids: [Option<Fid>; 2],
 }
 
-/// The byte beside the VNI.
+/// The mark: the byte next to the VNI in a tunnel header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) segment: SegmentId,
@@ -44,16 +44,16 @@ struct Inside<'a> {
     image: &'a Image,
     frame: Frame,
     fid: Fid,
-    from: MemberId,
+    from: BridgePortId,
     by_tunnel: Option<usize>,
     mark: Mark,
 }
 
 impl Inside<'_> {
     /// Whether the frame came to the anycast address, and `to` leads to another gateway with that address.
-    fn is_for_sibling(&self, to: MemberId) -> bool {
+    fn is_for_sibling(&self, to: BridgePortId) -> bool {
         let (image, peers) = (self.image, &self.image.tables.underlay.peers);
-        let MemberRoute::Tunnel { peer, .. } = image.route(self.fid, to) else { return false };
+        let BridgePortRoute::Tunnel { peer, .. } = image.route(self.fid, to) else { return false };
         peers[peer.index()].is_sibling
             && self
                 .by_tunnel
@@ -62,14 +62,14 @@ impl Inside<'_> {
     }
 }
 
-/// A copy for the relay.
-pub(crate) type FrameCopy = (Sight, (Fid, MemberId), Vec<u8>);
+/// A copy of a frame for the switchover relay.
+pub(crate) type FrameCopy = (FrameReport, (Fid, BridgePortId), Vec<u8>);
 
 #[derive(Debug)]
 pub(crate) struct Workers {
     pub(crate) images: [Rc<Image>; 2],
-    pub(crate) deadlines: BTreeMap<Cell, Duration>,
-    pub(crate) macs: BTreeMap<(Fid, u8), MemberId>,
+    pub(crate) deadlines: BTreeMap<DeadlineSlot, Duration>,
+    pub(crate) macs: BTreeMap<(Fid, u8), BridgePortId>,
     /// The MACs for which a frame has come by the trunk since they were announced.
     pub(crate) reached: BTreeSet<(Fid, u8)>,
     pub(crate) copies: Vec<FrameCopy>,
@@ -77,9 +77,9 @@ pub(crate) struct Workers {
 }
 
 impl Image {
-    pub(crate) fn route(&self, fid: Fid, member: MemberId) -> MemberRoute {
-        let member = self.tables.fids[fid.index()].members.get(member.index());
-        member.map_or(MemberRoute::Retired, |member| member.route)
+    pub(crate) fn route(&self, fid: Fid, bridge_port: BridgePortId) -> BridgePortRoute {
+        let bridge_port = self.tables.fids[fid.index()].bridge_ports.get(bridge_port.index());
+        bridge_port.map_or(BridgePortRoute::Retired, |bridge_port| bridge_port.route)
     }
 
     fn peer(&self, host: usize) -> Option<PeerId> {
@@ -88,26 +88,28 @@ impl Image {
     }
 
     /// The bridge port that leads to another host.
-    pub(crate) fn port_to(&self, fid: Fid, host: usize) -> Option<MemberId> {
+    pub(crate) fn port_to(&self, fid: Fid, host: usize) -> Option<BridgePortId> {
         let vni = self.tables.underlay.vnis.values().find(|vni| vni.fid == fid)?;
-        vni.members.get(&self.peer(host)?).copied()
+        vni.bridge_ports.get(&self.peer(host)?).copied()
     }
 }
 
 impl Workers {
     fn deadline(&self, is_bum: bool) -> Duration {
-        let cells =
-            self.deadlines.iter().filter(|(cell, _)| is_bum || **cell == Cell::Trunk(TRUNK));
-        cells.map(|(_, deadline)| *deadline).min().unwrap_or(NEVER)
+        let slots = self
+            .deadlines
+            .iter()
+            .filter(|(slot, _)| is_bum || **slot == DeadlineSlot::Trunk(TRUNK));
+        slots.map(|(_, deadline)| *deadline).min().unwrap_or(NEVER)
     }
 
-    /// Until when any worker would flood into a VLAN of the fabric.
+    /// Returns until when any worker would flood into a VLAN of the physical network.
     pub(crate) fn forwards_until(&self, vlan: usize) -> Duration {
         let floods = |image: &Rc<Image>| {
             image.fids[vlan].is_some_and(|fid| {
                 let mut routes =
                     image.tables.fids[fid.index()].flood.iter().map(|to| image.route(fid, *to));
-                routes.any(|route| matches!(route, MemberRoute::Port { interface: TRUNK, .. }))
+                routes.any(|route| matches!(route, BridgePortRoute::Port { interface: TRUNK, .. }))
             })
         };
         if self.images.iter().any(floods) { self.deadline(true) } else { Duration::ZERO }
@@ -140,36 +142,48 @@ impl Workers {
                 let (fid, peer) = (image.fids[frame.vlan]?, image.peer(host)?);
                 let sender = image.port_to(fid, host)?;
                 let vni = image.tables.underlay.vnis.values().find(|vni| vni.fid == fid)?;
-                let segment = vni.segments.get(&mark.segment).and_then(|one| one.member_of(peer));
+                let segment =
+                    vni.segments.get(&mark.segment).and_then(|one| one.ingress_port(peer));
                 let from = segment.unwrap_or(sender);
                 return Some(Inside { image, frame, fid, from, by_tunnel: Some(host), mark });
             }
         };
         let is_trunk = matches!(ingress, Ingress::Trunk);
         match *class {
-            Class::Forward { fid, member } if !is_trunk || io.own < self.deadline(false) => {
+            Class::Forward { fid, bridge_port } if !is_trunk || io.own < self.deadline(false) => {
                 self.reached.extend(is_trunk.then_some((fid, frame.destination)));
-                let segment = image.tables.fids[fid.index()].members[member.index()].segment;
+                let segment =
+                    image.tables.fids[fid.index()].bridge_ports[bridge_port.index()].segment;
                 let mark = Mark { segment, ..Mark::default() };
-                Some(Inside { image, frame, fid, from: member, by_tunnel: None, mark })
+                Some(Inside { image, frame, fid, from: bridge_port, by_tunnel: None, mark })
             }
             _ => {
                 let bytes = frame.to_bytes(Some(self.vids[frame.vlan]));
-                self.copy(image, Seen::Standby(TRUNK), (Fid(0), MemberId(0)), bytes);
+                self.copy(image, FrameOutcome::Standby(TRUNK), (Fid(0), BridgePortId(0)), bytes);
                 None
             }
         }
     }
 
-    fn copy(&mut self, image: &Image, seen: Seen, place: (Fid, MemberId), bytes: Vec<u8>) {
-        if !image.tables.passing.is_empty() {
-            self.copies.push((Sight { seen, image: image.epoch, missed: false }, place, bytes));
+    fn copy(
+        &mut self,
+        image: &Image,
+        outcome: FrameOutcome,
+        location: (Fid, BridgePortId),
+        bytes: Vec<u8>,
+    ) {
+        if !image.tables.switchovers.is_empty() {
+            self.copies.push((
+                FrameReport { outcome, image: image.epoch, missed: false },
+                location,
+                bytes,
+            ));
         }
     }
 
-    fn lookup(&self, inside: &Inside<'_>) -> Option<MemberId> {
+    fn lookup(&self, inside: &Inside<'_>) -> Option<BridgePortId> {
         let known = self.macs.get(&(inside.fid, inside.frame.destination)).copied();
-        known.filter(|to| inside.image.route(inside.fid, *to) != MemberRoute::Retired)
+        known.filter(|to| inside.image.route(inside.fid, *to) != BridgePortRoute::Retired)
     }
 
     fn forward(&mut self, io: &mut Io<'_>, inside: Inside<'_>) {
@@ -177,8 +191,8 @@ impl Workers {
         let Some(to) = self.lookup(&inside) else { return self.flood(io, inside) };
         match image.route(fid, to) {
             _ if to == from => {}
-            MemberRoute::Tunnel { peer, .. } if by_tunnel.is_some() => {
-                let redirect = image.tables.fids[fid.index()].members[to.index()].redirect;
+            BridgePortRoute::Tunnel { peer, .. } if by_tunnel.is_some() => {
+                let redirect = image.tables.fids[fid.index()].bridge_ports[to.index()].redirect;
                 let sender = by_tunnel.and_then(|host| image.peer(host)).unwrap();
                 let counts = match redirect {
                     _ if inside.is_for_sibling(to) => true,
@@ -190,8 +204,13 @@ impl Workers {
                     let mark = Mark { is_redirected: true, ..mark };
                     return self.send(io, Inside { mark, ..inside }, to);
                 }
-                let copies = if mark.is_flooded { Copies::Elsewhere } else { Copies::HereAlone };
-                self.copy(image, Seen::Distant(copies), (fid, to), frame.to_bytes(None));
+                let copies = if mark.is_flooded { Copies::Elsewhere } else { Copies::OnlyHere };
+                self.copy(
+                    image,
+                    FrameOutcome::RemoteSegment(copies),
+                    (fid, to),
+                    frame.to_bytes(None),
+                );
             }
             _ => self.send(io, inside, to),
         }
@@ -199,10 +218,11 @@ impl Workers {
 
     fn flood(&mut self, io: &mut Io<'_>, inside: Inside<'_>) {
         let Inside { image, frame, fid, from, by_tunnel, mark } = inside;
-        let is_tunnel = |member| matches!(image.route(fid, member), MemberRoute::Tunnel { .. });
+        let is_tunnel =
+            |bridge_port| matches!(image.route(fid, bridge_port), BridgePortRoute::Tunnel { .. });
         let is_alone = is_tunnel(from) && !mark.is_flooded && frame.destination != BROADCAST;
-        let copies = if is_alone { Copies::HereAlone } else { Copies::Elsewhere };
-        self.copy(image, Seen::Flooded(copies), (fid, from), frame.to_bytes(None));
+        let copies = if is_alone { Copies::OnlyHere } else { Copies::Elsewhere };
+        self.copy(image, FrameOutcome::Flooded(copies), (fid, from), frame.to_bytes(None));
         let flooded = Inside { mark: Mark { is_flooded: true, ..mark }, ..inside };
         for &to in &image.tables.fids[fid.index()].flood {
             if to != from && !(by_tunnel.is_some() && is_tunnel(to)) {
@@ -221,35 +241,39 @@ impl Workers {
         &self,
         io: &mut Io<'_>,
         Inside { image, frame, fid, mark, .. }: Inside<'_>,
-        to: MemberId,
+        to: BridgePortId,
     ) {
         match image.route(fid, to) {
-            MemberRoute::Port { interface: TRUNK, .. } => {
+            BridgePortRoute::Port { interface: TRUNK, .. } => {
                 let may_flood = image.tables.fids[fid.index()].takes_floods(to);
                 if io.own < self.deadline(mark.is_flooded) && (may_flood || !mark.is_flooded) {
                     io.outputs.push(Output::Trunk(frame));
                 }
             }
-            MemberRoute::Port { .. } => io.outputs.push(Output::Vm(frame)),
-            MemberRoute::Tunnel { peer, .. } => {
+            BridgePortRoute::Port { .. } => io.outputs.push(Output::Vm(frame)),
+            BridgePortRoute::Tunnel { peer, .. } => {
                 let host = site::index_of(&image.tables.underlay.peers[peer.index()].name);
                 io.outputs.push(Output::Tunnel(host, mark, frame));
             }
-            MemberRoute::Retired => {}
+            BridgePortRoute::Retired => {}
         }
     }
 
     /// Sends a frame of the control plane to one bridge port.
-    pub(crate) fn inject(&self, io: &mut Io<'_>, (fid, to): (Fid, MemberId), frame: Frame) {
+    pub(crate) fn inject(&self, io: &mut Io<'_>, (fid, to): (Fid, BridgePortId), frame: Frame) {
         let (image, mark) = (&*self.images[0], Mark::default());
-        self.send(io, Inside { image, frame, fid, from: MemberId(0), by_tunnel: None, mark }, to);
+        self.send(
+            io,
+            Inside { image, frame, fid, from: BridgePortId(0), by_tunnel: None, mark },
+            to,
+        );
     }
 
     /// Forwards a frame of the relay as if it had come from a segment.
     pub(crate) fn relay(
         &mut self,
         io: &mut Io<'_>,
-        (fid, from): (Fid, MemberId),
+        (fid, from): (Fid, BridgePortId),
         segment: SegmentId,
         frame: Frame,
     ) {

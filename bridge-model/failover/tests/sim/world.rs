@@ -22,35 +22,35 @@ use crate::support::{Clock, MS, Random};
 use crate::traffic::{self, BROADCAST, FABRIC, Frame, Ledger, SERVER, Switch};
 use crate::workers::Ingress;
 
-/// What a process can find out at a tick.
+/// The environment as a process observes it at a tick.
 #[derive(Debug)]
 pub(crate) struct Surroundings {
     /// The leader and its state, if it is reached.
     pub(crate) log: Option<(NodeId, Arc<Replicated>)>,
-    /// The other members that are reached, and what they say has failed.
+    /// The other reachable members. `gossip` has the failures that they report.
     pub(crate) members: Vec<usize>,
     pub(crate) gossip: Vec<(Generation, Failed)>,
     pub(crate) trunk: Link,
     pub(crate) underlay: Link,
     pub(crate) controller: Link,
-    /// What BFD says of each peer.
+    /// The BFD state of each peer.
     pub(crate) peers: Vec<(usize, bool)>,
 }
 
 #[derive(Debug)]
-pub(crate) enum Happening {
-    /// For a host; only in this run of its process, if one is given.
+pub(crate) enum SimEvent {
+    /// A task for a host. If a run is given, the task applies only to that run of its process.
     Task(usize, Option<u64>, Task),
     Start(usize),
     Begin(Fault),
     End(Fault),
     /// The operator repeats a command.
     Command(Kind, usize),
-    /// A proposal of a host and run reaches the leader.
+    /// A proposal from this host and run reaches the leader.
     Propose(usize, u64, Box<Action>),
     /// A frame reaches the switch by a port.
     Switch(usize, Frame),
-    Talk,
+    Traffic,
     Forge,
     Status,
 }
@@ -64,9 +64,9 @@ pub(crate) struct Host {
     /// Every earlier content of the disk.
     pub(crate) backups: Vec<Disk>,
     pub(crate) faults: Vec<Kind>,
-    /// For each peer: what BFD says, and when it will follow a change.
+    /// For each peer, the BFD state and when it will follow a pending change.
     pub(crate) bfd: [(bool, Option<u64>); HOSTS],
-    /// Until when it forwards each VLAN, unless that changes.
+    /// Until when the host forwards each VLAN, unless that changes.
     pub(crate) forwards_until: [u64; 2],
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) now: u64,
     pub(crate) random: Random,
-    queue: BTreeMap<(u64, u64), Happening>,
+    queue: BTreeMap<(u64, u64), SimEvent>,
     queued: u64,
     pub(crate) hosts: Vec<Host>,
     pub(crate) clusters: Vec<Cluster>,
@@ -107,7 +107,7 @@ impl World {
             forwards_until: [0; 2],
         };
         let hosts = (0..HOSTS).map(host).collect();
-        let vms = plan.places().flat_map(traffic::vms);
+        let vms = plan.vm_locations().flat_map(traffic::vms);
         let busy = plan.ready() - plan.scaled(100)..plan.last_change() + plan.scaled(200);
         let vms = vms.map(|vm| (vm, random.between(busy.start, busy.end))).collect();
         let mut world = Self {
@@ -131,33 +131,33 @@ impl World {
         let founders = if world.plan.class == Class::Forming { 1 } else { HOSTS };
         world.found(&(0..founders).filter(|host| world.exists(*host)).collect::<Vec<_>>());
         for host in 0..HOSTS {
-            world.soon(0, 10 * MS, Happening::Start(host));
+            world.soon(0, 10 * MS, SimEvent::Start(host));
             for (at, lasts) in world.plan.changes(&mut world.random) {
-                world.at(at, Happening::Task(host, None, Task::Change(lasts / 1000)));
+                world.at(at, SimEvent::Task(host, None, Task::Change(lasts / 1000)));
             }
         }
-        world.at(world.plan.ready(), Happening::Status);
+        world.at(world.plan.ready(), SimEvent::Status);
         for fault in world.plan.faults.clone() {
             world.schedule(fault);
         }
         if world.plan.class != Class::SilentAndQuiet {
-            world.at(world.plan.ready() - world.plan.scaled(300), Happening::Talk);
+            world.at(world.plan.ready() - world.plan.scaled(300), SimEvent::Traffic);
         }
         world
     }
 
-    pub(crate) fn at(&mut self, at: u64, what: Happening) {
+    pub(crate) fn at(&mut self, at: u64, what: SimEvent) {
         self.queued += 1;
         self.queue.insert((at, self.queued), what);
     }
 
-    pub(crate) fn soon(&mut self, least: u64, most: u64, what: Happening) {
+    pub(crate) fn soon(&mut self, least: u64, most: u64, what: SimEvent) {
         let at = self.now + self.random.between(least, most);
         self.at(at, what);
     }
 
-    /// Over a wire.
-    pub(crate) fn transmit(&mut self, what: Happening) {
+    /// Schedules an event after a random wire delay.
+    pub(crate) fn transmit(&mut self, what: SimEvent) {
         self.soon(MS / 50, MS * 3 / 10, what);
     }
 
@@ -169,20 +169,20 @@ impl World {
         while let Some(entry) = self.queue.first_entry().filter(|entry| entry.key().0 <= end) {
             self.now = entry.key().0;
             match entry.remove() {
-                Happening::Task(host, run, task) => self.run_task(host, run, task),
-                Happening::Start(host) => self.start(host),
-                Happening::Begin(fault) => self.begin(fault),
-                Happening::End(fault) => self.end(fault),
-                Happening::Command(kind, host) => self.command(kind, host),
-                Happening::Propose(host, run, action) => {
+                SimEvent::Task(host, run, task) => self.run_task(host, run, task),
+                SimEvent::Start(host) => self.start(host),
+                SimEvent::Begin(fault) => self.begin(fault),
+                SimEvent::End(fault) => self.end(fault),
+                SimEvent::Command(kind, host) => self.command(kind, host),
+                SimEvent::Propose(host, run, action) => {
                     let is_registration = matches!(*action, Action::Begin(_));
                     let index = self.propose(host, *action).filter(|_| is_registration);
-                    self.transmit(Happening::Task(host, Some(run), Task::Answer(index)));
+                    self.transmit(SimEvent::Task(host, Some(run), Task::Answer(index)));
                 }
-                Happening::Status => self.review_status(),
-                Happening::Forge => self.forge(),
-                Happening::Switch(port, frame) => self.switch(port, frame),
-                Happening::Talk => self.talk(),
+                SimEvent::Status => self.review_status(),
+                SimEvent::Forge => self.forge(),
+                SimEvent::Switch(port, frame) => self.switch(port, frame),
+                SimEvent::Traffic => self.send_traffic(),
             }
         }
         self.now = end;
@@ -207,7 +207,7 @@ impl World {
     pub(crate) fn kill(&mut self, host: usize) {
         self.hosts[host].process = None;
         self.lose_carrier(host);
-        self.judge(host);
+        self.record_forwarding(host);
     }
 
     pub(crate) fn start(&mut self, host: usize) {
@@ -226,17 +226,17 @@ impl World {
         let has_workers = role != MemberRole::Witness;
         let data_plane = has_workers.then(|| DataPlane::new(&mut io, disk));
         (*process, *run) = (Some(Process::new(disk, role, data_plane)), *run + 1);
-        let tick = Happening::Task(host, Some(*run), Task::Tick);
+        let tick = SimEvent::Task(host, Some(*run), Task::Tick);
         self.soon(MS, 10 * MS, tick);
-        self.judge(host);
-        // VMs say hello when their ports come up.
+        self.record_forwarding(host);
+        // VMs announce themselves when their ports come up.
         for vm in traffic::vms(host).filter(|_| has_workers) {
             for vlan in 0..2 {
                 let frame = Frame { vlan, source: vm, destination: BROADCAST, number: 0 };
                 self.soon(
                     20 * MS,
                     30 * MS,
-                    Happening::Task(host, None, Task::Frame(Ingress::Vm, frame)),
+                    SimEvent::Task(host, None, Task::Frame(Ingress::Vm, frame)),
                 );
             }
         }
@@ -276,7 +276,7 @@ impl World {
             let pauses =
                 self.plan.faults.iter().filter(|one| one.kind == Kind::Pause && one.host == host);
             let end = pauses.filter(|one| one.begin <= self.now).filter_map(|one| one.end).max();
-            return self.at(end.unwrap(), Happening::Task(host, Some(run), task));
+            return self.at(end.unwrap(), SimEvent::Task(host, Some(run), task));
         }
         if matches!(task, Task::Exit) {
             self.kill(host);
@@ -297,7 +297,7 @@ impl World {
         let mut outputs = Vec::new();
         for output in std::mem::take(&mut io.outputs) {
             match output {
-                Output::Tell(event) => process.tell(&mut io, event),
+                Output::ToMember(event) => process.send_to_member(&mut io, event),
                 Output::TrunkReport(to, report) => {
                     process.paths.send(&mut io, to, Message::TrunkReport(report));
                 }
@@ -311,7 +311,7 @@ impl World {
             self.carry_out(host, output);
         }
         if !is_passive {
-            self.judge(host);
+            self.record_forwarding(host);
         }
     }
 
@@ -319,16 +319,16 @@ impl World {
         let run = self.hosts[host].run;
         match output {
             Output::Later(delay, task) => {
-                self.at(self.now + delay, Happening::Task(host, Some(run), task));
+                self.at(self.now + delay, SimEvent::Task(host, Some(run), task));
             }
             Output::Send(to, task) => self.send_by_management(host, to, task),
             Output::SendByUnderlay(to, task) => self.send_by_underlay(host, to, task),
             Output::Claim(to, payload) => self.send_claim(host, &to, payload),
             Output::Propose(action) => {
-                self.soon(MS, 5 * MS, Happening::Propose(host, run, action));
+                self.soon(MS, 5 * MS, SimEvent::Propose(host, run, action));
             }
             Output::Trunk(frame) if self.has_trunk(host) => {
-                self.transmit(Happening::Switch(host, frame));
+                self.transmit(SimEvent::Switch(host, frame));
             }
             Output::Probe(probe) => self.flood_probe(host, probe),
             Output::Withdrawn => self.withdrawals.push(host),
@@ -338,21 +338,22 @@ impl World {
             Output::Step if host < VOTERS => self.count_step(),
             Output::TookOver(takeover) => self.takeovers.push((host, *takeover)),
             Output::Note(line) => self.note(format!("h{host}: {line}")),
-            Output::Trunk(_) | Output::Step | Output::Tell(_) | Output::TrunkReport(..) => {}
+            Output::Trunk(_) | Output::Step | Output::ToMember(_) | Output::TrunkReport(..) => {}
         }
     }
 
     pub(crate) fn send(&mut self, vlan: usize, source: u8, destination: u8) {
         let frame = self.ledger.number(self.now, vlan, source, destination);
-        match traffic::place(source) {
+        match traffic::location(source) {
             FABRIC => self.switch(FABRIC, frame),
-            place if self.is_external(place) => self.send_to_anycast(frame),
+            location if self.is_external(location) => self.send_to_anycast(frame),
             host => self.run_task(host, None, Task::Frame(Ingress::Vm, frame)),
         }
     }
 
-    /// One frame between the server and a VM. VMs fall silent one by one, so the switch cannot rely on hearing them.
-    fn talk(&mut self) {
+    /// Sends one frame between the server and a VM. VMs fall silent one by one, so the switch cannot rely on learning
+    /// from them.
+    fn send_traffic(&mut self) {
         let ((vm, silent_from), vlan) = (self.random.pick(&self.vms), self.random.pick(&[0, 1]));
         let directions = [(SERVER, vm), (SERVER, BROADCAST), (vm, SERVER), (vm, BROADCAST)];
         let (source, destination) =
@@ -362,7 +363,7 @@ impl World {
         let lasts = if self.plan.class.has_probes() { 4400 } else { 2600 };
         if self.now < self.plan.last_change() + self.plan.scaled(lasts) {
             let pause = if self.plan.class.is_about_leases() { 2 } else { 6 };
-            self.soon(0, self.plan.scaled(pause), Happening::Talk);
+            self.soon(0, self.plan.scaled(pause), SimEvent::Traffic);
         }
     }
 }

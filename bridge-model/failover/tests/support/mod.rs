@@ -4,10 +4,10 @@ use std::time::Duration;
 
 /// A millisecond of true time, in nanoseconds.
 pub(crate) const MS: u64 = 1_000_000;
-/// Clock rates differ by this from true time at most, in millionths.
+/// Maximum error of a clock's rate, in parts per million.
 const DRIFT_PPM: u64 = 1000;
 
-/// `SplitMix64`.
+/// A `SplitMix64` random number generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
@@ -41,7 +41,7 @@ impl Random {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     offset: u64,
-    /// Own nanoseconds in a million of true time.
+    /// The nanoseconds that this clock advances per million nanoseconds of true time.
     rate: u64,
 }
 
@@ -56,7 +56,7 @@ impl Clock {
         Duration::from_nanos(self.offset + u64::try_from(own).unwrap())
     }
 
-    /// The first true instant at which the clock shows this or more.
+    /// Returns the first true time at which the clock shows `own` or later.
     pub(crate) fn when(self, own: Duration) -> u64 {
         let own = own.as_nanos().saturating_sub(u128::from(self.offset));
         u64::try_from((own * 1_000_000).div_ceil(u128::from(self.rate))).unwrap()

@@ -12,9 +12,10 @@ use super::timers::{Churn, Limit, Transmitter};
 use super::view::{Counters, Data, Hold, WhyNot};
 use super::{FAST_PERIOD, SLOW_PERIOD};
 
-/// The most marker responses in any second.
+/// Maximum number of marker responses per second.
 const MARKERS: usize = 5;
-/// How long a PDU counts as heard whose sender has no partner, and so speaks as rarely as can be.
+/// How long a looped or unexpected PDU is remembered: the long timeout, because a sender without a partner uses the
+/// slow rate.
 const HEARD_FOR: Duration = Duration::from_secs(90);
 
 /// How long frames may still arrive from a partner that knows that this port is out of sync.
@@ -37,17 +38,17 @@ pub(super) struct Member {
     markers: Limit<MARKERS>,
     /// Why the host holds the port out of sync, if it does.
     pub(super) hold: Option<Hold>,
-    /// Until when a PDU of our own system counts as heard.
+    /// Until when the last PDU received from our own system is remembered.
     own_heard: Option<Duration>,
-    /// Until when a PDU counts as heard although the LAG is static.
+    /// Until when the last PDU received on a static LAG is remembered.
     unwanted_heard: Option<Duration>,
     /// Why the selection logic rejects the port.
     pub(super) refusal: Option<WhyNot>,
-    /// What the caller was last told to do with data frames.
+    /// The data frame state that was last reported to the caller.
     pub(super) data: Data,
     /// The port has carried data with its current partner.
     has_worked: bool,
-    /// Until when the port still collects frames after it told the partner that it leaves.
+    /// Until when the port still collects frames after it has signalled the partner that it is leaving.
     lingers_until: Option<Duration>,
     pub(super) counters: Counters,
 }
@@ -77,8 +78,7 @@ impl Member {
         }
     }
 
-    /// Takes a new configuration. A port starts again if its identity changes, or LACP is turned
-    /// on or off.
+    /// Applies a new configuration. A port restarts if its identity changes, or LACP is turned on or off.
     pub(super) fn configure(&mut self, now: Duration, group: &GroupConfig, config: MemberConfig) {
         let was_static = self.is_static();
         (self.config, self.mode, self.rate) = (config, group.mode, group.rate);
@@ -120,8 +120,8 @@ impl Member {
         }
     }
 
-    /// Takes a PDU, and returns whether it came from a partner.
-    pub(super) fn pdu(&mut self, now: Duration, pdu: &Lacpdu) -> bool {
+    /// Handles a received LACPDU, and returns whether it came from a partner.
+    pub(super) fn receive_pdu(&mut self, now: Duration, pdu: &Lacpdu) -> bool {
         if self.link == Link::Down {
             return false;
         }
@@ -170,7 +170,7 @@ impl Member {
                 ReceiveState::Current => self.counters.expired += 1,
                 _ => self.counters.defaulted += 1,
             }
-            self.receiver.silence(now);
+            self.receiver.handle_timeout(now);
         }
     }
 
@@ -196,19 +196,18 @@ impl Member {
         self.refusal.as_ref().map_or(Verdict::Selected, WhyNot::verdict)
     }
 
-    /// Runs the mux machine. `everybody` says that no other port needs to be waited for, and
-    /// `fallback` that this port works without a partner.
-    pub(super) fn run_mux(&mut self, now: Duration, everybody: bool, fallback: bool) {
+    /// Runs the mux machine. `all_selected` means that no other port needs to be waited for, and `fallback` that this
+    /// port works without a partner.
+    pub(super) fn run_mux(&mut self, now: Duration, all_selected: bool, fallback: bool) {
         let needs_no_partner = fallback || self.is_static();
-        let is_ready = everybody || needs_no_partner || self.mux.has_waited(now);
+        let is_ready = all_selected || needs_no_partner || self.mux.has_waited(now);
         let partner_in_sync = needs_no_partner || self.receiver.partner.state.has(State::SYNC);
         self.mux.run(now, Input { verdict: self.verdict(), is_ready, partner_in_sync });
     }
 
-    /// What to do with data frames. A port that left cleanly keeps collecting until the partner
-    /// confirms that it has stopped sending, or frames in flight would be lost. The wait is
-    /// bounded: Open vSwitch never confirms, and sends a copy of every flooded frame to a port that
-    /// it took out of the LAG.
+    /// Returns how to treat data frames. A port that left cleanly keeps collecting until the partner confirms that it
+    /// has stopped sending, or frames in flight would be lost. The wait is bounded: Open vSwitch never confirms, and
+    /// sends a copy of every flooded frame to a port that it took out of the LAG.
     pub(super) fn wanted_data(&mut self, now: Duration) -> Data {
         if self.mux.state == MuxState::Working {
             (self.has_worked, self.lingers_until) = (true, None);
@@ -248,17 +247,17 @@ impl Member {
         })
     }
 
-    /// The last PDU of a port that had a partner and is being removed.
-    pub(super) fn farewell(&mut self, now: Duration) -> Option<Vec<u8>> {
+    /// Detaches a port that is being removed, and returns its last PDU if it had a partner.
+    pub(super) fn final_pdu(&mut self, now: Duration) -> Option<Vec<u8>> {
         self.detach(now);
         let has_partner = self.receiver.state == ReceiveState::Current;
         has_partner.then(|| Lacpdu::new(self.actor(), self.receiver.partner).frame(self.config.mac))
     }
 
-    pub(super) fn failed(&mut self, now: Duration) {
+    pub(super) fn record_send_failure(&mut self, now: Duration) {
         self.counters.sent = self.counters.sent.saturating_sub(1);
         self.counters.unsent += 1;
-        self.transmitter.failed(now);
+        self.transmitter.record_send_failure(now);
     }
 
     pub(super) const fn churn(&self) -> [&Churn; 2] {

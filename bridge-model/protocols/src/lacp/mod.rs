@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::compile::Link;
-use bridge_model::lacp::{Distribution, Elsewhere, GroupConfig};
+use bridge_model::lacp::{Distribution, GroupConfig, RemoteLagState};
 use bridge_model::types::InterfaceId;
 use wire::ethernet::Header;
 use wire::lacpdu::{self, SlowError, SlowPdu};
@@ -50,7 +50,7 @@ pub use view::{ChurnView, Counters, Data, GroupView, Hold, MemberView, Partner, 
 
 use member::Member;
 use mux::Verdict;
-use select::{Circumstances, Selection};
+use select::{Selection, SelectionInputs};
 
 /// `Fast_Periodic_Time` (IEEE 802.1AX clause 6.4.4).
 pub const FAST_PERIOD: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ pub const CHURN_DETECTION: Duration = Duration::from_secs(60);
 /// The delay before a PDU that could not be sent is retried: the highest rate allowed.
 pub const RETRY_AFTER: Duration = Duration::from_millis(334);
 
-/// What happens to a LAG.
+/// An input to the LACP state machines of a LAG.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<'f> {
     /// A new configuration. Members that stay keep their state; new ones start with their link
@@ -73,53 +73,53 @@ pub enum Event<'f> {
     Configure(GroupConfig),
     /// The link of a member came up or went down.
     Link {
-        /// The member.
+        /// The LAG member's interface.
         member: InterfaceId,
         /// The new state of its link.
         link: Link,
     },
     /// A slow-protocols frame arrived on a member.
     Frame {
-        /// The member.
+        /// The LAG member's interface.
         member: InterfaceId,
-        /// From the destination address on.
+        /// The frame, starting at the destination MAC.
         bytes: &'f [u8],
     },
     /// The last frame of a member could not be sent.
     Unsent {
-        /// The member.
+        /// The LAG member's interface.
         member: InterfaceId,
     },
     /// Holds all members of this host out of sync, or releases them.
     HoldHost(Option<Hold>),
     /// Holds one member out of sync, or releases it.
     HoldMember {
-        /// The member.
+        /// The LAG member's interface.
         member: InterfaceId,
         /// The reason; `None` releases the member.
         hold: Option<Hold>,
     },
     /// The state of the LAG on the other hosts.
-    Elsewhere(Elsewhere),
-    /// [`Group::due`] has come.
+    Elsewhere(RemoteLagState),
+    /// The time returned by [`Group::due`] has passed.
     Tick,
 }
 
-/// What the caller has to do, in order.
+/// An action that the caller must perform. Actions are performed in the order returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send an untagged frame on a member.
     Send {
-        /// The member.
+        /// The LAG member's interface.
         member: InterfaceId,
-        /// From the destination address on.
+        /// The frame, starting at the destination MAC.
         frame: Vec<u8>,
     },
     /// A member starts or stops collecting or distributing.
     Data {
-        /// The member.
+        /// The LAG member's interface.
         member: InterfaceId,
-        /// What it does from now on.
+        /// The member's new collecting and distributing state.
         data: Data,
     },
     /// [`Group::distribution`] has changed.
@@ -132,14 +132,14 @@ pub struct Group {
     config: GroupConfig,
     members: BTreeMap<InterfaceId, Member>,
     selection: Selection,
-    told: Circumstances,
+    inputs: SelectionInputs,
     distribution: Distribution,
     /// The time of the latest event.
     now: Duration,
 }
 
 impl Group {
-    /// A LAG whose links are all down. It is not held.
+    /// Creates a LAG with all links down and no hold.
     pub fn new(config: GroupConfig) -> Self {
         let members = config.members.iter();
         let members = members.map(|member| (member.interface, Member::new(&config, *member)));
@@ -147,7 +147,7 @@ impl Group {
             members: members.collect(),
             config,
             selection: Selection::default(),
-            told: Circumstances::default(),
+            inputs: SelectionInputs::default(),
             distribution: Distribution::default(),
             now: Duration::ZERO,
         }
@@ -164,19 +164,19 @@ impl Group {
                     member.set_link(now, link);
                 }
             }
-            Event::Frame { member, bytes } => self.frame(member, bytes, &mut actions),
+            Event::Frame { member, bytes } => self.receive_frame(member, bytes, &mut actions),
             Event::Unsent { member } => {
                 if let Some(member) = self.members.get_mut(&member) {
-                    member.failed(now);
+                    member.record_send_failure(now);
                 }
             }
-            Event::HoldHost(hold) => self.told.hold = hold,
+            Event::HoldHost(hold) => self.inputs.hold = hold,
             Event::HoldMember { member, hold } => {
                 if let Some(member) = self.members.get_mut(&member) {
                     member.hold = hold;
                 }
             }
-            Event::Elsewhere(elsewhere) => self.told.elsewhere = elsewhere,
+            Event::Elsewhere(elsewhere) => self.inputs.elsewhere = elsewhere,
             Event::Tick => self.members.values_mut().for_each(|member| member.tick(now)),
         }
         self.settle(&mut actions);
@@ -188,7 +188,7 @@ impl Group {
         self.members.values().filter_map(|member| member.due(self.now)).min()
     }
 
-    /// Which member a flow leaves by.
+    /// Returns the mapping of flows to the members that send them.
     pub const fn distribution(&self) -> &Distribution {
         &self.distribution
     }
@@ -216,22 +216,22 @@ impl Group {
         }
         for (id, mut member) in before {
             let was = member.data;
-            let farewell = member.farewell(self.now);
+            let final_pdu = member.final_pdu(self.now);
             if was != Data::Closed {
                 actions.push(Action::Data { member: id, data: Data::Closed });
             }
-            actions.extend(farewell.map(|frame| Action::Send { member: id, frame }));
+            actions.extend(final_pdu.map(|frame| Action::Send { member: id, frame }));
         }
         self.config = config;
     }
 
-    fn frame(&mut self, id: InterfaceId, bytes: &[u8], actions: &mut Vec<Action>) {
+    fn receive_frame(&mut self, id: InterfaceId, bytes: &[u8], actions: &mut Vec<Action>) {
         let Some(member) = self.members.get_mut(&id) else { return };
         let Ok(header) = Header::parse(bytes) else { return };
         match lacpdu::parse(bytes, &header) {
             Ok(SlowPdu::Lacp(pdu)) => {
-                if member.pdu(self.now, &pdu) {
-                    self.moved(id, &pdu.actor);
+                if member.receive_pdu(self.now, &pdu) {
+                    self.handle_port_moved(id, &pdu.actor);
                 }
             }
             Ok(SlowPdu::Marker(marker)) => {
@@ -245,8 +245,8 @@ impl Group {
         }
     }
 
-    /// A partner port that is heard here is forgotten on members whose link is down (`port_moved`).
-    fn moved(&mut self, here: InterfaceId, partner: &lacpdu::Participant) {
+    /// Forgets a partner port that is heard on `here` on all members whose link is down (`port_moved`).
+    fn handle_port_moved(&mut self, here: InterfaceId, partner: &lacpdu::Participant) {
         for (id, member) in &mut self.members {
             let old = &member.receiver.partner;
             let is_same = (old.system, old.port) == (partner.system, partner.port);
@@ -256,14 +256,14 @@ impl Group {
         }
     }
 
-    /// Runs selection, then what follows from it.
+    /// Runs selection, the mux machines and the timers, and emits the resulting actions.
     fn settle(&mut self, actions: &mut Vec<Action>) {
         let now = self.now;
-        self.selection.run(now, &self.config, self.told, &mut self.members);
+        self.selection.run(now, &self.config, self.inputs, &mut self.members);
         let mut linked = self.members.values().filter(|member| member.link == Link::Up);
-        let everybody = linked.all(|member| member.verdict() != Verdict::Unselected);
+        let all_selected = linked.all(|member| member.verdict() != Verdict::Unselected);
         for (id, member) in &mut self.members {
-            member.run_mux(now, everybody, self.selection.fallback == Some(*id));
+            member.run_mux(now, all_selected, self.selection.fallback == Some(*id));
         }
         self.follow_data(actions);
         for (id, member) in &mut self.members {
@@ -272,7 +272,8 @@ impl Group {
         }
     }
 
-    /// A member opens before it distributes, and closes only after it has stopped.
+    /// Emits the data state changes in a safe order: a member opens before it distributes, and closes only after it has
+    /// stopped.
     fn follow_data(&mut self, actions: &mut Vec<Action>) {
         let (mut opened, mut closed) = (Vec::new(), Vec::new());
         for (id, member) in &mut self.members {

@@ -15,13 +15,13 @@ use wire::lacpdu::State;
 
 use super::AGGREGATE_WAIT;
 
-/// How far a port has joined its LAG.
+/// The state of a port's mux machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MuxState {
     /// The port is in no LAG.
     #[default]
     Detached,
-    /// The port waits for others, or is on standby.
+    /// The port waits for other ports to join with it, or is on standby.
     Waiting,
     /// The port has joined, and signals Sync.
     Attached,
@@ -30,7 +30,7 @@ pub enum MuxState {
 }
 
 impl MuxState {
-    /// The word shown to users.
+    /// Returns the state's name as shown to users.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Detached => "detached",
@@ -64,7 +64,7 @@ impl MuxState {
     }
 }
 
-/// What the selection logic decided for a port.
+/// The selection logic's decision for a port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// The port belongs to no LAG.
@@ -94,7 +94,7 @@ pub(super) struct Mux {
 }
 
 impl Mux {
-    /// Whether the wait for others is over.
+    /// Whether the aggregate wait time has passed.
     pub(super) fn has_waited(&self, now: Duration) -> bool {
         self.wait.is_some_and(|until| until <= now)
     }
@@ -123,8 +123,8 @@ mod tests {
     use Verdict::{Selected, Standby, Unselected};
 
     #[test]
-    fn every_state_takes_the_step_of_the_standard_on_every_input() {
-        // Verdict, ready, partner in sync, and the step from each state.
+    fn mux_transitions_match_802_1ax_for_every_state_and_input() {
+        // Columns: verdict, ready, partner in sync, and the next state from each state.
         let table = [
             (Unselected, false, false, [Detached, Detached, Detached, Attached]),
             (Unselected, false, true, [Detached, Detached, Detached, Attached]),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn from_anywhere_it_comes_to_rest() {
+    fn mux_reaches_a_stable_state_from_every_state() {
         for verdict in [Unselected, Standby, Selected] {
             for state in [Detached, Waiting, Attached, Working] {
                 for bits in 0..4 {
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_begins_anew_each_time() {
+    fn aggregate_wait_restarts_on_each_selection() {
         let mut mux = Mux::default();
         let input = Input { verdict: Selected, is_ready: false, partner_in_sync: true };
         mux.run(Duration::ZERO, input);

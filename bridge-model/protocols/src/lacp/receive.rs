@@ -1,4 +1,4 @@
-//! The receive machine of a port (IEEE 802.1AX clause 6.4.12): what is known of its partner.
+//! The receive machine of a port (IEEE 802.1AX clause 6.4.12), which records the partner's information.
 //!
 //! ```text
 //!                link up              silence               silence
@@ -18,26 +18,26 @@ use wire::lacpdu::{Lacpdu, Participant, State};
 
 use super::{EXPIRED_AFTER, FAST_PERIOD, SLOW_PERIOD};
 
-/// How many PDUs may be missed in a row, unless the partner asks for more.
+/// The number of PDUs that may be missed in a row, unless the partner requests more.
 const RETRIES: u8 = 3;
-/// The most that a partner can ask for, which is enough for it to restart.
+/// Maximum retry count that a partner can request; enough for it to restart.
 const MOST_RETRIES: u8 = 10;
 
-/// What is known of a partner.
+/// The state of a port's receive machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReceiveState {
     /// The link is down. The last partner is remembered.
     PortDisabled,
-    /// Nothing has been heard for a while, or not yet.
+    /// The partner has timed out, or no PDU has arrived yet.
     Expired,
-    /// Nothing has been heard for so long that there is no partner.
+    /// No PDU has arrived for so long that the port has no partner.
     Defaulted,
     /// The partner has been heard.
     Current,
 }
 
 impl ReceiveState {
-    /// The word shown to users.
+    /// Returns the state's name as shown to users.
     pub const fn name(self) -> &'static str {
         match self {
             Self::PortDisabled => "link-down",
@@ -64,7 +64,7 @@ impl ReceiveState {
     }
 }
 
-/// What the machine reacts to.
+/// An input to the receive machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReceiveEvent {
     LinkUp,
@@ -80,16 +80,16 @@ pub(super) enum Identity {
     Other,
 }
 
-/// The machine and what it recorded.
+/// The receive machine and the partner information that it has recorded.
 #[derive(Clone, Debug)]
 pub(super) struct Receiver {
     pub(super) state: ReceiveState,
     /// The partner; all zero if there is none. Its `SYNC` bit is set only while its PDUs describe
     /// us correctly.
     pub(super) partner: Participant,
-    /// The partner's last PDU was about this port as it is.
+    /// The partner's last PDU described this port correctly.
     pub(super) is_matched: bool,
-    /// The partner's last PDU took this port to be in sync.
+    /// The partner's last PDU showed this port as in sync.
     pub(super) believes_in_sync: bool,
     /// When the partner times out.
     pub(super) deadline: Option<Duration>,
@@ -99,7 +99,7 @@ impl Receiver {
     pub(super) const fn new() -> Self {
         Self {
             state: ReceiveState::PortDisabled,
-            partner: NOBODY,
+            partner: DEFAULT_PARTNER,
             is_matched: false,
             believes_in_sync: false,
             deadline: None,
@@ -111,28 +111,28 @@ impl Receiver {
         self.partner.port.number != 0
     }
 
-    /// The link came up.
+    /// Handles the link coming up.
     pub(super) fn link_up(&mut self, now: Duration) {
         if self.state != self.state.after(ReceiveEvent::LinkUp) {
             self.expire(now);
         }
     }
 
-    /// The link went down.
+    /// Handles the link going down.
     pub(super) fn link_down(&mut self) {
         self.state = self.state.after(ReceiveEvent::LinkDown);
         self.partner.state = self.partner.state.without(State::SYNC);
         self.deadline = None;
     }
 
-    /// The partner has been heard on another port, while the link was down.
+    /// Resets the partner to the default, e.g. when it is heard on another port while this link is down.
     pub(super) const fn forget(&mut self) {
-        self.partner = NOBODY;
+        self.partner = DEFAULT_PARTNER;
         self.is_matched = false;
     }
 
-    /// The deadline has passed.
-    pub(super) fn silence(&mut self, now: Duration) {
+    /// Handles the expiry of `deadline`.
+    pub(super) fn handle_timeout(&mut self, now: Duration) {
         match self.state.after(ReceiveEvent::Silence) {
             ReceiveState::Expired => self.expire(now),
             state => {
@@ -145,7 +145,7 @@ impl Receiver {
 
     fn expire(&mut self, now: Duration) {
         self.state = ReceiveState::Expired;
-        // Treat it as asking for the fast rate, so that we send once a second.
+        // Treat the partner as requesting the fast rate, so that we send once a second.
         let state = self.partner.state.without(State::SYNC).with(State::TIMEOUT);
         self.partner.state = state;
         self.deadline = Some(now + EXPIRED_AFTER);
@@ -163,7 +163,7 @@ impl Receiver {
         let aggregation = |state: State| state.only(State::AGGREGATION);
         let is_same = pdu.actor.is_same_port(&self.partner)
             && aggregation(pdu.actor.state) == aggregation(self.partner.state);
-        // An individual link need not know us to be in sync (recordPDU).
+        // The partner of an individual link can be in sync without describing us correctly (recordPDU).
         self.is_matched = !pdu.actor.state.has(State::AGGREGATION)
             || pdu.partner.is_same_port(actor)
                 && aggregation(pdu.partner.state) == aggregation(actor.state);
@@ -184,7 +184,7 @@ impl Receiver {
 }
 
 /// The default partner: passive, individual, with the long timeout.
-const NOBODY: Participant = Participant {
+const DEFAULT_PARTNER: Participant = Participant {
     system: wire::lacpdu::System { priority: 0, mac: bridge_model::types::MacAddr::ZERO },
     key: 0,
     port: wire::lacpdu::Port { priority: 0, number: 0 },
@@ -193,8 +193,9 @@ const NOBODY: Participant = Participant {
 
 /// Whether the partner's view of us is wrong, so that it needs a PDU (`update_NTT`).
 pub(super) fn is_mistaken(pdu: &Lacpdu, actor: &Participant) -> bool {
-    let told = State::ACTIVITY.with(State::TIMEOUT).with(State::SYNC).with(State::AGGREGATION);
-    !pdu.partner.is_same_port(actor) || pdu.partner.state.only(told) != actor.state.only(told)
+    let compared = State::ACTIVITY.with(State::TIMEOUT).with(State::SYNC).with(State::AGGREGATION);
+    !pdu.partner.is_same_port(actor)
+        || pdu.partner.state.only(compared) != actor.state.only(compared)
 }
 
 #[cfg(test)]
@@ -204,9 +205,9 @@ mod tests {
     use ReceiveState::{Current, Defaulted, Expired, PortDisabled};
 
     #[test]
-    fn case_21_every_state_knows_what_to_do_on_every_event() {
+    fn case_21_receive_machine_handles_every_event_in_every_state() {
         let table = [
-            // From, and where it leads: link up, link down, PDU, silence.
+            // Each row: the state, and the next state on link up, link down, PDU and silence.
             (PortDisabled, [Expired, PortDisabled, PortDisabled, PortDisabled]),
             (Expired, [Expired, PortDisabled, Current, Defaulted]),
             (Defaulted, [Defaulted, PortDisabled, Current, Defaulted]),

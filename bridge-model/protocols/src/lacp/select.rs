@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::compile::Link;
-use bridge_model::lacp::Elsewhere;
+use bridge_model::lacp::RemoteLagState;
 use bridge_model::lacp::{Fallback, GroupConfig};
 use bridge_model::types::InterfaceId;
 use wire::lacpdu::Port;
@@ -20,8 +20,8 @@ use super::mux::{MuxState, Verdict};
 use super::receive::ReceiveState;
 use super::view::{Hold, Partner, WhyNot};
 
-/// What ports must share to be aggregated: the partner, and for an individual link also the two
-/// port numbers.
+/// The LAG ID that ports must share to be aggregated: the partner, and for an individual link also the two port
+/// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LagId {
     pub(super) partner: Partner,
@@ -36,12 +36,12 @@ impl LagId {
     }
 }
 
-/// What selection remembers between two events.
+/// The state that the selection logic keeps between events.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
     /// The aggregate in use. It is kept while any of its ports hears the partner.
     pub(super) chosen: Option<LagId>,
-    /// How many links could be used here.
+    /// The number of usable links on this host.
     pub(super) usable: usize,
     /// There are enough links, those of other hosts included.
     pub(super) is_in_service: bool,
@@ -51,13 +51,13 @@ pub(super) struct Selection {
 
 /// The inputs of the selection logic, beside the state of the ports.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Circumstances {
+pub(super) struct SelectionInputs {
     /// The hold on the whole host.
     pub(super) hold: Option<Hold>,
-    pub(super) elsewhere: Elsewhere,
+    pub(super) elsewhere: RemoteLagState,
 }
 
-impl Circumstances {
+impl SelectionInputs {
     fn hold(self) -> Option<Hold> {
         self.hold.or(self.elsewhere.has_other_partner.then_some(Hold::PartnerElsewhere))
     }
@@ -66,12 +66,12 @@ impl Circumstances {
 type Members = BTreeMap<InterfaceId, Member>;
 
 impl Selection {
-    /// Decides for every port.
+    /// Selects or rejects every port.
     pub(super) fn run(
         &mut self,
         now: Duration,
         config: &GroupConfig,
-        told: Circumstances,
+        inputs: SelectionInputs,
         members: &mut Members,
     ) {
         for member in members.values_mut() {
@@ -82,7 +82,7 @@ impl Selection {
         for (id, member) in members.iter_mut().filter(|(_, member)| member.refusal.is_none()) {
             let lag_id = LagId::of(member);
             member.refusal = if member.is_static() || self.chosen == Some(lag_id) {
-                told.hold().or(member.hold).map(WhyNot::Held)
+                inputs.hold().or(member.hold).map(WhyNot::Held)
             } else {
                 Some(WhyNot::OtherPartner { partner: lag_id.partner })
             };
@@ -96,8 +96,8 @@ impl Selection {
             refuse(members, *id, WhyNot::Spare { max: config.max_links });
         }
         usable.truncate(max);
-        self.count(config, told.elsewhere, members, &usable);
-        self.fall_back(config, told, members);
+        self.count(config, inputs.elsewhere, members, &usable);
+        self.fall_back(config, inputs, members);
     }
 
     fn choose(&mut self, members: &Members) {
@@ -107,8 +107,8 @@ impl Selection {
             *counts.entry(LagId::of(member)).or_default() += 1;
         }
         if self.chosen.is_none_or(|chosen| !counts.contains_key(&chosen)) {
-            // The most ports; then the partner that is numerically first, so that the choice does not
-            // depend on who spoke first.
+            // Prefer the partner with the most ports, then the numerically lowest, so that the choice does not depend
+            // on the order of PDUs.
             let best = counts.iter().rev().max_by_key(|(_, count)| **count);
             self.chosen = best.map(|(lag_id, _)| *lag_id);
         }
@@ -117,7 +117,7 @@ impl Selection {
     fn count(
         &mut self,
         config: &GroupConfig,
-        elsewhere: Elsewhere,
+        elsewhere: RemoteLagState,
         members: &mut Members,
         usable: &[(Rank, InterfaceId)],
     ) {
@@ -134,9 +134,9 @@ impl Selection {
     }
 
     /// If no port has a partner, the first may work alone, and keeps that role as long as it can.
-    fn fall_back(&mut self, config: &GroupConfig, told: Circumstances, members: &mut Members) {
+    fn fall_back(&mut self, config: &GroupConfig, inputs: SelectionInputs, members: &mut Members) {
         let is_allowed =
-            config.fallback == Fallback::OneLink && told.hold.is_none() && self.chosen.is_none();
+            config.fallback == Fallback::OneLink && inputs.hold.is_none() && self.chosen.is_none();
         let can = |member: &Member| {
             is_allowed && member.hold.is_none() && member.refusal == Some(WhyNot::NoPartner)
         };
@@ -169,8 +169,8 @@ fn own_refusal(member: &Member) -> Option<WhyNot> {
     }
 }
 
-/// The order in which ports are used: first those that could work at once, then by the port
-/// priorities of the numerically lower system.
+/// The order in which ports are used: first those that need no aggregate wait, then by the port priorities of the
+/// numerically lower system.
 type Rank = (bool, Port);
 
 fn rank(now: Duration, config: &GroupConfig, member: &Member) -> Rank {

@@ -22,7 +22,7 @@ impl<const N: usize> Limit<N> {
         Self { times: [None; N] }
     }
 
-    /// When the next event is allowed; `None` is at once.
+    /// Returns when the next event is allowed; `None` if it is allowed at once.
     pub(super) fn free(&self) -> Option<Duration> {
         self.times.first().copied().flatten().map(|oldest| oldest + SECOND)
     }
@@ -44,15 +44,15 @@ impl<const N: usize> Limit<N> {
 #[derive(Clone, Debug)]
 pub(super) struct Transmitter {
     limit: Limit<3>,
-    /// What the partner was told last.
-    told: Option<Participant>,
+    /// The actor information in the last PDU sent.
+    last_sent: Option<Participant>,
     /// `NTT`: a PDU is needed even if nothing has changed.
     pub(super) is_needed: bool,
     /// The earliest retry after a failed send.
     blocked: Option<Duration>,
     /// The longest time between two PDUs; `None` sends none.
     period: Option<Duration>,
-    /// When the period is over.
+    /// The time of the next periodic PDU.
     next: Option<Duration>,
 }
 
@@ -60,7 +60,7 @@ impl Transmitter {
     pub(super) const fn new() -> Self {
         Self {
             limit: Limit::new(),
-            told: None,
+            last_sent: None,
             is_needed: false,
             blocked: None,
             period: None,
@@ -68,7 +68,7 @@ impl Transmitter {
         }
     }
 
-    /// Forgets what the partner was told. Recent PDUs still count towards the rate limit.
+    /// Forgets the last PDU sent. Recent PDUs still count towards the rate limit.
     pub(super) fn reset(&mut self) {
         *self = Self { limit: self.limit, ..Self::new() };
     }
@@ -86,9 +86,9 @@ impl Transmitter {
     }
 
     fn wants(&self, now: Duration, actor: &Participant) -> bool {
-        let is_news = self.told.is_none_or(|told| told != *actor);
+        let has_changed = self.last_sent.is_none_or(|last_sent| last_sent != *actor);
         self.period.is_some()
-            && (self.is_needed || is_news || self.next.is_some_and(|next| next <= now))
+            && (self.is_needed || has_changed || self.next.is_some_and(|next| next <= now))
     }
 
     /// Whether to send now.
@@ -102,18 +102,18 @@ impl Transmitter {
         }
         self.is_needed = false;
         self.blocked = None;
-        self.told = Some(*actor);
+        self.last_sent = Some(*actor);
         self.next = self.period.map(|period| now + period);
         true
     }
 
-    /// The last PDU could not be sent.
-    pub(super) fn failed(&mut self, now: Duration) {
+    /// Schedules a retry after the last PDU could not be sent.
+    pub(super) fn record_send_failure(&mut self, now: Duration) {
         self.is_needed = true;
         self.blocked = Some(now + RETRY_AFTER);
     }
 
-    /// When a PDU may be due without any event.
+    /// Returns when the next PDU is due if no event comes first.
     pub(super) fn due(&self) -> Option<Duration> {
         self.period?;
         if self.is_needed { self.blocked.max(self.limit.free()) } else { self.next }
@@ -133,7 +133,7 @@ enum ChurnState {
     /// In sync, or not expected to be.
     #[default]
     Quiet,
-    /// Out of sync; churn after this.
+    /// Out of sync; churn is detected at this time.
     Monitor(Duration),
     /// Out of sync for too long.
     Churn,
@@ -172,7 +172,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_limit_holds_in_every_second_and_frees_the_oldest() {
+    fn rate_limit_applies_to_a_sliding_one_second_window() {
         let mut limit = Limit::<3>::new();
         for at in [0, 400, 800] {
             assert!(limit.take(at * MS));

@@ -10,24 +10,24 @@ use wire::lacpdu::{Participant, System};
 use super::mux::MuxState;
 use super::receive::ReceiveState;
 
-/// What a member does with data frames. LACPDUs and markers always pass.
+/// How a member treats data frames. LACPDUs and markers always pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Data {
-    /// It neither collects nor distributes.
+    /// Neither collecting nor distributing.
     #[default]
     Closed,
-    /// It collects, and does not distribute.
+    /// Collecting, but not distributing.
     Collecting,
-    /// It collects and distributes.
+    /// Collecting and distributing.
     Open,
 }
 
 /// The partner that ports must share to be aggregated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Partner {
-    /// Its system.
+    /// The partner's system ID.
     pub system: System,
-    /// Its key.
+    /// The partner's operational key.
     pub key: u16,
 }
 
@@ -42,7 +42,7 @@ impl fmt::Display for Partner {
 /// section 3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Hold {
-    /// The host does not have all that it needs to forward.
+    /// The host is not ready to forward yet.
     Starting,
     /// The host is about to leave.
     Draining,
@@ -53,7 +53,7 @@ pub enum Hold {
 }
 
 impl Hold {
-    /// The sentence shown to users.
+    /// Returns the reason as shown to users.
     pub const fn text(self) -> &'static str {
         match self {
             Self::Starting => "this host is not ready to forward yet",
@@ -73,34 +73,34 @@ pub enum WhyNot {
     NotHeard,
     /// The partner has fallen silent.
     Silent,
-    /// Nobody speaks LACP at the other end.
+    /// The other end does not run LACP.
     NoPartner,
     /// Our own PDUs come back, or those of another host of this LAG.
     OwnSystem,
-    /// It leads to another system, or to an individual link.
+    /// The link leads to another system, or is an individual link.
     OtherPartner {
-        /// Where it leads.
+        /// The partner that the link leads to.
         partner: Partner,
     },
-    /// The host keeps it out.
+    /// The host holds the member out of sync.
     Held(Hold),
     /// The LAG has enough other links.
     Spare {
-        /// How many are used.
+        /// The maximum number of links in use.
         max: u16,
     },
     /// The LAG has too few links.
     TooFewLinks {
-        /// How many there are.
+        /// The number of usable links.
         have: u16,
-        /// How many there have to be.
+        /// The number of links required.
         need: u16,
     },
-    /// It waits for others that may join at the same time.
+    /// The member waits for others that may join at the same time.
     Joining,
     /// The partner does not hear us, or mistakes us for another port.
     NotMatched,
-    /// The partner keeps it out.
+    /// The partner keeps the member out of sync.
     PartnerNotInSync,
 }
 
@@ -132,12 +132,12 @@ impl fmt::Display for WhyNot {
     }
 }
 
-/// What was counted on a port since it became a member.
+/// The counters of a port since it became a LAG member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// LACPDUs sent.
     pub sent: u64,
-    /// LACPDUs that could not leave; each is sent again.
+    /// LACPDUs that could not be sent; each is retried.
     pub unsent: u64,
     /// LACPDUs received while the link was up.
     pub received: u64,
@@ -145,7 +145,7 @@ pub struct Counters {
     pub bad: u64,
     /// Other slow protocols, such as OAM.
     pub foreign: u64,
-    /// LACPDUs of our own system.
+    /// LACPDUs received from our own system.
     pub own: u64,
     /// Marker requests.
     pub markers: u64,
@@ -158,28 +158,28 @@ pub struct Counters {
 /// Whether a side stays out of sync for no known reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChurnView {
-    /// It has been out of sync for more than a minute.
+    /// The side has been out of sync for more than a minute.
     pub is_found: bool,
     /// How often churn was detected.
     pub count: u64,
 }
 
-/// A member.
+/// The status of a LAG member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
-    /// Its interface.
+    /// The member's interface.
     pub interface: InterfaceId,
-    /// What is known of its partner.
+    /// The state of the member's receive machine.
     pub receive: ReceiveState,
-    /// The state of its mux machine.
+    /// The state of the member's mux machine.
     pub mux: MuxState,
-    /// What it does with frames.
+    /// Whether the member collects and distributes.
     pub data: Data,
-    /// Why it does not carry frames both ways; `None` if it does.
+    /// Why the member does not carry frames in both directions; `None` if it does.
     pub why_not: Option<WhyNot>,
-    /// Its actor information.
+    /// The member's actor information.
     pub actor: Participant,
-    /// What its partner said, if there is one.
+    /// The partner's information, if there is a partner.
     pub partner: Option<Participant>,
     /// The LAG is static, and the other end has sent an LACPDU lately.
     pub hears_unwanted_lacp: bool,
@@ -187,39 +187,39 @@ pub struct MemberView {
     pub actor_churn: ChurnView,
     /// Churn on the partner's side.
     pub partner_churn: ChurnView,
-    /// Its counters.
+    /// The member's LACP counters.
     pub counters: Counters,
 }
 
-/// A LAG on this host.
+/// The status of a LAG on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupView {
-    /// Whether and how it speaks LACP.
+    /// The LACP mode.
     pub mode: Mode,
-    /// Its partner, if it has one.
+    /// The LAG's partner, if it has one.
     pub partner: Option<Partner>,
     /// The member that works without a partner.
     pub fallback: Option<InterfaceId>,
-    /// How many members could carry frames, were there enough of them.
+    /// The number of members that could carry frames, ignoring the minimum number of links.
     pub usable: usize,
-    /// How many members frames leave by.
+    /// The number of distributing members.
     pub distributing: usize,
-    /// Its members, by interface.
+    /// The LAG's members, ordered by interface.
     pub members: Vec<MemberView>,
 }
 
 impl GroupView {
-    /// What this host tells the others about the LAG `name`; nothing while it has no partner.
+    /// Returns the state of the LAG `name` to report to other hosts; `None` while it has no partner.
     pub fn shared(&self, name: &Name) -> Option<SharedLag> {
         let partner = self.partner?;
         let system = [partner.system.priority, partner.key].into_iter().flat_map(u16::to_be_bytes);
-        let octets = system.chain(partner.system.mac.octets());
+        let bytes = system.chain(partner.system.mac.octets());
         let links = u8::try_from(self.usable).unwrap_or(u8::MAX);
-        Some(SharedLag { lag: digest([], name), partner: digest(octets, name), links })
+        Some(SharedLag { lag: digest([], name), partner: digest(bytes, name), links })
     }
 }
 
-fn digest(octets: impl IntoIterator<Item = u8>, name: &Name) -> u32 {
-    // The mixer has spread every byte over all bits.
-    u32::try_from(election::weight(octets, name) >> u32::BITS).unwrap_or_default()
+fn digest(bytes: impl IntoIterator<Item = u8>, name: &Name) -> u32 {
+    // Truncating is safe, because the hash spreads every input byte over all bits.
+    u32::try_from(election::weight(bytes, name) >> u32::BITS).unwrap_or_default()
 }

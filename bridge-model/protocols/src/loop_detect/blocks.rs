@@ -11,8 +11,7 @@ use crate::backoff::Backoff;
 pub struct Block {
     /// The blocked bridge port, on this host.
     pub origin: Origin,
-    /// Where the probe was sent. It is the same bridge port if the network behind that reflects
-    /// frames.
+    /// The bridge port that sent the probe. It equals `origin` if the network behind that port reflects frames.
     pub other_end: Origin,
     /// When the block began.
     pub since: Duration,
@@ -52,7 +51,7 @@ impl Blocks {
         self.blocks.insert(origin, block);
     }
 
-    pub(super) fn heard(&mut self, now: Duration, origin: &Origin) {
+    pub(super) fn record_probe(&mut self, now: Duration, origin: &Origin) {
         if let Some(block) = self.blocks.get_mut(origin) {
             block.heard = now;
         }

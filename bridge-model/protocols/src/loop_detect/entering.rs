@@ -11,8 +11,8 @@ use super::{GAP, Origin};
 
 /// How long a new link waits for a probe: a round trip through two control threads.
 const WAIT: Duration = Duration::from_millis(100);
-/// The most VLANs of one change that are probed first. More would delay the change too long, so
-/// they are probed in rotation while data passes.
+/// Maximum number of VLANs in one change that are probed before they pass data. More would delay the change too long,
+/// so they are probed in rotation while data passes.
 const VLANS_MAX: usize = 256;
 
 /// The VLANs on trunks of `host` that a change links to bridges which have another port as well.
@@ -59,7 +59,7 @@ struct Pending {
     probe_at: Duration,
 }
 
-/// The entering VLANs of this host.
+/// This host's newly linked VLANs that are still being probed.
 #[derive(Debug, Default)]
 pub(super) struct Entering(BTreeMap<Origin, Pending>);
 
@@ -86,7 +86,7 @@ impl Entering {
         self.0.values().map(|pending| pending.before).min()
     }
 
-    /// A probe arrived, so the VLAN waits for another one to confirm it.
+    /// Extends a VLAN's wait after a probe has arrived, so that a second probe can confirm the loop.
     pub(super) fn extend(&mut self, now: Duration, origin: &Origin) {
         if let Some(pending) = self.0.get_mut(origin) {
             pending.until = now + WAIT;
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn in_a_stream_of_new_links_each_revision_waits_for_its_own_only() {
+    fn each_revision_waits_only_for_probes_of_its_own_new_vlan_links() {
         let trunk: Name = "t".parse().unwrap();
         let mut detector = LoopDetector::new(&"gw-a".parse().unwrap(), 1);
         for step in 1..10_u16 {

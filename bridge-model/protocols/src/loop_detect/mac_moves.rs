@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Origin;
 
-/// This many moves between the same two bridge ports within [`SPAN`] are not real migrations.
+/// The number of moves between the same two bridge ports within [`SPAN`] that suggests a loop rather than a migration.
 const MANY: u32 = 5;
 const SPAN: Duration = Duration::from_secs(1);
 
@@ -14,15 +14,14 @@ const SPAN: Duration = Duration::from_secs(1);
 pub(super) struct MacMoves(BTreeMap<[Option<Origin>; 2], (Duration, u32)>);
 
 impl MacMoves {
-    /// Records a move, and says whether it is a reason to probe.
-    pub(super) fn moved(
+    /// Records a move, and returns whether it is a reason to probe.
+    pub(super) fn record_move(
         &mut self,
         now: Duration,
         from: Option<Origin>,
         to: Option<Origin>,
     ) -> bool {
-        // The fabric reflects a MAC of the overlay: its frames left by a trunk and came back by
-        // one.
+        // A move from the overlay to a trunk suggests that the physical network sent the MAC's frames back.
         let is_trunk = |origin: Option<Origin>| origin.is_some_and(|origin| !origin.is_access);
         let is_returned = is_trunk(to) && !is_trunk(from);
         let mut pair = [from, to];

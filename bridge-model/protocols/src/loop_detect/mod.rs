@@ -7,10 +7,9 @@
 //!
 //! * All hosts choose the same end (the greater [`Origin`]), so the other one keeps working. If the
 //!   path is one-way and that end's host never sees the probes, the other host blocks its own end
-//!   after [`PATIENCE`].
-//! * A blocked port keeps probing, and whoever receives its probe sends one back. The block ends
-//!   when its time is over and no probe has arrived for [`QUIET`], so a loop that still exists
-//!   never carries data again.
+//!   after [`PEER_BLOCK_TIMEOUT`].
+//! * A blocked port keeps probing, and the port that receives its probe sends one back. The block ends when its time is
+//!   over and no probe has arrived for [`QUIET`], so a loop that still exists never carries data again.
 //! * A VLAN that a change links to a bridge probes before it passes data. If a path already joins
 //!   the two, it stays blocked.
 //! * Ports of one Ethernet segment never forward to each other, so probes between them are ignored.
@@ -33,7 +32,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Hashed, Watch, Watched};
+use bridge_model::compile::{NameHash, ProbedBridgePort, ProbedPort};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
 use bridge_model::types::{InterfaceId, Name, Revision, VlanId, VlanTag};
@@ -48,30 +47,30 @@ use mac_moves::MacMoves;
 pub use probe::{Origin, Probe, Unreadable};
 use suspects::{Suspects, Verdict};
 
-/// How often each bridge port probes, if there are few.
+/// The probe interval of each bridge port, unless [`PER_SECOND`] limits it.
 pub const PERIOD: Duration = Duration::from_millis(500);
-/// The most routine probes that a host sends in a second: 4094 VLANs take 16 s.
+/// Maximum number of routine probes that a host sends per second: 4094 VLANs take 16 s.
 pub const PER_SECOND: u32 = 256;
 /// How long a host waits for another host to block the other end of a loop.
-pub const PATIENCE: Duration = Duration::from_secs(1);
+pub const PEER_BLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// A block lasts until no probe has arrived for this long.
 pub const QUIET: Duration = Duration::from_secs(5);
 
-/// The least time between two urgent probes of one bridge port.
+/// Minimum time between two urgent probes of one bridge port.
 const GAP: Duration = Duration::from_millis(60);
-/// One of our own probes that returns later than this is ignored.
+/// Maximum age at which one of our own probes still counts when it returns.
 const FRESH: Duration = Duration::from_secs(5);
-/// The most urgent probes in one tick.
+/// Maximum number of urgent probes per tick.
 const URGENT: usize = 32;
-/// The most new bridge ports of one change that probe at once.
+/// Maximum number of new bridge ports in one change that probe at once.
 const NEW: usize = 256;
-/// How much of the rotation a busy host catches up on; older turns are skipped.
+/// How much of the rotation a busy host catches up on. Probes that are later than this are skipped.
 const LATE: Duration = Duration::from_millis(100);
 
 /// A probe to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
-    /// The port that counts it.
+    /// The port whose counters the probe is added to.
     pub port: Name,
     /// The interface to send on. For a LAG, any member will do.
     pub interface: InterfaceId,
@@ -82,21 +81,21 @@ pub struct Outgoing {
 /// The loop detection of one host.
 #[derive(Debug)]
 pub struct LoopDetector {
-    host: Hashed,
+    host: NameHash,
     /// Identifies this run of the process.
     run: u64,
     credentials: Option<(ClusterId, ClusterKey)>,
     envelope: Envelope,
-    /// By the hash of their names.
-    ports: BTreeMap<Hashed, Watched>,
+    /// The monitored ports, by the hash of their names.
+    ports: BTreeMap<NameHash, ProbedPort>,
     /// The bridge ports that pass data and send probes, in the order of the rotation.
     open: BTreeSet<Origin>,
-    /// The one whose turn it was last.
-    turn: Option<Origin>,
-    turn_at: Duration,
-    /// Bridge ports that probe out of turn, and when.
+    /// The bridge port that probed last in the rotation.
+    cursor: Option<Origin>,
+    next_rotation: Duration,
+    /// Bridge ports with an urgent probe scheduled, and its time.
     urgent: BTreeMap<Origin, Duration>,
-    /// When each bridge port last probed out of turn.
+    /// When each bridge port last sent a probe outside the rotation.
     probed: BTreeMap<Origin, Duration>,
     sequence: u64,
     /// The time and first sequence number of each recent tick.
@@ -108,17 +107,17 @@ pub struct LoopDetector {
 }
 
 impl LoopDetector {
-    /// The detector of `host`. `run` must differ from start to start.
+    /// Creates the detector of `host`. `run` must differ from start to start.
     pub fn new(host: &Name, run: u64) -> Self {
         Self {
-            host: Hashed::of(host),
+            host: NameHash::of(host),
             run,
             credentials: None,
             envelope: Envelope::default(),
             ports: BTreeMap::new(),
             open: BTreeSet::new(),
-            turn: None,
-            turn_at: Duration::ZERO,
+            cursor: None,
+            next_rotation: Duration::ZERO,
             urgent: BTreeMap::new(),
             probed: BTreeMap::new(),
             sequence: 0,
@@ -135,24 +134,24 @@ impl LoopDetector {
         self.credentials = Some((cluster, key));
     }
 
-    /// Sets what probes are sent in. Every host of the cluster has to be able to read it.
+    /// Sets the encapsulation of probes. Every host of the cluster must be able to parse it.
     pub const fn set_envelope(&mut self, envelope: Envelope) {
         self.envelope = envelope;
     }
 
-    /// What probes are sent in.
+    /// Returns the encapsulation of probes.
     pub const fn envelope(&self) -> Envelope {
         self.envelope
     }
 
-    /// Takes the ports of a new site, or new link states. A block ends if its bridge port is gone
-    /// or administratively down. New bridge ports probe at once, if there are few.
-    pub fn configure(&mut self, now: Duration, ports: Vec<Watched>) {
-        let ports = ports.into_iter().map(|port| (Hashed::of(&port.port), port)).collect();
+    /// Applies the ports of a new site, or new link states. A block ends if its bridge port is gone or administratively
+    /// down. New bridge ports probe at once, if there are few.
+    pub fn configure(&mut self, now: Duration, ports: Vec<ProbedPort>) {
+        let ports = ports.into_iter().map(|port| (NameHash::of(&port.port), port)).collect();
         let before = std::mem::replace(&mut self.ports, ports);
         let mut new = Vec::new();
         for origin in self.changed_since(&before) {
-            let is_open = |(port, watch): (&Watched, &Watch)| {
+            let is_open = |(port, watch): (&ProbedPort, &ProbedBridgePort)| {
                 watch.is_open && port.is_usable && port.sends_probes
             };
             if !self.watch(&origin).is_some_and(is_open) {
@@ -172,35 +171,35 @@ impl LoopDetector {
     }
 
     /// The bridge ports that may have joined or left the rotation.
-    fn changed_since(&self, before: &BTreeMap<Hashed, Watched>) -> Vec<Origin> {
-        let state = |port: &Watched| (port.is_access, port.is_usable, port.sends_probes);
+    fn changed_since(&self, before: &BTreeMap<NameHash, ProbedPort>) -> Vec<Origin> {
+        let state = |port: &ProbedPort| (port.is_access, port.is_usable, port.sends_probes);
         let mut changed = Vec::new();
         for (ours, theirs) in [(before, &self.ports), (&self.ports, before)] {
             for (name, port) in ours {
                 let origin = |watch| self.origin(port, watch);
                 match theirs.get(name).filter(|other| state(other) == state(port)) {
                     Some(other) => {
-                        let differences = port.places.diff(&other.places).into_iter();
+                        let differences = port.bridge_ports.diff(&other.bridge_ports).into_iter();
                         changed.extend(differences.filter_map(|(_, watch, _)| watch).map(origin));
                     }
-                    None => changed.extend(port.places.values().map(origin)),
+                    None => changed.extend(port.bridge_ports.values().map(origin)),
                 }
             }
         }
         changed
     }
 
-    /// A bridge port of this host, with its port.
-    fn watch(&self, origin: &Origin) -> Option<(&Watched, &Watch)> {
+    /// Looks up a bridge port of this host, together with its port.
+    fn watch(&self, origin: &Origin) -> Option<(&ProbedPort, &ProbedBridgePort)> {
         let port = self.ports.get(&origin.port)?;
-        let watch = port.places.get(&(origin.vid, origin.inner_vid))?;
+        let watch = port.bridge_ports.get(&(origin.vid, origin.inner_vid))?;
         ((origin.host, origin.is_access) == (self.host, port.is_access)).then_some((port, watch))
     }
 
-    fn origin(&self, port: &Watched, watch: &Watch) -> Origin {
+    fn origin(&self, port: &ProbedPort, watch: &ProbedBridgePort) -> Origin {
         Origin {
             is_access: port.is_access,
-            port: Hashed::of(&port.port),
+            port: NameHash::of(&port.port),
             vid: watch.vid,
             inner_vid: watch.inner_vid,
             host: self.host,
@@ -212,7 +211,7 @@ impl LoopDetector {
     pub fn enter(&mut self, now: Duration, vlans: Vec<(Name, VlanId)>, before: Revision) {
         for (port, vid) in vlans {
             let (is_access, host) = (false, self.host);
-            let (hashed, vid_there) = (Hashed::of(&port), Some(vid));
+            let (hashed, vid_there) = (NameHash::of(&port), Some(vid));
             let origin = Origin { is_access, port: hashed, vid: vid_there, inner_vid: None, host };
             self.entering.add(now, origin, (port, vid), before);
         }
@@ -240,7 +239,7 @@ impl LoopDetector {
         })
     }
 
-    /// Takes a frame of class [`wire::reserved::ReservedClass::Probe`] that arrived on `interface`.
+    /// Handles a frame of class [`wire::reserved::ReservedClass::Probe`] that arrived on `interface`.
     ///
     /// # Errors
     /// The frame is not a probe of this cluster.
@@ -257,18 +256,22 @@ impl LoopDetector {
             return Err(Unreadable::Seal);
         }
         if let Some((here, watch)) = self.arrival(interface, &header) {
-            self.heard(now, (here, watch), &probe);
+            self.handle_probe(now, (here, watch), &probe);
         }
         Ok(())
     }
 
     /// The bridge port on which data with these tags would arrive.
-    fn arrival(&self, interface: InterfaceId, header: &Header) -> Option<(Origin, Watch)> {
+    fn arrival(
+        &self,
+        interface: InterfaceId,
+        header: &Header,
+    ) -> Option<(Origin, ProbedBridgePort)> {
         let vid = |tag: Option<VlanTag>| tag.and_then(|tag| VlanId::new(tag.vid_raw()).ok());
         let (outer, inner) = (vid(header.outer), vid(header.inner));
         let takes_tags =
-            |port: &Watched| port.places.values().next().is_some_and(|one| one.takes_tags);
-        let is_tagged = |port: &Watched| {
+            |port: &ProbedPort| port.bridge_ports.values().next().is_some_and(|one| one.takes_tags);
+        let is_tagged = |port: &ProbedPort| {
             outer.is_none()
                 || takes_tags(port)
                 || header.outer.is_some_and(|tag| tag.tpid == port.tpid)
@@ -280,7 +283,7 @@ impl LoopDetector {
         let here = ports.filter(|port| port.interfaces.contains(&interface));
         here.filter(|port| is_tagged(port)).find_map(|port| {
             let outer = outer.or(port.native).filter(|_| !takes_tags(port));
-            let name = Hashed::of(&port.port);
+            let name = NameHash::of(&port.port);
             let origin = |inner_vid| Origin {
                 is_access: port.is_access,
                 port: name,
@@ -295,13 +298,18 @@ impl LoopDetector {
         })
     }
 
-    fn heard(&mut self, now: Duration, (here, watch): (Origin, Watch), probe: &Probe) {
+    fn handle_probe(
+        &mut self,
+        now: Duration,
+        (here, watch): (Origin, ProbedBridgePort),
+        probe: &Probe,
+    ) {
         let there = probe.origin;
         let is_own = there.host == self.host;
         let is_stale = is_own && (probe.run != self.run || !self.is_fresh(probe.sequence));
         let is_beside = here != there && probe.segment.is_some() && probe.segment == watch.segment;
-        // What another host sends into a segment arrives on all its trunks. But if two trunks of
-        // this host have transit, the network between them closes a ring.
+        // A probe that another host sends into a segment normally arrives on all its trunks. It shows a loop only
+        // between two transit trunks of this host, where the network closes a ring.
         let is_aside = is_beside && !(is_own && watch.transits);
         if is_stale || is_aside || probe.bridge != watch.bridge {
             return;
@@ -310,13 +318,13 @@ impl LoopDetector {
         let is_evidence = !probe.is_passive || here == there;
         if self.blocks.contains(&here) {
             if is_evidence {
-                self.blocks.heard(now, &here);
+                self.blocks.record_probe(now, &here);
             }
             return;
         }
         if self.entering.contains(&here) {
             if is_evidence {
-                self.heard_before_entry(now, (here, there), probe);
+                self.handle_probe_on_new_vlan(now, (here, there), probe);
             }
             return;
         }
@@ -324,8 +332,8 @@ impl LoopDetector {
             self.probe_soon(now, here);
             return;
         }
-        // The greater end is blocked, by its own host.
-        match self.suspects.judge(now, (here, there), probe, here >= there) {
+        // The end with the greater `Origin` is blocked, by its own host.
+        match self.suspects.evaluate(now, (here, there), probe, here >= there) {
             Verdict::Wait => {
                 self.probe_soon(now, here);
                 if is_own {
@@ -339,15 +347,16 @@ impl LoopDetector {
         }
     }
 
-    /// A path to the bridge exists already. The new VLAN stays blocked, whatever the other end is.
-    fn heard_before_entry(
+    /// Handles a probe on a newly linked VLAN: a path to the bridge already exists. The new VLAN stays blocked,
+    /// regardless of the other end.
+    fn handle_probe_on_new_vlan(
         &mut self,
         now: Duration,
         (here, there): (Origin, Origin),
         probe: &Probe,
     ) {
         self.entering.extend(now, &here);
-        if self.suspects.judge(now, (here, there), probe, true) == Verdict::Wait {
+        if self.suspects.evaluate(now, (here, there), probe, true) == Verdict::Wait {
             return self.probe_soon(now, here);
         }
         self.entering.remove(&here);
@@ -368,9 +377,9 @@ impl LoopDetector {
         }
     }
 
-    /// A MAC has moved; `None` is a remote host or an external VTEP. A move from the overlay to a
-    /// trunk, or many moves between the same two ports, suggest a loop.
-    pub fn moved(
+    /// Records a MAC move; `None` is a remote host or an external VTEP. A move from the overlay to a trunk, or many
+    /// moves between the same two ports, suggest a loop.
+    pub fn record_mac_move(
         &mut self,
         now: Duration,
         from: Option<MacLocation<'_>>,
@@ -378,7 +387,7 @@ impl LoopDetector {
     ) {
         let [from, to] =
             [from, to].map(|location| location.and_then(|location| self.find(&location)));
-        if self.mac_moves.moved(now, from, to) {
+        if self.mac_moves.record_move(now, from, to) {
             for origin in [from, to].into_iter().flatten() {
                 if self.sends_probes(&origin) {
                     self.probe_soon(now, origin);
@@ -392,7 +401,7 @@ impl LoopDetector {
     }
 
     fn find(&self, location: &MacLocation<'_>) -> Option<Origin> {
-        let (port, host) = (Hashed::of(location.port), self.host);
+        let (port, host) = (NameHash::of(location.port), self.host);
         let MacLocation { vid, inner_vid, .. } = *location;
         let trunk = Origin { is_access: false, port, vid, inner_vid, host };
         // Behind an access port, the VID is payload.
@@ -400,7 +409,7 @@ impl LoopDetector {
         [trunk, access].into_iter().find(|origin| self.watch(origin).is_some())
     }
 
-    /// Does what is due, and returns the probes to send. Call it every few milliseconds.
+    /// Runs the timers, and returns the probes to send. Call it every few milliseconds.
     pub fn tick(&mut self, now: Duration) -> Vec<Outgoing> {
         self.blocks.expire(now);
         self.entering.expire(now);
@@ -424,7 +433,7 @@ impl LoopDetector {
             self.probed.insert(*origin, now);
         }
         self.probed.retain(|_, last| now.saturating_sub(*last) < GAP);
-        self.take_turns(now, &mut due);
+        self.advance_rotation(now, &mut due);
         let first = self.sequence;
         let probes = due.into_iter().filter_map(|origin| self.probe(origin)).collect();
         if self.sequence > first {
@@ -433,19 +442,19 @@ impl LoopDetector {
         probes
     }
 
-    /// Adds the bridge ports whose turn in the rotation has come.
-    fn take_turns(&mut self, now: Duration, due: &mut BTreeSet<Origin>) {
+    /// Adds the bridge ports that are due in the rotation to `due`.
+    fn advance_rotation(&mut self, now: Duration, due: &mut BTreeSet<Origin>) {
         let Ok(count) = u32::try_from(self.open.len()) else { return };
         if count == 0 {
             return;
         }
         let pause = (PERIOD / count).max(Duration::from_secs(1) / PER_SECOND);
-        self.turn_at = self.turn_at.max(now.saturating_sub(LATE));
-        while self.turn_at <= now {
-            self.turn_at += pause;
-            let mut later = self.open.range((self.turn.map_or(Unbounded, Excluded), Unbounded));
-            self.turn = later.next().or(self.open.first()).copied();
-            due.extend(self.turn);
+        self.next_rotation = self.next_rotation.max(now.saturating_sub(LATE));
+        while self.next_rotation <= now {
+            self.next_rotation += pause;
+            let mut later = self.open.range((self.cursor.map_or(Unbounded, Excluded), Unbounded));
+            self.cursor = later.next().or(self.open.first()).copied();
+            due.extend(self.cursor);
         }
     }
 
@@ -462,7 +471,7 @@ impl LoopDetector {
             segment: watch.segment,
         };
         let mut frame = probe.frame(key, self.envelope, port.mac, port.tpid);
-        // A probe finds only the paths that frames with its own tags take.
+        // Send the probe untagged on the untagged VLAN, so that it takes the same path as the VLAN's data.
         if origin.inner_vid.is_none() && origin.vid.is_some() && origin.vid == port.untagged_vid {
             frame.drain(ADDRESSES_LEN..ADDRESSES_LEN + TAG_LEN);
         }
@@ -476,10 +485,10 @@ impl LoopDetector {
 /// The bridge port on which a MAC was seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MacLocation<'a> {
-    /// The port.
+    /// The name of the trunk or access port.
     pub port: &'a Name,
-    /// The outer VID, of a trunk.
+    /// The outer VID, if the port is a trunk.
     pub vid: Option<VlanId>,
-    /// The inner VID, of a QinQ pair.
+    /// The inner VID, if the VLAN is a QinQ pair.
     pub inner_vid: Option<VlanId>,
 }

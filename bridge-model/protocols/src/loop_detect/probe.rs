@@ -1,5 +1,5 @@
-//! The wire format of a loop probe, inside its [`Envelope`]. It is authenticated, so that nobody
-//! else can get a VLAN blocked.
+//! The wire format of a loop probe, inside its [`Envelope`]. It is authenticated, so that an outsider cannot get a VLAN
+//! blocked.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -13,12 +13,12 @@
 //! | 8, 8 | the bridge that this leads to, and the segment; 0 is none |
 //! | 16 | HMAC-SHA256 over all before it, first half |
 //!
-//! Numbers are big endian. Names are hashed: every host of the cluster has the site and can look
-//! them up, and nobody else should learn them.
+//! Numbers are big endian. Names are hashed: every host of the cluster has the site and can look them up, and outsiders
+//! should not learn them.
 
 use std::fmt;
 
-use bridge_model::compile::Hashed;
+use bridge_model::compile::NameHash;
 use bridge_model::key::{ClusterKey, TAG_LEN};
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::{Kind, ObjectRef, Topology};
@@ -39,7 +39,7 @@ pub enum Unreadable {
     /// Not a probe, or cut short.
     #[error("not a probe, or truncated")]
     Malformed,
-    /// Another version of the format.
+    /// An unsupported format version.
     #[error("probe of version {0}, expected 1: finish the upgrade of all members")]
     Version(u8),
     /// Sealed with another key: another cluster's, or forged.
@@ -49,24 +49,23 @@ pub enum Unreadable {
 
 /// The bridge port that sent a probe: a VLAN of a trunk, or an access port, on any host.
 ///
-/// The greater end of a loop is blocked. An access port is greater than a VLAN, which more end
-/// hosts need.
+/// The greater end of a loop is blocked. An access port orders above a VLAN, because more end hosts depend on a VLAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     /// Whether the port is an access port.
     pub is_access: bool,
-    /// The port.
-    pub port: Hashed,
+    /// The hashed name of the port.
+    pub port: NameHash,
     /// The outer VID.
     pub vid: Option<VlanId>,
-    /// The inner VID, of a QinQ pair.
+    /// The inner VID, if the VLAN is a QinQ pair.
     pub inner_vid: Option<VlanId>,
-    /// The host.
-    pub host: Hashed,
+    /// The hashed name of the host.
+    pub host: NameHash,
 }
 
 impl Origin {
-    /// Names the port and its host, as far as the site still has them.
+    /// Formats the names of the port and its host, if the site still has them.
     pub fn describe<'t>(&'t self, topology: &'t Topology) -> impl fmt::Display + 't {
         Described { origin: self, topology }
     }
@@ -80,7 +79,7 @@ struct Described<'t> {
 impl fmt::Display for Described<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { origin, topology } = self;
-        let is_it = |name: &&Name| Hashed::of(name) == origin.port;
+        let is_it = |name: &&Name| NameHash::of(name) == origin.port;
         let port = if origin.is_access {
             let port = topology.access_ports.keys().find(is_it);
             port.map(|port| ObjectRef::new(Kind::AccessPort, port))
@@ -97,12 +96,12 @@ impl fmt::Display for Described<'_> {
         if let Some(inner) = origin.inner_vid {
             write!(f, ".{inner}")?;
         }
-        let host = topology.hosts.keys().find(|host| Hashed::of(host) == origin.host);
+        let host = topology.hosts.keys().find(|host| NameHash::of(host) == origin.host);
         host.map_or(Ok(()), |host| write!(f, " on {host}"))
     }
 }
 
-/// A probe.
+/// A decoded loop probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
     /// The sender's cluster.
@@ -111,18 +110,18 @@ pub struct Probe {
     pub run: u64,
     /// The probe's number in that run.
     pub sequence: u64,
-    /// Where the probe was sent.
+    /// The bridge port that sent the probe.
     pub origin: Origin,
     /// The sending port is blocked, and sends nothing but probes.
     pub is_passive: bool,
     /// The bridge of the sending port.
-    pub bridge: Hashed,
-    /// Its Ethernet segment. Ports of one segment never forward to each other.
-    pub segment: Option<Hashed>,
+    pub bridge: NameHash,
+    /// The sending port's Ethernet segment. Ports of one segment never forward to each other.
+    pub segment: Option<NameHash>,
 }
 
 impl Probe {
-    /// The whole frame, from our own address `source`.
+    /// Builds the complete frame, with this host's address `source` as source MAC.
     pub fn frame(
         &self,
         key: &ClusterKey,
@@ -155,9 +154,9 @@ impl Probe {
         bytes
     }
 
-    /// Reads a frame with this header.
+    /// Authenticates and parses a frame whose Ethernet header is `header`.
     pub fn open(frame: &[u8], header: &Header, key: &ClusterKey) -> Result<Self, Unreadable> {
-        // What follows is padding.
+        // Any bytes after the tag are padding.
         let sealed = wire::probe::body(frame, header).and_then(|p| p.get(..BODY_LEN + TAG_LEN));
         let (body, tag) = sealed.ok_or(Unreadable::Malformed)?.split_at(BODY_LEN);
         if !body.starts_with(&MAGIC) {
@@ -186,14 +185,14 @@ impl Probe {
             sequence: word(30)?,
             origin: Origin {
                 is_access: flags & ACCESS != 0,
-                host: Hashed(word(38)?),
-                port: Hashed(word(46)?),
+                host: NameHash(word(38)?),
+                port: NameHash(word(46)?),
                 vid: vid(54)?,
                 inner_vid: vid(56)?,
             },
             is_passive: flags & PASSIVE != 0,
-            bridge: Hashed(word(58)?),
-            segment: Some(Hashed(word(66)?)).filter(|segment| segment.0 != 0),
+            bridge: NameHash(word(58)?),
+            segment: Some(NameHash(word(66)?)).filter(|segment| segment.0 != 0),
         })
     }
 }

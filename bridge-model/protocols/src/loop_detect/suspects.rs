@@ -1,17 +1,17 @@
-//! Paths that one probe has shown, until a second probe confirms them or they expire.
+//! Suspected loops: paths that one probe has shown, until a second probe confirms them or they expire.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Origin, PATIENCE, Probe};
+use super::{Origin, PEER_BLOCK_TIMEOUT, Probe};
 
-/// The least time between a probe and the one that confirms it, so that frames in flight while a
-/// VLAN or a link moved are not taken for a loop.
+/// Minimum time between a probe and the one that confirms it, so that frames in flight while a VLAN or a link moved are
+/// not mistaken for a loop.
 const APART: Duration = Duration::from_millis(50);
 /// A suspicion expires after this long without a probe.
 const CLEARED: Duration = Duration::from_secs(5);
 
-/// What to do about a probe.
+/// The decision on a received probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Wait for another probe.
@@ -20,7 +20,7 @@ pub(super) enum Verdict {
     Block {
         /// The end to block, on this host.
         origin: Origin,
-        /// The other end.
+        /// The other end of the loop.
         other_end: Origin,
     },
 }
@@ -29,7 +29,7 @@ pub(super) enum Verdict {
 struct Suspicion {
     since: Duration,
     last: Duration,
-    /// The newest probe: run and number.
+    /// The run and sequence number of the newest probe.
     newest: (u64, u64),
 }
 
@@ -38,9 +38,8 @@ struct Suspicion {
 pub(super) struct Suspects(BTreeMap<(Origin, Origin), Suspicion>);
 
 impl Suspects {
-    /// Judges a probe that was sent `there` and arrived `here`. With `is_ours`, `here` is the end
-    /// to block.
-    pub(super) fn judge(
+    /// Evaluates a probe that was sent `there` and arrived `here`. With `is_ours`, `here` is the end to block.
+    pub(super) fn evaluate(
         &mut self,
         now: Duration,
         (here, there): (Origin, Origin),
@@ -67,7 +66,7 @@ impl Suspects {
             Verdict::Block { origin: here, other_end: there }
         } else if there.host == here.host {
             Verdict::Block { origin: there, other_end: here }
-        } else if known_for >= PATIENCE {
+        } else if known_for >= PEER_BLOCK_TIMEOUT {
             Verdict::Block { origin: here, other_end: there }
         } else {
             Verdict::Wait

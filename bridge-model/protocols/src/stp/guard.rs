@@ -26,23 +26,23 @@ pub const QUIET: Duration = Duration::from_secs(30);
 /// How long a root is remembered: the default maximum age (IEEE 802.1D-2004 table 17-1).
 const MAX_AGE: Duration = Duration::from_secs(20);
 
-/// Which guard.
+/// The guard feature that blocks a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guard {
-    /// `bpduGuard`.
+    /// BPDU guard (`bpduGuard`).
     Bpdu,
-    /// `rootGuard`.
+    /// Root guard (`rootGuard`).
     Root,
 }
 
 /// Why a port is blocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The port.
+    /// The blocked port.
     pub port: Name,
     /// The one blocked VLAN of a trunk; `None` if the whole port is blocked.
     pub vid: Option<VlanId>,
-    /// The guard that blocked it.
+    /// The guard that blocked the port.
     pub guard: Guard,
     /// The source MAC of the latest BPDU.
     pub source: MacAddr,
@@ -66,9 +66,9 @@ impl Violation {
 /// A port, and its VLAN if only that is blocked.
 type PortVlan = (Name, Option<VlanId>);
 
-/// The root that a trunk hears of one tree.
+/// The root bridge last announced on a trunk for one spanning tree.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct SeenRoot {
     root: BridgeIdentifier,
     at: Duration,
 }
@@ -78,19 +78,19 @@ struct Heard {
 pub struct Guards {
     blocked: BTreeMap<PortVlan, Violation>,
     backoff: Backoff<PortVlan>,
-    /// By trunk and tree.
-    roots: BTreeMap<(Name, Option<VlanId>), Heard>,
+    /// The last root seen, by trunk and spanning tree.
+    roots: BTreeMap<(Name, Option<VlanId>), SeenRoot>,
 }
 
 impl Guards {
-    /// Takes a BPDU, or its first bytes, that arrived on `port` at `now`.
+    /// Handles a BPDU, possibly truncated, that arrived on `port` at `now`.
     pub fn frame(&mut self, now: Duration, topology: &Topology, port: &Name, frame: &[u8]) {
         let Ok(header) = Header::parse(frame) else { return };
         let Ok(bpdu) = Bpdu::parse(frame, &header) else { return };
         let (vid, guard) = if let Some(trunk) = topology.trunks.get(port) {
             let vid = bpdu.vlan(&header, trunk.native);
-            let takes_root = self.takes_root(now, topology, trunk, vid, &bpdu);
-            let guard = match (trunk.bpdu_guard, trunk.root_guard && takes_root) {
+            let is_superior_root = self.is_superior_root(now, topology, trunk, vid, &bpdu);
+            let guard = match (trunk.bpdu_guard, trunk.root_guard && is_superior_root) {
                 (true, _) => Guard::Bpdu,
                 (false, true) => Guard::Root,
                 (false, false) => return,
@@ -112,9 +112,9 @@ impl Guards {
         self.blocked.insert(key, Violation { port, vid, guard, source, tree, since, last, until });
     }
 
-    /// Records the root that a trunk hears, and says whether it is better than any that the other
-    /// trunks of its gateway bridge hear.
-    fn takes_root(
+    /// Records the root announced on a trunk, and returns whether it is better than any seen on the other trunks of its
+    /// gateway bridge.
+    fn is_superior_root(
         &mut self,
         now: Duration,
         topology: &Topology,
@@ -135,9 +135,9 @@ impl Guards {
             *of == tree && now.saturating_sub(heard.at) < MAX_AGE && is_other(name)
         });
         let best = others.map(|(_, heard)| heard.root).min();
-        let heard = Heard { root: vector.root, at: now };
+        let heard = SeenRoot { root: vector.root, at: now };
         self.roots.insert((trunk.name.clone(), tree), heard);
-        // The lesser one is the better one (IEEE 802.1D-2004 clause 17.6).
+        // The lower bridge identifier is the better root (IEEE 802.1D-2004 clause 17.6).
         best.is_some_and(|best| vector.root < best)
     }
 

@@ -22,9 +22,9 @@ pub const QUIET: Duration = Duration::from_secs(30);
 pub struct Inconsistency {
     /// The VLAN that frames were sent in.
     pub sent: VlanId,
-    /// How many such frames arrived.
+    /// The number of inconsistent BPDUs received.
     pub frames: u64,
-    /// When the latest one arrived.
+    /// When the latest inconsistent BPDU arrived.
     pub last: Duration,
 }
 
@@ -33,7 +33,7 @@ pub struct Inconsistency {
 pub struct Inconsistencies(BTreeMap<(Name, VlanId), Inconsistency>);
 
 impl Inconsistencies {
-    /// Takes a spanning tree frame that arrived by `trunk` at `now`.
+    /// Handles a spanning tree frame that arrived on `trunk` at `now`.
     pub fn frame(&mut self, now: Duration, trunk: &TrunkPort, frame: &[u8]) {
         let Ok(header) = Header::parse(frame) else { return };
         let Ok(bpdu) = Bpdu::parse(frame, &header) else { return };

@@ -1,5 +1,5 @@
-//! Reads the fabric's topology changes from BPDUs that pass or end here, and says which MACs to
-//! flush (forwarding rules section 5, redundancy rules section 4).
+//! Snoops BPDUs for topology changes in the physical network, and decides which MACs to flush (forwarding rules section
+//! 5, redundancy rules section 4).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use bridge_model::types::{Name, VlanId};
 use wire::bpdu::Bpdu;
 use wire::ethernet::Header;
 
-/// What a spanning tree frame says about the topology of the fabric.
+/// The topology change information in a spanning tree frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signal {
-    /// The VLAN whose tree it is about; `None` is all VLANs (or VLANs that cannot be known).
+    /// The VLAN of the spanning tree; `None` for all VLANs, or if the VLANs cannot be known.
     pub vid: Option<VlanId>,
-    /// Whether it signals a topology change.
+    /// Whether the frame signals a topology change.
     pub topology_change: bool,
 }
 
@@ -27,9 +27,8 @@ pub fn signal(frame: &[u8], native: Option<VlanId>) -> Option<Signal> {
     Some(Signal { vid: bpdu.vlan(&header, native), topology_change: bpdu.topology_change })
 }
 
-/// What `frame`, which arrived on `interface` of `host`, asks to flush: the MACs behind every trunk
-/// of the gateway bridge, and for PVST+ in that VLAN only. [`Snooper`] turns the repetitions of one
-/// change into one flush.
+/// Returns the MACs to flush for `frame`, which arrived on `interface` of `host`: those behind every trunk of the
+/// gateway bridge, and for PVST+ in that VLAN only. [`Snooper`] merges the repetitions of one change into one flush.
 pub fn topology_change(
     topology: &Topology,
     host: &Name,
@@ -63,12 +62,12 @@ struct Flushed {
 }
 
 impl Snooper {
-    /// The least time between two flushes of one (gateway bridge, VLAN).
+    /// Minimum time between two flushes of one (gateway bridge, VLAN).
     pub const HOLD: Duration = Duration::from_secs(1);
     /// A flag that was not seen for this long is down: three hellos at the default of 2 s.
     pub const FORGET: Duration = Duration::from_secs(6);
 
-    /// Takes a frame that arrived on `interface` of `host` at `now`. Returns what to flush at once.
+    /// Handles a frame that arrived on `interface` of `host` at `now`. Returns the scope to flush at once.
     pub fn frame(
         &mut self,
         now: Duration,
@@ -91,7 +90,7 @@ impl Snooper {
         self.flush(now, &trunk.gateway_bridge, signal.vid)
     }
 
-    /// The flushes that had to wait and whose time has come at `now`.
+    /// Returns the deferred flushes that are due at `now`.
     pub fn due(&mut self, now: Duration) -> Vec<Scope> {
         self.raised.retain(|_, seen| now.saturating_sub(*seen) < Self::FORGET);
         let mut due = Vec::new();

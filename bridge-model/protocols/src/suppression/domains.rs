@@ -9,26 +9,26 @@ use bridge_model::types::{Fid, SharedMap, SharedVec};
 
 use super::Seeds;
 
-/// What a [`Cache`](super::Cache) needs to know of the site.
+/// The site settings that a [`Cache`](super::Cache) needs.
 #[derive(Debug, Default)]
 pub struct Domains {
     /// The ageing time of each domain.
     pub ageing: SharedMap<Fid, Duration>,
-    /// The addresses of their static MACs.
+    /// The IP addresses of the domains' static MACs.
     pub seeds: Seeds,
     fids: SharedVec<FidTable>,
     static_macs: SharedMap<StaticKey, StaticMac>,
 }
 
 impl Domains {
-    /// Those of a site and its tables.
+    /// Collects the domains with suppression from a site and its tables.
     pub fn of(site: &Topology, tables: &Tables, numbering: &Numbering) -> Self {
         let mut domains = Self::default();
         domains.follow(site, tables, numbering);
         domains
     }
 
-    /// Changes over to another site and its tables.
+    /// Updates the domains incrementally for a new site and its tables.
     pub fn follow(&mut self, site: &Topology, tables: &Tables, numbering: &Numbering) {
         let mut stale = BTreeSet::new();
         for fid in tables.fids.changed(&self.fids).flat_map(u16::try_from).map(Fid) {

@@ -1,4 +1,4 @@
-//! What is known of one address, and whether that is enough to answer for it.
+//! The cache state of one IP address, and whether it is certain enough to answer requests.
 
 use std::time::Duration;
 
@@ -12,17 +12,17 @@ pub(super) struct Known {
     pub(super) mac: MacAddr,
     is_router: Option<bool>,
     pub(super) is_seeded: bool,
-    /// When `mac` last said anything about the address.
+    /// When `mac` last sent a message about the address.
     heard: Option<Duration>,
-    /// When it last said all that an answer needs, unless that has been in doubt since.
+    /// When `mac` last confirmed everything that a reply needs; `None` if that has been in doubt since.
     confirmed: Option<Duration>,
-    /// When a question was passed to it that it has not answered yet.
+    /// When an unanswered request was forwarded to `mac`.
     asked: Option<Duration>,
-    /// When another MAC last took or, of a seeded address, claimed it.
+    /// When another MAC last took the address or, for a seeded address, claimed it.
     contested: Option<(Duration, MacAddr)>,
-    /// Changes of owner, each within [`Cache::DUPLICATE_WINDOW`] of the one before.
+    /// The number of changes of owner, each within [`Cache::DUPLICATE_WINDOW`] of the one before.
     moves: u8,
-    /// What the workers answer.
+    /// The owner with which the workers currently reply.
     pub(super) published: Option<Owner>,
 }
 
@@ -45,17 +45,17 @@ impl Known {
         }
     }
 
-    /// Rule S8. It replaces all that was known.
+    /// Replaces the entry's state with a seed (rule S8).
     pub(super) const fn seed(&mut self, seed: &Seeded) {
         let (is_router, published) = (seed.is_router, self.published);
         *self = Self { is_router, is_seeded: true, published, ..Self::new(seed.mac) };
     }
 
-    /// Rule S5.
-    pub(super) fn hear(&mut self, now: Duration, mac: MacAddr, claim: Claim) {
+    /// Updates the entry from a claim by `mac` (rule S5).
+    pub(super) fn record_claim(&mut self, now: Duration, mac: MacAddr, claim: Claim) {
         let is_claimed = matches!(claim, Claim::Owns { .. } | Claim::Uses);
         if claim == Claim::Contests || (mac != self.mac && !is_claimed) {
-            return self.doubt();
+            return self.unconfirm();
         }
         if mac != self.mac {
             if self.is_seeded {
@@ -79,12 +79,12 @@ impl Known {
         }
     }
 
-    /// A learned address is not answered for until its owner speaks again.
-    pub(super) const fn doubt(&mut self) {
+    /// Stops replies for a learned address until its owner confirms it again.
+    pub(super) const fn unconfirm(&mut self) {
         (self.confirmed, self.asked) = (None, None);
     }
 
-    /// Rule S6: whether the owner is to be asked now. If so, its answer is awaited.
+    /// Returns whether the owner is due to be verified (rule S6), and if so starts waiting for its reply.
     pub(super) fn begin_verifying(&mut self, now: Duration) -> bool {
         let is_recent = is_within(self.confirmed, Cache::VERIFY_AFTER, now);
         let is_due = !self.is_seeded && !is_recent && self.asked.is_none();
@@ -107,9 +107,9 @@ impl Known {
         !self.is_seeded && !is_within(self.heard, ageing, now)
     }
 
-    /// What the owner would answer, if that is certain.
+    /// Returns the owner to reply with, if it is seeded or confirmed.
     pub(super) fn owner(&self, now: Duration) -> Option<Owner> {
-        let is_overdue = self.asked.is_some() && !is_within(self.asked, Cache::PATIENCE, now);
+        let is_overdue = self.asked.is_some() && !is_within(self.asked, Cache::VERIFY_TIMEOUT, now);
         let is_confirmed = is_within(self.confirmed, Cache::CONFIRMED_FOR, now)
             && !is_overdue
             && !self.is_duplicate(now);

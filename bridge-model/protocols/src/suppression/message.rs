@@ -1,4 +1,4 @@
-//! What an ARP or ND frame says about an address (rule S5).
+//! Extracts from an ARP or ND frame the sender's claim to an address (rule S5).
 
 use std::net::IpAddr;
 
@@ -7,32 +7,32 @@ use wire::ethernet::{HEADER_LEN, Header};
 use wire::ip::{Packet, is_host_address};
 use wire::neighbor::{Arp, Discovery, ETHER_TYPE_ARP, advertising_router};
 
-/// What the sender says about an address.
+/// The sender's claim about an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// It has the address, and says all that an answer needs.
+    /// The sender has the address, and gives everything that a reply needs.
     Owns { is_router: bool },
-    /// It has the address, but a solicitation has no router flag (RFC 9161 section 3.2).
+    /// The sender has the address, but a solicitation has no router flag (RFC 9161 section 3.2).
     Uses,
-    /// It tells only whether it is a router.
+    /// The sender reports only whether it is a router.
     Role { is_router: bool },
-    /// It is about to take the address, or shares it with others.
+    /// The sender is about to take the address, or shares it with others.
     Contests,
 }
 
-/// One frame.
+/// A parsed ARP or ND message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Message {
     /// The address that `claim` is about.
     pub(super) ip: IpAddr,
     pub(super) mac: MacAddr,
     pub(super) claim: Claim,
-    /// The address that it asks for, if it is a question.
+    /// The requested address, if the message is a request or solicitation.
     pub(super) target: IpAddr,
 }
 
 impl Message {
-    /// Reads an untagged frame.
+    /// Parses an untagged frame.
     pub(super) fn parse(frame: &[u8]) -> Option<Self> {
         let header = Header::parse(frame).ok().filter(|header| header.tag_count() == 0)?;
         let payload = frame.get(HEADER_LEN..)?;
@@ -50,7 +50,7 @@ impl Message {
 
     fn of_arp(arp: &Arp) -> Option<Self> {
         let (ip, claim) = match arp.operation {
-            // A probe (RFC 5227 section 2.1.1).
+            // An ARP probe (RFC 5227 section 2.1.1).
             Arp::REQUEST if arp.sender.is_unspecified() => (arp.target, Claim::Contests),
             Arp::REQUEST | Arp::REPLY => (arp.sender, Claim::Owns { is_router: false }),
             _ => return None,

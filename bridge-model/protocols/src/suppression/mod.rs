@@ -1,8 +1,8 @@
-//! Which end host has which IP address, for bridges with `neighborSuppression` (rules S5 to S8).
+//! The IP-to-MAC cache for ARP and ND suppression, on bridges with `neighborSuppression` (rules S5 to S8).
 //!
-//! The cache decides for which addresses the workers may answer: those that the site seeds, and those
-//! that their owner has confirmed lately. Everything else is flooded, and the owner's answer to that
-//! is what confirms an entry. The cache has no address of its own and invents no frame.
+//! The cache decides for which addresses the workers may reply: those that the site seeds, and those that their owner
+//! has confirmed recently. Requests for all others are flooded, and the owner's reply confirms the entry. The cache has
+//! no address of its own and originates no frame.
 
 mod domains;
 mod known;
@@ -27,11 +27,11 @@ pub use seeds::Seeds;
 pub struct Key {
     /// The learning domain.
     pub fid: Fid,
-    /// The address.
+    /// The IP address.
     pub ip: IpAddr,
 }
 
-/// What an answer says.
+/// The contents of a reply for an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
     /// The MAC that has the address.
@@ -40,75 +40,75 @@ pub struct Owner {
     pub is_router: bool,
 }
 
-/// What the caller has to do.
+/// An action that the caller must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Let the workers answer for an address.
     Answer(Key, Owner),
-    /// Let them flood the questions for it.
+    /// Let the workers flood requests for an address.
     Flood(Key),
-    /// Forward this frame as if it had come by the bridge port of the frame just taken. It is that
-    /// question, sent to the owner alone.
+    /// Forward this frame as if it had arrived on the bridge port of the frame just handled. It is that request,
+    /// unicast to the owner.
     Pass(Vec<u8>),
 }
 
-/// What happens to questions for an address.
+/// How requests for an address are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// They are answered.
+    /// Requests are answered locally.
     Answered,
-    /// They are flooded until the owner speaks.
+    /// Requests are flooded until the owner confirms the address.
     Unconfirmed,
-    /// They are flooded, because the address keeps changing its owner.
+    /// Requests are flooded, because the address keeps changing its owner.
     Duplicate,
 }
 
-/// An address, as it is listed.
+/// A cache entry, as shown in listings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Which address.
+    /// The learning domain and IP address.
     pub key: Key,
-    /// The MAC that has it, or had it last.
+    /// The MAC that has the address, or had it last.
     pub mac: MacAddr,
-    /// Whether that is a router, if the address is one of IPv6 and this is known.
+    /// Whether the owner is a router; `None` for IPv4 or if unknown.
     pub is_router: Option<bool>,
-    /// The site or a controller gives it.
+    /// The site or a controller provides the entry.
     pub is_seeded: bool,
-    /// What happens to questions.
+    /// How requests for the address are handled.
     pub state: State,
-    /// For how long the owner has not mentioned it; `None` if it never has.
+    /// The time since the owner last sent a message about the address; `None` if it never has.
     pub idle: Option<Duration>,
-    /// Another MAC that had or claimed it within [`Cache::DUPLICATE_WINDOW`].
+    /// Another MAC that had or claimed the address within [`Cache::DUPLICATE_WINDOW`].
     pub rival: Option<MacAddr>,
 }
 
-/// The addresses of all bridges of a host.
+/// The neighbour suppression cache for all bridges of a host.
 #[derive(Clone, Debug, Default)]
 pub struct Cache {
     entries: BTreeMap<Key, Known>,
-    /// Learned entries of each learning domain.
+    /// The number of learned entries in each learning domain.
     learned: BTreeMap<Fid, usize>,
     seeds: Seeds,
 }
 
 impl Cache {
-    /// Nothing more is learned with so many entries: three quarters of the table that workers read.
+    /// The number of entries at which learning stops: three quarters of the table that workers read.
     pub const CAPACITY: usize = 49_152;
-    /// The most learned entries of one learning domain, so that one end host that invents addresses
-    /// does not take the room of other bridges.
+    /// Maximum number of learned entries per learning domain, so that one end host that invents addresses cannot crowd
+    /// out other bridges.
     pub const CAPACITY_OF_DOMAIN: usize = 8192;
-    /// How long the owner's word holds: `REACHABLE_TIME` of RFC 4861 section 10.
+    /// How long an owner's confirmation is valid: `REACHABLE_TIME` of RFC 4861 section 10.
     pub const CONFIRMED_FOR: Duration = Duration::from_secs(30);
-    /// From this age of the owner's word on, an answered question also goes to the owner.
+    /// The age of a confirmation from which an answered request is also forwarded to the owner.
     pub const VERIFY_AFTER: Duration = Duration::from_secs(10);
-    /// How long the owner may take to answer it: `RETRANS_TIMER` of RFC 4861 section 10.
-    pub const PATIENCE: Duration = Duration::from_secs(1);
-    /// So many changes of owner make an address a duplicate (RFC 9161 section 3.7).
+    /// How long the owner may take to reply to a forwarded request: `RETRANS_TIMER` of RFC 4861 section 10.
+    pub const VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
+    /// The number of changes of owner that marks an address as a duplicate (RFC 9161 section 3.7).
     pub const DUPLICATE_MOVES: u8 = 5;
-    /// A change of owner is remembered for so long.
+    /// How long a change of owner is remembered.
     pub const DUPLICATE_WINDOW: Duration = Duration::from_secs(180);
 
-    /// Takes the copy of a frame, as its bridge sees it.
+    /// Handles a copy of an ARP or ND frame, as its bridge sees it.
     pub fn frame(
         &mut self,
         now: Duration,
@@ -124,7 +124,7 @@ impl Cache {
         }
         let mut is_new_owner = false;
         if let Some(known) = self.entries.get_mut(&key) {
-            known.hear(now, message.mac, message.claim);
+            known.record_claim(now, message.mac, message.claim);
             is_new_owner = known.mac == message.mac && known.is_contested(now);
             actions.extend(publish(key, known, now));
         }
@@ -132,7 +132,8 @@ impl Cache {
         let Some(asked) = self.entries.get_mut(&key) else { return actions };
         match handling {
             Handling::Bridged => {}
-            // The owner would have learned the asker's new MAC from the question.
+            // Also forward the request if the requester's MAC has changed, because the owner would have learned the new
+            // MAC from it.
             Handling::Answered => {
                 if asked.begin_verifying(now) || is_new_owner {
                     let rest = bytes.get(6..).unwrap_or_default();
@@ -140,14 +141,14 @@ impl Cache {
                 }
             }
             Handling::Repeated => {
-                asked.doubt();
+                asked.unconfirm();
                 actions.extend(publish(key, asked, now));
             }
         }
         actions
     }
 
-    /// Makes an entry, unless there is one or there is no room.
+    /// Creates an entry, unless one exists or the cache is full.
     fn admit(&mut self, key: Key, mac: MacAddr) {
         if self.entries.contains_key(&key) || self.entries.len() >= Self::CAPACITY {
             return;
@@ -159,7 +160,7 @@ impl Cache {
         }
     }
 
-    /// Goes on with the seeds of another site.
+    /// Replaces the seeds with those of a new site.
     pub fn seed(&mut self, now: Duration, seeds: Seeds) -> Vec<Action> {
         let mut actions = Vec::new();
         for old in self.seeds.missing_from(&seeds) {
@@ -178,7 +179,8 @@ impl Cache {
         actions
     }
 
-    /// A controller gives an address to a MAC, or takes it back. That counts as a seed, unless the site has one.
+    /// Adds or, with `None`, removes a controller's binding of an address to a MAC. The binding counts as a seed,
+    /// unless the site has one.
     pub fn bind(&mut self, now: Duration, key: Key, mac: Option<MacAddr>) -> Option<Action> {
         let is_seeded = self.entries.get(&key).map(|known| known.is_seeded);
         if self.seeds.contains(key) {
@@ -189,7 +191,7 @@ impl Cache {
             return known.published.map(|_| Action::Flood(key));
         };
         match is_seeded {
-            // Some room stays for the end hosts that no controller knows.
+            // Keep some room for the end hosts that no controller knows.
             None if self.entries.len() >= Self::CAPACITY - Self::CAPACITY_OF_DOMAIN => return None,
             Some(false) => uncount(&mut self.learned, key.fid),
             None | Some(true) => {}
@@ -199,8 +201,8 @@ impl Cache {
         publish(key, known, now)
     }
 
-    /// Lets time pass; to be called about once a second. `ageing` gives the ageing time of a learning
-    /// domain, or `None` if it has no suppression any more.
+    /// Ages the entries; call it about once a second. `ageing` returns the ageing time of a learning domain, or `None`
+    /// if it no longer has suppression.
     pub fn tick(&mut self, now: Duration, ageing: impl Fn(Fid) -> Option<Duration>) -> Vec<Action> {
         let mut actions = self
             .remove(|key, known| ageing(key.fid).is_none_or(|ageing| known.has_aged(ageing, now)));
@@ -209,13 +211,13 @@ impl Cache {
         actions
     }
 
-    /// Forgets the learned entries that `is_flushed` names.
+    /// Removes the learned entries for which `is_flushed` is true.
     pub fn flush(&mut self, is_flushed: impl Fn(Key) -> bool) -> Vec<Action> {
         self.remove(|key, _| is_flushed(key))
     }
 
-    /// The workers' table had no room for an [`Action::Answer`]. The next tick tries again.
-    pub fn refused(&mut self, key: Key) {
+    /// Records that the workers' table had no room for an [`Action::Answer`]. The next tick tries again.
+    pub fn record_table_full(&mut self, key: Key) {
         if let Some(known) = self.entries.get_mut(&key) {
             known.published = None;
         }
@@ -241,11 +243,11 @@ impl Cache {
     }
 }
 
-/// What the workers have to be told about an entry, if anything.
+/// Returns the action that updates the workers, if the entry's owner has changed.
 fn publish(key: Key, known: &mut Known, now: Duration) -> Option<Action> {
     let owner = known.owner(now);
-    let is_news = std::mem::replace(&mut known.published, owner) != owner;
-    is_news.then(|| owner.map_or(Action::Flood(key), |owner| Action::Answer(key, owner)))
+    let has_changed = std::mem::replace(&mut known.published, owner) != owner;
+    has_changed.then(|| owner.map_or(Action::Flood(key), |owner| Action::Answer(key, owner)))
 }
 
 fn uncount(learned: &mut BTreeMap<Fid, usize>, fid: Fid) {

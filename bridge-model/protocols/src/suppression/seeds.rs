@@ -14,7 +14,7 @@ use super::{Cache, Key};
 pub(super) struct Seeded {
     pub(super) key: Key,
     pub(super) mac: MacAddr,
-    /// `None` until the owner tells.
+    /// Whether the owner is a router; `None` until the owner reports it.
     pub(super) is_router: Option<bool>,
 }
 
@@ -23,13 +23,13 @@ pub(super) struct Seeded {
 pub struct Seeds(Arc<[Seeded]>);
 
 impl Seeds {
-    /// Those of the bridges with `neighborSuppression` for which `fid` has a learning domain. An address
-    /// of several MACs, such as that of a VRRP group, is left to be learned.
+    /// Collects the seeds of the bridges with `neighborSuppression` for which `fid` returns a learning domain. An
+    /// address of several MACs, such as that of a VRRP group, is left to be learned.
     pub fn of_site(site: &Topology, fid: impl Fn(&Name) -> Option<Fid>) -> Self {
         Self::of_macs(site, site.static_macs.values(), fid)
     }
 
-    /// Takes the seeds of the domains `stale` from `site`.
+    /// Reloads the seeds of the `stale` domains from `site`.
     pub(super) fn update(&mut self, stale: &BTreeSet<Fid>, site: &Topology, numbering: &Numbering) {
         let fid_of = |bridge: &Name| numbering.fid_of_bridge(bridge, None);
         let bridges = stale.iter().filter_map(|fid| {
@@ -81,7 +81,7 @@ impl Seeds {
         self.0.binary_search_by_key(&key, |seed| seed.key).is_ok()
     }
 
-    /// Those that `other` does not have, or has differently.
+    /// Returns the seeds that `other` lacks or has with different values.
     pub(super) fn missing_from<'s>(&'s self, other: &'s Self) -> impl Iterator<Item = &'s Seeded> {
         let mut theirs = other.0.iter().peekable();
         let ours: &[Seeded] = if Arc::ptr_eq(&self.0, &other.0) { &[] } else { &self.0 };

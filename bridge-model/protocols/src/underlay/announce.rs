@@ -1,9 +1,9 @@
 //! Announces this host's addresses on a link, and defends them (RFC 5227 sections 2.3 and 2.4, RFC
 //! 4861 section 7.2.6).
 //!
-//! Addresses are not probed before use: they come from a site file in which they are unique, and a probe
-//! would keep a gateway that restarts silent for up to seven seconds. A conflict is noticed as soon as
-//! the other side says anything.
+//! Addresses are not probed before use: they come from a site file in which they are unique, and a probe would keep a
+//! restarting gateway silent for up to seven seconds. A conflict is detected as soon as the other host sends an ARP or
+//! ND message.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,8 +15,8 @@ use bridge_model::types::UnderlayId;
 const ARP_ANNOUNCEMENTS: (u8, Duration) = (2, Duration::from_secs(2));
 /// `MAX_NEIGHBOR_ADVERTISEMENT` and `RETRANS_TIMER` of RFC 4861 section 10.
 const ADVERTISEMENTS: (u8, Duration) = (3, Duration::from_secs(1));
-/// `DEFEND_INTERVAL` of RFC 5227 section 1.1: an address is defended, and its conflict reported, at most
-/// that often, so that two that defend it do not fill the link.
+/// `DEFEND_INTERVAL` of RFC 5227 section 1.1: the minimum time between two defences and conflict reports of an address,
+/// so that two defending hosts do not flood the link.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The addresses that this host answers for itself.
@@ -27,7 +27,7 @@ pub(super) struct Announcer {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Address {
-    /// Announcements to come.
+    /// The number of announcements still to send.
     left: u8,
     due: Option<Duration>,
     conflict: Option<Duration>,
@@ -70,8 +70,7 @@ impl Announcer {
         address.due
     }
 
-    /// Another host uses our address. Returns whether to report that and announce the address
-    /// again.
+    /// Records that another host uses our address. Returns whether to report that and announce the address again.
     pub(super) fn conflict(&mut self, now: Duration, key: (UnderlayId, IpAddr)) -> bool {
         let Some(address) = self.addresses.get_mut(&key) else { return false };
         let is_over = |last: Duration| now.saturating_sub(last) >= DEFEND_INTERVAL;

@@ -11,8 +11,8 @@
 //!            heard Init
 //! ```
 //!
-//! A change of our intervals is agreed by a poll sequence (section 6.8.3). What the peer has to know
-//! first - that we send less often, or want to hear more often - is not acted on before its end.
+//! A change of our intervals is agreed by a poll sequence (section 6.8.3). A longer transmit interval or a shorter
+//! receive interval takes effect only when the sequence ends, because the peer must know of it first.
 
 use std::time::Duration;
 
@@ -21,39 +21,39 @@ use wire::bfd::{Control, Diagnostic, State};
 
 use super::random::Random;
 
-/// The least `bfd.DesiredMinTxInterval` of a session that is not up (section 6.8.3).
+/// The minimum `bfd.DesiredMinTxInterval` of a session that is not up (section 6.8.3).
 pub(super) const SLOW: Duration = Duration::from_secs(1);
-/// The least time between two packets, whatever is configured.
+/// Minimum time between two packets, regardless of the configuration.
 const LEAST: Duration = Duration::from_millis(1);
-/// The first packets of sessions that begin together are spread over this.
+/// The period over which the first packets of sessions that start together are spread.
 const FIRST: Duration = Duration::from_millis(100);
 
 /// A poll sequence (section 6.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Poll {
-    /// None, and none is needed.
+    /// No poll sequence is running or needed.
     Idle,
-    /// Packets carry P until one with F is heard.
+    /// Packets carry the Poll bit until one with the Final bit arrives.
     Running {
-        /// One with P has been sent, so that an answer means what it said.
+        /// A packet with the Poll bit was sent, so a Final bit acknowledges the current intervals.
         is_sent: bool,
-        /// The intervals changed since: another sequence has to follow.
+        /// The intervals have changed since the poll was sent, so another sequence must follow.
         again: bool,
     },
-    /// F was heard. The next sequence has to wait for a packet without F, or its answer could be taken
-    /// for another one (section 6.8.3).
+    /// The Final bit was received. The next sequence must wait for a packet without it, or an old Final could be
+    /// mistaken for its answer (section 6.8.3).
     Settling {
-        /// The intervals have changed since.
+        /// The intervals have changed since the poll was sent.
         again: bool,
     },
 }
 
-/// What a session wants after an event.
+/// The outcome of an event for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(super) struct Reaction {
     /// A packet to send.
     pub(super) send: Option<Control>,
-    /// The state has changed, from this one.
+    /// The previous state, if the state has changed.
     pub(super) left: Option<State>,
 }
 
@@ -67,19 +67,19 @@ pub(super) struct Session {
     remote_state: State,
     remote_diagnostic: Diagnostic,
     remote_is_on_demand: bool,
-    /// What is configured.
+    /// The configured timers.
     timers: BfdTimers,
-    /// What we say: `bfd.DesiredMinTxInterval` and `bfd.RequiredMinRxInterval`.
-    said: Intervals,
-    /// What we act on; differs from what we say until a poll sequence ends.
+    /// The advertised intervals: `bfd.DesiredMinTxInterval` and `bfd.RequiredMinRxInterval`.
+    advertised: Intervals,
+    /// The intervals in effect. They differ from `advertised` until a poll sequence ends.
     used: Intervals,
     poll: Poll,
     remote_min_rx: Duration,
     remote_desired_tx: Duration,
     remote_multiplier: u8,
-    /// When a packet was taken last; `None` before the first, and after the detection time.
+    /// When the last packet was accepted; `None` before the first, and after the detection time.
     heard: Option<Duration>,
-    /// When a packet was sent last, and when the next is due.
+    /// When the last packet was sent. `next` is when the next one is due.
     sent: Option<Duration>,
     next: Option<Duration>,
 }
@@ -97,7 +97,7 @@ impl Session {
         local_discriminator: u32,
         random: &mut Random,
     ) -> Self {
-        let said = Intervals { min_tx: timers.interval.max(SLOW), min_rx: timers.interval };
+        let advertised = Intervals { min_tx: timers.interval.max(SLOW), min_rx: timers.interval };
         Self {
             state: State::Down,
             diagnostic: Diagnostic::NONE,
@@ -107,8 +107,8 @@ impl Session {
             remote_diagnostic: Diagnostic::NONE,
             remote_is_on_demand: false,
             timers,
-            said,
-            used: said,
+            advertised,
+            used: advertised,
             poll: Poll::Idle,
             remote_min_rx: Duration::from_micros(1),
             remote_desired_tx: Duration::ZERO,
@@ -139,12 +139,12 @@ impl Session {
         self.timers
     }
 
-    /// When [`Self::tick`] has something to do.
+    /// Returns when [`Self::tick`] is next due.
     pub(super) fn due(&self) -> Option<Duration> {
         [self.next, self.expiry()].into_iter().flatten().min()
     }
 
-    /// Between two of our packets, before jitter (section 6.8.7).
+    /// Returns the transmit interval before jitter (section 6.8.7).
     pub(super) fn interval(&self) -> Duration {
         self.used.min_tx.max(self.remote_min_rx).max(LEAST)
     }
@@ -159,8 +159,8 @@ impl Session {
         Some(self.heard? + self.detection_time()?)
     }
 
-    /// Whether packets are sent periodically (section 6.8.7): not if the peer wants none, or is in
-    /// demand mode while both are up and there is nothing to ask.
+    /// Whether packets are sent periodically (section 6.8.7). They are not if the peer wants none, or if it is in
+    /// demand mode, both sides are up, and no poll is running.
     fn is_periodic(&self) -> bool {
         let both_up = self.state == State::Up && self.remote_state == State::Up;
         let is_quiet = self.remote_is_on_demand && both_up;
@@ -168,8 +168,8 @@ impl Session {
         !self.remote_min_rx.is_zero() && (!is_quiet || polls)
     }
 
-    /// Sets the time of the next packet after the interval or the reason for one has changed: counted
-    /// from the last packet, so that a shorter interval counts at once (section 6.8.3).
+    /// Reschedules the next packet after the interval or the need to send has changed. The time counts from the last
+    /// packet, so that a shorter interval takes effect at once (section 6.8.3).
     fn reschedule(&mut self, now: Duration, random: &mut Random) {
         self.next = self.is_periodic().then(|| {
             let last = self.sent.unwrap_or(now);
@@ -177,30 +177,30 @@ impl Session {
         });
     }
 
-    /// 75 to 100 % of the interval, or 90 % at most if one lost packet already counts.
+    /// Returns 75 to 100 % of the interval, or at most 90 % if the detect multiplier is 1.
     fn jittered(&self, random: &mut Random) -> Duration {
         let most = if self.timers.multiplier == 1 { 90 } else { 100 };
         random.share(self.interval(), 75..=most)
     }
 
-    /// New timers are configured.
+    /// Applies newly configured timers.
     pub(super) fn set_timers(&mut self, now: Duration, timers: BfdTimers, random: &mut Random) {
         if self.timers != timers {
             self.timers = timers;
-            self.say();
+            self.update_advertised();
             self.reschedule(now, random);
         }
     }
 
-    /// Brings what we say in line with configuration and state, and begins a poll sequence if that
-    /// changed it (section 6.8.3).
-    fn say(&mut self) {
+    /// Updates the advertised intervals from the configuration and state, and starts a poll sequence if they changed
+    /// (section 6.8.3).
+    fn update_advertised(&mut self) {
         let is_up = self.state == State::Up;
         let min_rx = self.timers.interval;
         let min_tx = if is_up { min_rx } else { min_rx.max(SLOW) };
-        let said = Intervals { min_tx, min_rx };
-        if said != self.said {
-            self.said = said;
+        let advertised = Intervals { min_tx, min_rx };
+        if advertised != self.advertised {
+            self.advertised = advertised;
             self.poll = match self.poll {
                 Poll::Idle | Poll::Running { is_sent: false, .. } => {
                     Poll::Running { is_sent: false, again: false }
@@ -210,19 +210,19 @@ impl Session {
             };
         }
         if is_up {
-            self.used.min_tx = self.used.min_tx.min(said.min_tx);
-            self.used.min_rx = self.used.min_rx.max(said.min_rx);
+            self.used.min_tx = self.used.min_tx.min(advertised.min_tx);
+            self.used.min_rx = self.used.min_rx.max(advertised.min_rx);
         } else {
-            self.used = said;
+            self.used = advertised;
         }
     }
 
-    /// The part of section 6.8.6 about F, and the pause between two poll sequences.
+    /// Handles the Final bit (section 6.8.6), and the pause between two poll sequences.
     fn follow_poll(&mut self, is_final: bool) {
         self.poll = match self.poll {
             Poll::Running { is_sent: true, again } if is_final => {
                 if !again {
-                    self.used = self.said;
+                    self.used = self.advertised;
                 }
                 Poll::Settling { again }
             }
@@ -237,9 +237,8 @@ impl Session {
         };
     }
 
-    /// A packet that belongs to this session was received (section 6.8.6, after the selection of the
-    /// session).
-    pub(super) fn received(
+    /// Handles a received packet of this session (section 6.8.6, after the selection of the session).
+    pub(super) fn receive(
         &mut self,
         now: Duration,
         packet: &Control,
@@ -275,7 +274,7 @@ impl Session {
         }
         let is_changed = left != self.state;
         if is_changed {
-            self.say();
+            self.update_advertised();
         }
         let send = if packet.poll {
             Some(self.packet(true))
@@ -290,18 +289,18 @@ impl Session {
         Reaction { send, left: is_changed.then_some(left) }
     }
 
-    /// The timer has run out.
+    /// Handles the expiry of the transmit or detection timer.
     pub(super) fn tick(&mut self, now: Duration, random: &mut Random) -> Reaction {
         let left = self.state;
         let mut is_due = self.next.is_some_and(|next| next <= now);
         if self.expiry().is_some_and(|expiry| expiry <= now) {
             self.heard = None;
-            // Section 6.8.1: after that silence the peer may return with another discriminator.
+            // Section 6.8.1: after the detection time, the peer may return with another discriminator.
             self.remote_discriminator = 0;
             if matches!(left, State::Init | State::Up) {
                 self.diagnostic = Diagnostic::TIME_EXPIRED;
                 self.state = State::Down;
-                self.say();
+                self.update_advertised();
                 is_due |= !self.remote_min_rx.is_zero();
             }
         }
@@ -318,25 +317,25 @@ impl Session {
         self.state = State::AdminDown;
         self.diagnostic = Diagnostic::ADMIN_DOWN;
         self.heard = None;
-        self.say();
+        self.update_advertised();
         let packet = self.next_packet(now);
         self.reschedule(now, random);
         packet
     }
 
-    /// The peer's detection time, for which it is told that the session is administratively down.
-    pub(super) fn farewell(&self) -> Duration {
+    /// Returns how long to signal `AdminDown`: the peer's detection time.
+    pub(super) fn admin_down_time(&self) -> Duration {
         self.interval() * u32::from(self.timers.multiplier)
     }
 
-    /// Packets can be sent again, so a session that is not up sends at once.
+    /// Makes a session that is not up send at once, after sending has become possible again.
     pub(super) fn wake(&mut self, now: Duration) {
         if self.state != State::Up && self.next.is_some() {
             self.next = Some(now);
         }
     }
 
-    /// One of our packets that does not answer a poll.
+    /// Builds the next packet that is not a reply to a poll.
     fn next_packet(&mut self, now: Duration) -> Control {
         self.sent = Some(now);
         if let Poll::Running { is_sent, .. } = &mut self.poll {
@@ -356,8 +355,8 @@ impl Session {
             detect_multiplier: self.timers.multiplier,
             my_discriminator: self.local_discriminator,
             your_discriminator: self.remote_discriminator,
-            desired_min_tx_us: micros_of(self.said.min_tx),
-            required_min_rx_us: micros_of(self.said.min_rx),
+            desired_min_tx_us: micros_of(self.advertised.min_tx),
+            required_min_rx_us: micros_of(self.advertised.min_rx),
             required_min_echo_rx_us: 0,
         }
     }

@@ -1,4 +1,4 @@
-//! Applies new tables without disturbing what both the old and the new ones have.
+//! Applies new tables without disturbing the state that the old and new ones share.
 //!
 //! Links, peers and paths are matched by their identity, not by their numbers.
 
@@ -11,10 +11,10 @@ use bridge_model::types::{MacAddr, Name, UnderlayId};
 use wire::inner::FIRST_SOURCE_PORT;
 
 use super::announce::{Address, Announcer};
+use super::liveness::Watch;
 use super::neighbor::Neighbor;
 use super::net::{Link, LinkKey, Owner};
 use super::peer::Peer;
-use super::watch::Watch;
 use super::{Action, Machine, Timer};
 
 /// A removed session. It signals `AdminDown` to its last next hop for the peer's detection time
@@ -29,12 +29,12 @@ pub(super) struct Leaving {
 }
 
 impl Machine {
-    /// Takes over new tables. `links_up` says for each link whether it has carrier. Neighbours and
-    /// sessions that both tables have go on undisturbed, whatever their numbers are now.
+    /// Applies new tables. `links_up` says for each link whether it has carrier. Neighbours and sessions that both
+    /// tables have continue undisturbed, even if their IDs change.
     ///
-    /// What is new to do is left to [`Self::tick`], before which arrived frames are to be handed in.
+    /// Any new work is left to [`Self::tick`]. Pass in the received frames before calling it.
     pub fn configure(&mut self, now: Duration, table: &UnderlayTable, links_up: &[bool]) {
-        self.take_leave(now, table);
+        self.remove_old_peers(now, table);
         let link = |(index, link)| {
             let has_carrier = links_up.get(index).copied().unwrap_or(false);
             Some(Link::new(UnderlayId(u16::try_from(index).ok()?), link, has_carrier))
@@ -53,20 +53,19 @@ impl Machine {
         self.schedule_all();
     }
 
-    /// The number of a link now, if it has carrier.
+    /// Returns the current ID of a link, if it has carrier.
     fn number(&self, key: LinkKey) -> Option<UnderlayId> {
         let link = self.net.links.iter().find(|link| link.key == key)?;
         link.has_carrier.then_some(link.id)
     }
 
-    /// Gives up the sessions that the new table does not have, and all that was said of peers that it
-    /// does not have.
-    fn take_leave(&mut self, now: Duration, table: &UnderlayTable) {
+    /// Shuts down the BFD sessions that the new table lacks, and withdraws the reported state of removed peers.
+    fn remove_old_peers(&mut self, now: Duration, table: &UnderlayTable) {
         let tables: BTreeMap<&Name, &PeerTable> =
             table.peers.iter().map(|peer| (&peer.name, peer)).collect();
         for peer in &mut self.peers {
             let stays = tables.get(&peer.name).filter(|table| peer.is(table));
-            if stays.is_none() && peer.is_host && peer.told_mtu < peer.link_mtu() {
+            if stays.is_none() && peer.is_host && peer.reported_mtu < peer.link_mtu() {
                 let (name, mtu) = (peer.name.clone(), peer.link_mtu());
                 self.net.actions.push_back(Action::PathMtu { name, mtu });
             }
@@ -83,7 +82,7 @@ impl Machine {
                 .find_map(|path| Some((path.link, self.net.address(&path.table)?)));
             let Some((link, mac)) = resolved else { continue };
             watch.give_up(now, &mut self.random);
-            let until = now + watch.session().farewell();
+            let until = now + watch.session().admin_down_time();
             let addresses = (peer.local, peer.remote);
             if watch.due().is_some() {
                 let leaving = Leaving { watch, addresses, link, mac, until };
@@ -92,7 +91,8 @@ impl Machine {
         }
     }
 
-    /// A session that was given up says so again, or is over.
+    /// Repeats `AdminDown` for a removed session, or drops the session when its time is over. Returns the next
+    /// deadline.
     pub(super) fn leaving_tick(&mut self, now: Duration, remote: IpAddr) -> Option<Duration> {
         let leaving = self.leaving.get_mut(&remote)?;
         let (control, _) = leaving.watch.tick(now, &mut self.random);
@@ -148,7 +148,7 @@ impl Machine {
         }
     }
 
-    /// Announces addresses that are new to their link, or whose link is new to others.
+    /// Announces the addresses that are new on their link, or whose link has changed its MAC, owner or carrier.
     fn adopt_addresses(&mut self, now: Duration, old_links: &BTreeMap<LinkKey, Link>) {
         let mut old = std::mem::take(&mut self.announcer);
         let mut new = Announcer::default();
@@ -209,11 +209,11 @@ impl Machine {
                 }
             }
             if is_new {
-                peer.told_mtu = peer.mtu();
+                peer.reported_mtu = peer.mtu();
             }
             self.by_address.insert(peer.remote, index);
             self.peers.push(peer);
-            self.tell_mtu(index);
+            self.report_mtu(index);
         }
     }
 
@@ -248,15 +248,14 @@ impl Machine {
     }
 }
 
-/// What tells sessions apart: discriminators (RFC 5880 section 6.3) and UDP source ports (RFC 5881
-/// section 4).
+/// The session identifiers in use: discriminators (RFC 5880 section 6.3) and UDP source ports (RFC 5881 section 4).
 struct Identities {
     discriminators: BTreeSet<u32>,
     ports: BTreeSet<u16>,
 }
 
 impl Identities {
-    /// How many ports there are.
+    /// The number of available source ports.
     const PORTS: u16 = u16::MAX - FIRST_SOURCE_PORT + 1;
 
     fn take(&mut self, random: &mut super::random::Random) -> (u32, u16) {

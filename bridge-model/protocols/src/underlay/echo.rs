@@ -1,17 +1,17 @@
-//! Answers to pings (RFC 792, RFC 4443 section 4.2), so that an endpoint can be checked with what every
-//! operator has at hand, and peers can find their path MTU.
+//! Replies to pings (RFC 792, RFC 4443 section 4.2), so that operators can check an endpoint with `ping`, and peers can
+//! find their path MTU.
 
 use std::time::Duration;
 
 use wire::icmp;
 use wire::ip::{Packet, is_host_address};
 
-/// At most one answer in this time on average: 1000 a second.
+/// Minimum average interval between echo replies: 1000 per second.
 const INTERVAL: Duration = Duration::from_millis(1);
-/// So many may be answered at once: a burst of [`INTERVAL`]s.
+/// The burst allowance of the rate limit, as a time: 100 replies of one [`INTERVAL`] each.
 const BURST: Duration = Duration::from_millis(100);
 
-/// One for peers, one for everybody else.
+/// Separate echo rate limits for peers and for all other senders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Responders {
     peers: Responder,
@@ -24,15 +24,15 @@ impl Responders {
     }
 }
 
-/// The rate limit of answers, as a virtual clock (GCRA): when the last one would have been answered, had
-/// they come evenly.
+/// A rate limit for echo replies, as a virtual clock (GCRA): the time at which the last reply would have been sent at
+/// an even rate.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Responder {
     clock: Duration,
 }
 
 impl Responder {
-    /// The packet that answers a request with `data`, unless there were too many.
+    /// Builds the reply to an echo request with `data`; `None` if the rate limit is exceeded.
     pub(super) fn answer(
         &mut self,
         now: Duration,

@@ -11,19 +11,19 @@ use super::net::Net;
 use super::peer::Peer;
 use super::random::Random;
 
-/// For how long a session outlives its use. The other end may learn of the change later, and would take an
-/// early end for a failure.
+/// How long a BFD session continues after its peer has become idle. The other end may learn of the change later, and
+/// would mistake an early end for a failure.
 const LINGER: Duration = Duration::from_secs(5);
 
 impl Machine {
-    /// No frames are exchanged with these hosts. It takes effect with the next [`Self::configure`].
+    /// Sets the hosts with which no frames are exchanged. Takes effect with the next [`Self::configure`].
     pub fn set_idle(&mut self, hosts: BTreeSet<Name>) {
         self.idle = hosts;
     }
 }
 
 impl Peer {
-    /// Ends the session of an idle peer if it has lingered enough or is not up. Returns whether it did.
+    /// Ends the session of an idle peer if it has lingered long enough or is not up. Returns whether it did.
     pub(super) fn end_idle_session(
         &mut self,
         now: Duration,
@@ -35,8 +35,8 @@ impl Peer {
             if now < since + LINGER {
                 return false;
             }
-            let farewell = watch.admin_down(now, random);
-            self.send_control(now, &farewell, net);
+            let admin_down = watch.admin_down(now, random);
+            self.send_control(now, &admin_down, net);
         }
         self.watch = None;
         true

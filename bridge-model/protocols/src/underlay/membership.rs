@@ -1,11 +1,10 @@
-//! Tells the switches and routers of a link which multicast groups this host listens to: the host side
-//! of IGMP (RFC 3376 sections 5 and 7.2) and of MLD (RFC 3810 sections 6 and 8.2).
+//! Reports this host's multicast groups to the switches and routers of a link: the host side of IGMP (RFC 3376 sections
+//! 5 and 7.2) and of MLD (RFC 3810 sections 6 and 8.2).
 //!
-//! The groups are the flood groups of bridges, and those in which our IPv6 addresses are solicited: a
-//! switch that snoops keeps both from ports where nobody has joined (RFC 4541).
+//! The groups are the flood groups of bridges, and the solicited-node groups of our IPv6 addresses. A snooping switch
+//! forwards neither to a port without a member (RFC 4541).
 //!
-//! A report is never held back because another member has sent one. Behind a snooping switch each port
-//! has to speak for itself.
+//! A report is never suppressed because another member has sent one: a snooping switch needs a report on each port.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -21,7 +20,7 @@ use super::net::{Link, LinkKey, Owner};
 use super::random::Random;
 use super::{Machine, Timer};
 
-/// How often a join or a leave is reported, unless the querier asks for more.
+/// How many times a join or a leave is reported, unless the querier requests more.
 const REPORTS: u8 = 3;
 /// The unsolicited report interval (RFC 3376 section 8.11).
 const REPEAT: Duration = Duration::from_secs(1);
@@ -29,7 +28,7 @@ const REPEAT: Duration = Duration::from_secs(1);
 const REFRESH: Duration = Duration::from_secs(60);
 /// How long an older querier counts as present after its last general query (section 8.12).
 const OLDER_QUERIER: Duration = Duration::from_secs(260);
-/// Frames at a time, and the pause after them. An older version takes a frame for each group, and
+/// Maximum number of frames per burst; `PAUSE` follows each burst. Older versions need one frame per group, and
 /// thousands at once would overrun the queue to the workers and the switch's CPU.
 const BURST: usize = 16;
 const PAUSE: Duration = Duration::from_millis(10);
@@ -42,11 +41,11 @@ pub(super) struct Membership {
     changes: BTreeMap<IpAddr, u8>,
     repeat_at: Option<Duration>,
     refresh_at: Option<Duration>,
-    /// When a general query is answered.
+    /// The time at which to answer a pending general query.
     answer_at: Option<Duration>,
-    /// When queries for single groups are answered.
+    /// The times at which to answer pending group-specific queries.
     answers_at: BTreeMap<IpAddr, Duration>,
-    /// What is to be sent next. One record for each group bounds it, however many queries arrive.
+    /// The records to send next. One record per group bounds the size, however many queries arrive.
     outbox: BTreeMap<IpAddr, Record>,
     paused_until: Duration,
     /// Until when a querier of each older version counts as present.
@@ -76,12 +75,12 @@ impl Membership {
         } else if query.group.is_none() {
             self.queriers.insert(query.version, now + OLDER_QUERIER);
         }
-        // The second half of the time is left for sending many reports.
+        // Answer within the first half of the response time, which leaves the rest for sending many reports.
         let at = now + random.share(query.max_response, 0..=50);
         match query.group {
             _ if self.groups.is_empty() || self.answer_at.is_some_and(|sooner| sooner <= at) => {}
             None => self.answer_at = Some(at),
-            // "All sources" also answers a query that lists some.
+            // A report for all sources also answers a source-specific query.
             Some(group) if self.groups.contains(&group) => {
                 let pending = self.answers_at.entry(group).or_insert(at);
                 *pending = at.min(*pending);
@@ -129,7 +128,7 @@ impl Membership {
         self.repeat_at = (!self.changes.is_empty()).then_some(now + REPEAT);
     }
 
-    /// Takes one burst from the outbox, in the version of the oldest querier.
+    /// Builds one burst of frames from the outbox, in the version of the oldest querier.
     fn send(&mut self, now: Duration, reporter: Reporter) -> Vec<Vec<u8>> {
         self.queriers.retain(|_, until| now < *until);
         let version = self.queriers.keys().next().copied().unwrap_or(reporter.version);
@@ -144,13 +143,15 @@ impl Membership {
     }
 }
 
-/// A solicited-node group is left to time out: the kernel, which shares our MAC, may have joined it too.
+/// Whether to send a leave for a group. A solicited-node group is left to time out, because the kernel, which shares
+/// our MAC, may have joined it too.
 fn is_ours_to_leave(group: IpAddr) -> bool {
     !matches!(group, IpAddr::V6(group) if solicited_node(group) == group)
 }
 
 impl Machine {
-    /// Joins and leaves what a new table says. A link that was down, or has another MAC, starts anew.
+    /// Joins and leaves groups according to a new table. A link that was down, or has a new MAC, joins all its groups
+    /// again.
     pub(super) fn adopt_groups(
         &mut self,
         now: Duration,
@@ -182,7 +183,12 @@ impl Machine {
         }
     }
 
-    pub(super) fn queried(&mut self, now: Duration, key: (UnderlayId, IpFamily), query: &Query) {
+    pub(super) fn handle_query(
+        &mut self,
+        now: Duration,
+        key: (UnderlayId, IpFamily),
+        query: &Query,
+    ) {
         let Some(membership) = self.memberships.get_mut(&key) else { return };
         membership.query(now, query, &mut self.random);
         self.schedule.set(Timer::Membership(key.0, key.1), membership.due());
@@ -227,8 +233,8 @@ fn reporter(link: &Link, family: IpFamily) -> Reporter {
     Reporter { mac: link.mac, address, mtu: link.mtu, version: Version::IgmpV3MldV2 }
 }
 
-/// The link-local address that a MAC makes (RFC 4291 appendix A). Reports have to come from one, or
-/// routers discard them (RFC 3810 section 5.2.13); nobody ever answers them.
+/// Derives the link-local address from a MAC (RFC 4291 appendix A). MLD reports must come from one, or routers discard
+/// them (RFC 3810 section 5.2.13). Reports get no reply.
 const fn link_local(mac: MacAddr) -> Ipv6Addr {
     let [a, b, c, d, e, f] = mac.octets();
     let word = u16::from_be_bytes;

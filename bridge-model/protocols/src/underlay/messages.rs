@@ -1,4 +1,5 @@
-//! Sends and receives [host messages](wire::host_message), whatever BFD says, and also to addresses that are no peers.
+//! Sends and receives [host messages](wire::host_message), regardless of the BFD state, and also to addresses that are
+//! not peers.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,7 +11,7 @@ use bridge_model::types::{MacAddr, UnderlayId};
 use wire::host_message::{self, Carrier, DEFAULT_PORT};
 use wire::ip::{Datagram, Packet, is_host_address};
 
-use super::discovery::Ask;
+use super::discovery::Recipient;
 use super::net::LinkKey;
 use super::{Action, Machine};
 
@@ -28,7 +29,7 @@ pub(super) struct Messages {
     next_hops: BTreeMap<(LinkKey, IpAddr), NextHop>,
 }
 
-/// A next hop that no tunnel uses. It has no timer: only a message causes a request.
+/// A next hop that no tunnel uses. It has no timer: only a message triggers a request.
 #[derive(Clone, Debug, Default)]
 struct NextHop {
     mac: Option<MacAddr>,
@@ -76,8 +77,8 @@ impl Machine {
         }
     }
 
-    /// The paths to an address that is no peer. A controller supplies routes only for peers, so their routers are the
-    /// last resort.
+    /// Returns the paths to an address that is not a peer. A controller supplies routes only for peers, so their
+    /// routers are the last resort.
     fn route(&self, to: IpAddr) -> Vec<PathTable> {
         if let Some(path) = self.connected(to) {
             return vec![path];
@@ -113,7 +114,7 @@ impl Machine {
         let next_hop = next_hops.entry(key).or_default();
         if now >= next_hop.next_request {
             next_hop.next_request = now + RETRY;
-            self.net.ask(path.link, path.next_hop, Ask::Everybody);
+            self.net.solicit(path.link, path.next_hop, Recipient::Multicast);
         }
         match next_hop.mac {
             Some(mac) => self.net.send_packet_to(path.link, mac, &packet),
@@ -121,7 +122,7 @@ impl Machine {
         }
     }
 
-    /// ARP or ND has given the MAC of `ip`.
+    /// Records the MAC that ARP or ND has resolved for `ip`, and sends the queued message.
     pub(super) fn message_hop_resolved(
         &mut self,
         now: Duration,

@@ -1,7 +1,7 @@
 //! The protocols that a host speaks on its underlay, without I/O: ARP, neighbour discovery, IGMP,
 //! MLD, ping, BFD, host messages, and the search for the path MTU.
 //!
-//! [`Machine`] holds them all for one host. It gets frames and the time, and gives [`Action`]s:
+//! [`Machine`] runs them all for one host. It takes frames and the time, and returns [`Action`]s:
 //!
 //! ```text
 //!   configure(now, table)  frame(now, link, bytes)  tick(now)
@@ -12,8 +12,8 @@
 //!                              poll() -> Send, Resolved, PeerDown, ...
 //! ```
 //!
-//! **Architecture invariant:** no clock and no random numbers of its own. Time is the caller's, and all
-//! chance comes from the seed: the same calls give the same actions.
+//! **Architecture invariant:** no clock and no random numbers of its own. The caller supplies the time, and all
+//! randomness comes from the seed: the same calls give the same actions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -29,6 +29,7 @@ mod configure;
 mod discovery;
 mod echo;
 mod idle;
+mod liveness;
 mod membership;
 mod messages;
 mod neighbor;
@@ -40,93 +41,91 @@ mod random;
 mod receive;
 mod schedule;
 mod view;
-mod watch;
 
 pub use view::{BfdView, Hops, NeighborState, NeighborView, PathMtuState, PathMtuView, PeerView};
 
 use announce::Announcer;
 use configure::Leaving;
 use echo::Responders;
+use liveness::Verdict;
 use membership::Membership;
 use messages::Messages;
 use net::Net;
 use peer::Peer;
 use random::Random;
 use schedule::Schedule;
-use watch::Verdict;
 
-/// No part is called again sooner than this after it was called: whatever is configured or heard, a
-/// caller that sleeps until [`Machine::due`] sleeps.
+/// Minimum interval between two expiries of one timer, so that a caller that sleeps until [`Machine::due`] never spins,
+/// whatever is configured or received.
 const STEP: Duration = Duration::from_micros(100);
 
-/// What the caller has to do, in order.
+/// An action that the caller must perform. Actions are performed in the order returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send a frame by a link. It has no tag; that of the link is the caller's to push.
+    /// Send an untagged frame on a link. The caller pushes the link's VLAN tag, if it has one.
     Send {
-        /// The link.
+        /// The link to send on.
         link: UnderlayId,
-        /// From the destination address on, at least 60 bytes.
+        /// The frame, starting at the destination MAC; at least 60 bytes.
         frame: Vec<u8>,
     },
-    /// The MAC of a next hop is known, or has changed. Said again of all of them after each
-    /// [`Machine::configure`].
+    /// The MAC of a next hop is resolved, or has changed. Repeated for all next hops after each [`Machine::configure`].
     Resolved {
-        /// The link that it is on.
+        /// The next hop's link.
         link: UnderlayId,
-        /// Its address.
+        /// The next hop's IP address.
         next_hop: IpAddr,
-        /// Its MAC.
+        /// The next hop's MAC.
         mac: MacAddr,
     },
     /// The MAC of a next hop is not known any more.
     Unresolved {
-        /// The link that it is on.
+        /// The next hop's link.
         link: UnderlayId,
-        /// Its address.
+        /// The next hop's IP address.
         next_hop: IpAddr,
     },
-    /// Frames may be sent to a peer: its session came up, or it is not watched any more.
+    /// Frames may be sent to a peer: its BFD session came up, or it is no longer monitored.
     PeerUp {
-        /// The host or tunnel.
+        /// The name of the host or tunnel.
         name: Name,
     },
     /// A peer is out of reach: its session went down or could not be established.
     PeerDown {
-        /// The host or tunnel.
+        /// The name of the host or tunnel.
         name: Name,
-        /// Why.
+        /// The BFD diagnostic code.
         diagnostic: Diagnostic,
     },
     /// The trailer of a host's BFD packets has changed. [`Action::PeerDown`] resets it to `None`.
     Trailer {
-        /// The host.
+        /// The name of the peer host.
         name: Name,
         /// The new trailer.
         trailer: Option<Trailer>,
     },
-    /// The largest IP packet that reaches a host has changed. Not said of external VTEPs, many of
-    /// which limit the pings that they take: [`Machine::peers`] shows what was found there.
+    /// The path MTU to a host has changed. Not reported for external VTEPs, many of which rate-limit pings;
+    /// [`Machine::peers`] shows their results.
     PathMtu {
-        /// The host.
+        /// The name of the peer host.
         name: Name,
-        /// In bytes.
+        /// The largest IP packet that reaches the host, in bytes.
         mtu: u16,
     },
     /// A host message has arrived. Neither its source nor its payload is authenticated.
     Message {
         /// The source address.
         from: IpAddr,
-        /// As given to [`Machine::send_message`].
+        /// The payload that the sender passed to [`Machine::send_message`].
         payload: Vec<u8>,
     },
-    /// Somebody else uses one of our addresses. Said at most every ten seconds for each address.
+    /// Another host uses one of our addresses. Reported at most every ten seconds per address.
     Conflict {
-        /// The link where that was seen.
+        /// The link on which the conflict was seen.
         link: UnderlayId,
-        /// The address.
+        /// The duplicate address.
         address: IpAddr,
-        /// Who uses it.
+        /// The MAC of the other host.
         mac: MacAddr,
     },
 }
@@ -137,17 +136,17 @@ pub struct Machine {
     random: Random,
     net: Net,
     announcer: Announcer,
-    /// Of links with carrier.
+    /// The multicast memberships of the links with carrier.
     memberships: BTreeMap<(UnderlayId, IpFamily), Membership>,
-    /// Pings of peers are counted apart: nobody else can keep them from finding their path MTU.
+    /// Pings from peers have their own rate limit, so that other senders cannot disturb their path MTU discovery.
     responders: Responders,
     /// Every address of this host.
     local: Vec<IpAddr>,
-    /// In the order of the table.
+    /// The peers, in the order of the table.
     peers: Vec<Peer>,
-    /// Their numbers by remote address.
+    /// Indices into `peers`, by remote address.
     by_address: BTreeMap<IpAddr, usize>,
-    /// Sessions that were given up and still say so, by remote address.
+    /// Removed sessions that still signal `AdminDown`, by remote address.
     leaving: BTreeMap<IpAddr, Leaving>,
     /// See [`Self::set_idle`].
     idle: BTreeSet<Name>,
@@ -155,26 +154,26 @@ pub struct Machine {
     schedule: Schedule<Timer>,
 }
 
-/// Who has a timer. Numbers are those of the present configuration, which sets all timers anew.
+/// Identifies a timer. Indices refer to the current configuration; each new one resets all timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// The next report of groups. It comes first, so that solicitations which an announcement causes arrive.
+    /// The next membership report. It sorts first, so that the solicitations which an announcement causes can arrive.
     Membership(UnderlayId, IpFamily),
     /// The next announcement of an address.
     Announce(UnderlayId, IpAddr),
-    /// The next question to a neighbour.
+    /// The next solicitation of a neighbour.
     Neighbor(UnderlayId, IpAddr),
-    /// The session of a peer.
+    /// The BFD session of a peer.
     Watch(usize),
-    /// The pings of a path of a peer.
+    /// The path MTU probes of one path of a peer.
     Path(usize, usize),
-    /// A session that was given up.
+    /// A removed session that still signals `AdminDown`.
     Leaving(IpAddr),
 }
 
 impl Machine {
-    /// A machine that has nothing to do. The seed should differ from start to start: it makes
-    /// discriminators, and with them a restart visible to BFD peers.
+    /// Creates an unconfigured machine. The seed should differ from start to start: it determines the discriminators,
+    /// which make a restart visible to BFD peers.
     pub fn new(seed: u64) -> Self {
         Self {
             random: Random::new(seed),
@@ -197,7 +196,7 @@ impl Machine {
         self.net.trailer = trailer;
     }
 
-    /// Does what is due. [`Self::due`] is later than `now` afterwards.
+    /// Runs all expired timers. [`Self::due`] is later than `now` afterwards.
     pub fn tick(&mut self, now: Duration) {
         while let Some(timer) = self.schedule.pop(now) {
             let next = match timer {
@@ -214,18 +213,18 @@ impl Machine {
         }
     }
 
-    /// When [`Self::tick`] has something to do next.
+    /// Returns when [`Self::tick`] is next due.
     pub fn due(&self) -> Option<Duration> {
         self.schedule.due()
     }
 
-    /// The next action. To be called until there is none, after each other call.
+    /// Returns the next action. Call it until it returns `None` after every other call.
     pub fn poll(&mut self) -> Option<Action> {
         self.net.actions.pop_front()
     }
 
-    /// Tells BFD peers that the daemon stops (RFC 5880 section 6.8.16), so that they need not wait
-    /// for the detection time, and leaves the flood groups. Afterwards only [`Self::poll`] may be called.
+    /// Notifies BFD peers that the daemon is stopping (RFC 5880 section 6.8.16), so that they need not wait for the
+    /// detection time, and leaves the flood groups. Afterwards only [`Self::poll`] may be called.
     pub fn shutdown(&mut self, now: Duration) {
         for peer in &mut self.peers {
             let Some(watch) = &mut peer.watch else { continue };
@@ -254,12 +253,12 @@ impl Machine {
     fn watch_tick(&mut self, now: Duration, index: usize) -> Option<Duration> {
         let watch = self.peers.get_mut(index)?.watch.as_mut()?;
         let (send, verdict) = watch.tick(now, &mut self.random);
-        self.follow(now, index, send.as_ref(), verdict);
+        self.apply_bfd_result(now, index, send.as_ref(), verdict);
         self.peers.get(index)?.watch.as_ref()?.due()
     }
 
-    /// Does what a session wants after an event.
-    fn follow(
+    /// Sends a BFD session's control packet and reports its verdict after an event.
+    fn apply_bfd_result(
         &mut self,
         now: Duration,
         index: usize,
@@ -308,17 +307,17 @@ impl Machine {
         } else {
             path.mtu.wait(now);
         }
-        self.tell_mtu(index);
+        self.report_mtu(index);
         self.peers.get(index)?.paths.get(number).map(|path| path.mtu.due())
     }
 
-    /// Tells the caller what is known of the path MTU of a host, if that has changed.
-    fn tell_mtu(&mut self, index: usize) {
+    /// Reports a host's path MTU to the caller if it has changed.
+    fn report_mtu(&mut self, index: usize) {
         let Some(peer) = self.peers.get_mut(index) else { return };
         let mtu = peer.mtu();
-        // Without a path nothing is known.
-        if peer.is_host && mtu != peer.told_mtu && mtu != 0 {
-            peer.told_mtu = mtu;
+        // An MTU of 0 means that the peer has no path.
+        if peer.is_host && mtu != peer.reported_mtu && mtu != 0 {
+            peer.reported_mtu = mtu;
             self.net.actions.push_back(Action::PathMtu { name: peer.name.clone(), mtu });
         }
     }

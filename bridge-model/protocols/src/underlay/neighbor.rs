@@ -1,5 +1,5 @@
-//! One next hop: RFC 4861 section 7.3 for neighbour discovery, and the same for ARP (RFC 826), which has
-//! no such rules of its own.
+//! The reachability state of one next hop: RFC 4861 section 7.3 for neighbour discovery, and the same for ARP (RFC
+//! 826), which has no such rules of its own.
 //!
 //! ```text
 //!  Incomplete --3 unanswered--> Failed ----asked every 0.8 s, for ever
@@ -12,103 +12,103 @@
 //!      `--------- Reachable
 //! ```
 //!
-//! A next hop is in use by definition, whether frames flow or not. So the state `STALE`, in which the RFC
-//! waits for the first packet, and `DELAY` fall together, and a reachable neighbour is probed before its
-//! time is over: one that answers never lapses. The last question before it is given up goes to
-//! everybody (RFC 7048 section 3), because a router that was replaced has another MAC.
+//! A next hop is in use by definition, whether frames flow or not. So `STALE`, in which the RFC waits for the first
+//! packet, is merged with `DELAY`, and a reachable neighbour is probed before it expires: one that replies never
+//! lapses. The last solicitation before it fails is multicast (RFC 7048 section 3), because a replaced router has
+//! another MAC.
 //!
-//! A failed one is asked for often enough that its tunnels are back within a second of it. But each question
-//! reaches every end host of the link, and a rack that is switched off must not cost the others their
-//! attention: many that have failed take turns. Whatever is heard from one, or through it, makes its turn
-//! come at once.
+//! A failed neighbour is solicited often enough that its tunnels recover within a second of its return. But each
+//! solicitation reaches every end host of the link, and a powered-off rack must not flood the others, so many failed
+//! neighbours share a rate limit. Any packet from a failed neighbour, or through it, triggers its next solicitation
+//! early.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::types::{MacAddr, UnderlayId};
 
-use super::discovery::Ask;
+use super::discovery::Recipient;
 use super::random::Random;
 use super::view::{NeighborState, NeighborView};
 
 /// `REACHABLE_TIME` of RFC 4861 section 10; each confirmation lasts 50 to 150 % of it.
 const REACHABLE_TIME: Duration = Duration::from_secs(30);
-/// `DELAY_FIRST_PROBE_TIME`.
+/// `DELAY_FIRST_PROBE_TIME`: how long a stale neighbour waits before it is probed.
 const DELAY_FIRST_PROBE: Duration = Duration::from_secs(5);
-/// `RETRANS_TIMER`: between two probes.
+/// `RETRANS_TIMER`: the interval between two probes.
 const RETRANS: Duration = Duration::from_secs(1);
-/// Between the first two questions. It doubles up to [`RETRANS`], so that a start takes no second when
-/// only the first question is lost.
+/// The interval between the first two solicitations. It doubles up to [`RETRANS`], so that losing the first one does
+/// not delay a start by a second.
 const FIRST_RETRANS: Duration = Duration::from_millis(100);
-/// Between two questions for one that has failed. The rest of the second is for BFD to come up.
+/// The interval between solicitations of a failed neighbour. It leaves the rest of a second for BFD to come up.
 const FAILED_RETRANS: Duration = Duration::from_millis(800);
-/// The same at most, however many have failed.
-const CROWDED_RETRANS: Duration = Duration::from_secs(30);
-/// The length of a turn: this host asks for about 40 failed next hops of a link in a second.
-const TURN: Duration = Duration::from_millis(25);
-/// The same for each next hop of the link, if that is longer. All of them may be hosts that ask too, and
-/// together they stay below the 2,000 questions a second that a worker passes on.
-const TURN_PER_NEXT_HOP: Duration = Duration::from_micros(800);
-/// `MAX_MULTICAST_SOLICIT`: questions to everybody until the neighbour is called failed.
+/// Maximum interval between solicitations of a failed neighbour, however many have failed.
+const MAX_FAILED_RETRANS: Duration = Duration::from_secs(30);
+/// Minimum average gap between solicitations of failed next hops on one link: about 40 per second.
+const SOLICIT_GAP: Duration = Duration::from_millis(25);
+/// The gap per next hop of the link, used if the total is longer. All next hops may be hosts that solicit too, and
+/// together they must stay below the 2,000 solicitations per second that a worker passes on.
+const SOLICIT_GAP_PER_NEXT_HOP: Duration = Duration::from_micros(800);
+/// `MAX_MULTICAST_SOLICIT`: the number of multicast solicitations before the neighbour fails.
 const MULTICAST_SOLICIT: u32 = 3;
-/// `MAX_UNICAST_SOLICIT`.
+/// `MAX_UNICAST_SOLICIT`: the number of unicast probes.
 const UNICAST_SOLICIT: u32 = 3;
-/// What probing takes at most: the unicast questions, one to everybody, each with its second.
+/// Maximum duration of probing: three unicast solicitations and one multicast, a second each.
 const PROBING: Duration = Duration::from_secs(4);
 
-/// What a neighbour said about itself.
+/// The information that an ARP or ND message gives about its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Heard {
-    /// Its MAC, if it said that.
+pub(super) struct NeighborInfo {
+    /// The neighbour's MAC, if the message includes it.
     pub(super) mac: Option<MacAddr>,
-    /// In answer to a question (flag S).
+    /// The message is a reply to a solicitation (flag S).
     pub(super) solicited: bool,
-    /// It replaces what was known (flag O; always, in ARP).
+    /// The message overrides the cached MAC (flag O; always set for ARP).
     pub(super) overrides: bool,
 }
 
-/// The next hops of one link.
+/// The number of next hops on one link, and of those that have failed.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Crowd {
+pub(super) struct LinkLoad {
     pub(super) next_hops: u32,
     pub(super) failed: u32,
 }
 
-impl Crowd {
-    /// Between two questions for each one that has failed.
-    fn round(self) -> Duration {
-        let turn = TURN.max(TURN_PER_NEXT_HOP * self.next_hops);
-        (turn * self.failed).clamp(FAILED_RETRANS, CROWDED_RETRANS)
+impl LinkLoad {
+    /// Returns the interval between two solicitations of each failed next hop.
+    fn failed_interval(self) -> Duration {
+        let gap = SOLICIT_GAP.max(SOLICIT_GAP_PER_NEXT_HOP * self.next_hops);
+        (gap * self.failed).clamp(FAILED_RETRANS, MAX_FAILED_RETRANS)
     }
 }
 
-/// What a timer made of a neighbour.
+/// The result of a neighbour's timer expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tick {
-    /// Its MAC is not known any more.
+    /// The neighbour's MAC is no longer known.
     pub(super) is_lost: bool,
-    /// Whom to ask.
-    pub(super) ask: Ask,
+    /// Where to send the solicitation.
+    pub(super) recipient: Recipient,
 }
 
-/// A next hop.
+/// The neighbour cache entry of a next hop.
 #[derive(Clone, Debug)]
 pub(super) struct Neighbor {
     state: NeighborState,
     mac: Option<MacAddr>,
     since: Duration,
-    /// `None` while the link has no carrier.
+    /// When the timer expires; `None` while the link has no carrier.
     due: Option<Duration>,
-    /// Questions in this state.
+    /// The number of solicitations sent in this state.
     sent: u32,
-    /// When the last one was sent.
-    asked: Duration,
-    /// A question is open: an answer is one.
-    is_asked: bool,
+    /// When the last solicitation was sent.
+    last_solicited: Duration,
+    /// A solicitation is pending, so a reply counts as solicited.
+    awaits_reply: bool,
 }
 
 impl Neighbor {
-    /// Nobody knows it yet; it is asked for at once.
+    /// Creates an unresolved neighbour, which is solicited at once.
     pub(super) const fn new(now: Duration) -> Self {
         Self {
             state: NeighborState::Incomplete,
@@ -116,12 +116,12 @@ impl Neighbor {
             since: now,
             due: Some(now),
             sent: 0,
-            asked: now,
-            is_asked: false,
+            last_solicited: now,
+            awaits_reply: false,
         }
     }
 
-    /// One on a link without carrier.
+    /// Creates a neighbour on a link without carrier.
     pub(super) const fn unplugged(now: Duration) -> Self {
         let mut neighbor = Self::new(now);
         neighbor.due = None;
@@ -151,8 +151,8 @@ impl Neighbor {
         }
     }
 
-    /// The timer has run out: there is always somebody to ask.
-    pub(super) fn tick(&mut self, now: Duration, crowd: Crowd, random: &mut Random) -> Tick {
+    /// Handles the expiry of the timer, which always results in a solicitation.
+    pub(super) fn tick(&mut self, now: Duration, link_load: LinkLoad, random: &mut Random) -> Tick {
         let mut is_lost = false;
         match self.state {
             NeighborState::Reachable | NeighborState::Stale => {
@@ -170,51 +170,52 @@ impl Neighbor {
             }
             NeighborState::Incomplete | NeighborState::Probe | NeighborState::Failed => {}
         }
-        let ask = match self.mac {
-            Some(mac) if self.sent < UNICAST_SOLICIT => Ask::Neighbor(mac),
-            _ => Ask::Everybody,
+        let recipient = match self.mac {
+            Some(mac) if self.sent < UNICAST_SOLICIT => Recipient::Neighbor(mac),
+            _ => Recipient::Multicast,
         };
-        self.due = Some(now + self.patience(crowd, random));
+        self.due = Some(now + self.reply_timeout(link_load, random));
         self.sent = self.sent.saturating_add(1);
-        self.asked = now;
-        self.is_asked = true;
-        Tick { is_lost, ask }
+        self.last_solicited = now;
+        self.awaits_reply = true;
+        Tick { is_lost, recipient }
     }
 
-    /// How long to wait for an answer to the question that is about to be sent.
-    fn patience(&self, crowd: Crowd, random: &mut Random) -> Duration {
+    /// Returns how long to wait for a reply to the next solicitation.
+    fn reply_timeout(&self, link_load: LinkLoad, random: &mut Random) -> Duration {
         match self.state {
             NeighborState::Incomplete => {
                 let doubled = FIRST_RETRANS * (1 << self.sent.min(8));
                 random.share(doubled.min(RETRANS), 75..=100)
             }
-            // Of many that failed together, each at another time.
-            NeighborState::Failed => random.share(crowd.round(), 75..=100),
+            // Add jitter, so that neighbours which failed together are solicited at different times.
+            NeighborState::Failed => random.share(link_load.failed_interval(), 75..=100),
             _ => RETRANS,
         }
     }
 
-    /// It said something: the table of RFC 4861 sections 7.2.3 and 7.2.5. Its MAC, if that is new.
-    pub(super) fn heard(
+    /// Updates the entry from an ARP or ND message, per RFC 4861 sections 7.2.3 and 7.2.5. Returns the MAC if it is
+    /// new.
+    pub(super) fn record_message(
         &mut self,
         now: Duration,
-        heard: &Heard,
+        info: &NeighborInfo,
         random: &mut Random,
     ) -> Option<MacAddr> {
-        // The answer to no question is as good as anything that nobody asked for.
-        let confirms = heard.solicited && self.is_asked;
-        let is_new = heard.mac.is_some_and(|mac| Some(mac) != self.mac);
-        if self.mac.is_some() && is_new && !heard.overrides {
-            // Two claim the address: the one that was there is kept, and asked.
+        // Without a pending solicitation, treat the reply as unsolicited.
+        let confirms = info.solicited && self.awaits_reply;
+        let is_new = info.mac.is_some_and(|mac| Some(mac) != self.mac);
+        if self.mac.is_some() && is_new && !info.overrides {
+            // Two MACs claim the address: keep the cached one, and verify it.
             if self.state == NeighborState::Reachable {
-                self.doubt(now);
+                self.mark_stale(now);
             }
             return None;
         }
         if is_new {
-            self.mac = heard.mac;
+            self.mac = info.mac;
         }
-        // Without a MAC, an answer that does not say it is no help; but somebody is there.
+        // A reply without a MAC cannot resolve the neighbour, but shows that it is alive.
         if self.mac.is_none() {
             self.retry(now);
             return None;
@@ -222,34 +223,34 @@ impl Neighbor {
         if confirms {
             self.confirm(now, random);
         } else if is_new {
-            self.doubt(now);
+            self.mark_stale(now);
         }
         self.mac.filter(|_| is_new)
     }
 
     fn confirm(&mut self, now: Duration, random: &mut Random) {
         self.enter(now, NeighborState::Reachable);
-        self.is_asked = false;
+        self.awaits_reply = false;
         let lasts = random.share(REACHABLE_TIME, 50..=150);
         self.due = Some(now + lasts.saturating_sub(PROBING));
     }
 
-    fn doubt(&mut self, now: Duration) {
+    fn mark_stale(&mut self, now: Duration) {
         self.enter(now, NeighborState::Stale);
         self.due = Some(now + DELAY_FIRST_PROBE);
     }
 
-    /// Something is heard from it, or from behind it, that does not tell its MAC: if it has failed, it is
-    /// asked for now, but no more often than if it had failed alone, whoever sends that.
+    /// Solicits a failed neighbour early after a packet from or through it that does not give its MAC. The rate stays
+    /// within that of a single failed neighbour, regardless of the sender.
     pub(super) fn retry(&mut self, now: Duration) {
         if self.state == NeighborState::Failed
             && let Some(due) = self.due
         {
-            self.due = Some(due.min(now.max(self.asked + FAILED_RETRANS)));
+            self.due = Some(due.min(now.max(self.last_solicited + FAILED_RETRANS)));
         }
     }
 
-    /// Something behind it went silent (negative advice, RFC 4861 section 7.3.1): it is probed now.
+    /// Probes the neighbour now, because a peer behind it went silent (negative advice, RFC 4861 section 7.3.1).
     pub(super) fn suspect(&mut self, now: Duration) {
         let knows = matches!(self.state, NeighborState::Reachable | NeighborState::Stale);
         if knows && self.due.is_some() {

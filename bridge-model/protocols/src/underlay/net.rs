@@ -13,20 +13,20 @@ use wire::ethernet::{self, MIN_FRAME_LEN};
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6};
 
 use super::Action;
-use super::discovery::{self, Ask};
-use super::neighbor::{Crowd, Heard, Neighbor};
+use super::discovery::{self, Recipient};
+use super::neighbor::{LinkLoad, Neighbor, NeighborInfo};
 use super::random::Random;
 
 /// The identity of a link, independent of its number in a table.
 pub(super) type LinkKey = (InterfaceId, Option<VlanId>);
 
-/// Who answers for the addresses of a link.
+/// The stack that answers for the addresses of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// This machine.
+    /// This state machine.
     Us,
-    /// The kernel: it answers ARP, ND and ping, and announces its addresses. We only ask, from the same
-    /// addresses.
+    /// The kernel, which answers ARP, ND and ping, and announces its addresses. This machine only solicits, from the
+    /// same addresses.
     Kernel,
 }
 
@@ -65,7 +65,7 @@ impl Link {
         self.addresses.iter().any(|net| net.addr() == ours && net.contains(&theirs))
     }
 
-    /// The address to ask for `next_hop` from: one in its prefix, else any of its family.
+    /// Returns the source address for soliciting `next_hop`: one in its prefix, else any of its family.
     pub(super) fn source_for(&self, next_hop: IpAddr) -> Option<IpAddr> {
         if matches!(next_hop, IpAddr::V6(v6) if v6.is_unicast_link_local()) {
             return Some(self.link_local());
@@ -86,11 +86,11 @@ impl Link {
 /// Links, neighbours, and the queue of actions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Net {
-    /// By [`UnderlayId`].
+    /// The links, indexed by [`UnderlayId`].
     pub(super) links: Vec<Link>,
-    /// The next hops of the peers' paths, and nobody else: whatever arrives, this does not grow.
+    /// Only the next hops of the peers' paths, so that received traffic cannot grow the table.
     pub(super) neighbors: BTreeMap<(UnderlayId, IpAddr), Neighbor>,
-    /// Those of them that lead to a peer with another address.
+    /// The next hops that are routers: they lead to a peer with another address.
     pub(super) routers: BTreeSet<(UnderlayId, IpAddr)>,
     pub(super) actions: VecDeque<Action>,
     /// Appended to BFD packets for hosts.
@@ -102,7 +102,7 @@ impl Net {
         self.links.get(id.index())
     }
 
-    /// Sends a frame, padded to the least length.
+    /// Sends a frame, padded to the minimum Ethernet length.
     pub(super) fn send(&mut self, link: UnderlayId, mut frame: Vec<u8>) {
         if frame.len() < MIN_FRAME_LEN {
             frame.resize(MIN_FRAME_LEN, 0);
@@ -110,7 +110,7 @@ impl Net {
         self.actions.push_back(Action::Send { link, frame });
     }
 
-    /// Whether the next hop of a path is known, and frames to it leave.
+    /// Whether the next hop of a path is resolved and its link has carrier.
     pub(super) fn is_resolved(&self, path: &PathTable) -> bool {
         self.address(path).is_some()
     }
@@ -121,7 +121,7 @@ impl Net {
         self.neighbors.get(&(path.link, path.next_hop))?.mac()
     }
 
-    /// Sends an IP packet by a path. False if its next hop is not known.
+    /// Sends an IP packet on a path. Returns false if its next hop is not resolved.
     pub(super) fn send_packet(&mut self, path: &PathTable, packet: &[u8]) -> bool {
         let Some(mac) = self.address(path) else { return false };
         self.send_packet_to(path.link, mac, packet);
@@ -136,57 +136,57 @@ impl Net {
         self.send(link, ethernet::build(mac, source, &[], ether_type, packet));
     }
 
-    /// The timer of a neighbour has run out. When it wants to be called next.
+    /// Handles the expiry of a neighbour's timer, and returns its next deadline.
     pub(super) fn neighbor_tick(
         &mut self,
         now: Duration,
         (link, ip): (UnderlayId, IpAddr),
         random: &mut Random,
     ) -> Option<Duration> {
-        let crowd = self.crowd((link, ip));
+        let link_load = self.link_load((link, ip));
         let neighbor = self.neighbors.get_mut(&(link, ip))?;
-        let tick = neighbor.tick(now, crowd, random);
+        let tick = neighbor.tick(now, link_load, random);
         let due = neighbor.due();
         if tick.is_lost {
             self.actions.push_back(Action::Unresolved { link, next_hop: ip });
         }
-        self.ask(link, ip, tick.ask);
+        self.solicit(link, ip, tick.recipient);
         due
     }
 
-    /// Whom a failed next hop takes turns with. A router never waits: there are few, and many tunnels
-    /// depend on each.
-    fn crowd(&self, key: (UnderlayId, IpAddr)) -> Crowd {
-        let mut crowd = Crowd::default();
+    /// Counts the next hops that share the solicitation rate limit with a failed one. Routers are exempt: there are
+    /// few, and many tunnels depend on each.
+    fn link_load(&self, key: (UnderlayId, IpAddr)) -> LinkLoad {
+        let mut link_load = LinkLoad::default();
         if self.neighbors.get(&key).is_some_and(Neighbor::has_failed)
             && !self.routers.contains(&key)
         {
             for (_, neighbor) in self.neighbors.iter().filter(|((link, _), _)| *link == key.0) {
-                crowd.next_hops += 1;
-                crowd.failed += u32::from(neighbor.has_failed());
+                link_load.next_hops += 1;
+                link_load.failed += u32::from(neighbor.has_failed());
             }
         }
-        crowd
+        link_load
     }
 
-    pub(super) fn ask(&mut self, link: UnderlayId, ip: IpAddr, ask: Ask) {
-        let question = self.link(link).and_then(|link| discovery::question(link, ip, ask));
-        if let Some(frame) = question {
+    pub(super) fn solicit(&mut self, link: UnderlayId, ip: IpAddr, recipient: Recipient) {
+        let request = self.link(link).and_then(|link| discovery::solicitation(link, ip, recipient));
+        if let Some(frame) = request {
             self.send(link, frame);
         }
     }
 
-    /// A neighbour said something about itself. True if its MAC is new, so that frames leave that had
-    /// to wait.
-    pub(super) fn heard(
+    /// Updates a neighbour from an ARP or ND message. Returns true if its MAC is new, so that waiting packets can be
+    /// sent.
+    pub(super) fn record_neighbor(
         &mut self,
         now: Duration,
         (link, ip): (UnderlayId, IpAddr),
-        heard: &Heard,
+        info: &NeighborInfo,
         random: &mut Random,
     ) -> bool {
         let Some(neighbor) = self.neighbors.get_mut(&(link, ip)) else { return false };
-        let Some(mac) = neighbor.heard(now, heard, random) else { return false };
+        let Some(mac) = neighbor.record_message(now, info, random) else { return false };
         self.actions.push_back(Action::Resolved { link, next_hop: ip, mac });
         true
     }

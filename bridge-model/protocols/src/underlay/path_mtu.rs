@@ -1,5 +1,5 @@
-//! The largest packet that one path takes: packetisation layer path MTU discovery (RFC 4821, RFC 8899
-//! section 5) with pings that may not be fragmented.
+//! The MTU of one path: packetisation layer path MTU discovery (RFC 4821, RFC 8899 section 5) with pings that may not
+//! be fragmented.
 //!
 //! ```text
 //!        every 10 s             lost 3 times while short pings pass
@@ -8,35 +8,34 @@
 //!     `-----------------------------------------> Raise ---passed-------'
 //! ```
 //!
-//! What a router says about its MTU is never believed for itself. It is an answer to one of our pings,
-//! which it quotes with an identifier that nobody else knows; or it makes us ping at once (RFC 8899
-//! section 4.6, against RFC 5927's blind throughput reduction).
+//! A router's "too big" message is never trusted on its own. Either it quotes one of our pings with its unguessable
+//! identifier, or it only triggers a probe (RFC 8899 section 4.6, against RFC 5927's blind throughput reduction).
 
 use std::time::Duration;
 
 use super::random::Random;
 use super::view::PathMtuState;
 
-/// Bytes of the short ping: less than any MTU may be.
+/// The size of the short ping in bytes, which is below any valid MTU.
 pub(super) const SHORT: u16 = 64;
-/// Between two checks.
+/// The interval between two checks of the current MTU.
 const CHECK: Duration = Duration::from_secs(10);
-/// Between two attempts to raise the size (RFC 1191 section 6.3, `PMTU_RAISE_TIMER` of RFC 8899).
+/// The interval between two attempts to raise the MTU (RFC 1191 section 6.3, `PMTU_RAISE_TIMER` of RFC 8899).
 const RAISE: Duration = Duration::from_secs(600);
-/// `MAX_PROBES` of RFC 8899 section 5.1.2: so often a size is tried.
+/// `MAX_PROBES` of RFC 8899 section 5.1.2: the number of probes per size.
 const TRIES: usize = 3;
-/// Bounds of the wait for an answer, which is four round trips.
+/// Bounds of the reply timeout, which is four round trips.
 const WAIT_MIN: Duration = Duration::from_millis(200);
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Between two checks because of what routers say.
+/// Minimum interval between two checks triggered by routers' messages.
 const HINT: Duration = Duration::from_secs(1);
 
 /// A ping to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ping {
-    /// Its identifier and sequence number.
+    /// The ICMP identifier and sequence number.
     pub(super) id: u32,
-    /// Bytes of the IP packet.
+    /// The size of the IP packet in bytes.
     pub(super) size: u16,
 }
 
@@ -44,37 +43,37 @@ pub(super) struct Ping {
 enum Phase {
     /// Waiting for the next check.
     Rest,
-    /// Does the size still pass?
+    /// Checking that the current MTU still passes.
     Check,
-    /// Does a larger one: the links' MTU, or at least one byte more?
+    /// Trying a larger size: the link's MTU, or at least one byte more.
     Raise,
-    /// Between a size that passes and one that does not.
+    /// Searching between a size that passes and one that does not.
     Search(Search),
 }
 
-/// A search: `lo` passes, `hi` does not.
+/// The state of a binary search: `lo` passes, `hi` does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Search {
     lo: u16,
     hi: u16,
-    /// The size that began it by not passing.
+    /// The failed size that started the search.
     from: u16,
-    /// `hi` is being tried again, when nothing is left between: pings are lost for other reasons too,
-    /// and if it passes now, what is between it and `from` was not looked at.
-    is_doubted: bool,
-    /// How often that may still be done.
-    doubts: u8,
+    /// `hi` is being retried after the search has converged, because pings are also lost for other reasons. If it
+    /// passes now, the search continues between it and `from`.
+    is_retrying: bool,
+    /// The number of such retries left.
+    retries_left: u8,
 }
 
 impl Search {
     const fn new(lo: u16, hi: u16) -> Self {
-        Self { lo, hi, from: hi, is_doubted: false, doubts: 3 }
+        Self { lo, hi, from: hi, is_retrying: false, retries_left: 3 }
     }
 }
 
-/// The tries with one size.
+/// The probes of one size.
 #[derive(Clone, Debug)]
-struct Trial {
+struct SizeProbe {
     size: u16,
     /// Identifier and time of each ping of this size, and of the short ones.
     long: Vec<(u32, Duration)>,
@@ -82,26 +81,26 @@ struct Trial {
     short_passed: bool,
 }
 
-/// How a trial ended.
+/// The result of probing one size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Passed,
-    /// Lost, while short pings pass.
+    /// The probes were lost while short pings passed.
     Lost,
-    /// A router says what would have passed.
+    /// A router reported the MTU that would have passed.
     TooBig(u16),
     /// The peer answers no pings at all.
     Silence,
 }
 
-/// What is known about one path.
+/// The path MTU discovery state of one path.
 #[derive(Clone, Debug)]
 pub(super) struct PathMtu {
     link_mtu: u16,
     floor: u16,
     mtu: u16,
     phase: Phase,
-    trial: Option<Trial>,
+    probe: Option<SizeProbe>,
     is_confirmed: bool,
     round_trip: Option<Duration>,
     due: Duration,
@@ -110,17 +109,17 @@ pub(super) struct PathMtu {
 }
 
 impl PathMtu {
-    /// A path over a link with this MTU, of which nothing is known.
+    /// Creates the state of an unprobed path over a link with this MTU.
     pub(super) fn new(now: Duration, link_mtu: u16, is_v4: bool, random: &mut Random) -> Self {
-        // RFC 8200 section 5: what every link takes. Over IPv4 that would be 68, which no tunnel can
-        // live with; RFC 791 has every host take 576, and links of less are history.
+        // The IPv6 minimum is 1280 (RFC 8200 section 5). The IPv4 minimum of 68 is too small for any tunnel, so use the
+        // 576 that RFC 791 requires every host to accept.
         let floor = if is_v4 { 576 } else { 1280 };
         Self {
             link_mtu,
             floor,
             mtu: link_mtu,
             phase: Phase::Rest,
-            trial: None,
+            probe: None,
             is_confirmed: false,
             round_trip: None,
             due: now + random.share(WAIT_MAX, 0..=100),
@@ -149,7 +148,7 @@ impl PathMtu {
         }
     }
 
-    /// The link's MTU is configured anew.
+    /// Applies a newly configured link MTU.
     pub(super) fn set_link_mtu(&mut self, now: Duration, link_mtu: u16) {
         if link_mtu == self.link_mtu {
             return;
@@ -161,82 +160,88 @@ impl PathMtu {
         self.rest(now);
     }
 
-    /// Whether `id` is that of a ping of the size in question that may still be answered; its bytes.
-    pub(super) fn tried(&self, id: u32) -> Option<u16> {
-        let trial = self.trial.as_ref()?;
-        trial.long.iter().any(|(long, _)| *long == id).then_some(trial.size)
+    /// Returns the size being probed if `id` identifies one of its outstanding pings.
+    pub(super) fn pending_size(&self, id: u32) -> Option<u16> {
+        let probe = self.probe.as_ref()?;
+        probe.long.iter().any(|(long, _)| *long == id).then_some(probe.size)
     }
 
-    /// The next hop is not known: nothing can be sent.
+    /// Postpones probing while the next hop is unresolved.
     pub(super) fn wait(&mut self, now: Duration) {
         self.due = now + WAIT_MAX;
     }
 
-    /// The timer has run out: pings to send.
+    /// Handles the expiry of the timer, and returns the pings to send.
     pub(super) fn tick(&mut self, now: Duration, random: &mut Random) -> Vec<Ping> {
         if self.phase == Phase::Rest {
             self.phase = Phase::Check;
             self.begin(now, self.mtu);
         }
-        if let Some(trial) = &self.trial
-            && trial.long.len() >= TRIES
+        if let Some(probe) = &self.probe
+            && probe.long.len() >= TRIES
         {
-            let (size, passed) = (trial.size, trial.short_passed);
-            self.judge(now, size, if passed { Verdict::Lost } else { Verdict::Silence }, random);
+            let (size, passed) = (probe.size, probe.short_passed);
+            self.apply_verdict(
+                now,
+                size,
+                if passed { Verdict::Lost } else { Verdict::Silence },
+                random,
+            );
         }
-        let Some(trial) = &mut self.trial else { return Vec::new() };
-        let mut pings = vec![Ping { id: random.number(), size: trial.size }];
-        // The first loss is no reason for more pings than one.
-        if !trial.long.is_empty() {
+        let Some(probe) = &mut self.probe else { return Vec::new() };
+        let mut pings = vec![Ping { id: random.number(), size: probe.size }];
+        // Add a short control ping only after the first probe was lost.
+        if !probe.long.is_empty() {
             let short = Ping { id: random.number(), size: SHORT };
-            trial.short.push((short.id, now));
+            probe.short.push((short.id, now));
             pings.push(short);
         }
-        trial.long.push((pings[0].id, now));
-        self.due = now + self.patience();
+        probe.long.push((pings[0].id, now));
+        self.due = now + self.reply_timeout();
         pings
     }
 
-    fn patience(&self) -> Duration {
+    fn reply_timeout(&self) -> Duration {
         self.round_trip.map_or(WAIT_MAX, |trip| (trip * 4).clamp(WAIT_MIN, WAIT_MAX))
     }
 
     fn begin(&mut self, now: Duration, size: u16) {
-        self.trial = Some(Trial { size, long: Vec::new(), short: Vec::new(), short_passed: false });
+        self.probe =
+            Some(SizeProbe { size, long: Vec::new(), short: Vec::new(), short_passed: false });
         self.due = now;
     }
 
     fn rest(&mut self, due: Duration) {
         self.phase = Phase::Rest;
-        self.trial = None;
+        self.probe = None;
         self.due = due;
     }
 
-    /// The peer has answered a ping, with a packet of so many bytes.
-    pub(super) fn answered(&mut self, now: Duration, id: u32, octets: usize, random: &mut Random) {
-        let Some(trial) = &mut self.trial else { return };
+    /// Records the peer's reply to a ping. `len` is the size of its IP packet in bytes.
+    pub(super) fn record_reply(&mut self, now: Duration, id: u32, len: usize, random: &mut Random) {
+        let Some(probe) = &mut self.probe else { return };
         let sent = |pings: &[(u32, Duration)]| pings.iter().find(|(ping, _)| *ping == id).copied();
-        if let Some((_, at)) = sent(&trial.short) {
-            trial.short_passed = true;
+        if let Some((_, at)) = sent(&probe.short) {
+            probe.short_passed = true;
             self.round_trip = Some(now.saturating_sub(at));
-        } else if let Some((_, at)) = sent(&trial.long)
-            && octets == usize::from(trial.size)
+        } else if let Some((_, at)) = sent(&probe.long)
+            && len == usize::from(probe.size)
         {
             self.round_trip = Some(now.saturating_sub(at));
-            let size = trial.size;
-            self.judge(now, size, Verdict::Passed, random);
+            let size = probe.size;
+            self.apply_verdict(now, size, Verdict::Passed, random);
         }
     }
 
-    /// A router quotes a ping of ours and says what it could have passed on; 0 if it does not say
-    /// (RFC 1191 section 5).
+    /// Handles a router's "too big" message that quotes one of our pings. `mtu` is 0 if the router gives none (RFC 1191
+    /// section 5).
     pub(super) fn too_big(&mut self, now: Duration, id: u32, mtu: u32, random: &mut Random) {
-        let Some(size) = self.tried(id) else { return };
-        let said = u16::try_from(mtu).ok().filter(|mtu| (self.floor..size).contains(mtu));
-        self.judge(now, size, said.map_or(Verdict::Lost, Verdict::TooBig), random);
+        let Some(size) = self.pending_size(id) else { return };
+        let reported = u16::try_from(mtu).ok().filter(|mtu| (self.floor..size).contains(mtu));
+        self.apply_verdict(now, size, reported.map_or(Verdict::Lost, Verdict::TooBig), random);
     }
 
-    /// A router quotes a packet of ours that is no ping: worth a check.
+    /// Triggers a check after a router's "too big" message that quotes a packet other than a ping.
     pub(super) fn hint(&mut self, now: Duration) {
         let is_early = self.hinted.is_some_and(|last| now.saturating_sub(last) < HINT);
         if self.phase == Phase::Rest && !is_early {
@@ -245,7 +250,7 @@ impl PathMtu {
         }
     }
 
-    fn judge(&mut self, now: Duration, size: u16, verdict: Verdict, random: &mut Random) {
+    fn apply_verdict(&mut self, now: Duration, size: u16, verdict: Verdict, random: &mut Random) {
         let pause = now + random.share(CHECK, 90..=110);
         match (self.phase, verdict) {
             (Phase::Rest, _) => {}
@@ -292,8 +297,8 @@ impl PathMtu {
                 self.rest(pause);
             }
             (Phase::Search(search), Verdict::Passed) => {
-                let hi = if search.is_doubted { search.from } else { search.hi };
-                let next = Search { lo: size, hi, is_doubted: false, ..search };
+                let hi = if search.is_retrying { search.from } else { search.hi };
+                let next = Search { lo: size, hi, is_retrying: false, ..search };
                 self.search(now, next, None, pause);
             }
             (Phase::Search(search), Verdict::Lost) => {
@@ -305,16 +310,19 @@ impl PathMtu {
         }
     }
 
-    /// Goes on searching, or is done.
-    fn search(&mut self, now: Duration, search: Search, said: Option<u16>, pause: Duration) {
-        let Search { lo, hi, is_doubted, doubts, .. } = search;
+    /// Continues the search, or ends it once it has converged.
+    fn search(&mut self, now: Duration, search: Search, reported: Option<u16>, pause: Duration) {
+        let Search { lo, hi, is_retrying, retries_left, .. } = search;
         if hi > lo + 1 {
             self.phase = Phase::Search(search);
             let middle = lo + (hi - lo) / 2;
-            self.begin(now, said.filter(|said| (lo + 1..hi).contains(said)).unwrap_or(middle));
-        } else if hi > lo && !is_doubted && doubts > 0 {
-            let doubts = doubts - 1;
-            self.phase = Phase::Search(Search { is_doubted: true, doubts, ..search });
+            self.begin(
+                now,
+                reported.filter(|reported| (lo + 1..hi).contains(reported)).unwrap_or(middle),
+            );
+        } else if hi > lo && !is_retrying && retries_left > 0 {
+            let retries_left = retries_left - 1;
+            self.phase = Phase::Search(Search { is_retrying: true, retries_left, ..search });
             self.begin(now, hi);
         } else {
             self.settle(now, lo);

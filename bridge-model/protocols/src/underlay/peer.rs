@@ -1,4 +1,4 @@
-//! The far end of a tunnel, as the protocols see it.
+//! The far end of a tunnel: its paths, BFD session and path MTU.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use wire::bfd::Control;
 use wire::icmp;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN};
 
+use super::liveness::Watch;
 use super::net::{LinkKey, Net};
 use super::path_mtu::{PathMtu, Ping};
 use super::random::Random;
 use super::view::{Hops, PathMtuState, PathMtuView, PeerView};
-use super::watch::Watch;
 
-/// Bytes of the header of a ping.
+/// The length of an ICMP echo header in bytes.
 const ECHO_HEADER_LEN: usize = 8;
 
 /// One path to a peer.
@@ -26,7 +26,7 @@ pub(super) struct Path {
     pub(super) mtu: PathMtu,
 }
 
-/// A peer.
+/// A host or external VTEP at the far end of a tunnel.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     pub(super) name: Name,
@@ -36,14 +36,14 @@ pub(super) struct Peer {
     pub(super) encapsulation: Encapsulation,
     pub(super) paths: Vec<Path>,
     pub(super) watch: Option<Watch>,
-    /// Since when no frames are exchanged with it.
+    /// Since when no frames have been exchanged with the peer.
     pub(super) idle_since: Option<Duration>,
-    /// What the caller was told last, or found out from the links itself.
-    pub(super) told_mtu: u16,
+    /// The path MTU last reported to the caller, or else the link MTU, which the caller knows.
+    pub(super) reported_mtu: u16,
 }
 
 impl Peer {
-    /// A peer whose paths and session are yet to be made.
+    /// Creates a peer without paths or a session.
     pub(super) fn new(table: &PeerTable) -> Self {
         Self {
             name: table.name.clone(),
@@ -54,17 +54,17 @@ impl Peer {
             paths: Vec::new(),
             watch: None,
             idle_since: None,
-            told_mtu: 0,
+            reported_mtu: 0,
         }
     }
 
-    /// Whether `table` is about the same peer at the same two ends.
+    /// Whether `table` describes the same peer with the same two addresses.
     pub(super) fn is(&self, table: &PeerTable) -> bool {
         (&self.name, self.is_host, self.local, self.remote)
             == (&table.name, table.is_host, table.local, table.remote)
     }
 
-    /// Takes over the paths of a table, and what is known of those that it had before.
+    /// Sets the paths from a table, keeping the MTU state of those that the peer already had.
     pub(super) fn set_paths(
         &mut self,
         now: Duration,
@@ -90,9 +90,8 @@ impl Peer {
         }
     }
 
-    /// Whether both ends are on one link (RFC 5881 section 1), or either is behind it. A neighbour that
-    /// we meet with an address that is not the link's sees us behind a next hop, so that both ends come
-    /// to the same answer.
+    /// Returns whether BFD is single-hop (both addresses on one link, RFC 5881 section 1) or multihop. If our address
+    /// is not on the link, the neighbour sees us behind a next hop, so both ends choose multihop.
     pub(super) fn hops(&self, net: &Net) -> Hops {
         let is_near = self.paths.iter().any(|path| {
             path.table.next_hop == self.remote
@@ -101,12 +100,12 @@ impl Peer {
         if is_near { Hops::Single } else { Hops::Multi }
     }
 
-    /// The largest packet that every path takes; 0 without a path.
+    /// Returns the smallest MTU of all paths; 0 without a path.
     pub(super) fn mtu(&self) -> u16 {
         self.paths.iter().map(|path| path.mtu.mtu()).min().unwrap_or(0)
     }
 
-    /// What the links of its paths take; 0 without a path.
+    /// Returns the smallest link MTU of all paths; 0 without a path.
     pub(super) fn link_mtu(&self) -> u16 {
         self.paths.iter().map(|path| path.mtu.link_mtu()).min().unwrap_or(0)
     }
@@ -120,10 +119,10 @@ impl Peer {
                 .packet((self.local, self.remote), control, net.trailer.filter(|_| self.is_host))
                 .is_some_and(|packet| net.send_packet(&path.table, &packet))
         });
-        watch.sent(now, has_left);
+        watch.record_send(now, has_left);
     }
 
-    /// The ping of a given size, in bytes of the IP packet: its data are zeros.
+    /// Builds a ping of the given IP packet size, with zeros as data.
     pub(super) fn ping(&self, ping: Ping) -> Option<Vec<u8>> {
         let ip = if self.remote.is_ipv4() { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
         let data = vec![0; usize::from(ping.size).checked_sub(ip + ECHO_HEADER_LEN)?];

@@ -1,5 +1,4 @@
-//! The packet that an ICMP error is about, as far as the error quotes it (RFC 792, RFC 4443 section
-//! 2.4 c).
+//! Parses the original packet that an ICMP error quotes (RFC 792, RFC 4443 section 2.4 c).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -16,42 +15,42 @@ use super::peer::Peer;
 pub(super) struct Quote<'p> {
     pub(super) source: IpAddr,
     pub(super) destination: IpAddr,
-    /// How long the packet says it was, in bytes.
-    pub(super) octets: usize,
+    /// The packet's length according to its IP header, in bytes.
+    pub(super) len: usize,
     protocol: u8,
-    /// What followed its header: at least 8 bytes.
+    /// The first 8 bytes after the IP header, which every error quotes.
     payload: &'p [u8; 8],
 }
 
-/// What a quoted packet was.
+/// The kind of a quoted packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Quoted {
     /// A ping with this identifier.
     Ping(u32),
-    /// Something else that we send to that peer.
+    /// A tunnel or BFD packet to that peer.
     Traffic,
 }
 
 impl<'p> Quote<'p> {
-    /// Reads what an error quotes; `None` if we cannot have sent it.
+    /// Parses the packet that an error quotes; `None` if we cannot have sent it.
     pub(super) fn parse(bytes: &'p [u8]) -> Option<Self> {
         let version = bytes.first()? >> 4;
         let header_len = if version == 4 { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
         let (header, rest) = bytes.split_at_checked(header_len)?;
         let payload = rest.first_chunk()?;
         match version {
-            // No options, and DF: what we send.
+            // Our IPv4 packets have no options and have DF set.
             4 if header[0] == 0x45 && header[6] & 0xe0 == 0x40 => Some(Self {
                 source: Ipv4Addr::from_octets(*header[12..].first_chunk()?).into(),
                 destination: Ipv4Addr::from_octets(*header[16..].first_chunk()?).into(),
-                octets: usize::from(u16::from_be_bytes([header[2], header[3]])),
+                len: usize::from(u16::from_be_bytes([header[2], header[3]])),
                 protocol: header[9],
                 payload,
             }),
             6 => Some(Self {
                 source: Ipv6Addr::from_octets(*header[8..].first_chunk()?).into(),
                 destination: Ipv6Addr::from_octets(*header[24..].first_chunk()?).into(),
-                octets: usize::from(u16::from_be_bytes([header[4], header[5]])) + IPV6_HEADER_LEN,
+                len: usize::from(u16::from_be_bytes([header[4], header[5]])) + IPV6_HEADER_LEN,
                 protocol: header[6],
                 payload,
             }),
@@ -59,7 +58,7 @@ impl<'p> Quote<'p> {
         }
     }
 
-    /// What it was, if we send such packets to `peer`.
+    /// Classifies the quoted packet; `None` unless we send such packets to `peer`.
     pub(super) fn of(&self, peer: &Peer) -> Option<Quoted> {
         if self.source != peer.local || self.destination != peer.remote {
             return None;

@@ -1,4 +1,4 @@
-//! Numbers that nobody outside can guess easily and that every run with one seed repeats.
+//! Pseudo-random numbers that are hard to guess from outside and reproducible from a seed.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ impl Random {
         word ^ word >> 31
     }
 
-    /// A number that is not 0.
+    /// Returns a non-zero random number.
     pub(super) const fn number(&mut self) -> u32 {
         loop {
             let number = (self.next() >> 32) as u32;
@@ -29,13 +29,13 @@ impl Random {
         }
     }
 
-    /// Evenly from `percent` % of `base`, both ends included.
+    /// Returns a uniformly random `percent` % of `base`, both ends included.
     pub(super) fn share(
         &mut self,
         base: Duration,
         percent: std::ops::RangeInclusive<u32>,
     ) -> Duration {
-        // In thousandths, so that packets of many sessions do not fall into step.
+        // Use steps of 0.1 %, so that the packets of many sessions do not synchronize.
         let (low, high) = (percent.start() * 10, percent.end() * 10);
         let span = u64::from(high - low) + 1;
         let thousandths = u64::from(low) + self.next() % span;

@@ -1,4 +1,4 @@
-//! Frames of the underlay: which protocol each is for.
+//! Dispatches received underlay frames to their protocols.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -18,21 +18,20 @@ use wire::neighbor::{
     Arp, Discovery, ETHER_TYPE_ARP, NEIGHBOR_ADVERTISEMENT, NEIGHBOR_SOLICITATION,
 };
 
-use super::discovery::Told;
+use super::discovery::NeighborMessage;
 use super::net::Owner;
 use super::quote::{Quote, Quoted};
 use super::{Action, Machine, Timer, discovery};
 
-/// A packet that is shorter than this and than its length field is malformed. A longer one may have
-/// been truncated before it reached us.
+/// A packet shorter than both this and its length field is malformed. A longer one may have been truncated before it
+/// reached this machine.
 const WHOLE: usize = 1500;
 
 impl Machine {
-    /// Takes a frame that arrived by `link`, without the tag that selected the link. Frames that have
-    /// arrived are to be handed in before [`Self::tick`] is called, or a caller that was kept from
-    /// running takes its own pause for the silence of a peer.
+    /// Handles a frame that arrived on `link`, without the tag that selected the link. Pass in all received frames
+    /// before calling [`Self::tick`]; otherwise a stall of the caller is mistaken for the silence of a peer.
     ///
-    /// Of a longer packet the first 1500 bytes are enough if the rest is zero, as in our own pings.
+    /// The first 1500 bytes of a longer packet are enough if the rest is zero, as in our own pings.
     pub fn frame(&mut self, now: Duration, link: UnderlayId, frame: &[u8]) {
         let Ok(header) = Header::parse(frame) else { return };
         let Some(us) = self.net.link(link).filter(|link| link.has_carrier) else { return };
@@ -44,22 +43,22 @@ impl Machine {
         }
         let bytes = frame.get(HEADER_LEN..).unwrap_or_default();
         if header.type_or_length == ETHER_TYPE_ARP {
-            let told = Arp::parse(bytes).and_then(|arp| Told::arp(us, &arp));
-            self.told(now, link, header.source, told);
+            let parsed = Arp::parse(bytes).and_then(|arp| NeighborMessage::arp(us, &arp));
+            self.handle_neighbor_message(now, link, header.source, parsed);
             return;
         }
-        let bytes = completed(header.type_or_length, bytes, us.mtu.into());
+        let bytes = restore_truncated(header.type_or_length, bytes, us.mtu.into());
         let Some(Ok(packet)) = Packet::parse(header.type_or_length, &bytes) else { return };
         let kind = packet.payload.first().copied();
         let is_discovery = packet.protocol == PROTOCOL_ICMPV6
             && matches!(kind, Some(NEIGHBOR_SOLICITATION | NEIGHBOR_ADVERTISEMENT));
         if is_discovery {
-            let told = Discovery::parse(&packet)
-                .and_then(|message| Told::discovery(us, header.source, &message));
-            self.told(now, link, header.source, told);
+            let parsed = Discovery::parse(&packet)
+                .and_then(|message| NeighborMessage::discovery(us, header.source, &message));
+            self.handle_neighbor_message(now, link, header.source, parsed);
         } else if let Some(query) = Query::parse(&packet) {
             if packet.destination.is_multicast() || us.has(packet.destination) {
-                self.queried(now, (link, IpFamily::of(&packet.source)), &query);
+                self.handle_query(now, (link, IpFamily::of(&packet.source)), &query);
             }
         } else if self.local.contains(&packet.destination) {
             self.retry(now, link, packet.source);
@@ -72,40 +71,46 @@ impl Machine {
         }
     }
 
-    /// An ARP or neighbour discovery message from the MAC `from`.
-    fn told(&mut self, now: Duration, link: UnderlayId, from: MacAddr, told: Option<Told>) {
-        let (Some(told), Some(us)) = (told, self.net.link(link)) else { return };
+    /// Handles an ARP or neighbour discovery message from the MAC `from`.
+    fn handle_neighbor_message(
+        &mut self,
+        now: Duration,
+        link: UnderlayId,
+        from: MacAddr,
+        parsed: Option<NeighborMessage>,
+    ) {
+        let (Some(parsed), Some(us)) = (parsed, self.net.link(link)) else { return };
         let owns = us.owner == Owner::Us;
-        let question = told.question.filter(|(ip, _)| owns && us.has(*ip));
-        if let Some((ip, heard)) = told.about {
+        let request = parsed.request.filter(|(ip, _)| owns && us.has(*ip));
+        if let Some((ip, info)) = parsed.about {
             if us.has(ip) {
-                let mac = heard.mac.unwrap_or(from);
+                let mac = info.mac.unwrap_or(from);
                 if mac != us.mac {
                     self.conflict(now, link, ip, mac);
                 }
-                // Whoever speaks as one of us gets no answer but that.
+                // A sender that uses one of our addresses gets no reply other than the defence.
                 return;
             }
-            if let Some(mac) = heard.mac {
+            if let Some(mac) = info.mac {
                 self.message_hop_resolved(now, (link, ip), mac);
             }
-            let is_new = self.net.heard(now, (link, ip), &heard, &mut self.random);
+            let is_new = self.net.record_neighbor(now, (link, ip), &info, &mut self.random);
             let due = self.net.neighbors.get(&(link, ip)).and_then(super::neighbor::Neighbor::due);
             self.schedule.set(Timer::Neighbor(link, ip), due);
             if is_new {
                 self.wake(now, link, ip);
             }
-            if is_new && heard.solicited {
+            if is_new && info.solicited {
                 self.retry_all(now, link);
             }
         }
-        if let Some((_, answer)) = question {
+        if let Some((_, answer)) = request {
             self.net.send(link, answer);
         }
     }
 
-    /// Somebody else uses an address of ours (RFC 5227 section 2.4). We keep it, as a server has to,
-    /// and say so at most every ten seconds.
+    /// Handles another host's use of one of our addresses (RFC 5227 section 2.4). We keep the address, as a server
+    /// must, and defend it at most every ten seconds.
     fn conflict(&mut self, now: Duration, link: UnderlayId, address: IpAddr, mac: MacAddr) {
         if !self.announcer.conflict(now, (link, address)) {
             return;
@@ -117,8 +122,7 @@ impl Machine {
         }
     }
 
-    /// A packet from `ip` came by `link`: if that is a next hop which has failed, or a peer behind one, it
-    /// seems to be back.
+    /// Solicits a failed next hop early after a packet on `link` from `ip`, which is that next hop or a peer behind it.
     fn retry(&mut self, now: Duration, link: UnderlayId, ip: IpAddr) {
         let peer = self.by_address.get(&ip).and_then(|&index| self.peers.get(index));
         let paths = peer.into_iter().flat_map(|peer| &peer.paths).map(|path| &path.table);
@@ -130,8 +134,8 @@ impl Machine {
         }
     }
 
-    /// A next hop has come back without a word of its own. So the fault lay on the way to it, and the
-    /// others that failed on the link may be back too.
+    /// Solicits all failed next hops of a link early. One has recovered without announcing itself, so the fault was in
+    /// the network, and the others may be back too.
     fn retry_all(&mut self, now: Duration, link: UnderlayId) {
         for ((on, ip), neighbor) in &mut self.net.neighbors {
             if *on == link && neighbor.has_failed() {
@@ -141,7 +145,7 @@ impl Machine {
         }
     }
 
-    /// A next hop is known now: sessions that could not send because of it go on.
+    /// Resumes the BFD sessions that could not send until this next hop was resolved.
     fn wake(&mut self, now: Duration, link: UnderlayId, next_hop: IpAddr) {
         for (index, peer) in self.peers.iter_mut().enumerate() {
             let is_via = |path: &super::peer::Path| {
@@ -159,8 +163,8 @@ impl Machine {
     fn icmp(&mut self, now: Duration, link: UnderlayId, from: MacAddr, packet: &Packet<'_>) {
         match Message::parse(packet) {
             Some(Message::EchoRequest { id, data }) => {
-                let octets = packet.payload.len() + header_len(packet.source);
-                let fits = |mtu: u16| octets <= usize::from(mtu);
+                let len = packet.payload.len() + header_len(packet.source);
+                let fits = |mtu: u16| len <= usize::from(mtu);
                 let us = self.net.link(link);
                 let owns = us.is_some_and(|link| link.owner == Owner::Us && fits(link.mtu));
                 let is_peer = self.by_address.contains_key(&packet.source);
@@ -170,41 +174,42 @@ impl Machine {
                     self.net.send_packet_to(link, from, &answer);
                 }
             }
-            Some(Message::EchoReply { id, .. }) => self.answered(now, packet, id),
+            Some(Message::EchoReply { id, .. }) => self.handle_echo_reply(now, packet, id),
             Some(Message::TooBig { mtu, .. }) => self.too_big(now, packet, mtu),
             None => {}
         }
     }
 
-    fn answered(&mut self, now: Duration, packet: &Packet<'_>, id: u32) {
+    fn handle_echo_reply(&mut self, now: Duration, packet: &Packet<'_>, id: u32) {
         let Some(&index) = self.by_address.get(&packet.source) else { return };
         let Some(peer) = self.peers.get_mut(index) else { return };
         if packet.destination != peer.local {
             return;
         }
-        let octets = packet.payload.len() + header_len(packet.source);
+        let len = packet.payload.len() + header_len(packet.source);
         for (number, path) in peer.paths.iter_mut().enumerate() {
-            path.mtu.answered(now, id, octets, &mut self.random);
+            path.mtu.record_reply(now, id, len, &mut self.random);
             self.schedule.set(Timer::Path(index, number), Some(path.mtu.due()));
         }
-        self.tell_mtu(index);
+        self.report_mtu(index);
     }
 
-    /// A router says that a packet of ours was too big (RFC 1191, RFC 8201).
+    /// Handles a router's report that one of our packets was too big (RFC 1191, RFC 8201).
     fn too_big(&mut self, now: Duration, packet: &Packet<'_>, mtu: u32) {
         let quote = packet.payload.get(8..).and_then(Quote::parse);
         let Some(quote) = quote else { return };
         let Some(&index) = self.by_address.get(&quote.destination) else { return };
         let Some(peer) = self.peers.get_mut(index) else { return };
         let Some(quoted) = quote.of(peer) else { return };
-        let passes = usize::try_from(mtu).is_ok_and(|mtu| mtu >= quote.octets);
+        let passes = usize::try_from(mtu).is_ok_and(|mtu| mtu >= quote.len);
         for (number, path) in peer.paths.iter_mut().enumerate() {
-            if passes || quote.octets > usize::from(path.mtu.link_mtu()) {
+            if passes || quote.len > usize::from(path.mtu.link_mtu()) {
                 continue;
             }
             match quoted {
                 Quoted::Ping(id) => {
-                    if path.mtu.tried(id).is_some_and(|size| usize::from(size) == quote.octets) {
+                    if path.mtu.pending_size(id).is_some_and(|size| usize::from(size) == quote.len)
+                    {
                         path.mtu.too_big(now, id, mtu, &mut self.random);
                     }
                 }
@@ -212,7 +217,7 @@ impl Machine {
             }
             self.schedule.set(Timer::Path(index, number), Some(path.mtu.due()));
         }
-        self.tell_mtu(index);
+        self.report_mtu(index);
     }
 
     fn datagram(&mut self, now: Duration, packet: &Packet<'_>) {
@@ -225,8 +230,8 @@ impl Machine {
             return;
         }
         let Some(control) = Control::parse(datagram.payload) else { return };
-        // A session is that of its two addresses. RFC 5880 section 6.8.6 selects it by discriminator
-        // where there is one; here both have to agree, so that nobody else can speak for a peer.
+        // A session is identified by its two addresses. RFC 5880 section 6.8.6 selects it by discriminator if there is
+        // one; here both must match, so that no other host can impersonate a peer.
         let Some(&index) = self.by_address.get(&packet.source) else { return };
         let Some(peer) = self.peers.get_mut(index) else { return };
         if packet.destination != peer.local {
@@ -238,15 +243,15 @@ impl Machine {
         if !is_ours || !watch.admits(port, packet.hop_limit) {
             return;
         }
-        // Before the verdict, so that the revision is known when the tunnel comes up.
+        // Report the trailer before the verdict, so that the revision is known when the tunnel comes up.
         let trailer = Trailer::parse(datagram.payload).filter(|_| peer.is_host);
         if std::mem::replace(&mut watch.trailer, trailer) != trailer {
             self.net.actions.push_back(Action::Trailer { name: peer.name.clone(), trailer });
         }
-        let (send, verdict) = watch.received(now, &control, &mut self.random);
-        self.follow(now, index, send.as_ref(), verdict);
+        let (send, verdict) = watch.receive(now, &control, &mut self.random);
+        self.apply_bfd_result(now, index, send.as_ref(), verdict);
         let watch = self.peers.get(index).and_then(|peer| peer.watch.as_ref());
-        self.schedule.set(Timer::Watch(index), watch.and_then(super::watch::Watch::due));
+        self.schedule.set(Timer::Watch(index), watch.and_then(super::liveness::Watch::due));
     }
 }
 
@@ -254,21 +259,22 @@ const fn header_len(ip: IpAddr) -> usize {
     if ip.is_ipv4() { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN }
 }
 
-/// The whole packet. The truncated part is assumed to be zeros, which the checksum verifies.
-fn completed(ether_type: u16, bytes: &[u8], mtu: usize) -> Cow<'_, [u8]> {
+/// Restores a truncated packet to its full length. The missing part is assumed to be zeros, which the checksum
+/// verifies.
+fn restore_truncated(ether_type: u16, bytes: &[u8], mtu: usize) -> Cow<'_, [u8]> {
     let field = |at: usize| match bytes.get(at..at + 2) {
         Some(&[high, low]) => usize::from(u16::from_be_bytes([high, low])),
         _ => 0,
     };
-    let octets = match ether_type {
+    let len = match ether_type {
         ETHER_TYPE_IPV4 => field(2),
         ETHER_TYPE_IPV6 => field(4) + IPV6_HEADER_LEN,
         _ => 0,
     };
-    if bytes.len() < WHOLE || octets <= bytes.len() || octets > mtu {
+    if bytes.len() < WHOLE || len <= bytes.len() || len > mtu {
         return Cow::Borrowed(bytes);
     }
     let mut whole = bytes.to_vec();
-    whole.resize(octets, 0);
+    whole.resize(len, 0);
     Cow::Owned(whole)
 }

@@ -1,4 +1,4 @@
-//! When each part of the machine wants to be called.
+//! The timer queue of the underlay protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl<K: Ord + Copy> Schedule<K> {
         self.queue.first().map(|(at, _)| *at)
     }
 
-    /// Stops the earliest timer that is due and says whose it was.
+    /// Removes the earliest expired timer, and returns its key.
     pub(super) fn pop(&mut self, now: Duration) -> Option<K> {
         let (at, key) = *self.queue.first().filter(|(at, _)| *at <= now)?;
         self.queue.remove(&(at, key));
@@ -47,7 +47,7 @@ impl<K: Ord + Copy> Schedule<K> {
         Some(key)
     }
 
-    /// Stops all.
+    /// Stops all timers.
     pub(super) fn clear(&mut self) {
         self.queue.clear();
         self.times.clear();

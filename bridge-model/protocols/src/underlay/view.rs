@@ -1,4 +1,4 @@
-//! What the machine shows of itself.
+//! Status views of the underlay's neighbours, BFD sessions and path MTUs.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -6,24 +6,24 @@ use std::time::Duration;
 use bridge_model::types::{MacAddr, Name, UnderlayId};
 use wire::bfd::{Diagnostic, State};
 
-/// How well a neighbour is known (RFC 4861 section 7.3.2; ARP is treated alike). A next hop is always
-/// in use, so what the RFC calls `DELAY` is a part of [`Self::Stale`].
+/// The reachability state of a neighbour (RFC 4861 section 7.3.2; ARP is treated alike). A next hop is always in use,
+/// so the RFC's `DELAY` is part of [`Self::Stale`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NeighborState {
-    /// Its MAC is asked for, and no answer was missed for long.
+    /// The MAC is being resolved.
     Incomplete,
-    /// It has answered lately.
+    /// The neighbour has replied recently.
     Reachable,
-    /// Its MAC is known from a message that nobody asked for, and not confirmed yet. It is used.
+    /// The MAC is known from an unsolicited message. It is used, but not confirmed yet.
     Stale,
-    /// It is asked whether it is still there. Its MAC is used meanwhile.
+    /// The neighbour is being probed. Its MAC is used meanwhile.
     Probe,
-    /// It does not answer. It is asked for again, for ever, more and more rarely.
+    /// The neighbour does not reply. It is solicited indefinitely, less often when many have failed.
     Failed,
 }
 
 impl NeighborState {
-    /// The word shown to users.
+    /// Returns the state's name as shown to users.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Incomplete => "incomplete",
@@ -35,36 +35,36 @@ impl NeighborState {
     }
 }
 
-/// A next hop.
+/// The status of a next hop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NeighborView {
-    /// The link that it is on.
+    /// The next hop's link.
     pub link: UnderlayId,
-    /// Its address.
+    /// The next hop's IP address.
     pub ip: IpAddr,
-    /// How well it is known.
+    /// The reachability state.
     pub state: NeighborState,
-    /// Its MAC, while frames are sent to it.
+    /// The next hop's MAC, while it is in use.
     pub mac: Option<MacAddr>,
-    /// Since when it is in this state, on the clock that the machine is given.
+    /// When the next hop entered this state, on the caller's clock.
     pub since: Duration,
 }
 
-/// How far away a BFD session believes its peer to be.
+/// Whether a BFD session is single-hop or multihop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Hops {
-    /// With both addresses on one link (RFC 5881): UDP port 3784, and only packets with TTL 255 are taken.
+    /// Both addresses are on one link (RFC 5881): UDP port 3784, and only packets with TTL 255 are accepted.
     Single,
-    /// Behind routers, or one of the addresses is not on the link (RFC 5883): UDP port 4784.
+    /// The peer is behind routers, or one of the addresses is not on the link (RFC 5883): UDP port 4784.
     Multi,
 }
 
 /// A BFD session. The names are those of RFC 5880 section 6.8.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BfdView {
-    /// Our state.
+    /// The local session state.
     pub state: State,
-    /// Why we left the state Up last.
+    /// Why the session last left the state Up.
     pub diagnostic: Diagnostic,
     /// The state that the peer announced last.
     pub remote_state: State,
@@ -72,36 +72,36 @@ pub struct BfdView {
     pub remote_diagnostic: Diagnostic,
     /// Single hop or multihop.
     pub hops: Hops,
-    /// Ours.
+    /// The local discriminator.
     pub local_discriminator: u32,
-    /// The peer's; 0 if it is not known.
+    /// The peer's discriminator; 0 if it is not known.
     pub remote_discriminator: u32,
-    /// Between two of our packets, before jitter.
+    /// The interval between our packets, before jitter.
     pub transmit_interval: Duration,
     /// After this silence the session goes down; `None` if the peer has not been heard yet.
     pub detection_time: Option<Duration>,
-    /// How often it came up.
+    /// The number of times that the session came up.
     pub ups: u64,
     /// When our state changed last.
     pub last_change: Duration,
-    /// Frames are sent to the peer: the last of [`super::Action::PeerUp`] and
-    /// [`super::Action::PeerDown`], up if there was none.
+    /// Whether frames are sent to the peer, according to the last [`super::Action::PeerUp`] or
+    /// [`super::Action::PeerDown`]; true if there was none.
     pub peer_is_up: bool,
 }
 
-/// What is known about the sizes that reach a peer.
+/// The state of path MTU discovery for a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PathMtuState {
-    /// Nothing: the peer has not answered a ping (it need not).
+    /// The peer has not replied to a ping, which it is not required to do.
     Unknown,
-    /// A packet of the size was answered.
+    /// A ping of the current MTU was answered.
     Confirmed,
-    /// Packets of that size are lost while short ones are answered; the right size is being sought.
+    /// Pings of the current MTU are lost while short ones are answered; the search is running.
     Searching,
 }
 
 impl PathMtuState {
-    /// The word shown to users.
+    /// Returns the state's name as shown to users.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
@@ -111,24 +111,24 @@ impl PathMtuState {
     }
 }
 
-/// The largest IP packet for a peer, over all paths to it.
+/// The path MTU to a peer, over all its paths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PathMtuView {
-    /// In bytes; 0 without a path.
+    /// The largest IP packet that reaches the peer, in bytes; 0 without a path.
     pub mtu: u16,
-    /// What the links of the paths take, in bytes; 0 without a path.
+    /// The smallest link MTU of the paths, in bytes; 0 without a path.
     pub link_mtu: u16,
-    /// The least that is known about any path.
+    /// The least certain state of any path.
     pub state: PathMtuState,
 }
 
-/// A peer.
+/// The status of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerView {
-    /// The host or tunnel.
+    /// The name of the host or tunnel.
     pub name: Name,
-    /// How it is watched, if it is.
+    /// The peer's BFD session, if it has one.
     pub bfd: Option<BfdView>,
-    /// What it is reached by.
+    /// The path MTU to the peer.
     pub path_mtu: PathMtuView,
 }

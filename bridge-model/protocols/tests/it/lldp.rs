@@ -1,4 +1,4 @@
-//! What trunks say by LLDP, and when.
+//! Tests of the content and timing of the LLDP frames that trunks send.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Bench {
         Self { advertiser, view, neighbors: BTreeMap::new(), now: Duration::ZERO }
     }
 
-    /// Runs with a trunk of these keys. Returns the frames of each second.
+    /// Runs with a trunk that has these YAML keys. Returns the frames of each second.
     fn run(&mut self, trunk: &str, seconds: usize) -> Vec<Vec<Outgoing>> {
         let site = topology(&format!(
             "hosts: [{{name: h}}]\nbridges: [{{name: web}}]\ngatewayBridges: [{{name: gw}}]\n\
@@ -47,7 +47,7 @@ impl Bench {
         ticks.collect()
     }
 
-    /// The seconds in which it sends.
+    /// Returns the seconds in which frames are sent.
     fn sends(&mut self, trunk: &str, seconds: usize) -> Vec<usize> {
         let ticks = self.run(trunk, seconds).into_iter().enumerate();
         ticks.filter(|(_, frames)| !frames.is_empty()).map(|(second, _)| second).collect()
@@ -59,7 +59,7 @@ fn read(frame: &[u8]) -> Neighbor {
 }
 
 #[test]
-fn each_link_of_a_lag_names_host_port_vlans_and_lag_although_it_has_no_partner() {
+fn each_lag_link_advertises_host_port_vlans_and_lag_without_a_partner() {
     let frames = Bench::new().run("lag: b, allowed: [10, 11], native: 10", 1).concat();
     let [first, second] = &frames[..] else { panic!("{frames:?}") };
     assert_eq!((first.interface, second.interface), (InterfaceId(1), InterfaceId(2)));
@@ -74,7 +74,7 @@ fn each_link_of_a_lag_names_host_port_vlans_and_lag_although_it_has_no_partner()
 }
 
 #[test]
-fn a_link_sends_four_frames_on_any_news_and_otherwise_one_in_30_seconds() {
+fn link_sends_four_frames_after_a_change_then_one_every_30_seconds() {
     let mut bench = Bench::new();
     assert_eq!(bench.sends(PLAIN, 70), [0, 1, 2, 3, 33, 63]);
     bench.neighbors.insert(InterfaceId(0), 1);
@@ -87,7 +87,7 @@ fn a_link_sends_four_frames_on_any_news_and_otherwise_one_in_30_seconds() {
 }
 
 #[test]
-fn a_link_that_stops_sending_withdraws_what_it_said_once() {
+fn disabled_link_sends_one_shutdown_frame() {
     for key in ["lldp: false", "admin: down"] {
         let mut bench = Bench::new();
         bench.run(PLAIN, 1);
@@ -98,7 +98,7 @@ fn a_link_that_stops_sending_withdraws_what_it_said_once() {
 }
 
 #[test]
-fn of_all_vlans_as_many_are_listed_as_fit_a_standard_frame_and_the_mtu() {
+fn vlan_list_is_truncated_to_fit_a_standard_frame_and_the_mtu() {
     for (mtu, most) in [(9000, 1514), (1280, 1294)] {
         let mut bench = Bench::new();
         bench.view.interfaces[0].mtu = mtu;

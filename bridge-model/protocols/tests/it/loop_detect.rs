@@ -1,4 +1,4 @@
-//! Loops through hosts and networks, and what loop detection does about them (redundancy rule 5).
+//! Tests of loop detection for loops through hosts and networks (redundancy rule 5).
 
 mod world;
 
@@ -10,7 +10,7 @@ use bridge_model::replicated::ClusterId;
 use bridge_model::types::{InterfaceId, Tpid, VlanId};
 use proptest::prelude::*;
 use protocols::loop_detect::{
-    MacLocation, Origin, PATIENCE, PER_SECOND, PERIOD, Probe, QUIET, Unreadable,
+    MacLocation, Origin, PEER_BLOCK_TIMEOUT, PER_SECOND, PERIOD, Probe, QUIET, Unreadable,
 };
 use wire::ethernet::Header;
 use wire::probe::Envelope;
@@ -51,7 +51,7 @@ const FABRIC: [&[End]; 2] =
     [&[("a", "eth1", 10), ("a", "eth2", 10)], &[("a", "eth1", 20), ("a", "eth2", 20)]];
 
 #[test]
-fn a_fabric_without_a_loop_is_left_alone() {
+fn loop_free_network_blocks_no_port() {
     let mut w = world(&FABRIC);
     w.run(60 * SECOND);
     assert_eq!(w.blocks(), [""; 0]);
@@ -77,7 +77,7 @@ fn a_loop_in_an_untagged_native_vlan_or_into_a_dot1q_tunnel_is_found() {
 }
 
 #[test]
-fn of_a_trunk_and_an_access_port_the_access_port_is_blocked_within_a_second() {
+fn trunk_to_access_loop_blocks_the_access_port_within_a_second() {
     for offset in [0, 130, 260, 390] {
         let mut w = world(&FABRIC);
         w.run(7 * SECOND + offset * MS);
@@ -92,8 +92,8 @@ fn of_a_trunk_and_an_access_port_the_access_port_is_blocked_within_a_second() {
 }
 
 #[test]
-fn of_two_trunks_one_vlan_is_blocked_on_one_of_them() {
-    // The same VLAN, but the fabric joins two gateway bridges.
+fn trunk_to_trunk_loop_blocks_one_vlan_on_one_trunk() {
+    // The physical network joins the trunks of two gateway bridges in the same VLAN.
     let mut w = world(&[&[("a", "eth1", 10), ("a", "eth2", 10), ("a", "eth3", 10)]]);
     assert!(w.run_until(1, 2 * SECOND) <= SECOND);
     w.run(20 * SECOND);
@@ -102,7 +102,7 @@ fn of_two_trunks_one_vlan_is_blocked_on_one_of_them() {
 }
 
 #[test]
-fn hosts_that_send_different_envelopes_find_a_loop_in_either_direction() {
+fn loop_is_found_between_hosts_with_different_probe_encapsulations() {
     for (ends, ether_type) in [
         ([("a", "vm1", 0), ("b", "vm1", 0)], [0x08, 0x00]),
         ([("b", "vm1", 0), ("a", "vm1", 0)], [0x88, 0xb5]),
@@ -116,18 +116,18 @@ fn hosts_that_send_different_envelopes_find_a_loop_in_either_direction() {
 }
 
 #[test]
-fn a_port_without_probes_sends_none_until_a_loop_shows_and_then_keeps_it_cut() {
-    // Once the silent end is the one to be blocked, and once the other.
+fn port_with_probes_off_only_replies_and_keeps_a_loop_blocked() {
+    // In one case the port without probes is the end to block, and in the other it is not.
     for (host, port) in [("a", "pa"), ("b", "pb")] {
         let site =
             SITE.replace(&format!("name: {port},"), &format!("name: {port}, loopProbes: false,"));
         let mut w = World::new(&site, INTERFACES);
-        // Its probes would arrive in another bridge, where they are recorded and prove nothing.
+        // Any probe from the port would arrive in another bridge, where it is recorded but shows no loop.
         w.networks.push((vec![(host, "vm1", 0), ("a", "vm2", 0)], Directions::Forward));
         let there = MacLocation { port: &name(port), vid: None, inner_vid: None };
         for _ in 0..50 {
             let now = w.now;
-            w.host(host).moved(now, None, Some(there));
+            w.host(host).record_mac_move(now, None, Some(there));
             w.run(10 * MS);
         }
         assert!(w.heard.is_empty());
@@ -143,7 +143,7 @@ fn a_port_without_probes_sends_none_until_a_loop_shows_and_then_keeps_it_cut() {
 }
 
 #[test]
-fn of_two_hosts_one_blocks_its_end_and_the_other_goes_on() {
+fn loop_between_two_hosts_blocks_only_one_end() {
     let mut w = world(&[&[("a", "vm1", 0), ("b", "vm1", 0)]]);
     assert!(w.run_until(1, 2 * SECOND) <= SECOND);
     w.run(60 * SECOND);
@@ -151,21 +151,21 @@ fn of_two_hosts_one_blocks_its_end_and_the_other_goes_on() {
 }
 
 #[test]
-fn a_path_in_one_direction_is_blocked_by_whoever_hears_it() {
+fn one_way_loop_is_blocked_at_the_receiving_end() {
     for ends in [[("a", "vm1", 0), ("b", "vm1", 0)], [("b", "vm1", 0), ("a", "vm1", 0)]] {
         let mut w = world(&[]);
         w.networks = vec![(ends.to_vec(), Directions::Forward)];
-        assert!(w.run_until(1, 5 * SECOND) <= PATIENCE + 2 * PERIOD);
+        assert!(w.run_until(1, 5 * SECOND) <= PEER_BLOCK_TIMEOUT + 2 * PERIOD);
         assert!(w.blocks()[0].starts_with(ends[1].0), "{:?}", w.blocks());
     }
 }
 
 #[test]
-fn a_network_that_returns_frames_is_blocked_where_it_is() {
+fn port_facing_a_reflecting_network_is_blocked() {
     let mut w = world(&[&[("a", "eth1", 20)], &[("a", "eth2", 20)]]);
     assert!(w.run_until(1, 2 * SECOND) <= SECOND);
     assert!(w.blocks()[0].ends_with(" 20"), "{:?}", w.blocks());
-    // It hears itself for as long as that lasts.
+    // The blocked port keeps receiving its own probes while the reflection lasts.
     w.run(100 * SECOND);
     assert_eq!(w.blocks().len(), 1);
     w.networks.clear();
@@ -193,7 +193,7 @@ fn a_block_lasts_as_long_as_its_loop_and_thirty_seconds_at_least() {
 }
 
 #[test]
-fn trunks_that_pass_data_on_make_a_loop_and_others_of_a_tree_do_not() {
+fn stp_transparent_trunks_form_a_loop_only_with_transit() {
     let with = |mode: &str| {
         let site = SITE.replace("{name: gw}", mode);
         let mut w = World::new(&site, INTERFACES);
@@ -206,7 +206,7 @@ fn trunks_that_pass_data_on_make_a_loop_and_others_of_a_tree_do_not() {
 }
 
 #[test]
-fn two_hosts_that_pass_data_on_hear_each_other_in_the_fabric_and_that_is_no_loop() {
+fn probes_between_transit_trunks_of_two_hosts_are_not_a_loop() {
     let site =
         SITE.replace("{name: gw}", "{name: gw, mode: stp-transparent, transit: true}").replace(
             "gatewayBridge: gw, host: a, interface: eth2",
@@ -220,15 +220,15 @@ fn two_hosts_that_pass_data_on_hear_each_other_in_the_fabric_and_that_is_no_loop
     assert!(!w.heard.is_empty());
 }
 
-/// The site with another VLAN that leads into `web`.
+/// Returns the site with a second VLAN linked to `web`.
 fn joined() -> String {
     let link = "vlanLinks:\n- {gatewayBridge: gw, vid: 30, bridge: web, join: true}";
     SITE.replace("vlanLinks:", link)
 }
 
 #[test]
-fn a_link_that_would_close_a_loop_never_passes_data() {
-    // The other way leads to a port of this host, and to one of another.
+fn new_vlan_link_that_would_close_a_loop_never_passes_data() {
+    // The existing path ends at a port of this host in one case, and of another host in the other.
     for end in [("a", "vm1", 0), ("b", "vm1", 0)] {
         let mut w = world(&[&[("a", "eth1", 30), ("a", "eth2", 30), end]]);
         w.run(10 * SECOND);
@@ -245,7 +245,7 @@ fn a_link_that_would_close_a_loop_never_passes_data() {
 }
 
 #[test]
-fn a_link_to_a_bridge_that_is_nowhere_else_passes_data_after_a_moment() {
+fn new_vlan_link_without_a_loop_passes_data_after_probing() {
     let mut w = world(&[&[("a", "eth1", 30), ("a", "eth2", 30)]]);
     w.run(10 * SECOND);
     w.change(&joined());
@@ -253,7 +253,7 @@ fn a_link_to_a_bridge_that_is_nowhere_else_passes_data_after_a_moment() {
     w.run(110 * MS);
     assert!(w.passes("a", "t1", 30));
 
-    // Nothing else leads to the bridge: there is nothing to look for.
+    // The new bridge has no other port, so the link needs no probing.
     let new = "vlanLinks:\n- {gatewayBridge: gw, vid: 40, bridge: new}";
     w.change(&SITE.replace("bridges: [", "bridges: [{name: new}, ").replace("vlanLinks:", new));
     assert!(w.passes("a", "t1", 40));
@@ -291,7 +291,7 @@ fn many(count: u16) -> World {
 }
 
 #[test]
-fn with_4094_vlans_probes_are_few_and_a_mac_that_comes_back_is_a_sign() {
+fn with_4094_vlans_probes_are_rate_limited_and_a_mac_move_triggers_one() {
     let mut w = many(4094);
     w.run(10 * SECOND);
     let sent = w.sent("a");
@@ -301,13 +301,17 @@ fn with_4094_vlans_probes_are_few_and_a_mac_that_comes_back_is_a_sign() {
     let now = w.now;
     let vid = VlanId::new(4000).ok();
     let [port, trunk] = [name("p"), name("t1")];
-    let station = MacLocation { port: &port, vid: None, inner_vid: None };
-    w.host("a").moved(now, Some(station), Some(MacLocation { port: &trunk, vid, inner_vid: None }));
+    let location = MacLocation { port: &port, vid: None, inner_vid: None };
+    w.host("a").record_mac_move(
+        now,
+        Some(location),
+        Some(MacLocation { port: &trunk, vid, inner_vid: None }),
+    );
     assert!(w.run_until(1, SECOND) <= 200 * MS);
     assert_eq!(w.blocks(), ["a p"]);
 }
 
-/// A probe as host `a` sends it on VLAN 10 of `t1` or `t2`, and the interface.
+/// Returns a probe that host `a` sent on VLAN 10 of `t1` or `t2`: the frame, its arrival interface and its contents.
 fn probe(w: &mut World) -> (Vec<u8>, InterfaceId, Probe) {
     w.run(2 * SECOND);
     let read = |frame: &[u8]| Probe::open(frame, &Header::parse(frame).unwrap(), &key()).unwrap();
@@ -319,20 +323,20 @@ fn probe(w: &mut World) -> (Vec<u8>, InterfaceId, Probe) {
 }
 
 #[test]
-fn strangers_cannot_have_a_vlan_blocked() {
+fn forged_or_replayed_probes_block_nothing() {
     let mut w = world(&FABRIC);
     let (frame, _, probe) = probe(&mut w);
     let source = bridge_model::types::MacAddr::new([2, 0, 0, 0, 0, 1]);
     let access = InterfaceId(3);
     let forged = probe.frame(&ClusterKey::new([4; 32]), Envelope::Quiet, source, Tpid::default());
-    let foreign = Probe { cluster: ClusterId([8; 16]), ..probe };
-    let foreign = foreign.frame(&key(), Envelope::Quiet, source, Tpid::default());
+    let other_cluster = Probe { cluster: ClusterId([8; 16]), ..probe };
+    let other_cluster = other_cluster.frame(&key(), Envelope::Quiet, source, Tpid::default());
     for round in 0..50 {
         let now = w.now;
         let detector = w.host("a");
         assert_eq!(detector.frame(now, access, &forged), Err(Unreadable::Seal));
-        assert_eq!(detector.frame(now, access, &foreign), Err(Unreadable::Seal));
-        // What was recorded before is too old, and the same one again proves nothing.
+        assert_eq!(detector.frame(now, access, &other_cluster), Err(Unreadable::Seal));
+        // A recorded probe is too old, and repeating the same probe confirms nothing.
         detector.frame(now, access, &untagged(&frame)).unwrap();
         w.run(100 * MS);
         assert_eq!(w.blocks(), [""; 0], "round {round}");
@@ -344,7 +348,7 @@ fn untagged(frame: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_probe_that_was_truncated_or_changed_is_none() {
+fn truncated_or_altered_probe_is_rejected() {
     let mut w = world(&FABRIC);
     let (frame, interface, _) = probe(&mut w);
     let now = w.now;
@@ -362,14 +366,14 @@ fn a_probe_that_was_truncated_or_changed_is_none() {
 
 proptest! {
     #[test]
-    fn any_octets_are_read_without_panic(frame in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn parsing_arbitrary_bytes_as_a_probe_does_not_panic(frame in proptest::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(header) = Header::parse(&frame) {
             prop_assert!(Probe::open(&frame, &header, &key()).is_err());
         }
     }
 }
 
-/// The order in which bridge ports are blocked is the same for everybody.
+/// All hosts use the same order to choose the bridge port to block.
 #[test]
 fn an_access_port_is_blocked_before_any_vlan_of_a_trunk() {
     let mut w = world(&FABRIC);

@@ -1,4 +1,4 @@
-//! For which addresses a bridge with `neighborSuppression` answers (rules S5 to S8).
+//! Tests of the addresses for which a bridge with `neighborSuppression` replies (rules S5 to S8).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -33,12 +33,12 @@ fn arp(operation: u16, sender_mac: MacAddr, sender: &str, target: &str) -> Vec<u
     arp.frame(MacAddr::BROADCAST, sender_mac)
 }
 
-/// The MAC ending in `last` says that it has [`V4`].
+/// Builds an ARP reply for [`V4`] from the MAC ending in `last`.
 fn reply(last: u8) -> Vec<u8> {
     arp(Arp::REPLY, mac(last), V4, "10.0.0.9")
 }
 
-/// Another end host asks for [`V4`].
+/// Builds another end host's ARP request for [`V4`].
 fn request() -> Vec<u8> {
     arp(Arp::REQUEST, mac(9), "10.0.0.9", V4)
 }
@@ -49,7 +49,7 @@ fn advertisement_with(last: u8, flags: u8, link_address: Option<MacAddr>) -> Vec
         .frame(multicast_mac(destination), mac(last))
 }
 
-/// The MAC ending in `last` says that it has [`V6`].
+/// Builds a neighbour advertisement for [`V6`] from the MAC ending in `last`.
 fn advertisement(last: u8, flags: u8) -> Vec<u8> {
     advertisement_with(last, flags, Some(mac(last)))
 }
@@ -71,7 +71,7 @@ fn router_advertisement(last: u8, hop_limit: u8) -> Vec<u8> {
     ethernet::build(multicast_mac(ALL_NODES), mac(last), &[], 0x86dd, &packet)
 }
 
-/// A cache, and the workers' table as its actions leave it.
+/// A cache, and the workers' table that results from its actions.
 #[derive(Default)]
 struct Host {
     cache: Cache,
@@ -81,10 +81,10 @@ struct Host {
 }
 
 impl Host {
-    fn having_heard(frames: &[Vec<u8>]) -> Self {
+    fn with_frames(frames: &[Vec<u8>]) -> Self {
         let mut host = Self::default();
         for frame in frames {
-            host.hear(frame);
+            host.receive(frame);
         }
         host
     }
@@ -106,7 +106,7 @@ impl Host {
         self.act(actions);
     }
 
-    fn hear(&mut self, frame: &[u8]) {
+    fn receive(&mut self, frame: &[u8]) {
         self.take(WEB, Handling::Bridged, frame);
     }
 
@@ -121,7 +121,7 @@ impl Host {
         self.act(actions);
     }
 
-    /// Each item is the last byte of a static MAC, and its further keys.
+    /// Seeds the cache. Each item is the last byte of a static MAC, and its other YAML keys.
     fn seed(&mut self, macs: &[(u8, &str)]) {
         let entry = |(last, keys): &(u8, &str)| {
             format!("{{bridge: web, mac: '{}', port: p, {keys}}}", mac(*last))
@@ -136,7 +136,7 @@ impl Host {
         self.act(actions);
     }
 
-    /// The last byte of the MAC that workers answer with, and flag R.
+    /// Returns the last byte of the MAC that workers reply with, and flag R.
     fn answer(&self, address: &str) -> Option<(u8, bool)> {
         let owner = self.table.get(&Key { fid: WEB, ip: address.parse().unwrap() })?;
         Some((owner.mac.octets()[5], owner.is_router))
@@ -150,7 +150,7 @@ impl Host {
 
 #[track_caller]
 fn check(frames: &[Vec<u8>], address: &str, expected: Option<(u8, bool)>) {
-    assert_eq!(Host::having_heard(frames).answer(address), expected);
+    assert_eq!(Host::with_frames(frames).answer(address), expected);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn s5_any_arp_message_confirms_its_sender_and_the_latest_wins() {
 }
 
 #[test]
-fn s5_what_is_no_end_hosts_word_makes_no_entry() {
+fn s5_frames_without_a_valid_address_claim_create_no_entry() {
     let tags = [VlanTag { tpid: Tpid::CTag, tci: 10 }];
     for frame in [
         arp(Arp::REQUEST, mac(1), "0.0.0.0", V4),
@@ -177,24 +177,24 @@ fn s5_what_is_no_end_hosts_word_makes_no_entry() {
         advertisement_with(1, ROUTER, None),
         b"no frame at all".to_vec(),
     ] {
-        let host = Host::having_heard(std::slice::from_ref(&frame));
+        let host = Host::with_frames(std::slice::from_ref(&frame));
         assert_eq!(host.cache.entries(host.now).len(), 0, "{frame:02x?}");
     }
 }
 
 #[test]
-fn s5_only_an_advertisement_tells_the_router_flag() {
+fn s5_router_flag_is_learned_only_from_advertisements() {
     let uses = |last| solicitation(last, V6, "fe80::99");
     check(&[uses(1)], V6, None);
     check(&[router_advertisement(1, 255), uses(1)], V6, None);
     check(&[advertisement(1, HOST)], V6, Some((1, false)));
     check(&[advertisement(1, ROUTER), uses(1)], V6, Some((1, true)));
-    // The flag of the former owner is not the new one's.
+    // The new owner does not inherit the previous owner's router flag.
     check(&[advertisement(1, ROUTER), uses(2)], V6, None);
 }
 
 #[test]
-fn s5_the_router_flag_follows_the_owners_latest_word() {
+fn s5_router_flag_follows_the_owners_latest_advertisement() {
     check(&[advertisement(1, HOST), router_advertisement(1, 255)], V6, Some((1, true)));
     check(&[advertisement(1, HOST), router_advertisement(1, 254)], V6, Some((1, false)));
     check(&[advertisement(1, HOST), router_advertisement(2, 255)], V6, None);
@@ -209,7 +209,7 @@ fn s5_an_address_that_is_advertised_without_override_is_not_answered_for() {
 }
 
 #[test]
-fn s5_a_probe_or_a_group_mac_ends_the_answers_until_an_owner_speaks() {
+fn s5_address_probe_or_group_mac_stops_replies_until_an_owner_confirms() {
     let probe = arp(Arp::REQUEST, mac(2), "0.0.0.0", V4);
     check(&[reply(1), probe.clone()], V4, None);
     check(&[reply(1), probe, reply(1)], V4, Some((1, false)));
@@ -218,10 +218,10 @@ fn s5_a_probe_or_a_group_mac_ends_the_answers_until_an_owner_speaks() {
 }
 
 #[test]
-fn s6_the_owners_word_holds_for_30_seconds_and_the_entry_for_the_ageing_time() {
-    let mut host = Host::having_heard(&[reply(1), advertisement(1, HOST)]);
+fn s6_confirmation_lasts_30_seconds_and_the_entry_the_ageing_time() {
+    let mut host = Host::with_frames(&[reply(1), advertisement(1, HOST)]);
     host.wait(Cache::CONFIRMED_FOR.saturating_sub(INSTANT));
-    host.hear(&solicitation(1, V6, "fe80::99"));
+    host.receive(&solicitation(1, V6, "fe80::99"));
     assert_eq!(host.table.len(), 2);
     host.wait(INSTANT);
     assert_eq!(host.table.len(), 0, "a solicitation confirms nothing");
@@ -232,9 +232,9 @@ fn s6_the_owners_word_holds_for_30_seconds_and_the_entry_for_the_ageing_time() {
 }
 
 #[test]
-fn s6_an_entry_in_use_is_verified_by_one_question_to_its_owner() {
+fn s6_entry_in_use_is_verified_by_one_unicast_request_to_its_owner() {
     for owner_answers in [true, false] {
-        let mut host = Host::having_heard(&[reply(1)]);
+        let mut host = Host::with_frames(&[reply(1)]);
         host.wait(Cache::VERIFY_AFTER.saturating_sub(INSTANT));
         host.take(WEB, Handling::Answered, &request());
         assert!(host.passed.is_empty());
@@ -242,10 +242,10 @@ fn s6_an_entry_in_use_is_verified_by_one_question_to_its_owner() {
         host.take(WEB, Handling::Answered, &request());
         host.take(WEB, Handling::Answered, &request());
         assert_eq!(host.passed, [[&mac(1).octets()[..], &request()[6..]].concat()]);
-        host.wait(Cache::PATIENCE.saturating_sub(INSTANT));
+        host.wait(Cache::VERIFY_TIMEOUT.saturating_sub(INSTANT));
         assert!(host.answer(V4).is_some());
         if owner_answers {
-            host.hear(&reply(1));
+            host.receive(&reply(1));
         }
         host.wait(INSTANT);
         assert_eq!(host.answer(V4).is_some(), owner_answers);
@@ -253,46 +253,46 @@ fn s6_an_entry_in_use_is_verified_by_one_question_to_its_owner() {
 }
 
 #[test]
-fn s6_a_repeated_question_ends_the_answers_for_everybody() {
-    let mut host = Host::having_heard(&[reply(1), request()]);
+fn s6_repeated_request_stops_replies_for_the_address() {
+    let mut host = Host::with_frames(&[reply(1), request()]);
     assert_eq!(host.answer(V4), Some((1, false)));
     host.take(WEB, Handling::Repeated, &request());
     assert_eq!(host.answer(V4), None);
-    host.hear(&reply(2));
+    host.receive(&reply(2));
     assert_eq!(host.answer(V4), Some((2, false)));
 }
 
 #[test]
-fn s6_the_owner_hears_the_question_of_an_address_that_has_a_new_mac() {
-    let mut host = Host::having_heard(&[reply(1), request()]);
+fn s6_request_from_a_sender_with_a_new_mac_is_forwarded_to_the_owner() {
+    let mut host = Host::with_frames(&[reply(1), request()]);
     host.take(WEB, Handling::Answered, &arp(Arp::REQUEST, mac(8), "10.0.0.9", V4));
     assert_eq!(host.passed.len(), 1);
     assert_eq!(host.passed[0][..12], [mac(1).octets(), mac(8).octets()].concat());
 }
 
 #[test]
-fn s7_an_address_that_keeps_changing_its_owner_is_flooded_until_it_rests() {
-    let mut host = Host::having_heard(&[1, 2, 1, 2, 1].map(reply));
+fn s7_flapping_address_is_flooded_until_it_is_stable() {
+    let mut host = Host::with_frames(&[1, 2, 1, 2, 1].map(reply));
     assert_eq!(host.answer(V4), Some((1, false)));
-    host.hear(&reply(2));
+    host.receive(&reply(2));
     let entry = host.entry(V4).unwrap();
     assert_eq!((entry.state, entry.mac, entry.rival), (State::Duplicate, mac(2), Some(mac(1))));
     host.wait(Cache::DUPLICATE_WINDOW.saturating_sub(INSTANT));
-    host.hear(&reply(2));
+    host.receive(&reply(2));
     assert_eq!(host.answer(V4), None);
     host.wait(INSTANT);
     assert_eq!(host.answer(V4), Some((2, false)));
-    host.hear(&reply(1));
+    host.receive(&reply(1));
     assert_eq!(host.answer(V4), Some((1, false)), "the count starts again");
 }
 
 #[test]
-fn s8_a_seed_outlasts_time_flushes_and_other_claims() {
-    let mut host = Host::having_heard(&[reply(2)]);
+fn s8_static_entry_survives_ageing_flushes_and_conflicting_claims() {
+    let mut host = Host::with_frames(&[reply(2)]);
     host.seed(&[(1, "addresses: 10.0.0.1")]);
     host.wait(AGEING * 2);
     host.flush(WEB);
-    host.hear(&reply(2));
+    host.receive(&reply(2));
     host.take(WEB, Handling::Answered, &request());
     host.take(WEB, Handling::Repeated, &request());
     assert_eq!(host.answer(V4), Some((1, false)));
@@ -309,15 +309,15 @@ fn s8_a_seed_outlasts_time_flushes_and_other_claims() {
 fn s8_a_seeded_ipv6_address_is_answered_for_once_its_router_flag_is_known() {
     let mut host = Host::default();
     host.seed(&[(1, "addresses: 'fe80::1'")]);
-    host.hear(&advertisement(2, ROUTER));
+    host.receive(&advertisement(2, ROUTER));
     assert_eq!(host.answer(V6), None);
-    host.hear(&advertisement(1, ROUTER));
+    host.receive(&advertisement(1, ROUTER));
     host.seed(&[(1, "addresses: 'fe80::1'"), (2, "addresses: 10.0.0.1")]);
     assert_eq!(host.answer(V6), Some((1, true)));
 
     host.seed(&[(1, "addresses: 'fe80::1', router: false")]);
     assert_eq!(host.answer(V6), Some((1, false)));
-    host.hear(&router_advertisement(1, 255));
+    host.receive(&router_advertisement(1, 255));
     assert_eq!(host.answer(V6), Some((1, true)), "the owner knows better");
 }
 
@@ -326,13 +326,13 @@ fn s8_an_address_of_two_static_macs_is_learned() {
     let mut host = Host::default();
     host.seed(&[(1, "addresses: [10.0.0.1, 10.0.0.2]"), (2, "addresses: 10.0.0.1")]);
     assert_eq!((host.answer(V4), host.answer("10.0.0.2")), (None, Some((1, false))));
-    host.hear(&reply(2));
+    host.receive(&reply(2));
     assert_eq!(host.answer(V4), Some((2, false)));
 }
 
 #[test]
-fn a_flush_and_the_end_of_suppression_concern_their_own_bridge() {
-    let mut host = Host::having_heard(&[reply(1)]);
+fn flush_affects_only_its_bridge_and_disabling_suppression_clears_entries() {
+    let mut host = Host::with_frames(&[reply(1)]);
     host.take(DB, Handling::Bridged, &reply(2));
     host.flush(DB);
     assert_eq!((host.answer(V4), host.table.len()), (Some((1, false)), 1));
@@ -342,17 +342,17 @@ fn a_flush_and_the_end_of_suppression_concern_their_own_bridge() {
 }
 
 #[test]
-fn an_entry_that_found_no_room_in_the_table_is_offered_again() {
-    let mut host = Host::having_heard(&[reply(1)]);
+fn entry_rejected_by_a_full_table_is_retried() {
+    let mut host = Host::with_frames(&[reply(1)]);
     let (key, _) = host.table.pop_first().unwrap();
-    host.cache.refused(key);
+    host.cache.record_table_full(key);
     assert_eq!(host.entry(V4).unwrap().state, State::Unconfirmed);
     host.wait(INSTANT);
     assert_eq!(host.answer(V4), Some((1, false)));
 }
 
 #[test]
-fn one_bridge_cannot_take_the_room_of_others() {
+fn per_bridge_limit_stops_one_bridge_from_filling_the_cache() {
     fn fill(cache: &mut Cache, fid: u16) -> usize {
         let mut frame = reply(1);
         let mut is_learned = |number: &u32| {
@@ -389,7 +389,7 @@ fn any_frame() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn the_workers_table_always_holds_what_is_listed_as_answered(
+    fn workers_table_always_matches_the_entries_listed_as_answered(
         steps in proptest::collection::vec((any_frame(), 0..16_u8), 1..40),
     ) {
         let mut host = Host::default();
@@ -399,7 +399,7 @@ proptest! {
                 1 => host.wait(Cache::VERIFY_AFTER),
                 2..=4 => host.take(WEB, Handling::Answered, &frame),
                 5 => host.take(WEB, Handling::Repeated, &frame),
-                _ => host.hear(&frame),
+                _ => host.receive(&frame),
             }
             let listed = host.cache.entries(host.now).filter(|it| it.state == State::Answered);
             let listed: Vec<_> = listed.map(|it| (it.key, it.mac)).collect();
@@ -410,12 +410,13 @@ proptest! {
 }
 
 #[test]
-fn s8_the_seeds_that_follow_changes_are_those_of_the_whole_site() {
+fn s8_incrementally_updated_seeds_match_a_full_rebuild() {
     let interface =
         |name: &str| InterfaceView { name: name.parse().unwrap(), ..InterfaceView::VACANT };
     let view = HostView::new("h".parse().unwrap(), vec![interface("i"), interface("j")]);
     let (mut numbering, mut domains) = (Numbering::default(), Domains::default());
-    // Of bridge `web`: whether it suppresses, where its port is, and its address. Then the domains that suppress.
+    // Columns: whether bridge `web` suppresses, the host of its port, the last byte of its address, and the expected
+    // number of domains with suppression.
     for (suppresses, host, last, count) in [
         (true, "h", 1, 2),
         (true, "h", 2, 2),

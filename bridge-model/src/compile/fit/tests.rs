@@ -39,7 +39,7 @@ fn check(site: &Topology, view: &HostView, numbering: &Numbering, expected: &str
 }
 
 #[test]
-fn the_bridges_of_the_last_interfaces_are_left_out() {
+fn bridges_on_last_interfaces_are_left_out_first() {
     let (site, fresh) = (site(true), Numbering::default());
     check(&site, &view(0..7), &fresh, "");
     check(&site, &view(0..8), &fresh, "bridges/b7");
@@ -47,14 +47,14 @@ fn the_bridges_of_the_last_interfaces_are_left_out() {
 }
 
 #[test]
-fn a_running_bridge_is_not_displaced() {
+fn running_bridge_is_not_displaced_by_new_one() {
     let (site, mut numbering) = (site(true), Numbering::default());
     compile(&site, &view(1..8), &mut numbering).unwrap();
     check(&site, &view(0..8), &numbering, "bridges/b0");
 }
 
 #[test]
-fn a_bridge_with_a_vlan_link_goes_last() {
+fn bridge_with_vlan_link_is_left_out_last() {
     let (site, view) = (site(false), view(0..11));
     let with_room_for = |bridges: usize| {
         let has_room = |tables: &Tables| tables.fids.len() <= bridges + 1;
@@ -66,7 +66,7 @@ fn a_bridge_with_a_vlan_link_goes_last() {
 }
 
 #[test]
-fn a_lag_too_many_costs_one_gateway_bridge() {
+fn exceeding_lag_limit_leaves_out_one_gateway_bridge() {
     let site = parse(&format!(
         "gatewayBridges: [{}]\nlags: [{}]\ntrunks: [{}]",
         list(100..357, "{name: g#}"),
@@ -77,8 +77,11 @@ fn a_lag_too_many_costs_one_gateway_bridge() {
 }
 
 #[test]
-fn the_search_finds_the_least_count() {
+fn search_finds_smallest_sufficient_count() {
     for (max, needed) in (0..20).flat_map(|max| (1..22).map(move |needed| (max, needed))) {
-        assert_eq!(least(max, |count| count >= needed), (needed <= max).then_some(needed));
+        assert_eq!(
+            smallest_sufficient(max, |count| count >= needed),
+            (needed <= max).then_some(needed)
+        );
     }
 }

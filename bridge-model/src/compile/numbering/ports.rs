@@ -1,4 +1,4 @@
-//! The numbers of ports and peers. The MAC table does not hold them, so they can be used again at once.
+//! Assigns port and peer IDs. The MAC table does not hold them, so they can be reused at once.
 
 use std::collections::BTreeSet;
 
@@ -9,16 +9,16 @@ use crate::types::{Name, PortId, SharedMap, SharedVec};
 pub(super) struct Ports {
     /// By [`PortId`].
     names: SharedVec<Name>,
-    /// The numbers of the ports that are there.
+    /// The IDs of existing ports.
     ids: SharedMap<Name, PortId>,
-    /// The numbers of the other `names`.
+    /// The IDs of removed ports that are still in `names`.
     vacated: SharedMap<Name, PortId>,
-    /// What each port was bound to at the last compile: the name of an interface, or the address of a peer.
+    /// Each port's binding at the last compile: the name of an interface, or the address of a peer.
     bindings: SharedMap<Name, String>,
 }
 
 impl Ports {
-    /// Gives each name the least number that is free.
+    /// Gives each name the lowest free ID.
     fn add(&mut self, new: Vec<Name>) {
         let vacated: BTreeSet<PortId> = self.vacated.values().copied().collect();
         let unused = (u16::try_from(self.names.len()).unwrap_or(u16::MAX)..u16::MAX).map(PortId);
@@ -33,19 +33,18 @@ impl Ports {
 }
 
 impl Numbering {
-    /// The number of a bridge port of this host.
+    /// The ID of a port of this host.
     pub fn port_id(&self, port: &Name) -> Option<PortId> {
         self.ports.ids.get(port).copied()
     }
 
-    /// The names of bridge ports by number; a name whose port is gone stays until another port takes
-    /// its number.
+    /// Port names by ID. A removed port's name stays until another port takes its ID.
     pub const fn port_names(&self) -> &SharedVec<Name> {
         &self.ports.names
     }
 
-    /// Numbers exactly the ports of `bindings` (port to interface or address): known ones keep their numbers, and
-    /// new ones take those of ports that are gone. Returns the ports that have moved to another interface or address.
+    /// Assigns IDs to exactly the ports of `bindings` (port to interface or address). Known ports keep their IDs, and
+    /// new ones reuse those of removed ports. Returns the ports that have moved to another interface or address.
     pub(in crate::compile) fn assign_ports(
         &mut self,
         bindings: SharedMap<Name, String>,
@@ -76,8 +75,8 @@ impl Numbering {
         Ok(moved)
     }
 
-    /// The order of exactly these peers. New ones come last, and the last one fills the gap of one that is gone: the
-    /// others keep their numbers, and so their bridges need no compile.
+    /// Orders exactly these peers. New ones are appended, and the last one fills a removed peer's slot, so the others
+    /// keep their IDs and their bridges need no recompile.
     pub(in crate::compile) fn assign_peers(&mut self, mut names: BTreeSet<&Name>) -> &[Name] {
         let mut order = self.peers.to_vec();
         let gone: Vec<usize> = (0..order.len()).filter(|at| !names.remove(&order[*at])).collect();

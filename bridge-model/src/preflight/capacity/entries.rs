@@ -5,11 +5,11 @@ use granit_parser::{Event, Parser};
 use super::{COUNT_LIMITS, DOCUMENT_VALUES, Excess};
 use crate::topology::Topology;
 
-/// No document that is shorter can exceed a limit: an entry takes ten bytes or more.
+/// A shorter document cannot exceed a limit, because an entry takes at least ten bytes.
 const SHORT_DOCUMENT_BYTES: usize = 40_000;
 
-/// Whether a list of the document has more entries than a site may have after `before`, or the document
-/// has too many values. It stops at the first one too many, and leaves every mistake to the reader.
+/// Checks that no list in the document has more entries than a site may have after `before`, and that the document does
+/// not have too many values. Stops at the first excess, and leaves syntax errors to the parser.
 pub fn check_entries(before: &Topology, text: &str) -> Result<(), Excess> {
     if text.len() < SHORT_DOCUMENT_BYTES {
         return Ok(());

@@ -1,15 +1,15 @@
-//! The size of a site's export, kept up to date without writing it.
+//! Tracks the size of a site's export without serialising it.
 
 use super::{DOCUMENT_BYTES, DOCUMENT_VALUES, FRAME_BYTES, OBJECT_BYTES, separator_count};
 use crate::site;
 use crate::topology::Topology;
 
-/// More than the bytes, and the values, of an export that belong to no object.
+/// Upper bound on the bytes, and on the values, of an export that belong to no object.
 const HEADINGS: usize = 256;
-/// What a line has around its object: `  - ` and its end.
+/// Bytes that a line adds to its object: `  - ` and the newline.
 const LINE_BYTES: usize = 5;
 
-/// Measures one site after another, each at the cost of how it differs from the one before.
+/// Measures the export size of successive sites incrementally.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meter {
     site: Topology,
@@ -20,7 +20,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Whether the export of `site` surely keeps the limits of a document.
+    /// Whether the export of `site` is certain to be within the document limits.
     pub(super) fn has_room(&mut self, site: &Topology) -> bool {
         let before = std::mem::replace(&mut self.site, site.clone());
         self.count(site, &before, usize::saturating_add);
@@ -31,7 +31,7 @@ impl Meter {
     }
 
     fn count(&mut self, site: &Topology, other: &Topology, sum: fn(usize, usize) -> usize) {
-        for (_, fields) in site.described_unlike(other) {
+        for (_, fields) in site.described_differences(other) {
             let text = site::mapping(fields).to_string();
             self.bytes = sum(self.bytes, text.len() + LINE_BYTES);
             self.values = sum(self.values, separator_count(&text) + 1);
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_measure_is_that_of_the_export_without_its_headings() {
+    fn meter_matches_export_size_without_headings() {
         let mut meter = Meter::default();
         for keys in ["vni: 7", "vni: 7, labels: {a: b}", "labels: {a: 'b, c'}", "admin: down"] {
             let text = format!("bridges: [{{name: a}}, {{name: b, {keys}}}]");

@@ -40,7 +40,7 @@ fn tunnels(count: usize, bridges: usize) -> Topology {
 }
 
 #[test]
-fn a_count_may_reach_its_limit_and_one_past_it_may_only_shrink() {
+fn object_count_over_limit_may_not_grow() {
     let excess = Err(Excess::Count { kind: Kind::TunnelZone, limit: 4096 });
     assert_eq!(check(&zones(0), &zones(4096)), Ok(()));
     assert_eq!(check(&zones(4096), &zones(4097)), excess);
@@ -50,7 +50,7 @@ fn a_count_may_reach_its_limit_and_one_past_it_may_only_shrink() {
 }
 
 #[test]
-fn the_127th_link_is_refused_where_it_would_need_a_segment_number() {
+fn bridge_with_vni_is_limited_to_126_vlan_links() {
     let (local, spanning) = ("{name: web}", "{name: web, vni: 7}");
     let excess = |count| Err(Excess::Links { bridge: name("web"), count });
     assert_eq!(linked(126, spanning).segments().len(), 126);
@@ -62,7 +62,7 @@ fn the_127th_link_is_refused_where_it_would_need_a_segment_number() {
 }
 
 #[test]
-fn an_object_that_is_too_long_is_named() {
+fn oversized_object_is_named_in_error() {
     assert_eq!(check(&Topology::default(), &tunnels(1, 8000)), Ok(()));
     let excess = check(&Topology::default(), &tunnels(1, 8100)).unwrap_err();
     assert!(excess.to_string().contains(uuid(0).as_str()), "{excess}");
@@ -70,14 +70,14 @@ fn an_object_that_is_too_long_is_named() {
 }
 
 #[test]
-fn a_site_that_could_not_be_read_back_may_only_shrink() {
+fn site_over_document_size_limit_may_only_shrink() {
     let (large, larger) = (tunnels(65, 8000), tunnels(66, 8000));
     assert!(matches!(check(&Topology::default(), &large), Err(Excess::SiteSize { .. })));
     assert_eq!(check(&larger, &large), Ok(()));
 }
 
 #[test]
-fn a_hundred_thousand_ports_with_uuids_for_all_names_fit() {
+fn site_with_100k_uuid_named_ports_fits_limits() {
     let binding = Binding { host: uuid(2), interface: uuid(3) };
     let mut site = Topology::default();
     site.access_ports.insert(uuid(0), AccessPort::new(uuid(0), uuid(1), Some(binding)));
@@ -88,7 +88,7 @@ fn a_hundred_thousand_ports_with_uuids_for_all_names_fit() {
 }
 
 #[test]
-fn a_list_that_is_too_long_is_refused_before_the_rest_of_the_document_is_read() {
+fn oversized_list_is_refused_before_full_parse() {
     let document = |count| {
         let zones = "  - {name: z, hosts: [a, b], bfd: {multiplier: 3}}\n".repeat(count);
         format!("hosts: [{{name: a}}]\ntunnelZones:\n{zones}  - ] not YAML")
@@ -102,7 +102,7 @@ fn a_list_that_is_too_long_is_refused_before_the_rest_of_the_document_is_read() 
 }
 
 #[test]
-fn the_scan_ends_at_the_first_value_too_many() {
+fn scan_stops_at_value_limit() {
     let document = "unknown: [[1, 1], [1, 1]]";
     assert_eq!(entries::scan(&zones(0), document, 9), Ok(()));
     assert_eq!(entries::scan(&zones(0), document, 8), Err(Excess::DocumentValues));

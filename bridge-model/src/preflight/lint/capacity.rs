@@ -1,8 +1,8 @@
 //! The limits of a host's tables, counted for every host from the site alone.
 //!
-//! Compiling the site for each host would take hosts times as long. The counts here assume that the
-//! interfaces which the site names exist, and that a gateway forwards all VLANs of its trunks, as it
-//! does after a fail-over. What depends on a host's history or node file is left to its compiler.
+//! Compiling the site once per host would be too slow. These counts assume that the interfaces named in the site exist,
+//! and that a gateway forwards all VLANs of its trunks, as it does after a fail-over. Limits that depend on a host's
+//! history or node file are left to its compiler.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,9 +12,9 @@ use super::span::{Span, carriers};
 use super::{Problem, Warning};
 use crate::compile::{HostView, Numbering};
 use crate::topology::{Index, Kind, Lag, Topology, VlanSet};
-use crate::types::{MemberId, Name, SharedMap};
+use crate::types::{BridgePortId, Name, SharedMap};
 
-/// Further access ports of a host cannot have an interface, so they wait and take no room.
+/// Access ports beyond this count cannot have an interface, so they use no table space.
 pub(super) const ACCESS_PORTS_MAX: usize = HostView::INTERFACES_MAX;
 /// A peer's number has 15 bits in the data plane.
 const PEERS_MAX: usize = 0x7fff;
@@ -24,27 +24,27 @@ const PEERS_MAX: usize = 0x7fff;
 pub enum Limit {
     /// Transparent bridges.
     TransparentBridges,
-    /// Transparent bridges during a change: one that goes keeps its room until its MACs are swept.
+    /// Transparent bridges during a change. A removed one keeps its fids until its MACs are swept.
     TransparentBridgesDuringChange,
     /// Other bridges, and transit VLANs.
     Bridges,
     /// Access ports, VLAN links and tunnel peers of this bridge.
-    BridgeMembers(Name),
-    /// Hosts and foreign endpoints that it has tunnels to.
+    BridgePorts(Name),
+    /// Hosts and external VTEPs that the host has tunnels to.
     Peers,
     /// LAGs whose trunk is administratively up.
     Lags,
 }
 
 impl Limit {
-    /// The most that a host carries.
+    /// The maximum for one host.
     pub fn max(&self) -> usize {
         match self {
             Self::TransparentBridges | Self::TransparentBridgesDuringChange => {
                 Numbering::TRANSPARENT_BRIDGES_MAX.into()
             }
             Self::Bridges => Numbering::BRIDGES_MAX.into(),
-            Self::BridgeMembers(_) => MemberId::MAX.0.into(),
+            Self::BridgePorts(_) => BridgePortId::MAX.0.into(),
             Self::Peers => PEERS_MAX,
             Self::Lags => HostView::LAGS_MAX,
         }
@@ -61,19 +61,19 @@ impl Limit {
             Self::Bridges => {
                 "move ports or trunks to another host, or shorten `allowed` of its trunks"
             }
-            Self::BridgeMembers(_) => "split the bridge",
+            Self::BridgePorts(_) => "split the bridge",
             Self::Peers => "split its tunnel zones",
             Self::Lags => "move LAGs to another host",
         }
     }
 }
 
-/// A site asks more of a host than it can carry.
+/// A site exceeds a limit of one host.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Excess {
-    /// Of what.
+    /// The exceeded limit.
     pub limit: Limit,
-    /// How many the site asks for.
+    /// The count that the site needs.
     pub count: usize,
 }
 
@@ -86,7 +86,7 @@ impl fmt::Display for Excess {
                 f.write_str("transparent bridges, counting those that this change removes")?;
             }
             Limit::Bridges => f.write_str("bridges and transit VLANs")?,
-            Limit::BridgeMembers(bridge) => {
+            Limit::BridgePorts(bridge) => {
                 write!(f, "ports, VLAN links and tunnel peers in bridges/{bridge}")?;
             }
             Limit::Peers => f.write_str("tunnel peers")?,
@@ -100,17 +100,17 @@ fn exceeded(limit: Limit, count: usize) -> Option<Problem> {
     (count > limit.max()).then_some(Problem::OverLimit(Excess { limit, count }))
 }
 
-/// A warning for each host on which a bridge has too many members.
-pub(super) fn of_members(bridge: &Name, span: &Span<'_>) -> Vec<Warning> {
+/// A warning for each host on which a bridge has too many bridge ports.
+pub(super) fn check_bridge_ports(bridge: &Name, span: &Span<'_>) -> Vec<Warning> {
     let overfull = span.hosts.iter().filter_map(|(host, on_host)| {
-        let problem = exceeded(Limit::BridgeMembers(bridge.clone()), on_host.members)?;
+        let problem = exceeded(Limit::BridgePorts(bridge.clone()), on_host.bridge_ports)?;
         Some(Warning::new(Kind::Host, host, problem))
     });
     overfull.collect()
 }
 
-/// The problem of a host whose zones have too many other hosts and foreign endpoints.
-pub(super) fn of_peers(site: &Topology, index: &Index, host: &Name) -> Option<Problem> {
+/// The problem of a host whose zones have too many other hosts and external VTEPs.
+pub(super) fn check_peers(site: &Topology, index: &Index, host: &Name) -> Option<Problem> {
     let others = |zone: &Name| site.tunnel_zones[zone].hosts.len() - 1 + index.tunnel_count(zone);
     exceeded(Limit::Peers, index.zones_of_host(host).map(others).sum())
 }
@@ -118,15 +118,15 @@ pub(super) fn of_peers(site: &Topology, index: &Index, host: &Name) -> Option<Pr
 /// The learning domains and LAGs of all hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Loads {
-    /// Of the hosts that have a bridge.
+    /// The bridge load of each host that has a bridge.
     by_host: SharedMap<Name, Load>,
-    /// What each bridge adds to them.
+    /// Each bridge's contribution to `by_host`.
     by_bridge: SharedMap<Name, Arc<BTreeSet<(Name, Class)>>>,
-    /// Of the hosts that have a LAG or a transit VLAN.
-    of_trunks: Arc<BTreeMap<Name, TrunkLoad>>,
+    /// The trunk load of each host that has a LAG or a transit VLAN.
+    trunk_loads: Arc<BTreeMap<Name, TrunkLoad>>,
 }
 
-/// What the trunks of one host take.
+/// The resources that the trunks of one host use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct TrunkLoad {
     transit_vlans: usize,
@@ -149,7 +149,7 @@ enum Class {
 }
 
 impl Loads {
-    /// Returns the hosts whose load changes.
+    /// Records a bridge's span, and returns the hosts whose load changes.
     pub(super) fn set_bridge(&mut self, bridge: &Name, span: &Span<'_>) -> Vec<Name> {
         let class = |links| match links {
             _ if span.bridge.is_some_and(|bridge| bridge.transparent) => Class::Transparent,
@@ -184,7 +184,7 @@ impl Loads {
         changed
     }
 
-    /// Returns the hosts that have or had LAGs or transit VLANs.
+    /// Recounts LAGs and transit VLANs, and returns the hosts that have or had any.
     pub(super) fn count_trunks(&mut self, site: &Topology) -> Vec<Name> {
         let mut loads: BTreeMap<Name, TrunkLoad> = BTreeMap::new();
         for gateway in site.gateway_bridges.values().filter(|gateway| gateway.transits()) {
@@ -203,24 +203,23 @@ impl Loads {
         for host in up.filter_map(|trunk| site.lag_of_trunk(trunk)).flat_map(Lag::hosts) {
             loads.entry(host.clone()).or_default().lags += 1;
         }
-        let old = std::mem::replace(&mut self.of_trunks, Arc::new(loads));
-        old.keys().chain(self.of_trunks.keys()).cloned().collect()
+        let old = std::mem::replace(&mut self.trunk_loads, Arc::new(loads));
+        old.keys().chain(self.trunk_loads.keys()).cloned().collect()
     }
 
     pub(super) fn problems(&self, host: &Name) -> impl Iterator<Item = Problem> {
         let (transparent, others) = self.by_host.get(host).map_or((0, 0), |load| {
             (load.transparent.len(), load.linked + load.with_ports_only.min(ACCESS_PORTS_MAX))
         });
-        let trunks = self.of_trunks.get(host).copied().unwrap_or_default();
+        let trunks = self.trunk_loads.get(host).copied().unwrap_or_default();
         exceeded(Limit::TransparentBridges, transparent)
             .into_iter()
             .chain(exceeded(Limit::Bridges, others + trunks.transit_vlans))
             .chain(exceeded(Limit::Lags, trunks.lags))
     }
 
-    /// The hosts that have room for their transparent bridges before and after a change, but not for both
-    /// at once.
-    pub(super) fn crowded_since(&self, before: &Self) -> Vec<Warning> {
+    /// Warns about hosts whose transparent bridges fit before and after a change, but not during it.
+    pub(super) fn transient_excesses(&self, before: &Self) -> Vec<Warning> {
         let crowded =
             before.by_host.diff(&self.by_host).into_iter().filter_map(|(host, old, new)| {
                 let (old, new) = (&old?.transparent, &new?.transparent);

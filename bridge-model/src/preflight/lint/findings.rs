@@ -1,4 +1,4 @@
-//! The warnings of a site, kept so that no reader has to walk over all of them.
+//! The warnings of a site, indexed so that readers need not scan all of them.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::mem::{Discriminant, discriminant};
@@ -11,115 +11,113 @@ use super::{Problem, Warning};
 use crate::topology::{Kind, LinkKey, ObjectRef};
 use crate::types::{Name, SharedMap};
 
-/// A check, and the number of one of its warnings.
-type Place<'a> = (&'a Check, usize);
+/// Identifies a warning by its check and its index in that check's list.
+type WarningRef<'a> = (&'a Check, usize);
 
-/// See the module. A clone is cheap.
+/// An indexed set of warnings. A clone is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// No list is empty.
+    /// The warnings of each check. No list is empty.
     by_check: SharedMap<Check, Vec<Warning>>,
-    /// No set is empty.
+    /// The warnings of each kind of problem. No set is empty.
     by_problem: HashMap<Discriminant<Problem>, RedBlackTreeSetSync<(Check, usize)>>,
 }
 
 impl Findings {
-    /// All of them, rule by rule, in the order of names.
+    /// All warnings, ordered by rule and then by name.
     pub fn iter(&self) -> impl Iterator<Item = &Warning> {
         self.by_check.values().flatten()
     }
 
-    /// Those about one object.
+    /// The warnings about one object.
     pub fn about(&self, object: &ObjectRef) -> Vec<&Warning> {
-        self.places_of(object).into_iter().map(|place| self.at(place)).collect()
+        self.refs_of(object).into_iter().map(|entry| self.at(entry)).collect()
     }
 
-    /// A few warnings of each problem, and a count of the rest. Those that `before` lacks come first, so that
-    /// older ones never hide them. What a compiler says too is left out for the `noted` objects.
+    /// Summarises the warnings: a few of each problem, and a count of the rest. Warnings that `before` lacks come
+    /// first, so that older ones never hide them. For the `noted` objects, warnings that duplicate a compiler note are
+    /// omitted.
     pub fn fold<'a>(&self, before: &Self, noted: impl IntoIterator<Item = &'a str>) -> Vec<Line> {
         let noted = noted.into_iter().filter_map(|name| {
             let (collection, id) = name.split_once('/')?;
             let kind = Kind::from_collection(collection)?;
             matches!(kind, Kind::Bridge | Kind::Host).then(|| ObjectRef::new(kind, id))
         });
-        let noted = noted.flat_map(|object| self.places_of(&object));
+        let noted = noted.flat_map(|object| self.refs_of(&object));
         let hidden: BTreeSet<_> =
             noted.filter(|at| self.at(*at).problem.is_also_compiler_note()).collect();
-        let fresh = &self.places_since(before) - &hidden;
-        let groups = self.by_problem.iter().filter_map(|(problem, places)| {
-            let is_of_group = |at: &Place<'_>| discriminant(&self.at(*at).problem) == *problem;
-            let count = places.size() - hidden.iter().copied().filter(is_of_group).count();
-            let old = places.iter().map(|(check, number)| (check, *number));
+        let fresh = &self.refs_since(before) - &hidden;
+        let groups = self.by_problem.iter().filter_map(|(problem, refs)| {
+            let is_of_group = |at: &WarningRef<'_>| discriminant(&self.at(*at).problem) == *problem;
+            let count = refs.size() - hidden.iter().copied().filter(is_of_group).count();
+            let old = refs.iter().map(|(check, number)| (check, *number));
             let old = old.filter(|at| !hidden.contains(at) && !fresh.contains(at));
-            let mut places = fresh.iter().copied().filter(is_of_group).chain(old).peekable();
-            let first = *places.peek()?;
-            Some((
-                (!fresh.contains(&first), first),
-                fold_group(places.map(|at| self.at(at)), count),
-            ))
+            let mut refs = fresh.iter().copied().filter(is_of_group).chain(old).peekable();
+            let first = *refs.peek()?;
+            Some(((!fresh.contains(&first), first), fold_group(refs.map(|at| self.at(at)), count)))
         });
         let mut groups: Vec<_> = groups.collect();
         groups.sort_by_key(|(order, _)| *order);
         groups.into_iter().flat_map(|(_, lines)| lines).collect()
     }
 
-    /// The limits that are exceeded, and were not or less so `before`.
+    /// The limits that are newly exceeded, or exceeded further than in `before`.
     pub fn worsened(&self, before: &Self) -> Vec<Warning> {
-        let worse = self.places_since(before).into_iter().filter(|place| {
-            let Warning { object, problem: Problem::OverLimit(now) } = self.at(*place) else { return false };
-            let old = before.by_check.get(place.0).into_iter().flatten();
+        let worse = self.refs_since(before).into_iter().filter(|entry| {
+            let Warning { object, problem: Problem::OverLimit(now) } = self.at(*entry) else { return false };
+            let old = before.by_check.get(entry.0).into_iter().flatten();
             !old.filter(|old| old.object == *object).any(|old| {
                 matches!(&old.problem, Problem::OverLimit(was) if was.limit == now.limit && was.count >= now.count)
             })
         });
-        worse.map(|place| self.at(place).clone()).collect()
+        worse.map(|entry| self.at(entry).clone()).collect()
     }
 
-    /// Replaces what a check found.
+    /// Replaces the warnings of one check.
     pub(super) fn set(&mut self, check: Check, found: Vec<Warning>) {
         if self.by_check.get(&check).map_or(&[][..], Vec::as_slice) == found {
             return;
         }
         for (number, old) in self.by_check.remove(&check).into_iter().flatten().enumerate() {
-            let places = self.by_problem.entry(discriminant(&old.problem)).or_default();
-            places.remove_mut(&(check.clone(), number));
+            let refs = self.by_problem.entry(discriminant(&old.problem)).or_default();
+            refs.remove_mut(&(check.clone(), number));
         }
         for (number, new) in found.iter().enumerate() {
-            let places = self.by_problem.entry(discriminant(&new.problem)).or_default();
-            places.insert_mut((check.clone(), number));
+            let refs = self.by_problem.entry(discriminant(&new.problem)).or_default();
+            refs.insert_mut((check.clone(), number));
         }
-        self.by_problem.retain(|_, places| !places.is_empty());
+        self.by_problem.retain(|_, refs| !refs.is_empty());
         if !found.is_empty() {
             self.by_check.insert(check, found);
         }
     }
 
-    fn at(&self, (check, number): Place<'_>) -> &Warning {
+    fn at(&self, (check, number): WarningRef<'_>) -> &Warning {
         &self.by_check[check][number]
     }
 
-    fn places_since<'a>(&'a self, before: &'a Self) -> BTreeSet<Place<'a>> {
-        let mut places = BTreeSet::new();
+    fn refs_since<'a>(&'a self, before: &'a Self) -> BTreeSet<WarningRef<'a>> {
+        let mut refs = BTreeSet::new();
         for (check, old, new) in before.by_check.diff(&self.by_check) {
             let old: HashSet<_> = old.into_iter().flatten().collect();
             let new = new.into_iter().flatten().enumerate().filter(|(_, new)| !old.contains(new));
-            places.extend(new.map(|(number, _)| (check, number)));
+            refs.extend(new.map(|(number, _)| (check, number)));
         }
-        places
+        refs
     }
 
-    fn places_of(&self, object: &ObjectRef) -> Vec<Place<'_>> {
+    fn refs_of(&self, object: &ObjectRef) -> Vec<WarningRef<'_>> {
         let name = object.id.parse::<Name>().ok();
         let checks = name.iter().flat_map(|name| Check::all_of(object.kind, name));
         let checks = checks.chain(LinkKey::from_id(&object.id).map(Check::Link));
         let own = checks.filter_map(|check| self.by_check.get_key_value(&check));
         let overfull = self.by_check.iter().take_while(|(check, _)| {
-            object.kind == Kind::Host && matches!(check, Check::Members(_))
+            object.kind == Kind::Host && matches!(check, Check::BridgePorts(_))
         });
-        let places = overfull.chain(own).flat_map(|(check, found)| {
+        let refs = overfull.chain(own).flat_map(|(check, found)| {
             let about = found.iter().enumerate().filter(|(_, one)| one.object == *object);
             about.map(move |(number, _)| (check, number))
         });
-        places.collect()
+        refs.collect()
     }
 }

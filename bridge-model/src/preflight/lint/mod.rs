@@ -1,9 +1,9 @@
-//! What is valid in a site and still will not carry a frame.
+//! Finds objects of a site that are valid but cannot carry frames.
 //!
-//! `sluice check`, the answer to a change and `sluice status` all show the findings of a [`Lint`].
-//! The replicated state machine never calls it, so a new rule here cannot change how a log replays.
+//! `sluice check`, the response to a change and `sluice status` all show the findings of a [`Lint`]. The replicated
+//! state machine never calls it, so a new rule here cannot change how a log replays.
 //!
-//! A rule is a `Check` of one object, in `rules`. `stale` says which checks a change can affect.
+//! A rule is a `Check` of one object, in `rules`. `stale` finds the checks that a change can affect.
 
 mod capacity;
 mod findings;
@@ -17,7 +17,7 @@ pub use capacity::{Excess, Limit};
 pub use findings::Findings;
 pub use report::{Line, SHOWN_PER_PROBLEM};
 pub use rules::unused_seeds;
-pub use warning::{Misfit, Problem, Warning};
+pub use warning::{Incompatibility, Problem, Warning};
 
 use self::capacity::Loads;
 use self::rules::{Check, Rules};
@@ -35,30 +35,31 @@ pub fn hints(site: &Topology) -> Vec<Warning> {
     Lint::of(site).hints.iter().cloned().collect()
 }
 
-/// What is found in one valid site. A clone is cheap.
+/// The lint results for one valid site. A clone is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lint {
     site: Topology,
     loads: Loads,
-    /// What will not carry a frame.
+    /// Objects that cannot carry frames.
     pub warnings: Findings,
-    /// What works as it is written, but may not be what its author expects. `sluice check` and the answer to a
-    /// change show these as notes; they change no exit code and are no conditions.
+    /// Settings that work as written, but may surprise their author. `sluice check` and the response to a change show
+    /// these as notes; they change no exit code and raise no condition.
     pub hints: Findings,
 }
 
 impl Lint {
-    /// Looks at the whole site.
+    /// Lints the whole site.
     pub fn of(site: &Topology) -> Self {
         Self::default().follow(site)
     }
 
-    /// The site that was looked at.
+    /// The site that was linted.
     pub const fn site(&self) -> &Topology {
         &self.site
     }
 
-    /// The same as [`Lint::of`], at the cost of the objects that differ and of the bridges that they lead into.
+    /// Lints a changed site incrementally, with the same result as [`Lint::of`]. Only the changed objects and their
+    /// bridges are checked.
     #[must_use]
     pub fn follow(&self, site: &Topology) -> Self {
         let index = &*site.index();
@@ -68,7 +69,10 @@ impl Lint {
         for bridge in bridges {
             let span = spans.of(bridge);
             checks.extend(loads.set_bridge(bridge, &span).into_iter().map(Check::Load));
-            warnings.set(Check::Members(bridge.clone()), capacity::of_members(bridge, &span));
+            warnings.set(
+                Check::BridgePorts(bridge.clone()),
+                capacity::check_bridge_ports(bridge, &span),
+            );
             warnings.set(Check::Split(bridge.clone()), span.split().into_iter().collect());
         }
         if has_trunks {
@@ -82,11 +86,11 @@ impl Lint {
         Self { site: site.clone(), loads, warnings, hints }
     }
 
-    /// The limits of hosts that the change from `before` exceeds, or exceeds further: the reasons to refuse it.
-    /// A site that is over a limit already can thus be repaired step by step.
+    /// The host limits that the change from `before` newly exceeds or exceeds further. Only these refuse a change, so a
+    /// site that is already over a limit can be repaired step by step.
     pub fn worsened(&self, before: &Self) -> Vec<Warning> {
         let mut found = self.warnings.worsened(&before.warnings);
-        found.extend(self.loads.crowded_since(&before.loads));
+        found.extend(self.loads.transient_excesses(&before.loads));
         found
     }
 }

@@ -1,4 +1,4 @@
-//! Warnings as people read them: a bounded number of lines, however large the site is.
+//! Formats warnings as a bounded number of lines, however large the site is.
 
 use std::fmt;
 
@@ -12,9 +12,9 @@ pub const SHOWN_PER_PROBLEM: usize = 5;
 pub struct Line {
     /// The resource name of the object; in a count, the name of the collection.
     pub object: String,
-    /// What is wrong.
+    /// A description of the problem.
     pub message: String,
-    /// What to do.
+    /// The recommended action.
     pub remedy: String,
 }
 
@@ -41,7 +41,7 @@ pub(super) fn fold_group<'a>(
     let mut lines: Vec<_> = group.by_ref().take(shown).map(Line::from).collect();
     lines.extend(group.next().map(|next| Line {
         object: next.object.kind.collection().to_owned(),
-        message: format!("{} more {}", count - shown, next.problem.of_many()),
+        message: format!("{} more {}", count - shown, next.problem.plural_message()),
         remedy: "`sluice export | sluice check -f -` lists them all".to_owned(),
     }));
     lines

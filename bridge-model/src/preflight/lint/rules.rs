@@ -1,7 +1,7 @@
-//! The rules, each for one object.
+//! The lint rules, each of which checks one object.
 
 use super::capacity::{self, Loads};
-use super::{Misfit, Problem, Warning};
+use super::{Incompatibility, Problem, Warning};
 use crate::lacp::Mode;
 use crate::topology::{
     ControlPlane, Index, Kind, LinkKey, MacPolicy, ObjectRef, Topology, TrunkPort, TunnelZone,
@@ -12,8 +12,8 @@ use crate::types::Name;
 /// A rule and the object that it looks at, in the order in which findings are shown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Check {
-    /// Of a bridge; its warnings are about hosts.
-    Members(Name),
+    /// Checks a bridge's port count. Its warnings are about hosts.
+    BridgePorts(Name),
     Load(Name),
     Peers(Name),
     BridgeUse(Name),
@@ -70,9 +70,10 @@ impl Check {
             | Self::Peers(name)
             | Self::Underlay(name)
             | Self::Controller(name) => (Kind::Host, name),
-            Self::Members(name) | Self::BridgeUse(name) | Self::Split(name) | Self::Seeds(name) => {
-                (Kind::Bridge, name)
-            }
+            Self::BridgePorts(name)
+            | Self::BridgeUse(name)
+            | Self::Split(name)
+            | Self::Seeds(name) => (Kind::Bridge, name),
             Self::Gateway(name) => (Kind::GatewayBridge, name),
             Self::LagFallback(name) => (Kind::Lag, name),
             Self::TrunkBinding(name)
@@ -95,7 +96,7 @@ pub(super) struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    /// Finds nothing if the object is gone.
+    /// Runs one check. Returns no warnings if the object no longer exists.
     pub(super) fn run(&self, check: &Check) -> Vec<Warning> {
         let warning = |problem| Warning { object: check.object(), problem };
         match check {
@@ -107,9 +108,9 @@ impl Rules<'_> {
     fn problem(&self, check: &Check) -> Option<Problem> {
         let Self { site, index, .. } = self;
         match check {
-            // These follow from the spans of bridges.
-            Check::Members(_) | Check::Split(_) | Check::Load(_) => None,
-            Check::Peers(host) => capacity::of_peers(site, index, host),
+            // These checks are computed from bridge spans instead.
+            Check::BridgePorts(_) | Check::Split(_) | Check::Load(_) => None,
+            Check::Peers(host) => capacity::check_peers(site, index, host),
             Check::BridgeUse(name) => match index.attachment_count(&site.bridges.get(name)?.name) {
                 0 => Some(Problem::BridgeUnused),
                 1 if !self.has_controller(name) => Some(Problem::BridgeDeadEnd),
@@ -186,17 +187,17 @@ impl Rules<'_> {
         self.index.trunks_of_gateway(gateway).map(|name| &self.site.trunks[name])
     }
 
-    /// Why a host cannot work with the controller of one of its zones.
+    /// Checks that a host is compatible with the controller of its zones.
     fn controller(&self, name: &Name) -> Option<Problem> {
         let host = self.site.hosts.get(name)?;
         let zones = self.index.zones_of_host(name).map(|zone| &self.site.tunnel_zones[zone]);
         let mut controlled = zones.filter(|zone| zone.control_plane != ControlPlane::None);
         let zone = controlled.next()?;
         let misfit = match zone.control_plane {
-            _ if controlled.next().is_some() => Misfit::SecondController,
-            ControlPlane::Ovsdb if host.anycast_vtep.is_some() => Misfit::Anycast,
+            _ if controlled.next().is_some() => Incompatibility::SecondController,
+            ControlPlane::Ovsdb if host.anycast_vtep.is_some() => Incompatibility::Anycast,
             ControlPlane::Ovsdb | ControlPlane::Evpn if zone.controlled_vtep(host)?.is_ipv6() => {
-                Misfit::Ipv6
+                Incompatibility::Ipv6
             }
             _ => return None,
         };
@@ -226,7 +227,8 @@ impl Rules<'_> {
         })
     }
 
-    /// A switch removes the tag of its native VLAN, and the next one takes the payload's tag for the VLAN.
+    /// Detects VLAN hopping: a switch removes the native VLAN's tag, and the next switch reads the payload's tag as the
+    /// VLAN.
     fn native_service_vlan(&self, trunk: &TrunkPort) -> Option<Problem> {
         let vid = trunk.native?;
         let key = LinkKey { gateway_bridge: trunk.gateway_bridge.clone(), vid, inner_vid: None };
@@ -235,7 +237,7 @@ impl Rules<'_> {
     }
 }
 
-/// The hint for a bridge whose static MACs have addresses, if it does not answer for them.
+/// The hint that a bridge's static MACs have IP addresses but neighbour suppression is off.
 pub fn unused_seeds(site: &Topology, bridge: &Name) -> Option<Warning> {
     let is_off = !site.bridges.get(bridge)?.neighbor_suppression;
     is_off.then(|| Warning::new(Kind::Bridge, bridge, Problem::SeedsWithoutSuppression))

@@ -1,4 +1,4 @@
-//! The hosts that a bridge lies on, and what it takes on each.
+//! Computes the hosts that a bridge spans, and the resources it uses on each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,24 @@ use super::{Problem, Warning};
 use crate::topology::{Bridge, GatewayBridge, Index, Kind, Topology, TrunkPort};
 use crate::types::Name;
 
-/// One bridge; empty if it is gone.
+/// The hosts that one bridge spans. Empty if the bridge no longer exists.
 #[derive(Default)]
 pub(super) struct Span<'a> {
     pub(super) bridge: Option<&'a Bridge>,
     pub(super) hosts: BTreeMap<&'a Name, OnHost<'a>>,
-    /// It joins one VLAN to a controller's network, which needs no tunnel between hosts.
+    /// Whether the bridge only joins one VLAN to a controller's network, which needs no tunnel between hosts.
     is_edge: bool,
 }
 
 /// One bridge on one host.
 #[derive(Default)]
 pub(super) struct OnHost<'a> {
-    /// The VLAN links that its trunks carry.
+    /// Number of VLAN links that the host's trunks carry.
     pub(super) links: usize,
-    /// Access ports, VLAN links and tunnel peers.
-    pub(super) members: usize,
+    /// Number of access ports, VLAN links and tunnel peers.
+    pub(super) bridge_ports: usize,
     zones: Vec<&'a Name>,
-    /// The bridge's other hosts that it has a tunnel to.
+    /// Number of the bridge's other hosts that this host has a tunnel to.
     peers: usize,
 }
 
@@ -60,7 +60,7 @@ pub(super) fn carriers<'a>(site: &'a Topology, gateway: &Name) -> Carriers<'a> {
 pub(super) struct Spans<'a> {
     site: &'a Topology,
     index: &'a Index,
-    /// Of the gateway bridges that were needed so far.
+    /// Cache of the trunks of each gateway bridge looked up so far.
     carriers: BTreeMap<&'a Name, Carriers<'a>>,
 }
 
@@ -74,13 +74,16 @@ impl<'a> Spans<'a> {
         let Some(bridge) = site.bridges.get(name) else { return Span::default() };
         let ports: Vec<&Name> = index.bound_ports(name).map(|(host, _)| host).collect();
         let on_hosts = ports.chunk_by(|a, b| a == b).map(|ports| {
-            (ports[0], OnHost { members: ports.len().min(ACCESS_PORTS_MAX), ..OnHost::default() })
+            (
+                ports[0],
+                OnHost { bridge_ports: ports.len().min(ACCESS_PORTS_MAX), ..OnHost::default() },
+            )
         });
         let mut span = Span { bridge: Some(bridge), hosts: on_hosts.collect(), is_edge: false };
         let mut carried_links = 0;
         for key in index.links_of_bridge(name) {
             let gateway = &key.gateway_bridge;
-            let is_one_member =
+            let is_single_port =
                 site.gateway_bridges.get(gateway).is_some_and(GatewayBridge::has_segments);
             let mut is_carried = false;
             for (host, trunks) in
@@ -90,7 +93,7 @@ impl<'a> Spans<'a> {
                 if trunks > 0 {
                     let on_host = span.hosts.entry(host).or_default();
                     on_host.links += 1;
-                    on_host.members += if is_one_member { 1 } else { trunks };
+                    on_host.bridge_ports += if is_single_port { 1 } else { trunks };
                     is_carried = true;
                 }
             }
@@ -104,9 +107,9 @@ impl<'a> Spans<'a> {
         span
     }
 
-    /// Two hosts share at most one zone, so this needs no look at pairs.
+    /// Adds tunnel peers to a span. Two hosts share at most one zone, so counting per zone suffices.
     fn add_tunnels(&self, bridge: &Name, span: &mut Span<'a>, carried_links: usize) {
-        // Hosts and foreign endpoints.
+        // Per zone, the number of hosts and of external VTEPs.
         let mut in_zones: BTreeMap<&Name, (usize, usize)> = BTreeMap::new();
         for (host, on_host) in &mut span.hosts {
             on_host.zones = self.index.zones_of_host(host).collect();
@@ -120,11 +123,11 @@ impl<'a> Spans<'a> {
         for on_host in span.hosts.values_mut() {
             for (hosts, endpoints) in on_host.zones.iter().map(|zone| in_zones[zone]) {
                 on_host.peers += hosts - 1;
-                on_host.members += hosts - 1 + endpoints;
+                on_host.bridge_ports += hosts - 1 + endpoints;
             }
             if on_host.peers > 0 {
-                // A VLAN link of another host is a member here too.
-                on_host.members += carried_links - on_host.links;
+                // A VLAN link of another host is a bridge port here too.
+                on_host.bridge_ports += carried_links - on_host.links;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Which checks may find something else after a change.
+//! Finds the lint checks that must be rerun after a change.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use crate::types::{Name, SharedMap};
 #[derive(Default)]
 pub(super) struct Stale<'a> {
     pub(super) checks: BTreeSet<Check>,
-    /// Their spans may differ.
+    /// Bridges whose spans may have changed.
     pub(super) bridges: BTreeSet<&'a Name>,
     /// The LAGs or transit VLANs of some host may differ.
     pub(super) has_trunks: bool,
 }
 
 impl<'a> Stale<'a> {
-    /// `index` is that of `site`.
+    /// Finds the checks affected by a change from `before` to `site`. `index` belongs to `site`.
     pub(super) fn between(before: &'a Topology, site: &'a Topology, index: &'a Index) -> Self {
         let (stale, [gateways, trunks_of]) = Default::default();
         let mut search = Search { before, site, index, stale, gateways, trunks_of };
@@ -129,7 +129,7 @@ impl<'a> Search<'a> {
         self.stale.add(Kind::Host, moved);
     }
 
-    /// Comes last: the other steps name gateway bridges.
+    /// Must run last, because the other steps collect the gateway bridges that it expands.
     fn trunks(&mut self) {
         let Self { before, site, index, .. } = *self;
         let gateways = versions(&before.gateway_bridges, &site.gateway_bridges);

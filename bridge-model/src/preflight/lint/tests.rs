@@ -2,7 +2,7 @@ use super::*;
 use crate::site::parse;
 use crate::topology::AccessPort;
 
-const SOUND: &str = "
+const WORKING_SITE: &str = "
 hosts: [{name: gw-a}]
 bridges: [{name: web}]
 gatewayBridges: [{name: gw}]
@@ -16,13 +16,13 @@ fn objects(document: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_site_that_carries_frames_has_no_problem() {
-    assert!(objects(SOUND).is_empty());
+fn working_site_has_no_warnings() {
+    assert!(objects(WORKING_SITE).is_empty());
     assert!(objects("{}").is_empty());
 }
 
 #[test]
-fn each_thing_that_carries_no_frame_is_named() {
+fn unbound_and_unused_objects_get_warnings() {
     for (from, to, object) in [
         (", host: gw-a, interface: eth1", "", "trunks/trunk0"),
         (", host: gw-a, interface: vm1", "", "accessPorts/p1"),
@@ -30,20 +30,20 @@ fn each_thing_that_carries_no_frame_is_named() {
         ("{name: gw}", "{name: gw}, {name: idle}", "gatewayBridges/idle"),
         ("{name: web}", "{name: web}, {name: idle}", "bridges/idle"),
     ] {
-        let document = SOUND.replacen(from, to, 1);
-        assert_ne!(document, SOUND);
+        let document = WORKING_SITE.replacen(from, to, 1);
+        assert_ne!(document, WORKING_SITE);
         assert_eq!(objects(&document), [object], "{document}");
     }
 }
 
 #[test]
-fn a_port_that_depends_on_static_macs_is_named_until_it_has_one() {
+fn port_that_needs_static_macs_warns_without_one() {
     for (after, object, entry) in [
         ("interface: vm1", "accessPorts/p1", "port: p1"),
         ("{name: web", "accessPorts/p1", "port: p1"),
         ("interface: eth1", "trunks/trunk0", "port: trunk0, vid: 10"),
     ] {
-        let with = |keys: &str| SOUND.replace(after, &format!("{after}, {keys}"));
+        let with = |keys: &str| WORKING_SITE.replace(after, &format!("{after}, {keys}"));
         let fixed = format!("staticMacs: [{{bridge: web, mac: 52-54-00-00-00-01, {entry}}}]");
         for keys in ["staticMacsOnly: true", "learning: false, floodUnknownUnicast: false"] {
             assert_eq!(objects(&with(keys)), [object]);
@@ -56,7 +56,7 @@ fn a_port_that_depends_on_static_macs_is_named_until_it_has_one() {
 }
 
 #[test]
-fn a_controller_is_a_way_out_of_the_bridges_that_it_can_serve() {
+fn bridge_served_by_controller_is_not_a_dead_end() {
     let site = |plane: &str, vni: &str| {
         objects(&format!(
             "hosts:
@@ -74,7 +74,7 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: web}}]"
 }
 
 #[test]
-fn what_a_controller_cannot_use_is_named() {
+fn settings_incompatible_with_controller_get_warnings() {
     let site = |host: &str, zone: &str| {
         let text = format!(
             "hosts:
@@ -90,12 +90,12 @@ tunnelZones: [{{name: dc, kind: vxlan, hosts: [a], controlPlane: {zone}}}]"
     let mut lint = Lint::default();
     for (host, zone, expected) in [
         ("", "ovsdb", None),
-        ("", "ovsdb, ipVersion: ipv6", misfit(Misfit::Ipv6)),
+        ("", "ovsdb, ipVersion: ipv6", misfit(Incompatibility::Ipv6)),
         ("", "ovsdb, udpPort: 8472", Some(Problem::OvnPort(8472))),
-        (anycast, "ovsdb", misfit(Misfit::Anycast)),
+        (anycast, "ovsdb", misfit(Incompatibility::Anycast)),
         (anycast, "evpn, udpPort: 8472", None),
-        ("", "evpn, ipVersion: ipv6", misfit(Misfit::Ipv6)),
-        ("", second, misfit(Misfit::SecondController)),
+        ("", "evpn, ipVersion: ipv6", misfit(Incompatibility::Ipv6)),
+        ("", second, misfit(Incompatibility::SecondController)),
         ("", "api, ipVersion: ipv6", None),
     ] {
         lint = lint.follow(&site(host, zone));
@@ -105,9 +105,9 @@ tunnelZones: [{{name: dc, kind: vxlan, hosts: [a], controlPlane: {zone}}}]"
 }
 
 #[test]
-fn a_bridge_with_one_way_in_has_none_out() {
-    let document =
-        SOUND.replace("accessPorts: [{name: p1, bridge: web, host: gw-a, interface: vm1}]", "");
+fn bridge_with_single_attachment_gets_warning() {
+    let document = WORKING_SITE
+        .replace("accessPorts: [{name: p1, bridge: web, host: gw-a, interface: vm1}]", "");
 
     assert_eq!(objects(&document), ["bridges/web"]);
 }
@@ -126,9 +126,9 @@ tunnels: [{name: far, zone: dc, remote: 192.0.2.9, bridges: [web]}]
 ";
 
 #[test]
-fn an_overlay_that_joins_its_hosts_has_no_problem() {
+fn connected_overlay_has_no_warnings() {
     assert!(objects(OVERLAY).is_empty());
-    // One port and a foreign endpoint are two ways, too.
+    // A port and an external VTEP are enough to keep the bridge from being a dead end.
     let document = OVERLAY
         .replace("accessPorts: [{name: p1, bridge: web, host: cn-1, interface: vm1}]", "")
         .replace("[gw-a, cn-1]", "[gw-a]");
@@ -136,7 +136,7 @@ fn an_overlay_that_joins_its_hosts_has_no_problem() {
 }
 
 #[test]
-fn each_thing_that_keeps_hosts_apart_is_named() {
+fn disconnected_overlay_objects_get_warnings() {
     for (from, to, expected) in [
         ("[gw-a, cn-1]", "[gw-a]", &["bridges/web"][..]),
         ("underlay: [{interface: up0, addresses: 192.0.2.2/24}]", "", &["hosts/cn-1"]),
@@ -156,14 +156,14 @@ fn each_thing_that_keeps_hosts_apart_is_named() {
 }
 
 #[test]
-fn a_trunk_that_allows_nothing_is_named_with_the_links_that_it_cuts_off() {
-    let document = SOUND.replace("interface: eth1", "interface: eth1, allowed: []");
+fn empty_allowed_list_warns_on_trunk_and_vlan_links() {
+    let document = WORKING_SITE.replace("interface: eth1", "interface: eth1, allowed: []");
 
     assert_eq!(objects(&document), ["trunks/trunk0", "vlanLinks/gw/10"]);
 }
 
 #[test]
-fn a_trunk_on_a_lag_puts_its_bridges_on_the_hosts_of_the_lag() {
+fn bridge_spans_hosts_of_its_trunks_lag() {
     let document = OVERLAY
         .replace("host: gw-a, interface: eth1}]", "lag: bond0}]")
         .replace("[gw-a, cn-1]", "[cn-1]");
@@ -173,7 +173,7 @@ fn a_trunk_on_a_lag_puts_its_bridges_on_the_hosts_of_the_lag() {
 }
 
 #[test]
-fn hosts_are_joined_if_each_pair_shares_a_zone() {
+fn each_host_pair_of_a_bridge_must_share_a_zone() {
     let problems = |zones: &str| {
         let host = |n| format!("{{name: h{n}, vtep: 192.0.2.{n}}}");
         let port = |n| format!("{{name: p{n}, bridge: web, host: h{n}, interface: vm}}");
@@ -192,9 +192,9 @@ fn hosts_are_joined_if_each_pair_shares_a_zone() {
     assert_eq!(problems(", {name: z, kind: gre, hosts: [h2, h3]}"), []);
 }
 
-/// The warnings of `SOUND` with these unbound ports added.
+/// The warnings of `WORKING_SITE` with these unbound ports added.
 fn with_unbound(names: impl Iterator<Item = String>) -> Findings {
-    let mut site = parse("test", SOUND).unwrap();
+    let mut site = parse("test", WORKING_SITE).unwrap();
     for name in names {
         let port = AccessPort::new(name.parse().unwrap(), "web".parse().unwrap(), None);
         site.access_ports.insert(port.name.clone(), port);
@@ -215,7 +215,7 @@ fn thousands_of_warnings_fold_into_a_few_lines_and_a_count() {
 }
 
 #[test]
-fn the_warning_that_a_change_causes_is_not_hidden_by_older_ones() {
+fn new_warning_is_listed_before_older_ones() {
     let old = || (0..100).map(|n| format!("a{n}"));
     let (before, after) = (with_unbound(old()), with_unbound(old().chain(["z".to_owned()])));
 
@@ -226,7 +226,7 @@ fn the_warning_that_a_change_causes_is_not_hidden_by_older_ones() {
 }
 
 #[test]
-fn keys_without_effect_get_one_hint_for_each_lag_and_bridge() {
+fn ineffective_keys_get_one_hint_per_object() {
     let hinted = |lacp: &str, suppression: bool| {
         let site = format!(
             "bridges: [{{name: web, neighborSuppression: {suppression}}}]\n\

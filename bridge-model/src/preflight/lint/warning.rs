@@ -6,16 +6,15 @@ use super::Excess;
 use crate::topology::{Kind, ObjectRef};
 use crate::types::{Name, VlanId};
 
-/// Something that a site may have on purpose, but probably has not.
+/// A valid but probably unintended setting of one object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Warning {
     /// The object concerned.
     pub object: ObjectRef,
-    /// What is wrong with it.
     pub problem: Problem,
 }
 
-/// What is wrong with an object. The message follows the object's name.
+/// The problem with an object. Its message is printed after the object's name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[expect(missing_docs, reason = "the message says what each is")]
 pub enum Problem {
@@ -63,7 +62,7 @@ pub enum Problem {
     #[error("it is in a tunnel zone, but has no underlay link to send on")]
     NoUnderlay,
     #[error("the controller of tunnelZones/{0} {1}")]
-    Controller(Name, Misfit),
+    Controller(Name, Incompatibility),
     #[error("it has UDP port {0}, but OVN sends VXLAN only to port 4789")]
     OvnPort(u16),
     #[error("it has no host")]
@@ -74,10 +73,10 @@ pub enum Problem {
     TunnelUnused,
 }
 
-/// Why a host and its controller do not fit.
+/// The reason that a host is incompatible with its controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[expect(missing_docs, reason = "the message says what each is")]
-pub enum Misfit {
+pub enum Incompatibility {
     #[error("is the only one that it follows, though another of its zones has a `controlPlane`")]
     SecondController,
     #[error("is OVN, which cannot use an `anycastVtep`")]
@@ -92,8 +91,8 @@ impl Problem {
         matches!(self, Self::NoVni(..) | Self::NoCommonZone(..) | Self::NoUnderlay)
     }
 
-    /// What several objects with this problem have in common, to follow "12 more".
-    pub(super) const fn of_many(&self) -> &'static str {
+    /// The plural description of this problem, printed after a count such as "12 more".
+    pub(super) const fn plural_message(&self) -> &'static str {
         match self {
             Self::OverLimit(_) => "limits of hosts are exceeded",
             Self::BridgeUnused => "have neither an access port nor a VLAN link",
@@ -127,9 +126,9 @@ impl Warning {
         Self { object: ObjectRef::new(kind, id), problem }
     }
 
-    /// What to do.
+    /// The recommended action.
     pub fn remedy(&self) -> String {
-        // A partial document is how a port usually loses its binding.
+        // A port usually loses its binding by applying a partial document, so point to `set`.
         let bind = |keys: &str| {
             format!(
                 "set {keys}: `sluice set {} host=HOST interface=NAME` (`set` changes single \
@@ -172,9 +171,11 @@ impl Warning {
             Problem::NoVni(..) => "set `vni` on the bridge",
             Problem::NoCommonZone(..) => "add both hosts to one of `tunnelZones`",
             Problem::NoUnderlay => "set `underlay`",
-            Problem::Controller(_, Misfit::SecondController) => "take it out of one of the zones",
-            Problem::Controller(_, Misfit::Anycast) => "remove `anycastVtep`",
-            Problem::Controller(_, Misfit::Ipv6) => {
+            Problem::Controller(_, Incompatibility::SecondController) => {
+                "take it out of one of the zones"
+            }
+            Problem::Controller(_, Incompatibility::Anycast) => "remove `anycastVtep`",
+            Problem::Controller(_, Incompatibility::Ipv6) => {
                 "give it IPv4 VTEP addresses, and the zone `ipVersion: ipv4`"
             }
             Problem::OvnPort(_) => "remove `udpPort`",

@@ -28,7 +28,7 @@ fn first_lines(text: &str, count: usize) -> String {
 }
 
 #[test]
-fn a_document_without_content_is_refused_unless_the_site_is_empty_too() {
+fn empty_document_is_refused_unless_site_is_empty() {
     let empty = ["", "\n \r\n", "\u{feff}", "\0\0\0\0"].map(|text| (text, Truncation::Empty));
     let comments = ["# later\n", "---\n# a\n...\n", "%YAML 1.2\n--- # a\n", "null\n", "--- ~"];
     let comments = comments.map(|text| (text, Truncation::OnlyComments));
@@ -42,7 +42,7 @@ fn a_document_without_content_is_refused_unless_the_site_is_empty_too() {
 }
 
 #[test]
-fn a_comment_ends_at_any_kind_of_line_end() {
+fn comment_ends_at_lf_crlf_or_cr() {
     for end in ["\n", "\r\n", "\r"] {
         let text = ["# the site", "bridges: [{name: web}]", ""].join(end);
         assert_eq!(parse(&text).map(|site| site.bridges.len()), Some(1), "{text:?}");
@@ -51,7 +51,7 @@ fn a_comment_ends_at_any_kind_of_line_end() {
 }
 
 #[test]
-fn a_document_that_says_the_site_is_empty_is_accepted() {
+fn explicitly_empty_site_is_accepted() {
     let exported = export(&Topology::default());
     for text in ["{}", "# none\n{}\n", "bridges: []\n", "bridges:\n# end of site\n", &exported] {
         assert_eq!(parse(text), Some(Topology::default()), "{text:?}");
@@ -60,7 +60,7 @@ fn a_document_that_says_the_site_is_empty_is_accepted() {
 }
 
 #[test]
-fn an_export_is_refused_wherever_it_is_cut() {
+fn export_truncated_at_any_byte_is_refused() {
     let exported = export(&parse(WRITTEN).unwrap());
     for end in 0..exported.trim_end().len() {
         let text = &exported[..end];
@@ -87,7 +87,7 @@ fn an_export_can_be_edited_and_appended_to() {
 }
 
 #[test]
-fn a_last_key_without_a_value_counts_only_if_objects_would_be_removed() {
+fn trailing_empty_key_is_refused_only_if_objects_are_lost() {
     let cut = "hosts: [{name: gw-a}]\nbridges:  # tenants\n\n";
     assert_eq!(check(cut, None, Tolerance::HalfOfSite), Err(Truncation::NoLastValue { line: 2 }));
     let placeholder = format!("{WRITTEN}  - name: more\ntunnels:\n");
@@ -95,7 +95,7 @@ fn a_last_key_without_a_value_counts_only_if_objects_would_be_removed() {
 }
 
 #[test]
-fn a_prefix_of_the_last_document_is_refused_if_it_loses_more_than_an_edit_would() {
+fn prefix_of_last_document_is_refused_beyond_tolerance() {
     let accepted = |tolerance| -> Vec<usize> {
         let is_accepted =
             |lines: &usize| check(&first_lines(WRITTEN, *lines), Some(WRITTEN), tolerance).is_ok();
@@ -112,14 +112,14 @@ fn a_prefix_of_the_last_document_is_refused_if_it_loses_more_than_an_edit_would(
 }
 
 #[test]
-fn a_cut_copy_without_announcement_is_recognised_by_the_site() {
+fn truncated_export_without_header_is_detected() {
     let copy = format!("# A heading\n{}", site::to_yaml(&parse(WRITTEN).unwrap()));
     let found = check(&first_lines(&copy, 5), None, Tolerance::OneObject);
     assert_eq!(found, Err(Truncation::Prefix { line: 5 }));
 }
 
 #[test]
-fn a_hash_sign_within_a_value_is_no_comment() {
+fn hash_inside_value_is_not_a_comment() {
     let text = "# one\na: {b: \"x \\\" #no\", c: 'it''s #no', d: e#no} # two \nf: Bob's # three\n";
     assert_eq!(comments(text).collect::<Vec<_>>(), ["# one", "# two", "# three"]);
 }

@@ -40,11 +40,11 @@ fn apply(state: &mut Replicated, action: Action) -> Answer {
 }
 
 fn step(state: &mut Replicated, step: RotationStep) -> Result<(), RotationRefusal> {
-    let before = Arc::clone(&state.authorities);
+    let before = Arc::clone(&state.ca_state);
     match apply(state, Action::Rotate(Box::new(step))) {
         Answer::Done => Ok(()),
         Answer::Refused(Refusal::Rotation(refusal)) => {
-            assert_eq!(state.authorities, before);
+            assert_eq!(state.ca_state, before);
             Err(refusal)
         }
         other => panic!("{other:?}"),
@@ -69,7 +69,7 @@ fn started() -> Replicated {
 }
 
 #[test]
-fn each_phase_waits_for_every_member_and_retiring_for_the_operator_too() {
+fn ca_rotation_waits_for_all_members_and_operator_finish() {
     let mut state = started();
     done(&mut state, Trust, &[1, 2]);
     assert_eq!(phase(&state), Some(Trust));
@@ -81,9 +81,9 @@ fn each_phase_waits_for_every_member_and_retiring_for_the_operator_too() {
     assert!(refused.contains("waiting for gw-2 to get a certificate"), "{refused}");
 
     done(&mut state, Reissue, &[2]);
-    assert_eq!((phase(&state), state.authorities.retired.len()), (Some(Reissue), 0));
+    assert_eq!((phase(&state), state.ca_state.retired.len()), (Some(Reissue), 0));
     step(&mut state, RotationStep::Finish).unwrap();
-    assert_eq!(state.authorities.retired, [CaId([1; 32]), CaId([2; 32])].into());
+    assert_eq!(state.ca_state.retired, [CaId([1; 32]), CaId([2; 32])].into());
 
     done(&mut state, Retire, &[1, 2]);
     assert!(matches!(step(&mut state, start(20)), Err(RotationRefusal::InProgress(_))));
@@ -92,7 +92,7 @@ fn each_phase_waits_for_every_member_and_retiring_for_the_operator_too() {
 }
 
 #[test]
-fn a_confirmation_counts_only_for_its_own_phase_and_rotation() {
+fn ca_rotation_ignores_done_for_other_phase_or_rotation() {
     let mut state = started();
     done(&mut state, Trust, &[1, 2, 3]);
     let before = state.clone();
@@ -106,7 +106,7 @@ fn a_confirmation_counts_only_for_its_own_phase_and_rotation() {
 }
 
 #[test]
-fn a_removed_member_is_not_waited_for_and_a_new_one_is() {
+fn ca_rotation_waits_for_new_but_not_removed_members() {
     let mut state = started();
     done(&mut state, Trust, &[1, 2]);
     assert_eq!(apply(&mut state, Action::Expel(NodeId(3))), Answer::Done);
@@ -124,7 +124,7 @@ fn a_removed_member_is_not_waited_for_and_a_new_one_is() {
 }
 
 #[test]
-fn join_tokens_end_with_the_ca_that_they_pin_and_api_tokens_stay() {
+fn ca_rotation_revokes_join_tokens_but_keeps_api_tokens() {
     let mut state = started();
     let api = token(2, Purpose::Api(ApiRole::Viewer));
     state.tokens = Tokens::new([token(1, Purpose::Join(MemberRole::Host)), api.clone()]);
@@ -135,11 +135,11 @@ fn join_tokens_end_with_the_ca_that_they_pin_and_api_tokens_stay() {
 }
 
 #[test]
-fn a_rotation_can_be_aborted_until_the_new_cas_issue() {
+fn ca_rotation_can_be_aborted_only_in_trust_phase() {
     let mut state = started();
     done(&mut state, Trust, &[1, 2]);
     step(&mut state, RotationStep::Abort).unwrap();
-    assert_eq!(state.authorities.retired, [CaId([10; 32]), CaId([11; 32])].into());
+    assert_eq!(state.ca_state.retired, [CaId([10; 32]), CaId([11; 32])].into());
     assert_eq!(step(&mut state, RotationStep::Abort), Err(RotationRefusal::NotStarted));
 
     step(&mut state, start(20)).unwrap();

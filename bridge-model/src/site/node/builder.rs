@@ -1,6 +1,6 @@
 //! Builds the tree from the parser's events: aliases, merge keys, and the limits of a document.
 //!
-//! The limits count what aliases stand for, since that is what readers of the tree walk through.
+//! The limits count aliases as expanded, since readers of the tree traverse them that way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -9,25 +9,25 @@ use base64::Engine as _;
 use granit_parser::{Event, ScalarStyle, Tag};
 
 use super::syntax::{self, Stray};
-use super::{Node, Place, Value};
+use super::{Location, Node, Value};
 use crate::site::error::SiteError;
 use crate::text::Shortened;
 
-/// Collections within each other. A site needs six.
+/// Maximum nesting depth of collections. A site needs six.
 const DEPTH_MAX: usize = 64;
-/// Keys, scalars and collections. 4094 VLANs, each with a bridge and its ports, are some 100,000.
+/// Maximum number of keys, scalars and collections. 4094 VLANs, each with a bridge and its ports, need about 100,000.
 const VALUES_MAX: usize = 4_000_000;
-/// Items of one list: well above any limit of a site, and far quicker to reach than [`VALUES_MAX`].
+/// Maximum items in one list: well above any limit of a site, and reached much sooner than [`VALUES_MAX`].
 const ITEMS_MAX: usize = 1_000_000;
-/// The text that all aliases together stand for.
+/// Maximum total size of expanded aliases, in MiB.
 const ALIASED_MIB_MAX: usize = 32;
-/// The same as YAML allows for a key without `?`.
+/// Maximum key length, the same as YAML allows for a key without `?`.
 pub(super) const KEY_BYTES_MAX: usize = 1024;
 
 type Built<T> = Result<T, Box<SiteError>>;
-type Entry = (Place, String, Node);
+type Entry = (Location, String, Node);
 
-/// How large a node is with its aliases expanded.
+/// The size of a node with its aliases expanded.
 #[derive(Clone, Copy)]
 struct Size {
     values: usize,
@@ -35,9 +35,9 @@ struct Size {
     depth: usize,
 }
 
-/// A collection whose end has not come yet.
+/// A collection that is still being parsed.
 struct Open {
-    place: Place,
+    location: Location,
     anchor: usize,
     size: Size,
     content: Content,
@@ -59,7 +59,7 @@ struct Mapping {
 
 enum Key {
     Merge,
-    Named(Place, String),
+    Named(Location, String),
 }
 
 #[derive(Default)]
@@ -76,44 +76,44 @@ impl Builder {
         self.documents
     }
 
-    pub(super) fn add(&mut self, event: Event<'_>, place: Place) -> Built<()> {
+    pub(super) fn add(&mut self, event: Event<'_>, location: Location) -> Built<()> {
         match event {
             Event::Scalar(text, style, anchor, tag) => {
-                self.scalar(place, text.into_owned(), style, tag.as_deref(), anchor)
+                self.scalar(location, text.into_owned(), style, tag.as_deref(), anchor)
             }
             Event::SequenceStart(_, anchor, _) => {
-                self.begin(place, anchor, Content::List(Vec::new()))
+                self.begin(location, anchor, Content::List(Vec::new()))
             }
             Event::MappingStart(_, anchor, _) => {
-                self.begin(place, anchor, Content::Map(Mapping::default()))
+                self.begin(location, anchor, Content::Map(Mapping::default()))
             }
             Event::SequenceEnd | Event::MappingEnd => self.end(),
-            Event::Alias(anchor) => self.alias(place, anchor),
+            Event::Alias(anchor) => self.alias(location, anchor),
             _ => Ok(()),
         }
     }
 
     fn scalar(
         &mut self,
-        place: Place,
+        location: Location,
         text: String,
         style: ScalarStyle,
         tag: Option<&Tag>,
         anchor: usize,
     ) -> Built<()> {
-        // A scalar may be read as a list between commas.
+        // A scalar may later be split at commas into a list.
         let values = 1 + text.matches(',').count();
-        self.count(&place, values)?;
+        self.count(&location, values)?;
         let is_tagged = |name: &str| tag.is_some_and(|tag| is_standard_tag(tag, name));
         let is_plain = style == ScalarStyle::Plain && !is_tagged("str");
         let mapping = self.innermost_mapping();
         let is_key = mapping.as_ref().is_some_and(|mapping| mapping.key.is_none());
-        // The value of a key may be free text.
+        // A mapping's value may be free text, so check only keys and list items.
         if is_plain
             && (is_key || mapping.is_none())
             && let Some(stray) = Stray::in_plain(&text)
         {
-            return Err(stray.error(&place));
+            return Err(stray.error(&location));
         }
         if let Some(mapping) = mapping
             && is_key
@@ -128,11 +128,11 @@ impl Builder {
         let value = if !is_key && (is_null || is_tagged("null")) {
             Value::Null
         } else if is_tagged("binary") {
-            Value::Scalar(binary(&place, &text)?)
+            Value::Scalar(binary(&location, &text)?)
         } else {
             Value::Scalar(text)
         };
-        self.finish(Node { place, value }, size, anchor)
+        self.finish(Node { location, value }, size, anchor)
     }
 
     fn innermost_mapping(&mut self) -> Option<&mut Mapping> {
@@ -142,18 +142,18 @@ impl Builder {
         }
     }
 
-    fn begin(&mut self, place: Place, anchor: usize, content: Content) -> Built<()> {
-        self.count(&place, 1)?;
+    fn begin(&mut self, location: Location, anchor: usize, content: Content) -> Built<()> {
+        self.count(&location, 1)?;
         if self.open.len() == DEPTH_MAX {
-            return Err(too_deep(&place));
+            return Err(too_deep(&location));
         }
         let size = Size { values: 1, bytes: 0, depth: 1 };
-        self.open.push(Open { place, anchor, size, content });
+        self.open.push(Open { location, anchor, size, content });
         Ok(())
     }
 
     fn end(&mut self) -> Built<()> {
-        let Some(Open { place, anchor, size, content }) = self.open.pop() else { return Ok(()) };
+        let Some(Open { location, anchor, size, content }) = self.open.pop() else { return Ok(()) };
         let value = match content {
             Content::List(mut items) => {
                 items.shrink_to_fit();
@@ -161,16 +161,16 @@ impl Builder {
             }
             Content::Map(mapping) => Value::Map(Rc::new(self.entries(mapping)?)),
         };
-        self.finish(Node { place, value }, size, anchor)
+        self.finish(Node { location, value }, size, anchor)
     }
 
     /// A mapping's own entries, then those that it merges: of equal keys the first wins.
     fn entries(&mut self, mapping: Mapping) -> Built<Vec<Entry>> {
         let Mapping { mut entries, merged, .. } = mapping;
         let mut keys = BTreeSet::new();
-        if let Some((place, key, _)) = entries.iter().find(|(_, key, _)| !keys.insert(key)) {
+        if let Some((location, key, _)) = entries.iter().find(|(_, key, _)| !keys.insert(key)) {
             let message = format!("key {} appears twice in one mapping", Shortened(key));
-            return Err(syntax::error(place, message, "remove one of the two"));
+            return Err(syntax::error(location, message, "remove one of the two"));
         }
         let mut inherited = Vec::new();
         let mut sources: Vec<&Node> = merged.iter().rev().collect();
@@ -179,13 +179,13 @@ impl Builder {
                 Value::Null => {}
                 Value::List(items) => sources.extend(items.iter().rev()),
                 Value::Map(more) => {
-                    // Counted again, since they are copied.
-                    self.count(&source.place, more.len())?;
+                    // Merged entries are copied, so count them again.
+                    self.count(&source.location, more.len())?;
                     inherited.extend(more.iter().filter(|(_, key, _)| keys.insert(key)).cloned());
                 }
                 Value::Scalar(_) => {
                     let message = "`<<` merges mappings, and this is a single value".to_owned();
-                    return Err(syntax::error(&source.place, message, "write `<<: *anchor`"));
+                    return Err(syntax::error(&source.location, message, "write `<<: *anchor`"));
                 }
             }
         }
@@ -194,22 +194,26 @@ impl Builder {
         Ok(entries)
     }
 
-    fn alias(&mut self, place: Place, anchor: usize) -> Built<()> {
+    fn alias(&mut self, location: Location, anchor: usize) -> Built<()> {
         // The parser refuses unknown anchors, so one that is missing here is still open.
         let Some((value, size)) = self.anchors.get(&anchor).cloned() else {
             let message = "this alias is inside the value that it refers to".to_owned();
-            return Err(syntax::error(&place, message, "refer to an anchor whose value has ended"));
+            return Err(syntax::error(
+                &location,
+                message,
+                "refer to an anchor whose value has ended",
+            ));
         };
-        self.count(&place, size.values)?;
+        self.count(&location, size.values)?;
         if self.open.len() + size.depth > DEPTH_MAX {
-            return Err(too_deep(&place));
+            return Err(too_deep(&location));
         }
         self.aliased_bytes += size.bytes;
         if self.aliased_bytes > ALIASED_MIB_MAX << 20 {
             let message = format!("aliases expand to more than {ALIASED_MIB_MAX} MiB of text");
-            return Err(over_limit(&place, message, "use fewer aliases of large values"));
+            return Err(over_limit(&location, message, "use fewer aliases of large values"));
         }
-        self.attach(Node { place, value }, size)
+        self.attach(Node { location, value }, size)
     }
 
     fn finish(&mut self, node: Node, size: Size, anchor: usize) -> Built<()> {
@@ -232,11 +236,11 @@ impl Builder {
         match &mut parent.content {
             Content::List(items) if items.len() == ITEMS_MAX => {
                 let message = format!("this list has more than {ITEMS_MAX} items");
-                return Err(over_limit(&parent.place, message, "see docs/ops/limits.md"));
+                return Err(over_limit(&parent.location, message, "see docs/ops/limits.md"));
             }
             Content::List(items) => items.push(node),
             Content::Map(mapping) => match mapping.key.take() {
-                Some(Key::Named(place, key)) => mapping.entries.push((place, key, node)),
+                Some(Key::Named(location, key)) => mapping.entries.push((location, key, node)),
                 Some(Key::Merge) => mapping.merged.push(node),
                 None => mapping.key = Some(key(node)?),
             },
@@ -244,13 +248,13 @@ impl Builder {
         Ok(())
     }
 
-    fn count(&mut self, place: &Place, values: usize) -> Built<()> {
+    fn count(&mut self, location: &Location, values: usize) -> Built<()> {
         self.values += values;
         if self.values > VALUES_MAX {
             let message =
                 format!("the document has more than {VALUES_MAX} values, with aliases expanded");
             return Err(over_limit(
-                place,
+                location,
                 message,
                 "look for aliases of aliases, or split the document",
             ));
@@ -267,36 +271,36 @@ fn is_standard_tag(tag: &Tag, name: &str) -> bool {
 
 fn key(node: Node) -> Built<Key> {
     match node.value {
-        Value::Scalar(key) if key.len() <= KEY_BYTES_MAX => Ok(Key::Named(node.place, key)),
-        Value::Scalar(key) => Err(key_too_long(&node.place, &key)),
+        Value::Scalar(key) if key.len() <= KEY_BYTES_MAX => Ok(Key::Named(node.location, key)),
+        Value::Scalar(key) => Err(key_too_long(&node.location, &key)),
         other => {
-            let message = format!("expected a key, found {}", other.what());
+            let message = format!("expected a key, found {}", other.type_name());
             let help = "write `key: value`; if this is a template's {{ ... }}, render it first";
-            Err(syntax::error(&node.place, message, help))
+            Err(syntax::error(&node.location, message, help))
         }
     }
 }
 
 /// The text of a `!!binary` scalar, which is how Python dumps `bytes`.
-fn binary(place: &Place, encoded: &str) -> Built<String> {
+fn binary(location: &Location, encoded: &str) -> Built<String> {
     let encoded: String = encoded.split_whitespace().collect();
     let bytes = base64::engine::general_purpose::STANDARD.decode(encoded).ok();
     bytes.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| {
         let message = "this !!binary value is not text in base64".to_owned();
-        syntax::error(place, message, "write the value as plain text")
+        syntax::error(location, message, "write the value as plain text")
     })
 }
 
-pub(super) fn too_deep(place: &Place) -> Box<SiteError> {
+pub(super) fn too_deep(location: &Location) -> Box<SiteError> {
     let message = format!("lists and mappings are nested more than {DEPTH_MAX} deep");
-    over_limit(place, message, "look for brackets that are never closed")
+    over_limit(location, message, "look for brackets that are never closed")
 }
 
-pub(super) fn key_too_long(place: &Place, key: &str) -> Box<SiteError> {
+pub(super) fn key_too_long(location: &Location, key: &str) -> Box<SiteError> {
     let message = format!("key {} is longer than {KEY_BYTES_MAX} bytes", Shortened(key));
-    over_limit(place, message, "look for a missing quote or colon")
+    over_limit(location, message, "look for a missing quote or colon")
 }
 
-fn over_limit(place: &Place, message: String, help: &str) -> Box<SiteError> {
-    Box::new(SiteError::at(place, "document_limit", message, help.to_owned()))
+fn over_limit(location: &Location, message: String, help: &str) -> Box<SiteError> {
+    Box::new(SiteError::at(location, "document_limit", message, help.to_owned()))
 }

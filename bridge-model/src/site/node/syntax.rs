@@ -1,25 +1,25 @@
-//! Syntax errors, told by their cause where the parser only names the symptom.
+//! Diagnoses the cause of syntax errors where the parser reports only the symptom.
 
 use granit_parser::{ErrorKind, ScanError, Span};
 
-use super::{Place, builder};
+use super::{Location, builder};
 use crate::site::error::SiteError;
 
-pub(super) fn error(place: &Place, message: String, help: &str) -> Box<SiteError> {
-    Box::new(SiteError::at(place, "syntax", message, help.to_owned()))
+pub(super) fn error(location: &Location, message: String, help: &str) -> Box<SiteError> {
+    Box::new(SiteError::at(location, "syntax", message, help.to_owned()))
 }
 
-/// The error for what the parser could not read.
+/// Converts a parser failure into a site error.
 pub(super) fn explain(text: &str, failure: &ScanError) -> Box<SiteError> {
-    let place = Place::of(text, &Span::empty(*failure.marker()));
-    if let Some(stray) = find_stray(text, place.line) {
+    let location = Location::of(text, &Span::empty(*failure.marker()));
+    if let Some(stray) = find_stray(text, location.line) {
         return stray;
     }
-    if let Some(key) = long_key(text, &place) {
-        return builder::key_too_long(&place, key);
+    if let Some(key) = long_key(text, &location) {
+        return builder::key_too_long(&location, key);
     }
     let help = match failure.kind() {
-        ErrorKind::RecursionLimitExceeded => return builder::too_deep(&place),
+        ErrorKind::RecursionLimitExceeded => return builder::too_deep(&location),
         ErrorKind::UnknownAnchor => "define the anchor (&name) earlier in the same document",
         ErrorKind::TabNotAllowed
         | ErrorKind::TabInBlockIndentation
@@ -30,19 +30,19 @@ pub(super) fn explain(text: &str, failure: &ScanError) -> Box<SiteError> {
              this point"
         }
     };
-    error(&place, failure.info(), help)
+    error(&location, failure.info(), help)
 }
 
-/// The key of a block mapping that `place` lies in, if it is so long that the parser took it for a value.
-fn long_key<'t>(text: &'t str, place: &Place) -> Option<&'t str> {
-    let start = text.get(..place.span.start)?.rfind('\n').map_or(0, |at| at + 1);
+/// The block mapping key at `location`, if it is so long that the parser took it for a value.
+fn long_key<'t>(text: &'t str, location: &Location) -> Option<&'t str> {
+    let start = text.get(..location.span.start)?.rfind('\n').map_or(0, |at| at + 1);
     let (head, _) = text[start..].lines().next()?.split_once(':')?;
     let key = head.trim_start_matches([' ', '-']);
-    let is_key = place.span.start <= start + head.len() && !key.starts_with(['[', '{']);
+    let is_key = location.span.start <= start + head.len() && !key.starts_with(['[', '{']);
     (is_key && key.len() > builder::KEY_BYTES_MAX).then_some(key)
 }
 
-/// What people paste into a file and YAML takes for text, so that it fails only further on, or not at all.
+/// Pasted content that YAML reads as text, so that parsing fails only later, or not at all.
 #[derive(Clone, Copy)]
 pub(super) enum Stray {
     Comment,
@@ -51,7 +51,7 @@ pub(super) enum Stray {
 }
 
 impl Stray {
-    /// The one that `text` begins with.
+    /// The stray content that `text` begins with, if any.
     fn opening(text: &str) -> Option<Self> {
         let openings = [
             ("//", Self::Comment),
@@ -62,12 +62,12 @@ impl Stray {
         openings.into_iter().find(|(opening, _)| text.starts_with(opening)).map(|(_, stray)| stray)
     }
 
-    /// The one in a key or list item without quotes.
+    /// The stray content in an unquoted key or list item, if any.
     pub(super) fn in_plain(text: &str) -> Option<Self> {
         Self::opening(text).or_else(|| text.contains('\u{a0}').then_some(Self::NoBreakSpace))
     }
 
-    pub(super) fn error(self, place: &Place) -> Box<SiteError> {
+    pub(super) fn error(self, location: &Location) -> Box<SiteError> {
         let (message, help) = match self {
             Self::Comment => (
                 "JSON and YAML have no comments with // or /*",
@@ -79,26 +79,26 @@ impl Stray {
                 "replace each with an ordinary space; they come from web pages and word processors",
             ),
         };
-        error(place, message.to_owned(), help)
+        error(location, message.to_owned(), help)
     }
 }
 
-/// The error for the first stray up to line `last`.
+/// The error for the first stray content up to line `last`.
 fn find_stray(text: &str, last: usize) -> Option<Box<SiteError>> {
     let mut offset = 0;
     for (line, number) in text.split_inclusive('\n').zip(1..=last) {
         if let Some((at, stray)) = stray_in(line) {
             let column = line[..at].chars().count() + 1;
             let span = offset + at..offset + line.trim_end().len().max(at);
-            return Some(stray.error(&Place { line: number, column, span }));
+            return Some(stray.error(&Location { line: number, column, span }));
         }
         offset += line.len();
     }
     None
 }
 
-/// The first stray of a line outside quotes and YAML's comments, with its offset. In the middle of a plain
-/// value, as in a URL, slashes and backticks are text.
+/// The first stray content of a line outside quotes and YAML comments, with its offset. Slashes and backticks inside a
+/// plain value, such as a URL, are text.
 fn stray_in(line: &str) -> Option<(usize, Stray)> {
     let (mut quote, mut is_between_values) = (None, true);
     let mut chars = line.char_indices();

@@ -1,12 +1,12 @@
-//! What a document costs is linear in its size, and what is said about it is bounded and harmless.
+//! Tests that parsing cost is linear in document size, and that error output is bounded and escaped.
 
 use std::fmt::Write as _;
 
-use super::{accepted, parse, places};
+use super::{accepted, error_locations, parse};
 use crate::site::error::COLLECTED_MAX;
 use crate::text::needs_escape;
 
-/// More than twenty errors with full windows take.
+/// Upper bound on the size of twenty displayed errors with full excerpts.
 const SHOWN_BYTES_MAX: usize = 16 << 10;
 
 fn refused(text: &str) -> String {
@@ -16,7 +16,7 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn thousands_of_mistakes_in_one_line_are_counted_and_twenty_shown() {
+fn only_first_twenty_errors_are_shown() {
     let link = |vid| format!(r#"{{"gateway_bridge": "gw", "vid": {vid}, "bridge": "b"}}"#);
     let links: Vec<String> = (1..=4094).map(link).collect();
     let shown = refused(&format!(r#"{{"vlanLinks": [{}]}}"#, links.join(", ")));
@@ -26,7 +26,7 @@ fn thousands_of_mistakes_in_one_line_are_counted_and_twenty_shown() {
 }
 
 #[test]
-fn reading_stops_at_the_most_mistakes_that_are_collected() {
+fn parsing_stops_at_error_limit() {
     let errors =
         parse("site", &format!("bridges: [{}]", "1,".repeat(COLLECTED_MAX + 10))).unwrap_err();
     assert_eq!((errors.len(), errors.is_complete()), (COLLECTED_MAX, false));
@@ -34,7 +34,7 @@ fn reading_stops_at_the_most_mistakes_that_are_collected() {
 }
 
 #[test]
-fn an_aliased_list_of_missing_names_is_cut_off_too() {
+fn error_limit_applies_to_aliased_missing_references() {
     let names = (0..500).fold(String::new(), |names, name| names + &format!("b{name},"));
     let mut text =
         format!("tunnels:\n- {{name: t, zone: z, remote: 10.1.0.0, bridges: &all [{names}]}}\n");
@@ -47,7 +47,7 @@ fn an_aliased_list_of_missing_names_is_cut_off_too() {
 }
 
 #[test]
-fn a_huge_value_is_quoted_in_part_wherever_it_stands() {
+fn huge_values_are_truncated_in_errors() {
     let huge = "x".repeat(20_000);
     for object in [
         "bridges: [{name: @}]",
@@ -63,7 +63,7 @@ fn a_huge_value_is_quoted_in_part_wherever_it_stands() {
 }
 
 #[test]
-fn each_limit_of_a_document_is_named() {
+fn exceeded_document_limit_is_named_in_error() {
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
     let mut chain = "a0: &a0 []\n".to_owned();
     for level in 1..100 {
@@ -89,7 +89,7 @@ fn each_limit_of_a_document_is_named() {
         let shown = refused(&text);
         assert!(shown.contains(limit) && shown.contains("[document_limit]"), "{shown}");
     }
-    let nested = |depth| places(&("[".repeat(depth) + &"]".repeat(depth)));
+    let nested = |depth| error_locations(&("[".repeat(depth) + &"]".repeat(depth)));
     assert_eq!([nested(64), nested(65)], [["1:1 value"], ["1:65 document_limit"]]);
 }
 
@@ -114,12 +114,12 @@ fn one_anchor_serves_thousands_of_objects() {
 }
 
 #[test]
-fn a_mistake_in_an_anchor_is_one_mistake() {
-    assert_eq!(places(&ports_like_the_first("{broadcats: 7}")), ["3:56 unknown_key"]);
+fn error_in_anchor_is_reported_once() {
+    assert_eq!(error_locations(&ports_like_the_first("{broadcats: 7}")), ["3:56 unknown_key"]);
 }
 
 #[test]
-fn keys_values_and_file_names_cannot_act_on_a_terminal() {
+fn errors_escape_terminal_control_characters() {
     for text in [
         r#""k\e[31m\nx": 1"#,
         r#"bridges: [{name: "a\e[2J", "\u202ex": 1}]"#,

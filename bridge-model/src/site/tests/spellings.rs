@@ -1,8 +1,8 @@
-//! Files as people type them give the site of the clean file, or an error that names the cause.
+//! Tests that common spelling variants parse like the canonical form, or give an error that names the cause.
 
-use super::{WHOLE, accepted, parse, places};
+use super::{WHOLE, accepted, error_locations, parse};
 
-/// A site in which `part` is laid into one object of a kind.
+/// A site in which one object of `kind` has the extra keys `part`.
 fn site(kind: &str, part: &str) -> String {
     let object = match kind {
         "trunks" => "name: t, gatewayBridge: g",
@@ -19,7 +19,7 @@ fn site(kind: &str, part: &str) -> String {
 }
 
 #[test]
-fn every_usual_spelling_gives_the_site_of_the_clean_one() {
+fn alternative_spellings_parse_like_canonical_form() {
     let unlimited =
         "stormControl: {broadcast: unlimited, multicast: unlimited, unknownUnicast: unlimited}";
     let table: &[(&str, &str, &[&str])] = &[
@@ -53,7 +53,7 @@ fn every_usual_spelling_gives_the_site_of_the_clean_one() {
 }
 
 #[test]
-fn what_is_ambiguous_or_wrong_is_refused_with_its_cause() {
+fn ambiguous_or_invalid_input_is_refused_with_cause() {
     let table = [
         (site("trunks", "allowed: ''"), "write `all` or `none`"),
         (site("trunks", "allowed: 10,20-30"), "put quotes around a list"),
@@ -80,13 +80,13 @@ fn what_is_ambiguous_or_wrong_is_refused_with_its_cause() {
 }
 
 #[test]
-fn a_comment_in_json_is_pointed_at() {
-    for (text, place) in [
+fn json_comment_is_reported_at_its_location() {
+    for (text, location) in [
         ("// site\n{\"bridges\": [\n{\"name\": \"db\"}]}", "1:1 syntax"),
         ("{\"bridges\": [\n{\"name\": \"db\"} /* a */\n]}", "2:16 syntax"),
         ("{ // a\n\"bridges\": []}", "1:3 syntax"),
     ] {
-        assert_eq!(places(text), [place], "{text}");
+        assert_eq!(error_locations(text), [location], "{text}");
         assert!(parse("site", text).unwrap_err().to_string().contains("no comments with //"));
     }
 }
@@ -102,17 +102,20 @@ fn line_ends_and_a_byte_order_mark_change_nothing() {
 }
 
 #[test]
-fn several_documents_are_one_site() {
+fn multiple_yaml_documents_merge_into_one_site() {
     let text = "---\naccessPorts: [{name: p, bridge: b}]\n---\n---\nbridges: [{name: a}]\n...\n\
                 ---\nbridges: [{name: b}]\n---\n";
     let clean = "bridges: [{name: a}, {name: b}]\naccessPorts: [{name: p, bridge: b}]";
     assert_eq!(accepted(text), accepted(clean));
-    assert_eq!(places("bridges: [{name: a}]\n---\nbridges: [{name: a}]"), ["3:12 duplicate"]);
-    assert_eq!(places("failover: {}\n---\nfailover: {}"), ["3:11 duplicate"]);
+    assert_eq!(
+        error_locations("bridges: [{name: a}]\n---\nbridges: [{name: a}]"),
+        ["3:12 duplicate"]
+    );
+    assert_eq!(error_locations("failover: {}\n---\nfailover: {}"), ["3:11 duplicate"]);
 }
 
 #[test]
-fn own_keys_win_over_merged_ones_and_earlier_over_later() {
+fn yaml_merge_prefers_own_keys_then_earlier_sources() {
     let text = "bridges:\n- &a {name: a, ageing: 10s}\n- &b {name: b, ageing: 20s, macLimit: 2}\n\
                 - {<<: [*a, *b], name: c}";
     let clean = accepted("bridges: [{name: c, ageing: 10s, macLimit: 2}]");
@@ -120,7 +123,7 @@ fn own_keys_win_over_merged_ones_and_earlier_over_later() {
 }
 
 #[test]
-fn standard_tags_have_their_meaning() {
+fn standard_yaml_tags_are_honoured() {
     let text =
         "bridges: [{name: !!str null, vni: !!null x}, {name: !!binary d2Vi}, {name: ! NULL}]";
     assert_eq!(accepted(text), accepted("bridges: [{name: 'null'}, {name: web}, {name: 'NULL'}]"));

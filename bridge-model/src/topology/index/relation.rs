@@ -20,7 +20,7 @@ impl<K: Ord + Clone, V: Ord + Clone> Relation<K, V> {
         self.0.get(key).into_iter().flatten()
     }
 
-    /// The same from `first` on.
+    /// The values of `key` from `first` on, ascending.
     pub(super) fn starting_at(
         &self,
         key: &K,

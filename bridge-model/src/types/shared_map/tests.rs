@@ -6,7 +6,7 @@ use super::*;
 
 proptest! {
     #[test]
-    fn relatives_differ_as_plain_maps_do(
+    fn diff_of_clones_matches_btreemap(
         steps in prop::collection::vec((0..6_u8, 0..3_usize, 0..8_u8, 0..3_u8), 0..60)
     ) {
         let mut maps: [(SharedMap<u8, u8>, BTreeMap<u8, u8>); 3] = Default::default();

@@ -1,8 +1,8 @@
-//! The incremental compile: it equals the full one, and its work follows the change.
+//! Tests that an incremental compile equals a full one, and that its work is proportional to the change.
 
 use std::sync::Arc;
 
-use bridge_model::assignment::{Assignment, Assignments, Line, Table};
+use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{Compilation, HostView, Leases, Link, Numbering, Scope, compile};
 use bridge_model::replicated::NodeId;
@@ -13,7 +13,7 @@ use bridge_model::types::{Name, SharedMap, VlanId, Vni};
 use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestRng};
 
-use super::rights::{gateways, leased, vlan};
+use super::df_roles::{gateways, leased, vlan};
 use crate::generated::{HOSTS, INTERFACES, PEER_NAMES, site};
 use crate::world::{name, view};
 
@@ -95,9 +95,9 @@ impl Dice {
             1 => view.path_mtus = [(self.name(&PEER_NAMES), 1300)].into(),
             2..5 => {
                 let vid = (self.below(3) > 0).then(|| self.vid());
-                view.shut.entry(self.name(&PORTS)).or_default().add(vid, DropReason::LoopCut);
+                view.blocked.entry(self.name(&PORTS)).or_default().add(vid, DropReason::LoopCut);
             }
-            5 | 6 => view.shut.clear(),
+            5 | 6 => view.blocked.clear(),
             7 => drop(numbering.retire(site, &Scope::Port(self.name(&PORTS)))),
             8 => view.interfaces[self.below(3)].link = [Link::Up, Link::Down][self.below(2)],
             9 => {
@@ -113,22 +113,23 @@ impl Dice {
         match self.below(3) {
             0 => drop(leases.open.insert(gateway, [self.vid(), self.vid()].into_iter().collect())),
             1 => {
-                leases.passing = [(gateway, [self.vid(), self.vid()].into_iter().collect())].into();
+                leases.switchover =
+                    [(gateway, [self.vid(), self.vid()].into_iter().collect())].into();
             }
             _ => {
                 let old = leases.assignments.current().clone();
                 let mut new = Assignment { generation: old.generation.next(), ..old.clone() };
-                let lines = VIDS.map(vlan).map(|vid| {
+                let pairs = VIDS.map(vlan).map(|vid| {
                     let [designated, backup] =
                         [(); 2].map(|()| NodeId([0, 0, 1, 2][self.below(4)]));
-                    let kept = old.segments.get(&gateway).and_then(|table| table.line(vid));
+                    let kept = old.segments.get(&gateway).and_then(|table| table.pair(vid));
                     (
                         vid,
                         kept.filter(|_| self.below(2) == 0)
-                            .unwrap_or(Line { designated, backup: Some(backup) }),
+                            .unwrap_or(DfPair { designated, backup: Some(backup) }),
                     )
                 });
-                new.segments.insert(gateway, Table::new(lines).unwrap());
+                new.segments.insert(gateway, DfTable::new(pairs).unwrap());
                 leases.assignments = Arc::new(Assignments::new(new, Some(old)));
             }
         }
@@ -139,7 +140,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), max_shrink_iters: 0, ..ProptestConfig::with_cases(64) })]
 
     #[test]
-    fn after_any_changes_it_equals_the_full_compile(
+    fn incremental_compile_equals_full_compile(
         donors in prop::collection::vec(site(), 3),
         is_leased in any::<bool>(),
         mut dice in Just(()).prop_perturb(|(), rng| Dice(rng)),
@@ -160,7 +161,7 @@ proptest! {
                 continue;
             }
             site = changed;
-            // Some changes wait, and are compiled together with the next.
+            // Skip some compiles, so that several changes are compiled together.
             if dice.below(4) == 0 {
                 continue;
             }
@@ -174,8 +175,8 @@ proptest! {
     }
 }
 
-/// What a change of a site with 40 VLAN links costs host `h`.
-fn after(change: impl FnOnce(&mut Topology, &mut HostView)) -> Compilation {
+/// Compiles a change incrementally for host `h`, in a site with 40 VLAN links.
+fn compile_change(change: impl FnOnce(&mut Topology, &mut HostView)) -> Compilation {
     let (mut site, mut numbering) = (gateways("lease"), Numbering::default());
     let mut view = leased("h", &[("h", Some("a")); 40], &[1, 2]);
     let first = Compilation::new(&site, &view, &mut numbering).unwrap();
@@ -191,21 +192,24 @@ fn add_port(site: &mut Topology, host: &str) {
 }
 
 #[test]
-fn a_change_compiles_only_its_bridge() {
-    let mut lines = [("h", Some("a")); 40];
-    lines[6] = ("a", Some("h"));
+fn change_recompiles_only_its_bridge() {
+    let mut pairs = [("h", Some("a")); 40];
+    pairs[6] = ("a", Some("h"));
     let changes = [
-        after(|site, _| site.vlan_links.retain(|key, _| key.vid != vlan(7))),
-        after(|site, _| add_port(site, "h")),
-        after(|_, view| *view = leased("h", &lines, &[1, 2])),
-        after(|_, view| {
-            view.shut.entry(name("t1")).or_default().add(Some(vlan(2)), DropReason::VlanEntering);
+        compile_change(|site, _| site.vlan_links.retain(|key, _| key.vid != vlan(7))),
+        compile_change(|site, _| add_port(site, "h")),
+        compile_change(|_, view| *view = leased("h", &pairs, &[1, 2])),
+        compile_change(|_, view| {
+            view.blocked
+                .entry(name("t1"))
+                .or_default()
+                .add(Some(vlan(2)), DropReason::VlanEntering);
         }),
     ];
     assert_eq!(changes.map(|one| (one.bridge_count(), one.is_unaffected())), [(1, false); 4]);
 }
 
 #[test]
-fn a_host_compiles_nothing_for_a_bridge_that_it_has_no_part_in() {
-    assert!(after(|site, _| add_port(site, "a")).is_unaffected());
+fn change_to_remote_bridge_recompiles_nothing() {
+    assert!(compile_change(|site, _| add_port(site, "a")).is_unaffected());
 }

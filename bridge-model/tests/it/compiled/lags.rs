@@ -1,12 +1,13 @@
-//! Trunks on aggregations.
+//! Tests of compiling trunks on LAGs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bridge_model::assignment::{Arbiters, Assignment, Assignments, Generation, Line, Table};
+use bridge_model::assignment::{Arbiters, Assignment, Assignments, DfPair, DfTable, Generation};
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{
-    Class, Compiled, HostView, Leases, MemberRoute, Numbering, PassingRole, TaggedClasses, compile,
+    BridgePortRoute, Class, Compiled, HostView, Leases, Numbering, SwitchoverRole, TaggedClasses,
+    compile,
 };
 use bridge_model::lacp::{Fallback, Mode, Rate};
 use bridge_model::replicated::NodeId;
@@ -35,7 +36,7 @@ fn compiled(site: &Topology, view: &HostView) -> Compiled {
 }
 
 #[test]
-fn every_member_leads_where_the_trunk_leads_once_the_aggregation_is_up() {
+fn lag_members_share_trunk_classes_and_forward_when_up() {
     for is_up in [true, false] {
         let tables = compiled(&site(""), &here(is_up)).tables;
         let class = |interface: usize| match &tables.interfaces[interface].tagged {
@@ -52,7 +53,7 @@ fn every_member_leads_where_the_trunk_leads_once_the_aggregation_is_up() {
 }
 
 #[test]
-fn the_machines_are_told_what_the_site_says_and_the_rest_follows_from_the_host() {
+fn lacp_config_comes_from_site_with_host_defaults() {
     let system_id = "b4:96:91:00:00:01".parse().unwrap();
     let tables = compiled(&site(""), &HostView { system_id, ..here(true) }).tables;
     let config = &tables.lags[0].config;
@@ -75,7 +76,7 @@ fn the_machines_are_told_what_the_site_says_and_the_rest_follows_from_the_host()
 }
 
 #[test]
-fn a_lag_does_without_lacp_only_if_the_site_says_so() {
+fn lag_is_static_or_falls_back_only_if_configured() {
     for (options, expected) in [
         ("", (Mode::Active, Fallback::Never)),
         (", fallback: true", (Mode::Active, Fallback::OneLink)),
@@ -86,42 +87,42 @@ fn a_lag_does_without_lacp_only_if_the_site_says_so() {
     }
 }
 
-/// VID 10 has just passed from host `a` to this one.
-fn passing() -> Leases {
+/// Leases in which VID 10 has just switched over from host `a` to this host.
+fn switchover_leases() -> Leases {
     let vids: BTreeMap<_, VlanSet> = [(name("gw"), [vid(10)].into_iter().collect())].into();
-    let term = |epoch: u64, line: Line| Assignment {
-        generation: Generation(epoch),
+    let assignment = |generation: u64, pair: DfPair| Assignment {
+        generation: Generation(generation),
         arbiters: Arbiters::new([1, 2, 3].map(NodeId)).unwrap(),
-        segments: [(name("gw"), Table::new([(vid(10), line)]).unwrap())].into(),
+        segments: [(name("gw"), DfTable::new([(vid(10), pair)]).unwrap())].into(),
         ..Assignment::default()
     };
     let [here, there] = [1, 2].map(NodeId);
-    let before = term(1, Line { designated: there, backup: Some(here) });
-    let now = term(2, Line { designated: here, backup: Some(there) });
+    let before = assignment(1, DfPair { designated: there, backup: Some(here) });
+    let now = assignment(2, DfPair { designated: here, backup: Some(there) });
     Leases {
         assignments: Arc::new(Assignments::new(now, Some(before))),
         hosts: [(here, name("h")), (there, name("a"))].into(),
         open: vids.clone(),
-        passing: vids,
+        switchover: vids,
         ..Leases::none()
     }
 }
 
 #[test]
-fn a_vlan_passes_by_all_links_of_an_aggregation_in_mode_lease_too() {
-    let view = HostView { leases: Some(passing()), ..here(true) };
+fn switchover_table_lists_all_lag_members_in_both_modes() {
+    let view = HostView { leases: Some(switchover_leases()), ..here(true) };
     let mut site = site("");
     for mode in [RedundancyMode::Lease, RedundancyMode::Mlag] {
         site.gateway_bridges.get_mut("gw").unwrap().mode = mode;
         let tables = compiled(&site, &view).tables;
-        let [table] = &tables.passing[..] else { panic!("{:?}", tables.passing) };
-        assert_eq!(table.role, PassingRole::Holder);
+        let [table] = &tables.switchovers[..] else { panic!("{:?}", tables.switchovers) };
+        assert_eq!(table.role, SwitchoverRole::NewDf);
         assert_eq!(table.interfaces, [InterfaceId(2), InterfaceId(1)]);
     }
 }
 
 #[test]
-fn case_75_a_bpdu_from_one_member_of_an_aggregation_goes_to_other_trunks_and_to_no_other_member() {
+fn case_75_bpdu_from_lag_member_is_relayed_only_to_other_trunks() {
     let mut site = site("");
     site.gateway_bridges.get_mut(&name("gw")).unwrap().mode = RedundancyMode::StpTransparent;
     let other = TrunkPort {
@@ -142,7 +143,7 @@ fn case_75_a_bpdu_from_one_member_of_an_aggregation_goes_to_other_trunks_and_to_
 }
 
 #[test]
-fn a_member_that_the_host_lacks_is_waited_for_and_the_others_work() {
+fn missing_lag_member_gets_note_and_others_work() {
     let view = HostView { lags_up: here(true).lags_up, ..view(&["eth1"]) };
     let compiled = compiled(&site(""), &view);
     assert_eq!(compiled.tables.lags[0].config.members.len(), 1);
@@ -150,7 +151,7 @@ fn a_member_that_the_host_lacks_is_waited_for_and_the_others_work() {
 }
 
 #[test]
-fn what_was_learned_stays_when_members_come_and_go() {
+fn removing_a_lag_member_keeps_learned_macs() {
     let mut numbering = Numbering::default();
     compile(&site(""), &here(true), &mut numbering).unwrap();
     let mut fewer = site("");
@@ -160,7 +161,7 @@ fn what_was_learned_stays_when_members_come_and_go() {
 }
 
 #[test]
-fn an_aggregation_whose_trunk_is_down_takes_leave() {
+fn lag_of_admin_down_trunk_is_not_compiled() {
     let mut site = site("");
     site.trunks.get_mut(&name("t")).unwrap().admin = bridge_model::topology::AdminState::Down;
     assert_eq!(compiled(&site, &here(true)).tables.lags, []);
@@ -180,7 +181,7 @@ tunnelZones: [{name: z, kind: vxlan, hosts: [h, i], bfd: off}]
 ";
 
 #[test]
-fn hosts_that_share_an_aggregation_are_one_system_with_different_ports() {
+fn mlag_hosts_share_system_id_with_distinct_port_numbers() {
     let site = topology(SHARED);
     let on = |host: &str| {
         let view = HostView { host: name(host), ..here(true) };
@@ -194,34 +195,34 @@ fn hosts_that_share_an_aggregation_are_one_system_with_different_ports() {
 }
 
 #[test]
-fn every_host_forwards_to_a_shared_aggregation_and_one_floods_to_it() {
+fn all_mlag_hosts_forward_but_only_one_floods() {
     let site = topology(SHARED);
     let mut flooding = 0;
     for host in ["h", "i"] {
         let view = HostView { host: name(host), ..here(true) };
         let tables = compiled(&site, &view).tables;
         let TaggedClasses::Trunk { classes, .. } = &tables.interfaces[1].tagged else { panic!() };
-        let Class::Forward { fid, member } = classes.get(vid(10)) else { panic!("{host}") };
-        flooding += usize::from(tables.fids[fid.index()].takes_floods(*member));
+        let Class::Forward { fid, bridge_port } = classes.get(vid(10)) else { panic!("{host}") };
+        flooding += usize::from(tables.fids[fid.index()].takes_floods(*bridge_port));
     }
     assert_eq!(flooding, 1);
 }
 
 #[test]
-fn a_host_that_leaves_a_shared_aggregation_takes_what_still_comes_and_sends_by_the_others() {
+fn host_leaving_mlag_still_receives_but_sends_via_peers() {
     let site = topology(SHARED);
     let found = |view: &HostView| {
         let tables = compiled(&site, view).tables;
         let TaggedClasses::Trunk { classes, .. } = &tables.interfaces[1].tagged else { panic!() };
-        let Class::Forward { fid, member } = *classes.get(vid(10)) else {
+        let Class::Forward { fid, bridge_port } = *classes.get(vid(10)) else {
             return None;
         };
-        let segment = tables.fids[fid.index()].members[member.index()];
-        Some(matches!(segment.route, MemberRoute::Tunnel { .. }))
+        let segment = tables.fids[fid.index()].bridge_ports[bridge_port.index()];
+        Some(matches!(segment.route, BridgePortRoute::Tunnel { .. }))
     };
     assert_eq!(found(&here(true)), Some(false));
     let lags_left = BTreeSet::from([name("bond0")]);
-    // Its partner may send a little longer than it is sent to.
+    // The LACP partner may keep sending briefly after this host stops.
     for is_up in [true, false] {
         let view = HostView { lags_left: lags_left.clone(), ..here(is_up) };
         assert_eq!(found(&view), Some(true), "{is_up}");

@@ -1,14 +1,14 @@
-//! The overlay's part of the compiler, decision by decision.
+//! Tests of compiling the overlay: peers, paths, flood lists and VNIs.
 
 use bridge_model::compile::{
-    Compiled, Encapsulation, HostView, Link, MemberRoute, Numbering, TUNNEL_GROUP, compile,
+    BridgePortRoute, Compiled, Encapsulation, HostView, Link, Numbering, TUNNEL_GROUP, compile,
 };
 use bridge_model::topology::Topology;
 use bridge_model::types::Name;
 
 use crate::world::{name, topology, view};
 
-/// Three hosts of ours and a foreign endpoint.
+/// Three Sluice hosts and an external VTEP.
 pub(super) const SITE: &str = "
 hosts:
 - name: h
@@ -44,7 +44,7 @@ pub(super) fn site(text: &str) -> Compiled {
     compiled(&topology(text), &here())
 }
 
-/// `SITE` with one text in place of another, which must be there.
+/// `SITE` with `from` replaced by `to`. Panics if `from` is absent.
 #[track_caller]
 pub(super) fn with(from: &str, to: &str) -> String {
     assert!(SITE.contains(from), "{from}");
@@ -56,7 +56,7 @@ fn peers(compiled: &Compiled) -> Vec<String> {
     peers.iter().map(|peer| format!("{} {}->{}", peer.name, peer.local, peer.remote)).collect()
 }
 
-/// The ways to a peer, as `up0 192.0.2.254`, and the largest packet.
+/// The paths to a peer, as `up0 192.0.2.254`, and its MTU.
 pub(super) fn paths(compiled: &Compiled, peer: &str) -> (Vec<String>, u16) {
     let underlay = &compiled.tables.underlay;
     let peer = underlay.peers.iter().find(|found| found.name == name(peer)).unwrap();
@@ -69,7 +69,7 @@ pub(super) fn paths(compiled: &Compiled, peer: &str) -> (Vec<String>, u16) {
     (shown.collect(), peer.mtu)
 }
 
-/// Where a frame of a bridge floods to: ports by name.
+/// The flood list of a bridge, as port names.
 pub(super) fn flood(compiled: &Compiled, bridge: &str) -> Vec<String> {
     let tables = &compiled.tables;
     let fid = tables.fids.iter().find(|fid| fid.owner == Some(name(bridge)));
@@ -77,18 +77,18 @@ pub(super) fn flood(compiled: &Compiled, bridge: &str) -> Vec<String> {
     let mut shown: Vec<String> = fid
         .flood
         .iter()
-        .map(|member| {
-            let member = fid.members[member.index()];
-            match member.route {
-                MemberRoute::Port { port, vid, .. } => {
+        .map(|bridge_port| {
+            let bridge_port = fid.bridge_ports[bridge_port.index()];
+            match bridge_port.route {
+                BridgePortRoute::Port { port, vid, .. } => {
                     let vid = vid.map_or(String::new(), |vid| format!("/{vid}"));
                     format!("{}{vid}", tables.ports[usize::from(port.0)].name)
                 }
-                MemberRoute::Tunnel { peer, vni } => {
-                    assert_eq!(member.split_horizon, TUNNEL_GROUP);
+                BridgePortRoute::Tunnel { peer, vni } => {
+                    assert_eq!(bridge_port.split_horizon, TUNNEL_GROUP);
                     format!("@{}/{vni}", tables.underlay.peers[peer.index()].name)
                 }
-                MemberRoute::Retired => "retired".into(),
+                BridgePortRoute::Retired => "retired".into(),
             }
         })
         .collect();
@@ -108,17 +108,17 @@ pub(super) fn down(interface: &str) -> HostView {
 }
 
 #[test]
-fn c1_peers_are_the_other_hosts_of_our_zones_and_foreign_tunnels_whose_family_we_have() {
+fn c1_peers_are_zone_hosts_and_vteps_with_common_ip_version() {
     let all = ["a 192.0.2.1->192.0.2.2", "b 192.0.2.1->198.51.100.3", "far 192.0.2.1->192.0.2.9"];
     assert_eq!(peers(&site(SITE)), all);
     let tables = site(SITE).tables.underlay.peers;
     assert!(tables.iter().all(|peer| peer.is_host == (peer.name != name("far"))));
-    // IPv6 where the zone wants it, or where one side has nothing else.
+    // IPv6 is used if the zone asks for it, or if one side has no IPv4 VTEP.
     let v6 = with("kind: gre, hosts: [h, b]", "kind: gre, ipVersion: ipv6, hosts: [h, b]");
     assert!(peers(&site(&v6)).contains(&"b 2001:db8::1->2001:db8::3".into()));
     let only = with("['198.51.100.3', '2001:db8::3']", "'2001:db8::3'");
     assert!(peers(&site(&only)).contains(&"b 2001:db8::1->2001:db8::3".into()));
-    // A tunnel of a zone that we are not in, and one of a family that we do not have.
+    // A tunnel is no peer if this host is not in its zone or lacks its IP version.
     let elsewhere =
         with("zone: dc, remote", "zone: old, remote").replace("hosts: [h, b]", "hosts: [b]");
     assert_eq!(peers(&site(&elsewhere)), ["a 192.0.2.1->192.0.2.2"]);
@@ -129,7 +129,7 @@ fn c1_peers_are_the_other_hosts_of_our_zones_and_foreign_tunnels_whose_family_we
         .replace("hosts: [h, a]", "hosts: [h, a, c]")
         .replace("- {name: a,", "- {name: c, vtep: [192.0.2.4, '2001:db8::4']}\n- {name: a,");
     assert!(!peers(&site(&four)).iter().any(|peer| peer.starts_with("far")), "{four}");
-    // What else a peer has comes from its zone; the liveness of a foreign endpoint from its tunnel.
+    // Other peer settings come from the zone, except that an external VTEP's BFD comes from its tunnel.
     let compiled = site(SITE);
     let [a, b, far] = compiled.tables.underlay.peers.iter().collect::<Vec<_>>()[..] else {
         panic!()
@@ -142,7 +142,7 @@ fn c1_peers_are_the_other_hosts_of_our_zones_and_foreign_tunnels_whose_family_we
 }
 
 #[test]
-fn c1_the_checksum_is_the_zones_choice_and_by_default_computed_over_ipv6_only() {
+fn c1_udp_checksum_follows_zone_and_defaults_to_ipv6_only() {
     let encapsulation = |checksum: &str, family: &str| {
         let text = with(
             "kind: vxlan, hosts: [h, a]",
@@ -161,14 +161,14 @@ fn c1_the_checksum_is_the_zones_choice_and_by_default_computed_over_ipv6_only() 
 }
 
 #[test]
-fn c2_a_peer_on_a_link_is_its_own_next_hop_and_others_are_behind_the_longest_route() {
+fn c2_next_hop_is_on_link_peer_or_longest_prefix_route() {
     let found = site(SITE);
     assert_eq!(paths(&found, "a"), (vec!["up0 192.0.2.2".into()], 1500));
     assert_eq!(
         paths(&found, "b"),
         (vec!["up0 192.0.2.254".into(), "up0 192.0.2.253".into()], 1500)
     );
-    // Two links; the longer prefix wins, of links and of routes.
+    // With two links, the longer prefix wins, among links and among routes.
     let two = with(
         "'2001:db8::1/64']}]",
         "'2001:db8::1/64']}, {interface: eth1, vlan: 40, addresses: [192.0.2.129/25]}]",
@@ -180,7 +180,7 @@ fn c2_a_peer_on_a_link_is_its_own_next_hop_and_others_are_behind_the_longest_rou
     let found = compiled(&topology(&two), &here());
     assert_eq!(paths(&found, "a").0, ["up0 192.0.2.2"]);
     assert_eq!(paths(&found, "b").0, ["eth1:40 192.0.2.254", "up0 192.0.2.99"]);
-    // A link without carrier falls out, then the route that has none left, then the peer's ways.
+    // A link without carrier is skipped, which can leave a route or a peer without a path.
     let found = compiled(&topology(&two), &down("eth1"));
     assert_eq!(paths(&found, "b").0, ["up0 192.0.2.254", "up0 192.0.2.99"]);
     let found = compiled(&topology(&two), &down("up0"));
@@ -189,7 +189,7 @@ fn c2_a_peer_on_a_link_is_its_own_next_hop_and_others_are_behind_the_longest_rou
 }
 
 #[test]
-fn c2_a_route_without_a_usable_next_hop_gives_way_to_a_shorter_one() {
+fn c2_route_without_usable_next_hop_falls_back_to_shorter_prefix() {
     let text = with("addresses: [192.0.2.1/24", "addresses: [203.0.113.1/24, 192.0.2.1/24")
         .replace("192.0.2.253]}]", "192.0.2.253]}, {to: 198.51.100.0/24, via: [10.0.0.254]}]");
     let text =
@@ -202,7 +202,7 @@ fn c2_a_route_without_a_usable_next_hop_gives_way_to_a_shorter_one() {
 }
 
 #[test]
-fn c2_the_mtu_is_that_of_the_smallest_link_and_of_what_was_probed() {
+fn c2_peer_mtu_is_minimum_of_link_and_path_mtu() {
     let mut view = here();
     view.interfaces[0].mtu = 9000;
     view.path_mtus.insert(name("a"), 1400);
@@ -212,7 +212,8 @@ fn c2_the_mtu_is_that_of_the_smallest_link_and_of_what_was_probed() {
         [paths(&found, "a").1, paths(&found, "b").1, paths(&found, "far").1],
         [1400, 9000, 9000]
     );
-    // VXLAN over IPv4 takes 36 octets of it, GRE 28; an Ethernet header more is the bridge's MTU.
+    // The bridge's MTU is less by the tunnel headers (36 bytes for VXLAN over IPv4, 28 for GRE) and the inner Ethernet
+    // header.
     let mtu = |bridge: &str| {
         let fid = found.tables.fids.iter().find(|fid| fid.owner == Some(name(bridge)));
         fid.unwrap().tunnel_mtu
@@ -221,10 +222,10 @@ fn c2_the_mtu_is_that_of_the_smallest_link_and_of_what_was_probed() {
 }
 
 #[test]
-fn c3_a_host_is_a_member_where_it_has_a_port_that_is_up_and_a_tunnel_where_it_lists_the_bridge() {
+fn c3_bridge_floods_to_hosts_with_ports_and_vteps_that_list_it() {
     assert_eq!(flood(&site(SITE), "web"), ["@a/5001", "@far/5001", "p1"]);
     assert_eq!(flood(&site(SITE), "db"), ["@b/5002", "p2"]);
-    // However many ports it has there, it gets one copy.
+    // A host gets one copy, however many ports it has in the bridge.
     let two = with(
         "accessPorts:\n",
         "accessPorts:\n- {name: pa2, bridge: web, host: a, interface: vm2}\n",
@@ -234,10 +235,10 @@ fn c3_a_host_is_a_member_where_it_has_a_port_that_is_up_and_a_tunnel_where_it_li
         ("host: a, interface: vm1}", "host: a, interface: vm1, admin: down}", "@far/5001 p1"),
         ("host: a, interface: vm1}", "host: b, interface: vm2}", "@b/5001 @far/5001 p1"),
         ("bridges: [web]}", "bridges: []}", "@a/5001 p1"),
-        // Without a VNI there is nothing to tunnel by.
+        // A bridge without a VNI has no tunnels.
         ("{name: web, vni: 5001}", "{name: web}", "p1"),
         ("{name: web, vni: 5001}", "{name: web, vni: 5001, admin: down}", ""),
-        // The bridge is not here.
+        // The bridge has no port on this host.
         ("bridge: web, host: h", "bridge: lone, host: h", "not here"),
     ];
     for (from, to, expected) in cases {
@@ -246,18 +247,18 @@ fn c3_a_host_is_a_member_where_it_has_a_port_that_is_up_and_a_tunnel_where_it_li
         assert!(text.contains(from));
         assert_eq!(flood(&site(&text.replace(from, to)), "web").join(" "), expected, "{to}");
     }
-    // A port of ours without carrier does not take the bridge away, and its peers stay.
+    // A local port without carrier keeps the bridge and its peers on this host.
     assert_eq!(flood(&compiled(&topology(SITE), &down("vm1")), "web"), ["@a/5001", "@far/5001"]);
 }
 
 #[test]
-fn c3_a_peer_that_is_down_is_nowhere_and_keeps_its_port() {
+fn c3_down_peer_leaves_all_bridges_but_keeps_its_port_id() {
     let mut view = here();
     view.peers_down.extend([name("a"), name("far")]);
     let found = compiled(&topology(SITE), &view);
     assert_eq!(flood(&found, "web"), ["p1"]);
     let underlay = &found.tables.underlay;
-    assert!(underlay.vnis.values().all(|vni| vni.members.keys().all(|peer| peer.0 == 1)));
+    assert!(underlay.vnis.values().all(|vni| vni.bridge_ports.keys().all(|peer| peer.0 == 1)));
     let port =
         |peer: &str| found.tables.ports.iter().position(|p| p.name == Name::of_peer(&name(peer)));
     for (peer, id) in ["a", "b", "far"].iter().zip(&underlay.peers) {
@@ -266,11 +267,11 @@ fn c3_a_peer_that_is_down_is_nowhere_and_keeps_its_port() {
 }
 
 #[test]
-fn c4_a_vni_is_known_for_every_bridge_that_is_here_even_when_it_is_down() {
+fn c4_every_local_bridge_has_vni_entry_even_when_down() {
     let vnis = |text: &str| -> Vec<(u32, bool, usize)> {
         let found = site(text);
         let vnis = found.tables.underlay.vnis.iter();
-        vnis.map(|(vni, table)| (vni.get(), table.is_up, table.members.len())).collect()
+        vnis.map(|(vni, table)| (vni.get(), table.is_up, table.bridge_ports.len())).collect()
     };
     assert_eq!(vnis(SITE), [(5001, true, 2), (5002, true, 1)]);
     assert_eq!(
@@ -282,17 +283,18 @@ fn c4_a_vni_is_known_for_every_bridge_that_is_here_even_when_it_is_down() {
     let found = site(&text);
     let web = found.tables.underlay.vnis.values().next().unwrap();
     assert!(web.transparent);
-    // The members are the same in each of its learning domains.
+    // The bridge ports are the same in each learning domain of a transparent bridge.
     let tagged = &found.tables.fids[web.fid.index() + 100];
     assert!(
-        web.members
-            .values()
-            .all(|m| matches!(tagged.members[m.index()].route, MemberRoute::Tunnel { .. }))
+        web.bridge_ports.values().all(|m| matches!(
+            tagged.bridge_ports[m.index()].route,
+            BridgePortRoute::Tunnel { .. }
+        ))
     );
 }
 
 #[test]
-fn c4_peers_without_a_way_do_not_count_for_the_mtu_of_a_bridge() {
+fn c4_bridge_mtu_ignores_peers_without_a_path() {
     let mtu = |view: &HostView| {
         let found = compiled(&topology(SITE), view);
         found.tables.fids.iter().find(|fid| fid.owner == Some(name("web"))).unwrap().tunnel_mtu
@@ -307,7 +309,7 @@ fn c4_peers_without_a_way_do_not_count_for_the_mtu_of_a_bridge() {
 }
 
 #[test]
-fn c4_suppression_and_the_segment_size_are_the_bridges_choice() {
+fn c4_suppression_and_mss_clamp_are_per_bridge() {
     let text = with("vni: 5001}", "vni: 5001, neighborSuppression: true, mssClamp: true}");
     let found = site(&text);
     let choice = |bridge: &str| {
@@ -318,7 +320,7 @@ fn c4_suppression_and_the_segment_size_are_the_bridges_choice() {
 }
 
 #[test]
-fn a_site_of_64_hosts_and_4094_bridges_has_each_peer_only_where_it_has_ports() {
+fn large_site_adds_peers_only_to_bridges_with_their_ports() {
     use bridge_model::topology::{AccessPort, Binding, Bridge, Host, TunnelKind, TunnelZone, Vtep};
     use bridge_model::types::Vni;
 
@@ -336,7 +338,7 @@ fn a_site_of_64_hosts_and_4094_bridges_has_each_peer_only_where_it_has_ports() {
         let id = name(&format!("b{index}"));
         let vni = Some(Vni::new(index + 1).unwrap());
         site.bridges.insert(id.clone(), Bridge { vni, ..Bridge::new(id.clone()) });
-        // Here, and on three others.
+        // Each bridge has a port on this host and on three others.
         for on in [0, index % 63 + 1, (index + 1) % 63 + 1, (index + 2) % 63 + 1] {
             let port = name(&format!("p{index}-{on}"));
             let binding = Binding { host: host(on), interface: port.clone() };
@@ -350,7 +352,7 @@ fn a_site_of_64_hosts_and_4094_bridges_has_each_peer_only_where_it_has_ports() {
     let tables = &found.tables;
     assert_eq!((tables.underlay.peers.len(), tables.underlay.vnis.len()), (63, 4094));
     for vni in tables.underlay.vnis.values() {
-        assert_eq!(vni.members.len(), 3);
+        assert_eq!(vni.bridge_ports.len(), 3);
         assert_eq!(tables.fids[vni.fid.index()].flood.len(), 4);
     }
 }

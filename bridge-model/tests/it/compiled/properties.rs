@@ -1,13 +1,13 @@
-//! What holds for the tables of every host of every site.
+//! Property tests of the tables of every host in generated sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::compile::{
-    Class, Compiled, FidTable, HostView, Link, Member, MemberRoute, Numbering, TUNNEL_GROUP,
-    Tables, TaggedClasses, compile,
+    BridgePort, BridgePortRoute, Class, Compiled, FidTable, HostView, Link, Numbering,
+    TUNNEL_GROUP, Tables, TaggedClasses, compile,
 };
 use bridge_model::topology::{RedundancyMode, Topology};
-use bridge_model::types::{Fid, MemberId, Name};
+use bridge_model::types::{BridgePortId, Fid, Name};
 use proptest::prelude::*;
 use proptest::sample::subsequence;
 
@@ -26,7 +26,7 @@ fn all_hosts(site: &Topology) -> BTreeMap<Name, Compiled> {
     HOSTS.iter().map(compiled).collect()
 }
 
-/// Every class of an interface.
+/// Every class of every interface.
 fn classes(tables: &Tables) -> Vec<&Class> {
     let mut all = Vec::new();
     for interface in &tables.interfaces {
@@ -47,47 +47,50 @@ fn classes(tables: &Tables) -> Vec<&Class> {
     all
 }
 
-fn check_members(tables: &Tables, down: &BTreeSet<Name>) {
+fn check_bridge_ports(tables: &Tables, down: &BTreeSet<Name>) {
     let peers = &tables.underlay.peers;
     for fid in tables.fids.iter().filter(|fid| fid.owner.is_some()) {
-        let used = |member: &MemberId| fid.members[member.index()].route != MemberRoute::Retired;
+        let used = |bridge_port: &BridgePortId| {
+            fid.bridge_ports[bridge_port.index()].route != BridgePortRoute::Retired
+        };
         assert!(fid.flood.iter().all(used), "a flood list names a member that is not used");
         assert!(fid.flood.windows(2).all(|pair| pair[0] < pair[1]), "not ascending");
         let mut seen = BTreeSet::new();
-        for (number, member) in (0..).map(MemberId).zip(&fid.members) {
+        for (number, bridge_port) in (0..).map(BridgePortId).zip(&fid.bridge_ports) {
             let is_flooded_to = fid.flood.contains(&number);
-            let is_tunnel = matches!(member.route, MemberRoute::Tunnel { .. });
-            assert_eq!(member.split_horizon == TUNNEL_GROUP, is_tunnel);
-            if let MemberRoute::Tunnel { peer, vni } = member.route {
+            let is_tunnel = matches!(bridge_port.route, BridgePortRoute::Tunnel { .. });
+            assert_eq!(bridge_port.split_horizon == TUNNEL_GROUP, is_tunnel);
+            if let BridgePortRoute::Tunnel { peer, vni } = bridge_port.route {
                 assert!(!is_flooded_to || seen.insert(peer), "a peer is in a flood list twice");
-                // What nothing is flooded to is a segment behind a host that gets its own copy.
+                // A tunnel outside the flood list is a segment behind a host, which gets its own copy.
                 assert!(is_flooded_to || peers[peer.index()].is_host);
                 assert!(
                     !down.contains(&peers[peer.index()].name),
                     "a peer that is down is somewhere"
                 );
-                assert!(tables.underlay.vnis[&vni].members.contains_key(&peer));
+                assert!(tables.underlay.vnis[&vni].bridge_ports.contains_key(&peer));
             }
         }
-        let is_port = |member: &&Member| matches!(member.route, MemberRoute::Port { .. });
-        let ports = fid.members.iter().filter(is_port).count();
+        let is_port =
+            |bridge_port: &&BridgePort| matches!(bridge_port.route, BridgePortRoute::Port { .. });
+        let ports = fid.bridge_ports.iter().filter(is_port).count();
         assert_eq!(ports + seen.len(), fid.flood.len(), "a port is not flooded to");
     }
     for (vni, table) in &tables.underlay.vnis {
-        for (peer, member) in &table.members {
-            let route = tables.fids[table.fid.index()].members[member.index()].route;
-            assert_eq!(route, MemberRoute::Tunnel { peer: *peer, vni: *vni });
+        for (peer, bridge_port) in &table.bridge_ports {
+            let route = tables.fids[table.fid.index()].bridge_ports[bridge_port.index()].route;
+            assert_eq!(route, BridgePortRoute::Tunnel { peer: *peer, vni: *vni });
         }
-        assert!(table.is_up || table.members.is_empty(), "a bridge that is down has peers");
+        assert!(table.is_up || table.bridge_ports.is_empty(), "a bridge that is down has peers");
     }
 }
 
 fn check_references(tables: &Tables) {
     for class in classes(tables) {
         match class {
-            Class::Forward { fid, member } => {
-                let route = tables.fids[fid.index()].members[member.index()].route;
-                assert!(matches!(route, MemberRoute::Port { .. }), "{class:?} is {route:?}");
+            Class::Forward { fid, bridge_port } => {
+                let route = tables.fids[fid.index()].bridge_ports[bridge_port.index()].route;
+                assert!(matches!(route, BridgePortRoute::Port { .. }), "{class:?} is {route:?}");
             }
             Class::Underlay(link) | Class::Kernel(link) => {
                 assert!(link.index() < tables.underlay.links.len());
@@ -120,12 +123,12 @@ fn check_references(tables: &Tables) {
 fn forwarded(site: &Topology, compiled: &Compiled) -> BTreeSet<(Name, u16)> {
     let tables = &compiled.tables;
     let mut found = BTreeSet::new();
-    // What only passes from trunk to trunk does so on every host.
+    // Skip transit domains, which forward on every host.
     let is_bridge =
         |fid: &&FidTable| fid.owner.as_ref().is_some_and(|o| site.bridges.contains_key(o));
     for fid in tables.fids.iter().filter(is_bridge) {
-        for member in &fid.members {
-            if let MemberRoute::Port { port, vid: Some(vid), .. } = member.route {
+        for bridge_port in &fid.bridge_ports {
+            if let BridgePortRoute::Port { port, vid: Some(vid), .. } = bridge_port.route {
                 let trunk = &site.trunks[&tables.ports[usize::from(port.0)].name];
                 found.insert((trunk.gateway_bridge.clone(), vid.get()));
             }
@@ -134,30 +137,34 @@ fn forwarded(site: &Topology, compiled: &Compiled) -> BTreeSet<(Name, u16)> {
     found
 }
 
-/// Whether a bridge has something to send to on a host, beside tunnels.
+/// Whether a bridge has a local port to send to, besides tunnels.
 fn has_exits(compiled: &Compiled, bridge: &Name) -> bool {
     compiled.tables.fids.iter().filter(|fid| fid.owner.as_ref() == Some(bridge)).any(|fid| {
-        fid.members.iter().any(|member| matches!(member.route, MemberRoute::Port { .. }))
+        fid.bridge_ports
+            .iter()
+            .any(|bridge_port| matches!(bridge_port.route, BridgePortRoute::Port { .. }))
     })
 }
 
 fn tunnels_to(compiled: &Compiled, bridge: &Name, host: &Name) -> bool {
     let tables = &compiled.tables;
     tables.fids.iter().filter(|fid| fid.owner.as_ref() == Some(bridge)).any(|fid| {
-        fid.flood.iter().any(|member| match fid.members[member.index()].route {
-            MemberRoute::Tunnel { peer, .. } => tables.underlay.peers[peer.index()].name == *host,
+        fid.flood.iter().any(|bridge_port| match fid.bridge_ports[bridge_port.index()].route {
+            BridgePortRoute::Tunnel { peer, .. } => {
+                tables.underlay.peers[peer.index()].name == *host
+            }
             _ => false,
         })
     })
 }
 
-/// Every number that stands for something, and what for.
-fn numbers(tables: &Tables, numbering: &Numbering) -> BTreeMap<(Fid, MemberId), Name> {
+/// The port name of every (fid, bridge port ID) pair in use.
+fn numbers(tables: &Tables, numbering: &Numbering) -> BTreeMap<(Fid, BridgePortId), Name> {
     let mut all = BTreeMap::new();
     for (fid, table) in (0..).map(Fid).zip(&tables.fids) {
-        for member in (0..).map(MemberId).take(table.members.len()) {
-            if let Some(location) = numbering.locate(fid, member) {
-                all.insert((fid, member), location.port);
+        for bridge_port in (0..).map(BridgePortId).take(table.bridge_ports.len()) {
+            if let Some(location) = numbering.locate(fid, bridge_port) {
+                all.insert((fid, bridge_port), location.port);
             }
         }
     }
@@ -168,46 +175,46 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn the_tables_of_every_host_hold_together(
+    fn tables_of_every_host_are_consistent(
         site in site(),
         down in subsequence(&PEER_NAMES[..], 0..=3),
-        dark in subsequence(&[0, 1, 2, 3, 4, 5][..], 0..=2),
+        links_down in subsequence(&[0, 1, 2, 3, 4, 5][..], 0..=2),
     ) {
         for id in HOSTS {
             let mut view = host(id);
             view.peers_down = down.iter().map(|peer| name(peer)).collect();
-            for index in &dark {
+            for index in &links_down {
                 view.interfaces[*index].link = Link::Down;
             }
             let mut numbering = Numbering::default();
             let compiled = compile(&site, &view, &mut numbering).unwrap();
-            check_members(&compiled.tables, &view.peers_down);
+            check_bridge_ports(&compiled.tables, &view.peers_down);
             check_references(&compiled.tables);
-            for ((fid, _), member) in &compiled.static_macs {
-                let route = compiled.tables.fids[fid.index()].members[member.index()].route;
-                prop_assert_ne!(route, MemberRoute::Retired);
+            for ((fid, _), bridge_port) in &compiled.static_macs {
+                let route = compiled.tables.fids[fid.index()].bridge_ports[bridge_port.index()].route;
+                prop_assert_ne!(route, BridgePortRoute::Retired);
             }
         }
     }
 
     #[test]
-    fn one_host_of_the_site_forwards_a_vlan_and_for_spanning_tree_all_vlans(site in site()) {
-        let mut holders: BTreeMap<(Name, Option<u16>), Name> = BTreeMap::new();
+    fn each_vlan_has_at_most_one_forwarding_host(site in site()) {
+        let mut forwarders: BTreeMap<(Name, Option<u16>), Name> = BTreeMap::new();
         for (host, compiled) in all_hosts(&site) {
             for (gateway, vid) in forwarded(&site, &compiled) {
                 let is_lease = site.gateway_bridges[&gateway].mode == RedundancyMode::Lease;
                 let key = (gateway, is_lease.then_some(vid));
-                let other = holders.insert(key.clone(), host.clone());
+                let other = forwarders.insert(key.clone(), host.clone());
                 let is_alone = other.as_ref().is_none_or(|other| *other == host);
                 prop_assert!(is_alone, "{key:?} is forwarded on {other:?} and on {host}");
             }
         }
     }
 
-    /// With all interfaces up: a host sends frames of a bridge to exactly those peers of its zones
-    /// that can send them on, in the form that they expect.
+    /// With all interfaces up, a host tunnels a bridge's frames to exactly those zone peers that can deliver them, in
+    /// the encapsulation that they expect.
     #[test]
-    fn two_hosts_of_a_zone_see_each_other_alike(site in site()) {
+    fn tunnels_between_zone_hosts_are_symmetric(site in site()) {
         let hosts = all_hosts(&site);
         for (here, compiled) in &hosts {
             for peer in &compiled.tables.underlay.peers {
@@ -230,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_mean_the_same_after_another_compile(
+    fn bridge_port_ids_are_stable_across_compiles(
         site in site(),
         down in subsequence(&PEER_NAMES[..], 0..=3),
         other in site(),
@@ -242,15 +249,15 @@ proptest! {
         let again = compile(&site, &up, &mut numbering).unwrap();
         prop_assert_eq!(&again, &first);
         prop_assert!(numbering.retired().is_empty() && numbering.retired_fids().is_empty());
-        // Without some peers, all other numbers stay.
+        // Taking peers down leaves all other IDs unchanged.
         let mut view = up.clone();
         view.peers_down = down.iter().map(|peer| name(peer)).collect();
         let without = compile(&site, &view, &mut numbering).unwrap();
         let mut expected = before.clone();
         expected.retain(|_, port| !port.peer().is_some_and(|peer| view.peers_down.contains(peer)));
         prop_assert_eq!(numbers(&without.tables, &numbering), expected);
-        // Whatever comes next, a number that is not released is not given to somebody else.
-        let retired: BTreeSet<(Fid, MemberId)> = numbering.retired().into_iter().collect();
+        // After any further change, an unreleased ID is not reused.
+        let retired: BTreeSet<(Fid, BridgePortId)> = numbering.retired().into_iter().collect();
         let changed = compile(&other, &up, &mut numbering).unwrap();
         let fids = numbering.retired_fids();
         let after = numbers(&changed.tables, &numbering);

@@ -1,13 +1,12 @@
-//! Mode `stp-transparent` with leases: who passes data between the fabric and bridges, and that passing it from
-//! trunk to trunk is nobody's privilege.
+//! Tests of mode `stp-transparent` with leases: only the DF joins a VLAN to its bridge, but transit needs no lease.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Class, Compiled, HostView, MemberRoute, Note, TaggedClasses};
+use bridge_model::compile::{BridgePortRoute, Class, Compiled, HostView, Note, TaggedClasses};
 use bridge_model::topology::{Attachment, Binding, Topology, TrunkPort};
-use bridge_model::types::{IndividualMac, MemberId, SegmentId};
+use bridge_model::types::{BridgePortId, IndividualMac, SegmentId};
 
+use super::df_roles::{class, gateways, leased, vlan, with_static_macs};
 use super::overlay::{compiled, down, flood, here};
-use super::rights::{class, gateways, leased, vlan, with_static_macs};
 use crate::world::name;
 
 /// The site of [`gateways`], with a second trunk on host `h`.
@@ -28,25 +27,25 @@ fn add_trunk(site: &mut Topology, trunk: &str, interface: &str) {
     site.trunks.insert(name(trunk), added);
 }
 
-/// Host `h` has the right to forward VLAN 1, host `a` that for all others.
+/// A view in which host `h` is the DF of VLAN 1, and host `a` of all others.
 fn view(host: &str, open: &[u16]) -> HostView {
-    let mut lines = [("a", Some("h")); 40];
-    lines[0] = ("h", Some("a"));
-    leased(host, &lines, open)
+    let mut pairs = [("a", Some("h")); 40];
+    pairs[0] = ("h", Some("a"));
+    leased(host, &pairs, open)
 }
 
-/// The notes but for that on what transit does not carry, which every [`ring`] has.
+/// All notes except `TransitPartial`, which every [`ring`] has.
 fn notes(compiled: &Compiled) -> Vec<String> {
     let others = compiled.notes.iter().filter(|note| !matches!(note, Note::TransitPartial { .. }));
     others.map(ToString::to_string).collect()
 }
 
-/// The trunks among which frames of a class pass, if no bridge gets them.
-fn passes(compiled: &Compiled, class: &Class) -> Option<Vec<String>> {
+/// The trunks that frames of a class pass between, if the class is transit.
+fn transit_trunks(compiled: &Compiled, class: &Class) -> Option<Vec<String>> {
     let Class::Forward { fid, .. } = class else { panic!("{class:?}") };
     let table = &compiled.tables.fids[fid.index()];
-    let port = |member: &MemberId| match table.members[member.index()].route {
-        MemberRoute::Port { port, .. } => {
+    let port = |bridge_port: &BridgePortId| match table.bridge_ports[bridge_port.index()].route {
+        BridgePortRoute::Port { port, .. } => {
             compiled.tables.ports[usize::from(port.0)].name.to_string()
         }
         other => panic!("{other:?}"),
@@ -55,22 +54,22 @@ fn passes(compiled: &Compiled, class: &Class) -> Option<Vec<String>> {
 }
 
 #[test]
-fn f7_data_passes_from_trunk_to_trunk_whoever_has_the_lease_and_when_it_is_over() {
+fn f7_transit_works_without_a_lease_and_after_it_expires() {
     let found = compiled(&ring(), &view("h", &[1]));
     let trunks = Some(vec!["t1".to_owned(), "t3".to_owned()]);
     assert_eq!(flood(&found, "v1"), ["@a/1", "t1/1", "t3/1"]);
     assert_eq!(flood(&found, "v2"), ["@a/2"], "another host brings it to the fabric");
-    assert_eq!(passes(&found, &class(&found, 1)), None, "it goes to its bridge");
-    assert_eq!(passes(&found, &class(&found, 2)), trunks);
+    assert_eq!(transit_trunks(&found, &class(&found, 1)), None, "it goes to its bridge");
+    assert_eq!(transit_trunks(&found, &class(&found, 2)), trunks);
 
     let eth1 = found.tables.interfaces.iter().find(|one| one.name == name("eth1")).unwrap();
     let over = eth1.transit.as_ref().expect("some of its data needs a lease");
     let TaggedClasses::Trunk { classes, .. } = &over.tagged else { panic!() };
     for vid in [1, 2] {
-        assert_eq!(passes(&found, classes.get(vlan(vid))), trunks, "{vid}");
+        assert_eq!(transit_trunks(&found, classes.get(vlan(vid))), trunks, "{vid}");
     }
     assert_eq!(classes.get(vlan(41)), &Class::Drop(DropReason::VlanUnknown));
-    // Without any right there is nothing that could end, and without transit nothing that goes on.
+    // There are no fallback classes if the host is DF of nothing, or if transit is off.
     let none = compiled(&ring(), &view("h", &[]));
     assert!(none.tables.interfaces.iter().all(|one| one.transit.is_none()));
     let closed = compiled(&gateways("stp-transparent"), &view("h", &[1]));
@@ -79,49 +78,53 @@ fn f7_data_passes_from_trunk_to_trunk_whoever_has_the_lease_and_when_it_is_over(
 }
 
 #[test]
-fn t_other_hosts_find_stations_behind_whoever_forwards_and_a_backup_gets_what_is_flooded() {
+fn t_macs_are_reached_via_df_and_backup_gets_floods() {
     let site = with_static_macs(ring(), "t1");
     let on_a = compiled(&site, &view("a", &[2]));
     assert_eq!(flood(&on_a, "v1"), ["@h/1"]);
     assert_eq!(flood(&on_a, "v2"), ["@h/2", "t2/2"]);
-    let way = |vid: u8| {
-        let is_it = |((_, mac), _): &(&(_, IndividualMac), _)| mac.get().octets()[5] == vid;
-        let ((fid, _), member) = on_a.static_macs.iter().find(is_it).unwrap();
-        match on_a.tables.fids[fid.index()].members[member.index()].route {
-            MemberRoute::Tunnel { peer, .. } => {
+    let next_hop = |vid: u8| {
+        let is_match = |((_, mac), _): &(&(_, IndividualMac), _)| mac.get().octets()[5] == vid;
+        let ((fid, _), bridge_port) = on_a.static_macs.iter().find(is_match).unwrap();
+        match on_a.tables.fids[fid.index()].bridge_ports[bridge_port.index()].route {
+            BridgePortRoute::Tunnel { peer, .. } => {
                 on_a.tables.underlay.peers[peer.index()].name.clone()
             }
-            MemberRoute::Port { port, .. } => on_a.tables.ports[usize::from(port.0)].name.clone(),
-            MemberRoute::Retired => panic!("{vid}"),
+            BridgePortRoute::Port { port, .. } => {
+                on_a.tables.ports[usize::from(port.0)].name.clone()
+            }
+            BridgePortRoute::Retired => panic!("{vid}"),
         }
     };
-    assert_eq!([1, 2].map(way), [name("h"), name("t2")]);
+    assert_eq!([1, 2].map(next_hop), [name("h"), name("t2")]);
 }
 
 #[test]
-fn what_a_trunk_brings_is_marked_and_a_host_without_carrier_reaches_the_segment_by_the_other() {
+fn transit_trunks_share_segment_mark_and_survive_one_link_down() {
     let found = compiled(&ring(), &view("h", &[1]));
     let bridge = found.tables.fids.iter().find(|fid| fid.owner == Some(name("v1"))).unwrap();
-    let trunks = bridge
-        .members
-        .iter()
-        .filter(|member| matches!(member.route, MemberRoute::Port { vid: Some(_), .. }));
-    assert_eq!(trunks.map(|member| member.segment).collect::<Vec<_>>(), [SegmentId(1); 2]);
-    // One trunk is left.
+    let trunks = bridge.bridge_ports.iter().filter(|bridge_port| {
+        matches!(bridge_port.route, BridgePortRoute::Port { vid: Some(_), .. })
+    });
+    assert_eq!(
+        trunks.map(|bridge_port| bridge_port.segment).collect::<Vec<_>>(),
+        [SegmentId(1); 2]
+    );
+    // With one trunk down, the other still forwards.
     let mut without = view("h", &[1]);
     without.interfaces = down("eth1").interfaces;
     assert_eq!(flood(&compiled(&ring(), &without), "v1"), ["@a/1", "t3/1"]);
 }
 
 #[test]
-fn without_guards_one_host_forwards_and_the_note_says_that_nobody_replaces_it() {
+fn note_warns_of_no_takeover_without_arbiters() {
     assert_eq!(notes(&compiled(&ring(), &view("h", &[1]))).len(), 0);
     let [note] = &*notes(&compiled(&ring(), &here())) else { panic!() };
     assert!(note.contains("forwards only on hosts/") && note.contains("witness"), "{note}");
 }
 
 #[test]
-fn a_third_trunk_on_one_host_makes_it_a_shared_medium_and_the_note_says_so() {
+fn third_transit_trunk_gives_shared_medium_note() {
     let mut site = ring();
     add_trunk(&mut site, "t4", "vm2");
     let [note] = &*notes(&compiled(&site, &view("h", &[1]))) else { panic!() };

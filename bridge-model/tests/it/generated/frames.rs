@@ -1,4 +1,4 @@
-//! Generated frames that are likely to be interesting.
+//! Strategies for Ethernet frames that exercise many forwarding rules.
 
 use bridge_model::types::MacAddr;
 use proptest::prelude::*;
@@ -10,7 +10,7 @@ use wire::neighbor::{Arp, Discovery};
 use super::site::{VIDS, mostly};
 use crate::world::{Frame, frame, mac};
 
-const STATIONS: [&str; 5] = ["A", "B", "C", "D", "E"];
+const END_HOSTS: [&str; 5] = ["A", "B", "C", "D", "E"];
 const RESERVED: [&str; 8] = [
     "01:80:c2:00:00:00",
     "01:80:c2:00:00:02",
@@ -21,17 +21,16 @@ const RESERVED: [&str; 8] = [
     "01:00:0c:cc:cc:cc",
     "03:53:4c:50:52:42",
 ];
-/// IP addresses that stations may have: of IPv4 and of IPv6.
-pub(super) const STATION_IPS: [&str; 4] =
+/// The IPv4 and IPv6 addresses that end hosts may have.
+pub(super) const END_HOST_IPS: [&str; 4] =
     ["198.51.100.1", "198.51.100.2", "2001:db8::1", "2001:db8::2"];
 
-/// Few stations, few VIDs, all kinds of tags, reserved addresses, odd lengths; sometimes plain
-/// garbage.
+/// Frames with few MACs and VIDs, all kinds of tags, reserved addresses and odd lengths, and sometimes random bytes.
 pub(super) fn bytes() -> BoxedStrategy<Vec<u8>> {
     frames(&prop_oneof![5 => Just(0_usize), 6 => Just(1), 2 => Just(2), 1 => Just(3)].boxed())
 }
 
-/// The same as others send it in tunnels: mostly untagged.
+/// Inner frames for tunnel packets, mostly untagged.
 pub(super) fn inner() -> BoxedStrategy<Vec<u8>> {
     frames(&prop_oneof![8 => Just(0_usize), 1 => Just(1), 1 => Just(2)].boxed())
 }
@@ -39,11 +38,11 @@ pub(super) fn inner() -> BoxedStrategy<Vec<u8>> {
 fn frames(tag_count: &BoxedStrategy<usize>) -> BoxedStrategy<Vec<u8>> {
     let tags = || tags(tag_count.clone());
     let source = prop_oneof![
-        20 => select(&STATIONS[..]),
+        20 => select(&END_HOSTS[..]),
         1 => select(vec!["*", "00:00:00:00:00:00"]),
     ];
     let destination = prop_oneof![
-        10 => select(&STATIONS[..]),
+        10 => select(&END_HOSTS[..]),
         1 => Just("00:00:00:00:00:00"),
         4 => select(vec!["*", "m"]),
         2 => select(&RESERVED[..]),
@@ -56,19 +55,19 @@ fn frames(tag_count: &BoxedStrategy<usize>) -> BoxedStrategy<Vec<u8>> {
             if pvst {
                 f.bytes[12..22].copy_from_slice(&[0, 50, 0xaa, 0xaa, 3, 0, 0, 0x0c, 1, 0x0b]);
             }
-            within(f, tags).cut(len).bytes
+            with_tags(f, tags).cut(len).bytes
         },
     );
     prop_oneof![
         24 => good,
-        3 => (question(), tags()).prop_map(|(f, tags)| within(f, tags).bytes),
-        3 => (segment(), tags()).prop_map(|(f, tags)| within(f, tags).bytes),
+        3 => (neighbor_message(), tags()).prop_map(|(f, tags)| with_tags(f, tags).bytes),
+        3 => (tcp_syn(), tags()).prop_map(|(f, tags)| with_tags(f, tags).bytes),
         1 => prop::collection::vec(any::<u8>(), 0..80),
     ]
     .boxed()
 }
 
-/// VID, whether it is a customer tag, whether it is urgent; from the inside out.
+/// (VID, is a C-tag, has priority bits) for each tag, innermost first.
 type Tags = Vec<(u16, bool, bool)>;
 
 fn tags(count: BoxedStrategy<usize>) -> impl Strategy<Value = Tags> {
@@ -77,30 +76,30 @@ fn tags(count: BoxedStrategy<usize>) -> impl Strategy<Value = Tags> {
     count.prop_flat_map(move |count| prop::collection::vec(tag.clone(), count))
 }
 
-fn within(mut f: Frame, tags: Tags) -> Frame {
+fn with_tags(mut f: Frame, tags: Tags) -> Frame {
     for (vid, customer, urgent) in tags {
         f = match (customer, urgent) {
             (true, false) => f.tag(vid),
-            (true, true) => f.urgent_tag(vid),
+            (true, true) => f.tag_with_pcp(vid),
             (false, _) => f.stag(vid),
         };
     }
     f
 }
 
-/// ARP and neighbour discovery between stations: questions, announcements, probes, answers.
-fn question() -> impl Strategy<Value = Frame> {
-    let ends = (select(&STATIONS[..]), prop_oneof![4 => Just("*"), 1 => select(&STATIONS[..])]);
+/// ARP and neighbour discovery between end hosts: requests, announcements, probes and replies.
+fn neighbor_message() -> impl Strategy<Value = Frame> {
+    let ends = (select(&END_HOSTS[..]), prop_oneof![4 => Just("*"), 1 => select(&END_HOSTS[..])]);
     let sender = prop_oneof![4 => select(vec![0_usize, 1]), 1 => Just(2)];
     (ends, sender, 0..2_usize, any::<bool>(), mostly(true)).prop_map(
-        |((source, destination), sender, target, is_v6, asks)| {
+        |((source, destination), sender, target, is_v6, is_request)| {
             let (source, destination) = (mac(source), mac(destination));
             let bytes = if is_v6 {
                 let address = |index: usize| {
-                    STATION_IPS.get(2 + index).map_or("::", |text| text).parse().unwrap()
+                    END_HOST_IPS.get(2 + index).map_or("::", |text| text).parse().unwrap()
                 };
                 let message = Discovery {
-                    is_advertisement: !asks,
+                    is_advertisement: !is_request,
                     source: address(sender),
                     destination: wire::neighbor::solicited_node(address(target)),
                     target: address(target),
@@ -111,11 +110,11 @@ fn question() -> impl Strategy<Value = Frame> {
                 message.frame(if destination.is_group() { group } else { destination }, source)
             } else {
                 let address = |index: usize| {
-                    let known = STATION_IPS[..2].get(index);
+                    let known = END_HOST_IPS[..2].get(index);
                     known.map_or("0.0.0.0", |text| text).parse().unwrap()
                 };
                 let arp = Arp {
-                    operation: if asks { Arp::REQUEST } else { Arp::REPLY },
+                    operation: if is_request { Arp::REQUEST } else { Arp::REPLY },
                     sender_mac: source,
                     sender: address(sender),
                     target_mac: MacAddr::ZERO,
@@ -140,9 +139,9 @@ pub(super) fn set_ecn(packet: &mut [u8], ecn: u8) {
     packet[10..12].copy_from_slice(&sum.to_be_bytes());
 }
 
-/// A TCP SYN segment with a segment size, at an even or an odd octet of it.
-fn segment() -> impl Strategy<Value = Frame> {
-    let ends = (select(&STATIONS[..]), select(&STATIONS[..]));
+/// A TCP SYN with an MSS option at an even or odd offset.
+fn tcp_syn() -> impl Strategy<Value = Frame> {
+    let ends = (select(&END_HOSTS[..]), select(&END_HOSTS[..]));
     let how = (any::<bool>(), 0..3_usize, any::<u16>(), 1000..2000_u16, 0..64_u8);
     (ends, how).prop_map(|((source, destination), (is_v6, pad, port, mss, dscp))| {
         let [high, low] = mss.to_be_bytes();
@@ -153,12 +152,12 @@ fn segment() -> impl Strategy<Value = Frame> {
         let mut tcp = vec![p, q, 0, 80, 0, 0, 0, 1, 0, 0, 0, 0, 7 << 4, 2, 0xff, 0xff, 0, 0, 0, 0];
         tcp.extend(options);
         let pair: [std::net::IpAddr; 2] = if is_v6 {
-            [STATION_IPS[2].parse().unwrap(), STATION_IPS[3].parse().unwrap()]
+            [END_HOST_IPS[2].parse().unwrap(), END_HOST_IPS[3].parse().unwrap()]
         } else {
-            [STATION_IPS[0].parse().unwrap(), STATION_IPS[1].parse().unwrap()]
+            [END_HOST_IPS[0].parse().unwrap(), END_HOST_IPS[1].parse().unwrap()]
         };
         let len = u32::try_from(tcp.len()).unwrap();
-        let sum = Sum::default().pseudo(pair[0], pair[1], 6, len).octets(&tcp).checksum();
+        let sum = Sum::default().pseudo(pair[0], pair[1], 6, len).bytes(&tcp).checksum();
         tcp[16..18].copy_from_slice(&sum.to_be_bytes());
         let header = wire::ip::Header::new(pair[0], pair[1], 6, 64);
         let header = wire::ip::Header { dscp, ..header };

@@ -1,5 +1,4 @@
-//! Generated packets of the underlay: tunnel packets well-formed and broken in every way that can be
-//! told apart, protocols of the underlay, and what is not for us.
+//! Strategies for underlay packets: valid and broken tunnel packets, underlay protocols, and packets for other hosts.
 
 use std::net::IpAddr;
 
@@ -16,53 +15,53 @@ use super::overlay::{LINK_VLANS, OWN, PEERS, ROUTERS};
 use super::site::mostly;
 use crate::world::World;
 
-/// What the IP packet carries.
+/// The payload of the IP packet.
 #[derive(Clone, Debug)]
-enum Load {
+enum Payload {
     /// VXLAN to this UDP port.
     Vxlan(u16),
     /// GRE with these flags.
     Gre(u16),
     /// Something else over UDP, to this port.
     Udp(u16),
-    /// Another protocol, with this first octet.
+    /// Another IP protocol, with this first payload byte.
     Other(u8, u8),
 }
 
-/// How a packet is broken.
+/// The defect injected into a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     None,
-    /// The checksum of the IPv4 header, or the version of IPv6.
+    /// A wrong IPv4 header checksum, or a wrong IPv6 version.
     Header,
     /// A fragment.
     Fragment,
-    /// Only so many octets behind the IP header.
+    /// Truncated to this many bytes after the IP header.
     Cut(usize),
-    /// The length field of UDP.
+    /// A wrong UDP length.
     UdpLength,
-    /// The first octet of the tunnel header.
+    /// A wrong first byte in the tunnel header.
     TunnelHeader,
-    /// A checksum of UDP or GRE that is wrong.
+    /// A wrong UDP or GRE checksum.
     Checksum,
-    /// The type field: no IP.
+    /// An overridden Ethernet type.
     Type(u16),
 }
 
-/// A packet in the making; the frame is built for the site and the interface that it arrives on.
+/// The recipe for a packet. The frame is built later, for a given site and interface.
 #[derive(Clone, Debug)]
 pub(super) struct Outer {
-    /// Mostly it fits: from a peer of this number, in its way of wrapping, by a link of this number.
+    /// Indices of a peer and a link whose addresses, encapsulation and VLAN the packet adopts. Usually set.
     fits: Option<(usize, usize)>,
-    /// To that interface, to a group, or to somebody else.
+    /// The destination MAC, or `None` for that of the ingress interface.
     to: Option<MacAddr>,
     tag: Option<(u16, Tpid)>,
     addresses: (IpAddr, IpAddr),
-    load: Load,
+    load: Payload,
     fault: Fault,
     with_checksum: bool,
     ecn: u8,
-    /// The segment in the upper octet, and the VNI.
+    /// The segment mark in the top byte, and the VNI.
     key: u32,
     inner: Vec<u8>,
 }
@@ -72,13 +71,13 @@ impl Outer {
     pub(super) fn build(&self, world: &World, index: usize) -> (InterfaceId, Vec<u8>) {
         let mut interface = InterfaceId(u16::try_from(index).unwrap());
         let mut outer = self.clone();
-        let UnderlayTable { peers, links, .. } = &world.machine.compiled.tables.underlay;
+        let UnderlayTable { peers, links, .. } = &world.interpreter.compiled.tables.underlay;
         if let Some((peer, link)) = self.fits {
             if let Some(peer) = peers.get(peer % peers.len().max(1)) {
                 outer.addresses = (peer.remote, peer.local);
                 outer.load = match (&self.load, peer.encapsulation) {
-                    (Load::Gre(_), Encapsulation::Vxlan { port, .. }) => Load::Vxlan(port),
-                    (Load::Vxlan(_), Encapsulation::Gre) => Load::Gre(0x2000),
+                    (Payload::Gre(_), Encapsulation::Vxlan { port, .. }) => Payload::Vxlan(port),
+                    (Payload::Vxlan(_), Encapsulation::Gre) => Payload::Gre(0x2000),
                     (load, _) => load.clone(),
                 };
             }
@@ -122,23 +121,23 @@ impl Outer {
 
     fn payload(&self) -> (u8, Vec<u8>) {
         let (protocol, mut payload) = match self.load {
-            Load::Vxlan(port) => {
+            Payload::Vxlan(port) => {
                 let [segment, a, b, c] = self.key.to_be_bytes();
                 let first = if self.fault == Fault::TunnelHeader { 0xf7 } else { 0x08 };
                 let mut payload = vec![first, 0xff, 0, 7, a, b, c, segment];
                 payload.extend(&self.inner);
                 (17, self.datagram(port, &payload))
             }
-            Load::Gre(flags) => (47, self.gre(flags)),
-            Load::Udp(port) => (17, self.datagram(port, &self.inner)),
-            Load::Other(protocol, first) => {
+            Payload::Gre(flags) => (47, self.gre(flags)),
+            Payload::Udp(port) => (17, self.datagram(port, &self.inner)),
+            Payload::Other(protocol, first) => {
                 let mut payload = vec![first, 0, 0, 0];
                 payload.extend(&self.inner);
                 (protocol, payload)
             }
         };
-        if let Fault::Cut(octets) = self.fault {
-            payload.truncate(octets);
+        if let Fault::Cut(len) = self.fault {
+            payload.truncate(len);
         }
         (protocol, payload)
     }
@@ -151,7 +150,7 @@ impl Outer {
             Fault::UdpLength => datagram[4] ^= 0x40,
             Fault::Checksum => {
                 datagram[7] ^= 1;
-                // Zero would be none.
+                // Keep the checksum non-zero, since zero means no checksum.
                 datagram[6] |= 0x80;
             }
             _ => {}
@@ -183,7 +182,7 @@ fn address(of: &'static [&'static str]) -> impl Strategy<Value = IpAddr> {
     select(of).prop_map(|text| text.parse().unwrap())
 }
 
-/// From whom and to whom, of one family.
+/// A source and destination address of one family.
 fn addresses() -> impl Strategy<Value = (IpAddr, IpAddr)> {
     let source = prop_oneof![12 => address(&PEERS), 1 => address(&ROUTERS), 1 => address(&["10.0.0.77", "fd00::77"])];
     let own = prop_oneof![12 => address(&OWN), 1 => address(&["10.0.0.200", "fd00::200"])];
@@ -221,12 +220,12 @@ pub(super) fn outer() -> BoxedStrategy<Outer> {
     let tpid = prop_oneof![20 => Just(Tpid::CTag), 1 => Just(Tpid::STag)];
     let tag = prop::option::weighted(0.4, (vid, tpid));
     let load = prop_oneof![
-        14 => select(vec![4789_u16, 4789, 4789, 8472]).prop_map(Load::Vxlan),
+        14 => select(vec![4789_u16, 4789, 4789, 8472]).prop_map(Payload::Vxlan),
         8 => select(vec![0x2000_u16, 0x2000, 0xa000, 0x3000, 0xb000, 0, 0x2001, 0x6000])
-            .prop_map(Load::Gre),
-        2 => select(vec![3784_u16, 4784, 53]).prop_map(Load::Udp),
+            .prop_map(Payload::Gre),
+        2 => select(vec![3784_u16, 4784, 53]).prop_map(Payload::Udp),
         2 => (select(vec![1_u8, 58, 58, 6, 44, 0]), select(vec![8_u8, 128, 135, 136]))
-            .prop_map(|(protocol, first)| Load::Other(protocol, first)),
+            .prop_map(|(protocol, first)| Payload::Other(protocol, first)),
     ];
     let vni = prop_oneof![
         12 => 5000..5003_u32,
@@ -244,8 +243,8 @@ pub(super) fn outer() -> BoxedStrategy<Outer> {
         .boxed()
 }
 
-/// What the kernel sends by its interface, and what asks for us.
-pub(super) fn station() -> BoxedStrategy<Vec<u8>> {
+/// An ARP request for one of this host's addresses, also used as a frame from the kernel.
+pub(super) fn arp_request() -> BoxedStrategy<Vec<u8>> {
     (address(&OWN), mostly(true))
         .prop_map(|(asked, broadcast)| {
             let IpAddr::V4(target) = asked else { return vec![0; 60] };

@@ -1,5 +1,5 @@
-//! Generated overlays: hosts with links, routes and tunnel endpoints, zones of both kinds and
-//! families, foreign tunnels.
+//! Strategies for overlays: hosts with links, routes and VTEPs, zones of both kinds and IP versions, and external
+//! VTEPs.
 
 use std::time::Duration;
 
@@ -14,9 +14,8 @@ use proptest::sample::{select, subsequence};
 use super::site::{HOSTS, INTERFACES, keep_if_allowed, mostly};
 use crate::world::name;
 
-/// Addresses at which a peer may be: those of hosts end in 2 to 4, those of foreign endpoints in 9.
-/// `10.0.0.0/24`, `10.1.0.0/24`, `fd00::/64` and `fd01::/64` may be on a link of host `h`, the rest is behind
-/// routers.
+/// Possible peer addresses: those of hosts end in 2 to 4, those of external VTEPs in 9. `10.0.0.0/24`, `10.1.0.0/24`,
+/// `fd00::/64` and `fd01::/64` may be on a link of host `h`; the rest are behind routers.
 pub(super) const PEERS: [&str; 20] = [
     "10.0.0.2",
     "10.0.0.3",
@@ -39,7 +38,7 @@ pub(super) const PEERS: [&str; 20] = [
     "fd10::4",
     "fd10::9",
 ];
-/// Routers.
+/// Possible next-hop router addresses.
 pub(super) const ROUTERS: [&str; 8] = [
     "10.0.0.252",
     "10.0.0.253",
@@ -55,10 +54,10 @@ pub(super) const OWN: [&str; 7] =
     ["10.0.0.1", "10.1.0.1", "172.16.0.1", "fd00::1", "fd01::1", "fd10::1", "10.0.0.11"];
 /// VLANs that an underlay link may be on. VID 2 is also one of those that trunks carry.
 pub(super) const LINK_VLANS: [u16; 2] = [40, 2];
-/// Objects that a peer may stand for.
+/// Names of the hosts and tunnels that may be peers.
 pub(crate) const PEER_NAMES: [&str; 6] = ["o1", "o2", "o3", "f0", "f1", "f2"];
 
-/// What makes a site an overlay.
+/// The overlay objects of a generated site.
 #[derive(Clone, Debug)]
 pub(super) struct Overlay {
     hosts: Vec<Host>,
@@ -67,7 +66,7 @@ pub(super) struct Overlay {
 }
 
 impl Overlay {
-    /// Adds what keeps the limits, piece by piece.
+    /// Adds each piece that keeps the site valid.
     pub(super) fn add_to(self, site: &mut Topology) {
         for host in self.hosts {
             let id = host.name.clone();
@@ -106,7 +105,7 @@ fn vtep(last: usize) -> impl Strategy<Value = Vtep> {
     })
 }
 
-/// Mostly on the last port's interface alone, else beside a trunk or an access port.
+/// An underlay link, mostly on the last port interface, otherwise sharing one with a trunk or access port.
 fn link(addresses: &'static [&'static str]) -> impl Strategy<Value = UnderlayLink> {
     let interface = prop_oneof![4 => Just(INTERFACES[4]), 3 => select(&INTERFACES[..5])];
     let vlan = prop::option::weighted(0.4, select(&LINK_VLANS[..]));
@@ -180,7 +179,7 @@ fn zone(index: usize) -> impl Strategy<Value = TunnelZone> {
                 zone.udp_port = if usual { 4789 } else { 8472 };
             }
             (zone.dscp, zone.ecn, zone.ttl) = outer;
-            // The reader of tables knows no fragments; the pipeline's tests hold them to the oracle.
+            // The table interpreter does not fragment; the pipeline's tests compare fragmentation with the oracle.
             zone.fragmentation = Fragmentation::Off;
             zone.bfd = bfd;
             zone

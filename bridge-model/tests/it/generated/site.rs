@@ -1,4 +1,4 @@
-//! Generated sites that keep the limits.
+//! Strategies for valid sites.
 
 use bridge_model::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use bridge_model::topology::{
@@ -13,10 +13,10 @@ use proptest::sample::select;
 use super::overlay;
 use crate::world::name;
 
-/// The interfaces of host `h`. Ports are on the first five; the last is for a way to the kernel.
+/// The interfaces of host `h`. Ports use the first five; the last is the tap to the kernel.
 pub(crate) const INTERFACES: [&str; 6] = ["i0", "i1", "i2", "i3", "i4", "i5"];
 pub(super) const VIDS: [u16; 4] = [1, 2, 77, 4094];
-/// The hosts of a site; the first is the one that is looked at.
+/// The hosts of a site. The first is the host under test.
 pub(crate) const HOSTS: [&str; 4] = ["h", "o1", "o2", "o3"];
 
 pub(super) fn vid() -> impl Strategy<Value = VlanId> + Clone {
@@ -65,7 +65,7 @@ fn storm() -> BoxedStrategy<StormControl> {
     prop::option::weighted(0.5, both).prop_map(Option::unwrap_or_default).boxed()
 }
 
-/// Mostly the interface `home`, else another, of host `h` in so many cases out of ten, seldom none.
+/// A binding, mostly to interface `home`, on host `h` in `here` cases out of ten, and rarely absent.
 fn binding(home: usize, here: u32) -> impl Strategy<Value = Option<Binding>> {
     let interface = prop_oneof![6 => Just(INTERFACES[home]), 4 => select(&INTERFACES[..5])];
     let host = prop_oneof![here => Just("h"), 10 - here => select(&HOSTS[1..])];
@@ -172,13 +172,13 @@ fn link() -> impl Strategy<Value = VlanLink> {
     })
 }
 
-fn station() -> impl Strategy<Value = IndividualMac> {
+fn end_host_mac() -> impl Strategy<Value = IndividualMac> {
     (b'A'..=b'E').prop_map(|last| MacAddr::new([2, 0, 0, 0, 0, last]).try_into().unwrap())
 }
 
 fn static_mac() -> impl Strategy<Value = StaticMac> {
     let port = (0..3_usize, 0..3_usize);
-    (0..3_usize, station(), port, prop::option::of(vid()), prop::option::weighted(0.2, vid()))
+    (0..3_usize, end_host_mac(), port, prop::option::of(vid()), prop::option::weighted(0.2, vid()))
         .prop_map(|(bridge, mac, (kind, port), vid, inner)| {
             let bridge = name(&format!("b{bridge}"));
             let key = StaticKey { bridge, mac, payload_vid: None };
@@ -206,7 +206,7 @@ fn static_mac() -> impl Strategy<Value = StaticMac> {
         })
 }
 
-/// A site that keeps the limits: what breaks one is left out.
+/// A valid site. Generated objects that would make it invalid are left out.
 pub(crate) fn site() -> BoxedStrategy<Topology> {
     // Boxed, because the trees of values are too large for a test's stack otherwise.
     let bridges = (bridge(0), bridge(1), bridge(2)).boxed();

@@ -1,7 +1,7 @@
-//! Tunnel packets of real networks, replayed as what arrives on the underlay: each is taken out of its
-//! tunnel or dropped with one named reason, and teaches nothing but the source of its inner frame.
+//! Replays captured tunnel packets on the underlay. Each must be decapsulated or dropped with one reason, and at most
+//! its inner source may be learned.
 //!
-//! The captures are found by `SLUICE_CORPUS`; a few packets of our own are always replayed.
+//! `SLUICE_CORPUS` names the folder of captures. A few built-in packets are always replayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use super::{INTERFACES, gre, vxlan};
 use crate::corpus::files;
 use crate::world::{Frame, World, frame, topology, view};
 
-/// The ends of a packet that may be a tunnel's, with what it says of the tunnel.
+/// The endpoints and tunnel parameters of a possible tunnel packet.
 struct Ends {
     to_mac: [u8; 6],
     from: IpAddr,
@@ -45,9 +45,8 @@ fn ends(bytes: &[u8]) -> Option<Ends> {
     Some(Ends { to_mac: bytes[..6].try_into().unwrap(), from, to, kind, port, vni })
 }
 
-/// A host that is at the far end of a packet: it has the address, expects its sender, has its VNI. A
-/// capture is of ports other than 4789 in part; the zone has the port of the packet. What carries no
-/// number that could be a VNI is for a host with another.
+/// A site whose host is the packet's destination, with its sender as an external VTEP and its VNI and UDP port (some
+/// captures do not use 4789). A packet without a valid VNI gets a host with a different one.
 fn site_for(ends: &Ends) -> Option<Topology> {
     let kind = ends.kind.name();
     let port = if ends.kind == TunnelKind::Vxlan {
@@ -69,7 +68,7 @@ tunnels: [{{name: far, zone: z, remote: \"{}\", bridges: [web]}}]
 ",
         ends.from
     );
-    // Not every number is a VNI and not every address one of a host.
+    // Parsing fails if the packet's addresses are not valid host addresses.
     bridge_model::site::parse("capture.yaml", &text).ok()
 }
 
@@ -100,7 +99,7 @@ fn replay(frames: &[Vec<u8>]) -> BTreeMap<String, usize> {
             Outcome::Consumed(reason) => (reason.to_string(), false),
             Outcome::Dropped(reason) => {
                 let is_out = matches!(reason.stage(), Stage::Forward | Stage::Transmit);
-                (reason.to_string(), is_out && !is_of_the_way_in(*reason))
+                (reason.to_string(), is_out && !is_tunnel_stage(*reason))
             }
         };
         assert!(may_teach || before == after, "{outcome:?} of {bytes:02x?}");
@@ -110,12 +109,12 @@ fn replay(frames: &[Vec<u8>]) -> BTreeMap<String, usize> {
     outcomes
 }
 
-fn is_of_the_way_in(reason: DropReason) -> bool {
+fn is_tunnel_stage(reason: DropReason) -> bool {
     reason.stage() == Stage::Tunnel
 }
 
 #[test]
-fn packets_of_our_own_come_out_of_their_tunnels_or_are_dropped_with_one_reason() {
+fn builtin_tunnel_packets_are_decapsulated_or_dropped() {
     let inner = frame("B", "*");
     let mut frames = vec![
         vxlan("192.0.2.2", 5001, &inner).bytes,
@@ -136,11 +135,11 @@ fn packets_of_our_own_come_out_of_their_tunnels_or_are_dropped_with_one_reason()
 
 #[test]
 #[ignore = "needs captures: SLUICE_CORPUS=FOLDER ./scripts/test --rust"]
-fn captured_tunnel_packets_come_out_of_their_tunnels_or_are_dropped_with_one_reason() {
+fn captured_tunnel_packets_are_decapsulated_or_dropped() {
     let folder = std::env::var_os("SLUICE_CORPUS").expect("SLUICE_CORPUS names a folder");
     let mut paths = Vec::new();
     files(Path::new(&folder), &mut paths);
-    // The others are replayed as what stations send, elsewhere.
+    // The other captures are replayed as end host traffic in `corpus`.
     paths.retain(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.contains("vxlan") || name.contains("gre")
@@ -158,7 +157,7 @@ fn captured_tunnel_packets_come_out_of_their_tunnels_or_are_dropped_with_one_rea
         }
     }
     println!("in all: {total:?}");
-    // What came out is sent, or is for a station behind the same peer.
+    // Decapsulated frames are either sent, or hairpins to a MAC behind the same peer.
     let count = |outcome| total.get(outcome).copied().unwrap_or_default();
     assert!(count("sent") >= 40 && count("hairpin") >= 100, "{total:?}");
 }

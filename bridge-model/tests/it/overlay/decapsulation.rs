@@ -1,5 +1,4 @@
-//! What comes out of a tunnel: from whom and for which bridge (U10), the rules for the inner frame (U11),
-//! and where it goes from there (U12).
+//! Tests of decapsulation: sender and bridge checks (U10), inner frame admission (U11) and forwarding (U12).
 
 use bridge_model::catalog::reason::DropReason;
 use oracle::Outcome;
@@ -14,7 +13,7 @@ use crate::bytes::ones_sum;
 use crate::world::{Frame, check, frame, name};
 
 #[test]
-fn u10_from_whom_for_whom_and_how() {
+fn u10_bad_header_unknown_vtep_and_unknown_vni_are_dropped() {
     let inner = frame("B", "*");
     let from =
         |source: &str, payload: Vec<u8>| Packet::new(source, 17, udp(4789, &payload)).frame();
@@ -27,7 +26,7 @@ fn u10_from_whom_for_whom_and_how() {
     let steps = [
         (from("192.0.2.2", flagless.clone()), "drop tunnel_bad_header"),
         (from("192.0.2.2", vec![8; 7]), "drop tunnel_bad_header"),
-        // Before anybody asks who sent it.
+        // The header is checked before the sender.
         (from("192.0.2.77", flagless), "drop tunnel_bad_header"),
         (from("192.0.2.77", vxlan_payload(5001, &inner)), "drop vtep_unknown"),
         (from("192.0.2.1", vxlan_payload(5001, &inner)), "drop vtep_unknown"),
@@ -40,13 +39,13 @@ fn u10_from_whom_for_whom_and_how() {
         (from("192.0.2.9", vxlan_payload(5003, &inner)), "drop vtep_unknown"),
     ];
     for (f, expected) in steps {
-        // From here on a kernel makes no difference.
+        // The result is the same with and without a kernel tap.
         both(&f, expected, expected);
     }
 }
 
 #[test]
-fn u10_another_kind_of_tunnel_than_the_peers_is_unexpected() {
+fn u10_wrong_encapsulation_for_peer_is_dropped() {
     let text = SITE.replace("- {name: o3,", "- {name: o4, vtep: 192.0.2.4}\n- {name: o3,").replace(
         "tunnels:",
         "- {name: old, kind: gre, hosts: [h, o4], bfd: off}
@@ -70,13 +69,13 @@ tunnels:",
 }
 
 #[test]
-fn u10_nothing_is_taken_from_a_peer_that_is_down() {
+fn u10_packets_from_down_peer_are_dropped() {
     let mut w = world();
     let mut view = w.view.clone();
     view.peers_down.insert(name("o2"));
     let topology = w.topology.clone();
     w.reconfigure(topology, view);
-    // Whatever it is for.
+    // The drop does not depend on the VNI.
     for vni in [5001, 5002, 77] {
         let f = vxlan("192.0.2.2", vni, &frame("B", "*"));
         assert_eq!(shown(&mut w, "up0", &f), "drop peer_down");
@@ -85,19 +84,19 @@ fn u10_nothing_is_taken_from_a_peer_that_is_down() {
 }
 
 #[test]
-fn u10_checksums_of_the_outer_headers() {
+fn u10_outer_udp_checksum_is_verified() {
     let inner = frame("B", "*");
-    // Over IPv4: none, right, wrong.
+    // Over IPv4, a correct checksum passes and a wrong one is dropped.
     let mut packet = vxlan_packet("192.0.2.2", 5001, &inner);
     with_checksum(&mut packet);
     both(&packet.frame(), FLOODED, FLOODED);
     packet.payload[7] ^= 1;
     both(&packet.frame(), "drop tunnel_bad_checksum", "drop tunnel_bad_checksum");
-    // It covers the inner frame.
+    // The checksum covers the inner frame.
     packet.payload[7] ^= 1;
     *packet.payload.last_mut().unwrap() ^= 1;
     both(&packet.frame(), "drop tunnel_bad_checksum", "drop tunnel_bad_checksum");
-    // Over IPv6 none is wrong too, unless that was agreed.
+    // Over IPv6 a zero checksum is dropped too, unless the zone allows it.
     let six = SITE
         .replace("kind: vxlan,", "kind: vxlan, ipVersion: ipv6,")
         .replace("vtep: 192.0.2.3", "vtep: \"2001:db8::3\"");
@@ -123,7 +122,7 @@ fn u10_checksums_of_the_outer_headers() {
             ],
         );
     }
-    // Before the VNI: what cannot be trusted says nothing.
+    // The checksum is verified before the VNI.
     let mut packet = vxlan_packet("192.0.2.2", 77, &inner);
     with_checksum(&mut packet);
     packet.payload[7] ^= 1;
@@ -131,7 +130,7 @@ fn u10_checksums_of_the_outer_headers() {
 }
 
 #[test]
-fn u10_gre_with_its_optional_fields() {
+fn u10_gre_optional_fields_are_parsed_and_validated() {
     let mut w = with_gre();
     let inner = frame("G", "*");
     let from = |payload: Vec<u8>| Packet::new("192.0.2.4", 47, payload).frame();
@@ -152,7 +151,7 @@ fn u10_gre_with_its_optional_fields() {
             ("up0", from(gre_payload(0, 5001, &inner)), "drop tunnel_bad_header"),
             ("up0", from(gre_payload(0x6000, 5001, &inner)), "drop tunnel_bad_header"),
             ("up0", from(gre_payload(0x2001, 5001, &inner)), "drop tunnel_bad_header"),
-            // A key of 32 bits that looks like one of ours in its lower part. A host means a segment.
+            // A key's top byte makes it unknown from an external VTEP, but is a segment mark from a host.
             ("up0", gre("192.0.2.5", 0x0100_138a, &inner), "drop vni_unknown"),
             ("up0", gre("192.0.2.5", 0x138a, &inner), "vm3[]"),
             ("up0", gre("192.0.2.4", 0x0700_1389, &inner), FLOODED),
@@ -161,10 +160,10 @@ fn u10_gre_with_its_optional_fields() {
 }
 
 #[test]
-fn u10_a_bridge_that_is_down_or_not_here() {
+fn u10_packet_for_down_or_absent_bridge_is_dropped() {
     let text = SITE.replace("vni: 5001}", "vni: 5001, admin: down}");
     assert_eq!(shown(&mut world_of(&text), "up0", &good()), "drop admin_down");
-    // From a peer that would have no business in it, too.
+    // The reason is the same for a peer that is not in the bridge.
     let text = SITE.replace("vni: 5002}", "vni: 5002, admin: down}");
     let f = vxlan("192.0.2.2", 5002, &frame("B", "*"));
     assert_eq!(shown(&mut world_of(&text), "up0", &f), "drop admin_down");
@@ -175,7 +174,7 @@ fn u10_a_bridge_that_is_down_or_not_here() {
 }
 
 #[test]
-fn u11_sections_2_and_5_hold_for_the_inner_frame() {
+fn u11_inner_frame_gets_admission_and_reserved_address_checks() {
     let out = |inner: &Frame| vxlan("192.0.2.2", 5001, inner);
     for (inner, expected) in [
         (frame("B", "*").cut(13), "drop malformed"),
@@ -201,10 +200,10 @@ fn u11_sections_2_and_5_hold_for_the_inner_frame() {
     let mut pvst = frame("B", "01:00:0c:cc:cc:cd");
     pvst.bytes[12..22].copy_from_slice(&[0, 50, 0xaa, 0xaa, 3, 0, 0, 0x0c, 1, 0x0b]);
     assert_eq!(shown(&mut world(), "up0", &out(&pvst)), "drop bpdu_on_access");
-    // The priority tag comes off, and its priority goes on.
-    let urgent = out(&frame("B", "*").urgent_tag(0));
+    // The priority tag is removed, and its priority is kept.
+    let urgent = out(&frame("B", "*").tag_with_pcp(0));
     assert_eq!(shown(&mut world(), "up0", &urgent), "eth1[10p5d] vm1[] vm2[]");
-    // Unwrapped once: a tunnel in the tunnel is payload.
+    // Only one layer is decapsulated: a nested tunnel is payload.
     let nested = Frame { bytes: good().bytes };
     let twice = out(&nested);
     let mut w = world();
@@ -220,12 +219,12 @@ fn u11_in_a_transparent_bridge_the_tags_are_payload() {
         &mut w,
         &[
             ("up0", out(frame("B", "*")), "vm4[]"),
-            ("up0", out(frame("C", "*").urgent_tag(7)), "vm4[7p5d]"),
+            ("up0", out(frame("C", "*").tag_with_pcp(7)), "vm4[7p5d]"),
             ("up0", out(frame("D", "*").stag(7)), "vm4[s7]"),
             ("up0", out(frame("E", "*").tag(0)), "vm4[0]"),
             ("up0", out(frame("E", "*").tag(4095)), "drop vlan_reserved"),
             ("vm4", frame("X", "C").tag(7), "up0[]>192.0.2.2/5003"),
-            // The table is that of the outer VID.
+            // The MAC table is selected by the outer VID.
             ("vm4", frame("X", "C").tag(8), "up0[]>192.0.2.2/5003"),
             ("vm4", frame("X", "B"), "up0[]>192.0.2.2/5003"),
         ],
@@ -258,12 +257,12 @@ fn u12_a_short_inner_frame_is_padded_before_tags_are_pushed() {
     let outcome = world().send("up0", &vxlan("192.0.2.2", 5001, &frame("B", "*").cut(20)));
     for copy in outcome.copies() {
         let padded = copy.bytes.len() - 40;
-        assert!(copy.bytes[padded..].iter().all(|octet| *octet == 0));
+        assert!(copy.bytes[padded..].iter().all(|byte| *byte == 0));
     }
 }
 
 #[test]
-fn u12_what_floods_out_of_a_tunnel_is_limited_where_it_leaves() {
+fn u12_decapsulated_floods_obey_egress_storm_control() {
     let storm = "stormControl: {broadcast: {framesPerSecond: 1, burst: 1}}";
     let text = SITE
         .replace("host: h, interface: vm1}", &format!("host: h, interface: vm1, {storm}}}"))
@@ -295,7 +294,7 @@ fn packet_with(version: u8, ecn: u8) -> Frame {
     f
 }
 
-/// The same packet in a tunnel with this ECN field outside.
+/// Encapsulates a frame with this outer ECN field.
 fn marked(inner: &Frame, ecn: u8) -> Frame {
     let mut f = vxlan("192.0.2.2", 5001, inner);
     f.bytes[15] |= ecn;
@@ -306,7 +305,7 @@ fn marked(inner: &Frame, ecn: u8) -> Frame {
 }
 
 #[test]
-fn congestion_on_the_underlay_is_handed_on_to_transports_that_know_it_and_drops_others() {
+fn outer_ce_mark_is_propagated_or_drops_non_ect_packets() {
     for version in [4, 6] {
         for (outer, inner) in (0..4).flat_map(|outer| (0..4).map(move |inner| (outer, inner))) {
             let mut w = world();
@@ -322,6 +321,6 @@ fn congestion_on_the_underlay_is_handed_on_to_transports_that_know_it_and_drops_
             assert_eq!(sent_by(&w, "vm1", &outcome), [wanted.bytes], "{version} {outer} {inner}");
         }
     }
-    // What is not IP has no marks.
+    // A non-IP frame has no ECN field, and is forwarded.
     assert_eq!(shown(&mut world(), "up0", &marked(&frame("B", "*"), 3)), FLOODED);
 }

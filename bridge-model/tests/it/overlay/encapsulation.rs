@@ -1,4 +1,4 @@
-//! How a frame is wrapped: every octet of it.
+//! Byte-exact tests of encapsulation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::bytes::hex;
 use crate::bytes::{addr, ones_sum, upper_sum};
 use crate::world::{Frame, World, check, frame, mac, payload};
 
-/// Foreign endpoints of every kind in bridge `db`: `v` by VXLAN over IPv6, `g` and `g6` by GRE.
+/// External VTEPs of every kind in bridge `db`: `v` by VXLAN over IPv6, `g` and `g6` by GRE.
 fn mixed() -> String {
     let zone = "- {name: old, kind: gre, hosts: [h, o4], bfd: off, dscp: 46}";
     let tunnels = "
@@ -36,14 +36,14 @@ fn be16(bytes: &[u8], at: usize) -> u16 {
 }
 
 #[test]
-fn vxlan_over_ipv4_octet_by_octet() {
+fn vxlan_over_ipv4_headers_are_byte_exact() {
     let mut w = world();
     teach(&mut w, "192.0.2.2", 5001, "B");
     let f = frame("A", "B");
     let outer = only_copy(&w.send("vm1", &f));
     let hash = flow_hash(&f.bytes);
     assert_eq!(outer[..14], hex("080000000002 060000000005 0800"));
-    // Version and length, DSCP 0, 20 + 8 + 8 + 100 octets, identification 0, DF, TTL 64, UDP.
+    // Version and length, DSCP 0, 20 + 8 + 8 + 100 bytes, identification 0, DF, TTL 64, UDP.
     assert_eq!(outer[14..24], hex("45 00 0088 0000 4000 40 11"));
     assert_eq!(outer[26..34], hex("c0000201 c0000202"));
     assert_eq!(ones_sum(&outer[14..34]), 0xffff);
@@ -55,7 +55,7 @@ fn vxlan_over_ipv4_octet_by_octet() {
 }
 
 #[test]
-fn vxlan_over_ipv6_octet_by_octet_has_a_checksum() {
+fn vxlan_over_ipv6_headers_are_byte_exact_with_checksum() {
     let mut w = world_of(&mixed());
     let f = frame("A", "B");
     let outer = copy_to(&mut w, "vm3", &f, 9);
@@ -77,7 +77,7 @@ fn vxlan_over_ipv6_octet_by_octet_has_a_checksum() {
 }
 
 #[test]
-fn gre_over_both_octet_by_octet() {
+fn gre_over_ipv4_and_ipv6_headers_are_byte_exact() {
     let mut w = world_of(&mixed());
     let f = frame("A", "B");
     let outer = copy_to(&mut w, "vm3", &f, 252);
@@ -99,7 +99,7 @@ fn gre_over_both_octet_by_octet() {
 }
 
 #[test]
-fn rfc_6935_the_udp_checksum_is_what_the_zone_says() {
+fn rfc_6935_udp_checksum_follows_zone_setting() {
     for (setting, v4, v6) in
         [("auto", false, true), ("zero", false, false), ("computed", true, true)]
     {
@@ -118,14 +118,14 @@ fn rfc_6935_the_udp_checksum_is_what_the_zone_says() {
 }
 
 #[test]
-fn a_zone_may_have_another_port_and_prefer_ipv6() {
+fn zone_sets_udp_port_and_ip_version() {
     let text = SITE
         .replace("kind: vxlan,", "kind: vxlan, udpPort: 8472, ipVersion: ipv6,")
         .replace("vtep: 192.0.2.3", "vtep: \"2001:db8::3\"");
     let mut w = world_of(&text);
     let outer = copy_to(&mut w, "vm1", &frame("A", "B"), 2);
     assert_eq!((be16(&outer, 12), be16(&outer, 56)), (0x86dd, 8472));
-    // A foreign endpoint has the family of its address.
+    // An external VTEP is reached by the IP version of its address.
     let outer = copy_to(&mut w, "vm1", &frame("A", "B"), 9);
     assert_eq!((be16(&outer, 12), be16(&outer, 36)), (0x0800, 8472));
 }
@@ -144,7 +144,7 @@ fn marked(version: u8, dscp: u8) -> Frame {
 }
 
 #[test]
-fn the_dscp_is_fixed_or_that_of_the_inner_packet_and_ecn_stays_zero() {
+fn outer_dscp_is_fixed_or_copied_and_ecn_stays_zero() {
     let class = |w: &mut World, f: &Frame| copy_to(w, "vm1", f, 2)[15];
     let mut fixed = world_of(&SITE.replace("kind: vxlan,", "kind: vxlan, dscp: 10,"));
     assert_eq!(class(&mut fixed, &marked(4, 46)), 10 << 2);
@@ -160,7 +160,7 @@ fn the_dscp_is_fixed_or_that_of_the_inner_packet_and_ecn_stays_zero() {
     );
     let raw = marked(4, 46).tag(7);
     assert_eq!(copy_to(&mut copied, "vm4", &raw, 2)[15], 46 << 2, "behind a tag that stays");
-    // Over IPv6 it lies across two octets.
+    // In IPv6 the traffic class spans two bytes.
     let text = SITE
         .replace("kind: vxlan,", "kind: vxlan, dscp: copy, ipVersion: ipv6,")
         .replace("vtep: 192.0.2.3", "vtep: \"2001:db8::3\"");
@@ -170,7 +170,7 @@ fn the_dscp_is_fixed_or_that_of_the_inner_packet_and_ecn_stays_zero() {
 }
 
 #[test]
-fn rfc_6040_normal_mode_copies_every_ecn_field_and_the_ttl_is_the_zones() {
+fn rfc_6040_normal_mode_copies_ecn_and_ttl_follows_zone() {
     let site = SITE.replace("kind: vxlan,", "kind: vxlan, dscp: 10, ecn: true, ttl: 7,");
     let mut w = world_of(&site);
     for ecn in 0..4 {
@@ -184,12 +184,12 @@ fn rfc_6040_normal_mode_copies_every_ecn_field_and_the_ttl_is_the_zones() {
 }
 
 #[test]
-fn a_link_on_a_vlan_tags_what_leaves_by_it() {
+fn underlay_vlan_link_tags_outgoing_packets() {
     let text = SITE.replace("{interface: up0, addresses", "{interface: up0, vlan: 40, addresses");
     let mut w = world_of(&text);
     teach_tagged(&mut w);
-    let outer = only_copy(&w.send("eth1", &frame("S", "B").urgent_tag(10)));
-    // Its own tag, of priority 0, whatever the inner frame had.
+    let outer = only_copy(&w.send("eth1", &frame("S", "B").tag_with_pcp(10)));
+    // The link's tag has priority 0, whatever the inner frame's priority.
     assert_eq!(outer[..18], hex("080000000002 060000000005 81000028 0800"));
     assert_eq!(outer[54..], frame("S", "B").bytes);
 }
@@ -200,7 +200,7 @@ fn teach_tagged(w: &mut World) {
 }
 
 #[test]
-fn rule_60_a_frame_that_lost_a_tag_is_padded_before_it_is_wrapped() {
+fn rule_60_popped_frame_is_padded_before_encapsulation() {
     let mut w = world();
     teach(&mut w, "192.0.2.2", 5001, "B");
     let wrapped =
@@ -210,11 +210,11 @@ fn rule_60_a_frame_that_lost_a_tag_is_padded_before_it_is_wrapped() {
     let inner = wrapped(&mut w, "eth1", &frame("S", "B").tag(10).cut(65));
     assert_eq!(inner.len(), 61);
     assert_eq!(wrapped(&mut w, "vm1", &frame("A", "B").tag(0).cut(40)).len(), 60);
-    // One that came without is as short as it came.
+    // A frame that arrived untagged is not padded.
     assert_eq!(wrapped(&mut w, "vm1", &frame("A", "B").cut(20)).len(), 20);
 }
 
-/// Host `h` with two links, and `o2` and `o3` behind three routers of them.
+/// Host `h` with two links, and `o2` and `o3` behind three routers on them.
 fn routed() -> String {
     SITE.replace("vtep: [192.0.2.2, \"2001:db8::2\"]", "vtep: 203.0.113.2")
         .replace("vtep: 192.0.2.3", "vtep: 203.0.113.3")
@@ -226,7 +226,7 @@ fn routed() -> String {
 }
 
 /// The next hop that each of many flows to `B` behind `o2` takes, by its hash.
-fn ways(w: &mut World) -> BTreeMap<u16, u8> {
+fn next_hops_by_hash(w: &mut World) -> BTreeMap<u16, u8> {
     teach_routed(w);
     let flow = |number: u16| {
         let mut f = frame("A", "B");
@@ -246,19 +246,19 @@ fn teach_routed(w: &mut World) {
 }
 
 #[test]
-fn ecmp_flows_are_spread_and_pass_over_a_next_hop_that_is_unresolved() {
+fn ecmp_spreads_flows_and_skips_unresolved_next_hops() {
     let mut w = world_of(&routed());
     w.resolve("198.51.100.254", Some(mac("08:00:00:00:00:64")));
     let hops = [253, 0x64, 254];
     let picked = |hash: u16| (usize::from(hash) * 3) >> 16;
-    let all = ways(&mut w);
+    let all = next_hops_by_hash(&mut w);
     assert!(all.iter().all(|(hash, hop)| *hop == hops[picked(*hash)]), "{all:?}");
     assert_eq!(all.values().collect::<BTreeSet<_>>().len(), 3, "every way is taken");
-    // The flows of the missing one go to the one behind it; the others stay where they are.
+    // The flows of an unresolved next hop move to the following one; the others stay.
     for missing in 0..3 {
         let next_hop = ["192.0.2.253", "198.51.100.254", "192.0.2.254"][missing];
         w.resolve(next_hop, None);
-        for (hash, hop) in ways(&mut w) {
+        for (hash, hop) in next_hops_by_hash(&mut w) {
             let at = picked(hash);
             let expected = if at == missing { hops[(at + 1) % 3] } else { hops[at] };
             assert_eq!(hop, expected, "{hash}");
@@ -272,7 +272,7 @@ fn ecmp_flows_are_spread_and_pass_over_a_next_hop_that_is_unresolved() {
         &mut w,
         &[
             ("vm1", frame("A", "B"), "drop neighbor_unresolved"),
-            // A flood to two hosts: both refused, the rest sent.
+            // A flood is refused for the two unreachable hosts, and sent to the rest.
             (
                 "vm1",
                 frame("A", "*"),
@@ -283,7 +283,7 @@ fn ecmp_flows_are_spread_and_pass_over_a_next_hop_that_is_unresolved() {
 }
 
 #[test]
-fn the_way_by_a_link_on_a_vlan_has_its_tag_and_the_address_of_its_interface() {
+fn path_over_vlan_link_uses_its_tag_and_source_mac() {
     let mut w = world_of(&routed());
     w.resolve("198.51.100.254", Some(mac("08:00:00:00:00:64")));
     w.resolve("192.0.2.253", None);
@@ -302,17 +302,17 @@ fn with_view(w: &mut World, change: impl FnOnce(&mut HostView)) {
 }
 
 #[test]
-fn c2_links_without_carrier_are_no_way_and_the_next_route_is_taken() {
+fn c2_link_down_falls_back_to_next_route() {
     let down = bridge_model::compile::Link::Down;
     let text = routed()
         .replace("192.0.2.254]}]", "192.0.2.254]}, {to: 203.0.113.2/32, via: [198.51.100.253]}]");
     let mut w = world_of(&text);
     w.resolve("198.51.100.253", Some(mac("08:00:00:00:00:63")));
     w.resolve("198.51.100.254", Some(mac("08:00:00:00:00:64")));
-    let all = ways(&mut w);
+    let all = next_hops_by_hash(&mut w);
     assert!(all.values().all(|hop| *hop == 0x63), "the longest prefix");
     with_view(&mut w, |view| view.interfaces[6].link = down);
-    let hops: BTreeSet<u8> = ways(&mut w).into_values().collect();
+    let hops: BTreeSet<u8> = next_hops_by_hash(&mut w).into_values().collect();
     assert_eq!(hops, BTreeSet::from([253, 254]), "the shorter one, without its way over that link");
     with_view(&mut w, |view| view.interfaces[5].link = down);
     let refused = "eth1[10] vm2[] !@leaf:tunnel_no_route !@o2:tunnel_no_route !@o3:tunnel_no_route";
@@ -320,7 +320,7 @@ fn c2_links_without_carrier_are_no_way_and_the_next_route_is_taken() {
 }
 
 #[test]
-fn c2_of_two_links_that_hold_an_address_the_one_with_the_longer_prefix_is_taken() {
+fn c2_link_with_longer_prefix_wins() {
     let link = "{interface: up1, addresses: [192.0.2.10/29]}";
     for (links, order) in [(format!("{link}, {{interface: up0"), "first"), (String::new(), "last")]
     {
@@ -339,7 +339,7 @@ fn c2_of_two_links_that_hold_an_address_the_one_with_the_longer_prefix_is_taken(
 }
 
 #[test]
-fn a_peer_without_any_way_is_told_apart_from_one_that_is_silent() {
+fn no_route_and_unresolved_neighbor_have_distinct_drop_reasons() {
     let text = SITE.replace("vtep: 192.0.2.3", "vtep: 203.0.113.3");
     let mut w = world_of(&text);
     w.resolve("192.0.2.2", None);
@@ -350,12 +350,12 @@ fn a_peer_without_any_way_is_told_apart_from_one_that_is_silent() {
     );
     teach(&mut w, "192.0.2.2", 5001, "B");
     assert_eq!(shown(&mut w, "vm1", &frame("A", "B")), "drop neighbor_unresolved");
-    // Nothing is queued: with the answer, the next frame goes.
+    // No frame is queued: once the neighbour resolves, the next frame is sent.
     w.resolve("192.0.2.2", Some(neighbor(2)));
     assert_eq!(shown(&mut w, "vm1", &frame("A", "B")), "up0[]>192.0.2.2/5001");
 }
 
-fn told(w: &World) -> Vec<u16> {
+fn too_big_mtus(w: &World) -> Vec<u16> {
     let mtu = |notice: &Notice| match notice {
         Notice::TooBig { mtu } => *mtu,
         Notice::Copied(reason) => panic!("{reason}"),
@@ -364,60 +364,60 @@ fn told(w: &World) -> Vec<u16> {
 }
 
 #[test]
-fn the_mtu_of_every_way_bounds_the_frame_and_the_sender_is_told() {
-    // 1500 less IPv4, UDP, VXLAN: 1464 octets, a packet of 1450.
+fn frame_over_tunnel_mtu_is_dropped_with_too_big_notice() {
+    // An MTU of 1500 less IPv4, UDP and VXLAN leaves a frame of 1464 bytes, or a packet of 1450.
     let mut w = world();
     teach(&mut w, "192.0.2.2", 5001, "B");
     let sent = w.send("vm1", &frame("A", "B").grown(1464));
     assert_eq!(only_copy(&sent).len(), 14 + 1500);
-    assert!(told(&w).is_empty());
+    assert!(too_big_mtus(&w).is_empty());
     let sent = w.send("vm1", &frame("A", "B").grown(1465));
     assert_eq!(sent, Outcome::Dropped(DropReason::MtuExceeded));
-    assert_eq!(told(&w), [1450]);
-    // That was said once.
+    assert_eq!(too_big_mtus(&w), [1450]);
+    // The notice is not repeated for the next frame.
     w.send("vm1", &frame("A", "B").cut(13));
-    assert!(told(&w).is_empty());
-    // The tag that came off does not count; one that stays does.
+    assert!(too_big_mtus(&w).is_empty());
+    // A popped tag does not count against the MTU; a payload tag does.
     assert_eq!(w.send("eth1", &frame("S", "B").tag(10).grown(1468)).copies().len(), 1);
     w.send("eth1", &frame("S", "B").tag(10).grown(1469));
-    assert_eq!(told(&w), [1450]);
+    assert_eq!(too_big_mtus(&w), [1450]);
     w.send("eth1", &frame("S", "B").tag(7).tag(10).grown(1469));
-    assert_eq!(told(&w), [1446]);
-    // Each copy on its own, and of a group nobody is told.
+    assert_eq!(too_big_mtus(&w), [1446]);
+    // Each copy is checked separately, and multicast raises no notice.
     let long = frame("A", "*").grown(1465);
     let text = "eth1[10] vm2[] !@leaf:mtu_exceeded !@o2:mtu_exceeded !@o3:mtu_exceeded";
     assert_eq!(shown(&mut w, "vm1", &long), text);
-    assert!(told(&w).is_empty());
-    // Nor about a station that nobody knows: it may have got the copy that did leave.
+    assert!(too_big_mtus(&w).is_empty());
+    // Unknown unicast raises no notice either: the destination may have got a copy that did leave.
     assert_eq!(shown(&mut w, "vm1", &frame("A", "X").grown(1465)), text);
-    assert!(told(&w).is_empty());
+    assert!(too_big_mtus(&w).is_empty());
 }
 
 #[test]
-fn the_mtu_is_the_least_of_all_ways_and_of_what_was_probed() {
+fn tunnel_mtu_is_minimum_of_paths_and_probed_mtu() {
     let mut w = world_of(&routed());
     with_view(&mut w, |view| view.interfaces[6].mtu = 1400);
     w.resolve("198.51.100.254", Some(mac("08:00:00:00:00:64")));
     teach_routed(&mut w);
     w.send("vm1", &frame("A", "B").grown(1365));
-    assert_eq!(told(&w), [1350]);
+    assert_eq!(too_big_mtus(&w), [1350]);
     assert_eq!(w.send("vm1", &frame("A", "B").grown(1364)).copies().len(), 1);
     with_view(&mut w, |view| {
         view.path_mtus.insert(crate::world::name("o2"), 1300);
         view.path_mtus.insert(crate::world::name("leaf"), 9000);
     });
     w.send("vm1", &frame("A", "B").grown(1265));
-    assert_eq!(told(&w), [1250]);
-    // A probe makes no way wider than its link.
+    assert_eq!(too_big_mtus(&w), [1250]);
+    // A probed path MTU cannot exceed the link MTU.
     teach_routed(&mut w);
     w.send("vm1", &frame("A", "X").grown(1465));
-    assert!(told(&w).is_empty());
+    assert!(too_big_mtus(&w).is_empty());
 }
 
 #[test]
-fn over_ipv6_and_gre_the_overhead_is_their_own() {
+fn mtu_overhead_depends_on_ip_version_and_encapsulation() {
     let mut w = world_of(&mixed());
-    let mut refused = |octets| match w.send("vm3", &frame("A", "X").grown(octets)) {
+    let mut refused = |len| match w.send("vm3", &frame("A", "X").grown(len)) {
         Outcome::Sent { refused, .. } => refused.len(),
         other => panic!("{other:?}"),
     };
@@ -429,7 +429,7 @@ fn over_ipv6_and_gre_the_overhead_is_their_own() {
 }
 
 #[test]
-fn a_local_port_that_is_too_narrow_tells_the_sender_too() {
+fn frame_over_local_port_mtu_raises_too_big_notice() {
     let mut w = world();
     with_view(&mut w, |view| view.interfaces[1].mtu = 1000);
     check(
@@ -442,9 +442,9 @@ fn a_local_port_that_is_too_narrow_tells_the_sender_too() {
     );
     let long = frame("B", "A").grown(1015);
     assert_eq!(shown(&mut w, "vm2", &long), "drop mtu_exceeded");
-    assert_eq!(told(&w), [1000]);
+    assert_eq!(too_big_mtus(&w), [1000]);
     assert_eq!(shown(&mut w, "up0", &vxlan("192.0.2.2", 5001, &long)), "drop mtu_exceeded");
-    assert_eq!(told(&w), [1000]);
+    assert_eq!(too_big_mtus(&w), [1000]);
     assert_eq!(shown(&mut w, "vm2", &frame("B", "A").grown(1014)), "vm1[]");
-    assert!(told(&w).is_empty());
+    assert!(too_big_mtus(&w).is_empty());
 }

@@ -1,6 +1,6 @@
-//! Several hosts at once, joined by a fabric that delivers every tunnel packet: what section 6 says of
-//! the whole. One overlay broadcast appears once on each physical segment, one physical broadcast once at
-//! each overlay port, no frame returns to its segment, and a station that was heard gets one copy.
+//! Multi-host tests of section 6, over an underlay that delivers every tunnel packet. An overlay broadcast appears once
+//! on each physical segment, and a physical broadcast once at each overlay port. No frame returns to its segment, and a
+//! learned MAC gets one copy.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -16,27 +16,27 @@ const INTERFACES: [&str; 6] = ["up0", "e0", "e1", "v0", "v1", "v2"];
 const VIDS: [u16; 2] = [10, 20];
 const BRIDGES: [&str; 2] = ["web", "db"];
 
-/// A site in the making, host by host.
+/// A generated description of a multi-host site.
 #[derive(Clone, Debug)]
 struct Plan {
     zone: String,
-    /// The hosts with links share one aggregation; otherwise each trunk stands for itself.
+    /// Whether the hosts with links share one MLAG, rather than having separate trunks.
     is_mlag: bool,
-    /// Of each VID, the bridge that it leads into.
+    /// The bridge that each VID is linked to.
     links: [Option<usize>; 2],
     hosts: Vec<HostPlan>,
 }
 
 #[derive(Clone, Debug)]
 struct HostPlan {
-    /// Of two trunks, the VIDs that they carry. With an aggregation, the first says whether the host has a
-    /// link of it, which carries all.
+    /// The VIDs of each of two trunks. With an MLAG, a non-empty first list gives the host a LAG member, which carries
+    /// all VIDs.
     trunks: [Vec<u16>; 2],
-    /// Of three access ports, the bridge.
+    /// The bridge of each of three access ports.
     ports: [Option<usize>; 3],
 }
 
-/// Where a station can be.
+/// A location of an end host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Location {
     /// At an interface of a host.
@@ -123,13 +123,13 @@ gatewayBridges: [{{name: gw, mode: {mode}}}]
         )
     }
 
-    /// The hosts with a link of the aggregation.
+    /// The hosts with a member in the MLAG.
     fn sharing(&self) -> impl Iterator<Item = usize> {
         let has_link = |host: &HostPlan| !host.trunks[0].is_empty();
         self.hosts.iter().enumerate().filter(move |(_, host)| has_link(host)).map(|(host, _)| host)
     }
 
-    /// Where stations of a bridge can be.
+    /// The possible locations of a bridge's end hosts.
     fn locations(&self, bridge: usize) -> BTreeSet<Location> {
         let mut locations = BTreeSet::new();
         for (host, plan) in self.hosts.iter().enumerate() {
@@ -161,8 +161,8 @@ struct Fabric {
 }
 
 fn own(host: usize, interface: usize) -> MacAddr {
-    let octet = |number: usize| u8::try_from(number).unwrap();
-    MacAddr::new([6, 0, 0, 0, octet(host), octet(interface)])
+    let byte = |number: usize| u8::try_from(number).unwrap();
+    MacAddr::new([6, 0, 0, 0, byte(host), byte(interface)])
 }
 
 impl Fabric {
@@ -190,8 +190,8 @@ impl Fabric {
         Self { hosts: hosts.collect(), plan }
     }
 
-    /// A station writes; where copies of its frame come to light, and how often. What is flooded on a
-    /// physical segment reaches every trunk there, or one link of the aggregation.
+    /// Sends a frame from a location, and counts the copies delivered at each location. A frame on a physical segment
+    /// reaches every trunk there, or one member of the MLAG.
     fn send(&mut self, from: Location, sent: &Frame) -> BTreeMap<Location, usize> {
         let mut queue = VecDeque::new();
         match from {
@@ -200,7 +200,7 @@ impl Fabric {
             }
             Location::Segment(vid) if self.plan.is_mlag => {
                 let links: Vec<usize> = self.plan.sharing().collect();
-                let flow = sent.bytes[..12].iter().map(|octet| usize::from(*octet)).sum::<usize>();
+                let flow = sent.bytes[..12].iter().map(|byte| usize::from(*byte)).sum::<usize>();
                 queue.push_back((links[flow % links.len()], 1, sent.clone().tag(vid).bytes));
             }
             Location::Segment(vid) => {
@@ -245,30 +245,30 @@ impl Fabric {
     }
 }
 
-/// What a station does.
+/// An action of an end host.
 #[derive(Clone, Copy, Debug)]
 enum Act {
-    /// Goes to a place of its bridge, and says so to all.
+    /// Move to a location of the bridge, and send a broadcast.
     Move(usize),
-    /// Writes to another station, heard of or not.
+    /// Send to another end host, whether learned or not.
     Write(usize),
 }
 
-const STATIONS: [&str; 5] = ["A", "B", "C", "D", "E"];
+const END_HOSTS: [&str; 5] = ["A", "B", "C", "D", "E"];
 
 fn act() -> impl Strategy<Value = (usize, Act)> {
     let act = prop_oneof![
         2 => (0..100_usize).prop_map(Act::Move),
-        3 => (0..STATIONS.len()).prop_map(Act::Write),
+        3 => (0..END_HOSTS.len()).prop_map(Act::Write),
     ];
-    (0..STATIONS.len(), act)
+    (0..END_HOSTS.len(), act)
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn section_6_every_place_gets_a_flood_once_and_a_known_station_gets_its_frames_once(
+    fn section_6_floods_and_unicast_are_delivered_exactly_once(
         plan in plan(),
         bridge in 0..2_usize,
         acts in prop::collection::vec(act(), 1..30),
@@ -276,8 +276,8 @@ proptest! {
         let locations = plan.locations(bridge);
         prop_assume!(!locations.is_empty());
         let mut fabric = Fabric::new(plan);
-        let mut heard: BTreeMap<usize, Location> = BTreeMap::new();
-        for (station, act) in acts {
+        let mut learned: BTreeMap<usize, Location> = BTreeMap::new();
+        for (end_host, act) in acts {
             let to_all = |from: Location| {
                 let others = locations.iter().filter(|location| **location != from);
                 others.map(|location| (*location, 1)).collect::<BTreeMap<_, _>>()
@@ -285,26 +285,26 @@ proptest! {
             let (from, destination, expected) = match act {
                 Act::Move(to) => {
                     let from = *locations.iter().nth(to % locations.len()).unwrap();
-                    heard.insert(station, from);
+                    learned.insert(end_host, from);
                     (from, "*", to_all(from))
                 }
                 Act::Write(to) => {
-                    let Some(&from) = heard.get(&station) else { continue };
-                    let expected = match heard.get(&to) {
+                    let Some(&from) = learned.get(&end_host) else { continue };
+                    let expected = match learned.get(&to) {
                         Some(there) if *there == from => BTreeMap::new(),
                         Some(there) => BTreeMap::from([(*there, 1)]),
                         None => to_all(from),
                     };
-                    (from, STATIONS[to], expected)
+                    (from, END_HOSTS[to], expected)
                 }
             };
-            let sent = frame(STATIONS[station], destination);
+            let sent = frame(END_HOSTS[end_host], destination);
             prop_assert_eq!(
                 fabric.send(from, &sent),
                 expected,
                 "{} {:?} at {:?}, to {}",
-                STATIONS[station],
-                mac(STATIONS[station]),
+                END_HOSTS[end_host],
+                mac(END_HOSTS[end_host]),
                 from,
                 destination
             );

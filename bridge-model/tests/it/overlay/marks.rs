@@ -1,4 +1,4 @@
-//! What hosts tell each other beside the VNI: the segment that a frame came from (rules F6 and F8).
+//! Tests of the mark beside the VNI, which names the segment that a frame came from (rules F6 and F8).
 
 use bridge_model::compile::Link;
 use bridge_model::election::forwarder;
@@ -7,8 +7,7 @@ use bridge_model::types::VlanId;
 use super::{gre, sent_by, vxlan, world_of};
 use crate::world::{Frame, World, check, frame, name};
 
-/// VLAN 10 and, joined to it, VLAN 20 lead into `web`. Trunks for both are on `h` and on `o2`, which by
-/// their names forward one each.
+/// VLANs 10 and 20 are both linked to `web`. `h` and `o2` each have a trunk, whose allowed VIDs the tests fill in.
 const SITE: &str = "
 hosts:
 - {name: h, vtep: 192.0.2.1, underlay: [{interface: up0, addresses: [192.0.2.1/24]}]}
@@ -33,16 +32,16 @@ fn site(here: &str, there: &str) -> World {
     world_of(&SITE.replace("OURS", here).replace("OTHERS", there))
 }
 
-/// A frame in a tunnel from a host that says which segment it came from.
+/// A tunnelled frame from a host, with a segment mark.
 fn marked(from: &str, segment: u8, inner: &Frame) -> Frame {
     let mut frame = vxlan(from, 5001, inner);
-    // Ethernet 14, IPv4 20, UDP 8, and the last octet of VXLAN.
+    // Ethernet 14, IPv4 20, UDP 8, and the last byte of VXLAN.
     frame.bytes[14 + 20 + 8 + 7] = segment;
     frame
 }
 
 #[test]
-fn hosts_are_told_the_segment_of_a_frame_and_nobody_else_is() {
+fn segment_mark_is_sent_to_hosts_but_not_external_vteps() {
     let mut w = site("10, 20", "30");
     let marks = |w: &mut World, interface: &str, frame: &Frame| -> Vec<(u8, u8)> {
         let outcome = w.send(interface, frame);
@@ -52,13 +51,13 @@ fn hosts_are_told_the_segment_of_a_frame_and_nobody_else_is() {
     assert_eq!(marks(&mut w, "eth1", &frame("S", "*").tag(10)), [(3, 0x81), (9, 0)]);
     assert_eq!(marks(&mut w, "eth1", &frame("T", "*").tag(20)), [(3, 0x82), (9, 0)]);
     assert_eq!(marks(&mut w, "vm1", &frame("A", "*")), [(3, 0x80), (9, 0)]);
-    // What one host alone gets is not flooded.
+    // Known unicast does not have the flooded bit.
     check(&mut w, &[("up0", vxlan("192.0.2.3", 5001, &frame("C", "A")), "vm1[]")]);
     assert_eq!(marks(&mut w, "eth1", &frame("T", "C").tag(20)), [(3, 2)]);
 }
 
 #[test]
-fn f8_what_another_host_took_from_our_segment_does_not_return_to_it() {
+fn f8_marked_frame_never_returns_to_its_segment() {
     let mut w = site("10, 20", "30");
     // As after a takeover: o2 sent it while it still forwarded VLAN 10.
     check(&mut w, &[("up0", marked("192.0.2.3", 1, &frame("S", "*")), "eth1[20] vm1[]")]);
@@ -69,11 +68,11 @@ fn f8_what_another_host_took_from_our_segment_does_not_return_to_it() {
             ("vm1", frame("A", "S"), "eth1[10]"),
             ("up0", marked("192.0.2.3", 1, &frame("T", "S")), "drop hairpin"),
             ("up0", marked("192.0.2.3", 2, &frame("U", "S")), "eth1[10]"),
-            // It is still from a tunnel.
+            // Split horizon between tunnels still applies.
             ("up0", marked("192.0.2.3", 1, &frame("T", "A")), "vm1[]"),
             ("up0", vxlan("192.0.2.9", 5001, &frame("L", "*")), "eth1[10] eth1[20] vm1[]"),
             ("up0", marked("192.0.2.3", 1, &frame("T", "L")), "drop split_horizon"),
-            // A foreign endpoint means nothing by it, and neither does a number that no link has.
+            // The mark is ignored from an external VTEP, or if no VLAN link has that ID.
             ("up0", marked("192.0.2.9", 1, &frame("L", "*")), "eth1[10] eth1[20] vm1[]"),
             ("up0", marked("192.0.2.3", 9, &frame("B", "*")), "eth1[10] eth1[20] vm1[]"),
         ],
@@ -81,7 +80,7 @@ fn f8_what_another_host_took_from_our_segment_does_not_return_to_it() {
 }
 
 #[test]
-fn a_segment_is_one_place_whichever_host_speaks_for_it() {
+fn segment_is_one_bridge_port_whichever_host_forwards_it() {
     let mut w = site("20", "10");
     check(&mut w, &[("up0", marked("192.0.2.2", 1, &frame("S", "*")), "eth1[20] vm1[]")]);
     assert_eq!(w.learned(), ["web:S@@o2"]);
@@ -98,7 +97,7 @@ fn a_segment_is_one_place_whichever_host_speaks_for_it() {
             ),
         ],
     );
-    // Who has taken over is found before anybody says that it has.
+    // A new DF is learned from its marked frames before the takeover is announced.
     check(
         &mut w,
         &[
@@ -107,7 +106,7 @@ fn a_segment_is_one_place_whichever_host_speaks_for_it() {
             ("up0", marked("192.0.2.2", 1, &frame("S", "*")), "eth1[20] vm1[]"),
         ],
     );
-    // The segment is forwarded here from now on, and its stations are where it is.
+    // Once this host forwards the segment, its MACs move to the local trunk.
     let view = w.view.clone();
     let site = SITE.replace("OURS", "10, 20").replace("OTHERS", "30");
     w.reconfigure(crate::world::topology(&site), view);
@@ -116,7 +115,7 @@ fn a_segment_is_one_place_whichever_host_speaks_for_it() {
 }
 
 #[test]
-fn in_gre_the_segment_is_the_upper_octet_of_the_key() {
+fn gre_carries_segment_mark_in_top_byte_of_key() {
     let text = SITE.replace("OURS", "10, 20").replace("OTHERS", "30");
     let mut w = world_of(&text.replace("kind: vxlan", "kind: gre"));
     check(&mut w, &[("up0", gre("192.0.2.3", 0x0200_1389, &frame("S", "*")), "eth1[10] vm1[]")]);
@@ -127,8 +126,8 @@ fn in_gre_the_segment_is_the_upper_octet_of_the_key() {
 }
 
 #[test]
-fn case_66_a_host_whose_trunk_has_failed_passes_on_once_what_it_alone_was_sent() {
-    // By this name the trunk of o2 wins VLAN 10, and ours stands by.
+fn case_66_host_with_failed_trunk_redirects_unicast_once() {
+    // Pick a name with which the trunk of o2 wins VLAN 10, so the local one stands by.
     let names = ('a'..='z').filter(|letter| *letter != 't').map(|letter| name(&letter.to_string()));
     let vid = VlanId::new(10).unwrap();
     let mut names = names.filter(|theirs| forwarder(vid, [&name("t"), theirs]) == Some(theirs));
@@ -150,7 +149,7 @@ fn case_66_a_host_whose_trunk_has_failed_passes_on_once_what_it_alone_was_sent()
         &[
             ("up0", marked("192.0.2.3", 0x7f, &to("C")), "drop split_horizon"),
             ("up0", marked("192.0.2.3", 9, &to("C")), "drop split_horizon"),
-            // Flooded, or perhaps so: o2 has a copy of its own.
+            // A frame that was or may have been flooded is not redirected: o2 has its own copy.
             ("up0", vxlan("192.0.2.9", 5001, &to("L")), "drop split_horizon"),
             ("up0", marked("192.0.2.3", 0x80, &to("C")), "drop split_horizon"),
             ("up0", vxlan("192.0.2.2", 5001, &to("B")), "drop split_horizon"),
@@ -160,7 +159,7 @@ fn case_66_a_host_whose_trunk_has_failed_passes_on_once_what_it_alone_was_sent()
 }
 
 #[test]
-fn a_redirected_frame_says_nothing_of_where_its_source_is() {
+fn redirected_frame_source_is_not_learned() {
     let mut w = site("10, 20", "30");
     w.send("eth1", &frame("S", "*").tag(10));
     w.send("up0", &vxlan("192.0.2.9", 5001, &frame("L", "*")));

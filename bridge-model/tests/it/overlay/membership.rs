@@ -1,9 +1,9 @@
-//! Who takes part in a bridge: peers, their addresses, and the right to forward across hosts.
+//! Tests of a bridge's peers, their addresses, and DF election across hosts.
 
 use super::{SITE, sent_by, shown, vxlan, world_of};
 use crate::world::{World, check, frame, name};
 
-/// To whom a broadcast of `A` on `vm1` goes in tunnels.
+/// The tunnel destinations of a broadcast from `A` on `vm1`.
 fn flooded_to(site: &str) -> Vec<String> {
     let mut w = world_of(site);
     let text = shown(&mut w, "vm1", &frame("A", "*"));
@@ -12,7 +12,7 @@ fn flooded_to(site: &str) -> Vec<String> {
 }
 
 #[test]
-fn c3_a_host_takes_part_by_a_port_that_is_bound_and_up_and_a_tunnel_by_its_list() {
+fn c3_floods_reach_hosts_with_active_ports_and_listed_vteps() {
     let all = ["192.0.2.2/5001", "192.0.2.3/5001", "192.0.2.9/5001"];
     assert_eq!(flooded_to(SITE), all);
     let down =
@@ -25,13 +25,13 @@ fn c3_a_host_takes_part_by_a_port_that_is_bound_and_up_and_a_tunnel_by_its_list(
     // One of two ports is enough.
     let one = SITE.replace("host: o2, interface: vm1}", "host: o2, interface: vm1, admin: down}");
     assert_eq!(flooded_to(&one), all);
-    // Without a number there is no way to name the bridge on the wire.
+    // A bridge without a VNI is not tunnelled.
     let numberless = SITE.replace("{name: web, vni: 5001}", "{name: web}").replace("[web]", "[db]");
     assert!(flooded_to(&numberless).is_empty());
 }
 
 #[test]
-fn c1_only_hosts_of_a_common_zone_are_peers_and_one_address_family_joins_two_hosts() {
+fn c1_peers_need_common_zone_and_use_one_ip_version() {
     let apart = SITE.replace("hosts: [h, o2, o3]", "hosts: [h, o3]");
     assert_eq!(flooded_to(&apart), ["192.0.2.3/5001", "192.0.2.9/5001"]);
     let outside = SITE.replace("hosts: [h, o2, o3]", "hosts: [o2, o3]");
@@ -41,12 +41,12 @@ fn c1_only_hosts_of_a_common_zone_are_peers_and_one_address_family_joins_two_hos
     assert_eq!(flooded_to(&six), ["192.0.2.2/5001", "2001:db8::3/5001", "192.0.2.9/5001"]);
     let only = six.replace("kind: vxlan,", "kind: vxlan, ipVersion: ipv6,");
     assert_eq!(flooded_to(&only), ["2001:db8::2/5001", "2001:db8::3/5001", "192.0.2.9/5001"]);
-    // A host without IPv6 has no way to such an endpoint.
-    let foreign = SITE
+    // A host without IPv6 cannot reach an IPv6 external VTEP.
+    let external = SITE
         .replace("vtep: [192.0.2.1, \"2001:db8::1\"]", "vtep: 192.0.2.1")
         .replace("remote: 192.0.2.9", "remote: \"2001:db8::9\"")
         .replace("{name: o3, vtep: 192.0.2.3}", "{name: o3, vtep: [192.0.2.3, \"2001:db8::3\"]}");
-    assert_eq!(flooded_to(&foreign), ["192.0.2.2/5001", "192.0.2.3/5001"]);
+    assert_eq!(flooded_to(&external), ["192.0.2.2/5001", "192.0.2.3/5001"]);
 }
 
 #[test]
@@ -60,9 +60,9 @@ fn c3_a_peer_that_is_down_gets_nothing() {
     assert_eq!(sent_by(&w, "up0", &outcome).len(), 1);
 }
 
-/// A gateway bridge of mode `stp-transparent` with a trunk here and one on `o2`, where the one with the
-/// longer list is on the host that is elected.
-fn trees(here: &str, there: &str, more: &str) -> World {
+/// A gateway bridge in mode `stp-transparent` with a trunk here and one on `o2`. The host with the longer allowed list
+/// is elected.
+fn stp_world(here: &str, there: &str, more: &str) -> World {
     let trunk = "name: u, gatewayBridge: gw, host: o2, interface: eth1";
     let text = SITE
         .replace("[{name: gw}]", &format!("[{{name: gw, mode: stp-transparent{more}}}]"))
@@ -72,36 +72,35 @@ fn trees(here: &str, there: &str, more: &str) -> World {
 }
 
 #[test]
-fn c5_where_spanning_tree_decides_one_host_forwards_and_the_others_stand_by() {
+fn c5_stp_transparent_mode_has_one_forwarding_host() {
     check(
-        &mut trees("[10, 11]", "[10]", ""),
+        &mut stp_world("[10, 11]", "[10]", ""),
         &[("vm3", frame("A", "*"), "eth1[10]"), ("eth1", frame("S", "*").tag(10), "vm3[]")],
     );
     check(
-        &mut trees("[10]", "[10, 11]", ""),
+        &mut stp_world("[10]", "[10, 11]", ""),
         &[
             ("vm3", frame("A", "*"), "up0[]>192.0.2.2/5002"),
             ("eth1", frame("S", "*").tag(10), "drop trunk_standby"),
             ("up0", vxlan("192.0.2.2", 5002, &frame("B", "*")), "vm3[]"),
         ],
     );
-    // A VID that meets no bridge here passes from trunk to trunk: on every host without a link, and with one
-    // where another host forwards.
+    // A VID is in transit if it has no link, or if another host is its DF.
     let transit = ", transit: true";
     check(
-        &mut trees("[10, 11]", "[10]", transit),
+        &mut stp_world("[10, 11]", "[10]", transit),
         &[("eth1", frame("S", "*").tag(11), "drop no_destination")],
     );
     check(
-        &mut trees("[10, 11]", "[10, 11, 12]", transit),
+        &mut stp_world("[10, 11]", "[10, 11, 12]", transit),
         &[
             ("eth1", frame("S", "*").tag(11), "drop no_destination"),
             ("eth1", frame("S", "*").tag(10), "drop no_destination"),
         ],
     );
-    // A VID that the elected host does not carry is nobody's.
+    // A VID that the elected host does not carry has no forwarder.
     check(
-        &mut trees("[10]", "[11, 12]", ""),
+        &mut stp_world("[10]", "[11, 12]", ""),
         &[
             ("vm3", frame("A", "*"), "drop no_destination"),
             ("eth1", frame("S", "*").tag(10), "drop trunk_standby"),
@@ -110,7 +109,7 @@ fn c5_where_spanning_tree_decides_one_host_forwards_and_the_others_stand_by() {
 }
 
 #[test]
-fn f8_a_static_mac_on_a_trunk_is_where_its_vlan_is_forwarded() {
+fn f8_static_mac_on_trunk_follows_the_df() {
     for port in ["t", "u"] {
         let with_static = |w: World| {
             let text = bridge_model::site::to_yaml(&w.topology);
@@ -120,7 +119,7 @@ fn f8_a_static_mac_on_a_trunk_is_where_its_vlan_is_forwarded() {
             ))
         };
         check(
-            &mut with_static(trees("[10, 11]", "[10]", "")),
+            &mut with_static(stp_world("[10, 11]", "[10]", "")),
             &[
                 ("vm3", frame("A", "S"), "eth1[10]"),
                 ("eth1", frame("S", "A").tag(10), "vm3[]"),
@@ -128,7 +127,7 @@ fn f8_a_static_mac_on_a_trunk_is_where_its_vlan_is_forwarded() {
             ],
         );
         check(
-            &mut with_static(trees("[10]", "[10, 11]", "")),
+            &mut with_static(stp_world("[10]", "[10, 11]", "")),
             &[
                 ("vm3", frame("A", "S"), "up0[]>192.0.2.2/5002"),
                 ("up0", vxlan("192.0.2.2", 5002, &frame("S", "A")), "vm3[]"),
@@ -139,7 +138,7 @@ fn f8_a_static_mac_on_a_trunk_is_where_its_vlan_is_forwarded() {
 }
 
 #[test]
-fn c5_the_election_looks_at_no_carrier_and_at_no_trunk_that_is_down() {
+fn c5_election_ignores_carrier_and_skips_admin_down_trunks() {
     let text = SITE
         .replace("eth1}]", "eth1}, {name: u, gatewayBridge: gw, host: o2, interface: eth1}]")
         .replace("bridge: web}]", "bridge: db}]");
@@ -147,10 +146,10 @@ fn c5_the_election_looks_at_no_carrier_and_at_no_trunk_that_is_down() {
         text.replace("host: o2, interface: eth1}]", "host: o2, interface: eth1, admin: down}]");
     for vid in 10..20 {
         let vid_of = |text: &str| text.replace("vid: 10", &format!("vid: {vid}"));
-        // Alone among those that are up, this host forwards whatever the name of its trunk.
+        // With the only trunk that is up, this host forwards whatever the trunk's name.
         let mut w = world_of(&vid_of(&down));
         assert_eq!(shown(&mut w, "vm3", &frame("A", "*")), format!("eth1[{vid}]"));
-        // Without carrier it may be elected all the same: no host knows of another's carrier.
+        // A host without carrier may still be elected, because hosts do not know each other's carrier state.
         let mut w = world_of(&vid_of(&text));
         let before = shown(&mut w, "vm3", &frame("A", "*"));
         let mut view = w.view.clone();
@@ -170,7 +169,7 @@ fn c5_the_election_looks_at_no_carrier_and_at_no_trunk_that_is_down() {
 }
 
 #[test]
-fn c4_the_bridge_of_a_trunk_alone_is_here_too() {
+fn c4_bridge_with_only_a_vlan_link_accepts_tunnel_traffic() {
     // No access port of web on this host, only a VLAN of the trunk.
     let text = SITE
         .replace("- {name: p1, bridge: web, host: h, interface: vm1}", "")
@@ -183,7 +182,7 @@ fn c4_the_bridge_of_a_trunk_alone_is_here_too() {
             ("eth1", frame("S", "B").tag(10), "up0[]>192.0.2.2/5001"),
         ],
     );
-    // With its cable out the bridge is still here, and has nobody.
+    // Without carrier the bridge stays on this host, with no local port.
     let mut view = w.view.clone();
     view.interfaces[0].link = bridge_model::compile::Link::Down;
     let topology = w.topology.clone();

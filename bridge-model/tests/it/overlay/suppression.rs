@@ -1,4 +1,4 @@
-//! Suppression: a question for an address that is known is answered where it was asked.
+//! Tests of ARP and ND suppression: requests for known addresses are answered on their ingress port.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -14,22 +14,22 @@ use crate::world::{Frame, World, frame, mac};
 const FLOODED: &str =
     "eth1[10] vm2[] up0[]>192.0.2.2/5001 up0[]>192.0.2.3/5001 up0[]>192.0.2.9/5001";
 
-/// `B` is behind a peer, `C` on `vm2`; both are known by their addresses .2 and .3, and so is `Z`,
-/// whom nobody has heard of.
+/// A world with `B` behind a peer and `C` on `vm2`, at addresses .2 and .3. `Z` has a known address, but its MAC is not
+/// learned.
 fn suppressing() -> World {
     let text =
         SITE.replace("{name: web, vni: 5001}", "{name: web, vni: 5001, neighborSuppression: true}");
     let mut w = world_of(&text);
     teach(&mut w, "192.0.2.2", 5001, "B");
     w.send("vm2", &frame("C", "*"));
-    for (last, station) in [(1, "A"), (2, "B"), (3, "C"), (26, "Z")] {
-        w.know("web", &format!("10.0.0.{last}"), Some((mac(station), false)));
-        w.know("web", &format!("fd00::{last:x}"), Some((mac(station), station == "B")));
+    for (last, end_host) in [(1, "A"), (2, "B"), (3, "C"), (26, "Z")] {
+        w.set_neighbor("web", &format!("10.0.0.{last}"), Some((mac(end_host), false)));
+        w.set_neighbor("web", &format!("fd00::{last:x}"), Some((mac(end_host), end_host == "B")));
     }
     w
 }
 
-/// An ARP message in a frame of 60 octets.
+/// An ARP message in a frame of 60 bytes.
 fn arp(operation: u8, from: (&str, &str), to: &str, target: &str) -> Frame {
     let mut bytes = mac(to).octets().to_vec();
     bytes.extend(mac(from.0).octets());
@@ -82,7 +82,7 @@ fn answer(w: &mut World, interface: &str, f: &Frame) -> Vec<u8> {
 }
 
 #[test]
-fn s1_an_arp_request_for_a_known_address_is_answered_for_the_one_who_has_it() {
+fn s1_arp_request_for_known_address_is_answered() {
     let mut w = suppressing();
     let bytes = answer(&mut w, "vm1", &request("10.0.0.2"));
     let mut expected = hex("020000000041 020000000042 0806 0001 0800 06 04 0002 \
@@ -91,49 +91,49 @@ fn s1_an_arp_request_for_a_known_address_is_answered_for_the_one_who_has_it() {
     assert_eq!(bytes, expected);
     let outcome = w.send("vm1", &request("10.0.0.3"));
     assert_eq!(outcome.consumed(), Some(PuntReason::NeighborSuppressed));
-    // The one who asked was learned.
+    // The requester's MAC was learned.
     assert!(w.learned().contains(&"web:A@p1".to_owned()));
 }
 
 #[test]
-fn s1_a_solicitation_for_a_known_address_is_answered_as_solicited() {
+fn s1_solicitation_for_known_address_gets_solicited_advertisement() {
     let mut w = suppressing();
     // B is known to be a router.
-    for (last, station, flags) in [(2, "B", 0xe0), (3, "C", 0x60)] {
+    for (last, end_host, flags) in [(2, "B", 0xe0), (3, "C", 0x60)] {
         let bytes = answer(&mut w, "vm1", &solicitation(last));
         assert_eq!(bytes[..6], mac("A").octets());
-        assert_eq!(bytes[6..12], mac(station).octets());
+        assert_eq!(bytes[6..12], mac(end_host).octets());
         assert_eq!(bytes[12..22], hex("86dd 60000000 0020 3a ff"));
         assert_eq!(bytes[22..38], format!("fd00::{last}").parse::<Ipv6Addr>().unwrap().octets());
         assert_eq!(bytes[38..54], "fd00::1".parse::<Ipv6Addr>().unwrap().octets());
         assert_eq!((bytes[54], bytes[55], bytes[58]), (136, 0, flags));
         assert_eq!(bytes[62..78], bytes[22..38], "the target");
         assert_eq!(bytes[78..80], [2, 1]);
-        assert_eq!(bytes[80..], mac(station).octets());
+        assert_eq!(bytes[80..], mac(end_host).octets());
         let ends = (addr(&format!("fd00::{last}")), addr("fd00::1"));
         assert_eq!(upper_sum(ends.0, ends.1, 58, &bytes[54..]), 0xffff);
     }
 }
 
 #[test]
-fn s4_a_repeated_question_is_flooded_for_a_minute_or_until_the_entry_is_new() {
-    for (question, address) in [(request("10.0.0.3"), "10.0.0.3"), (solicitation(3), "fd00::3")] {
+fn s4_repeated_request_is_flooded_for_a_minute_or_until_entry_changes() {
+    for (query, address) in [(request("10.0.0.3"), "10.0.0.3"), (solicitation(3), "fd00::3")] {
         let mut w = suppressing();
-        assert_eq!(shown(&mut w, "vm1", &question), "answer vm1");
-        assert_eq!(shown(&mut w, "vm1", &question), FLOODED);
+        assert_eq!(shown(&mut w, "vm1", &query), "answer vm1");
+        assert_eq!(shown(&mut w, "vm1", &query), FLOODED);
         let other = arp(1, ("D", "10.0.0.4"), "*", "10.0.0.3");
         assert_eq!(shown(&mut w, "vm1", &other), "answer vm1", "another asker");
         w.wait(Duration::from_secs(59));
-        assert_eq!(shown(&mut w, "vm1", &question), FLOODED);
+        assert_eq!(shown(&mut w, "vm1", &query), FLOODED);
         w.wait(Duration::from_secs(1));
-        assert_eq!(shown(&mut w, "vm1", &question), "answer vm1");
-        w.know("web", address, Some((mac("B"), false)));
-        assert_eq!(shown(&mut w, "vm1", &question), "answer vm1");
+        assert_eq!(shown(&mut w, "vm1", &query), "answer vm1");
+        w.set_neighbor("web", address, Some((mac("B"), false)));
+        assert_eq!(shown(&mut w, "vm1", &query), "answer vm1");
     }
 }
 
 #[test]
-fn s2_a_question_out_of_the_ordinary_is_left_to_the_owner() {
+fn s2_unusual_arp_and_nd_requests_are_not_suppressed() {
     let mut w = suppressing();
     let (group_mac, group) = ("33:33:ff:00:00:02", "ff02::1:ff00:2");
     let asks =
@@ -159,9 +159,9 @@ fn s2_a_question_out_of_the_ordinary_is_left_to_the_owner() {
 }
 
 #[test]
-fn s1_an_answer_goes_to_a_trunk_with_its_tag_and_the_priority_of_the_question() {
+fn s1_reply_on_trunk_is_tagged_with_request_priority() {
     let mut w = suppressing();
-    let mut asked = request("10.0.0.2").urgent_tag(10);
+    let mut asked = request("10.0.0.2").tag_with_pcp(10);
     asked.bytes[11] = b'S';
     asked.bytes[31] = b'S';
     let bytes = answer(&mut w, "eth1", &asked);
@@ -170,9 +170,9 @@ fn s1_an_answer_goes_to_a_trunk_with_its_tag_and_the_priority_of_the_question() 
 }
 
 #[test]
-fn s2_who_has_to_be_heard_by_all_is_never_suppressed() {
+fn s2_announcements_probes_and_unknown_targets_are_flooded() {
     let mut w = suppressing();
-    let nobody = discovery("33:33:ff:00:00:02", "::", "ff02::1:ff00:2", (135, 0, "fd00::2", ""));
+    let dad_probe = discovery("33:33:ff:00:00:02", "::", "ff02::1:ff00:2", (135, 0, "fd00::2", ""));
     let unsolicited =
         discovery("33:33:00:00:00:01", "fd00::2", "ff02::1", (136, 0x20, "fd00::2", ""));
     let mut rarp = request("10.0.0.2");
@@ -183,7 +183,7 @@ fn s2_who_has_to_be_heard_by_all_is_never_suppressed() {
         (arp(2, ("A", "10.0.0.1"), "*", "10.0.0.2"), "a reply to all"),
         (arp(1, ("A", "0.0.0.0"), "*", "10.0.0.99"), "a probe for an unknown address"),
         (rarp, "RARP"),
-        (nobody, "duplicate address detection"),
+        (dad_probe, "duplicate address detection"),
         (unsolicited, "unsolicited advertisement"),
         (request("10.0.0.99"), "unknown"),
         (solicitation(99), "unknown"),
@@ -192,7 +192,7 @@ fn s2_who_has_to_be_heard_by_all_is_never_suppressed() {
     ] {
         assert_eq!(shown(&mut w, "vm1", &frame), FLOODED, "{why}");
     }
-    // Addressed to one station it is none of our business.
+    // A unicast request is forwarded, not suppressed.
     assert_eq!(
         shown(&mut w, "vm1", &arp(1, ("A", "10.0.0.1"), "B", "10.0.0.2")),
         "up0[]>192.0.2.2/5001"
@@ -211,10 +211,10 @@ fn s2_a_solicitation_that_its_target_would_discard_is_not_answered() {
 }
 
 #[test]
-fn s3_only_where_the_bridge_wants_it_and_not_out_of_a_tunnel_and_not_behind_the_same_port() {
+fn s3_no_suppression_if_disabled_tunnelled_or_owner_on_same_port() {
     let mut w = suppressing();
     let from_c = arp(1, ("D", "10.0.0.4"), "*", "10.0.0.3");
-    // C is on that very port, and hears the question itself.
+    // C is on the ingress port, and receives the request itself.
     assert_eq!(
         shown(&mut w, "vm2", &from_c),
         "eth1[10] vm1[] up0[]>192.0.2.2/5001 up0[]>192.0.2.3/5001 up0[]>192.0.2.9/5001"
@@ -223,15 +223,15 @@ fn s3_only_where_the_bridge_wants_it_and_not_out_of_a_tunnel_and_not_behind_the_
     assert_eq!(shown(&mut w, "up0", &inner), "eth1[10] vm1[] vm2[]");
     let mut off = world_of(SITE);
     teach(&mut off, "192.0.2.2", 5001, "B");
-    off.know("web", "10.0.0.2", Some((mac("B"), false)));
+    off.set_neighbor("web", "10.0.0.2", Some((mac("B"), false)));
     assert_eq!(shown(&mut off, "vm1", &request("10.0.0.2")), FLOODED);
-    // What is forgotten is asked for again.
-    w.know("web", "10.0.0.2", None);
+    // Requests for a forgotten address are flooded again.
+    w.set_neighbor("web", "10.0.0.2", None);
     assert_eq!(shown(&mut w, "vm1", &request("10.0.0.2")), FLOODED);
 }
 
 #[test]
-fn s3_an_owner_behind_another_trunk_of_the_same_vlan_answers_for_itself() {
+fn s3_no_suppression_if_owner_is_in_same_vlan_on_another_trunk() {
     let mut w = world_of(
         "
 hosts: [{name: h}]
@@ -245,21 +245,21 @@ accessPorts: [{name: p1, bridge: web, host: h, interface: vm1}]
 ",
     );
     w.send("vm2", &frame("C", "*").tag(10));
-    w.know("web", "10.0.0.3", Some((mac("C"), false)));
+    w.set_neighbor("web", "10.0.0.3", Some((mac("C"), false)));
     assert_eq!(shown(&mut w, "eth1", &request("10.0.0.3").tag(10)), "vm1[]");
     assert_eq!(shown(&mut w, "vm1", &request("10.0.0.3")), "answer vm1");
 }
 
 #[test]
-fn s3_a_station_is_never_told_its_own_address_wherever_it_is_believed_to_be() {
-    // The port is full with D, so A stays where it was learned: behind the peer.
+fn s3_request_for_own_address_is_never_answered() {
+    // D fills the port's MAC limit, so A stays learned behind the peer.
     let text = SITE
         .replace("{name: web, vni: 5001}", "{name: web, vni: 5001, neighborSuppression: true}")
         .replace("host: h, interface: vm1}", "host: h, interface: vm1, macLimit: 1}");
     let mut w = world_of(&text);
     teach(&mut w, "192.0.2.2", 5001, "A");
     w.send("vm1", &frame("D", "*"));
-    w.know("web", "10.0.0.1", Some((mac("A"), false)));
+    w.set_neighbor("web", "10.0.0.1", Some((mac("A"), false)));
     let own = arp(1, ("A", "10.0.0.9"), "*", "10.0.0.1");
     assert_eq!(shown(&mut w, "vm1", &own), FLOODED);
     assert_eq!(w.learned(), ["web:A@@o2", "web:D@p1"]);
@@ -268,18 +268,18 @@ fn s3_a_station_is_never_told_its_own_address_wherever_it_is_believed_to_be() {
 }
 
 #[test]
-fn s2_what_is_inside_tags_is_another_network() {
+fn s2_request_inside_payload_tag_is_not_suppressed() {
     let mut w = suppressing();
     // A customer tag that is payload.
     let tagged = request("10.0.0.2").tag(33).tag(10);
     assert!(shown(&mut w, "eth1", &tagged).starts_with("vm1[33] vm2[33] "));
-    // A priority tag is none.
-    let urgent = request("10.0.0.2").urgent_tag(0);
+    // A priority tag counts as untagged.
+    let urgent = request("10.0.0.2").tag_with_pcp(0);
     assert_eq!(answer(&mut w, "vm1", &urgent).len(), 60);
 }
 
 #[test]
-fn an_answer_that_the_port_does_not_take_is_refused() {
+fn suppression_reply_over_port_mtu_is_dropped() {
     let mut w = suppressing();
     let mut view = w.view.clone();
     view.interfaces[1].mtu = 68;

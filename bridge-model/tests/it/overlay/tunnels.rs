@@ -1,4 +1,4 @@
-//! F3, F5, F6, F8, and learning across tunnels.
+//! Tests of rules F3, F5, F6 and F8, and of learning across tunnels.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::{SITE, sent_by, shown, teach, vxlan, world, world_of};
 use crate::world::{check, frame, name, topology};
 
 #[test]
-fn f3_a_station_on_another_host_gets_one_copy_to_that_host() {
+fn f3_known_unicast_is_tunnelled_once_to_its_peer() {
     let mut w = world();
     teach(&mut w, "192.0.2.2", 5001, "B");
     teach(&mut w, "192.0.2.9", 5001, "L");
@@ -19,8 +19,8 @@ fn f3_a_station_on_another_host_gets_one_copy_to_that_host() {
         &[
             ("vm1", frame("A", "B"), "up0[]>192.0.2.2/5001"),
             ("vm2", frame("C", "L"), "up0[]>192.0.2.9/5001"),
-            ("eth1", frame("S", "B").urgent_tag(10), "up0[]>192.0.2.2/5001"),
-            // In the other bridge nobody knows of B.
+            ("eth1", frame("S", "B").tag_with_pcp(10), "up0[]>192.0.2.2/5001"),
+            // The other bridge has not learned B.
             ("vm3", frame("A", "B"), "drop no_destination"),
         ],
     );
@@ -50,7 +50,7 @@ fn f5_a_flood_goes_once_to_every_host_however_many_ports_it_has_there() {
             ],
         );
     }
-    // A further port, and a trunk that forwards, make no further copy.
+    // Another port and a forwarding trunk on the same host add no copy.
     let more = SITE
         .replace("vlanLinks:", "vlanLinks:\n- {gatewayBridge: g2, vid: 7, bridge: web}\n#")
         .replace("[{name: gw}]", "[{name: gw}, {name: g2}]")
@@ -62,7 +62,7 @@ fn f5_a_flood_goes_once_to_every_host_however_many_ports_it_has_there() {
 }
 
 #[test]
-fn f5_copies_to_several_hosts_differ_in_nothing_but_the_way() {
+fn f5_flood_copies_carry_identical_inner_frames() {
     let mut w = world();
     let outcome = w.send("vm1", &frame("A", "*"));
     let copies = sent_by(&w, "up0", &outcome);
@@ -74,7 +74,7 @@ fn f5_copies_to_several_hosts_differ_in_nothing_but_the_way() {
 }
 
 #[test]
-fn f6_what_comes_out_of_a_tunnel_never_goes_into_another() {
+fn f6_decapsulated_frame_never_enters_another_tunnel() {
     let mut w = world();
     for destination in ["*", "m", "X"] {
         let inner = frame("B", destination);
@@ -82,14 +82,14 @@ fn f6_what_comes_out_of_a_tunnel_never_goes_into_another() {
     }
     teach(&mut w, "192.0.2.9", 5001, "L");
     check(&mut w, &[("up0", vxlan("192.0.2.2", 5001, &frame("B", "L")), "drop split_horizon")]);
-    // With nobody here but other peers, too.
+    // Split horizon also applies if the only other bridge ports are peers.
     let mut view = w.view.clone();
     for index in [0, 1, 2] {
         view.interfaces[index].link = Link::Down;
     }
     w.reconfigure(topology(SITE), view);
     check(&mut w, &[("up0", vxlan("192.0.2.2", 5001, &frame("B", "*")), "drop split_horizon")]);
-    // And with no other peer there is no way at all.
+    // With no other peer, the frame has no destination at all.
     let alone = SITE
         .replace("tunnels:\n- {name: leaf, zone: dc, remote: 192.0.2.9, bridges: [web]}", "")
         .replace("- {name: r1, bridge: web, host: o3, interface: vm1}", "");
@@ -99,7 +99,7 @@ fn f6_what_comes_out_of_a_tunnel_never_goes_into_another() {
 }
 
 #[test]
-fn f4_a_station_behind_the_same_peer_gets_nothing_from_here() {
+fn f4_frame_to_mac_behind_ingress_peer_is_dropped() {
     let mut w = world();
     teach(&mut w, "192.0.2.2", 5001, "B");
     check(
@@ -113,7 +113,7 @@ fn f4_a_station_behind_the_same_peer_gets_nothing_from_here() {
 }
 
 #[test]
-fn section_4_a_station_that_moves_between_port_and_peer_is_found_with_the_next_frame() {
+fn section_4_mac_move_between_port_and_peer_applies_on_next_frame() {
     let mut w = world();
     check(
         &mut w,
@@ -124,17 +124,17 @@ fn section_4_a_station_that_moves_between_port_and_peer_is_found_with_the_next_f
                 "eth1[10] vm2[] up0[]>192.0.2.2/5001 up0[]>192.0.2.3/5001 up0[]>192.0.2.9/5001",
             ),
             ("vm2", frame("C", "A"), "vm1[]"),
-            // To a peer,
+            // A moves to a peer.
             ("up0", vxlan("192.0.2.2", 5001, &frame("A", "C")), "vm2[]"),
             ("vm2", frame("C", "A"), "up0[]>192.0.2.2/5001"),
             ("vm1", frame("D", "A"), "up0[]>192.0.2.2/5001"),
-            // to another,
+            // A moves to another peer.
             ("up0", vxlan("192.0.2.9", 5001, &frame("A", "C")), "vm2[]"),
             ("vm2", frame("C", "A"), "up0[]>192.0.2.9/5001"),
-            // behind the trunk,
+            // A moves behind the trunk.
             ("eth1", frame("A", "C").tag(10), "vm2[]"),
             ("vm2", frame("C", "A"), "eth1[10]"),
-            // and back.
+            // A moves back to its access port.
             ("vm1", frame("A", "C"), "vm2[]"),
             ("vm2", frame("C", "A"), "vm1[]"),
         ],
@@ -142,7 +142,7 @@ fn section_4_a_station_that_moves_between_port_and_peer_is_found_with_the_next_f
 }
 
 #[test]
-fn section_4_a_static_mac_puts_a_station_behind_a_tunnel_or_a_host() {
+fn section_4_static_mac_can_be_behind_tunnel_or_host() {
     let text = format!(
         "{SITE}
 staticMacs:
@@ -158,7 +158,7 @@ staticMacs:
             ("vm2", frame("C", "L"), "up0[]>192.0.2.9/5001"),
             ("vm2", frame("C", "Q"), "up0[]>192.0.2.2/5001"),
             ("up0", vxlan("192.0.2.2", 5001, &frame("Q", "C")), "vm2[]"),
-            // Elsewhere it is somebody else.
+            // A static MAC from any other source is a violation.
             ("up0", vxlan("192.0.2.3", 5001, &frame("Q", "C")), "drop static_mac_violation"),
             ("up0", vxlan("192.0.2.2", 5001, &frame("L", "C")), "drop static_mac_violation"),
             ("up0", vxlan("192.0.2.2", 5001, &frame("A", "C")), "drop static_mac_violation"),
@@ -166,7 +166,7 @@ staticMacs:
         ],
     );
     assert_eq!(w.learned(), ["web:C@p2"]);
-    // While the host has no business in the bridge, the entry is not in force.
+    // The static entry is inactive while its host has no active port in the bridge.
     let gone = text
         .replace("host: o2, interface: vm1}", "host: o2, interface: vm1, admin: down}")
         .replace("host: o2, interface: vm2}", "host: o2, interface: vm2, admin: down}");
@@ -179,7 +179,7 @@ staticMacs:
 }
 
 #[test]
-fn f8_a_station_behind_a_trunk_with_the_right_elsewhere_is_reached_by_the_host_that_has_it() {
+fn f8_mac_behind_trunk_is_reached_through_the_df() {
     // Both hosts have a trunk to the same switch; one of them is elected for each VID.
     let text = SITE
         .replace("eth1}]", "eth1}, {name: u, gatewayBridge: gw, host: o2, interface: eth1}]")
@@ -201,7 +201,7 @@ fn f8_a_station_behind_a_trunk_with_the_right_elsewhere_is_reached_by_the_host_t
                     ("vm3", frame("A", "*"), &here),
                     ("eth1", from_trunk, "vm3[]"),
                     ("vm3", frame("A", "S"), &here),
-                    // The other host has no business in the bridge.
+                    // The other host is not a peer of the bridge.
                     ("up0", from_tunnel, "drop vtep_unknown"),
                 ],
             );
@@ -221,7 +221,7 @@ fn f8_a_station_behind_a_trunk_with_the_right_elsewhere_is_reached_by_the_host_t
 }
 
 #[test]
-fn section_4_learning_out_of_a_tunnel_keeps_the_limit_of_the_bridge() {
+fn section_4_learning_from_tunnel_obeys_bridge_mac_limit() {
     let text = SITE.replace("vni: 5001}", "vni: 5001, macLimit: 2, macLimitPolicy: drop}");
     let mut w = world_of(&text);
     check(
@@ -230,7 +230,7 @@ fn section_4_learning_out_of_a_tunnel_keeps_the_limit_of_the_bridge() {
             ("up0", vxlan("192.0.2.2", 5001, &frame("B", "*")), "eth1[10] vm1[] vm2[]"),
             ("up0", vxlan("192.0.2.2", 5001, &frame("C", "*")), "eth1[10] vm1[] vm2[]"),
             ("up0", vxlan("192.0.2.2", 5001, &frame("D", "*")), "drop mac_limit"),
-            // A station that is known may move, all the same.
+            // A learned MAC may still move at the limit.
             ("up0", vxlan("192.0.2.9", 5001, &frame("C", "*")), "eth1[10] vm1[] vm2[]"),
         ],
     );
@@ -238,7 +238,7 @@ fn section_4_learning_out_of_a_tunnel_keeps_the_limit_of_the_bridge() {
 }
 
 #[test]
-fn section_4_what_is_learned_behind_a_peer_goes_with_the_peer() {
+fn section_4_peer_down_or_address_change_flushes_its_macs() {
     let mut w = world();
     teach(&mut w, "192.0.2.2", 5001, "B");
     teach(&mut w, "192.0.2.9", 5001, "L");
@@ -250,7 +250,7 @@ fn section_4_what_is_learned_behind_a_peer_goes_with_the_peer() {
         &mut w,
         &[("vm1", frame("A", "B"), "eth1[10] vm2[] up0[]>192.0.2.3/5001 up0[]>192.0.2.9/5001")],
     );
-    // Another endpoint under an old name is another endpoint.
+    // Changing a tunnel's remote address flushes its MACs.
     let moved = SITE.replace("remote: 192.0.2.9", "remote: 192.0.2.4");
     w.reconfigure(topology(&moved), view);
     assert_eq!(w.learned(), ["web:A@p1"]);

@@ -1,5 +1,4 @@
-//! What a frame of the underlay may do before it turns out to be a tunnel's (U0 to U9), and the way to and
-//! from the kernel (U13).
+//! Tests of underlay receive before decapsulation (U0 to U9), and of the path to and from the kernel (U13).
 
 use bridge_model::catalog::reason::PuntReason;
 use oracle::Notice;
@@ -29,14 +28,14 @@ pub(super) fn with_gre() -> World {
     world_of(&text)
 }
 
-/// Both worlds: what the frame does without and with a kernel.
+/// Asserts the frame's outcome without and with a kernel tap.
 #[track_caller]
 pub(super) fn both(f: &Frame, without: &str, with: &str) {
     assert_eq!(shown(&mut world(), "up0", f), without, "{:02x?}", f.bytes);
     assert_eq!(shown(&mut shared(), "up0", f), with, "with a kernel: {:02x?}", f.bytes);
 }
 
-/// A valid packet with its IPv4 header changed, and the checksum made right again.
+/// A valid packet with its IPv4 header changed and its checksum recomputed.
 fn with_header(f: &Frame, change: impl FnOnce(&mut [u8])) -> Frame {
     let mut f = f.clone();
     change(&mut f.bytes[14..34]);
@@ -58,14 +57,14 @@ fn arp() -> Frame {
 }
 
 #[test]
-fn u0_admission_comes_first_and_the_tag_of_the_link_comes_off() {
+fn u0_admission_checks_apply_to_underlay_frames() {
     both(&good(), FLOODED, FLOODED);
     both(&good().cut(13), "drop malformed", "drop malformed");
     let mut from_group = good();
     from_group.bytes[6] |= 1;
     both(&from_group, "drop bad_source", "drop bad_source");
-    // A priority tag is none.
-    both(&good().urgent_tag(0), FLOODED, FLOODED);
+    // A priority tag counts as untagged.
+    both(&good().tag_with_pcp(0), FLOODED, FLOODED);
     both(&good().tag(4095), "drop vlan_reserved", "drop vlan_reserved");
     both(&good().tag(7), "drop port_unbound", "drop port_unbound");
     both(&good().stag(7), "drop bad_tpid", "drop bad_tpid");
@@ -78,7 +77,7 @@ fn u0_admission_comes_first_and_the_tag_of_the_link_comes_off() {
 }
 
 #[test]
-fn u0_reserved_destinations_go_nowhere_but_lldp_to_us() {
+fn u0_reserved_destinations_are_dropped_except_lldp() {
     for (destination, expected) in [
         ("01:80:c2:00:00:0e", "consume lldp"),
         ("01:80:c2:00:00:00", "drop reserved"),
@@ -95,7 +94,7 @@ fn u0_reserved_destinations_go_nowhere_but_lldp_to_us() {
 
 #[test]
 fn u0_one_interface_carries_a_trunk_and_the_underlay() {
-    // Untagged beside the VLANs of a trunk,
+    // An untagged underlay link beside the VLANs of a trunk.
     let mut w = world_of(&SITE.replace("interface: up0", "interface: eth1"));
     let ours = |f: &Frame| {
         let mut f = f.clone();
@@ -106,14 +105,14 @@ fn u0_one_interface_carries_a_trunk_and_the_underlay() {
         &mut w,
         &[
             ("eth1", ours(&good()), FLOODED),
-            ("eth1", ours(&good()).urgent_tag(0), FLOODED),
+            ("eth1", ours(&good()).tag_with_pcp(0), FLOODED),
             ("eth1", frame("S", "B").tag(10), "eth1[]>192.0.2.2/5001"),
             ("eth1", frame("S", "B").tag(11), "drop vlan_unknown"),
             ("eth1", frame("S", "01:80:c2:00:00:00"), "consume bpdu"),
             ("eth1", arp(), "consume underlay_neighbor"),
         ],
     );
-    // and on a VLAN of its own.
+    // An underlay link on its own VLAN.
     let mut w = world_of(&SITE.replace("interface: up0", "interface: eth1, vlan: 40"));
     check(
         &mut w,
@@ -125,7 +124,7 @@ fn u0_one_interface_carries_a_trunk_and_the_underlay() {
             ("eth1", arp().tag(40), "consume underlay_neighbor"),
         ],
     );
-    // The trunk may be down; the underlay is not its business.
+    // The underlay works while the trunk is administratively down.
     let down = SITE
         .replace("interface: up0", "interface: eth1, vlan: 40")
         .replace("interface: eth1}]", "interface: eth1, admin: down}]");
@@ -166,8 +165,8 @@ fn u0_a_link_on_a_vlan_shares_an_interface_with_an_access_port() {
 }
 
 #[test]
-fn u0_no_link_on_a_vlan_shares_an_interface_with_a_transparent_port() {
-    // Its stations could send into the VLAN; a trunk beside it makes no difference.
+fn u0_vlan_link_cannot_share_interface_with_transparent_port() {
+    // End hosts on the port could send into the underlay VLAN, with or without a trunk beside it.
     for interface in ["vm4", "eth1"] {
         let text = SITE
             .replace("interface: up0", &format!("interface: {interface}, vlan: 40"))
@@ -181,7 +180,7 @@ fn u0_no_link_on_a_vlan_shares_an_interface_with_a_transparent_port() {
 }
 
 #[test]
-fn u1_a_frame_to_another_station_is_not_for_us() {
+fn u1_frame_for_another_mac_is_dropped() {
     let other =
         vxlan_packet("192.0.2.2", 5001, &frame("B", "*")).on_wire_to("06:00:00:00:00:77").frame();
     both(&other, "drop not_for_us", "drop not_for_us");
@@ -200,21 +199,21 @@ fn copied(f: &Frame, reason: PuntReason) {
 }
 
 #[test]
-fn u2_arp_is_ours_and_the_kernels() {
+fn u2_arp_goes_to_control_plane_and_kernel() {
     copied(&arp(), PuntReason::UnderlayNeighbor);
     let mut to_us = arp();
     to_us.bytes[..6].copy_from_slice(&[6, 0, 0, 0, 0, 5]);
     copied(&to_us, PuntReason::UnderlayNeighbor);
-    // Whatever it says: the protocol reads it.
+    // Even a truncated ARP frame goes to the protocol.
     copied(&arp().cut(20), PuntReason::UnderlayNeighbor);
 }
 
 #[test]
-fn u3_what_is_no_ip_is_none_of_our_business() {
+fn u3_non_ip_frame_goes_to_kernel_or_is_dropped() {
     both(&frame("S", "*"), "drop not_for_us", "tap0[]");
     both(&frame("S", "m"), "drop not_for_us", "tap0[]");
     both(&frame("S", "06:00:00:00:00:05"), "drop tunnel_unexpected", "tap0[]");
-    // A packet behind a tag of its own is none that we look into.
+    // A packet behind an extra tag is not inspected.
     both(&good().tag(7).tag(0), "drop tunnel_unexpected", "tap0[7]");
     both(&arp().tag(7).tag(0), "drop not_for_us", "tap0[7]");
 }
@@ -235,14 +234,14 @@ fn u3_a_broken_ip_header_is_a_drop_even_with_a_kernel() {
     both(&v6.cut(53), "drop tunnel_bad_header", "drop tunnel_bad_header");
 }
 
-/// An ICMPv6 message to a group or to us.
+/// An ICMPv6 message to a group or to this host.
 fn icmpv6(kind: u8, to: &str, to_mac: &str) -> Frame {
     let message = [&[kind, 0, 0, 0][..], &[0; 20]].concat();
     Packet::new("2001:db8::2", 58, message).to(to).on_wire_to(to_mac).frame()
 }
 
 #[test]
-fn u4_neighbour_discovery_is_ours_and_the_kernels_and_other_groups_are_not_for_us() {
+fn u4_nd_goes_to_control_plane_but_other_multicast_does_not() {
     for kind in [135, 136] {
         copied(&icmpv6(kind, "ff02::1:ff00:1", "33:33:ff:00:00:01"), PuntReason::UnderlayNeighbor);
         copied(&icmpv6(kind, "2001:db8::1", "06:00:00:00:00:05"), PuntReason::UnderlayNeighbor);
@@ -259,7 +258,7 @@ fn u5_a_packet_to_another_address_is_unexpected() {
     let to = |address: &str| vxlan_packet("192.0.2.2", 5001, &frame("B", "*")).to(address).frame();
     both(&to("192.0.2.77"), "drop tunnel_unexpected", "tap0[]");
     both(&to("224.0.0.5"), "drop tunnel_unexpected", "tap0[]");
-    // Any address of ours will do, whatever link it came by.
+    // Any local address is accepted, whichever link the packet arrives on.
     let text = SITE
         .replace("vtep: [192.0.2.1,", "vtep: [198.51.100.9,")
         .replace(
@@ -277,7 +276,7 @@ fn u5_a_packet_to_another_address_is_unexpected() {
 }
 
 #[test]
-fn u6_without_fragmentation_a_fragment_for_us_is_not_put_together() {
+fn u6_fragments_are_not_reassembled_with_fragmentation_off() {
     let site = SITE.replace("kind: vxlan,", "kind: vxlan, fragmentation: off,");
     let shared = site.replace("{interface: up0,", "{interface: up0, kernel: tap0,");
     let both = |f: &Frame, without: &str, with: &str| {
@@ -287,23 +286,23 @@ fn u6_without_fragmentation_a_fragment_for_us_is_not_put_together() {
     let fragment = |flags: u8, f: &Frame| with_header(f, |header| header[6] = flags);
     both(&fragment(0x20, &good()), "drop tunnel_fragment", "tap0[]");
     both(&fragment(0x01, &good()), "drop tunnel_fragment", "tap0[]");
-    // For another address, or a group, it is what it would be in one piece.
+    // A fragment for another address or a group is treated like a whole packet.
     let elsewhere = vxlan_packet("192.0.2.2", 5001, &frame("B", "*")).to("192.0.2.77").frame();
     both(&fragment(0x20, &elsewhere), "drop tunnel_unexpected", "tap0[]");
     let to_group = vxlan_packet("192.0.2.2", 5001, &frame("B", "*")).on_wire_to("m").frame();
     both(&fragment(0x20, &to_group), "drop not_for_us", "tap0[]");
     let v6 = Packet::new("2001:db8::2", 44, vec![17; 40]).frame();
     both(&v6, "drop tunnel_fragment", "tap0[]");
-    // 44 is a fragment in IPv6 only.
+    // Protocol 44 means a fragment in IPv6 only.
     let v4 = Packet::new("192.0.2.2", 44, vec![17; 40]).frame();
     both(&v4, "drop tunnel_unexpected", "tap0[]");
 }
 
 #[test]
-fn u7_icmp_is_ours_and_the_kernels() {
+fn u7_icmp_goes_to_control_plane_and_kernel() {
     copied(&Packet::new("192.0.2.2", 1, vec![8; 40]).frame(), PuntReason::UnderlayIcmp);
     copied(&icmpv6(128, "2001:db8::1", "06:00:00:00:00:05"), PuntReason::UnderlayIcmp);
-    // From whomever, and whatever it says.
+    // ICMP is accepted from any source and with any content.
     copied(&Packet::new("198.51.100.77", 1, vec![]).frame(), PuntReason::UnderlayIcmp);
     for f in [
         Packet::new("192.0.2.2", 58, vec![128; 40]).frame(),
@@ -314,12 +313,12 @@ fn u7_icmp_is_ours_and_the_kernels() {
 }
 
 #[test]
-fn u8_udp_for_no_port_of_ours_is_unexpected() {
+fn u8_udp_to_unused_port_is_unexpected() {
     let to = |port: u16| Packet::new("192.0.2.2", 17, udp(port, &[0; 24])).frame();
     for port in [53, 4788, 8472] {
         both(&to(port), "drop tunnel_unexpected", "tap0[]");
     }
-    // BFD is taken from peers that are watched, and from nobody else.
+    // BFD is accepted only from peers that have BFD enabled.
     let watched = SITE.replace("bfd: off", "bfd: {interval: 100ms, multiplier: 3}");
     let leaf = |port: u16| Packet::new("192.0.2.9", 17, udp(port, &[0; 24])).frame();
     for port in [3784, 4784] {
@@ -347,7 +346,7 @@ fn u8_udp_for_no_port_of_ours_is_unexpected() {
 }
 
 #[test]
-fn u8_vxlan_is_expected_at_the_ports_of_our_own_zones_only() {
+fn u8_vxlan_is_accepted_only_on_udp_ports_of_own_zones() {
     let at = |port: u16| {
         let payload = vxlan_payload(5001, &frame("B", "*"));
         Packet::new("192.0.2.77", 17, udp(port, &payload)).frame()
@@ -366,7 +365,7 @@ fn u8_vxlan_is_expected_at_the_ports_of_our_own_zones_only() {
 }
 
 #[test]
-fn u9_gre_is_taken_where_a_peer_uses_it() {
+fn u9_gre_is_accepted_only_if_a_peer_uses_it() {
     let f = gre("192.0.2.4", 5001, &frame("G", "*"));
     both(&f, "drop tunnel_unexpected", "tap0[]");
     assert_eq!(shown(&mut with_gre(), "up0", &f), FLOODED);
@@ -375,7 +374,7 @@ fn u9_gre_is_taken_where_a_peer_uses_it() {
 }
 
 #[test]
-fn u13_what_the_kernel_sends_goes_out_by_the_link() {
+fn u13_frames_from_kernel_leave_on_underlay_link() {
     let mut w = shared();
     check(
         &mut w,
@@ -401,8 +400,8 @@ fn u13_what_the_kernel_sends_goes_out_by_the_link() {
         &mut w,
         &[
             ("tap0", frame("K", "X"), "up0[40]"),
-            ("tap0", frame("K", "X").urgent_tag(0), "up0[40]"),
-            ("up0", frame("S", "*").urgent_tag(40), "tap0[]"),
+            ("tap0", frame("K", "X").tag_with_pcp(0), "up0[40]"),
+            ("up0", frame("S", "*").tag_with_pcp(40), "tap0[]"),
             ("up0", arp().tag(40), "tap0[]"),
             ("up0", frame("S", "*").tag(40).grown(1518), "tap0[]"),
             ("up0", frame("S", "*").tag(40).grown(1519), "drop mtu_exceeded"),
@@ -412,13 +411,13 @@ fn u13_what_the_kernel_sends_goes_out_by_the_link() {
 }
 
 #[test]
-fn u13_between_link_and_kernel_nothing_changes_but_the_tag() {
+fn u13_kernel_path_changes_only_the_vlan_tag() {
     let text = SITE.replace("{interface: up0,", "{interface: up0, vlan: 40, kernel: tap0,");
     let mut w = world_of(&text);
     let f = frame("S", "*").grown(61);
     assert_eq!(super::only_copy(&w.send("up0", &f.clone().tag(40))), f.bytes);
     assert_eq!(super::only_copy(&w.send("tap0", &f)), f.tag(40).bytes);
-    // A frame that became too short for a wire is padded as everywhere.
+    // A frame that falls below the Ethernet minimum is padded.
     let short = frame("S", "*").cut(40);
     let out = super::only_copy(&w.send("up0", &short.clone().tag(40)));
     assert_eq!((out.len(), &out[..40]), (60, &short.bytes[..]));

@@ -1,4 +1,4 @@
-//! How long a site takes to grow one object at a time.
+//! Measures the time to build a large site one object at a time.
 
 use std::time::Instant;
 
@@ -8,11 +8,11 @@ use bridge_model::types::Vni;
 use super::{Cluster, Object, change, gateway, link, put};
 use crate::world::name;
 
-/// The largest site of one gateway bridge, one command for each object.
+/// Builds the largest site of one gateway bridge, with one command per object.
 fn grow(with_reader: bool, with_requests: bool) -> Cluster {
     let mut cluster = Cluster::default();
     cluster.change(vec![put(gateway("gw"))]);
-    // What a watcher holds: the state before the next command.
+    // Simulates a watcher that holds the previous state.
     let mut reader = None;
     let mut ask = |object: Object| {
         let id = format!("request-{}", cluster.index);
@@ -34,7 +34,7 @@ fn grow(with_reader: bool, with_requests: bool) -> Cluster {
 #[test]
 #[ignore = "a measurement: cargo test --profile soak -p bridge-model --test it bulk -- --ignored --nocapture"]
 #[expect(clippy::disallowed_methods, reason = "it measures")]
-fn the_largest_site_grows_by_single_commands() {
+fn measure_building_4094_vlans_one_command_at_a_time() {
     for (with_reader, with_requests) in [(false, false), (false, true), (true, false), (true, true)]
     {
         let start = Instant::now();

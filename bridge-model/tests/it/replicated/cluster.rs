@@ -1,4 +1,4 @@
-//! Members and tokens.
+//! Tests of cluster membership, tokens, assignments and drains.
 
 use bridge_model::assignment::{Arbiters, Assignment, Assignments, Generation};
 use bridge_model::replicated::{
@@ -32,7 +32,7 @@ fn admit(text: &str, role: MemberRole, secret: u8) -> Action {
     Action::Admit { member: member(0, text, role), token: TokenDigest([secret; 32]), supported }
 }
 
-/// A cluster of the gateway `a`, number 1.
+/// A cluster founded by gateway `a`, with ID 1.
 fn founded() -> Cluster {
     let mut cluster = Cluster { now: 100, ..Cluster::default() };
     let member = member(1, "a", MemberRole::Gateway);
@@ -42,7 +42,7 @@ fn founded() -> Cluster {
     cluster
 }
 
-/// Has another member join, and returns its number.
+/// Admits another member, and returns its ID.
 fn join(cluster: &mut Cluster, text: &str, role: MemberRole) -> NodeId {
     assert_eq!(cluster.apply(Action::Mint(token(200, Purpose::Join(role)))), Answer::Done);
     match cluster.apply(admit(text, role, 200)) {
@@ -63,7 +63,7 @@ fn a_cluster_is_founded_in_an_empty_state_only() {
 }
 
 #[test]
-fn a_host_joins_by_a_token_once() {
+fn join_token_is_single_use() {
     let mut cluster = founded();
     let purpose = Purpose::Join(MemberRole::Witness);
     assert_eq!(cluster.apply(Action::Mint(token(1, purpose))), Answer::Done);
@@ -85,7 +85,7 @@ fn a_host_joins_by_a_token_once() {
 }
 
 #[test]
-fn a_token_ends_with_its_time() {
+fn expired_token_is_refused() {
     let mut cluster = founded();
     let viewer = Purpose::Api(ApiRole::Viewer);
     for (secret, purpose) in [(1, Purpose::Join(MemberRole::Host)), (2, viewer)] {
@@ -105,18 +105,18 @@ fn a_token_ends_with_its_time() {
     assert_eq!(cluster.refused(late), Refusal::Token(BadToken::Expired));
     let stale = Action::Mint(token(3, viewer));
     assert_eq!(cluster.refused(stale), Refusal::Token(BadToken::Expired));
-    // Their names are free, and the next token clears them away.
+    // The names of expired tokens are free, and minting a token removes them.
     let fresh = Token { name: "t1".to_owned(), expires: WallTime(20_000), ..token(3, viewer) };
     assert_eq!(cluster.apply(Action::Mint(fresh.clone())), Answer::Done);
     assert!(cluster.state.tokens.iter().eq([&fresh]));
 }
 
 #[test]
-fn a_token_has_a_name_by_which_it_is_revoked() {
+fn token_names_are_unique_and_used_to_revoke() {
     let mut cluster = founded();
     let first = token(1, Purpose::Api(ApiRole::Admin));
     assert_eq!(cluster.apply(Action::Mint(first.clone())), Answer::Done);
-    // Whoever lost the answer asks again.
+    // A retry after a lost response succeeds.
     assert_eq!(cluster.apply(Action::Mint(first.clone())), Answer::Done);
     let same_name = Token { digest: TokenDigest([2; 32]), ..first.clone() };
     let same_secret = Token { name: "other".to_owned(), ..first };
@@ -131,7 +131,7 @@ fn a_token_has_a_name_by_which_it_is_revoked() {
 }
 
 #[test]
-fn a_member_is_amended_but_stays_who_it_is() {
+fn amending_a_member_keeps_its_role_and_incarnation() {
     let mut cluster = founded();
     let id = join(&mut cluster, "b", MemberRole::Host);
     assert_eq!(cluster.apply(Action::Begin(id)), Answer::Done);
@@ -155,7 +155,7 @@ fn a_member_is_amended_but_stays_who_it_is() {
 }
 
 #[test]
-fn a_member_that_goes_never_returns_by_its_number_but_its_name_is_free() {
+fn removed_member_frees_its_name_but_not_its_id() {
     let mut cluster = founded();
     let id = join(&mut cluster, "b", MemberRole::Gateway);
     assert_eq!(cluster.apply(Action::Expel(id)), Answer::Done);
@@ -167,7 +167,7 @@ fn a_member_that_goes_never_returns_by_its_number_but_its_name_is_free() {
 }
 
 #[test]
-fn somebody_who_can_vote_always_stays() {
+fn last_voter_cannot_be_removed() {
     let mut cluster = founded();
     let host = join(&mut cluster, "h", MemberRole::Host);
     let expel = |id| Action::Expel(id);
@@ -193,7 +193,7 @@ fn any_members() -> impl Strategy<Value = Members> {
 
 proptest! {
     #[test]
-    fn the_voters_are_all_who_may_vote_but_never_an_even_number(
+    fn voters_are_the_largest_odd_set_of_eligible_members(
         members in any_members(),
         leader in prop::option::of(1..30_u64),
     ) {
@@ -207,11 +207,11 @@ proptest! {
         if let Some(leader) = leader.filter(|leader| able.contains(leader)) {
             prop_assert!(voters.contains(&leader));
         }
-        // Left out is the newest but for the leader.
+        // The member left out is the newest, other than the leader.
         for left_out in able.iter().filter(|id| !voters.contains(id)) {
             prop_assert!(voters.iter().all(|id| id < left_out || Some(*id) == leader));
         }
-        // Whichever of the oldest leads, the same members vote: no leader undoes what another did.
+        // The voter set is the same whichever voter leads, so a new leader changes nothing.
         for next in members.voters(None) {
             prop_assert_eq!(members.voters(Some(next)), members.voters(None));
         }
@@ -219,35 +219,39 @@ proptest! {
 }
 
 #[test]
-fn of_terms_that_are_proposed_together_the_first_one_holds() {
+fn only_first_proposal_of_next_assignment_is_accepted() {
     let mut cluster = founded();
     let witness = join(&mut cluster, "w", MemberRole::Witness);
     let gateway = join(&mut cluster, "b", MemberRole::Gateway);
     let host = join(&mut cluster, "h", MemberRole::Host);
-    let term = |epoch, third| Assignment {
-        generation: Generation(epoch),
+    let assignment = |generation, third| Assignment {
+        generation: Generation(generation),
         arbiters: Arbiters::new([NodeId(1), witness, third]).unwrap(),
         ..Assignment::default()
     };
-    let epoch =
+    let generation =
         |cluster: &Cluster| cluster.state.assignments.as_deref().map(Assignments::generation);
-    let mut grant = |term: Assignment| {
-        assert_eq!(cluster.apply(Action::Grant(Box::new(term))), Answer::Done);
-        epoch(&cluster)
+    let mut grant = |assignment: Assignment| {
+        assert_eq!(cluster.apply(Action::Grant(Box::new(assignment))), Answer::Done);
+        generation(&cluster)
     };
 
-    assert_eq!(grant(term(2, gateway)), None, "the first is number 1");
-    assert_eq!(grant(term(1, host)), None, "a host does not guard");
-    assert_eq!(grant(term(1, gateway)), Some(Generation(1)));
-    assert_eq!(grant(term(1, gateway)), Some(Generation(1)), "it was proposed by another one, too");
-    assert_eq!(grant(term(2, gateway)), Some(Generation(2)));
+    assert_eq!(grant(assignment(2, gateway)), None, "the first is number 1");
+    assert_eq!(grant(assignment(1, host)), None, "a host does not guard");
+    assert_eq!(grant(assignment(1, gateway)), Some(Generation(1)));
+    assert_eq!(
+        grant(assignment(1, gateway)),
+        Some(Generation(1)),
+        "it was proposed by another one, too"
+    );
+    assert_eq!(grant(assignment(2, gateway)), Some(Generation(2)));
 
-    let rights = cluster.state.assignments.clone().unwrap();
-    assert_eq!(rights.previous().map(|term| term.generation), Some(Generation(1)));
+    let assignments = cluster.state.assignments.clone().unwrap();
+    assert_eq!(assignments.previous().map(|assignment| assignment.generation), Some(Generation(1)));
 }
 
 #[test]
-fn a_drained_member_stays_so_until_it_is_called_back_or_goes() {
+fn drain_lasts_until_undrain_or_member_removal() {
     let mut cluster = founded();
     let other = join(&mut cluster, "b", MemberRole::Gateway);
     let drain = |forced| Action::Drain { member: other, forced };

@@ -1,4 +1,4 @@
-//! Commands in the making: numbers that pick among what is there when their turn comes.
+//! Strategies for commands, whose indices are resolved against the site when each is applied.
 
 use bridge_model::replicated::{Edit, Object, Presence, Refusal};
 use bridge_model::topology::{Seed, StaticKey, StaticMac, Topology, TopologyError};
@@ -10,24 +10,24 @@ use proptest::sample::{Index, select};
 use crate::generated::site;
 use crate::world::name;
 
-/// One edit in the making: numbers pick among what is there when its turn comes.
+/// A generated edit, whose indices are resolved against the current site.
 #[derive(Clone, Debug)]
 pub(super) enum Draft {
-    /// An object of the pool.
+    /// Puts an object of the pool.
     Pool(Index, Presence),
-    /// An object of the site, with a property of one of the pool of its kind.
+    /// Updates an object of the site with the properties of a pool object of the same kind.
     Mixed(Index, Index),
     /// Removes an object of the site.
-    Gone(Index),
-    /// Removes an object of the pool, which may not be there.
-    Perhaps(Index, bool),
+    Remove(Index),
+    /// Removes an object of the pool, which may be absent from the site.
+    RemoveFromPool(Index, bool),
     /// Replaces the site by one of the pool.
     Whole(Index),
-    /// Some static MAC, which pools have few of.
+    /// Puts a static MAC, since pools have few.
     Static(StaticMac),
 }
 
-/// One command in the making.
+/// A generated command.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Change {
@@ -40,7 +40,7 @@ pub(super) enum Step {
     Revert(u8, bool),
     Rollback(u8, Option<u8>),
     Restore(Index),
-    /// The command before, once more.
+    /// Repeats the previous command.
     Again,
 }
 
@@ -78,8 +78,8 @@ pub(super) fn draft() -> impl Strategy<Value = Draft> {
     prop_oneof![
         8 => (index(), presence).prop_map(|(at, presence)| Draft::Pool(at, presence)),
         4 => (index(), index()).prop_map(|(at, other)| Draft::Mixed(at, other)),
-        4 => index().prop_map(Draft::Gone),
-        1 => (index(), any::<bool>()).prop_map(|(at, allow)| Draft::Perhaps(at, allow)),
+        4 => index().prop_map(Draft::Remove),
+        1 => (index(), any::<bool>()).prop_map(|(at, allow)| Draft::RemoveFromPool(at, allow)),
         1 => index().prop_map(Draft::Whole),
         3 => static_mac().prop_map(Draft::Static),
     ]
@@ -103,7 +103,7 @@ pub(super) fn step() -> BoxedStrategy<Step> {
     .boxed()
 }
 
-/// An object of a kind with the identity of another: what an update looks like.
+/// Gives `object` the identity of `like`, to form an update.
 fn renamed(object: Object, like: &Object) -> Object {
     match (object, like) {
         (Object::Host(mut new), Object::Host(old)) => {
@@ -123,7 +123,7 @@ fn renamed(object: Object, like: &Object) -> Object {
             Object::Trunk(new)
         }
         (Object::VlanLink(mut new), Object::VlanLink(old)) => {
-            // Generated links may all be joined to a bridge; these may not.
+            // Generated links all set `join`, so clear it on some.
             new.key = old.key.clone();
             new.join = old.key.vid.get() % 2 == 0;
             Object::VlanLink(new)
@@ -165,8 +165,8 @@ impl Draft {
                 let new = if alike.is_empty() { &like } else { *other.get(&alike) };
                 Edit::Put(renamed(new.clone(), &like), Presence::Any)
             }
-            Self::Gone(at) => Edit::Remove { object: pick(at).reference(), allow_missing: false },
-            Self::Perhaps(at, allow_missing) => {
+            Self::Remove(at) => Edit::Remove { object: pick(at).reference(), allow_missing: false },
+            Self::RemoveFromPool(at, allow_missing) => {
                 let object = at.get(&pool.objects).reference();
                 Edit::Remove { object, allow_missing: *allow_missing }
             }
@@ -176,15 +176,15 @@ impl Draft {
     }
 }
 
-/// What the full check says of a site that `before` was changed into.
-pub(super) fn limits(before: &Topology, after: &Topology) -> Result<(), Refusal> {
+/// The result of the full check on a site changed from `before`.
+pub(super) fn full_check(before: &Topology, after: &Topology) -> Result<(), Refusal> {
     let of_change = |errors: Vec<TopologyError>| {
-        Refusal::Limits(errors.into_iter().map(|error| error.of_change(before)).collect())
+        Refusal::Limits(errors.into_iter().map(|error| error.relative_to(before)).collect())
     };
     after.check().map_err(of_change)
 }
 
-/// What the edits make of a site, done the plain way.
+/// Reference implementation of applying edits to a site.
 pub(super) fn edited(site: &Topology, edits: &[Edit]) -> Result<Topology, Refusal> {
     let mut site = site.clone();
     for edit in edits {

@@ -1,4 +1,4 @@
-//! What is kept up to date from change to change equals what is computed from the whole site.
+//! Tests that incrementally maintained state equals state computed from the whole site.
 
 use bridge_model::preflight::capacity::Meter;
 use bridge_model::preflight::lint::Lint;
@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::drafts::{Draft, Pool, draft, edited, limits, pool};
+use super::drafts::{Draft, Pool, draft, edited, full_check, pool};
 use super::{Cluster, change};
 
 type Changes = Vec<Vec<(Draft, u8)>>;
@@ -32,7 +32,7 @@ fn varied(edit: Edit, variant: u8, site: &Topology) -> Edit {
     Edit::Put(object, Presence::Any)
 }
 
-/// Hands `visit` the site after each change, which is made or refused as the full check says.
+/// Calls `visit` with the site after each accepted change, and asserts that refusals match the full check.
 fn walk(pool: &Pool, changes: &Changes, mut visit: impl FnMut(&Topology)) {
     let mut cluster = Cluster::default();
     cluster.apply(Action::Restore(Box::new(pool.sites[0].clone())));
@@ -41,7 +41,7 @@ fn walk(pool: &Pool, changes: &Changes, mut visit: impl FnMut(&Topology)) {
         let edit =
             |(draft, variant): &(Draft, u8)| varied(draft.edit(&site, pool), *variant, &site);
         let edits: Vec<_> = drafts.iter().map(edit).collect();
-        let expected = edited(&site, &edits).and_then(|after| limits(&site, &after));
+        let expected = edited(&site, &edits).and_then(|after| full_check(&site, &after));
         if let Answer::Refused(refusal) = cluster.apply(change(edits)) {
             assert_eq!(Err(refusal), expected);
         } else {
@@ -82,12 +82,12 @@ proptest! {
     })]
 
     #[test]
-    fn refusals_and_the_index_are_those_of_the_whole_site(pool in pool(), changes in changes()) {
+    fn incremental_validation_and_index_match_full_computation(pool in pool(), changes in changes()) {
         walk(&pool, &changes, check_index);
     }
 
     #[test]
-    fn warnings_and_size_are_those_of_the_whole_site(pool in pool(), changes in changes()) {
+    fn incremental_lint_and_size_match_full_computation(pool in pool(), changes in changes()) {
         let (mut lint, mut meter) = (Lint::default(), Meter::default());
         walk(&pool, &changes, |site| {
             lint = lint.follow(site);

@@ -1,12 +1,12 @@
-//! Generated sequences of commands: what holds whatever is asked.
+//! Property tests of the state machine's invariants under generated command sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Answer, Change, Command, Edit, Etag, Guards, History, Members, Presence, Refusal,
-    Replicated, RequestId, Requests, Tokens, WallTime,
+    Action, Answer, Change, Command, Edit, Etag, History, Members, Preconditions, Presence,
+    Refusal, Replicated, RequestId, Requests, Tokens, WallTime,
 };
 use bridge_model::topology::{ObjectRef, Topology};
 use bridge_model::types::Revision;
@@ -14,15 +14,15 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::drafts::{Pool, Step, edited, limits, pool, step};
+use super::drafts::{Pool, Step, edited, full_check, pool, step};
 use super::{author, change, link, small};
 
-/// A state, what it should be able to tell of its past, and the commands so far.
+/// A state, with its expected past sites and the commands applied so far.
 struct Model {
     state: Replicated,
     commands: Vec<(u64, Command)>,
     sites: BTreeMap<Revision, Topology>,
-    /// Every state that a reader holds on to.
+    /// Earlier states that readers still hold, each with its expected site.
     readers: Vec<(Replicated, Topology)>,
 }
 
@@ -40,7 +40,7 @@ impl Model {
 
     fn action(&self, step: &Step, pool: &Pool) -> Action {
         match step {
-            Step::Change { edits, revision, etag, trial } => {
+            Step::Change { edits, revision, etag, trial: confirm_timeout } => {
                 let edits = edits.iter().map(|d| d.edit(&self.state.topology, pool)).collect();
                 let shifted = |revision: Revision, by: i8| {
                     Revision(revision.0.saturating_add_signed(by.into()))
@@ -51,9 +51,9 @@ impl Model {
                     Some((object.clone(), Etag(shifted(stamp.changed, *by))))
                 });
                 let revision = revision.map(|by| shifted(self.state.revision, by));
-                let guards = Guards { revision, etags: etag.into_iter().collect() };
-                let trial = trial.then_some(Duration::from_secs(10));
-                Action::Change(Change { edits, guards, trial })
+                let preconditions = Preconditions { revision, etags: etag.into_iter().collect() };
+                let confirm_timeout = confirm_timeout.then_some(Duration::from_secs(10));
+                Action::Change(Change { edits, preconditions, confirm_timeout })
             }
             Step::Confirm(back) => Action::Confirm(self.back(*back)),
             Step::Revert(back, expired) => {
@@ -71,8 +71,13 @@ impl Model {
         }
     }
 
-    /// Applies a step, some seconds after the one before, and looks at everything.
-    fn take(&mut self, step: &Step, seconds: u8, pool: &Pool) -> Result<Answer, TestCaseError> {
+    /// Applies a step some seconds after the previous one, and checks the invariants.
+    fn apply_step(
+        &mut self,
+        step: &Step,
+        seconds: u8,
+        pool: &Pool,
+    ) -> Result<Answer, TestCaseError> {
         let index = self.commands.last().map_or(1, |(index, _)| index + 2);
         let action = self.action(step, pool);
         let id = RequestId { id: format!("r{index}"), digest: index };
@@ -88,7 +93,7 @@ impl Model {
         let answer = self.state.apply(index, &command);
         self.commands.push((index, command.clone()));
         self.check_answer(index, &before, &command, &answer)?;
-        // Readers are not disturbed.
+        // A reader's earlier state is unchanged.
         prop_assert_eq!(&*before.topology, &site_before);
         self.readers.push((before, site_before));
         Ok(answer)
@@ -106,7 +111,7 @@ impl Model {
         let is_new = state.revision == Revision(index);
         match answer {
             Answer::Refused(_) => {
-                // At most that it was asked is remembered, and that the log holds its version.
+                // A refusal changes only the clock, the request log and the log version.
                 let (clock, requests) = (state.clock, state.requests.clone());
                 let log_version = before.log_version.max(command.action.log_version());
                 prop_assert_eq!(
@@ -147,15 +152,15 @@ impl Model {
                 prop_assert_eq!(state.revision, before.revision);
             }
         }
-        if let (Action::Change(change), true) = (&command.action, before.trial.is_none())
-            && change.guards == Guards::default()
+        if let (Action::Change(change), true) = (&command.action, before.pending_confirm.is_none())
+            && change.preconditions == Preconditions::default()
         {
             self.check_change(before, change, answer)?;
         }
         Ok(())
     }
 
-    /// The decision is that of the full check on the site as it would be.
+    /// Asserts that the answer matches the full check of the resulting site.
     fn check_change(
         &self,
         before: &Replicated,
@@ -165,11 +170,11 @@ impl Model {
         let is_refused = matches!(answer, Answer::Refused(_));
         let was_refused = matches!(answer, Answer::Refused(Refusal::RequestRefused(_)));
         if self.state.requests == before.requests && (!is_refused || was_refused) {
-            // The repetition of what was answered before.
+            // The command is a retry of an answered request.
             return Ok(());
         }
         let expected = edited(&before.topology, &change.edits)
-            .and_then(|site| limits(&before.topology, &site).map(|()| site));
+            .and_then(|site| full_check(&before.topology, &site).map(|()| site));
         let preview = before.preview(change);
         match expected {
             Err(refusal) => {
@@ -189,7 +194,7 @@ impl Model {
         Ok(())
     }
 
-    /// What is known of the past is what it was.
+    /// Asserts that the history reproduces every past site.
     fn check_past(&self) -> Result<(), TestCaseError> {
         let state = &self.state;
         for (revision, site) in &self.sites {
@@ -201,7 +206,7 @@ impl Model {
             let expected = revisions.iter().copied().filter(|revision| revision.0 >= from);
             prop_assert!(records.iter().map(|record| record.revision).eq(expected));
         }
-        // Every object's stamps tell when its record was made.
+        // Each object's stamps match the history records.
         let mut stamps: BTreeMap<&ObjectRef, (Revision, Revision)> = BTreeMap::new();
         for record in state.history.records() {
             for change in &record.objects {
@@ -227,7 +232,7 @@ impl Model {
     }
 }
 
-/// The same state, put together from what it tells of itself: what a snapshot does.
+/// Rebuilds a state from its public accessors, as a snapshot restore does.
 fn rebuilt(state: &Replicated) -> Replicated {
     let mut topology = Topology::default();
     for object in state.topology.all_objects() {
@@ -248,7 +253,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_state_keeps_the_limits_and_its_past_whatever_is_asked(
+    fn random_commands_keep_site_valid_and_history_accurate(
         pool in pool(),
         steps in vec((step(), 0..7_u8), 1..40),
         restored_at in any::<Index>(),
@@ -257,8 +262,8 @@ proptest! {
         let restored_at = restored_at.index(steps.len());
         let mut other = Replicated::default();
         for (at, (step, seconds)) in steps.iter().enumerate() {
-            let answer = model.take(step, *seconds, &pool)?;
-            // Another member, which took a snapshot meanwhile, agrees on everything.
+            let answer = model.apply_step(step, *seconds, &pool)?;
+            // A second member that restores a snapshot midway stays identical.
             if at == restored_at {
                 other = rebuilt(&other);
             }
@@ -270,13 +275,13 @@ proptest! {
     }
 
     #[test]
-    fn commands_that_come_twice_are_made_once(
+    fn duplicate_commands_are_applied_once(
         pool in pool(),
         steps in vec((step(), 0..7_u8), 1..12),
     ) {
         let mut model = Model::new();
         for (step, seconds) in &steps {
-            model.take(step, *seconds, &pool)?;
+            model.apply_step(step, *seconds, &pool)?;
         }
         let (mut once, mut twice) = (Replicated::default(), Replicated::default());
         for (index, command) in &model.commands {
@@ -293,7 +298,7 @@ proptest! {
 }
 
 #[test]
-fn the_generator_makes_every_kind_of_answer() {
+fn command_generator_covers_every_answer_kind() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::{RngSeed, TestRunner};
 
@@ -305,7 +310,7 @@ fn the_generator_makes_every_kind_of_answer() {
         let (pool, steps) = steps.new_tree(&mut runner).unwrap().current();
         let mut model = Model::new();
         for (step, seconds) in steps {
-            let answer = model.take(&step, seconds, &pool).unwrap();
+            let answer = model.apply_step(&step, seconds, &pool).unwrap();
             let text = format!("{answer:?}");
             let cause = text.split("cause: ").nth(1).unwrap_or_default();
             let words = if let Answer::Refused(_) = answer { &text[8..] } else { cause };
@@ -337,14 +342,15 @@ fn the_generator_makes_every_kind_of_answer() {
 }
 
 #[test]
-fn of_two_who_make_the_same_link_at_once_one_wins() {
+fn only_one_of_two_conflicting_vlan_links_is_accepted() {
     for presence in [Presence::Absent, Presence::Any] {
         let mut cluster = small();
         let ask = |to| change(vec![Edit::Put(link("gw", 10, to), presence)]);
-        let guards = Guards { revision: Some(cluster.state.revision), ..Guards::default() };
+        let preconditions =
+            Preconditions { revision: Some(cluster.state.revision), ..Preconditions::default() };
         let guarded = |to| match ask(to) {
             Action::Change(change) if presence == Presence::Any => {
-                Action::Change(Change { guards: guards.clone(), ..change })
+                Action::Change(Change { preconditions: preconditions.clone(), ..change })
             }
             action => action,
         };
@@ -354,7 +360,7 @@ fn of_two_who_make_the_same_link_at_once_one_wins() {
         assert!(lost, "{refusal}");
         assert_eq!(cluster.state.topology.vlan_links.len(), 1);
     }
-    // Each is right on its own, but not both: the second link of a bridge has to say that it joins.
+    // Each link is valid alone, but a bridge's second link needs `join`.
     let mut cluster = small();
     cluster.change(vec![super::put(link("gw", 10, "web"))]);
     let refusal = cluster.refused(change(vec![super::put(link("gw", 11, "web"))]));

@@ -17,30 +17,30 @@ const ORGANIZATION: u8 = 127;
 
 const CHASSIS_IS_MAC: u8 = 4;
 const PORT_IS_INTERFACE_NAME: u8 = 5;
-/// A bridge, supported and enabled.
+/// Capabilities TLV value: bridge, both supported and enabled.
 const BRIDGE: [u8; 4] = [0, 4, 0, 4];
-/// OUI and subtype (IEEE 802.1Q annex D).
+/// OUI and subtype of the port VLAN ID TLV (IEEE 802.1Q annex D).
 const PORT_VLAN_ID: [u8; 4] = [0x00, 0x80, 0xc2, 1];
 const VLAN_NAME: [u8; 4] = [0x00, 0x80, 0xc2, 3];
-/// The TLV of IEEE 802.3. Its successor in IEEE 802.1 says the same, but lldpd 1.0 does not read it.
+/// OUI and subtype of the IEEE 802.3 link aggregation TLV. Its IEEE 802.1 successor is equivalent, but lldpd 1.0 does
+/// not read it.
 const LINK_AGGREGATION: [u8; 4] = [0x00, 0x12, 0x0f, 3];
-/// The link can be aggregated, and is.
+/// Aggregation status: capable and currently aggregated.
 const AGGREGATED: u8 = 3;
 
 const TEXT_MAX_LEN: usize = 255;
 const VLAN_NAME_MAX_LEN: usize = 32;
 const TLV_HEADER_LEN: usize = 2;
 
-/// A VLAN as LLDP lists it.
+/// A VLAN for the LLDP VLAN name TLV.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedVlan {
-    /// The VID.
     pub vid: VlanId,
-    /// The name, of which 32 bytes are sent.
+    /// The VLAN's name, truncated to 32 bytes when sent.
     pub name: String,
 }
 
-/// What one link says about itself. Texts are cut to 255 bytes.
+/// The contents of one link's LLDP advertisement. Texts are truncated to 255 bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertisement {
     /// The source address of the frames.
@@ -53,25 +53,25 @@ pub struct Advertisement {
     pub port_description: String,
     /// The host's name.
     pub system_name: String,
-    /// What runs on the host.
+    /// Description of the software on the host.
     pub system_description: String,
     /// The VLAN of untagged frames.
     pub native: Option<VlanId>,
     /// The number of the LAG that the link belongs to.
     pub lag: Option<u32>,
-    /// The VLANs. Those that do not fit the frame are left out, from the end.
+    /// The VLANs to advertise. Trailing ones that do not fit into the frame are omitted.
     pub vlans: Vec<NamedVlan>,
-    /// The most bytes behind the Ethernet header.
+    /// Maximum payload length in bytes.
     pub max_len: usize,
 }
 
 impl Advertisement {
-    /// The frame, which holds for `seconds`.
+    /// Builds the frame, with a time to live of `seconds`.
     pub fn frame(&self, seconds: u16) -> Vec<u8> {
         let mut pdu = self.mandatory(seconds);
-        put(&mut pdu, PORT_DESCRIPTION, &[cut(&self.port_description, TEXT_MAX_LEN)]);
-        put(&mut pdu, SYSTEM_NAME, &[cut(&self.system_name, TEXT_MAX_LEN)]);
-        put(&mut pdu, SYSTEM_DESCRIPTION, &[cut(&self.system_description, TEXT_MAX_LEN)]);
+        put(&mut pdu, PORT_DESCRIPTION, &[truncate(&self.port_description, TEXT_MAX_LEN)]);
+        put(&mut pdu, SYSTEM_NAME, &[truncate(&self.system_name, TEXT_MAX_LEN)]);
+        put(&mut pdu, SYSTEM_DESCRIPTION, &[truncate(&self.system_description, TEXT_MAX_LEN)]);
         put(&mut pdu, CAPABILITIES, &[&BRIDGE]);
         if let Some(lag) = self.lag {
             put(&mut pdu, ORGANIZATION, &[&LINK_AGGREGATION, &[AGGREGATED], &lag.to_be_bytes()]);
@@ -80,7 +80,7 @@ impl Advertisement {
             put(&mut pdu, ORGANIZATION, &[&PORT_VLAN_ID, &vid.get().to_be_bytes()]);
         }
         for NamedVlan { vid, name } in &self.vlans {
-            let (before, name) = (pdu.len(), cut(name, VLAN_NAME_MAX_LEN));
+            let (before, name) = (pdu.len(), truncate(name, VLAN_NAME_MAX_LEN));
             let len = u8::try_from(name.len()).unwrap_or_default();
             put(&mut pdu, ORGANIZATION, &[&VLAN_NAME, &vid.get().to_be_bytes(), &[len], name]);
             if pdu.len() + TLV_HEADER_LEN > self.max_len {
@@ -91,7 +91,7 @@ impl Advertisement {
         self.finish(pdu)
     }
 
-    /// The frame that makes the neighbour forget the link: a shutdown LLDPDU.
+    /// Builds a shutdown LLDPDU, which makes the neighbour forget the link.
     pub fn withdrawal(&self) -> Vec<u8> {
         self.finish(self.mandatory(0))
     }
@@ -99,7 +99,7 @@ impl Advertisement {
     fn mandatory(&self, seconds: u16) -> Vec<u8> {
         let mut pdu = Vec::new();
         put(&mut pdu, CHASSIS_ID, &[&[CHASSIS_IS_MAC], &self.chassis.octets()]);
-        put(&mut pdu, PORT_ID, &[&[PORT_IS_INTERFACE_NAME], cut(&self.port, TEXT_MAX_LEN)]);
+        put(&mut pdu, PORT_ID, &[&[PORT_IS_INTERFACE_NAME], truncate(&self.port, TEXT_MAX_LEN)]);
         put(&mut pdu, TIME_TO_LIVE, &[&seconds.to_be_bytes()]);
         pdu
     }
@@ -107,7 +107,7 @@ impl Advertisement {
     fn finish(&self, mut pdu: Vec<u8>) -> Vec<u8> {
         put(&mut pdu, END, &[]);
         let mut frame = ethernet::build(reserved::LLDP, self.source, &[], ETHER_TYPE, &pdu);
-        // A virtual link does not pad, and the other end would count a runt.
+        // Pad the frame: a virtual link does not, and the peer would count a runt.
         frame.resize(frame.len().max(MIN_FRAME_LEN), 0);
         frame
     }
@@ -121,6 +121,6 @@ fn put(pdu: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
     pdu.extend(value);
 }
 
-fn cut(text: &str, max_len: usize) -> &[u8] {
+fn truncate(text: &str, max_len: usize) -> &[u8] {
     text.get(..text.floor_char_boundary(max_len)).unwrap_or_default().as_bytes()
 }

@@ -1,4 +1,4 @@
-//! Link layer discovery (IEEE 802.1AB): who is at the other end of the link.
+//! The link layer discovery protocol (LLDP, IEEE 802.1AB).
 //!
 //! A message is a list of TLVs: 7 bits type, 9 bits length, value. Type 0 ends it.
 
@@ -16,54 +16,53 @@ pub use advertisement::{Advertisement, NamedVlan};
 /// The `EtherType` of LLDP.
 pub const ETHER_TYPE: u16 = 0x88cc;
 
-/// How many management addresses of a neighbour are kept.
+/// Maximum number of management addresses kept per neighbour.
 const ADDRESSES_MAX: usize = 8;
 
-/// The system capabilities, from the lowest bit.
+/// Names of the system capability bits, starting at the lowest.
 const CAPABILITIES: [&str; 11] = [
     "other", "repeater", "bridge", "wlan", "router", "phone", "docsis", "station", "c-vlan",
     "s-vlan", "tpmr",
 ];
 
-/// How a neighbour names itself or its port.
+/// An LLDP chassis ID or port ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identifier {
-    /// The subtype byte: which kind of name it is.
+    /// The subtype, which gives the kind of ID.
     pub subtype: u8,
-    /// The name, readable: a MAC address or IP address in the usual form, a text as it is with
-    /// anything unprintable replaced.
+    /// The ID as text: a MAC or IP address in the usual notation, or a string with unprintable characters replaced.
     pub text: String,
 }
 
-/// What a neighbour says about itself.
+/// The information in a neighbour's LLDPDU.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Neighbor {
-    /// Which machine it is.
+    /// The neighbour's chassis ID.
     pub chassis: Identifier,
-    /// Which of its ports the link ends in.
+    /// The ID of the neighbour's port on this link.
     pub port: Identifier,
-    /// For how long this holds; 0 withdraws it.
+    /// Validity period of this information; 0 withdraws it.
     pub time_to_live: Duration,
     /// The port's description.
     pub port_description: Option<String>,
-    /// The machine's name.
+    /// The neighbour's system name.
     pub system_name: Option<String>,
-    /// The machine's description.
+    /// The neighbour's system description.
     pub system_description: Option<String>,
-    /// The bits of the capabilities that it has enabled; see [`Neighbor::capability_names`].
+    /// Bit mask of the enabled capabilities; see [`Neighbor::capability_names`].
     pub capabilities: u16,
-    /// The first eight of its IP addresses for management.
+    /// The first eight management IP addresses.
     pub management_addresses: Vec<IpAddr>,
     /// The port VLAN ID: the VLAN of the port's untagged frames.
     pub native_vid: Option<u16>,
-    /// The longest frame that the port takes, in bytes.
+    /// The port's maximum frame size, in bytes.
     pub max_frame_len: Option<u16>,
 }
 
-/// Why a frame is no LLDP message.
+/// Errors from parsing an LLDP frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LldpError {
-    /// The destination or the type is another one.
+    /// The destination or the `EtherType` is not that of LLDP.
     #[error("not an LLDP frame")]
     NotLldp,
     /// A TLV is longer than the frame.
@@ -72,10 +71,10 @@ pub enum LldpError {
         /// The type of the TLV.
         kind: u8,
     },
-    /// One of the three mandatory TLVs is missing, out of place or empty.
+    /// One of the three mandatory TLVs is missing, out of order or empty.
     #[error("the mandatory TLV {expected} is missing, out of place or empty")]
     Mandatory {
-        /// Which one is missing.
+        /// The name of the expected TLV.
         expected: &'static str,
     },
 }
@@ -126,14 +125,14 @@ impl Neighbor {
         Ok(neighbor)
     }
 
-    /// The capabilities that it has enabled, in words.
+    /// The names of the enabled capabilities.
     pub fn capability_names(&self) -> impl Iterator<Item = &'static str> + use<> {
         let bits = self.capabilities;
         let all = CAPABILITIES.into_iter().enumerate();
         all.filter(move |(bit, _)| bits & (1 << *bit) != 0).map(|(_, name)| name)
     }
 
-    /// `value` begins with the OUI of IEEE 802.1 or 802.3, and a subtype.
+    /// Parses an organisationally specific TLV. `value` begins with the OUI of IEEE 802.1 or 802.3, and a subtype.
     fn read_organisation_tlv(&mut self, value: &[u8]) {
         match value {
             [0x00, 0x80, 0xc2, 1, ..] => self.native_vid = u16_at(value, 4).filter(|vid| *vid != 0),
@@ -143,7 +142,7 @@ impl Neighbor {
     }
 }
 
-/// `value` begins with the length of what follows, the address family (RFC 3232) and the address.
+/// Parses a management address TLV. `value` begins with a length, the address family (RFC 3232) and the address.
 fn management_address(value: &[u8]) -> Option<IpAddr> {
     match value {
         [5, 1, address @ ..] => address.first_chunk::<4>().map(|address| IpAddr::from(*address)),

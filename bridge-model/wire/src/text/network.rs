@@ -1,4 +1,4 @@
-//! The payload of an Ethernet frame: its protocol, and who talks to whom.
+//! Describes the payload of an Ethernet frame: its protocol and endpoints.
 
 use std::net::Ipv4Addr;
 
@@ -67,8 +67,8 @@ fn arp(bytes: &[u8]) -> Option<String> {
     })
 }
 
-/// The fixed part of an IP header with a valid first byte, so that etherparse gives the addresses even
-/// if the version or the header length is wrong.
+/// Copies the fixed part of an IP header and replaces its first byte with `first`, so that etherparse yields the
+/// addresses even if the version or header length is wrong.
 fn fixed_header<const N: usize>(bytes: &[u8], first: u8) -> Option<[u8; N]> {
     let mut header = *bytes.first_chunk::<N>()?;
     *header.first_mut()? = first;
@@ -92,7 +92,7 @@ fn ipv6(bytes: &[u8]) -> Option<String> {
     let header = Ipv6HeaderSlice::from_slice(&fixed).ok()?;
     let rest = bytes.get(Ipv6Header::LEN..)?;
     let payload = match header.next_header() {
-        // MLD always carries these options.
+        // Skip hop-by-hop options, which MLD always carries.
         IpNumber::IPV6_HEADER_HOP_BY_HOP => match Ipv6RawExtHeaderSlice::from_slice(rest) {
             Ok(options) => transport(options.next_header(), rest.get(options.slice().len()..)?),
             Err(_) => transport(IpNumber::IPV6_NO_NEXT_HEADER, &[]),

@@ -2,22 +2,22 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Bytes from hexadecimal text; blanks are for the reader.
+/// Decodes hexadecimal text, ignoring blanks.
 fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let octet = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
-    digits.chunks(2).map(octet).collect()
+    let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
+    digits.chunks(2).map(byte).collect()
 }
 
 #[track_caller]
-fn check(octets: &str, expected: &str) {
-    assert_eq!(describe(&hex(octets)), expected);
+fn check(input: &str, expected: &str) {
+    assert_eq!(describe(&hex(input)), expected);
 }
 
 const ALL: &str = "ffffffffffff 525400000001";
 
 #[test]
-fn arp_says_who_asks_for_whom() {
+fn arp_description_shows_operation_and_addresses() {
     let arp = |operation: &str, sender: &str, target: &str| {
         format!(
             "{ALL} 0806 0001 0800 06 04 {operation} 525400000001 {sender} 000000000000 {target}"
@@ -54,14 +54,14 @@ fn tags_are_read_in_order_with_priority() {
 }
 
 #[test]
-fn a_frame_without_a_header_is_shown_as_octets() {
+fn frame_without_header_is_shown_as_hex() {
     check("", "0 bytes, no Ethernet header");
     check("ffff01", "3 bytes, no Ethernet header: ff ff 01");
     check(&ALL[..25], "12 bytes, no Ethernet header: ff ff ff ff ff ff 52 54 00 00 00 01");
 }
 
 #[test]
-fn spanning_tree_is_told_apart() {
+fn bpdu_variants_are_distinguished() {
     let line = "52:54:00:00:00:01 > 01:80:c2:00:00:00 ";
     let bpdu = |rest: &str| format!("0180c2000000 525400000001 0026 424203 {rest}");
     check(&bpdu("0000 00 00 01"), &format!("{line}BPDU STP topology change"));
@@ -79,7 +79,7 @@ fn spanning_tree_is_told_apart() {
 }
 
 #[test]
-fn ip_names_its_conversation() {
+fn ip_description_shows_addresses_and_protocol() {
     let ip = |header: &str, payload: &str| {
         format!("525400000002 525400000001 0800 {header} 0a000001 0a000002 {payload}")
     };
@@ -106,7 +106,7 @@ fn link_local_protocols_are_named() {
     check("0180c200000e 525400000001 88cc", "52:54:00:00:00:01 > 01:80:c2:00:00:0e LLDP");
 }
 
-/// Bytes that look like a frame often enough to reach the decoders.
+/// Generates bytes that resemble a frame often enough to reach the decoders.
 fn frames() -> impl Strategy<Value = Vec<u8>> {
     let ethertype = prop_oneof![
         Just(vec![0x08, 0x00]),
@@ -143,10 +143,10 @@ fn frames() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn any_octets_become_one_printable_line(
-        octets in prop_oneof![proptest::collection::vec(any::<u8>(), 0..300), frames()]
+    fn any_bytes_yield_one_printable_line(
+        bytes in prop_oneof![proptest::collection::vec(any::<u8>(), 0..300), frames()]
     ) {
-        let line = describe(&octets);
+        let line = describe(&bytes);
         prop_assert!(!line.is_empty());
         prop_assert!(line.chars().all(|letter| letter.is_ascii() && !letter.is_ascii_control()));
     }

@@ -1,4 +1,4 @@
-//! MAC addresses: any address, and the ones a station may own.
+//! MAC addresses, and a type for unicast ones.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,15 +11,15 @@ use user_text::Quoted;
 pub struct MacAddr([u8; 6]);
 
 impl MacAddr {
-    /// ff:ff:ff:ff:ff:ff
+    /// The broadcast address ff:ff:ff:ff:ff:ff.
     pub const BROADCAST: Self = Self([0xff; 6]);
-    /// 00:00:00:00:00:00, which names nobody.
+    /// The all-zero address, which no end host has.
     pub const ZERO: Self = Self([0; 6]);
 
     /// An address from its six bytes.
     #[inline]
-    pub const fn new(octets: [u8; 6]) -> Self {
-        Self(octets)
+    pub const fn new(bytes: [u8; 6]) -> Self {
+        Self(bytes)
     }
 
     /// The address in the low 48 bits of a word, first byte most significant.
@@ -72,7 +72,7 @@ impl fmt::Debug for MacAddr {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is not a MAC address: expected six hexadecimal bytes such as 52:54:00:12:34:56", Quoted(.text))]
 pub struct ParseMacError {
-    /// What was read.
+    /// The input text.
     pub text: String,
 }
 
@@ -95,7 +95,7 @@ fn parse(text: &str) -> Option<MacAddr> {
     }
     let width = DIGITS / groups.len();
     let is_padded = groups.iter().all(|group| group.len() == width);
-    // If only the last group is short, the address may have been cut off.
+    // If only the last group is short, the address may be truncated, so it does not count as BSD notation.
     let is_bsd = separator == ':'
         && width == 2
         && groups.iter().take(5).any(|group| group.len() == 1)
@@ -111,16 +111,15 @@ fn parse(text: &str) -> Option<MacAddr> {
     groups.iter().try_fold(0, append).map(MacAddr::from_u64)
 }
 
-/// A MAC address that names one station: the only kind that a MAC table may hold.
+/// A non-zero unicast MAC address: the only kind that a MAC table may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
 pub struct IndividualMac(MacAddr);
 
-/// The address is a group address or all-zero, so no station can own it.
+/// The address is a group address or all-zero, so no end host can have it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{mac} is not a unicast MAC address: expected an even first byte, and not all zeros")]
 pub struct NotIndividual {
-    /// The refused address.
     pub mac: MacAddr,
 }
 
@@ -136,7 +135,7 @@ impl TryFrom<MacAddr> for IndividualMac {
 }
 
 impl IndividualMac {
-    /// The address as an ordinary one.
+    /// Returns the plain `MacAddr`.
     #[inline]
     pub const fn get(self) -> MacAddr {
         self.0
@@ -154,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_and_word_round_trip() {
+    fn mac_round_trips_through_text_and_u64() {
         let mac: MacAddr = "52:54:00:AB:cd:01".parse().unwrap();
         assert_eq!(mac.to_string(), "52:54:00:ab:cd:01");
         assert_eq!(MacAddr::from_u64(mac.to_u64()), mac);
@@ -172,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_not_six_octets_is_refused() {
+    fn malformed_mac_text_is_rejected() {
         for text in [
             "",
             "52:54:00:ab:cd",
@@ -190,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn only_individual_addresses_name_a_station() {
+    fn individual_mac_rejects_group_and_zero_addresses() {
         assert!(IndividualMac::try_from(MacAddr::new([2, 0, 0, 0, 0, 1])).is_ok());
         assert!(IndividualMac::try_from(MacAddr::BROADCAST).is_err());
         assert!(IndividualMac::try_from(MacAddr::ZERO).is_err());

@@ -20,7 +20,7 @@ const _: () = assert!(size_of::<Option<VlanId>>() == 2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{raw} is not a VLAN id: expected 1 to 4094")]
 pub struct InvalidVlanId {
-    /// What was given.
+    /// The invalid number.
     pub raw: u32,
 }
 
@@ -30,7 +30,7 @@ impl VlanId {
     /// The VID 1.
     pub const MIN: Self = Self(NonZeroU16::MIN);
 
-    /// The VID `raw`, or why it names no VLAN.
+    /// Validates `raw` as a VID from 1 to 4094.
     pub const fn new(raw: u16) -> Result<Self, InvalidVlanId> {
         match NonZeroU16::new(raw) {
             Some(vid) if raw <= Self::MAX => Ok(Self(vid)),
@@ -88,7 +88,7 @@ impl Tpid {
         self as u16
     }
 
-    /// The TPID that `ether_type` is, if it announces a tag.
+    /// Converts an `EtherType` to a TPID, if it is one.
     #[inline]
     pub const fn from_ether_type(ether_type: u16) -> Option<Self> {
         match ether_type {
@@ -103,7 +103,7 @@ impl Tpid {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is not a tag protocol identifier: expected 0x8100 or 0x88a8", Quoted(.text))]
 pub struct InvalidTpid {
-    /// What was read.
+    /// The input text.
     pub text: String,
 }
 
@@ -142,7 +142,7 @@ impl Pcp {
         Self(raw & 7)
     }
 
-    /// 0 to 7.
+    /// The priority, 0 to 7.
     #[inline]
     pub const fn get(self) -> u8 {
         self.0
@@ -159,7 +159,7 @@ pub struct Priority {
 }
 
 impl Priority {
-    /// From the tag control information field of a tag.
+    /// Extracts PCP and DEI from a tag control information field.
     #[inline]
     pub const fn from_tci(tci: u16) -> Self {
         Self { pcp: Pcp((tci >> 13) as u8), dei: tci & 0x1000 != 0 }
@@ -172,10 +172,10 @@ impl Priority {
     }
 }
 
-/// One tag as it stands on the wire: any VID, 0 and 4095 included.
+/// A tag as on the wire, with any VID, including 0 and 4095.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VlanTag {
-    /// What announced it.
+    /// Tag protocol identifier.
     pub tpid: Tpid,
     /// Tag control information: PCP, DEI, VID.
     pub tci: u16,
@@ -194,7 +194,7 @@ impl VlanTag {
         self.tci & 0x0fff
     }
 
-    /// PCP and DEI.
+    /// The tag's PCP and DEI.
     #[inline]
     pub const fn priority(self) -> Priority {
         Priority::from_tci(self.tci)
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn priority_survives_a_tag() {
+    fn priority_round_trips_through_vlan_tag() {
         let tci = 0b1011_0000_0000_1010;
         let tag = VlanTag { tpid: Tpid::CTag, tci };
         assert_eq!(tag.priority(), Priority { pcp: Pcp::from_low_bits(5), dei: true });

@@ -13,7 +13,7 @@ pub struct Vni(NonZeroU32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{raw} is not a VNI: expected 1 to 16777215")]
 pub struct InvalidVni {
-    /// What was given.
+    /// The invalid number.
     pub raw: u32,
 }
 
@@ -21,7 +21,7 @@ impl Vni {
     /// The largest VNI: 24 bits.
     pub const MAX: u32 = 0xff_ffff;
 
-    /// The VNI `raw`, or why it is none.
+    /// Validates `raw` as a VNI from 1 to 16777215.
     pub const fn new(raw: u32) -> Result<Self, InvalidVni> {
         match NonZeroU32::new(raw) {
             Some(vni) if raw <= Self::MAX => Ok(Self(vni)),

@@ -1,4 +1,4 @@
-//! BFD control packets (RFC 5880 section 4.1), and which of them are discarded unseen (6.8.6).
+//! Tests of BFD control packets (RFC 5880 section 4.1) and the discard rules of section 6.8.6.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -6,7 +6,7 @@ use wire::bfd::{Control, Diagnostic, State};
 
 use crate::support::hex;
 
-/// Up, poll, multiplier 3, 300 ms both ways, echo 50 ms: as bfdd sends them.
+/// A packet as bfdd sends it: up, poll, multiplier 3, 300 ms in both directions, echo 50 ms.
 const UP: &str = "20 e0 03 18 00000001 00000002 000493e0 000493e0 0000c350";
 
 fn up() -> Control {
@@ -27,12 +27,12 @@ fn up() -> Control {
 }
 
 #[test]
-fn a_packet_is_read_and_written_as_the_standard_draws_it() {
+fn control_packet_matches_rfc_5880_layout() {
     assert_eq!(Control::parse(&hex(UP)), Some(up()));
     assert_eq!(up().build(), hex(UP));
-    let flags = |octet: u8| {
+    let flags = |byte: u8| {
         let mut bytes = hex(UP);
-        bytes[1] = octet;
+        bytes[1] = byte;
         Control::parse(&bytes)
     };
     assert!(flags(0xd0).is_some_and(|p| p.is_final && !p.poll));
@@ -41,13 +41,13 @@ fn a_packet_is_read_and_written_as_the_standard_draws_it() {
     assert_eq!(flags(0x00).map(|p| p.state), Some(State::AdminDown));
     assert_eq!(flags(0x40).map(|p| p.state), Some(State::Down));
     assert_eq!(flags(0x80).map(|p| p.state), Some(State::Init));
-    // A longer datagram has something else behind the packet.
+    // Bytes after the packet are ignored.
     let longer = [hex(UP), vec![0xff; 4]].concat();
     assert_eq!(Control::parse(&longer), Some(up()));
 }
 
 #[test]
-fn rfc_5880_6_8_6_what_is_discarded_before_a_session_is_looked_for() {
+fn rfc_5880_6_8_6_invalid_packets_are_discarded() {
     let discarded: [(&[(usize, u8)], &str); 9] = [
         (&[(0, 0x00)], "version 0"),
         (&[(0, 0x40)], "version 2"),
@@ -69,7 +69,7 @@ fn rfc_5880_6_8_6_what_is_discarded_before_a_session_is_looked_for() {
     for end in 0..24 {
         assert_eq!(Control::parse(&hex(UP)[..end]), None, "cut to {end}");
     }
-    // Down and held down it need not have heard us; on the way up it has.
+    // `your_discriminator` may be 0 in the states `AdminDown` and `Down`, but not in `Init`.
     for (flags, accepted) in [(0x00, true), (0x40, true), (0x80, false)] {
         let mut bytes = hex(UP);
         bytes[1] = flags;
@@ -102,13 +102,13 @@ fn control() -> impl Strategy<Value = Control> {
 
 proptest! {
     #[test]
-    fn every_packet_is_read_back(packet in control()) {
+    fn control_packet_round_trips(packet in control()) {
         prop_assert_eq!(packet.build().len(), 24);
         prop_assert_eq!(Control::parse(&packet.build()), Some(packet));
     }
 
     #[test]
-    fn arbitrary_octets_are_a_packet_that_would_be_written_alike_or_none(
+    fn parsed_arbitrary_bytes_serialize_identically(
         bytes in prop::collection::vec(any::<u8>(), 0..40),
         version in any::<bool>(),
     ) {

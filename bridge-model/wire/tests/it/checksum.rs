@@ -1,4 +1,4 @@
-//! RFC 1071.
+//! Tests of the Internet checksum (RFC 1071).
 
 use proptest::prelude::*;
 use wire::checksum::{Sum, internet};
@@ -7,7 +7,7 @@ use crate::support::hex;
 use crate::support::{addr, ones_sum, upper_sum};
 
 #[test]
-fn the_example_of_rfc_1071_has_the_sum_that_it_says() {
+fn checksum_matches_rfc_1071_example() {
     let bytes = hex("0001 f203 f4f5 f6f7");
     assert_eq!(internet(&bytes), !0xddf2);
     assert_eq!(ones_sum(&bytes), 0xddf2, "our own arithmetic");
@@ -19,15 +19,15 @@ fn the_example_of_rfc_1071_has_the_sum_that_it_says() {
 
 #[test]
 fn only_a_sum_of_all_ones_is_correct() {
-    assert!(Sum::default().octets(&hex("0001 f203 f4f5 f6f7 220d")).is_correct());
-    assert!(!Sum::default().octets(&hex("0001 f203 f4f5 f6f7 220c")).is_correct());
-    assert!(!Sum::default().octets(&[0; 20]).is_correct(), "nothing sums up to nothing");
-    assert!(Sum::default().octets(&vec![0xff; 65_536]).is_correct());
+    assert!(Sum::default().bytes(&hex("0001 f203 f4f5 f6f7 220d")).is_correct());
+    assert!(!Sum::default().bytes(&hex("0001 f203 f4f5 f6f7 220c")).is_correct());
+    assert!(!Sum::default().bytes(&[0; 20]).is_correct(), "nothing sums up to nothing");
+    assert!(Sum::default().bytes(&vec![0xff; 65_536]).is_correct());
 }
 
 proptest! {
     #[test]
-    fn the_sum_is_that_of_plain_arithmetic_whatever_the_parts(
+    fn incremental_sum_matches_reference_for_any_split(
         words in prop::collection::vec(any::<[u8; 2]>(), 0..200),
         cut in 0..200_usize,
         last in prop::option::of(any::<u8>()),
@@ -36,21 +36,21 @@ proptest! {
         let mut bytes = words.concat();
         let cut = (cut * 2).min(bytes.len());
         bytes.extend(last);
-        let sum = Sum::default().octets(&bytes[..cut]).word(word).octets(&bytes[cut..]);
+        let sum = Sum::default().bytes(&bytes[..cut]).word(word).bytes(&bytes[cut..]);
         let mut all = word.to_be_bytes().to_vec();
         all.extend(&bytes);
         prop_assert_eq!(sum.checksum(), !ones_sum(&all));
     }
 
     #[test]
-    fn the_pseudo_header_counts_as_if_it_stood_there(
+    fn pseudo_header_sum_matches_reference(
         packet in prop::collection::vec(any::<u8>(), 0..100),
         protocol in any::<u8>(),
     ) {
         for (from, to) in [("192.0.2.1", "203.0.113.255"), ("2001:db8::1", "fe80::ffff")] {
             let (from, to) = (addr(from), addr(to));
-            let octets = u32::try_from(packet.len()).unwrap();
-            let sum = Sum::default().pseudo(from, to, protocol, octets).octets(&packet);
+            let len = u32::try_from(packet.len()).unwrap();
+            let sum = Sum::default().pseudo(from, to, protocol, len).bytes(&packet);
             prop_assert_eq!(sum.checksum(), !upper_sum(from, to, protocol, &packet));
         }
     }

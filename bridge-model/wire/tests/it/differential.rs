@@ -1,6 +1,6 @@
-//! Our parsers, builders and checksums against etherparse.
+//! Compares this crate's parsers, builders and checksums with etherparse.
 //!
-//! The oracle and the packet path both use this crate, so their comparison cannot find a fault in it.
+//! The oracle and the packet path both use this crate, so comparing those two cannot find a bug in it.
 
 use std::net::IpAddr;
 
@@ -21,7 +21,7 @@ use wire::{checksum, neighbor};
 
 use crate::support::ones_sum;
 
-/// Source and destination, of one family.
+/// Source and destination addresses of the same family.
 type Ends = (IpAddr, IpAddr);
 
 fn ends() -> impl Strategy<Value = Ends> {
@@ -51,8 +51,8 @@ fn udp_frame(ends: Ends, (from, to): (u16, u16), payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// A UDP frame, often with changed bytes, truncated or padded. Most IPv4 headers get a correct
-/// checksum again, so that the parsers look further.
+/// Generates a UDP frame that is often corrupted, truncated or padded. Most IPv4 headers get a correct checksum again,
+/// so that parsing continues past it.
 fn damaged_frame() -> impl Strategy<Value = Vec<u8>> {
     let changes = vec((HEADER_LEN..HEADER_LEN + 48, prop_oneof![any::<u8>(), 0x44..0x48_u8]), 0..4);
     let len = prop::option::weighted(0.3, HEADER_LEN..200);
@@ -116,10 +116,10 @@ fn their_packet(frame: &[u8]) -> Result<Packet<'_>, IpError> {
     })
 }
 
-/// VID, PCP and DEI.
+/// A tag's VID, PCP and DEI.
 type Tag = (u16, u8, bool);
 
-/// Up to two tags, and the type field behind them.
+/// Parses up to two tags and the following type field with etherparse.
 fn their_tags(frame: &[u8]) -> Option<(Vec<Tag>, u16)> {
     let (ethernet, mut rest) = Ethernet2Header::from_slice(frame).ok()?;
     let (mut tags, mut ether_type) = (Vec::new(), ethernet.ether_type);
@@ -139,12 +139,12 @@ proptest! {
     })]
 
     #[test]
-    fn the_internet_checksum_is_the_same(bytes in vec(any::<u8>(), 0..300)) {
+    fn internet_checksum_matches_reference(bytes in vec(any::<u8>(), 0..300)) {
         prop_assert_eq!(checksum::internet(&bytes), !ones_sum(&bytes));
     }
 
     #[test]
-    fn addresses_and_tags_are_read_alike(
+    fn ethernet_parsing_matches_etherparse(
         addresses in any::<[u8; 12]>(),
         tags in vec((select(&[0x8100_u16, 0x88a8, 0x9100, 0x0800]), any::<u16>()), 0..5),
         len in 0..40_usize,
@@ -163,7 +163,7 @@ proptest! {
     }
 
     #[test]
-    fn ip_packets_are_read_or_refused_alike(frame in damaged_frame()) {
+    fn ip_parsing_matches_etherparse(frame in damaged_frame()) {
         prop_assert_eq!(our_packet(&frame), their_packet(&frame));
         if let Ok(theirs) = their_packet(&frame) {
             let ours = InnerIp::of(&frame).unwrap();
@@ -174,9 +174,9 @@ proptest! {
     }
 
     #[test]
-    fn udp_datagrams_are_read_and_checked_alike(frame in damaged_frame()) {
+    fn udp_parsing_and_checksum_match_etherparse(frame in damaged_frame()) {
         let Ok(packet) = their_packet(&frame) else { return Ok(()) };
-        // etherparse takes a length of 0 for a jumbogram (RFC 2675), which no tunnel sends.
+        // etherparse treats a length of 0 as a jumbogram (RFC 2675), which no tunnel sends.
         let theirs = UdpSlice::from_slice(packet.payload).ok().filter(|udp| udp.length() != 0);
         let expected = theirs.as_ref().map(|udp| Datagram {
             source: udp.source_port(),
@@ -195,7 +195,7 @@ proptest! {
     }
 
     #[test]
-    fn udp_packets_are_built_alike(ends in ends(), ports: (u16, u16), payload in payload()) {
+    fn built_udp_packets_match_etherparse(ends in ends(), ports: (u16, u16), payload in payload()) {
         let datagram = Datagram::build(ends, ports, &payload, true).unwrap();
         let header = ip::Header::new(ends.0, ends.1, PROTOCOL_UDP, HOP_LIMIT);
         let theirs = udp_frame(ends, ports, &payload);
@@ -203,7 +203,7 @@ proptest! {
     }
 
     #[test]
-    fn echo_requests_are_built_and_read_alike(
+    fn echo_requests_match_etherparse(
         ends in ends(), identifier: u16, sequence: u16, data in payload(), damaged: Index,
     ) {
         let mut frame = Vec::new();
@@ -223,7 +223,7 @@ proptest! {
     }
 
     #[test]
-    fn icmpv6_checksums_are_the_same(from: [u8; 16], to: [u8; 16], body in payload()) {
+    fn icmpv6_checksums_match_etherparse(from: [u8; 16], to: [u8; 16], body in payload()) {
         let ends = (from.into(), to.into());
         let mut frame = Vec::new();
         let kind = neighbor::NEIGHBOR_SOLICITATION;
@@ -237,7 +237,7 @@ proptest! {
     }
 
     #[test]
-    fn arp_is_read_and_built_alike(
+    fn arp_parsing_and_building_match_etherparse(
         rest in vec(any::<u8>(), 16..40),
         change in prop::option::of((0..6_usize, 0..9_u8)),
     ) {
@@ -259,7 +259,7 @@ proptest! {
     }
 
     #[test]
-    fn the_mss_of_a_syn_is_found_behind_other_options(
+    fn syn_mss_is_found_after_other_options(
         ends in ends(),
         mss: u16,
         mut options in vec(select(vec![

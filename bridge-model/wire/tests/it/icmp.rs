@@ -14,7 +14,7 @@ fn packet(bytes: &[u8]) -> Packet<'_> {
 }
 
 #[test]
-fn echoes_are_written_and_read_for_both_versions() {
+fn echo_messages_round_trip_for_ipv4_and_ipv6() {
     for (ends, kinds) in [
         ((addr("192.0.2.1"), addr("192.0.2.2")), [8, 0]),
         ((addr("fd00::1"), addr("fd00::2")), [128, 129]),
@@ -47,7 +47,7 @@ fn echoes_are_written_and_read_for_both_versions() {
     assert_eq!(echo((addr("192.0.2.1"), addr("192.0.2.2")), false, 0, &vec![0; 65_530]), None);
 }
 
-/// An ICMP message of our own making between two addresses.
+/// Builds an IP packet between two addresses around the ICMP message in hexadecimal `text`.
 fn message(ends: (&str, &str), text: &str) -> Vec<u8> {
     let mut bytes = hex(text);
     let ends = (addr(ends.0), addr(ends.1));
@@ -61,7 +61,7 @@ fn message(ends: (&str, &str), text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_router_that_could_not_pass_on_a_packet_says_what_would_have_fit() {
+fn too_big_message_yields_mtu_and_destination() {
     let ends = ("198.51.100.1", "192.0.2.1");
     let quoted = "4500 05dc 0000 4000 4011 0000 c0000201 cb007109 d431 12b5 05c8 0000";
     let read = |bytes: &[u8]| match Message::parse(&packet(bytes)) {
@@ -83,7 +83,7 @@ fn a_router_that_could_not_pass_on_a_packet_says_what_would_have_fit() {
     }
 }
 
-/// From the station 1 to the station 2, of 1400 bytes behind the header.
+/// Builds a frame from end host 1 to end host 2, with 1400 bytes after the IP header.
 fn frame(ether_type: &str, header: &str) -> Vec<u8> {
     let mut bytes = hex(&format!("020000000002 020000000001 {ether_type} {header}"));
     bytes.resize(bytes.len() + 1400, 0x5a);
@@ -95,10 +95,10 @@ const V6: &str =
     "60000000 0578 06 40 fd000000000000000000000000000001 fd000000000000000000000000000002";
 
 #[test]
-fn rfc_1191_the_sender_of_an_ipv4_packet_with_df_is_told_what_fits() {
+fn rfc_1191_ipv4_with_df_gets_fragmentation_needed() {
     let sent = frame("0800", V4);
     let answer = too_big(&sent, 1300).unwrap();
-    // To the sender, from the one it wrote to.
+    // The reply goes to the sender, from the original destination.
     assert_eq!(answer[..14], hex("020000000001 020000000002 0800"));
     let packet = packet(&answer[14..]);
     assert_eq!((packet.source, packet.destination), (addr("10.0.0.2"), addr("10.0.0.1")));
@@ -107,12 +107,12 @@ fn rfc_1191_the_sender_of_an_ipv4_packet_with_df_is_told_what_fits() {
     assert_eq!(packet.payload[4..8], hex("0000 0514"));
     assert_eq!(packet.payload[8..], sent[14..14 + 548]);
     assert_eq!(ones_sum(packet.payload), 0xffff);
-    let told = Message::TooBig { mtu: 1300, destination: addr("10.0.0.2") };
-    assert_eq!(Message::parse(&packet), Some(told), "as the sender reads it");
+    let expected = Message::TooBig { mtu: 1300, destination: addr("10.0.0.2") };
+    assert_eq!(Message::parse(&packet), Some(expected), "as the sender reads it");
 }
 
 #[test]
-fn rfc_4443_the_sender_of_an_ipv6_packet_is_told_what_fits() {
+fn rfc_4443_ipv6_gets_packet_too_big() {
     let sent = frame("86dd", V6);
     let answer = too_big(&sent, 1300).unwrap();
     assert_eq!(answer[..14], hex("020000000001 020000000002 86dd"));
@@ -123,12 +123,12 @@ fn rfc_4443_the_sender_of_an_ipv6_packet_is_told_what_fits() {
     assert_eq!(packet.payload[4..8], 1300_u32.to_be_bytes());
     assert_eq!(packet.payload[8..], sent[14..14 + 1232]);
     assert_eq!(upper_sum(packet.source, packet.destination, 58, packet.payload), 0xffff);
-    let told = Message::TooBig { mtu: 1300, destination: addr("fd00::2") };
-    assert_eq!(Message::parse(&packet), Some(told));
+    let expected = Message::TooBig { mtu: 1300, destination: addr("fd00::2") };
+    assert_eq!(Message::parse(&packet), Some(expected));
 }
 
 #[test]
-fn the_answer_has_the_tags_of_the_question() {
+fn too_big_reply_keeps_vlan_tags() {
     let tagged = frame("88a80064 8100e00a 0800", V4);
     let answer = too_big(&tagged, 1300).unwrap();
     assert_eq!(answer[..22], hex("020000000001 020000000002 88a80064 8100e00a 0800"));
@@ -137,7 +137,7 @@ fn the_answer_has_the_tags_of_the_question() {
 }
 
 #[test]
-fn rfc_1122_and_rfc_4443_who_may_not_be_told() {
+fn rfc_1122_and_rfc_4443_forbidden_icmp_errors_are_suppressed() {
     let with = |at: usize, value: &str| {
         let mut bytes = frame("0800", V4);
         let value = hex(value);
@@ -179,22 +179,22 @@ fn rfc_1122_and_rfc_4443_who_may_not_be_told() {
         bytes[54] = kind;
         bytes
     };
-    for (kind, told) in
+    for (kind, expected) in
         [(1, false), (2, false), (127, false), (137, false), (128, true), (129, true)]
     {
-        assert_eq!(too_big(&icmpv6(kind), 1300).is_some(), told, "ICMPv6 type {kind}");
+        assert_eq!(too_big(&icmpv6(kind), 1300).is_some(), expected, "ICMPv6 type {kind}");
     }
     let mut to_group = frame("86dd", V6);
     to_group[38] = 0xff;
     assert_eq!(too_big(&to_group, 1300), None);
-    let mut from_nobody = frame("86dd", V6);
-    from_nobody[22..38].fill(0);
-    assert_eq!(too_big(&from_nobody, 1300), None);
+    let mut unspecified_source = frame("86dd", V6);
+    unspecified_source[22..38].fill(0);
+    assert_eq!(too_big(&unspecified_source, 1300), None);
 }
 
 proptest! {
     #[test]
-    fn an_answer_is_never_answered(
+    fn too_big_reply_never_triggers_another_reply(
         mut bytes in prop::collection::vec(any::<u8>(), 0..1500),
         like in prop::sample::select(vec!["", "0800", "86dd"]),
         mtu in any::<u16>(),
@@ -204,9 +204,9 @@ proptest! {
             "0800" => frame("0800", V4),
             other => frame(other, V6),
         };
-        for (octet, like) in bytes.iter_mut().zip(like) {
-            if *octet < 250 {
-                *octet = like;
+        for (byte, like) in bytes.iter_mut().zip(like) {
+            if *byte < 250 {
+                *byte = like;
             }
         }
         if let Some(answer) = too_big(&bytes, mtu) {

@@ -1,18 +1,18 @@
-//! The lenient look into frames: flow hash, DSCP, segment size.
+//! Tests of the lenient parsing of bridged frames: flow hash, DSCP and TCP MSS.
 
 use proptest::prelude::*;
 use wire::inner::{InnerIp, flow_hash, mss_option, source_port};
 
 use crate::support::hex;
 
-const STATIONS: &str = "020000000002 020000000001";
+const MACS: &str = "020000000002 020000000001";
 const V4: &str = "45b80028 00004000 40060000 0a000001 0a000002";
 const V6: &str =
     "6b812345 0014 11 40 20010db8000000000000000000000001 20010db8000000000000000000000002";
 const PORTS: &str = "d431 0050 00000000 00000000 50020000 00000000";
 
 fn frame(parts: &[&str]) -> Vec<u8> {
-    hex(&[&[STATIONS], parts].concat().concat())
+    hex(&[&[MACS], parts].concat().concat())
 }
 
 fn v4() -> Vec<u8> {
@@ -24,7 +24,7 @@ fn v6() -> Vec<u8> {
 }
 
 #[test]
-fn packets_behind_up_to_two_tags_are_found() {
+fn inner_ip_is_found_after_up_to_two_tags() {
     let ip = InnerIp::of(&v4()).unwrap();
     assert_eq!((ip.offset, ip.version, ip.dscp, ip.protocol, ip.header_len), (14, 4, 46, 6, 20));
     assert!(ip.dont_fragment && !ip.is_fragment);
@@ -40,7 +40,7 @@ fn packets_behind_up_to_two_tags_are_found() {
 }
 
 #[test]
-fn what_is_no_packet_is_payload() {
+fn malformed_or_non_ip_frame_has_no_inner_packet() {
     for (text, why) in [
         (frame(&["0800 65", &V4[2..], PORTS]), "version 6 in IPv4"),
         (frame(&["86dd 45", &V6[2..], PORTS]), "version 4 in IPv6"),
@@ -56,8 +56,9 @@ fn what_is_no_packet_is_payload() {
 }
 
 #[test]
-fn the_hash_is_what_its_description_says() {
-    // Computed by another program from the description alone: a release that changed them would move flows.
+fn flow_hash_matches_documented_algorithm() {
+    // The expected values come from an independent implementation of the documentation. Changing them would move flows
+    // to other paths.
     let plain = |bytes: &str| frame(&[bytes]);
     let zeros = "00000000 00000000 00000000 00000000";
     let v4 = "45000028 00004000 40060000 0a000001 0a000002 d4310050";
@@ -70,16 +71,16 @@ fn the_hash_is_what_its_description_says() {
 }
 
 #[test]
-fn what_changes_within_a_flow_does_not_change_its_hash() {
+fn flow_hash_ignores_per_packet_fields() {
     let hash = flow_hash(&v4());
-    // DSCP, length, identification, DF, TTL, checksum; sequence number and flags of TCP; length.
+    // Offsets of DSCP, length, identification, DF, TTL and checksum, and of TCP's sequence number and flags.
     for at in [15, 17, 18, 19, 22, 24, 25, 38, 45, 47] {
         let mut bytes = v4();
         bytes[at] ^= 0x01;
         assert_eq!(flow_hash(&bytes), hash, "octet {at}");
     }
     assert_eq!(flow_hash(&[v4(), vec![0xff; 100]].concat()), hash);
-    // Traffic class, flow label, length, hop limit.
+    // Offsets of IPv6's traffic class, flow label, length and hop limit.
     let hash = flow_hash(&v6());
     for at in [15, 16, 17, 18, 19, 21] {
         let mut bytes = v6();
@@ -103,24 +104,24 @@ fn all_parts_of_a_fragmented_packet_have_one_hash() {
 fn flows_spread_evenly_over_next_hops_and_source_ports() {
     for make in [v4 as fn() -> Vec<u8>, v6] {
         let at = if make().len() == v4().len() { 34 } else { 54 };
-        let mut ways = [0_u32; 8];
+        let mut paths = [0_u32; 8];
         let mut ports = std::collections::BTreeSet::new();
         for number in 0..8_000_u16 {
             let mut bytes = make();
             bytes[at..at + 2].copy_from_slice(&(1024 + number).to_be_bytes());
             let hash = flow_hash(&bytes);
-            ways[(usize::from(hash) * ways.len()) >> 16] += 1;
+            paths[(usize::from(hash) * paths.len()) >> 16] += 1;
             ports.insert(source_port(hash));
         }
-        assert!(ways.iter().all(|flows| (850..=1150).contains(flows)), "{ways:?}");
+        assert!(paths.iter().all(|flows| (850..=1150).contains(flows)), "{paths:?}");
         assert!(ports.iter().all(|port| *port >= 49_152));
-        // 8000 balls in 16384 urns fill 6330 of them.
+        // 8000 random flows over 16384 ports are expected to use 6330 distinct ones.
         assert!(ports.len() > 6_100, "{}", ports.len());
     }
 }
 
 #[test]
-fn both_directions_and_other_stations_are_other_flows() {
+fn flow_hash_depends_on_macs_type_addresses_and_ports() {
     let hash = flow_hash(&v4());
     for at in [0, 5, 6, 11, 13, 26, 33, 34, 37] {
         let mut bytes = v4();
@@ -129,7 +130,7 @@ fn both_directions_and_other_stations_are_other_flows() {
     }
 }
 
-/// A SYN with these options behind its header; data offset as they need.
+/// Builds a TCP SYN with these options and the matching data offset.
 fn syn(options: &str) -> Vec<u8> {
     let words = 5 + hex(options).len() / 4;
     let header = format!("d4310050 00000001 00000000 {words:x}002ffff 00000000");
@@ -141,11 +142,11 @@ fn mss(bytes: &[u8]) -> Option<(usize, u16)> {
 }
 
 #[test]
-fn the_segment_size_of_a_syn_is_found_among_its_options() {
+fn mss_is_found_among_syn_options() {
     assert_eq!(mss(&syn("020405b4")), Some((56, 1460)));
-    // Behind padding: at an odd byte of the segment.
+    // After padding, at an odd offset.
     assert_eq!(mss(&syn("01 020405b4 010101")), Some((57, 1460)));
-    // Behind window scale, SACK permitted, a time stamp.
+    // After window scale, SACK permitted and a timestamp.
     assert_eq!(mss(&syn("030307 01 0402 080a 0000000100000000 020405b4")), Some((72, 1460)));
     let v6 = frame(&[
         "86dd 60000000 0018 06 40 20010db8000000000000000000000001 20010db8000000000000000000000002",
@@ -155,7 +156,7 @@ fn the_segment_size_of_a_syn_is_found_among_its_options() {
 }
 
 #[test]
-fn what_announces_no_segment_size_is_left_alone() {
+fn missing_or_malformed_mss_option_is_ignored() {
     let cases = [
         (syn(""), "no options"),
         (syn("00 020405b4 000000"), "behind the end of the options"),
@@ -182,21 +183,21 @@ fn what_announces_no_segment_size_is_left_alone() {
     let mut beyond = syn("020405b4");
     beyond[46] = 0x50;
     assert_eq!(mss(&beyond), None, "the data offset says that these are data");
-    // Options may not run over their end even if the frame goes on.
+    // An option must not extend past the TCP header, even if the frame continues.
     let beyond = [syn("01010102"), hex("0405b400")].concat();
     assert_eq!(mss(&beyond), None);
 }
 
 proptest! {
     #[test]
-    fn arbitrary_octets_panic_in_no_look(
+    fn inner_parsing_never_panics_on_arbitrary_bytes(
         mut bytes in prop::collection::vec(any::<u8>(), 0..120),
         like in 0..3_usize,
     ) {
         let like = [syn("01 020405b4 010101"), v6(), Vec::new()][like].clone();
-        for (octet, like) in bytes.iter_mut().zip(like) {
-            if *octet < 220 {
-                *octet = like;
+        for (byte, like) in bytes.iter_mut().zip(like) {
+            if *byte < 220 {
+                *byte = like;
             }
         }
         prop_assert_eq!(flow_hash(&bytes), flow_hash(&bytes.clone()));
@@ -210,7 +211,7 @@ proptest! {
     }
 
     #[test]
-    fn a_packet_has_the_same_hash_in_whatever_frame(
+    fn flow_hash_ignores_vlan_tags(
         ports in any::<[u8; 4]>(),
         tags in 0..3_usize,
     ) {
@@ -225,7 +226,7 @@ proptest! {
 }
 
 #[test]
-fn mpls_flows_differ_by_their_labels_and_by_nothing_else() {
+fn mpls_flow_hash_depends_only_on_labels() {
     for ether_type in ["8847", "8848"] {
         let hash = |stack: &str| flow_hash(&frame(&[ether_type, stack]));
         let flow = hash("003e8040 12345140");

@@ -1,4 +1,4 @@
-//! IPv4 (RFC 791), IPv6 (RFC 8200), UDP (RFC 768) as a tunnel endpoint reads and writes them.
+//! Tests of the tunnel endpoint's IPv4 (RFC 791), IPv6 (RFC 8200) and UDP (RFC 768) parsers and builders.
 
 use std::net::IpAddr;
 
@@ -8,9 +8,9 @@ use wire::ip::{Datagram, ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, Header, IpError, PROT
 use crate::support::hex;
 use crate::support::{addr, ones_sum, upper_sum};
 
-/// A UDP packet with DF and TTL 64; the header is the one of textbooks but for the length.
+/// A UDP packet with DF and TTL 64: the common textbook header, except for the length.
 const V4: &str = "4500001c 00004000 4011b8b8 c0a80001 c0a800c7  0035 0036 0008 0000";
-/// DSCP 46, ECN 1, flow label 0x12345, UDP, hop limit 64.
+/// An IPv6 UDP packet with DSCP 46, ECN 1, flow label 0x12345 and hop limit 64.
 const V6: &str = "6b912345 0008 11 40 20010db8000000000000000000000001 \
     20010db8000000000000000000000002  0035 0036 0008 0000";
 
@@ -24,8 +24,8 @@ fn v6(bytes: &[u8]) -> Result<Packet<'_>, IpError> {
     Packet::parse(ETHER_TYPE_IPV6, bytes).unwrap()
 }
 
-/// With the header checksum made right.
-fn resealed(mut bytes: Vec<u8>) -> Vec<u8> {
+/// Recomputes the IPv4 header checksum.
+fn with_checksum_fixed(mut bytes: Vec<u8>) -> Vec<u8> {
     let header = usize::from(bytes[0] & 15) * 4;
     bytes[10..12].fill(0);
     let sum = !ones_sum(&bytes[..header]);
@@ -34,7 +34,7 @@ fn resealed(mut bytes: Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn packets_of_both_versions_are_read() {
+fn ipv4_and_ipv6_packets_are_parsed() {
     let bytes = hex(V4);
     let packet = v4(&bytes).unwrap();
     assert_eq!((packet.source, packet.destination), (addr("192.168.0.1"), addr("192.168.0.199")));
@@ -49,7 +49,7 @@ fn packets_of_both_versions_are_read() {
 }
 
 #[test]
-fn what_stands_behind_the_packet_is_padding() {
+fn bytes_after_ip_packet_are_ignored() {
     for (text, read) in [(V4, v4 as Read), (V6, v6)] {
         let bytes = hex(text);
         let mut padded = bytes.clone();
@@ -59,7 +59,7 @@ fn what_stands_behind_the_packet_is_padding() {
 }
 
 #[test]
-fn a_header_that_cannot_be_is_refused() {
+fn malformed_ip_header_is_rejected() {
     let cases: [(usize, u8, &str); 6] = [
         (0, 0x55, "version 5"),
         (0, 0x44, "a header of 16 octets"),
@@ -89,21 +89,21 @@ fn a_header_that_cannot_be_is_refused() {
 }
 
 #[test]
-fn options_are_skipped_and_belong_to_the_checksum() {
+fn ipv4_options_are_skipped_but_checksummed() {
     let mut bytes = hex("46000020 00004000 40110000 c0a80001 c0a800c7 01010100 0035003600080000");
     assert_eq!(v4(&bytes), Err(IpError::Checksum));
-    bytes = resealed(bytes);
+    bytes = with_checksum_fixed(bytes);
     assert_eq!(v4(&bytes).unwrap().payload, hex("0035003600080000"));
     bytes[21] ^= 1;
     assert_eq!(v4(&bytes), Err(IpError::Checksum), "within the options");
 }
 
 #[test]
-fn every_part_of_a_fragmented_packet_is_a_fragment_and_nothing_else_is() {
+fn only_mf_flag_or_offset_marks_a_fragment() {
     for (flags, is_fragment) in [
         (0x0000_u16, false),
         (0x4000, false),
-        // Reserved; ignored.
+        // The reserved flag is ignored.
         (0x8000, false),
         (0x2000, true),
         (0x0001, true),
@@ -112,18 +112,18 @@ fn every_part_of_a_fragmented_packet_is_a_fragment_and_nothing_else_is() {
     ] {
         let mut bytes = hex(V4);
         bytes[6..8].copy_from_slice(&flags.to_be_bytes());
-        bytes = resealed(bytes);
+        bytes = with_checksum_fixed(bytes);
         let read = v4(&bytes).map(|_| ());
         let expected = if is_fragment { Err(IpError::Fragment) } else { Ok(()) };
         assert_eq!(read, expected, "{flags:#06x}");
-        // A broken header says nothing, not even that.
+        // A checksum error takes precedence over the fragment error.
         bytes[10] ^= 0x40;
         assert_eq!(v4(&bytes), Err(IpError::Checksum));
     }
 }
 
 #[test]
-fn a_header_is_built_as_a_tunnel_needs_it() {
+fn built_ip_headers_have_expected_fields_and_length_limits() {
     let header = Header { dscp: 46, ..Header::new(addr("192.0.2.1"), addr("192.0.2.2"), 17, 64) };
     let bytes = header.packet(&[7; 4]).unwrap();
     // Version and length, DSCP with ECN 0, total length, identification 0, DF and no offset.
@@ -137,7 +137,7 @@ fn a_header_is_built_as_a_tunnel_needs_it() {
     let bytes = header.packet(&[7; 4]).unwrap();
     assert_eq!(bytes[..8], hex("6b80abcd 0004 2f ff"));
     assert_eq!((Header::new(addr("::1"), addr("::2"), 1, 1)).ether_type(), ETHER_TYPE_IPV6);
-    // The longest that fit their length fields, and one byte more.
+    // The longest payloads that fit the length fields, and one byte more.
     let v4 = Header::new(addr("192.0.2.1"), addr("192.0.2.2"), 17, 64);
     assert!(v4.build(65_515).is_some() && v4.build(65_516).is_none());
     let v6 = Header::new(addr("::1"), addr("::2"), 17, 64);
@@ -146,7 +146,7 @@ fn a_header_is_built_as_a_tunnel_needs_it() {
 }
 
 #[test]
-fn a_datagram_ends_where_its_length_field_says() {
+fn udp_length_field_delimits_datagram() {
     let bytes = hex("0035 12b5 000a 0000 0102 0304");
     let datagram = Datagram::parse(&bytes).unwrap();
     assert_eq!((datagram.source, datagram.destination, datagram.checksum), (53, 4789, 0));
@@ -166,12 +166,12 @@ fn packet(source: IpAddr, destination: IpAddr, payload: &[u8]) -> Packet<'_> {
 }
 
 #[test]
-fn a_computed_checksum_is_never_zero() {
+fn computed_udp_checksum_is_never_zero() {
     for (from, to) in [("192.0.2.1", "192.0.2.2"), ("2001:db8::1", "2001:db8::2")] {
         let ends = (addr(from), addr(to));
         let built = |word: u16| Datagram::build(ends, (1, 2), &word.to_be_bytes(), true).unwrap();
         let field = |datagram: &[u8]| u16::from_be_bytes([datagram[6], datagram[7]]);
-        // One word of payload takes every checksum once, so 0xffff stands for two sums.
+        // Varying one payload word produces every checksum, so 0xffff also stands for a computed 0.
         let all: Vec<u16> = (0..=u16::MAX).map(|word| field(&built(word))).collect();
         assert!(!all.contains(&0));
         let twice = (0..=u16::MAX).filter(|word| field(&built(*word)) == 0xffff);
@@ -185,7 +185,7 @@ fn a_computed_checksum_is_never_zero() {
 }
 
 #[test]
-fn a_checksum_covers_the_datagram_and_not_what_stands_behind_it() {
+fn udp_checksum_excludes_trailing_bytes() {
     let ends = (addr("192.0.2.1"), addr("192.0.2.2"));
     let mut datagram = Datagram::build(ends, (1, 2), b"abc", true).unwrap();
     assert!(Datagram::checksum_is_correct(&packet(ends.0, ends.1, &datagram)));
@@ -208,7 +208,7 @@ fn ends() -> impl Strategy<Value = (IpAddr, IpAddr)> {
 
 proptest! {
     #[test]
-    fn what_is_built_is_read_back(
+    fn built_udp_packet_round_trips(
         (source, destination) in ends(),
         (protocol, hop_limit, dscp, flow_label) in (any::<u8>(), any::<u8>(), 0..64_u8, 0..0x10_0000_u32),
         ports in any::<(u16, u16)>(),
@@ -234,20 +234,20 @@ proptest! {
     }
 
     #[test]
-    fn no_flipped_bit_of_an_ipv4_header_goes_unseen(bit in 0..160_usize) {
+    fn any_bit_flip_in_ipv4_header_is_detected(bit in 0..160_usize) {
         let mut bytes = hex(V4);
         bytes[bit / 8] ^= 0x80 >> (bit % 8);
         prop_assert!(v4(&bytes).is_err());
     }
 
     #[test]
-    fn arbitrary_octets_give_a_packet_within_them_or_none(
+    fn ip_parsing_stays_within_arbitrary_input(
         mut bytes in prop::collection::vec(any::<u8>(), 0..90),
         like in prop::sample::select(vec!["", V4, V6]),
     ) {
-        for (octet, like) in bytes.iter_mut().zip(hex(like)) {
-            if *octet < 200 {
-                *octet = like;
+        for (byte, like) in bytes.iter_mut().zip(hex(like)) {
+            if *byte < 200 {
+                *byte = like;
             }
         }
         for ether_type in [ETHER_TYPE_IPV4, ETHER_TYPE_IPV6] {

@@ -1,5 +1,4 @@
-//! LACP and marker PDUs, against a capture. Numbers are those of the cases that a partner's tests have
-//! as well.
+//! Tests of LACP and marker PDUs against a capture. The case numbers match those in the tests of an LACP partner.
 
 use proptest::prelude::*;
 use wire::ethernet::Header;
@@ -11,7 +10,7 @@ use wire::types::MacAddr;
 
 use crate::support::hex;
 
-/// LACPDU, captured, fast and in sync.
+/// A captured LACPDU with short timeout, in sync.
 const LACP: &str = "0180c2000002 060d1cf30f32 8809 01 01 01 14 00c8 02bb00000001 0001 ffff 0002 3f \
     000000 02 14 0064 02aa00000001 0007 ffff 000b 3f 000000 03 10 0000 000000000000000000000000 00 00 \
     0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000";
@@ -20,10 +19,10 @@ fn read(bytes: &[u8]) -> Result<SlowPdu, SlowError> {
     lacpdu::parse(bytes, &Header::parse(bytes).unwrap())
 }
 
-/// What is read of the captured frame with another byte at `offset`.
-fn with(offset: usize, octet: u8) -> Result<SlowPdu, SlowError> {
+/// Parses the captured frame with the byte at `offset` replaced.
+fn with(offset: usize, byte: u8) -> Result<SlowPdu, SlowError> {
     let mut bytes = hex(LACP);
-    bytes[offset] = octet;
+    bytes[offset] = byte;
     read(&bytes)
 }
 
@@ -44,7 +43,7 @@ fn captured() -> Lacpdu {
 }
 
 #[test]
-fn case_1_a_captured_frame_is_read_and_written_octet_by_octet() {
+fn case_1_captured_lacpdu_round_trips_byte_for_byte() {
     let bytes = hex(LACP);
     assert_eq!(bytes.len(), 124);
     assert_eq!(read(&bytes), Ok(SlowPdu::Lacp(captured())));
@@ -52,7 +51,7 @@ fn case_1_a_captured_frame_is_read_and_written_octet_by_octet() {
 }
 
 #[test]
-fn case_2_a_frame_that_was_cut_is_refused_wherever_it_was() {
+fn case_2_truncated_lacpdu_is_rejected_at_any_length() {
     let bytes = hex(LACP);
     for len in 0..110 {
         assert_eq!(read(&bytes[..14 + len]), Err(SlowError::TooShort { len }));
@@ -63,7 +62,7 @@ fn case_2_a_frame_that_was_cut_is_refused_wherever_it_was() {
 }
 
 #[test]
-fn case_3_a_wrong_length_of_a_tlv_is_refused() {
+fn case_3_wrong_tlv_length_is_rejected() {
     for (offset, len) in [(17, 21), (17, 19), (37, 0), (57, 15), (57, 17), (73, 1)] {
         let kind = hex(LACP)[offset - 1];
         assert_eq!(with(offset, len), Err(SlowError::TlvLength { kind, len }), "{offset}");
@@ -71,7 +70,7 @@ fn case_3_a_wrong_length_of_a_tlv_is_refused() {
 }
 
 #[test]
-fn case_4_versions_and_types_are_not_looked_at() {
+fn case_4_version_and_participant_tlv_types_are_ignored() {
     for version in [0, 2, 255] {
         assert_eq!(with(15, version), Ok(SlowPdu::Lacp(Lacpdu { version, ..captured() })));
     }
@@ -79,7 +78,7 @@ fn case_4_versions_and_types_are_not_looked_at() {
     assert_eq!(with(36, 9), Ok(SlowPdu::Lacp(captured())));
 }
 
-/// The captured frame with these bytes instead of the terminator and what follows.
+/// Returns the captured frame with `version`, and with `tlvs` written over its terminator.
 fn ending(version: u8, tlvs: &str) -> Vec<u8> {
     let mut bytes = hex(LACP);
     bytes[15] = version;
@@ -113,7 +112,7 @@ fn case_5_retry_counts_are_read_in_the_version_that_has_them() {
 }
 
 #[test]
-fn case_6_a_frame_in_a_vlan_is_not_for_the_port() {
+fn case_6_vlan_tagged_lacpdu_is_rejected() {
     let tagged = |tci: u8| {
         let mut bytes = hex(LACP);
         bytes.splice(12..12, [0x81, 0, 0xe0, tci]);
@@ -124,18 +123,18 @@ fn case_6_a_frame_in_a_vlan_is_not_for_the_port() {
 }
 
 #[test]
-fn case_7_a_frame_to_another_destination_is_not_for_the_port() {
+fn case_7_wrong_destination_or_ether_type_is_rejected() {
     assert_eq!(with(0, 0x02), Err(SlowError::Unaddressed));
     assert_eq!(with(5, 0x03), Err(SlowError::Unaddressed));
     assert_eq!(with(13, 0x08), Err(SlowError::Unaddressed));
 }
 
-/// A request as IEEE 802.1AX clause 6.5.3.3 lays it out.
+/// A marker request in the layout of IEEE 802.1AX clause 6.5.3.3.
 const MARKER: &str =
     "0180c2000002 020000000001 8809 02 01 01 10 0001 026700000001 11223344 0000 00 00";
 
 #[test]
-fn case_8_a_marker_is_answered_by_its_copy_and_an_answer_by_nothing() {
+fn case_8_marker_request_is_echoed_and_response_is_not() {
     let mut bytes = hex(MARKER);
     bytes.resize(124, 0);
     let Ok(SlowPdu::Marker(marker)) = read(&bytes) else { panic!("{:?}", read(&bytes)) };
@@ -178,7 +177,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_back(
+    fn lacp_and_marker_pdus_round_trip(
         actor in participant(),
         partner in participant(),
         collector_max_delay: u16,
@@ -196,7 +195,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_read_of_arbitrary_octets_is_written_and_read_as_the_same(
+    fn lacpdu_parsed_from_arbitrary_bytes_round_trips(
         version: u8,
         tail in prop::collection::vec(any::<u8>(), 68..140),
     ) {

@@ -1,4 +1,4 @@
-//! LLDP.
+//! Tests of LLDP parsing.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn an_lldp_neighbour_is_read_and_unknown_tlvs_are_skipped() {
     assert_eq!(neighbor.port_description.as_deref(), Some("uplink\u{fffd}"));
     for end in 14..bytes.len() {
         let cut = &bytes[..end];
-        // Cut anywhere it is an error or the same neighbour with less said, never anything else.
+        // Any truncation yields an error, or the same neighbour with fewer fields.
         if let Ok(shorter) = Neighbor::parse(cut, &Header::parse(cut).unwrap()) {
             assert_eq!(shorter.chassis, neighbor.chassis, "{end}");
         }

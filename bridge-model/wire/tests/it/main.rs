@@ -1,4 +1,4 @@
-//! The wire formats against vectors from standards and captures, and against arbitrary bytes.
+//! Tests of the wire formats against vectors from standards and captures, and against arbitrary bytes.
 
 #[cfg(test)]
 mod bfd;

@@ -1,4 +1,4 @@
-//! IGMP and MLD, byte by byte as their standards draw them.
+//! Tests of IGMP and MLD against the byte layouts in their standards.
 
 use std::time::Duration;
 
@@ -41,13 +41,13 @@ fn query(version: Version, group: Option<&str>, millis: u64, robustness: u8) -> 
 }
 
 #[test]
-fn a_group_s_mac_has_its_low_23_or_32_bits() {
+fn group_mac_uses_low_23_or_32_address_bits() {
     assert_eq!(group_mac(addr("239.128.19.137")), MacAddr::new([1, 0, 0x5e, 0, 19, 137]));
     assert_eq!(group_mac(addr("ff05::8001:100")), MacAddr::new([0x33, 0x33, 0x80, 1, 1, 0]));
 }
 
 #[test]
-fn the_length_and_the_code_of_an_igmp_query_tell_its_version() {
+fn igmp_query_version_follows_from_length_and_code() {
     let group = Some("239.1.1.1");
     for (text, wanted) in [
         ("1100 0000 ef010101", Some(query(Version::IgmpV1, None, 10_000, 0))),
@@ -65,13 +65,13 @@ fn the_length_and_the_code_of_an_igmp_query_tell_its_version() {
         ("1164 0000 c0000201", None),
         ("1600 0000 ef010101", None),
     ] {
-        // A switch without an address asks from 0.0.0.0.
+        // A switch without an IP address sends queries from 0.0.0.0.
         assert_eq!(Query::parse(&packet("0.0.0.0", &igmp(text))), wanted, "{text}");
     }
 }
 
 #[test]
-fn the_length_of_an_mld_query_tells_its_version() {
+fn mld_query_version_follows_from_length() {
     let group = Some("ff05::100");
     for (code, rest, wanted) in [
         ("2710", ANY.to_owned(), Some(query(Version::IgmpV2MldV1, None, 10_000, 0))),
@@ -91,7 +91,7 @@ fn the_length_of_an_mld_query_tells_its_version() {
 }
 
 #[test]
-fn a_query_that_is_damaged_or_may_come_from_another_link_is_ignored() {
+fn corrupt_or_off_link_query_is_ignored() {
     let text = format!("8200 0000 2710 0000 {ANY}");
     let is_read =
         |source, options| Query::parse(&packet(source, &mld(source, options, &text))).is_some();
@@ -115,7 +115,7 @@ fn reporter(address: &str, version: Version) -> Reporter {
 }
 
 #[test]
-fn each_version_has_its_own_message_and_destination() {
+fn report_type_and_destination_depend_on_version() {
     use Record::{Join, Leave, Member};
     use Version::{IgmpV1, IgmpV2MldV1, IgmpV3MldV2};
     let v6 = |head: &str| format!("{head} {GROUP}");
@@ -155,7 +155,7 @@ fn each_version_has_its_own_message_and_destination() {
 }
 
 #[test]
-fn a_full_report_fits_the_link_and_one_more_record_would_not() {
+fn records_per_frame_is_the_maximum_that_fits_mtu() {
     for (from, group) in [("192.0.2.1", "239.1.1.1"), ("fe80::1", "ff05::100")] {
         let reporter = reporter(from, Version::IgmpV3MldV2);
         let len =

@@ -13,7 +13,7 @@ use crate::support::upper_sum;
 const REQUEST: &str = "0001 0800 06 04 0001 525400000001 c0000201 000000000000 c0000202";
 
 #[test]
-fn an_arp_message_is_read_and_written_as_rfc_826_draws_it() {
+fn arp_message_matches_rfc_826_layout() {
     let arp = Arp::parse(&hex(REQUEST)).unwrap();
     assert_eq!(arp.operation, Arp::REQUEST);
     assert_eq!(arp.sender_mac.to_string(), "52:54:00:00:00:01");
@@ -30,7 +30,7 @@ fn an_arp_message_is_read_and_written_as_rfc_826_draws_it() {
 }
 
 #[test]
-fn arp_for_other_networks_and_cut_messages_are_none() {
+fn non_ethernet_ipv4_or_truncated_arp_is_rejected() {
     for (at, value) in [(1, 6), (2, 0x86), (3, 1), (4, 8), (5, 16)] {
         let mut bytes = hex(REQUEST);
         bytes[at] = value;
@@ -42,7 +42,7 @@ fn arp_for_other_networks_and_cut_messages_are_none() {
 }
 
 #[test]
-fn groups_of_an_ipv6_address_are_those_of_the_standards() {
+fn solicited_node_group_and_multicast_mac_match_rfcs() {
     // The example of RFC 4291 section 2.7.1.
     let group = solicited_node("4037::01:800:200e:8c6c".parse().unwrap());
     assert_eq!(group, "ff02::1:ff0e:8c6c".parse::<Ipv6Addr>().unwrap());
@@ -77,7 +77,7 @@ fn read(packet: &[u8]) -> Option<Discovery> {
     Discovery::parse(&Packet::parse(ETHER_TYPE_IPV6, packet)?.ok()?)
 }
 
-/// The packet with its ICMPv6 message changed, checksum made right.
+/// Builds the packet with `change` applied to its ICMPv6 message, and recomputes the checksum.
 fn changed(message: &Discovery, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let bytes = message.build();
     let mut icmp = bytes[40..].to_vec();
@@ -92,7 +92,7 @@ fn changed(message: &Discovery, change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 #[test]
-fn a_solicitation_and_an_advertisement_are_written_as_rfc_4861_draws_them() {
+fn solicitation_and_advertisement_match_rfc_4861_layout() {
     let bytes = solicitation().build();
     let start =
         "60000000 0020 3a ff 20010db8000000000000000000000001 ff0200000000000000000001ff000002";
@@ -133,12 +133,12 @@ fn rfc_4861_7_1_invalid_messages_are_discarded() {
     for (bytes, why) in cases {
         assert_eq!(read(&bytes), None, "{why}");
     }
-    let nobody = Discovery { source: Ipv6Addr::UNSPECIFIED, link_address: None, ..good };
-    assert_eq!(read(&nobody.build()), Some(nobody), "duplicate address detection");
-    let named = Discovery { link_address: good.link_address, ..nobody };
+    let dad = Discovery { source: Ipv6Addr::UNSPECIFIED, link_address: None, ..good };
+    assert_eq!(read(&dad.build()), Some(dad), "duplicate address detection");
+    let named = Discovery { link_address: good.link_address, ..dad };
     assert_eq!(read(&named.build()), None, "nobody, with an address");
     let all_nodes: Ipv6Addr = "ff02::1".parse().unwrap();
-    assert_eq!(read(&Discovery { destination: all_nodes, ..nobody }.build()), None);
+    assert_eq!(read(&Discovery { destination: all_nodes, ..dad }.build()), None);
     let to_all = Discovery { destination: all_nodes, ..advertisement() };
     assert_eq!(read(&to_all.build()), None, "solicited, and to everybody");
     let unsolicited = Discovery { flags: Discovery::OVERRIDE, ..to_all };
@@ -146,9 +146,10 @@ fn rfc_4861_7_1_invalid_messages_are_discarded() {
 }
 
 #[test]
-fn unknown_options_are_skipped_and_the_first_address_counts() {
+fn unknown_options_are_skipped_and_first_link_address_wins() {
     let link_address = |bytes: &[u8]| read(bytes).unwrap().link_address.map(|mac| mac.to_string());
-    // A nonce (RFC 3971) in front, a target address in a solicitation, an address of 14 bytes.
+    // The cases: a leading nonce (RFC 3971), a target address option in a solicitation, a second address, and a 14-byte
+    // address.
     let more = |front: &str, behind: &str| {
         changed(&solicitation(), |icmp| {
             icmp.splice(24..24, hex(front));
@@ -163,16 +164,16 @@ fn unknown_options_are_skipped_and_the_first_address_counts() {
 }
 
 fn ipv6() -> impl Strategy<Value = Ipv6Addr> {
-    any::<[u8; 16]>().prop_map(|mut octets| {
-        octets[0] &= 0x3f;
-        octets[15] |= 1;
-        octets.into()
+    any::<[u8; 16]>().prop_map(|mut bytes| {
+        bytes[0] &= 0x3f;
+        bytes[15] |= 1;
+        bytes.into()
     })
 }
 
 proptest! {
     #[test]
-    fn what_is_built_is_read_back(
+    fn discovery_message_round_trips(
         (source, destination, target) in (ipv6(), ipv6(), ipv6()),
         is_advertisement in any::<bool>(),
         flags in 0..8_u8,
@@ -188,7 +189,7 @@ proptest! {
     }
 
     #[test]
-    fn every_arp_message_is_read_back(
+    fn arp_message_round_trips(
         operation in any::<u16>(),
         macs in any::<([u8; 6], [u8; 6])>(),
         addresses in any::<([u8; 4], [u8; 4])>(),
@@ -204,12 +205,12 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_octets_panic_in_no_reader(
+    fn arp_and_discovery_parsing_never_panics(
         tail in prop::collection::vec(any::<u8>(), 0..60),
         at in 0..80_usize,
     ) {
         let _ = Arp::parse(&tail);
-        // Behind a good header, with the checksum made right.
+        // Put the random bytes after a valid header, with a correct checksum.
         let bytes = changed(&solicitation(), |icmp| {
             let at = at.min(icmp.len());
             icmp.truncate(at);

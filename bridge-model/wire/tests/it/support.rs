@@ -9,7 +9,7 @@ pub(crate) fn ones_sum(bytes: &[u8]) -> u16 {
     !u16::from_be(Sum16BitWords::new().add_slice(bytes).ones_complement())
 }
 
-/// The same over a pseudo header and an upper-layer packet.
+/// The one's complement sum of a pseudo header and an upper-layer packet.
 pub(crate) fn upper_sum(from: IpAddr, to: IpAddr, protocol: u8, packet: &[u8]) -> u16 {
     let mut bytes = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => [from.octets(), to.octets()].concat(),

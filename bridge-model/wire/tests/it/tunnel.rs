@@ -14,7 +14,7 @@ fn vni(raw: u32) -> Vni {
 }
 
 #[test]
-fn headers_are_those_of_the_standards() {
+fn vxlan_and_gre_headers_match_rfc_layout() {
     let header = |mark| vxlan_header(vni(0x12_3456), Mark(mark)).to_vec();
     assert_eq!([header(0), header(7)], [hex("08 000000 123456 00"), hex("08 000000 123456 07")]);
     let header = |mark| gre_header(vni(0x12_3456), Mark(mark)).to_vec();
@@ -22,7 +22,7 @@ fn headers_are_those_of_the_standards() {
 }
 
 #[test]
-fn rfc_7348_vxlan_needs_its_flag_and_ignores_what_is_reserved() {
+fn rfc_7348_vxlan_requires_vni_flag_and_ignores_reserved_bits() {
     let read = |text: &str| vxlan(&hex(text)).map(|inner| (inner.vni, inner.frame.len()));
     assert_eq!(read("08000000 00138900 aabb"), Ok((5001, 2)));
     assert_eq!(read("ffffffff 001389ff aabb"), Ok((5001, 2)));
@@ -34,11 +34,11 @@ fn rfc_7348_vxlan_needs_its_flag_and_ignores_what_is_reserved() {
 }
 
 #[test]
-fn rfc_2890_the_key_of_gre_is_required_and_its_place_depends_on_the_other_fields() {
+fn rfc_2890_gre_requires_key_and_ethernet_payload() {
     let read = |text: &str| gre(&hex(text)).map(|inner| (inner.vni, inner.frame.to_vec()));
     let found = Ok((5001, vec![0xaa, 0xbb]));
     assert_eq!(read("2000 6558 00001389 aabb"), found);
-    // Sequence number.
+    // With a sequence number after the key.
     assert_eq!(read("3000 6558 00001389 00000007 aabb"), found);
     assert_eq!(read("0000 6558 aabb"), Err(TunnelError::Header), "no key");
     assert_eq!(read("1000 6558 00000007 aabb"), Err(TunnelError::Header), "no key");
@@ -55,7 +55,7 @@ fn rfc_2784_bits_6_to_12_of_gre_are_ignored_and_the_others_refused() {
         let refused = match bit {
             2 | 3 | 6..=12 => false,
             0 => {
-                // The checksum is wrong, and after it is made right it is not.
+                // Bit 0 announces a checksum, so the packet is accepted only once the checksum is correct.
                 assert_eq!(gre(&bytes), Err(TunnelError::Checksum));
                 bytes[4..6].fill(0);
                 let sum = !ones_sum(&bytes);
@@ -87,7 +87,7 @@ fn rfc_2784_the_checksum_of_gre_covers_header_and_payload() {
 }
 
 #[test]
-fn a_number_that_is_no_vni_is_none() {
+fn raw_vni_zero_converts_to_none() {
     let inner = |vni| Inner { vni, mark: Mark::NONE, frame: &[] };
     assert_eq!(inner(0).vni(), None);
     assert_eq!(inner(1).vni(), Some(vni(1)));
@@ -96,7 +96,7 @@ fn a_number_that_is_no_vni_is_none() {
 
 proptest! {
     #[test]
-    fn what_is_wrapped_is_unwrapped(
+    fn vxlan_and_gre_headers_round_trip(
         raw in 1..0x100_0000_u32,
         mark in any::<u8>().prop_map(Mark),
         frame in prop::collection::vec(any::<u8>(), 0..100),
@@ -109,7 +109,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_octets_give_an_end_of_themselves_or_nothing(
+    fn inner_frame_is_always_a_suffix_of_the_input(
         mut bytes in prop::collection::vec(any::<u8>(), 0..40),
         ethernet in any::<bool>(),
     ) {

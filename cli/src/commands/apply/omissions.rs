@@ -1,6 +1,7 @@
 //! The warning for a document that resets keys by leaving them out.
 //!
-//! On a switch, `shutdown` changes one setting. A document that names a port and `admin: down` replaces the port.
+//! On a switch, `shutdown` changes one setting. By contrast, a document with only a port's name and `admin: down`
+//! replaces the whole port.
 
 use std::fmt::Write as _;
 
@@ -8,10 +9,10 @@ use bridge_model::site;
 use proto::v1::difference::Kind;
 use proto::v1::{ApplyResponse, FieldDifference};
 
-/// How many objects the warning names.
-const NAMED: usize = 10;
+/// Maximum number of objects listed in the warning.
+const LISTED_MAX: usize = 10;
 
-/// What a plan changes although its document does not say so.
+/// Keys that a plan resets because the document omits them.
 #[derive(Debug)]
 pub(super) struct Omissions {
     /// Lines for stderr.
@@ -20,7 +21,7 @@ pub(super) struct Omissions {
     pub(super) unbinds: bool,
 }
 
-/// `None` if the document writes every key that the plan changes.
+/// Finds the keys reset by omission. Returns `None` if the document sets every key that the plan changes.
 pub(super) fn find(plan: &ApplyResponse, document: &str) -> Option<Omissions> {
     let changed = || plan.differences.iter().filter(|found| found.kind() == Kind::Changed);
     changed().next()?;
@@ -29,16 +30,16 @@ pub(super) fn find(plan: &ApplyResponse, document: &str) -> Option<Omissions> {
     for difference in changed() {
         let object = proto::resource::object("object", &difference.object).ok();
         let Some(keys) = object.and_then(|object| written.get(&object)) else { continue };
-        let (meant, mut reset): (Vec<_>, Vec<_>) =
+        let (explicit, mut reset): (Vec<_>, Vec<_>) =
             difference.fields.iter().partition(|field| keys.contains(&field.field));
         let is_binding = |key: &str| matches!(key, "host" | "interface" | "lag");
         if keys.iter().any(|key| is_binding(key)) {
-            // A trunk that moves between an interface and a LAG has to lose the other.
+            // Moving a trunk between an interface and a LAG necessarily clears the old binding.
             reset.retain(|field| !is_binding(&field.field));
         }
         if !reset.is_empty() {
             unbinds |= reset.iter().any(|field| is_binding(&field.field));
-            lines.push(line(&difference.object, &meant, &reset));
+            lines.push(line(&difference.object, &explicit, &reset));
         }
     }
     if lines.is_empty() {
@@ -47,25 +48,25 @@ pub(super) fn find(plan: &ApplyResponse, document: &str) -> Option<Omissions> {
     let mut warning = "warning: `apply` replaces whole objects, so keys that the document leaves \
                        out return to their defaults:"
         .to_owned();
-    warning.extend(lines.iter().take(NAMED).map(String::as_str));
-    if lines.len() > NAMED {
-        _ = write!(warning, "\n  and {} more objects", lines.len() - NAMED);
+    warning.extend(lines.iter().take(LISTED_MAX).map(String::as_str));
+    if lines.len() > LISTED_MAX {
+        _ = write!(warning, "\n  and {} more objects", lines.len() - LISTED_MAX);
     }
     Some(Omissions { warning, unbinds })
 }
 
-fn line(object: &str, meant: &[&FieldDifference], reset: &[&FieldDifference]) -> String {
+fn line(object: &str, explicit: &[&FieldDifference], reset: &[&FieldDifference]) -> String {
     let change =
         |it: &&FieldDifference| format!("{} {} -> {}", it.field, it.old_value, it.new_value);
     let mut line =
         format!("\n  {object}: {}", reset.iter().map(change).collect::<Vec<_>>().join(", "));
-    if !meant.is_empty() {
+    if !explicit.is_empty() {
         let assignment = |it: &&FieldDifference| {
             let is_word =
                 it.new_value.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
             format!("{}={}", it.field, if is_word { it.new_value.as_str() } else { "VALUE" })
         };
-        let assignments = meant.iter().map(assignment).collect::<Vec<_>>().join(" ");
+        let assignments = explicit.iter().map(assignment).collect::<Vec<_>>().join(" ");
         _ = write!(line, "\n    to change nothing else: sluice set {object} {assignments}");
     }
     line
@@ -84,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn shutting_a_port_by_habit_names_what_else_changes_and_the_better_command() {
+    fn partial_document_warns_of_reset_keys_and_suggests_set() {
         let Omissions { warning, unbinds } = found("admin: down").unwrap();
 
         let expected = "\n  trunks/t: host h -> none, interface e -> none, native 5 -> none\n    \
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_document_says_is_no_omission() {
+    fn explicit_keys_are_not_omissions() {
         assert!(found("host: h, interface: e, native: null, admin: down").is_none());
         assert!(found("lag: bond0, native: 5").is_none());
         assert!(!found("host: h, interface: e").unwrap().unbinds);

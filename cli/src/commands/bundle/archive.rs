@@ -1,4 +1,4 @@
-//! The tar.gz, and the file that it goes to.
+//! Writes the support bundle's tar.gz file.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 use super::redact;
 use crate::failure::Failure;
 
-/// Addresses and logs are for the owner to hand on.
+/// Owner-only file mode, because the bundle contains addresses and logs.
 const MODE: u32 = 0o600;
 
 /// An archive with one folder in it.
@@ -29,7 +29,8 @@ impl<W: Write> Archive<W> {
         Self { tar, folder: folder.into(), time }
     }
 
-    /// The only way in, so no text escapes redaction. Returns how many secrets it took out.
+    /// Redacts `text` and adds it as a file. This is the only way to add one, so nothing bypasses redaction. Returns
+    /// the number of secrets removed.
     pub(super) fn add(&mut self, name: &str, text: &str) -> io::Result<usize> {
         let redacted = redact::secrets(text);
         let mut header = Header::new_gnu();
@@ -47,7 +48,7 @@ impl<W: Write> Archive<W> {
     }
 }
 
-/// A file that gets its name only when it is whole.
+/// An output file that is renamed to its final path only when complete.
 pub(super) struct Destination {
     file: File,
     partial: PathBuf,
@@ -71,7 +72,7 @@ impl Destination {
         &self.file
     }
 
-    /// Returns its length.
+    /// Syncs and renames the file, and returns its length.
     pub(super) fn finish(self) -> io::Result<u64> {
         self.file.sync_all()?;
         fs::rename(&self.partial, &self.path)?;

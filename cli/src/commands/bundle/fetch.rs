@@ -1,4 +1,4 @@
-//! Gets the text of one part, within limits of time and size: a bundle is made when things are broken.
+//! Collects one part of a support bundle. Time and size are limited, because the system may be broken.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _, SeekFrom};
@@ -13,20 +13,20 @@ use bridge_model::text::decode;
 use super::plan::{Daemon, Source};
 use crate::args::Global;
 use crate::exit::Exit;
-use crate::output::{duration, octets};
+use crate::output::{byte_size, duration};
 
-/// The most that is taken of one part.
+/// Maximum size of one part.
 const PART_BYTES: u64 = 16 << 20;
-/// After so many timeouts the daemon is asked no more.
+/// Number of timeouts after which the daemon is no longer queried.
 const TIMEOUTS_MAX: usize = 2;
-/// How long a program may take beyond `--timeout`, so that this one's own commands report theirs.
+/// Time that a child process gets beyond `--timeout`, so that `sluice` subcommands can report their own timeout.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// What a source gave.
+/// Result of reading one source.
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub(super) text: Option<String>,
-    /// Why there is no text, or not all of it.
+    /// The reason why the text is missing or incomplete.
     pub(super) note: String,
 }
 
@@ -50,8 +50,8 @@ impl<'a> Fetcher<'a> {
     pub(super) fn fetch(&mut self, source: &Source) -> Fetched {
         let limit = self.global.timeout + GRACE;
         let fetched = match source {
-            Source::Question(arguments) => self.ask(arguments),
-            Source::HostCheck(node) => self.own().and_then(|mut own| {
+            Source::Query(arguments) => self.query_daemon(arguments),
+            Source::HostCheck(node) => self.self_command().and_then(|mut own| {
                 Ok(run(own.args(["check", "--host", "--config"]).arg(node), limit)?.fetched)
             }),
             Source::Program(words) => {
@@ -59,25 +59,26 @@ impl<'a> Fetcher<'a> {
             }
             Source::File(path) => Ok(file(path)),
             Source::Log(path) => log(path, PART_BYTES),
-            Source::LeftOut(why) => Ok(Fetched::missing(why)),
+            Source::Skipped(why) => Ok(Fetched::missing(why)),
         };
         fetched.unwrap_or_else(|error| Fetched::missing(error.to_string()))
     }
 
-    fn ask(&mut self, arguments: &str) -> io::Result<Fetched> {
-        if let Some(why) = &self.daemon.absence {
+    fn query_daemon(&mut self, arguments: &str) -> io::Result<Fetched> {
+        if let Some(why) = &self.daemon.connect_error {
             return Ok(Fetched::missing(why));
         }
         if self.timeouts >= TIMEOUTS_MAX {
             return Ok(Fetched::missing("not asked, because the daemon does not answer in time"));
         }
-        let ran = run(self.own()?.args(arguments.split(' ')), self.global.timeout + GRACE)?;
+        let ran =
+            run(self.self_command()?.args(arguments.split(' ')), self.global.timeout + GRACE)?;
         self.timeouts += usize::from(ran.code == Some(Exit::Timeout.code().into()));
         Ok(ran.fetched)
     }
 
-    /// This program, with the same way to the same daemon.
-    fn own(&self) -> io::Result<Command> {
+    /// Returns a command that runs this executable with the same endpoint and credentials.
+    fn self_command(&self) -> io::Result<Command> {
         let Global { access, timeout, .. } = self.global;
         let mut command = Command::new(env::current_exe()?);
         command.arg(format!("--endpoints={}", self.daemon.endpoint));
@@ -97,14 +98,14 @@ impl<'a> Fetcher<'a> {
     }
 }
 
-/// The result of a program.
-struct Ran {
+/// Output and exit code of a child process.
+struct ProcessOutput {
     fetched: Fetched,
     code: Option<i32>,
 }
 
-/// Whatever a program prints counts, also if it fails: `status` does when it has most to say.
-fn run(command: &mut Command, limit: Duration) -> io::Result<Ran> {
+/// Runs a program and keeps its output even on failure: `status` exits nonzero when it has findings.
+fn run(command: &mut Command, limit: Duration) -> io::Result<ProcessOutput> {
     command.env("LC_ALL", "C").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {
@@ -114,24 +115,24 @@ fn run(command: &mut Command, limit: Duration) -> io::Result<Ran> {
     })?;
     let (stdout, stderr) = (collect(child.stdout.take()), collect(child.stderr.take()));
     let Ok(output) = stdout.recv_timeout(limit) else {
-        // No wait: a process that hangs in the kernel does not die.
+        // Do not wait: a process stuck in the kernel survives the kill.
         _ = child.kill();
         return Err(io::Error::other(format!("it did not end within {}", duration(limit))));
     };
-    let said = stderr.recv_timeout(GRACE).inspect_err(|_| _ = child.kill()).unwrap_or_default();
+    let errors = stderr.recv_timeout(GRACE).inspect_err(|_| _ = child.kill()).unwrap_or_default();
     let status = child.wait()?;
-    let said = String::from_utf8_lossy(&said);
-    let complaint = said.lines().find(|line| !line.starts_with("note: ")).unwrap_or_default();
-    let complaint = complaint.trim_start_matches("error: ");
-    let fetched = match complaint {
+    let errors = String::from_utf8_lossy(&errors);
+    let message = errors.lines().find(|line| !line.starts_with("note: ")).unwrap_or_default();
+    let message = message.trim_start_matches("error: ");
+    let fetched = match message {
         "" if output.is_empty() && !status.success() => Fetched::missing(status.to_string()),
-        _ if output.is_empty() && !status.success() => Fetched::missing(complaint),
+        _ if output.is_empty() && !status.success() => Fetched::missing(message),
         _ => {
-            let note = cut_note(&output).unwrap_or_else(|| complaint.to_owned());
+            let note = truncation_note(&output).unwrap_or_else(|| message.to_owned());
             Fetched { text: Some(String::from_utf8_lossy(&output).into_owned()), note }
         }
     };
-    Ok(Ran { fetched, code: status.code() })
+    Ok(ProcessOutput { fetched, code: status.code() })
 }
 
 /// Reads a pipe on a thread, up to the limit, and closes it.
@@ -147,11 +148,11 @@ fn collect(pipe: Option<impl Read + Send + 'static>) -> Receiver<Vec<u8>> {
     receiver
 }
 
-fn cut_note(bytes: &[u8]) -> Option<String> {
-    (bytes.len() as u64 == PART_BYTES).then(|| format!("cut after {}", octets(PART_BYTES)))
+fn truncation_note(bytes: &[u8]) -> Option<String> {
+    (bytes.len() as u64 == PART_BYTES).then(|| format!("cut after {}", byte_size(PART_BYTES)))
 }
 
-/// Opening a pipe or reading a device might never end.
+/// Opens a regular file only: opening a pipe or reading a device might block forever.
 fn open(path: &Path) -> io::Result<File> {
     if path.metadata()?.is_file() {
         File::open(path)
@@ -160,16 +161,16 @@ fn open(path: &Path) -> io::Result<File> {
     }
 }
 
-/// A text file, as UTF-8: redaction would miss a secret in UTF-16.
+/// Reads a text file and converts it to UTF-8, because redaction would miss a secret in UTF-16.
 pub(super) fn file(path: &Path) -> Fetched {
     let mut bytes = Vec::new();
     match open(path).and_then(|file| file.take(PART_BYTES).read_to_end(&mut bytes)) {
-        Ok(_) => text(&bytes, cut_note(&bytes).unwrap_or_default()),
+        Ok(_) => text(&bytes, truncation_note(&bytes).unwrap_or_default()),
         Err(error) => Fetched::missing(format!("{}: {error}", path.display())),
     }
 }
 
-/// The whole lines among the last `limit` bytes of a file.
+/// Reads the complete lines within the last `limit` bytes of a file.
 fn log(path: &Path, limit: u64) -> io::Result<Fetched> {
     let mut file = open(path)?;
     let start = file.metadata()?.len().saturating_sub(limit);
@@ -179,12 +180,12 @@ fn log(path: &Path, limit: u64) -> io::Result<Fetched> {
     if start == 0 {
         return Ok(text(&bytes, String::new()));
     }
-    // The rest of a token could not be told from other text.
+    // Skip the partial first line: redaction would not recognise the tail of a token.
     let lines = bytes.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
-    Ok(text(lines, format!("only the last {}", octets(limit))))
+    Ok(text(lines, format!("only the last {}", byte_size(limit))))
 }
 
-/// A damaged file is worth having, too. One with zero bytes near its beginning may be a store or a key, and is not.
+/// Decodes text, lossily if it is damaged. Rejects data with NUL bytes near the start, which may be a store or a key.
 fn text(bytes: &[u8], note: String) -> Fetched {
     let text = decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
     if text.chars().take(8000).any(|c| c == '\0') {
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_log_gives_its_last_whole_lines() {
+    fn long_log_is_cut_to_last_complete_lines() {
         let file = written(b"first\nsecond\nthird\n");
 
         assert_eq!(log(file.path(), 19).unwrap().text.unwrap(), "first\nsecond\nthird\n");
@@ -216,21 +217,21 @@ mod tests {
     }
 
     #[test]
-    fn utf_16_becomes_utf_8_and_binary_data_stays_out() {
+    fn utf_16_is_converted_and_binary_files_are_skipped() {
         assert_eq!(file(written(b"\xff\xfea\0=\0b\0").path()).text.unwrap(), "a=b");
         assert_eq!(file(written(b"redb\x1a\0\x01\x02").path()).note, "it is not text");
         assert!(file(Path::new("/dev/zero")).note.ends_with("not a regular file"));
     }
 
     #[test]
-    fn a_program_that_hangs_is_given_up() {
+    fn hanging_program_times_out() {
         let ran = run(Command::new("sleep").arg("600"), Duration::from_millis(20));
 
         assert_eq!(ran.err().unwrap().to_string(), "it did not end within 20ms");
     }
 
     #[test]
-    fn a_program_that_never_stops_printing_is_cut() {
+    fn endless_program_output_is_truncated() {
         let ran = run(Command::new("cat").arg("/dev/zero"), Duration::from_secs(60)).unwrap();
 
         assert_eq!(ran.fetched.note, "cut after 16.0 MiB");

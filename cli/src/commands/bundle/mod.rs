@@ -1,7 +1,7 @@
-//! `sluice support-bundle`: one archive with what a maintainer needs.
+//! `sluice support-bundle`: collects state, configuration and logs into one archive.
 //!
-//! Secrets stay out in two ways: `plan` names everything that is read, and no key or store is among it; and
-//! `redact` sees all text, for secrets that somebody has pasted where they do not belong.
+//! Secrets are kept out in two ways. `plan` lists everything that is read, and includes no key or store. `redact` scans
+//! all text for secrets that were pasted into it by mistake.
 
 mod archive;
 mod fetch;
@@ -25,18 +25,18 @@ use crate::args::{Global, SupportBundle};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Progress, Report, Table, octets};
+use crate::output::{Format, Output, Progress, Report, Table, byte_size};
 
-/// What became of a part.
+/// One row of the bundle's table of contents.
 #[derive(Debug, Serialize)]
 struct Entry {
     name: String,
-    /// The command or the file that it comes from.
+    /// The command or file that the part comes from.
     source: String,
     included: bool,
-    /// How many secrets were taken out of it.
+    /// Number of secrets removed from the part.
     redactions: usize,
-    /// Why it is missing or cut, or what its program warned of.
+    /// The reason why the part is missing or truncated, or its program's warning.
     note: String,
 }
 
@@ -47,7 +47,7 @@ struct Written {
     contents: Vec<Entry>,
 }
 
-/// Writes the bundle. A part that cannot be had is listed as missing, and is no failure.
+/// Writes the bundle. An unavailable part is listed as missing and does not fail the command.
 pub(super) async fn run<W: Write>(
     global: &Global,
     given: &SupportBundle,
@@ -65,7 +65,7 @@ pub(super) async fn run<W: Write>(
         }
     }
     let progress = Progress::start("ask the daemon");
-    let daemon = find(global).await?;
+    let daemon = probe_daemon(global).await?;
     #[expect(clippy::disallowed_methods, reason = "a bundle is named after the wall clock")]
     let now = OffsetDateTime::from(SystemTime::now());
     let name = name(&daemon, now);
@@ -87,31 +87,31 @@ pub(super) async fn run<W: Write>(
     let len = destination.finish().map_err(failed)?;
     drop(progress);
     let file = path.display().to_string();
-    let text = text(&contents, &format!("{file} ({})", octets(len)), out.format);
+    let text = text(&contents, &format!("{file} ({})", byte_size(len)), out.format);
     let written = Written { file: file.clone(), octets: len.to_string(), contents };
     out.report(&Report { value: &written, names: vec![file], text })?;
     Ok(Exit::Ok)
 }
 
-/// Looks for the daemon. Only a mistake on the command line is an error.
-async fn find(global: &Global) -> Result<Daemon, Failure> {
+/// Connects to the daemon and reads its status. Fails only on a usage error.
+async fn probe_daemon(global: &Global) -> Result<Daemon, Failure> {
     let client = match Client::connect(&global.access, global.timeout).await {
         Ok(client) => client,
         Err(failure) if failure.exit() == Exit::Usage => return Err(failure),
         Err(failure) => {
             let why = failure.to_string().lines().next().unwrap_or_default().to_owned();
             let endpoint = global.access.endpoints.clone();
-            return Ok(Daemon { endpoint, absence: Some(why), ..Daemon::default() });
+            return Ok(Daemon { endpoint, connect_error: Some(why), ..Daemon::default() });
         }
     };
     let mut state = client.state();
     let status = client.call("read the status", state.get_status(GetStatusRequest {})).await;
     let is_witness =
         matches!(&status, Err(Failure::Api { status, .. }) if status.code() == Code::Unimplemented);
-    Ok(Daemon { endpoint: client.endpoint, absence: None, status: status.ok(), is_witness })
+    Ok(Daemon { endpoint: client.endpoint, connect_error: None, status: status.ok(), is_witness })
 }
 
-/// `sluice-support-gw-a-20261121T204812Z`.
+/// Returns the bundle's name, such as `sluice-support-gw-a-20261121T204812Z`.
 fn name(daemon: &Daemon, now: OffsetDateTime) -> String {
     let mut host = match &daemon.status {
         Some(status) => status.host.clone(),
@@ -123,7 +123,7 @@ fn name(daemon: &Daemon, now: OffsetDateTime) -> String {
     format!("sluice-support-{host}-{date}T{hour:02}{minute:02}{second:02}Z")
 }
 
-/// Adds every part that can be had, and then the list of them all.
+/// Adds every available part, then the table of contents.
 fn fill(
     mut archive: Archive<impl Write>,
     parts: &[Part],
@@ -133,7 +133,7 @@ fn fill(
     let mut contents = Vec::new();
     for Part { name, source } in parts {
         progress.count(contents.len(), parts.len() as u64);
-        progress.say(name);
+        progress.set_message(name);
         let fetched = fetcher.fetch(source);
         let redactions = match &fetched.text {
             Some(text) => archive.add(name, text)?,
@@ -163,7 +163,7 @@ fn table(contents: &[Entry]) -> Table {
     table
 }
 
-/// What is missing or has a note, once for each cause; `wide` lists every part instead.
+/// Formats the summary: one line per run of parts with the same note. With `-o wide`, lists every part instead.
 fn text(contents: &[Entry], file: &str, format: Format) -> String {
     let mut text = String::new();
     if format == Format::Wide {

@@ -1,4 +1,4 @@
-//! Everything that goes into a bundle. What is not named here is not read.
+//! The complete list of what a support bundle contains. Nothing else is read.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -17,12 +17,12 @@ const WITNESS_STATE: &str = "/var/lib/sluice-witness";
 
 const LISTING: &str = "ls -lR --full-time --";
 
-/// A longer MAC table would take the daemon many seconds to list.
+/// Largest MAC table that is included. A larger one would take the daemon many seconds to list.
 const MACS_MAX: u64 = 100_000;
 const MACS: &str = "macs.txt";
 
-/// Files under `daemon/`, and the commands of this program that print them.
-const QUESTIONS: &[(&str, &str)] = &[
+/// Files under `daemon/`, and the `sluice` commands that produce them.
+const QUERIES: &[(&str, &str)] = &[
     ("status.txt", "status -o wide"),
     ("status.json", "status -o json"),
     ("all-hosts.txt", "status --all-hosts"),
@@ -38,7 +38,7 @@ const QUESTIONS: &[(&str, &str)] = &[
     ("lldp.json", "ports --neighbors -o json"),
     ("tunnels.json", "tunnels -o json"),
     ("underlay.json", "underlay -o json"),
-    // Not as JSON, which has the bytes of dropped frames.
+    // Text only: the JSON form contains the bytes of dropped frames.
     ("drops.txt", "drops -o wide"),
     ("accounting.json", "drops --accounting -o json"),
     ("rates.txt", "top --once --interval 500ms"),
@@ -46,8 +46,8 @@ const QUESTIONS: &[(&str, &str)] = &[
     ("suppression.txt", "suppression show"),
 ];
 
-/// How those questions begin that a witness can answer.
-const FOR_WITNESS: [&str; 4] = ["cluster", "export", "history", "status --all-hosts"];
+/// Prefixes of the queries that a witness can answer.
+const WITNESS_QUERIES: [&str; 4] = ["cluster", "export", "history", "status --all-hosts"];
 
 /// Files under `host/`, and the programs that print them.
 const PROGRAMS: &[(&str, &str)] = &[
@@ -61,7 +61,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("services.txt", "systemctl status --no-pager --full --lines=0 sluiced sluice-witness"),
 ];
 
-/// Files under `host/` that are copies.
+/// Files under `host/`, and the paths that they are copied from.
 const HOST_FILES: &[(&str, &str)] = &[
     ("os-release.txt", "/etc/os-release"),
     ("cmdline.txt", "/proc/cmdline"),
@@ -70,14 +70,14 @@ const HOST_FILES: &[(&str, &str)] = &[
     ("stat.txt", "/proc/stat"),
 ];
 
-/// What is known of the daemon before anything is collected.
+/// Result of probing the daemon before collection starts.
 #[derive(Debug, Default)]
 pub(super) struct Daemon {
-    /// Where it answers, or else where it was looked for.
+    /// The endpoint that answered, or else the endpoints that were tried.
     pub(super) endpoint: String,
-    /// Why no connection could be made.
-    pub(super) absence: Option<String>,
-    /// A witness has none, nor has a daemon that hangs.
+    /// The connection error, if the daemon is unreachable.
+    pub(super) connect_error: Option<String>,
+    /// `None` for a witness, or for a daemon that does not respond.
     pub(super) status: Option<Status>,
     pub(super) is_witness: bool,
 }
@@ -91,9 +91,9 @@ pub(super) struct Part {
 
 #[derive(Debug)]
 pub(super) enum Source {
-    /// This program with these arguments, which asks the daemon.
-    Question(&'static str),
-    /// This program's check of the host against a node file.
+    /// A `sluice` command that queries the daemon, given by its arguments.
+    Query(&'static str),
+    /// `sluice check --host` with this node file.
     HostCheck(PathBuf),
     /// Another program, and its arguments.
     Program(Vec<OsString>),
@@ -101,18 +101,18 @@ pub(super) enum Source {
     File(PathBuf),
     /// The end of a log file.
     Log(PathBuf),
-    /// Nothing, for this reason.
-    LeftOut(String),
+    /// A skipped part, with the reason.
+    Skipped(String),
 }
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Question(arguments) => write!(f, "sluice {arguments}"),
+            Self::Query(arguments) => write!(f, "sluice {arguments}"),
             Self::HostCheck(node) => write!(f, "sluice check --host --config {}", node.display()),
             Self::Program(words) => words.join(&OsString::from(" ")).display().fmt(f),
             Self::File(path) | Self::Log(path) => path.display().fmt(f),
-            Self::LeftOut(_) => Ok(()),
+            Self::Skipped(_) => Ok(()),
         }
     }
 }
@@ -126,7 +126,7 @@ fn program(line: &str, last: Option<&Path>) -> Source {
 }
 
 pub(super) fn parts(daemon: &Daemon, given: &SupportBundle) -> Vec<Part> {
-    let mut parts = questions(daemon);
+    let mut parts = queries(daemon);
     if daemon.endpoint.contains("unix:") || given.config.is_some() {
         if !daemon.is_witness {
             parts.extend(files(daemon.status.as_ref(), given.config.as_deref()));
@@ -138,7 +138,7 @@ pub(super) fn parts(daemon: &Daemon, given: &SupportBundle) -> Vec<Part> {
         parts.extend(journal(given));
     } else {
         let why = "the daemon is on another machine: run the command there for its files and logs";
-        parts.push(part("host/", Source::LeftOut(why.to_owned())));
+        parts.push(part("host/", Source::Skipped(why.to_owned())));
     }
     for (log, number) in given.log.iter().zip(1..) {
         parts.push(part(format!("logs/file-{number}.log"), Source::Log(log.clone())));
@@ -146,28 +146,28 @@ pub(super) fn parts(daemon: &Daemon, given: &SupportBundle) -> Vec<Part> {
     parts
 }
 
-fn questions(daemon: &Daemon) -> Vec<Part> {
+fn queries(daemon: &Daemon) -> Vec<Part> {
     let table = daemon.status.as_ref().and_then(|status| status.mac_table);
     let macs = table.map_or(0, |table| table.entries);
-    let question = |&(name, arguments): &(&str, &'static str)| {
+    let query = |&(name, arguments): &(&str, &'static str)| {
         let source = if name == MACS && macs > MACS_MAX {
-            Source::LeftOut(format!("there are {macs} MACs, and the limit is {MACS_MAX}"))
+            Source::Skipped(format!("there are {macs} MACs, and the limit is {MACS_MAX}"))
         } else {
-            Source::Question(arguments)
+            Source::Query(arguments)
         };
         part(format!("daemon/{name}"), source)
     };
     let applies = |arguments: &str| {
-        !daemon.is_witness || FOR_WITNESS.iter().any(|start| arguments.starts_with(start))
+        !daemon.is_witness || WITNESS_QUERIES.iter().any(|start| arguments.starts_with(start))
     };
-    QUESTIONS.iter().filter(|(_, arguments)| applies(arguments)).map(question).collect()
+    QUERIES.iter().filter(|(_, arguments)| applies(arguments)).map(query).collect()
 }
 
-/// The node file and what it points to. Of the state folder, which has the keys and the store, only two files
-/// are read.
+/// Lists the node file and the files that it points to. Only two files are read from the state directory, which holds
+/// the keys and the store.
 fn files(status: Option<&Status>, config: Option<&Path>) -> Vec<Part> {
-    let told = status.map(|status| Path::new(&status.node_file)).filter(|path| path.is_file());
-    let node = config.or(told).unwrap_or(Path::new(NODE_FILE));
+    let reported = status.map(|status| Path::new(&status.node_file)).filter(|path| path.is_file());
+    let node = config.or(reported).unwrap_or(Path::new(NODE_FILE));
     // A broken node file may be why the daemon is down. The defaults are then the best guess.
     let keys: toml::Table =
         fetch::file(node).text.and_then(|text| text.parse().ok()).unwrap_or_default();
@@ -207,7 +207,7 @@ fn host() -> impl Iterator<Item = Part> {
 
 fn journal(given: &SupportBundle) -> [Part; 2] {
     let seconds = given.since.as_secs().max(1);
-    // Newest first, so that a cut loses the oldest lines.
+    // Newest first, so that truncation drops the oldest lines.
     let line =
         format!("journalctl --no-pager --utc -o short-iso-precise --reverse --since=-{seconds}s");
     [
@@ -221,8 +221,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_question_is_a_command_of_this_program() {
-        for (_, arguments) in QUESTIONS {
+    fn every_bundle_query_is_a_valid_command() {
+        for (_, arguments) in QUERIES {
             let words = ["sluice"].into_iter().chain(arguments.split(' ')).map(OsString::from);
 
             assert!(crate::args::parse(words).is_ok(), "{arguments}");
@@ -230,11 +230,11 @@ mod tests {
     }
 
     #[test]
-    fn a_long_mac_table_is_left_out() {
+    fn large_mac_table_is_skipped() {
         let is_asked = |entries| {
             let mac_table = Some(proto::v1::MacTableStatus { entries, ..Default::default() });
             let status = Some(Status { mac_table, ..Status::default() });
-            let parts = questions(&Daemon { status, ..Daemon::default() });
+            let parts = queries(&Daemon { status, ..Daemon::default() });
             parts.iter().any(|part| part.source.to_string().contains("fdb show"))
         };
 

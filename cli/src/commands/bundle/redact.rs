@@ -1,33 +1,33 @@
-//! Takes out of a text what looks like a secret. In doubt it takes too much.
+//! Redacts text that looks like a secret, erring on the side of removing too much.
 
 use std::ops::Range;
 
 const MARK: &str = "[redacted]";
 
-/// How API tokens and join tokens begin.
+/// Prefixes of API tokens and join tokens.
 const TOKEN_PREFIXES: [&str; 2] = ["sluice-api1.", "sluice1."];
-/// No token is shorter after its prefix. The host `sluice1.example.com` is none.
+/// Minimum length of a token after its prefix, so that a host name such as `sluice1.example.com` does not match.
 const TOKEN_LEN_MIN: usize = 24;
-/// The value after one of these and `=` or `:` is a secret.
+/// Keys whose value, after `=` or `:`, is a secret.
 const SECRET_WORDS: [&str; 6] = ["password", "passwd", "passphrase", "secret", "api_key", "apikey"];
-/// The word after one of these is a secret.
+/// Prefixes that are directly followed by a secret.
 const SECRET_LEADS: [&str; 2] = ["bearer ", "token="];
 
 const PEM_BEGIN: &str = "-----begin";
 const PEM_END: &str = "-----end";
-/// So much is taken out beside a PEM line whose partner is missing: more than any key needs.
+/// Bytes redacted next to an unmatched PEM BEGIN or END line; more than the length of any key.
 const PEM_LEN_MAX: usize = 16 << 10;
 
-/// A text without its secrets.
+/// Text with its secrets removed.
 #[derive(Debug)]
 pub(super) struct Redacted {
     pub(super) text: String,
-    /// How many there were.
+    /// Number of secrets removed.
     pub(super) count: usize,
 }
 
 pub(super) fn secrets(text: &str) -> Redacted {
-    // The same offsets as in `text`.
+    // ASCII lowercasing preserves the byte offsets of `text`.
     let lower = text.to_ascii_lowercase();
     let mut found = pem_blocks(&lower);
     for prefix in TOKEN_PREFIXES {
@@ -57,7 +57,7 @@ pub(super) fn secrets(text: &str) -> Redacted {
     redacted
 }
 
-/// What `secret` finds in the text after each `word`.
+/// Returns the ranges that `secret` matches after each occurrence of `word`.
 fn after(
     text: &str,
     word: &str,
@@ -87,19 +87,20 @@ fn assigned(text: &str) -> Option<Range<usize>> {
     Some(start + value.start..start + value.end)
 }
 
-/// What stands in quotes at the beginning of `text`, or else its first word. Quotes stay, so JSON stays JSON.
+/// Returns the range of the quoted string or first word at the start of `text`. The quotes are excluded, so redacted
+/// JSON stays valid.
 fn value(text: &str) -> Range<usize> {
     let quote = ["\\\"", "\"", "'"].into_iter().find(|quote| text.starts_with(quote));
     let start = quote.map_or(0, str::len);
     let rest = &text[start..];
     let closing = quote.and_then(|quote| closing(rest, quote));
     let word = || run_len(rest, |c| !c.is_whitespace() && !"\"\\".contains(c));
-    // Before a comma, a quote without a partner has ended a string of JSON.
+    // An unmatched quote followed by a comma closes a JSON string, so there is no value.
     let is_end = quote.is_some() && rest.starts_with(',');
     start..start + closing.unwrap_or_else(|| if is_end { 0 } else { word() })
 }
 
-/// Where `quote` stands in the first line, not escaped.
+/// Returns the offset of the first unescaped `quote` in the first line.
 fn closing(text: &str, quote: &str) -> Option<usize> {
     let mut chars = text.char_indices().take_while(|(_, c)| *c != '\n');
     while let Some((at, c)) = chars.next() {
@@ -113,7 +114,7 @@ fn closing(text: &str, quote: &str) -> Option<usize> {
     None
 }
 
-/// Every PEM block, of whatever kind: YAML may fold its label, and a cut may leave half of it.
+/// Finds all PEM blocks regardless of label, because YAML may fold the label and truncation may leave half a block.
 fn pem_blocks(text: &str) -> Vec<Range<usize>> {
     let mut blocks = Vec::new();
     let mut done = 0;
@@ -136,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_go_and_the_text_around_them_stays() {
+    fn redacts_secrets_and_keeps_surrounding_text() {
         for (text, expected) in [
             ("join sluice1.AbC-_9AbC-_9AbC-_9AbC-_9 now", "join sluice1.[redacted] now"),
             (
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn talk_of_secrets_is_none() {
+    fn prose_about_secrets_is_not_redacted() {
         for text in [
             "sluice1.example.com",
             "create a token: no leader",
@@ -176,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn no_mix_of_the_markers_breaks_it() {
+    fn token_is_redacted_after_any_mix_of_markers() {
         let pieces = ["-----BEGIN", "-----END", "sluice1.", "secret=", "bearer ", "\\", "\"", "é"];
         for number in 0..pieces.len().pow(4) {
-            let piece = |place| pieces[number / pieces.len().pow(place) % pieces.len()];
+            let piece = |position| pieces[number / pieces.len().pow(position) % pieces.len()];
             let text = [0, 1, 2, 3].map(piece).concat() + " sluice1.HIDDEN_HIDDEN_HIDDEN_HIDDEN";
 
             assert!(!secrets(&text).text.contains("HIDDEN"), "{text}");

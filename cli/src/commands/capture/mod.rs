@@ -1,4 +1,4 @@
-//! `sluice capture`: the frames of a host, as pcapng or as a line each.
+//! `sluice capture`: captures a host's frames as pcapng or as one text line per frame.
 
 mod pcapng;
 mod sink;
@@ -23,10 +23,10 @@ use crate::failure::Failure;
 use crate::output::{Colour, Output, Report, duration, escaped_lines, grouped};
 
 const TASK: &str = "capture";
-/// How long frames are still read after a signal: the last ones are often those that the user waited for.
+/// Time to keep reading after a signal, since the last frames are often the ones the user waited for.
 const GRACE: Duration = Duration::from_millis(250);
 
-/// Why a capture ended.
+/// The reason why a capture ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Count,
@@ -49,7 +49,7 @@ impl End {
         }
     }
 
-    /// The word for scripts, and the words for people.
+    /// Returns the machine-readable name and the human-readable explanation.
     const fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Count => ("count", "--count was reached"),
@@ -63,11 +63,11 @@ impl End {
     }
 }
 
-/// What a capture has come to so far.
+/// Running counts of a capture.
 #[derive(Debug, Default)]
-struct Tally {
+struct Counts {
     frames: u64,
-    /// By port.
+    /// Missed frames per port.
     missed: BTreeMap<String, u64>,
 }
 
@@ -80,7 +80,7 @@ struct Summary {
     end: &'static str,
 }
 
-/// Captures until something ends it.
+/// Captures until a limit, a signal or the daemon ends the capture.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Capture,
@@ -88,14 +88,14 @@ pub(super) async fn run<W: Write>(
 ) -> Result<Exit, Failure> {
     sink::refuse_terminal(given)?;
     let mut messages = client.call(TASK, client.capture().capture(request(given))).await?;
-    let first = next(client, &mut messages, client.limit()).await?;
-    // Only now, so that a request that is refused leaves an earlier file as it is.
+    let first = next(client, &mut messages, client.timeout()).await?;
+    // Open the file only after the first response, so that a rejected request does not truncate it.
     let mut sink = Sink::open(given, &first.host, out)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::Runtime)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(Failure::Runtime)?;
-    tell(&format!("capturing on {} for at most {}", first.host, duration(given.duration)));
+    print_stderr(&format!("capturing on {} for at most {}", first.host, duration(given.duration)));
 
-    let mut tally = Tally::default();
+    let mut totals = Counts::default();
     let signalled = async {
         tokio::select! {
             _ = interrupt.recv() => {}
@@ -104,14 +104,14 @@ pub(super) async fn run<W: Write>(
         tokio::time::sleep(GRACE).await;
     };
     let end = tokio::select! {
-        end = copy(client, (first, messages), given.duration, &mut sink, &mut tally) => end,
+        end = copy(client, (first, messages), given.duration, &mut sink, &mut totals) => end,
         () = signalled => Ok(End::Signal),
     };
-    // A capture that broke off gets its statistics, too.
-    let closed = sink.close(&tally.missed);
+    // Write the statistics even if the capture failed.
+    let closed = sink.close(&totals.missed);
     let end = end?;
     closed?;
-    report(given, &tally, end, out)?;
+    report(given, &totals, end, out)?;
     Ok(Exit::Ok)
 }
 
@@ -143,7 +143,7 @@ async fn next(
             Err(Failure::Api { task: TASK.to_owned(), status: status.into() })
         }
         Ok(Ok(None) | Err(_)) => Err(Failure::Incomplete { what: "the capture" }),
-        Err(_) => Err(client.late(TASK)),
+        Err(_) => Err(client.timeout_failure(TASK)),
     }
 }
 
@@ -152,52 +152,55 @@ async fn copy(
     (mut message, mut messages): (CaptureResponse, Streaming<CaptureResponse>),
     duration: Duration,
     sink: &mut Sink,
-    tally: &mut Tally,
+    totals: &mut Counts,
 ) -> Result<End, Failure> {
     loop {
-        tally.missed.extend(message.missed.iter().map(|it| (it.port.clone(), it.frames)));
+        totals.missed.extend(message.missed.iter().map(|it| (it.port.clone(), it.frames)));
         let mut end = End::of(message.end());
         for frame in &message.frames {
             if !sink.add(frame)? {
                 end = Some(End::Size);
                 break;
             }
-            tally.frames += 1;
+            totals.frames += 1;
         }
         if let Some(end) = sink.flush()?.or(end) {
             return Ok(end);
         }
-        // Or a signal would wait for a pause in the traffic.
+        // Yield, or continuous traffic would starve the signal handler.
         tokio::task::yield_now().await;
-        message = next(client, &mut messages, duration + client.limit()).await?;
+        message = next(client, &mut messages, duration + client.timeout()).await?;
     }
 }
 
 fn report<W: Write>(
     given: &Capture,
-    tally: &Tally,
+    totals: &Counts,
     end: End,
     out: &mut Output<W>,
 ) -> Result<(), Failure> {
-    let (missed, (word, why)) = (tally.missed.values().sum(), end.words());
-    let frames = if tally.frames == 1 { "frame" } else { "frames" };
-    let counts = format!("{} {frames} captured, {} missed", grouped(tally.frames), grouped(missed));
+    let (missed, (word, why)) = (totals.missed.values().sum(), end.words());
+    let frames = if totals.frames == 1 { "frame" } else { "frames" };
+    let counts =
+        format!("{} {frames} captured, {} missed", grouped(totals.frames), grouped(missed));
     let text = format!("{counts}; the capture ended because {why}");
     if let Some(path) = sink::file_of(given) {
         let file = path.display().to_string();
         let (names, text) = (vec![file.clone()], format!("{file}: {text}\n"));
-        let (frames, missed) = (tally.frames.to_string(), missed.to_string());
+        let (frames, missed) = (totals.frames.to_string(), missed.to_string());
         out.report(&Report { value: &Summary { file, frames, missed, end: word }, names, text })?;
     } else {
-        tell(&text);
+        print_stderr(&text);
     }
     if missed > 0 {
-        tell("missed frames were forwarded as usual; to miss fewer, add a filter or --snaplen");
+        print_stderr(
+            "missed frames were forwarded as usual; to miss fewer, add a filter or --snaplen",
+        );
     }
     Ok(())
 }
 
-fn tell(line: &str) {
-    // Nobody is left to tell if stderr is closed.
+fn print_stderr(line: &str) {
+    // A closed stderr cannot be reported anywhere.
     _ = writeln!(io::stderr().lock(), "{}", escaped_lines(line, Colour::Off));
 }

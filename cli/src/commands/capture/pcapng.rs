@@ -24,19 +24,20 @@ const INBOUND: u32 = 1;
 const OUTBOUND: u32 = 2;
 /// The option `epb_verdict`.
 const VERDICT: u16 = 7;
-/// The kind of verdict whose contents are ours to choose.
+/// Verdict type "hardware", whose payload is free-form.
 const HARDWARE_VERDICT: u8 = 0;
-/// More than a frame adds beside its bytes: its block with a comment, and the description of its port.
+/// Upper bound on the bytes that a frame adds besides its data: its block, a comment, and its port's interface
+/// description.
 const FRAME_OVERHEAD: usize = 1024;
 /// The length of one port's statistics.
 const STATISTICS_LEN: usize = 64;
 
-/// A pcapng section in the making. Blocks wait in memory until they are [taken](Self::take).
+/// Builds a pcapng section. Blocks are buffered in memory until they are [taken](Self::take).
 pub(super) struct Pcapng {
     writer: PcapNgWriter<Vec<u8>>,
     host: String,
     ports: BTreeMap<String, Port>,
-    /// Bytes that the file may still grow by, beside those that wait.
+    /// Remaining size budget of the file in bytes, before the buffered blocks are subtracted.
     room: usize,
     last_time: Duration,
 }
@@ -52,7 +53,7 @@ impl Pcapng {
     pub(super) fn new(host: &str, size: u64) -> PcapResult<Self> {
         let program = concat!("sluice ", env!("CARGO_PKG_VERSION"));
         let section = SectionHeaderBlock {
-            // Wireshark takes only its own byte order from a pipe.
+            // Wireshark reads only its native byte order from a pipe.
             endianness: Endianness::Little,
             options: vec![SectionHeaderOption::UserApplication(program.into())],
             ..Default::default()
@@ -73,7 +74,7 @@ impl Pcapng {
         bytes
     }
 
-    /// False if there is no room for the frame.
+    /// Appends a frame. Returns false if it would exceed the size limit.
     pub(super) fn add(&mut self, frame: &CapturedFrame) -> PcapResult<bool> {
         let reserved = self.writer.get_ref().len() + self.ports.len() * STATISTICS_LEN;
         if reserved + frame.octets.len() + FRAME_OVERHEAD > self.room {
@@ -106,7 +107,7 @@ impl Pcapng {
         if self.ports.is_empty() {
             self.count(&self.host.clone(), 0)?;
         }
-        // The format has the high half first, and pcap-file writes one number.
+        // The format stores the high 32 bits first, but pcap-file writes a single `u64`.
         let timestamp = u64::try_from(self.last_time.as_nanos()).unwrap_or(0).rotate_left(32);
         for (name, &Port { interface_id, frames }) in &self.ports {
             let missed = missed.get(name).copied().unwrap_or(0);
@@ -121,7 +122,7 @@ impl Pcapng {
         Ok(())
     }
 
-    /// Counts frames for a port and returns its interface, which is described on first use.
+    /// Counts frames for a port and returns its interface id. Writes the interface description on first use.
     fn count(&mut self, name: &str, frames: u64) -> PcapResult<u32> {
         if let Some(port) = self.ports.get_mut(name) {
             port.frames += frames;
@@ -151,7 +152,7 @@ fn options(frame: &CapturedFrame) -> Vec<EnhancedPacketOption<'static>> {
     if !reason.is_empty() {
         let comment = match reason.parse::<DropReason>() {
             Ok(known) => format!("drop {reason}: {}", known.meaning()),
-            // A newer daemon has it.
+            // Unknown drop reason from a newer daemon.
             Err(_) => format!("drop {reason}"),
         };
         options.push(EnhancedPacketOption::Comment(comment.into()));
@@ -159,11 +160,12 @@ fn options(frame: &CapturedFrame) -> Vec<EnhancedPacketOption<'static>> {
     options
 }
 
-/// Adds an option that pcap-file cannot write to the last of `blocks`, which begins at `start` and has options.
+/// Appends the verdict option, which pcap-file cannot write, to the last block. That block begins at `start` and must
+/// already have options.
 fn append_verdict(blocks: &mut Vec<u8>, start: usize, reason: &str) {
     const END_OF_OPTIONS: [u8; 4] = [0; 4];
     let Ok(value_len) = u16::try_from(1 + reason.len()) else { return };
-    // A block has its length behind its type, and again at its end.
+    // A block stores its length after its type, and again at its end.
     blocks.truncate(blocks.len() - END_OF_OPTIONS.len() - size_of::<u32>());
     blocks.extend([VERDICT, value_len].into_iter().flat_map(u16::to_le_bytes));
     blocks.push(HARDWARE_VERDICT);
@@ -199,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_interfaces_reasons_are_comments_and_missed_frames_are_statistics() {
+    fn pcapng_records_ports_drop_reasons_and_missed_frame_statistics() {
         let mut pcapng = Pcapng::new("gw-a", u64::MAX).unwrap();
         assert!(pcapng.add(&frame("t1", TrafficDirection::Rx, "")).unwrap());
         assert!(pcapng.add(&frame("t1", TrafficDirection::Tx, "tx_full")).unwrap());
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_holds_whatever_the_reasons_and_ports_are() {
+    fn size_limit_holds_for_long_names_and_every_drop_reason() {
         const SIZE: usize = 16 << 10;
         for reason in DropReason::ALL {
             let mut pcapng = Pcapng::new(&"h".repeat(63), SIZE as u64).unwrap();

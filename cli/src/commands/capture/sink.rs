@@ -1,4 +1,4 @@
-//! Where captured frames go: pcapng in a file or a pipe, or text on stdout.
+//! Output of captured frames: pcapng to a file or pipe, or text to stdout.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,9 +12,9 @@ use super::End;
 use super::pcapng::Pcapng;
 use crate::args::Capture;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Tone, moment, word};
+use crate::output::{Colour, Format, Output, Report, Tone, enum_word, utc_time};
 
-/// Takes frames one by one, and writes them a message at a time.
+/// Buffers frames, and writes them out once per stream message.
 pub(super) struct Sink {
     form: Form,
     /// `None` is stdout.
@@ -55,7 +55,7 @@ impl Sink {
             Form::Text { format: out.format, colour: out.colour, pending: Vec::new() }
         };
         let Some(path) = file_of(given) else { return Ok(Self { form, file: None }) };
-        // Frames are other people's data.
+        // Owner-only mode: captured frames contain third-party data.
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
         let file = file.map_err(|source| Failure::Write { path: path.to_owned(), source })?;
         if file.is_terminal() {
@@ -64,7 +64,7 @@ impl Sink {
         Ok(Self { form, file: Some((path.to_owned(), file)) })
     }
 
-    /// False if the frame would exceed `--size`.
+    /// Buffers a frame. Returns false if it would exceed `--size`.
     pub(super) fn add(&mut self, frame: &CapturedFrame) -> Result<bool, Failure> {
         match &mut self.form {
             Form::Pcapng(pcapng) => pcapng.add(frame).map_err(unencodable),
@@ -74,7 +74,7 @@ impl Sink {
         }
     }
 
-    /// Writes what was added. Says so if nobody reads any more.
+    /// Writes the buffered frames. Returns `End::ReaderGone` if the reader has closed the pipe.
     pub(super) fn flush(&mut self) -> Result<Option<End>, Failure> {
         let bytes = match &mut self.form {
             Form::Pcapng(pcapng) => pcapng.take(),
@@ -108,7 +108,7 @@ fn unencodable(error: pcap_file::PcapError) -> Failure {
     Failure::Encode { format: "pcapng", reason: error.to_string() }
 }
 
-/// A line of text or of JSON, or a YAML document.
+/// Prints one frame as a line of text or JSON, or as a YAML document.
 fn print<W: Write>(frame: &CapturedFrame, out: &mut Output<W>) -> Result<(), Failure> {
     let text = line(frame, out.colour);
     out.record(&Report { value: frame, names: vec![frame.port.clone()], text })
@@ -117,9 +117,9 @@ fn print<W: Write>(frame: &CapturedFrame, out: &mut Output<W>) -> Result<(), Fai
 fn line(frame: &CapturedFrame, colour: Colour) -> String {
     let CapturedFrame { port, frame_length, summary, drop_reason, .. } = frame;
     let time = frame.time.unwrap_or_default();
-    let (second, micros) = (moment(&time), time.nanos / 1000);
+    let (second, micros) = (utc_time(&time), time.nanos / 1000);
     let second = second.rsplit(' ').next().unwrap_or_default();
-    let direction = word(frame.direction().as_str_name(), "TRAFFIC_DIRECTION_");
+    let direction = enum_word(frame.direction().as_str_name(), "TRAFFIC_DIRECTION_");
     let verdict = match drop_reason.as_str() {
         "" => String::new(),
         reason => colour.paint(Tone::Bad, &format!(" drop {reason}")),
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_has_time_port_direction_verdict_and_headers() {
+    fn text_line_shows_time_port_direction_verdict_and_headers() {
         let frame = CapturedFrame {
             time: Some(pbjson_types::Timestamp { seconds: 3723, nanos: 4_000 }),
             port: "trunks/t1".to_owned(),

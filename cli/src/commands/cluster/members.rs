@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: `status`, `init`, `join`, `remove`, `transfer-leader`.
+//! Cluster membership commands: `status`, `init`, `join`, `remove`, `transfer-leader`.
 
 use std::fmt::Write as _;
 use std::io::Write;
@@ -18,7 +18,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::Kind;
-use crate::output::{Colour, Format, Output, Report, Table, Tone, span, word, yes};
+use crate::output::{Colour, Format, Output, Report, Table, Tone, enum_word, span, yes_no};
 
 /// Shows members and leader; exit code 12 if something is missing.
 pub(super) async fn status<W: Write>(
@@ -72,7 +72,7 @@ fn text(cluster: &Cluster, colour: Colour, wide: bool) -> String {
 
 /// The log version in use, and the newer one that some or all members support.
 fn log_version(cluster: &Cluster) -> String {
-    // Release 0.1.0 sends none.
+    // Release 0.1.0 reports no log version, which means version 1.
     let in_use = cluster.log_version.max(1);
     let supported = cluster.members.iter().map(|member| member.supported_log_version);
     let Some(newest) = supported.max().filter(|newest| *newest > in_use) else {
@@ -88,17 +88,17 @@ fn log_version(cluster: &Cluster) -> String {
     }
 }
 
-/// Who votes, who of them answers, and what that can bear.
+/// Summarises the voters: how many there are, how many are reachable, and how many may fail.
 fn votes(cluster: &Cluster) -> String {
     let voters = || cluster.members.iter().filter(|member| member.voter);
-    let heard = voters().filter(|member| member.reachable).count();
+    let reachable = voters().filter(|member| member.reachable).count();
     let (count, more) = (voters().count(), cluster.tolerated_failures);
-    if heard == count {
+    if reachable == count {
         format!("{count} of {} members vote, {more} may fail", cluster.members.len())
-    } else if heard > count / 2 {
-        format!("{heard} of {count} voters answer, {more} more may fail")
+    } else if reachable > count / 2 {
+        format!("{reachable} of {count} voters answer, {more} more may fail")
     } else {
-        format!("{heard} of {count} voters answer: no majority")
+        format!("{reachable} of {count} voters answer: no majority")
     }
 }
 
@@ -121,11 +121,11 @@ fn cells(member: &ClusterMember, here: &str, wide: bool) -> Vec<String> {
     let mut cells = vec![
         member.name.clone(),
         role(member.role()),
-        yes(member.voter).to_owned(),
-        yes(member.leader).to_owned(),
-        if is_here { "here".to_owned() } else { yes(member.reachable).to_owned() },
+        yes_no(member.voter).to_owned(),
+        yes_no(member.leader).to_owned(),
+        if is_here { "here".to_owned() } else { yes_no(member.reachable).to_owned() },
         member.programmed_revision.map_or_else(String::new, |revision| revision.to_string()),
-        member.last_heard.as_ref().map_or_else(String::new, |heard| span(Some(heard))),
+        member.last_heard.as_ref().map_or_else(String::new, |reachable| span(Some(reachable))),
         vlans(member),
     ];
     if wide {
@@ -140,7 +140,7 @@ fn cells(member: &ClusterMember, here: &str, wide: bool) -> Vec<String> {
     cells
 }
 
-/// How many VLANs it forwards in the place of which others could.
+/// Formats the number of fail-over VLANs that the member forwards, and its drain state.
 fn vlans(member: &ClusterMember) -> String {
     match (&member.drain, member.forwarded_vlans) {
         (Some(_), None | Some(0)) => "drained".to_owned(),
@@ -150,15 +150,15 @@ fn vlans(member: &ClusterMember) -> String {
 }
 
 fn role(role: MemberRole) -> String {
-    word(role.as_str_name(), "MEMBER_ROLE_")
+    enum_word(role.as_str_name(), "MEMBER_ROLE_")
 }
 
-/// What the answer adds, one line each.
+/// Formats the response's notes, one per line.
 fn notes(notes: &[String]) -> String {
     notes.iter().fold(String::new(), |text, note| text + "  " + note + "\n")
 }
 
-/// Makes this host ready to be joined.
+/// Prepares this host for other hosts to join.
 pub(super) async fn init<W: Write>(client: &Client, out: &mut Output<W>) -> Result<Exit, Failure> {
     let mut service = client.cluster();
     let request = service.init_cluster(InitClusterRequest {});
@@ -182,7 +182,7 @@ pub(super) async fn join<W: Write>(
 ) -> Result<Exit, Failure> {
     let mut service = client.cluster();
     let request = JoinClusterRequest {
-        token: super::secrets::given(&given.token)?,
+        token: super::secrets::read_token(&given.token)?,
         address: given.address.unwrap_or_default(),
         discard_site: given.discard_site,
     };
@@ -198,7 +198,7 @@ pub(super) async fn join<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Removes a member for good. Asks before, if with it goes what lets hosts take over from each other.
+/// Removes a member permanently. Asks first if that would disable fail-over between hosts.
 pub(super) async fn remove<W: Write>(
     client: &Client,
     (name, yes): (String, bool),
@@ -207,7 +207,7 @@ pub(super) async fn remove<W: Write>(
     let mut service = client.cluster();
     if !yes {
         let cluster = client.call("read the cluster", service.get_cluster(GetClusterRequest {}));
-        if is_last_guard(&cluster.await?, &name) {
+        if is_required_arbiter(&cluster.await?, &name) {
             confirm(&format!(
                 "Remove {name}? That leaves fewer than {GUARDS} arbiters, so fail-over between hosts stops working."
             ))?;
@@ -232,24 +232,25 @@ pub(super) async fn remove<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// So many members that may vote it takes for a takeover.
-const GUARDS: usize = 3;
+/// Number of arbiters needed for fail-over between hosts.
+const ARBITERS_MIN: usize = 3;
 
-/// Whether hosts take over from each other only as long as this member is there.
-fn is_last_guard(cluster: &Cluster, name: &str) -> bool {
+/// Whether removing this member would leave too few arbiters for fail-over.
+fn is_required_arbiter(cluster: &Cluster, name: &str) -> bool {
     let may_vote = |member: &&ClusterMember| member.role() != MemberRole::Host;
-    let guards = cluster.members.iter().filter(may_vote);
-    guards.clone().count() == GUARDS && guards.into_iter().any(|member| member.name == name)
+    let arbiters = cluster.members.iter().filter(may_vote);
+    arbiters.clone().count() == ARBITERS_MIN
+        && arbiters.into_iter().any(|member| member.name == name)
 }
 
-/// The trunks that are bound to a host and may forward, as far as the site can be read.
+/// Returns the enabled trunks bound to `host`, or none if the site cannot be read.
 async fn trunks_of(client: &Client, host: &str) -> Vec<String> {
-    let is_of_it = |resource: &Resource| match &resource.spec {
+    let is_bound = |resource: &Resource| match &resource.spec {
         Some(Spec::Trunk(trunk)) => trunk.host == host && trunk.admin() != AdminState::Down,
         _ => false,
     };
     let site = get::list(client, Kind::Trunk).await.unwrap_or_default();
-    site.resources.into_iter().filter(is_of_it).map(|trunk| trunk.name).collect()
+    site.resources.into_iter().filter(is_bound).map(|trunk| trunk.name).collect()
 }
 
 /// Hands the leadership to another voter.

@@ -1,6 +1,6 @@
 //! `sluice cluster`: members, tokens, certificates, and the replicated state.
 
-mod authorities;
+mod ca;
 mod members;
 mod secrets;
 mod state;
@@ -29,13 +29,13 @@ pub(super) async fn run<W: Write>(
         Cluster::Token(given) => secrets::token(client, &given, out).await,
         Cluster::RevokeToken { name } => secrets::revoke(client, name, out).await,
         Cluster::Certificate(given) => secrets::certificate(client, &given, out).await,
-        Cluster::Credentials => authorities::credentials(client, out).await,
-        Cluster::Ca => authorities::ca(client, out).await,
+        Cluster::Credentials => ca::credentials(client, out).await,
+        Cluster::Ca => ca::ca(client, out).await,
         Cluster::RotateCa { step, yes } => {
             if !yes {
-                authorities::confirm_step(step.wire())?;
+                ca::confirm_step(step.to_api())?;
             }
-            authorities::rotate(client, step.wire(), out).await
+            ca::rotate(client, step.to_api(), out).await
         }
         Cluster::Snapshot { file } => state::snapshot(client, &file, out).await,
         Cluster::Restore { file, dry_run } => state::restore(client, &file, dry_run, out).await,

@@ -1,4 +1,4 @@
-//! What lets hosts and clients in: tokens and certificates.
+//! Commands for join tokens, API tokens and client certificates.
 
 mod files;
 
@@ -15,16 +15,15 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Output, Report};
 
-fn wire(span: Duration) -> pbjson_types::Duration {
+fn to_api_duration(span: Duration) -> pbjson_types::Duration {
     pbjson_types::Duration {
         seconds: i64::try_from(span.as_secs()).unwrap_or(i64::MAX),
         nanos: i32::try_from(span.subsec_nanos()).unwrap_or(0),
     }
 }
 
-/// A token from the command line, or from stdin for `-`: what stands on a command line can be seen by
-/// others on this host.
-pub(super) fn given(token: &str) -> Result<String, Failure> {
+/// Returns the token argument, or reads it from stdin for `-`, since other users on the host can see command lines.
+pub(super) fn read_token(token: &str) -> Result<String, Failure> {
     if token != "-" {
         return Ok(token.to_owned());
     }
@@ -37,33 +36,33 @@ pub(super) fn given(token: &str) -> Result<String, Failure> {
     Ok(text.trim().to_owned())
 }
 
-/// Makes a token and prints it: the only time that it is shown.
+/// Creates a token and prints it. The token cannot be shown again.
 pub(super) async fn token<W: Write>(
     client: &Client,
     given: &ClusterToken,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let purpose = match (given.join, given.api) {
-        (Some(role), None) => Purpose::Join(role.wire().into()),
-        (_, Some(role)) => Purpose::Api(role.wire().into()),
+        (Some(role), None) => Purpose::Join(role.to_api().into()),
+        (_, Some(role)) => Purpose::Api(role.to_api().into()),
         (None, None) => {
             return Err(Failure::Usage("say what the token is for: --join or --api".to_owned()));
         }
     };
     let request = CreateTokenRequest {
         purpose: Some(purpose),
-        lifetime: given.lifetime.map(wire),
+        lifetime: given.lifetime.map(to_api_duration),
         name: given.name.clone().unwrap_or_default(),
     };
     let mut service = client.cluster();
     let answer = client.call("create a token", service.create_token(request)).await?;
-    // On its own, so that a script can take it.
+    // Print the token alone, so that scripts can capture it.
     let text = format!("{}\n", answer.token);
     out.report(&Report { value: &answer, names: vec![answer.name.clone()], text })?;
     Ok(Exit::Ok)
 }
 
-/// Voids a token.
+/// Revokes a token.
 pub(super) async fn revoke<W: Write>(
     client: &Client,
     name: String,
@@ -85,21 +84,21 @@ pub(super) async fn certificate<W: Write>(
 ) -> Result<Exit, Failure> {
     let files = ClientFiles::lock(&given.directory, &given.name)?;
     let ClientFiles { certificate, key, ca, .. } = &files;
-    // Nobody could make them again.
-    let there = [key, certificate].into_iter().find(|path| path.exists());
-    if let (Some(path), false) = (there, given.replace) {
+    // An overwritten key or certificate cannot be recovered.
+    let existing = [key, certificate].into_iter().find(|path| path.exists());
+    if let (Some(path), false) = (existing, given.replace) {
         return Err(Failure::Exists { path: path.clone() });
     }
     let request = IssueCertificateRequest {
         name: given.name.clone(),
-        role: given.role.wire().into(),
-        lifetime: given.lifetime.map(wire),
+        role: given.role.to_api().into(),
+        lifetime: given.lifetime.map(to_api_duration),
     };
     let mut service = client.cluster();
     let answer = client.call("issue a certificate", service.issue_certificate(request)).await?;
-    let is_of_another =
-        std::fs::read_to_string(ca).is_ok_and(|there| !share_a_certificate(&there, &answer.ca));
-    if is_of_another && !given.replace {
+    let is_other_cluster = std::fs::read_to_string(ca)
+        .is_ok_and(|existing| !share_a_certificate(&existing, &answer.ca));
+    if is_other_cluster && !given.replace {
         return Err(Failure::Exists { path: ca.clone() });
     }
     files.write(&answer)?;
@@ -116,8 +115,8 @@ pub(super) async fn certificate<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Whether two CA files are of the same cluster: during a rotation one of them has a second CA.
-fn share_a_certificate(there: &str, new: &str) -> bool {
+/// Whether two CA files belong to the same cluster. During a rotation one of them has a second CA.
+fn share_a_certificate(existing: &str, new: &str) -> bool {
     let mut certificates = new.split_inclusive("-----END CERTIFICATE-----").map(str::trim);
-    certificates.any(|certificate| !certificate.is_empty() && there.contains(certificate))
+    certificates.any(|certificate| !certificate.is_empty() && existing.contains(certificate))
 }

@@ -12,12 +12,12 @@ use super::super::apply::differences_text;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Progress, Report, Table, octets};
+use crate::output::{Output, Progress, Report, Table, byte_size};
 
-/// How much of a snapshot is sent at once.
-const CHUNK_OCTETS: usize = 256 << 10;
-/// The digest at the end of a snapshot file: SHA-256.
-const DIGEST_OCTETS: usize = 32;
+/// Size of one chunk of an uploaded snapshot.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Length of the SHA-256 digest at the end of a snapshot file.
+const DIGEST_BYTES: usize = 32;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,7 +26,7 @@ struct Saved {
     octets: String,
 }
 
-/// Saves the replicated state in a file: its octets and their SHA-256.
+/// Saves the replicated state to a file, followed by its SHA-256 digest.
 pub(super) async fn snapshot<W: Write>(
     client: &Client,
     file: &Path,
@@ -38,30 +38,30 @@ pub(super) async fn snapshot<W: Write>(
     let mut stream = client.call(task, service.snapshot(SnapshotRequest {})).await?;
     let (mut content, mut digest) = (Vec::new(), Vec::new());
     loop {
-        let next = tokio::time::timeout(client.limit(), stream.message());
-        let next = next.await.map_err(|_| client.late(task))?;
+        let next = tokio::time::timeout(client.timeout(), stream.message());
+        let next = next.await.map_err(|_| client.timeout_failure(task))?;
         let next = next
             .map_err(|status| Failure::Api { task: task.to_owned(), status: Box::new(status) })?;
         let Some(chunk) = next else { break };
         content.extend_from_slice(&chunk.data);
         digest = chunk.sha256.to_vec();
-        progress.say(&format!("{task}: {}", octets(content.len() as u64)));
+        progress.set_message(&format!("{task}: {}", byte_size(content.len() as u64)));
     }
     drop(progress);
-    if digest.len() != DIGEST_OCTETS {
+    if digest.len() != DIGEST_BYTES {
         return Err(Failure::Incomplete { what: "the snapshot" });
     }
     content.extend_from_slice(&digest);
     std::fs::write(file, &content)
         .map_err(|source| Failure::Write { path: file.to_owned(), source })?;
     let (name, count) = (file.display().to_string(), content.len() as u64);
-    let text = format!("saved {} in {name}\n", octets(count));
+    let text = format!("saved {} in {name}\n", byte_size(count));
     let value = Saved { file: name.clone(), octets: count.to_string() };
     out.report(&Report { value: &value, names: vec![name], text })?;
     Ok(Exit::Ok)
 }
 
-/// Makes the site what a saved state says.
+/// Restores the site from a snapshot file.
 pub(super) async fn restore<W: Write>(
     client: &Client,
     file: &Path,
@@ -69,13 +69,13 @@ pub(super) async fn restore<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let limit = SNAPSHOT_BYTES as u64;
-    if std::fs::metadata(file).is_ok_and(|data| data.len() > limit + DIGEST_OCTETS as u64) {
-        let (name, limit) = (file.display(), octets(limit));
+    if std::fs::metadata(file).is_ok_and(|data| data.len() > limit + DIGEST_BYTES as u64) {
+        let (name, limit) = (file.display(), byte_size(limit));
         return Err(Failure::Site(format!("{name} is not a snapshot: it is longer than {limit}")));
     }
     let content =
         std::fs::read(file).map_err(|source| Failure::Read { path: file.to_owned(), source })?;
-    let Some(end) = content.len().checked_sub(DIGEST_OCTETS) else {
+    let Some(end) = content.len().checked_sub(DIGEST_BYTES) else {
         return Err(Failure::Site(format!(
             "{} is not a snapshot: it is too short",
             file.display()
@@ -83,7 +83,7 @@ pub(super) async fn restore<W: Write>(
     };
     let (data, digest) = content.split_at(end);
     let mut chunks: Vec<SnapshotChunk> = data
-        .chunks(CHUNK_OCTETS)
+        .chunks(CHUNK_BYTES)
         .map(|data| SnapshotChunk { data: data.to_vec().into(), ..SnapshotChunk::default() })
         .collect();
     chunks.push(SnapshotChunk {

@@ -11,7 +11,7 @@ fn objects(document: &str) -> Vec<Object> {
 }
 
 #[test]
-fn a_name_stands_for_the_keys_that_identify_the_object() {
+fn name_expands_to_identifying_keys() {
     for (kind, name, arguments, expected) in [
         (Kind::Bridge, Some("010"), "vni=7", "bridges: [{name: '010', vni: 7}]"),
         (Kind::Bridge, None, "name=web", "bridges: [{name: web}]"),
@@ -40,7 +40,7 @@ fn a_name_stands_for_the_keys_that_identify_the_object() {
 }
 
 #[test]
-fn a_mistake_is_named_before_anything_is_sent() {
+fn invalid_arguments_are_rejected_locally() {
     for (kind, name, arguments, words) in [
         (Kind::Bridge, "web", "name=db", "the name gives `name`"),
         (Kind::Bridge, "web", "vin=7", "bridges/web: a bridge has no key `vin`"),
@@ -55,7 +55,7 @@ fn a_mistake_is_named_before_anything_is_sent() {
 }
 
 #[test]
-fn vlans_get_a_link_each_and_the_bridges_that_are_missing() {
+fn create_vlans_adds_links_and_missing_bridges() {
     let site = "gatewayBridges: [{name: gw}]\nbridges: [{name: vlan11, vni: 5011}]";
     let site = site::parse("test", site).unwrap();
     let created =
@@ -69,6 +69,6 @@ fn vlans_get_a_link_each_and_the_bridges_that_are_missing() {
     assert_eq!(created("bridge=one join=true").unwrap().len(), 3);
     assert!(created("bridge=one vni={vid}").is_err());
     assert!(created("name=db").unwrap_err().to_string().contains("write bridge=db"));
-    // The daemon then refuses the second vlan11.
+    // A conflicting vlan11 is included, for the daemon to reject as a duplicate.
     assert_eq!(created("vni={vid}").unwrap().len(), 4);
 }

@@ -1,9 +1,9 @@
-//! The settings of an object with the keys and values of the site file, so that `sluice set` takes them back.
+//! Lists an object's settings in site file syntax, which `sluice set` accepts.
 
 use bridge_model::replicated::Object;
 use bridge_model::topology::{TunnelKind, Value};
 
-/// One key and its value on each line: `stormControl.broadcast.burst` is a line of its own.
+/// Flattens the settings into pairs of key and value, with dotted keys such as `stormControl.broadcast.burst`.
 pub(in crate::commands) fn lines(object: &Object) -> Vec<(String, String)> {
     let is_gre = matches!(object.bare(), Object::TunnelZone(zone) if zone.kind == TunnelKind::Gre);
     let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! What `sluice get -o yaml` and `-o json` print, read back as a site document.
+//! Converts the output of `sluice get -o yaml` or `-o json` into a site document.
 
 use bridge_model::site;
 use bridge_model::text::Shortened;
@@ -7,13 +7,13 @@ use proto::v1::Resource;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-/// The site document with the same objects; `None` if `text` is no such output. Statuses and etags are ignored.
+/// Converts `get` output into a site document; `None` if `text` is not such output. Statuses and etags are ignored.
 pub(super) fn to_site(text: &str) -> Option<Result<String, String>> {
-    // Spares a large site document a second reading.
+    // Avoid parsing a large site document twice.
     if !text.contains("resources") && !text.contains("etag") {
         return None;
     }
-    // The size of the text bounds these; the limits on depth and aliases stay.
+    // The text's size already bounds these counts. The limits on depth and aliases still apply.
     let budget = serde_saphyr::budget! {
         max_events: usize::MAX,
         max_nodes: usize::MAX,
@@ -62,7 +62,8 @@ fn add(site: &mut Topology, mut given: Value) -> Result<(), String> {
     Ok(())
 }
 
-/// The path of a field that was skipped: the JSON mapping ignores what it does not know, and so every typing error.
+/// Returns the path of a field that deserialisation ignored. The JSON mapping skips unknown fields, which would hide
+/// typos.
 fn unknown_field(given: &Value, understood: &Value) -> Option<String> {
     match given {
         Value::Object(fields) => fields.iter().find_map(|(key, value)| match understood.get(key) {
@@ -95,7 +96,7 @@ failover: {multiplier: 9}";
     }
 
     #[test]
-    fn lists_and_single_objects_read_back_in_both_formats() {
+    fn get_output_round_trips_from_yaml_and_json() {
         let list = listing();
         let singles = list.resources.iter().map(|one| serde_saphyr::to_string(one).unwrap());
         let expected = site::to_yaml(&site::parse_objects("test", SITE).unwrap());
@@ -109,13 +110,13 @@ failover: {multiplier: 9}";
     }
 
     #[test]
-    fn a_site_document_stays_as_it_is_and_an_empty_list_is_empty() {
+    fn site_document_is_not_converted_and_empty_list_gives_empty_text() {
         assert_eq!(to_site("bridges: [{name: resources, description: etag}]"), None);
         assert_eq!(to_site("resources: []\nrevision: '7'"), Some(Ok(String::new())));
     }
 
     #[test]
-    fn a_typing_error_is_refused() {
+    fn misspelled_or_invalid_fields_are_rejected() {
         let text = serde_saphyr::to_string(&listing()).unwrap();
         for (wrong, words) in [
             (text.replace("vni:", "vin:"), "bridges/010: there is no field `bridge.vin`"),

@@ -1,4 +1,4 @@
-//! `sluice events --follow`. It goes on when a daemon restarts, and says where there is a hole.
+//! `sluice events --follow`. Continues across daemon restarts, and reports gaps in the events.
 
 use std::io::Write;
 use std::time::Duration;
@@ -9,21 +9,21 @@ use proto::v1::{Event, ListEventsRequest, ListEventsResponse, MissedEvents, Watc
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{Style, in_order_of_time, list, missed, newest};
+use super::{Style, list, missed, newest, sort_by_time};
 use crate::args::Hosts;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Report, Tone, tell};
+use crate::output::{Format, Output, Report, Tone, print_note};
 
-/// How often other hosts are asked, whose streams are not relayed, and a lost daemon is tried again.
+/// Poll interval for other hosts, whose streams are not relayed, and for an unreachable daemon.
 const PERIOD: Duration = Duration::from_millis(500);
-/// The widths of the columns, which cannot wait for the longest cell.
+/// Fixed column widths, since streamed rows cannot be measured in advance.
 const WIDTHS: [usize; 7] = [23, 8, 8, 19, 20, 30, 0];
 
-/// A hole in the events, as JSON and YAML show it.
+/// A gap in the events, as printed in JSON and YAML.
 #[derive(Debug, Serialize)]
-struct Hole<'a> {
+struct Gap<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     host: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -34,22 +34,22 @@ struct Hole<'a> {
 
 /// A host that is followed.
 struct Source {
-    /// Empty for the one that the command is connected to.
+    /// Host name; empty for the host that the command is connected to.
     host: String,
     client: Client,
-    /// Empty until the first answer.
+    /// Position in the event log; empty until the first response.
     cursor: String,
-    is_lost: bool,
+    is_unreachable: bool,
 }
 
 impl Source {
-    /// What has happened since the last call; at first, the newest events.
+    /// Fetches the events since the last call, or the newest events on the first call.
     async fn poll(&mut self, request: &ListEventsRequest) -> Result<ListEventsResponse, Failure> {
         let page = if self.cursor.is_empty() {
             let newest = newest(&self.client, request).await?;
-            // Without `--since`, what is left out before now is no hole, unless the host answers late.
+            // Without `--since`, omitted older events are not a gap, unless the host was unreachable at first.
             let is_wanted = request.filter.as_ref().is_some_and(|filter| filter.since.is_some());
-            if is_wanted || self.is_lost {
+            if is_wanted || self.is_unreachable {
                 newest
             } else {
                 ListEventsResponse { missed: Vec::new(), omitted: 0, ..newest }
@@ -59,14 +59,14 @@ impl Source {
             list(&self.client, ListEventsRequest { filter, after, ..Default::default() }).await?
         };
         self.cursor.clone_from(&page.cursor);
-        self.is_lost = false;
+        self.is_unreachable = false;
         Ok(page)
     }
 
-    /// Says once that the host does not answer.
-    fn lose(&mut self, failure: &Failure) {
-        if !std::mem::replace(&mut self.is_lost, true) {
-            tell(&format!("{}{}; trying again", prefix(&self.host), failure.brief()));
+    /// Marks the host unreachable, and warns once.
+    fn mark_unreachable(&mut self, failure: &Failure) {
+        if !std::mem::replace(&mut self.is_unreachable, true) {
+            print_note(&format!("{}{}; trying again", prefix(&self.host), failure.brief()));
         }
     }
 }
@@ -75,7 +75,7 @@ fn prefix(host: &str) -> String {
     if host.is_empty() { String::new() } else { format!("{host}: ") }
 }
 
-/// Shows events until the reader of stdout leaves, or the user interrupts.
+/// Prints events until stdout is closed or the user interrupts.
 pub(super) async fn run<W: Write>(
     client: &Client,
     hosts: &Hosts,
@@ -89,36 +89,36 @@ pub(super) async fn run<W: Write>(
     };
     let mut sources = Vec::new();
     for host in names {
-        let client = if host.is_empty() { client.clone() } else { client.on(&host)? };
-        sources.push(Source { host, client, cursor: String::new(), is_lost: false });
+        let client = if host.is_empty() { client.clone() } else { client.for_host(&host)? };
+        sources.push(Source { host, client, cursor: String::new(), is_unreachable: false });
     }
     let style =
         Style { wide: out.format == Format::Wide, with_host: hosts.all_hosts, colour: out.colour };
     let mut printer = Printer { out, style, has_heading: false };
-    // A host that does not answer stays in here over several rounds, and holds up no other.
-    let mut asked = FuturesUnordered::new();
+    // A slow host's request stays pending across rounds, so it does not delay the others.
+    let mut pending = FuturesUnordered::new();
     while !printer.out.is_closed() {
         let end_of_round = Instant::now() + PERIOD;
-        asked.extend(sources.drain(..).map(|mut source| async move {
+        pending.extend(sources.drain(..).map(|mut source| async move {
             let answer = source.poll(request).await;
             (source, answer)
         }));
         let mut pages = Vec::new();
-        while let Ok(Some((mut source, answer))) = timeout_at(end_of_round, asked.next()).await {
+        while let Ok(Some((mut source, answer))) = timeout_at(end_of_round, pending.next()).await {
             match answer {
                 Ok(page) => pages.push((source.host.clone(), page)),
                 Err(failure) if is_final(&failure) => return Err(failure),
                 Err(failure) if source.cursor.is_empty() && !hosts.all_hosts => {
                     return Err(failure);
                 }
-                Err(failure) => source.lose(&failure),
+                Err(failure) => source.mark_unreachable(&failure),
             }
             sources.push(source);
         }
         printer.print(&pages)?;
         if let [source] = sources.as_mut_slice()
             && source.host.is_empty()
-            && !source.is_lost
+            && !source.is_unreachable
         {
             stream(source, request, &mut printer).await?;
         }
@@ -129,13 +129,13 @@ pub(super) async fn run<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Asking again would not help.
+/// Whether retrying after `failure` is pointless.
 fn is_final(failure: &Failure) -> bool {
     failure.exit() == Exit::Denied
 }
 
-/// Prints the stream of the daemon until it ends, for whatever reason: the next poll goes on from the cursor, and
-/// tells if the daemon is gone.
+/// Prints the daemon's event stream until it ends for any reason. The next poll resumes from the cursor, and reports if
+/// the daemon is gone.
 async fn stream<W: Write>(
     source: &mut Source,
     request: &ListEventsRequest,
@@ -174,22 +174,22 @@ impl<W: Write> Printer<'_, W> {
         for (host, page) in pages {
             if page.omitted > 0 {
                 let older = super::counted(page.omitted, "older event");
-                tell(&format!("-- {}{older} not shown: use --limit or --kind", prefix(host)));
+                print_note(&format!("-- {}{older} not shown: use --limit or --kind", prefix(host)));
             }
             if page.restarted {
-                let hole = Hole { host, missed: None, restarted: true };
-                self.hole(
-                    &hole,
+                let gap = Gap { host, missed: None, restarted: true };
+                self.print_gap(
+                    &gap,
                     "sluiced has restarted: its last events before that may be missing",
                 )?;
             }
             for lost in &page.missed {
-                let hole = Hole { host, missed: Some(lost), restarted: false };
-                self.hole(&hole, &format!("missed {}", missed(lost)))?;
+                let gap = Gap { host, missed: Some(lost), restarted: false };
+                self.print_gap(&gap, &format!("missed {}", missed(lost)))?;
             }
         }
         let mut events: Vec<&Event> = pages.iter().flat_map(|(_, page)| &page.events).collect();
-        in_order_of_time(&mut events);
+        sort_by_time(&mut events);
         for event in events {
             let text = self.style.paint(event, &self.line(&self.style.cells(event))) + "\n";
             self.out.record(&Report { value: event, names: vec![event.object.clone()], text })?;
@@ -205,12 +205,12 @@ impl<W: Write> Printer<'_, W> {
         padded.collect::<Vec<_>>().join("   ")
     }
 
-    fn hole(&mut self, hole: &Hole<'_>, text: &str) -> Result<(), Failure> {
-        let text = format!("-- {}{text}", prefix(hole.host));
+    fn print_gap(&mut self, gap: &Gap<'_>, text: &str) -> Result<(), Failure> {
+        let text = format!("-- {}{text}", prefix(gap.host));
         if self.out.format == Format::Name {
-            tell(&text);
+            print_note(&text);
         }
         let text = self.style.colour.paint(Tone::Warning, &text) + "\n";
-        self.out.record(&Report { value: hole, names: Vec::new(), text })
+        self.out.record(&Report { value: gap, names: Vec::new(), text })
     }
 }

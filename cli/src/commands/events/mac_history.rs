@@ -12,9 +12,9 @@ use crate::client::Client;
 use crate::commands::hosts::{self, Body, View};
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Table, moment};
+use crate::output::{Output, Table, utc_time};
 
-/// Shows the history of one MAC, and where it is now.
+/// Shows the history and current location of one MAC.
 pub(in crate::commands) async fn run<W: Write>(
     client: &Client,
     given: FdbHistory,
@@ -29,20 +29,20 @@ pub(in crate::commands) async fn run<W: Write>(
     let read = async |host: &Client| -> Result<_, Failure> {
         let mut service = host.events();
         let value = host.call(&task, service.list_mac_history(request.clone())).await?;
-        let places = value.events.iter().filter_map(|event| event.mac.as_ref()?.to.as_ref());
-        let names = places.map(|place| place.port.clone()).collect();
+        let destinations = value.events.iter().filter_map(|event| event.mac.as_ref()?.to.as_ref());
+        let names = destinations.map(|to| to.port.clone()).collect();
         let body = Body::Text(text(&request.mac, &value));
         Ok(View { value, names, body, exit: Exit::Ok })
     };
     hosts::show(client, &given.hosts, out, read).await
 }
 
-fn place(port: &str, vid: Option<u32>) -> String {
+fn location(port: &str, vid: Option<u32>) -> String {
     vid.map_or_else(|| port.to_owned(), |vid| format!("{port} VLAN {vid}"))
 }
 
 fn text(mac: &str, history: &ListMacHistoryResponse) -> String {
-    let cell = |at: Option<&MacPlace>| at.map_or_else(String::new, |at| place(&at.port, at.vid));
+    let cell = |at: Option<&MacPlace>| at.map_or_else(String::new, |at| location(&at.port, at.vid));
     let mut table = Table::new(&["TIME (UTC)", "BRIDGE", "EVENT", "FROM", "TO", "WHY"]);
     for event in &history.events {
         let Some(change) = &event.mac else { continue };
@@ -55,7 +55,7 @@ fn text(mac: &str, history: &ListMacHistoryResponse) -> String {
             change.why.clone(),
         ]);
     }
-    let since = history.complete_since.as_ref().map_or_else(String::new, moment);
+    let since = history.complete_since.as_ref().map_or_else(String::new, utc_time);
     let mut text = if history.events.is_empty() {
         format!("no events of {mac} since {since} UTC\n")
     } else {
@@ -70,7 +70,7 @@ fn text(mac: &str, history: &ListMacHistoryResponse) -> String {
     }
     text.push('\n');
     for entry in &history.entries {
-        let at = place(&entry.port, entry.vid.or(entry.payload_vid));
+        let at = location(&entry.port, entry.vid.or(entry.payload_vid));
         let origin = if entry.origin() == Origin::Static { " (static)" } else { "" };
         _ = writeln!(text, "now on {at} in bridge {}{origin}", entry.bridge);
     }

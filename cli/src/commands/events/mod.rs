@@ -1,4 +1,4 @@
-//! `sluice events`: what has happened on a host, or on all of them.
+//! `sluice events`: lists the events of one host or of all hosts.
 
 mod follow;
 pub(super) mod mac_history;
@@ -17,15 +17,15 @@ use crate::args::{self, Events};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Table, Tone, grouped, moment, word};
+use crate::output::{Colour, Format, Output, Table, Tone, enum_word, grouped, utc_time};
 
-/// How many events are shown unless the command line says.
+/// Default number of events shown.
 const SHOWN: u16 = 100;
-/// The same before following.
+/// Default number of past events shown with `--follow`.
 const SHOWN_BEFORE_FOLLOWING: u16 = 10;
-/// The same with `--since`: as many as one answer has.
+/// Default number of events with `--since`: the most that one response holds.
 const SHOWN_SINCE: u16 = 10_000;
-/// How many of them may be about MACs, unless those are asked for.
+/// Maximum number of MAC events shown, unless the options ask for them.
 const MACS_SHOWN: u32 = 20;
 
 /// Lists the newest events, or follows them.
@@ -52,7 +52,7 @@ pub(super) async fn run<W: Write>(
     if !given.hosts.all_hosts {
         return hosts::show(client, &given.hosts, out, read).await;
     }
-    let answers = hosts::each(client, read).await?;
+    let answers = hosts::query_all(client, read).await?;
     let lists = answers
         .iter()
         .filter_map(|one| Some((one.host.as_str(), &one.result.as_ref().ok()?.value)));
@@ -97,7 +97,7 @@ fn request(given: &Events) -> ListEventsRequest {
     }
 }
 
-/// An object that is a MAC stands for `--mac`, unless that is given too.
+/// Treats an object argument that parses as a MAC as `--mac`, unless `--mac` is given too.
 fn subject(object: Option<&str>, mac: Option<MacAddr>) -> (Option<&str>, Option<MacAddr>) {
     match (object.and_then(|text| text.parse::<MacAddr>().ok()), mac) {
         (Some(named), None) => (None, Some(named)),
@@ -110,7 +110,7 @@ async fn list(client: &Client, request: ListEventsRequest) -> Result<ListEventsR
     client.call("read the events", service.list_events(request)).await
 }
 
-/// Here a limit of 0 means none, and not the API's default.
+/// Fetches the newest events. A limit of 0 means no events, not the API's default.
 async fn newest(
     client: &Client,
     request: &ListEventsRequest,
@@ -123,7 +123,7 @@ async fn newest(
     Ok(newest)
 }
 
-/// How events look in text.
+/// Layout options for events in text output.
 #[derive(Clone, Copy, Debug)]
 struct Style {
     wide: bool,
@@ -132,7 +132,7 @@ struct Style {
 }
 
 impl Style {
-    /// Of a value for each column, those that are shown.
+    /// Selects the visible columns from one value per column.
     fn columns<T>(self, [time, host, severity, what, object, related, message]: [T; 7]) -> Vec<T> {
         let (host, related) = (self.with_host.then_some(host), self.wide.then_some(related));
         let all =
@@ -148,7 +148,7 @@ impl Style {
         self.columns([
             time(event),
             event.host.clone(),
-            word(event.severity().as_str_name(), "SEVERITY_"),
+            enum_word(event.severity().as_str_name(), "SEVERITY_"),
             title(event),
             event.object.clone(),
             event.related.join(","),
@@ -156,7 +156,7 @@ impl Style {
         ])
     }
 
-    /// The line of `event` in its colour.
+    /// Colours `line` by the event's severity.
     fn paint(self, event: &Event, line: &str) -> String {
         match event.severity() {
             Severity::Error => self.colour.paint(Tone::Bad, line),
@@ -166,7 +166,7 @@ impl Style {
     }
 }
 
-/// Kind and action. The only action of a flush would repeat its kind.
+/// Returns the event's kind and action. For a flush, the action is omitted because it repeats the kind.
 fn title(event: &Event) -> String {
     if event.kind == EventKind::Flush.name() {
         event.kind.clone()
@@ -175,18 +175,18 @@ fn title(event: &Event) -> String {
     }
 }
 
-/// To the millisecond: a fail-over takes a few dozen.
+/// Formats the event's time with milliseconds, since a fail-over takes only a few dozen.
 fn time(event: &Event) -> String {
-    event
-        .time
-        .map_or_else(String::new, |time| format!("{}.{:03}", moment(&time), time.nanos / 1_000_000))
+    event.time.map_or_else(String::new, |time| {
+        format!("{}.{:03}", utc_time(&time), time.nanos / 1_000_000)
+    })
 }
 
-fn in_order_of_time(events: &mut [&Event]) {
+fn sort_by_time(events: &mut [&Event]) {
     events.sort_by_key(|event| event.time.map(|time| (time.seconds, time.nanos)));
 }
 
-/// `1 event`, `1 200 mac events`.
+/// Formats a count with its noun: `1 event`, `1 200 mac events`.
 fn counted(count: u64, what: &str) -> String {
     format!("{} {what}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
@@ -195,10 +195,10 @@ fn missed(missed: &MissedEvents) -> String {
     counted(missed.count, &format!("{} event", missed.kind))
 }
 
-/// The lists of some hosts as one timeline, and below it what is not in it.
+/// Merges the hosts' events into one timeline, followed by notes on omitted and missed events.
 fn text(lists: &[(&str, &ListEventsResponse)], style: Style) -> String {
     let mut events: Vec<&Event> = lists.iter().flat_map(|(_, list)| &list.events).collect();
-    in_order_of_time(&mut events);
+    sort_by_time(&mut events);
     let mut table = Table::new(&style.headings());
     for event in &events {
         table.row(style.cells(event));
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_that_is_a_mac_selects_that_mac() {
+    fn mac_as_object_becomes_mac_filter() {
         let mac = Some(MacAddr::from_u64(0x5254_0000_0077));
         assert_eq!(subject(Some("52:54:00:00:00:77"), None), (None, mac));
         assert_eq!(subject(Some("trunk0"), None), (Some("trunk0"), None));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_is_named_once() {
+    fn flush_event_title_omits_action() {
         let flushed = |kind: &str| Event {
             kind: kind.to_owned(),
             action: "flushed".to_owned(),

@@ -1,6 +1,6 @@
 use super::*;
 
-/// The cells of the one object of a document, by heading.
+/// Returns a function that looks up, by heading, a table cell of the document's only object.
 fn cells(document: &str) -> impl Fn(&str) -> String + use<> {
     let object = site::parse_objects("test", document).unwrap().all_objects().remove(0);
     let kind = object.reference().kind;
@@ -11,7 +11,7 @@ fn cells(document: &str) -> impl Fn(&str) -> String + use<> {
     }
 }
 
-/// A value is printed as `expected`, and that means the same when it is typed back.
+/// Asserts that each value is printed as `expected`, and that `expected` parses back to the same value.
 #[track_caller]
 fn check(document: &str, heading: &str, values: &[(&str, &str)]) {
     let with = |value: &str| document.replace('@', value);
@@ -23,13 +23,13 @@ fn check(document: &str, heading: &str, values: &[(&str, &str)]) {
 }
 
 #[test]
-fn vlan_lists_are_shown_truly_and_can_be_typed_back() {
+fn vlan_list_cells_round_trip() {
     let values = [("[]", "none"), ("null", "linked"), ("[10, 20-30]", "10,20-30")];
     check("trunks: [{name: t, gatewayBridge: gw, allowed: @}]", "ALLOWED", &values);
 }
 
 #[test]
-fn durations_are_not_rounded_and_can_be_typed_back() {
+fn duration_cells_round_trip_without_rounding() {
     let values = [("300s", "5m"), ("3661s", "3661s"), ("86400s", "24h")];
     check("bridges: [{name: web, ageing: @}]", "AGEING", &values);
     let zone = cells("tunnelZones: [{name: dc, kind: gre, bfd: {interval: 1500ms}}]");
@@ -37,7 +37,7 @@ fn durations_are_not_rounded_and_can_be_typed_back() {
 }
 
 #[test]
-fn keywords_names_addresses_and_labels_can_be_typed_back() {
+fn keyword_name_address_and_label_cells_round_trip() {
     let bridge = "bridges: [{name: web, transparent: @}]";
     check(bridge, "TRANSPARENT", &[("true", "yes"), ("false", "no")]);
     check("bridges: [{name: web, admin: @}]", "ADMIN", &[("down", "down")]);
@@ -60,7 +60,7 @@ fn keywords_names_addresses_and_labels_can_be_typed_back() {
 }
 
 #[test]
-fn a_lag_does_not_pass_for_an_interface_and_a_description_stays_in_its_cell() {
+fn trunk_table_prefixes_lag_and_escapes_description() {
     let trunk = cells(r#"trunks: [{name: t, gatewayBridge: gw, lag: b0, description: "a\nb\e"}]"#);
 
     assert_eq!(trunk("INTERFACE"), "lags/b0");
@@ -68,7 +68,7 @@ fn a_lag_does_not_pass_for_an_interface_and_a_description_stays_in_its_cell() {
 }
 
 #[test]
-fn an_object_that_a_host_refuses_is_not_shown_as_programmed() {
+fn object_refused_by_a_host_is_not_shown_as_programmed() {
     let refusing = proto::v1::HostProgress {
         host: "gw-b".to_owned(),
         refusal: "too many bridges".to_owned(),
@@ -80,11 +80,11 @@ fn an_object_that_a_host_refuses_is_not_shown_as_programmed() {
 }
 
 #[test]
-fn a_filter_is_applied_here_too_for_a_daemon_that_ignores_it() {
+fn filter_is_also_applied_client_side() {
     let text = "accessPorts: [{name: p, bridge: web}, {name: q, bridge: db}]";
     let site = site::parse_objects("test", text).unwrap();
     let filter = Filter::parse(Kind::AccessPort, "bridge=db").unwrap();
-    let wanted = Wanted { filter, ..Wanted::default() };
+    let wanted = Criteria { filter, ..Criteria::default() };
 
     let passes = site.all_objects().into_iter().map(|port| wanted.matches(&(&port).into()));
     assert!(passes.eq([false, true]));

@@ -10,15 +10,15 @@ use proto::v1::{ListPortsRequest, Port};
 use serde::Serialize;
 
 use super::super::vlan_range;
-use super::{Site, Wanted, export, whole_site};
+use super::{Criteria, Site, export, whole_site};
 use crate::args::Get;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Format, Output, Report, Table};
 
-/// How many ports a cell names, unless the table is wide.
-const NAMED: usize = 4;
+/// Maximum number of ports listed in a cell without `-o wide`.
+const LISTED_MAX: usize = 4;
 
 #[derive(Debug, Serialize)]
 struct Vlans {
@@ -29,7 +29,7 @@ struct Vlans {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Vlan {
-    /// Resource name of its VLAN link.
+    /// Resource name of the VLAN link.
     name: String,
     gateway_bridge: String,
     vid: u16,
@@ -37,14 +37,14 @@ struct Vlan {
     bridge: String,
     vni: Option<u32>,
     status: &'static str,
-    /// Those that carry it, on any host.
+    /// Trunks that allow the VLAN, on any host.
     trunks: Vec<String>,
-    /// Those of them whose native VLAN it is.
+    /// Trunks that have the VLAN as their native VLAN.
     native_on: Vec<String>,
-    /// Those of this host that forward it now.
+    /// Trunks of this host that currently forward the VLAN.
     forwarding_trunks: Vec<String>,
     access_ports: Vec<String>,
-    /// Of the link, or else of the bridge.
+    /// The link's description, or else the bridge's.
     description: String,
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let Site { topology: site, revision } = whole_site(client).await?;
-    let links = chosen(&site, list, &Wanted::of(Kind::VlanLink, given)?)?;
+    let links = select_links(&site, list, &Criteria::of(Kind::VlanLink, given)?)?;
     if given.export {
         let names = links.iter().flat_map(|link| [bridge_of(link), reference(link)]);
         return export(names.filter_map(|name| site.object(&name)), out);
@@ -86,10 +86,10 @@ fn bridge_of(link: &VlanLink) -> ObjectRef {
     ObjectRef::new(Kind::Bridge, &link.bridge)
 }
 
-fn chosen<'a>(
+fn select_links<'a>(
     site: &'a Topology,
     list: Option<&str>,
-    wanted: &Wanted,
+    wanted: &Criteria,
 ) -> Result<Vec<&'a VlanLink>, Failure> {
     let (gateway, vids) = match list.map(|list| (list, list.split_once('/'))) {
         None => (None, None),
@@ -178,7 +178,7 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
     if wide {
         headings.extend(["NATIVE ON", "DESCRIPTION"]);
     }
-    let listed = |names: &[String]| match names.split_at_checked(NAMED) {
+    let listed = |names: &[String]| match names.split_at_checked(LISTED_MAX) {
         Some((named, rest)) if !wide && !rest.is_empty() => {
             format!("{},+{}", named.join(","), rest.len())
         }

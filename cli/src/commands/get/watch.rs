@@ -1,4 +1,4 @@
-//! `sluice get --watch`: the objects as they are, then each change of them.
+//! `sluice get --watch`: lists the objects, then prints each change.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,46 +11,47 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
-use super::{Wanted, cells_of, headings, metadata_cells, short};
+use super::{Criteria, cells_of, headings, metadata_cells, short};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::{self, Kind};
-use crate::output::{Format, Output, Report, tell};
+use crate::output::{Format, Output, Report, print_note};
 
-/// How often the daemon shows that it is still there.
+/// Interval of the daemon's keepalive events.
 const PROGRESS_SECONDS: u8 = 5;
-/// The pause before a watch that has ended is begun again.
+/// Delay before restarting a watch that has ended.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// What happened to an object, in the words of kubectl.
+/// A change to an object, in kubectl's format.
 #[derive(Debug, PartialEq, Serialize)]
 struct Change {
     /// `ADDED`, `MODIFIED` or `DELETED`.
     r#type: &'static str,
     revision: String,
-    /// After the change; of a deleted object, before it.
+    /// The object after the change, or before it if it was deleted.
     resource: Resource,
 }
 
-/// Turns events into changes. An object that gets or loses a selected label is added or deleted.
+/// Converts watch events into changes. An object that starts or stops matching the selector counts as added or deleted.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
-    /// Only the object of this resource name.
+    /// If set, track only the object with this resource name.
     name: Option<String>,
-    wanted: Wanted,
+    wanted: Criteria,
     known: BTreeMap<String, Resource>,
-    /// A listing that is not complete yet.
+    /// Objects received so far in an unfinished listing.
     listed: BTreeMap<String, Resource>,
 }
 
 impl Tracker {
-    pub(super) fn new(name: Option<String>, wanted: Wanted) -> Self {
+    pub(super) fn new(name: Option<String>, wanted: Criteria) -> Self {
         Self { name, wanted, ..Self::default() }
     }
 
-    /// `None` within a listing, which is compared with what is known only once it is complete.
-    fn take(&mut self, event: WatchEvent) -> Option<Vec<Change>> {
+    /// Processes one event. Returns `None` during a listing, which is compared with the known objects only once it is
+    /// complete.
+    fn handle_event(&mut self, event: WatchEvent) -> Option<Vec<Change>> {
         let WatchEvent { revision, resource, removed, resync, .. } = event;
         let Some(resource) = resource else {
             return Some(if resync { self.end_listing(revision) } else { Vec::new() });
@@ -88,26 +89,28 @@ impl Tracker {
     }
 }
 
-/// Runs until it is interrupted, its reader has left, or the daemon stays away for `--timeout`.
+/// Watches until interrupted, until stdout is closed, or until the daemon has been unreachable for `--timeout`.
 pub(super) async fn run<W: Write>(
     client: &Client,
     kind: Kind,
     tracker: Tracker,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let mut watch = Watch { client, kind, tracker, widths: Vec::new(), heard: None };
+    let mut watch = Watch { client, kind, tracker, widths: Vec::new(), last_contact: None };
     loop {
         let Err(failure) = watch.follow(out).await else { return Ok(Exit::Ok) };
-        let is_recent = watch.heard.is_some_and(|heard| heard.elapsed() < client.limit());
-        if !is_recent || !is_passing(&failure) {
+        let is_recent = watch
+            .last_contact
+            .is_some_and(|last_contact| last_contact.elapsed() < client.timeout());
+        if !is_recent || !is_transient(&failure) {
             return Err(failure);
         }
         sleep(RETRY).await;
     }
 }
 
-/// Whether a new watch may work: the daemon restarts, or ends a watch that is old or far behind.
-fn is_passing(failure: &Failure) -> bool {
+/// Whether a new watch may succeed: the daemon is restarting, or ended a watch that was old or far behind.
+fn is_transient(failure: &Failure) -> bool {
     match (failure, failure.reason()) {
         (_, Some(reason)) => {
             matches!(reason, ErrorReason::Stopping | ErrorReason::RevisionCompacted)
@@ -124,14 +127,14 @@ struct Watch<'a> {
     client: &'a Client,
     kind: Kind,
     tracker: Tracker,
-    /// Of the columns so far; empty before the headings.
+    /// Column widths so far; empty until the headings are printed.
     widths: Vec<usize>,
-    /// When the last stream that had worked ended.
-    heard: Option<Instant>,
+    /// End time of the last stream that delivered a complete listing.
+    last_contact: Option<Instant>,
 }
 
 impl Watch<'_> {
-    /// Follows one stream, which begins with a listing. `Ok` if nobody reads the output any more.
+    /// Follows one stream, which begins with a listing. Returns `Ok` if stdout is closed.
     async fn follow<W: Write>(&mut self, out: &mut Output<W>) -> Result<(), Failure> {
         let request = WatchRequest {
             start_revision: 0,
@@ -141,20 +144,22 @@ impl Watch<'_> {
         let task = format!("watch {}", self.kind.collection());
         let mut config = self.client.config();
         let mut stream = self.client.call(&task, config.watch(request)).await?;
-        if self.heard.is_some() {
-            tell("note: the watch was interrupted; changes of that time are shown by their result");
+        if self.last_contact.is_some() {
+            print_note(
+                "note: the watch was interrupted; changes of that time are shown by their result",
+            );
         }
         self.tracker.listed.clear();
-        let patience = Duration::from_secs(PROGRESS_SECONDS.into()) + self.client.limit();
+        let idle_timeout = Duration::from_secs(PROGRESS_SECONDS.into()) + self.client.timeout();
         let mut has_worked = false;
         let failure = loop {
-            let event = match timeout(patience, stream.message()).await {
+            let event = match timeout(idle_timeout, stream.message()).await {
                 Ok(Ok(Some(event))) => event,
                 Ok(Ok(None)) => break Failure::Incomplete { what: "the watch" },
                 Ok(Err(status)) => break Failure::Api { task, status: status.into() },
-                Err(_) => break self.client.late(&task),
+                Err(_) => break self.client.timeout_failure(&task),
             };
-            let Some(changes) = self.tracker.take(event) else { continue };
+            let Some(changes) = self.tracker.handle_event(event) else { continue };
             has_worked = true;
             self.show(&changes, out)?;
             if out.is_closed() {
@@ -162,7 +167,7 @@ impl Watch<'_> {
             }
         };
         if has_worked {
-            self.heard = Some(Instant::now());
+            self.last_contact = Some(Instant::now());
         }
         Err(failure)
     }
@@ -182,7 +187,7 @@ impl Watch<'_> {
         Ok(())
     }
 
-    /// Rows of a table whose earlier rows are printed already, so a column can only grow.
+    /// Formats further table rows. Earlier rows are already printed, so columns can only widen.
     fn lines(&mut self, changes: &[Change], format: Format) -> String {
         let mut columns = [["EVENT", "REVISION"].as_slice(), headings(self.kind)].concat();
         if format == Format::Wide {
@@ -212,7 +217,7 @@ impl Watch<'_> {
         for row in rows {
             let mut line = String::new();
             for ((cell, width), heading) in row.iter().zip(&self.widths).zip(&columns) {
-                // It is a part of the status, which events do not carry.
+                // The effective MTU is part of the status, which watch events do not carry.
                 if *heading != "EFFECTIVE MTU" {
                     _ = write!(line, "{cell:width$}   ");
                 }
@@ -233,8 +238,8 @@ mod tests {
         WatchEvent { resource, ..WatchEvent::default() }
     }
 
-    fn told(tracker: &mut Tracker, events: Vec<WatchEvent>) -> String {
-        let changes = events.into_iter().filter_map(|event| tracker.take(event)).flatten();
+    fn changes_from(tracker: &mut Tracker, events: Vec<WatchEvent>) -> String {
+        let changes = events.into_iter().filter_map(|event| tracker.handle_event(event)).flatten();
         let changes = changes.map(|change| format!("{} {}", change.r#type, change.resource.name));
         changes.collect::<Vec<_>>().join(", ")
     }
@@ -246,27 +251,27 @@ mod tests {
     }
 
     #[test]
-    fn an_object_comes_and_goes_with_its_label() {
+    fn label_change_adds_or_deletes_object_in_watch() {
         let mut tracker = Tracker::new(
             None,
-            Wanted { selector: "env!=test".parse().unwrap(), ..Wanted::default() },
+            Criteria { selector: "env!=test".parse().unwrap(), ..Criteria::default() },
         );
-        assert_eq!(told(&mut tracker, listing(&[("a", "prod"), ("b", "test")])), "ADDED a");
+        assert_eq!(changes_from(&mut tracker, listing(&[("a", "prod"), ("b", "test")])), "ADDED a");
 
         let removed = |name| WatchEvent { removed: true, ..event(name, "") };
         let events =
             vec![event("b", "x"), event("b", "y"), event("a", "test"), removed("a"), removed("b")];
 
-        assert_eq!(told(&mut tracker, events), "ADDED b, MODIFIED b, DELETED a, DELETED b");
+        assert_eq!(changes_from(&mut tracker, events), "ADDED b, MODIFIED b, DELETED a, DELETED b");
     }
 
     #[test]
-    fn a_second_listing_shows_only_what_differs() {
+    fn resync_reports_only_differences() {
         let mut tracker = Tracker::default();
-        told(&mut tracker, listing(&[("a", "1"), ("b", "1"), ("c", "1")]));
+        changes_from(&mut tracker, listing(&[("a", "1"), ("b", "1"), ("c", "1")]));
 
         let again = listing(&[("b", "1"), ("c", "2"), ("d", "1")]);
 
-        assert_eq!(told(&mut tracker, again), "DELETED a, MODIFIED c, ADDED d");
+        assert_eq!(changes_from(&mut tracker, again), "DELETED a, MODIFIED c, ADDED d");
     }
 }

@@ -5,21 +5,24 @@ use serde_json::{Value, json};
 use super::*;
 use crate::output::Format;
 
-fn answered(host: &str, ports: &[&str], exit: Exit) -> Answer<View<usize>> {
+fn answered(host: &str, ports: &[&str], exit: Exit) -> HostResult<View<usize>> {
     let mut table = Table::new(&["PORT", "FRAMES"]).right(&[1]);
     for port in ports {
         table.row([(*port).to_owned(), "7".to_owned()]);
     }
     let view = View { value: ports.len(), names: Vec::new(), body: Body::Table(table), exit };
-    Answer { host: host.to_owned(), result: Ok(view) }
+    HostResult { host: host.to_owned(), result: Ok(view) }
 }
 
-fn failed(host: &str, reason: ErrorReason) -> Answer<View<usize>> {
+fn failed(host: &str, reason: ErrorReason) -> HostResult<View<usize>> {
     let status = Box::new(ApiFailure::new(reason, "why").into());
-    Answer { host: host.to_owned(), result: Err(Failure::Api { task: "read".to_owned(), status }) }
+    HostResult {
+        host: host.to_owned(),
+        result: Err(Failure::Api { task: "read".to_owned(), status }),
+    }
 }
 
-fn reported(answers: &[Answer<View<usize>>]) -> (Value, Result<Exit, Failure>) {
+fn reported(answers: &[HostResult<View<usize>>]) -> (Value, Result<Exit, Failure>) {
     let mut printed = Vec::new();
     let mut out = Output::new(&mut printed, Format::Json, Colour::Off);
     let end = report_all(answers, String::new(), &mut out);
@@ -27,7 +30,7 @@ fn reported(answers: &[Answer<View<usize>>]) -> (Value, Result<Exit, Failure>) {
 }
 
 #[test]
-fn the_tables_of_all_hosts_become_one_with_a_row_for_a_host_that_does_not_answer() {
+fn merged_table_has_a_row_for_unreachable_host() {
     let answers = [
         failed("gw-a", ErrorReason::MemberUnreachable),
         answered("gw-b", &["t1", "t2"], Exit::Ok),
@@ -40,12 +43,12 @@ gw-a   no answer        -
 gw-b   t1               7
 gw-b   t2               7
 ";
-    assert_eq!(together(&answers, Colour::Off), expected);
-    assert_eq!(together(&answers[..1], Colour::Off), "== gw-a ==\nno answer\n");
+    assert_eq!(merge_text(&answers, Colour::Off), expected);
+    assert_eq!(merge_text(&answers[..1], Colour::Off), "== gw-a ==\nno answer\n");
 }
 
 #[test]
-fn an_incomplete_result_is_printed_and_decides_the_exit_code() {
+fn partial_result_is_printed_and_sets_exit_code() {
     let answers = [
         answered("gw-a", &[], Exit::Ok),
         answered("gw-b", &["t1"], Exit::Problems),
@@ -65,11 +68,11 @@ fn an_incomplete_result_is_printed_and_decides_the_exit_code() {
 }
 
 #[test]
-fn a_filter_that_matches_nothing_is_an_error_only_if_that_is_so_on_every_host() {
+fn not_found_is_an_error_only_if_all_hosts_report_it() {
     let lacking = || failed("gw-a", ErrorReason::ResourceNotFound);
 
-    let left = concerned(vec![lacking(), answered("gw-b", &["t1"], Exit::Ok)]).unwrap();
+    let left = skip_not_found(vec![lacking(), answered("gw-b", &["t1"], Exit::Ok)]).unwrap();
 
     assert_eq!(left.iter().map(|answer| &answer.host).collect::<Vec<_>>(), ["gw-b"]);
-    assert_eq!(concerned(vec![lacking(), lacking()]).unwrap_err().exit(), Exit::NotFound);
+    assert_eq!(skip_not_found(vec![lacking(), lacking()]).unwrap_err().exit(), Exit::NotFound);
 }

@@ -7,11 +7,11 @@ fn object(document: &str) -> Object {
     site::parse_objects("test", document).unwrap().all_objects().remove(0)
 }
 
-/// What the daemon makes of `current` with the request for these arguments.
+/// Simulates the daemon applying `sluice set` with these arguments to `current`.
 fn set(current: &Object, arguments: &[&str]) -> Result<Object, Failure> {
     let assignments = arguments.iter().map(|text| Assignment::parse(text));
     let assignments = assignments.collect::<Result<Vec<_>, _>>()?;
-    let assignments = absolute(current, assignments)?;
+    let assignments = resolve_relative(current, assignments)?;
     let changed = assign(current, &assignments)?;
     let paths = update_mask(&assignments, current, &changed);
     let merged = resource::merge(&current.into(), &(&changed).into(), &paths).unwrap();
@@ -21,7 +21,7 @@ fn set(current: &Object, arguments: &[&str]) -> Result<Object, Failure> {
 }
 
 #[test]
-fn the_mask_names_the_field_of_static_lags_only_where_one_is_concerned() {
+fn update_mask_has_no_lacp_only_for_static_lags() {
     let lag = |mode: &str| {
         object(&format!("lags: [{{name: l, lacp: {mode}, members: [{{host: h, interface: e}}]}}]"))
     };
@@ -36,7 +36,7 @@ fn the_mask_names_the_field_of_static_lags_only_where_one_is_concerned() {
 }
 
 #[test]
-fn one_field_changes_and_the_port_stays_bound() {
+fn setting_one_field_keeps_the_port_bound() {
     let port = |keys: &str| {
         object(&format!(
             "accessPorts: [{{name: p1, bridge: web, host: h, interface: vm1, {keys}}}]"
@@ -62,7 +62,7 @@ fn one_field_changes_and_the_port_stays_bound() {
 }
 
 #[test]
-fn allowed_goes_between_a_list_nothing_and_all() {
+fn allowed_vlans_can_be_set_to_list_none_or_default() {
     let trunk =
         |list| object(&format!("trunks: [{{name: t, gatewayBridge: gw, allowed: {list}}}]"));
     for from in ["[]", "[5]", "null"] {
@@ -74,7 +74,7 @@ fn allowed_goes_between_a_list_nothing_and_all() {
 }
 
 #[test]
-fn none_clears_a_key_unless_it_can_be_a_name() {
+fn value_none_clears_a_key_unless_key_holds_a_name() {
     let trunk = |keys: &str| object(&format!("trunks: [{{name: t, gatewayBridge: gw, {keys}}}]"));
     let current = trunk("native: 10, nativeEgress: untagged, macLimit: 5");
     let cleared = set(&current, &["native=none", "nativeEgress=none", "macLimit=none"]);
@@ -84,7 +84,7 @@ fn none_clears_a_key_unless_it_can_be_a_name() {
 }
 
 #[test]
-fn null_clears_a_name_and_the_advice_says_how_to_clear() {
+fn null_clears_a_name_and_error_explains_clearing() {
     let trunk = |keys: &str| object(&format!("trunks: [{{name: t, gatewayBridge: gw, {keys}}}]"));
     let bound = trunk("host: h, interface: e");
 
@@ -95,7 +95,7 @@ fn null_clears_a_name_and_the_advice_says_how_to_clear() {
 }
 
 #[test]
-fn vlans_are_added_to_and_removed_from_a_list() {
+fn relative_assignments_add_and_remove_allowed_vlans() {
     let trunk =
         |list| object(&format!("trunks: [{{name: t, gatewayBridge: gw, allowed: {list}}}]"));
     for (from, typed, to) in [
@@ -110,7 +110,7 @@ fn vlans_are_added_to_and_removed_from_a_list() {
 }
 
 #[test]
-fn every_line_of_describe_can_be_typed_back() {
+fn describe_output_round_trips_through_set() {
     for (kind, identity, keys) in [
         ("hosts", "name: h", "vtep: [192.0.2.1, 'fd00::1'], description: A B, labels: {x.io/a: b}"),
         (
@@ -162,7 +162,7 @@ fn every_line_of_describe_can_be_typed_back() {
 }
 
 #[test]
-fn a_mistake_is_named_before_anything_is_sent() {
+fn invalid_assignments_are_rejected_locally() {
     let port = object("accessPorts: [{name: p1, bridge: web, host: h, interface: vm1}]");
     for (argument, words, exit) in [
         ("admin", "expected KEY=VALUE", Exit::Usage),

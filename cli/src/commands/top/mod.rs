@@ -24,17 +24,17 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Output, Progress, Report, Table};
 
-/// The screen's first rates cover this long at most, so that it appears at once.
+/// Maximum interval of the first sample, so that the screen appears quickly.
 const FIRST_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Fills the terminal until the user quits, or prints one sample.
+/// Runs the full-screen view until the user quits, or prints one sample.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Top,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let client = match &given.host {
-        Some(host) => client.on(host)?,
+        Some(host) => client.for_host(host)?,
         None => client.clone(),
     };
     let mut source = Source::new(client);
@@ -47,7 +47,7 @@ pub(super) async fn run<W: Write>(
         let names = sample.ports.iter().map(|port| port.name.clone()).collect();
         out.report(&Report { value: &sample, names, text: text(&sample) })?;
     } else {
-        // A wrong host or role is an error like any other. Later failures show on the screen.
+        // Fail normally on a wrong host or role before entering the screen. Later failures are shown on it.
         let first = source.next(given.interval.min(FIRST_INTERVAL)).await?;
         terminal::run(source, State::new(first, order, given.interval), out.colour).await?;
     }

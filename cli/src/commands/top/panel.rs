@@ -2,9 +2,9 @@
 
 use super::sample::{DropRow, PortRow, Sample, Traffic, VlanRow, WorkerRow};
 use crate::args::Sort;
-use crate::output::{Tone, grouped, span, yes};
+use crate::output::{Tone, grouped, span, yes_no};
 
-/// One of the tables.
+/// One of the four tables of `top`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Panel {
     Ports,
@@ -18,7 +18,7 @@ pub(super) enum Panel {
 pub(super) struct Column {
     pub(super) heading: &'static str,
     pub(super) is_number: bool,
-    /// On a narrow screen the highest rank is left out first, and rank 0 never.
+    /// Priority on a narrow screen: the highest rank is hidden first, and rank 0 never.
     pub(super) rank: u8,
     /// The keys that sort by this column.
     pub(super) sorts: &'static [Sort],
@@ -111,13 +111,13 @@ impl Panel {
     }
 }
 
-/// A line of a table.
+/// A row of a panel.
 pub(super) trait Row {
-    /// One for each column.
+    /// Returns one cell per column.
     fn cells(&self) -> Vec<String>;
     /// The text that a filter searches.
     fn names(&self) -> String;
-    /// Set if the row needs attention.
+    /// Returns the highlight colour if the row needs attention.
     fn tone(&self) -> Option<Tone>;
 }
 
@@ -137,14 +137,15 @@ impl Row for PortRow {
     }
 
     fn tone(&self) -> Option<Tone> {
-        let is_meant = ["forwarding", "standby", "admin-down", "up"].contains(&self.state.as_str());
-        (!is_meant).then_some(Tone::Bad)
+        let is_normal =
+            ["forwarding", "standby", "admin-down", "up"].contains(&self.state.as_str());
+        (!is_normal).then_some(Tone::Bad)
     }
 }
 
 impl Row for VlanRow {
     fn cells(&self) -> Vec<String> {
-        let first = [self.vid.to_string(), self.port.clone(), yes(self.forwarding).to_owned()];
+        let first = [self.vid.to_string(), self.port.clone(), yes_no(self.forwarding).to_owned()];
         with_traffic(first, &self.traffic)
     }
 
@@ -204,7 +205,7 @@ impl Row for DropRow {
     }
 }
 
-/// The order of ports, VLANs and drops: the highest rate first, and by name among equals.
+/// Sort order of ports, VLANs and drops: highest rate first, ties by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Order {
     pub(super) key: Sort,
@@ -236,7 +237,7 @@ impl Order {
     }
 }
 
-/// Received, sent and dropped, in words.
+/// Formats the total RX, TX and drop rates.
 pub(super) fn totals(total: &Traffic) -> [String; 3] {
     let both = |pps, bps| format!("{} pps {} bit/s", scaled(pps), scaled(bps));
     [

@@ -7,12 +7,12 @@ use std::time::Duration;
 use proto::v1::{AccountingLine, Counters, Drop, Peer, Port, Status, VlanCounters};
 use serde::{Serialize, Serializer};
 
-use crate::output::word;
+use crate::output::enum_word;
 
 /// The counters of a host at one moment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reading {
-    /// When they were asked for, on this program's clock.
+    /// Time of the request, on this program's clock.
     pub(super) at: Duration,
     pub(super) status: Status,
     pub(super) ports: Vec<Port>,
@@ -78,12 +78,12 @@ pub(super) struct DropRow {
     pub(super) frames: u64,
 }
 
-/// What a host did between two readings.
+/// A host's rates between two readings.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Sample {
     pub(super) host: String,
     pub(super) seconds: f64,
-    /// Of all ports and tunnels, with every drop of the host.
+    /// Sum over all ports and tunnels; the drop rate covers the whole host.
     pub(super) total: Traffic,
     pub(super) ports: Vec<PortRow>,
     pub(super) vlans: Vec<VlanRow>,
@@ -94,7 +94,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// `None` if the daemon has restarted between the readings.
+    /// Computes the rates. Returns `None` if the daemon restarted between the readings.
     pub(super) fn between(before: &Reading, now: &Reading) -> Option<Self> {
         let span = Span(now.at.checked_sub(before.at).filter(|span| !span.is_zero())?);
         if let (Some(earlier), Some(later)) = (uptime(&before.status), uptime(&now.status))
@@ -125,7 +125,7 @@ impl Sample {
     }
 }
 
-/// The counters that a [`Traffic`] is made of. What did not exist at the earlier reading began at zero.
+/// The counters from which a [`Traffic`] is computed. They count as zero for an object absent from the earlier reading.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counted {
     counters: Counters,
@@ -152,7 +152,7 @@ impl Counted {
 struct Span(Duration);
 
 impl Span {
-    /// A counter that went back was cleared, and has counted from zero since.
+    /// Returns the increase per second. A counter that decreased was cleared, so it has counted from zero.
     fn rate(self, before: u64, now: u64) -> f64 {
         #[expect(clippy::cast_precision_loss, reason = "a rate is shown with three digits")]
         let grown = now.checked_sub(before).unwrap_or(now) as f64;
@@ -174,8 +174,8 @@ impl Span {
         let earlier = lookup(before.ports.iter().map(|port| (&port.name, Counted::of_port(port))));
         let row = |port: &Port, before| PortRow {
             name: bare(&port.name),
-            role: word(port.role().as_str_name(), "ROLE_"),
-            state: word(port.state().as_str_name(), "STATE_"),
+            role: enum_word(port.role().as_str_name(), "ROLE_"),
+            state: enum_word(port.state().as_str_name(), "STATE_"),
             bridge: port.bridge.clone(),
             traffic: self.traffic(before, Counted::of_port(port)),
         };
@@ -187,7 +187,7 @@ impl Span {
         let row = |peer: &Peer, before| PortRow {
             name: peer.port.clone(),
             role: "tunnel".to_owned(),
-            state: word(peer.state().as_str_name(), "STATE_"),
+            state: enum_word(peer.state().as_str_name(), "STATE_"),
             bridge: String::new(),
             traffic: self.traffic(before, Counted::of_peer(peer)),
         };
@@ -242,7 +242,7 @@ impl Span {
     }
 }
 
-/// A function from a key to its value, or to the default.
+/// Returns a function that maps a key to its value, or to the default if absent.
 fn lookup<K: Eq + Hash, V: Copy + Default>(pairs: impl Iterator<Item = (K, V)>) -> impl Fn(K) -> V {
     let map: HashMap<K, V> = pairs.collect();
     move |key| map.get(&key).copied().unwrap_or_default()
@@ -253,7 +253,7 @@ fn uptime(status: &Status) -> Option<Duration> {
 }
 
 fn total(rates: impl Iterator<Item = f64>) -> f64 {
-    // An empty `sum` is -0.
+    // Use `fold`, because `sum` of no floats is -0.
     tenths(rates.fold(0.0, |sum, rate| sum + rate))
 }
 
@@ -261,13 +261,13 @@ fn tenths(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
-/// A port without its kind. An interface keeps it, because a port may have the same name.
+/// Strips a port's kind prefix. An interface keeps its prefix, because a port may have the same name.
 fn bare(name: &str) -> String {
     let port = ["trunks/", "accessPorts/"].iter().find_map(|kind| name.strip_prefix(kind));
     port.unwrap_or(name).to_owned()
 }
 
-/// As the API writes 64-bit numbers.
+/// Serialises a `u64` as a string, as the API's JSON does.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn as_text<S: Serializer>(count: &u64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(count)

@@ -1,4 +1,4 @@
-//! Draws the state into a frame of any size.
+//! Renders the state of `top` on a terminal of any size.
 
 mod table;
 
@@ -17,11 +17,11 @@ use super::state::{Mode, State};
 use crate::args::Sort;
 use crate::output::{Colour, Tone, duration, grouped, span};
 
-/// The graphs need a screen of this size; a smaller one has the totals in a line.
-const GRAPHS_FROM: Rect = Rect::new(0, 0, 80, 28);
+/// Minimum screen size for the graphs. A smaller screen shows the totals in one line.
+const GRAPHS_AREA_MIN: Rect = Rect::new(0, 0, 80, 28);
 const GRAPH_HEIGHT: u16 = 5;
-/// With fewer lines for the tables, the selected one is served first.
-const ALL_PANELS_FROM: u16 = 16;
+/// Minimum height for sharing the lines among all panels. Below it, the selected panel has priority.
+const ALL_PANELS_HEIGHT_MIN: u16 = 16;
 
 const ACCENT: Style = Style::new().fg(Color::Cyan);
 const BOLD: Style = Style::new().bold();
@@ -41,8 +41,9 @@ const HELP: [(&str, &str); 9] = [
 
 pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State, colour: Colour) {
     let area = frame.area();
-    let has_graphs =
-        area.width >= GRAPHS_FROM.width && area.height >= GRAPHS_FROM.height && !state.is_zoomed;
+    let has_graphs = area.width >= GRAPHS_AREA_MIN.width
+        && area.height >= GRAPHS_AREA_MIN.height
+        && !state.is_zoomed;
     let alert = alert(state);
     let [top, second, traffic, body, bottom] = Layout::vertical([
         Constraint::Length(1),
@@ -85,7 +86,7 @@ const fn tinted(tone: Tone) -> Style {
     })
 }
 
-/// The first of `parts` that fit whole; the very first in any case.
+/// Joins as many leading `parts` as fit in `width`, and always the first.
 fn fitting<'a>(parts: impl IntoIterator<Item = Vec<Span<'a>>>, width: u16) -> Line<'a> {
     const GAP: &str = "   ";
     let mut line = Line::default();
@@ -132,10 +133,10 @@ fn headline(state: &State, width: u16) -> Line<'static> {
     fitting(parts, width)
 }
 
-/// Why the host does not answer, or else its worst condition.
+/// Returns the alert line: the last read error, or else the worst condition.
 fn alert(state: &State) -> Option<Line<'static>> {
-    if let Some(trouble) = &state.trouble {
-        return Some(Line::styled(Escaped(trouble).to_string(), tinted(Tone::Bad)));
+    if let Some(error) = &state.error {
+        return Some(Line::styled(Escaped(error).to_string(), tinted(Tone::Bad)));
     }
     let conditions = state.sample.status.conditions.iter().filter(|found| found.cause.is_none());
     let mut findings =
@@ -176,10 +177,10 @@ fn panels(frame: &mut Frame<'_>, state: &mut State, area: Rect) {
     }
     let wanted =
         Panel::ALL.map(|panel| table::height(panel.rows(&state.sample, &state.filter).len()));
-    let heights = if area.height < ALL_PANELS_FROM {
-        in_order(wanted, state.focus as usize, area.height)
+    let heights = if area.height < ALL_PANELS_HEIGHT_MIN {
+        heights_by_priority(wanted, state.focus as usize, area.height)
     } else {
-        shares(wanted, area.height)
+        heights_round_robin(wanted, area.height)
     };
     let mut rest = area;
     for (panel, height) in Panel::ALL.into_iter().zip(heights).filter(|(_, height)| *height > 0) {
@@ -188,8 +189,8 @@ fn panels(frame: &mut Frame<'_>, state: &mut State, area: Rect) {
     }
 }
 
-/// Gives the panel `first` all that it wants, and what is left to those after it, while a row fits.
-fn in_order<const N: usize>(wanted: [usize; N], first: usize, lines: u16) -> [u16; N] {
+/// Gives the panel `first` its wanted height, and the remaining lines to the following panels while a row fits.
+fn heights_by_priority<const N: usize>(wanted: [usize; N], first: usize, lines: u16) -> [u16; N] {
     let mut heights = [0; N];
     let mut left = lines;
     for (height, wanted) in heights.iter_mut().zip(wanted).skip(first) {
@@ -202,8 +203,9 @@ fn in_order<const N: usize>(wanted: [usize; N], first: usize, lines: u16) -> [u1
     heights
 }
 
-/// Deals `lines` out in turn, to each until it has what it wants. If all are served, each gets a blank line too.
-fn shares<const N: usize>(wanted: [usize; N], lines: u16) -> [u16; N] {
+/// Distributes `lines` round-robin until each panel has its wanted height. If there is room, each also gets a blank
+/// line.
+fn heights_round_robin<const N: usize>(wanted: [usize; N], lines: u16) -> [u16; N] {
     let has_room = wanted.iter().sum::<usize>() + N <= usize::from(lines);
     let mut shares = [0; N];
     let mut left = lines;

@@ -1,4 +1,4 @@
-//! Reads a host's counters through the API, again and again.
+//! Polls a host's counters through the API.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use super::sample::{Reading, Sample};
 use crate::client::Client;
 use crate::failure::Failure;
 
-/// The API's limit.
+/// The API's maximum page size.
 const PAGE_SIZE: i32 = 10_000;
 
-/// A host, and what was last read from it.
+/// Polls one host, and keeps its last reading.
 #[derive(Debug)]
 pub(super) struct Source {
     client: Client,
@@ -28,8 +28,8 @@ impl Source {
         Self { client, began: Instant::now(), last: None }
     }
 
-    /// The rates over the `interval` after the last reading. After a failure or a restart of the daemon it
-    /// begins anew; the connection comes back by itself.
+    /// Returns the rates over the `interval` after the last reading. Starts over after a failure or a daemon restart;
+    /// the channel reconnects automatically.
     pub(super) async fn next(&mut self, interval: Duration) -> Result<Sample, Failure> {
         loop {
             let before = self.last.take();
@@ -45,7 +45,7 @@ impl Source {
         }
     }
 
-    /// Asks for everything at once, so that all counters are of the same moment.
+    /// Issues all requests concurrently, so that the counters are from the same moment.
     async fn read(&self) -> Result<Reading, Failure> {
         let client = &self.client;
         let at = self.began.elapsed();

@@ -1,4 +1,4 @@
-//! What the screen shows, and what keys do to it.
+//! UI state of `top`, and its key handling.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use super::panel::{Order, Panel};
 use super::sample::{Sample, Traffic};
 use crate::args::Sort;
 
-/// Samples in the graphs: one for each column of a very wide terminal's third.
+/// Number of samples kept for the graphs: one per column in a third of a very wide terminal.
 const HISTORY_MAX: usize = 300;
 const FILTER_LEN_MAX: usize = 64;
-/// So much later than two intervals, an answer counts as missing.
+/// Extra time beyond two intervals after which the data counts as stale.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// What keys mean now.
+/// Input mode, which determines how keys are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Tables,
@@ -25,12 +25,12 @@ pub(super) enum Mode {
     Quit,
 }
 
-/// Which rows of a panel are on the screen.
+/// Scroll position of a panel.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Scroll {
-    /// The screen lowers this to what its rows allow.
+    /// Index of the first visible row; clamped when the panel is drawn.
     pub(super) first: usize,
-    /// How many fitted when it was last drawn.
+    /// Number of rows that fitted at the last draw.
     pub(super) page: usize,
 }
 
@@ -39,8 +39,8 @@ pub(super) struct State {
     pub(super) sample: Sample,
     /// Totals, newest first.
     pub(super) history: VecDeque<Traffic>,
-    /// Why the last reading failed.
-    pub(super) trouble: Option<String>,
+    /// The error of the last reading, if it failed.
+    pub(super) error: Option<String>,
     /// The time since the host last gave a sample.
     pub(super) silence: Duration,
     pub(super) interval: Duration,
@@ -59,7 +59,7 @@ impl State {
         Self {
             history: VecDeque::from([sample.total]),
             sample,
-            trouble: None,
+            error: None,
             silence: Duration::ZERO,
             interval,
             order,
@@ -73,7 +73,7 @@ impl State {
     }
 
     pub(super) fn on_sample(&mut self, mut sample: Sample) {
-        self.trouble = None;
+        self.error = None;
         if self.is_paused {
             return;
         }
@@ -85,7 +85,7 @@ impl State {
 
     /// Whether the figures are old because the host does not answer.
     pub(super) fn is_stale(&self) -> bool {
-        self.trouble.is_some() || self.silence > self.interval * 2 + GRACE
+        self.error.is_some() || self.silence > self.interval * 2 + GRACE
     }
 
     pub(super) fn on_key(&mut self, key: KeyEvent) {

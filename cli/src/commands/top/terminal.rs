@@ -1,4 +1,4 @@
-//! Owns the terminal: takes it over, feeds keys and samples to the state, and gives it back as it was.
+//! Event loop of `top`: enters raw mode, feeds keys and samples to the state, and restores the terminal.
 
 use std::io;
 use std::mem::ManuallyDrop;
@@ -23,7 +23,7 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 enum Event {
     Sample(Box<Sample>),
-    Trouble(String),
+    ReadFailed(String),
     Key(KeyEvent),
     Resize,
     /// A signal, or the terminal is gone.
@@ -41,7 +41,7 @@ impl Screen {
 }
 
 impl Drop for Screen {
-    /// Instead of ratatui's own `drop`, which panics if the terminal has hung up.
+    /// Replaces ratatui's own `drop`, which panics if the terminal has hung up.
     fn drop(&mut self) {
         _ = self.0.show_cursor();
         _ = ratatui::try_restore();
@@ -68,7 +68,7 @@ pub(super) async fn run(source: Source, mut state: State, colour: Colour) -> Res
                     sampled = Instant::now();
                     state.on_sample(*sample);
                 }
-                Ok(Some(Event::Trouble(why))) => state.trouble = Some(why),
+                Ok(Some(Event::ReadFailed(why))) => state.error = Some(why),
                 Ok(Some(Event::Key(key))) => state.on_key(key),
                 Ok(Some(Event::End) | None) => break,
                 Ok(Some(Event::Resize)) | Err(_) => {}
@@ -92,7 +92,7 @@ async fn forward_samples(mut source: Source, interval: Duration, events: Sender<
             }
             Err(failure) => {
                 let why = failure.to_string().lines().next().unwrap_or_default().to_owned();
-                _ = events.send(Event::Trouble(why)).await;
+                _ = events.send(Event::ReadFailed(why)).await;
                 wait = interval.min(RETRY);
                 sleep(wait).await;
             }
@@ -100,7 +100,7 @@ async fn forward_samples(mut source: Source, interval: Duration, events: Sender<
     }
 }
 
-/// Reads on a thread of its own, which ends with the program.
+/// Reads key events on a separate thread, which runs until the program exits.
 fn forward_keys(events: Sender<Event>) -> io::Result<()> {
     let forward = move || {
         while let Ok(input) = event::read() {
@@ -117,7 +117,7 @@ fn forward_keys(events: Sender<Event>) -> io::Result<()> {
     std::thread::Builder::new().spawn(forward).map(drop)
 }
 
-/// Signals that would otherwise end the program with the terminal in raw mode.
+/// Turns termination signals into `Event::End`, so that the terminal is not left in raw mode.
 fn forward_signals(events: &Sender<Event>) -> io::Result<()> {
     let kinds = [
         SignalKind::terminate(),

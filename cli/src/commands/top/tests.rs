@@ -116,7 +116,7 @@ fn screen(state: &mut State, width: u16, height: u16) -> String {
     (0..height).fold(String::new(), |text, y| text + line(y).trim_end() + "\n")
 }
 
-/// `SNAPSHOTS=overwrite` rewrites the golden file.
+/// Compares `screen` with its golden file. `SNAPSHOTS=overwrite` rewrites the file.
 #[track_caller]
 fn compare(size: &str, screen: &str) {
     let path = format!("{}/tests/it/golden/top-{size}.screen", env!("CARGO_MANIFEST_DIR"));
@@ -128,7 +128,7 @@ fn port_names(state: &State) -> Vec<&str> {
 }
 
 #[test]
-fn rates_are_the_growth_of_counters_per_second_with_bytes_as_bits() {
+fn rates_are_counter_deltas_in_frames_and_bits_per_second() {
     let sample = sample();
 
     let trunk = Traffic { rx_pps: 1e4, rx_bps: 8e7, tx_pps: 5e3, tx_bps: 4e7, drop_pps: 50.0 };
@@ -139,7 +139,7 @@ fn rates_are_the_growth_of_counters_per_second_with_bytes_as_bits() {
 }
 
 #[test]
-fn a_cleared_counter_has_counted_from_zero() {
+fn rate_of_cleared_counter_counts_from_zero() {
     let cleared = Reading { at: Duration::from_secs(102), status: status(102), ..reading(1) };
 
     let sample = Sample::between(&reading(100), &cleared).unwrap();
@@ -148,7 +148,7 @@ fn a_cleared_counter_has_counted_from_zero() {
 }
 
 #[test]
-fn readings_of_two_lives_of_the_daemon_give_no_rates() {
+fn no_sample_across_daemon_restart() {
     for (before, uptime) in [(100, 1), (1, 5)] {
         let restarted = Reading { at: Duration::from_secs(before + 10), ..reading(uptime) };
 
@@ -157,7 +157,7 @@ fn readings_of_two_lives_of_the_daemon_give_no_rates() {
 }
 
 #[test]
-fn a_rate_has_three_digits_at_most() {
+fn rate_is_formatted_with_at_most_three_digits() {
     let rates = [0.0, 0.2, 1.0, 999.4, 999.5, 9994.0, 9996.0, 99_960.0, 14_880_952.0, 1e11, 1e30];
     let expected =
         ["0", "0.2", "1", "999", "1.00k", "9.99k", "10.0k", "100k", "14.9M", "100G", "-"];
@@ -166,12 +166,12 @@ fn a_rate_has_three_digits_at_most() {
 }
 
 #[test]
-fn an_ordinary_terminal_shows_all_four_tables() {
+fn terminal_of_80x24_shows_all_four_tables() {
     compare("80x24", &screen(&mut state(), 80, 24));
 }
 
 #[test]
-fn a_small_terminal_shows_one_table_with_the_columns_that_it_is_sorted_by() {
+fn small_terminal_shows_one_table_with_sort_columns() {
     let mut state = state();
     press(&mut state, "s");
 
@@ -181,7 +181,7 @@ fn a_small_terminal_shows_one_table_with_the_columns_that_it_is_sorted_by() {
 }
 
 #[test]
-fn a_large_terminal_has_graphs_whose_newest_value_is_on_the_right() {
+fn large_terminal_shows_graphs_with_newest_value_on_right() {
     let mut state = state();
     state.on_sample(Sample { total: Traffic::default(), ..sample() });
 
@@ -193,7 +193,7 @@ fn a_large_terminal_has_graphs_whose_newest_value_is_on_the_right() {
 }
 
 #[test]
-fn every_size_can_be_drawn_and_has_the_health_if_there_is_room() {
+fn any_terminal_size_renders_and_shows_health_if_it_fits() {
     let mut state = state();
     for (width, height) in [(0, 0), (1, 1), (2, 30), (200, 1), (12, 3), (20, 5), (30, 19), (80, 28)]
     {
@@ -204,7 +204,7 @@ fn every_size_can_be_drawn_and_has_the_health_if_there_is_room() {
 }
 
 #[test]
-fn s_steps_through_the_orders_and_r_reverses() {
+fn key_s_cycles_sort_order_and_key_r_reverses_it() {
     let mut state = state();
     assert_eq!(port_names(&state), ["trunk0", "vm-b", "@gw-b", "vm-a"]);
     for (keys, expected) in [
@@ -222,7 +222,7 @@ fn s_steps_through_the_orders_and_r_reverses() {
 }
 
 #[test]
-fn a_filter_takes_the_letters_of_commands_and_escape_clears_it() {
+fn filter_input_captures_command_keys_and_escape_clears_it() {
     let mut state = state();
 
     press(&mut state, "/q");
@@ -236,7 +236,7 @@ fn a_filter_takes_the_letters_of_commands_and_escape_clears_it() {
 }
 
 #[test]
-fn all_vlans_of_a_trunk_can_be_scrolled_to_and_leave_room_for_the_other_tables() {
+fn long_vlan_table_scrolls_without_hiding_other_tables() {
     let mut now = reading(102);
     now.ports[2].vlans = (1..=4094).map(|vid| VlanCounters { vid, ..Default::default() }).collect();
     let mut state = state();
@@ -251,7 +251,7 @@ fn all_vlans_of_a_trunk_can_be_scrolled_to_and_leave_room_for_the_other_tables()
 }
 
 #[test]
-fn a_pause_holds_the_figures() {
+fn pause_freezes_displayed_rates() {
     let mut state = state();
 
     press(&mut state, " ");
@@ -262,9 +262,9 @@ fn a_pause_holds_the_figures() {
 }
 
 #[test]
-fn a_host_that_fails_or_is_silent_is_never_shown_as_ok() {
+fn failed_or_unresponsive_host_is_not_shown_as_ok() {
     let mut state = state();
-    state.trouble = Some("the connection broke".to_owned());
+    state.error = Some("the connection broke".to_owned());
     let failed = screen(&mut state, 80, 24);
     assert!(failed.starts_with(" NO ANSWER ") && failed.contains("connection broke"), "{failed}");
 
@@ -276,7 +276,7 @@ fn a_host_that_fails_or_is_silent_is_never_shown_as_ok() {
 }
 
 #[test]
-fn the_worst_condition_is_shown_as_text() {
+fn worst_condition_is_shown_with_control_characters_escaped() {
     let mut state = state();
     let condition = Condition {
         reason: "LINK_DOWN".to_owned(),
@@ -293,7 +293,7 @@ fn the_worst_condition_is_shown_as_text() {
 }
 
 #[test]
-fn without_colour_no_cell_has_one() {
+fn colour_off_leaves_all_cells_uncoloured() {
     let is_plain =
         |colour| buffer(&mut state(), 80, 30, colour).content.iter().all(|c| c.fg == Color::Reset);
 

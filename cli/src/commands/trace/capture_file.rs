@@ -11,12 +11,12 @@ use pcap_file::pcapng::{Block, PcapNgReader};
 use crate::args::Captured;
 use crate::failure::Failure;
 
-/// How a pcapng file begins, in either byte order.
+/// Magic number of a pcapng file, the same in both byte orders.
 const SECTION_HEADER: [u8; 4] = [0x0a, 0x0d, 0x0d, 0x0a];
-/// No port takes a longer frame.
+/// Upper bound on the frame length that any port accepts.
 const FRAME_BYTES_MAX: usize = 16_384;
 
-/// Why a file does not give the frame.
+/// Errors in extracting a frame from a capture file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Problem {
     #[error("it is no pcap or pcapng file; if it is compressed, unpack it first")]
@@ -33,11 +33,11 @@ enum Problem {
     TooLong(usize),
 }
 
-/// A frame as the file has it.
+/// A frame as stored in the file, possibly truncated.
 #[derive(Debug, PartialEq, Eq)]
 struct Record {
     bytes: Vec<u8>,
-    /// Its length on the wire.
+    /// Original length on the wire.
     len: usize,
 }
 
@@ -53,7 +53,7 @@ impl Record {
     }
 }
 
-/// The frame. What the capture has cut off becomes zeros, so that the frame keeps its length.
+/// Reads the selected frame. A truncated frame is padded with zeros to its original length.
 pub(super) fn frame(captured: &Captured) -> Result<Vec<u8>, Failure> {
     let Captured { path, number } = captured;
     if path.is_dir() {
@@ -77,7 +77,7 @@ pub(super) fn frame(captured: &Captured) -> Result<Vec<u8>, Failure> {
     })?;
     if bytes.len() < len {
         let kept = bytes.len();
-        // The trace is of use without the warning.
+        // Failure to print the warning must not stop the trace.
         _ = writeln!(
             io::stderr(),
             "warning: the file has {kept} of {len} bytes; the rest is zeros"
@@ -96,7 +96,7 @@ fn in_pcap(input: impl Read, number: u64) -> Result<Record, Problem> {
     let mut reader = PcapReader::new(input).map_err(|_| Problem::Format)?;
     let link = reader.header().datalink;
     let mut passed = 0;
-    // Raw, because the library refuses a frame that was longer than the snap length.
+    // Read raw packets, because the library rejects a frame that was longer than the snap length.
     while let Some(packet) = reader.next_raw_packet() {
         let packet = packet.map_err(|_| Problem::Damaged(passed))?;
         passed += 1;
@@ -137,13 +137,13 @@ mod tests {
         words.iter().flat_map(|word| word.to_le_bytes()).collect()
     }
 
-    /// Two frames of which 4 bytes were kept: one of 4 bytes, one of 1514.
+    /// Builds a pcap with snap length 4 and two frames, of 4 and 1514 bytes.
     fn pcap(link: u32) -> Vec<u8> {
         let header = [0xa1b2_c3d4, 0x0004_0002, 0, 0, 4, link];
         words(&[&header[..], &[0, 0, 4, 4, 1], &[0, 0, 4, 1514, 2]].concat())
     }
 
-    /// The same, the second on another interface and after a block that is no frame.
+    /// Builds a pcapng with the same two frames, the second on another interface and after a non-packet block.
     fn pcapng(link: u32) -> Vec<u8> {
         let blocks: [&[u32]; 6] = [
             &[0x0a0d_0d0a, 28, 0x1a2b_3c4d, 1, u32::MAX, u32::MAX, 28],
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_counted_from_one_in_both_formats() {
+    fn frames_are_numbered_from_one_in_pcap_and_pcapng() {
         for file in [pcap(1), pcapng(1)] {
             assert_eq!(take(&file, 1), Ok(Record { bytes: vec![1, 0, 0, 0], len: 4 }));
             assert_eq!(take(&file, 2), Ok(Record { bytes: vec![2, 0, 0, 0], len: 1514 }));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_capture_of_ethernet_is_refused() {
+    fn non_ethernet_and_non_capture_files_are_rejected() {
         for file in [pcap(113), pcapng(113)] {
             assert_eq!(take(&file, 2), Err(Problem::LinkType(113)));
         }

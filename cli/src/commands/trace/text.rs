@@ -1,4 +1,4 @@
-//! A trace as people read it: the stages on each host, then the verdict.
+//! Text output of a trace: the stages on each host, then the verdict.
 
 use std::fmt::Write as _;
 
@@ -6,14 +6,14 @@ use bridge_model::text::Escaped;
 use proto::v1::trace_copy::Kind;
 use proto::v1::{FrameTrace, TraceCopy, TraceDrop};
 
-use super::journey::{Hop, Journey, Verdict};
+use super::hops::{Hop, TraceOutput, Verdict};
 use crate::output::{Colour, Tone, grouped, rate, span};
 
-/// How many copies of a host, and how many lines of a kind below the verdict, are shown without `-o wide`.
+/// Limits without `-o wide`: copies per host, and lines of each kind below the verdict.
 const COPIES_SHOWN: usize = 20;
 const LINES_SHOWN: usize = 4;
 
-/// How the text looks.
+/// Options for the text output.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Style {
     pub(super) colour: Colour,
@@ -27,24 +27,24 @@ impl Style {
     }
 }
 
-/// The whole text.
-pub(super) fn of(journey: &Journey, style: Style) -> String {
+/// Formats the complete trace.
+pub(super) fn render(output: &TraceOutput, style: Style) -> String {
     let mut text = String::new();
-    if let Some(first) = journey.traces().next() {
+    if let Some(first) = output.traces().next() {
         label(&mut text, "FRAME", &format!("{} ({} bytes)", first.summary, first.frame_length));
     }
-    for hop in &journey.hops {
+    for hop in &output.hops {
         stages(&mut text, hop, style);
     }
-    let (tone, verdict) = verdict(journey, style);
+    let (tone, verdict) = verdict(output, style);
     _ = writeln!(text, "\nVERDICT {}", style.colour.paint(tone, &verdict));
-    // Of a frame that arrives, the copies that a bridge has to drop are no news.
-    let is_news = |(_, drop): &(&str, &TraceDrop)| {
-        journey.verdict != Verdict::Forwarded || drop.severity != "expected"
+    // For a forwarded frame, hide the copies that a bridge is expected to drop.
+    let is_relevant = |(_, drop): &(&str, &TraceDrop)| {
+        output.verdict != Verdict::Forwarded || drop.severity != "expected"
     };
-    let mut drops: Vec<_> = journey.drops().filter(is_news).collect();
+    let mut drops: Vec<_> = output.drops().filter(is_relevant).collect();
     drops.sort_by_key(|(_, drop)| drop.severity == "expected");
-    let is_one = journey.verdict == Verdict::Dropped && drops.len() == 1;
+    let is_one = output.verdict == Verdict::Dropped && drops.len() == 1;
     for (host, drop) in drops.into_iter().take(style.shown(LINES_SHOWN)) {
         if !is_one {
             label(&mut text, "DROP", &format!("{} on {host}, {}", drop.reason, drop.port));
@@ -53,7 +53,7 @@ pub(super) fn of(journey: &Journey, style: Style) -> String {
         label(&mut text, "SEEN", &seen(drop));
         label(&mut text, "FIX", &drop.fix);
     }
-    for note in notes(journey).take(style.shown(LINES_SHOWN)) {
+    for note in notes(output).take(style.shown(LINES_SHOWN)) {
         label(&mut text, "NOTE", &note);
     }
     text
@@ -127,20 +127,20 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-fn verdict(journey: &Journey, style: Style) -> (Tone, String) {
-    match journey.verdict {
+fn verdict(output: &TraceOutput, style: Style) -> (Tone, String) {
+    match output.verdict {
         Verdict::Forwarded => {
-            let exits: Vec<String> = journey.exits().map(|(host, copy)| exit(host, copy)).collect();
+            let exits: Vec<String> = output.exits().map(|(host, copy)| exit(host, copy)).collect();
             let copies = if exits.len() == 1 { "copy" } else { "copies" };
             (Tone::Good, format!("forwarded: {} {copies}, to {}", exits.len(), list(&exits, style)))
         }
         Verdict::Answered => (Tone::Good, "answered by ARP and ND suppression".to_owned()),
         Verdict::Consumed => {
-            let protocol = journey.traces().map(|it| &*it.consumed_as).find(|it| !it.is_empty());
+            let protocol = output.traces().map(|it| &*it.consumed_as).find(|it| !it.is_empty());
             (Tone::Good, format!("consumed: {}", protocol.unwrap_or_default()))
         }
         Verdict::Dropped => {
-            let drops = journey.drops().map(|(host, drop)| format!("{} on {host}", drop.reason));
+            let drops = output.drops().map(|(host, drop)| format!("{} on {host}", drop.reason));
             let mut drops: Vec<String> = drops.collect();
             drops.dedup();
             (Tone::Bad, format!("dropped: {}", list(&drops, style)))
@@ -184,18 +184,18 @@ fn seen(drop: &TraceDrop) -> String {
     text
 }
 
-/// Where the trace ends before the frame does.
-fn notes(journey: &Journey) -> impl Iterator<Item = String> {
-    let unasked = journey.hops.iter().filter_map(|hop| {
+/// Returns a note for each copy that the trace could not follow to its destination.
+fn notes(output: &TraceOutput) -> impl Iterator<Item = String> {
+    let unfollowed = output.hops.iter().filter_map(|hop| {
         Some(format!("The copy for {} was not followed: {}", hop.host, hop.error.as_ref()?))
     });
-    let foreign = journey.exits().filter_map(|(host, copy)| {
-        let who = match copy.kind() {
+    let external = output.exits().filter_map(|(host, copy)| {
+        let reason = match copy.kind() {
             Kind::ExternalVtep => "It does not run Sluice",
             Kind::FloodGroup => "Its listeners do not run Sluice",
             Kind::Host | Kind::Port | Kind::Unspecified => return None,
         };
-        Some(format!("The trace ends at {}. {who}: look there for the rest.", exit(host, copy)))
+        Some(format!("The trace ends at {}. {reason}: look there for the rest.", exit(host, copy)))
     });
-    unasked.chain(foreign)
+    unfollowed.chain(external)
 }

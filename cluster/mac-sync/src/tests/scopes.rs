@@ -1,4 +1,4 @@
-//! A member gets the MACs of the bridges that it shares, and no others.
+//! Tests that a member gets the MACs of shared bridges only.
 
 use super::*;
 use crate::scope::LINGER;
@@ -22,14 +22,14 @@ fn learn(registry: &mut Registry, bridge: &str, mac: u64) {
     registry.learned(NOW, domain, mac, port);
 }
 
-/// How many MACs of A arrive at B.
+/// Exchanges messages until none is due, and returns the number of A's MACs at B.
 fn settle(now: Duration, a: &mut Registry, b: &mut Registry) -> u64 {
-    while carry(now, a, b) || carry(now, b, a) {}
+    while deliver(now, a, b) || deliver(now, b, a) {}
     b.announced(A)
 }
 
 #[test]
-fn macs_of_other_bridges_cause_no_message_and_do_not_spoil_the_digest() {
+fn macs_of_unshared_bridges_affect_neither_messages_nor_digest() {
     let (mut a, mut b) = pair();
     assert_eq!(b.announced(A), 1);
 
@@ -39,12 +39,12 @@ fn macs_of_other_bridges_cause_no_message_and_do_not_spoil_the_digest() {
 
     learn(&mut a, "blue", 2);
     let macs = a.next(NOW, B).unwrap();
-    assert_eq!((told(&macs, false), macs.verifiable), (1, true));
+    assert_eq!((count_macs(&macs, false), macs.verifiable), (1, true));
     assert!(!b.receive(NOW, A, &macs).resync);
 }
 
 #[test]
-fn the_macs_of_a_bridge_come_and_go_with_it() {
+fn sharing_a_bridge_sends_its_macs_and_unsharing_removes_them() {
     let (mut a, mut b) = pair();
     a.share(B, &name("red"));
     assert_eq!(settle(NOW, &mut a, &mut b), 6);
@@ -55,7 +55,7 @@ fn the_macs_of_a_bridge_come_and_go_with_it() {
 }
 
 #[test]
-fn a_bridge_that_is_soon_back_costs_nothing() {
+fn bridge_shared_again_within_linger_time_sends_no_message() {
     let (mut a, _) = pair();
     a.unshare(NOW, B, &name("blue"));
     a.share(B, &name("blue"));
@@ -64,7 +64,7 @@ fn a_bridge_that_is_soon_back_costs_nothing() {
 }
 
 #[test]
-fn a_withdrawal_is_not_lost_when_its_bridge_leaves() {
+fn withdrawal_is_not_lost_when_its_bridge_is_unshared() {
     let (mut a, mut b) = pair();
     a.unshare(NOW, B, &name("blue"));
     let blue = domain(&mut a, "blue");
@@ -74,7 +74,7 @@ fn a_withdrawal_is_not_lost_when_its_bridge_leaves() {
 }
 
 #[test]
-fn a_member_that_dropped_a_peer_unnoticed_gets_its_macs_again_at_once() {
+fn member_that_removes_and_re_adds_a_peer_gets_its_macs_again() {
     let (mut a, mut b) = pair();
     b.remove_peer(A);
     add_peers(&mut b, [1]);

@@ -1,4 +1,4 @@
-//! Single rules, two or three hosts.
+//! Tests of individual MAC sync rules, with two or three hosts.
 
 use super::super::records::{LAST_SEQUENCE, SLICE};
 use super::*;
@@ -11,7 +11,7 @@ fn at(millis: u64) -> Duration {
 
 fn pair() -> (Registry, Registry) {
     let (mut a, mut b) = (registry(1, &[1, 2], limits()), registry(2, &[1, 2], limits()));
-    while carry(START, &mut a, &mut b) | carry(START, &mut b, &mut a) {}
+    while deliver(START, &mut a, &mut b) | deliver(START, &mut b, &mut a) {}
     (a, b)
 }
 
@@ -40,47 +40,47 @@ fn owner(table: &Table, mac: u64) -> Option<u64> {
 }
 
 #[test]
-fn a_mac_reaches_the_other_host_and_goes_again_when_it_is_gone() {
+fn mac_is_announced_to_the_peer_and_later_withdrawn() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 0x11, "p1");
     let mut seen = Table::default();
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     seen.follow(&mut b);
     assert_eq!(owner(&seen, 0x11), Some(1));
     assert_eq!((a.announced(NodeId(1)), b.announced(NodeId(1))), (1, 1));
     lose(&mut a, START, 0x11);
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     seen.follow(&mut b);
     assert_eq!(seen, Table::default());
     assert_eq!(b.announced(NodeId(1)), 0);
     assert_eq!(a.own_announcements(), 0, "a withdrawal that everyone knows is forgotten");
-    assert!(!carry(START, &mut a, &mut b), "nothing is left to say");
+    assert!(!deliver(START, &mut a, &mut b), "nothing is left to say");
 }
 
 #[test]
 fn a_mac_that_moved_a_thousand_times_between_two_messages_is_one_entry() {
     let (mut a, mut b) = pair();
-    for turn in 0..1000 {
-        learn(&mut a, START, 0x11, if turn % 2 == 0 { "p1" } else { "p2" });
+    for round in 0..1000 {
+        learn(&mut a, START, 0x11, if round % 2 == 0 { "p1" } else { "p2" });
     }
     let macs = a.next(START, NodeId(2)).unwrap();
-    assert_eq!((told(&macs, false), told(&macs, true)), (1, 0));
+    assert_eq!((count_macs(&macs, false), count_macs(&macs, true)), (1, 0));
     assert_eq!(macs.groups[0].port, "p2");
     let receipt = b.receive(START, NodeId(1), &macs);
     a.acknowledged(NodeId(2), receipt);
-    assert!(!carry(START, &mut a, &mut b));
-    // And what it left behind in the logs does not stay.
+    assert!(!deliver(START, &mut a, &mut b));
+    // Stale log entries are compacted away.
     let entries: usize = a.own.logs.iter().map(|log| log.entries.len()).sum();
     assert!(entries < 500, "{entries}");
 }
 
 #[test]
-fn a_mac_that_flaps_is_announced_a_few_times_a_second_and_its_last_port_is_said() {
+fn flapping_mac_is_rate_limited_and_its_last_port_is_announced() {
     let (mut a, mut b) = pair();
     let mut sent = 0;
-    for turn in 0..500 {
-        learn(&mut a, at(turn), 0x11, if turn % 2 == 0 { "p1" } else { "p2" });
-        sent += usize::from(carry(at(turn), &mut a, &mut b));
+    for round in 0..500 {
+        learn(&mut a, at(round), 0x11, if round % 2 == 0 { "p1" } else { "p2" });
+        sent += usize::from(deliver(at(round), &mut a, &mut b));
     }
     assert_eq!(sent, 5);
     assert_eq!(a.due(NodeId(2)), Some(at(1000)));
@@ -89,49 +89,49 @@ fn a_mac_that_flaps_is_announced_a_few_times_a_second_and_its_last_port_is_said(
 }
 
 #[test]
-fn the_newer_event_wins_and_the_other_host_ends_its_announcement() {
+fn newer_learn_event_wins_and_the_old_owner_withdraws() {
     let (mut a, mut b) = pair();
     learn(&mut b, START, 0x11, "p1");
-    assert!(carry(START, &mut b, &mut a));
-    // Its epoch is lower, and still it is newer.
+    assert!(deliver(START, &mut b, &mut a));
+    // A's incarnation is lower than B's, but its later event must still win.
     learn(&mut a, START, 0x11, "p1");
     assert_eq!(table(&mut a), Table::default(), "it is here");
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     assert_eq!(owner(&table(&mut b), 0x11), Some(1));
     assert_eq!((b.announced(NodeId(2)), b.announced(NodeId(1))), (0, 1));
-    assert!(carry(START, &mut b, &mut a));
+    assert!(deliver(START, &mut b, &mut a));
     assert_eq!((a.announced(NodeId(2)), a.announced(NodeId(1))), (0, 1));
 }
 
 #[test]
-fn when_the_winner_withdraws_the_next_best_announcement_counts() {
+fn next_best_announcement_takes_over_when_the_winner_withdraws() {
     let mut a = registry(1, &[1, 2, 3], limits());
     let (mut b, mut c) = (registry(2, &[1, 2, 3], limits()), registry(3, &[1, 2, 3], limits()));
     learn(&mut b, START, 0x11, "p1");
     learn(&mut c, START, 0x11, "p1");
     let mut seen = Table::default();
-    assert!(carry(START, &mut c, &mut a) && carry(START, &mut b, &mut a));
+    assert!(deliver(START, &mut c, &mut a) && deliver(START, &mut b, &mut a));
     seen.follow(&mut a);
     assert_eq!(owner(&seen, 0x11), Some(3), "not the last to arrive");
     lose(&mut c, START, 0x11);
-    assert!(carry(START, &mut c, &mut a));
+    assert!(deliver(START, &mut c, &mut a));
     seen.follow(&mut a);
     assert_eq!(owner(&seen, 0x11), Some(2));
 }
 
 #[test]
-fn a_port_that_is_gone_takes_its_macs_with_it_in_one_word() {
+fn removed_port_withdraws_all_its_macs_with_one_entry() {
     let (mut a, mut b) = pair();
     for mac in 1..=50 {
         learn(&mut a, START, mac * 2, if mac <= 40 { "p1" } else { "p2" });
     }
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     let p1 = port_id(&mut a, "p1");
     a.port_gone(p1);
     learn(&mut a, START, 2, "p1");
     let macs = a.next(START, NodeId(2)).unwrap();
     assert_eq!(macs.gone_ports, ["p1"]);
-    assert_eq!((told(&macs, false), told(&macs, true)), (1, 0));
+    assert_eq!((count_macs(&macs, false), count_macs(&macs, true)), (1, 0));
     let receipt = b.receive(START, NodeId(1), &macs);
     assert!(!receipt.resync);
     a.acknowledged(NodeId(2), receipt);
@@ -139,10 +139,10 @@ fn a_port_that_is_gone_takes_its_macs_with_it_in_one_word() {
 }
 
 #[test]
-fn a_mac_that_moved_to_a_port_which_is_gone_before_it_was_said_goes_too() {
+fn mac_is_withdrawn_if_its_new_port_is_removed_before_the_move_is_sent() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     learn(&mut a, START, 2, "p2");
     let p2 = port_id(&mut a, "p2");
     a.port_gone(p2);
@@ -157,18 +157,18 @@ fn a_port_with_a_hundred_thousand_macs_does_not_delay_ten_of_another() {
     for mac in 0..100_000 {
         learn(&mut a, START, 0x1_0000_0000 + mac, "big");
     }
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     for mac in 1..=10 {
         learn(&mut a, START, mac, "small");
     }
     let macs = a.next(START, NodeId(2)).unwrap();
     let small = macs.groups.iter().find(|group| group.port == "small").unwrap();
     assert_eq!(small.macs.len(), 10);
-    assert_eq!(told(&macs, false), 100);
+    assert_eq!(count_macs(&macs, false), 100);
 }
 
 #[test]
-fn a_message_that_comes_late_or_twice_changes_nothing() {
+fn late_or_duplicate_message_is_ignored() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
     let first = a.next(START, NodeId(2)).unwrap();
@@ -186,16 +186,16 @@ fn a_message_that_comes_late_or_twice_changes_nothing() {
 }
 
 #[test]
-fn a_digest_that_differs_brings_a_full_set() {
+fn digest_mismatch_triggers_a_full_set() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
-    assert!(carry(START, &mut a, &mut b));
-    // What no protocol can: it is lost in the receiver.
+    assert!(deliver(START, &mut a, &mut b));
+    // Simulate a fault outside the protocol: the receiver loses the record.
     let lost = b.records.of_owner(1, |_| true)[0];
     b.records.remove(lost);
     let later = a.due(NodeId(2)).unwrap();
-    assert!(carry(later, &mut a, &mut b), "it asks although nothing happened");
-    // The record was removed behind the receiver's back, so its digest still agrees; break that, too.
+    assert!(deliver(later, &mut a, &mut b), "it asks although nothing happened");
+    // Removing the record did not change the receiver's digest, so corrupt the message's digest too.
     learn(&mut a, later, 4, "p1");
     let mut macs = a.next(later, NodeId(2)).unwrap();
     macs.digest ^= 1;
@@ -203,15 +203,15 @@ fn a_digest_that_differs_brings_a_full_set() {
     assert!(receipt.resync);
     a.acknowledged(NodeId(2), receipt);
     let full = a.next(later, NodeId(2)).unwrap();
-    assert_eq!((full.after, full.complete, told(&full, false)), (0, true, 2));
+    assert_eq!((full.after, full.complete, count_macs(&full, false)), (0, true, 2));
 }
 
 #[test]
-fn a_host_that_starts_again_gets_everything_and_outranks_what_it_said_before() {
+fn restarted_host_gets_a_full_set_and_supersedes_its_old_macs() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
     learn(&mut b, START, 4, "p1");
-    while carry(START, &mut a, &mut b) | carry(START, &mut b, &mut a) {}
+    while deliver(START, &mut a, &mut b) | deliver(START, &mut b, &mut a) {}
     let mut seen = Table::default();
     seen.follow(&mut b);
     let mut a = Registry::new(NodeId(1), limits());
@@ -219,14 +219,14 @@ fn a_host_that_starts_again_gets_everything_and_outranks_what_it_said_before() {
     assert!(a.next(START, NodeId(2)).is_none(), "it has no incarnation yet");
     learn(&mut a, START, 6, "p1");
     a.begin(9);
-    while carry(START, &mut a, &mut b) | carry(START, &mut b, &mut a) {}
+    while deliver(START, &mut a, &mut b) | deliver(START, &mut b, &mut a) {}
     seen.follow(&mut b);
     assert_eq!((owner(&seen, 2), owner(&seen, 6)), (None, Some(1)));
     assert_eq!(owner(&table(&mut a), 4), Some(2), "nothing of others is lost");
 }
 
 #[test]
-fn withdrawals_do_not_pile_up_for_a_host_that_takes_nothing_in() {
+fn tombstones_stay_bounded_for_an_unresponsive_peer() {
     let mut a = registry(1, &[1, 2, 3], limits());
     let mut b = registry(2, &[1, 2, 3], limits());
     for round in 0..4_u64 {
@@ -234,33 +234,33 @@ fn withdrawals_do_not_pile_up_for_a_host_that_takes_nothing_in() {
         for mac in macs.clone() {
             learn(&mut a, START, mac + 1, "p1");
         }
-        while carry(START, &mut a, &mut b) {}
+        while deliver(START, &mut a, &mut b) {}
         for mac in macs {
             lose(&mut a, START, mac + 1);
         }
-        while carry(START, &mut a, &mut b) {}
+        while deliver(START, &mut a, &mut b) {}
     }
     assert!(a.own_announcements() <= 66_000, "{}", a.own_announcements());
     let mut c = registry(3, &[1, 2, 3], limits());
     learn(&mut a, START, 2, "p1");
-    while carry(START, &mut a, &mut c) {}
+    while deliver(START, &mut a, &mut c) {}
     assert_eq!((a.own_announcements(), c.announced(NodeId(1))), (1, 1));
 }
 
 #[test]
-fn a_member_can_announce_only_so_many_and_is_not_asked_again_and_again() {
+fn per_peer_mac_limit_is_enforced_without_a_resync_loop() {
     let few = Limits { macs_per_peer: 10, ..limits() };
     let (mut a, mut b) = (registry(1, &[1, 2], limits()), registry(2, &[1, 2], few));
     for mac in 1..=20 {
         learn(&mut a, START, mac, "p1");
     }
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     assert_eq!((b.announced(NodeId(1)), b.refused(NodeId(1))), (10, 10));
-    assert!(!carry(START, &mut a, &mut b));
+    assert!(!deliver(START, &mut a, &mut b));
 }
 
 #[test]
-fn all_members_together_can_announce_only_so_many() {
+fn total_mac_limit_applies_across_all_peers() {
     let few = Limits { macs_of_peers: 15, ..limits() };
     let mut a = registry(1, &[1, 2, 3], limits());
     let (mut b, mut c) = (registry(2, &[1, 2, 3], few), registry(3, &[1, 2, 3], limits()));
@@ -268,20 +268,20 @@ fn all_members_together_can_announce_only_so_many() {
         learn(&mut a, START, mac * 2, "p1");
         learn(&mut c, START, 0x100 + mac * 2, "p1");
     }
-    assert!(carry(START, &mut a, &mut b) && carry(START, &mut c, &mut b));
+    assert!(deliver(START, &mut a, &mut b) && deliver(START, &mut c, &mut b));
     assert_eq!((b.announced(NodeId(1)), b.announced(NodeId(3))), (10, 5));
     assert_eq!((b.refused(NodeId(1)), b.refused(NodeId(3))), (0, 5));
-    // What ends makes room: one by one, and with its member.
+    // Withdrawing a MAC or removing its member frees capacity.
     lose(&mut a, START, 2);
     learn(&mut c, START, 0x200, "p1");
-    assert!(carry(START, &mut a, &mut b) && carry(START, &mut c, &mut b));
+    assert!(deliver(START, &mut a, &mut b) && deliver(START, &mut c, &mut b));
     assert_eq!((b.announced(NodeId(1)), b.announced(NodeId(3))), (9, 6));
     b.remove_peer(NodeId(1));
     assert_eq!(b.of_peers, 6);
 }
 
 #[test]
-fn a_member_can_name_only_so_many_domains_and_ports_that_nobody_knows() {
+fn new_domain_and_port_names_are_limited_per_peer() {
     let few = Limits { names_per_peer: 3, ..limits() };
     let (mut a, mut b) = (registry(1, &[1, 2], limits()), registry(2, &[1, 2], few));
     port_id(&mut b, "known");
@@ -289,7 +289,7 @@ fn a_member_can_name_only_so_many_domains_and_ports_that_nobody_knows() {
     for mac in 1..=5 {
         learn(&mut a, START, 0x100 + mac * 2, &format!("p{mac}"));
     }
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     assert_eq!((b.announced(NodeId(1)), b.refused(NodeId(1))), (4, 2));
     let p1 = port_id(&mut a, "p1");
     for bridge in ["b1", "b2", "b3", "b4"] {
@@ -297,12 +297,12 @@ fn a_member_can_name_only_so_many_domains_and_ports_that_nobody_knows() {
         let domain = domain(&mut a, bridge);
         a.learned(START, domain, 2, p1);
     }
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     assert_eq!((b.announced(NodeId(1)), b.refused(NodeId(1))), (6, 4), "blue was the first");
-    // A withdrawal needs no name that is not known.
+    // A withdrawal does not register an unknown name.
     let b4 = domain(&mut a, "b4");
     a.gone(START, b4, 2);
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     assert!(
         b.names
             .known_domain(&MacDomain { bridge: "b4".parse().unwrap(), payload_vid: None })
@@ -311,7 +311,7 @@ fn a_member_can_name_only_so_many_domains_and_ports_that_nobody_knows() {
 }
 
 #[test]
-fn versions_that_cannot_be_are_not_taken_in_and_said_again_later() {
+fn implausible_versions_are_refused_and_resent_later() {
     let (mut a, mut b) = pair();
     b.set_applied(1000);
     learn(&mut a, START, 2, "p1");
@@ -329,7 +329,7 @@ fn versions_that_cannot_be_are_not_taken_in_and_said_again_later() {
     assert_eq!(b.refused(NodeId(1)), 3);
     let started = Macs { incarnation: 1_001_001, ..macs.clone() };
     assert!(b.receive(START, NodeId(1), &started).resync);
-    // This host lags behind: what could not be is, as soon as it has caught up.
+    // A version that was refused because this host lagged is accepted once it has caught up.
     let ahead = with(1_001_001, LAST_SEQUENCE);
     assert!(b.receive(START, NodeId(1), &ahead).resync);
     b.set_applied(1001);
@@ -337,7 +337,7 @@ fn versions_that_cannot_be_are_not_taken_in_and_said_again_later() {
     assert!(!b.receive(START, NodeId(1), &ahead).resync);
     let mut seen = table(&mut b);
     assert_eq!(owner(&seen, 2), Some(1));
-    // And the newest that can be is no end: the next event is newer.
+    // The highest sequence number can still be superseded, by a new epoch.
     learn(&mut b, START, 2, "p9");
     seen.follow(&mut b);
     assert_eq!(seen, Table::default());
@@ -346,10 +346,10 @@ fn versions_that_cannot_be_are_not_taken_in_and_said_again_later() {
 }
 
 #[test]
-fn a_member_that_is_gone_takes_its_macs_with_it() {
+fn removing_a_peer_removes_its_macs() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     let mut seen = Table::default();
     seen.follow(&mut b);
     b.remove_peer(NodeId(1));
@@ -362,27 +362,27 @@ fn a_member_that_is_gone_takes_its_macs_with_it() {
 }
 
 #[test]
-fn a_member_that_was_taken_out_and_put_back_is_told_everything_again() {
+fn removed_and_re_added_peer_gets_a_full_set() {
     let (mut a, mut b) = pair();
     for mac in 1..=20 {
         learn(&mut a, START, mac * 2, "p1");
-        assert!(carry(START, &mut a, &mut b));
+        assert!(deliver(START, &mut a, &mut b));
     }
-    // Only here: the other one does not notice, and remembers the numbers of the messages.
+    // Remove the peer on one side only. The other side does not notice, and remembers the message numbers.
     a.remove_peer(NodeId(2));
     lose(&mut a, START, 2);
     add_peers(&mut a, [2]);
-    while carry(START, &mut a, &mut b) {}
+    while deliver(START, &mut a, &mut b) {}
     assert_eq!((a.announced(NodeId(1)), b.announced(NodeId(1))), (19, 19));
 }
 
 #[test]
-fn what_a_host_announces_can_be_looked_at_in_slices() {
+fn own_macs_can_be_read_in_slices() {
     let (mut a, mut b) = pair();
     for mac in 1..=3 * u64::from(SLICE) {
         learn(if mac % 3 == 0 { &mut b } else { &mut a }, START, mac * 2, "p1");
     }
-    while carry(START, &mut b, &mut a) {}
+    while deliver(START, &mut b, &mut a) {}
     lose(&mut a, START, 2);
     let (mut seen, mut from) = (BTreeSet::new(), Some(0));
     while let Some(at) = from {
@@ -397,10 +397,10 @@ fn what_a_host_announces_can_be_looked_at_in_slices() {
 }
 
 #[test]
-fn a_domain_that_is_new_here_is_told_again_what_is_known() {
+fn replay_reinstalls_only_the_macs_of_the_given_domains() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     assert_eq!(owner(&table(&mut b), 2), Some(1));
     assert_eq!(table(&mut b), Table::default());
     let blue = domain(&mut b, "blue");
@@ -411,12 +411,12 @@ fn a_domain_that_is_new_here_is_told_again_what_is_known() {
 }
 
 #[test]
-fn the_macs_of_a_silent_host_do_not_count_until_it_is_heard_again() {
+fn macs_of_a_silent_host_are_hidden_until_it_reports_again() {
     let (mut a, mut b) = pair();
     for mac in 1..=3 * u64::from(SLICE) {
         learn(&mut a, START, mac * 2, "p1");
     }
-    while carry(START, &mut a, &mut b) {}
+    while deliver(START, &mut a, &mut b) {}
     let mut seen = Table::default();
     seen.follow(&mut b);
     assert_eq!(seen.0.len() as u64, b.announced(NodeId(1)));
@@ -424,56 +424,56 @@ fn the_macs_of_a_silent_host_do_not_count_until_it_is_heard_again() {
     assert!(b.has_effects(), "at once");
     seen.follow(&mut b);
     assert_eq!(seen, Table::default());
-    // What it has said is known all the same: what happens here is newer.
+    // The silent host's versions are still known, so a local event supersedes them.
     learn(&mut b, START, 2, "p9");
     lose(&mut b, START, 4);
-    b.heard(NodeId(1));
+    b.unsilence(NodeId(1));
     seen.follow(&mut b);
     assert_eq!((owner(&seen, 2), owner(&seen, 4), owner(&seen, 6)), (None, Some(1), Some(1)));
     assert_eq!(seen.0.len() as u64, b.announced(NodeId(1)) - 1);
-    assert!(carry(START, &mut b, &mut a));
+    assert!(deliver(START, &mut b, &mut a));
     assert_eq!(owner(&table(&mut a), 2), Some(2));
 }
 
 #[test]
-fn a_silent_host_hides_nobody_who_announces_the_same_mac() {
+fn silent_host_does_not_mask_another_owner_of_the_same_mac() {
     let mut a = registry(1, &[1, 2, 3], limits());
     let (mut b, mut c) = (registry(2, &[1, 2, 3], limits()), registry(3, &[1, 2, 3], limits()));
     learn(&mut b, START, 0x11, "p1");
     learn(&mut c, START, 0x11, "p1");
-    assert!(carry(START, &mut c, &mut a) && carry(START, &mut b, &mut a));
+    assert!(deliver(START, &mut c, &mut a) && deliver(START, &mut b, &mut a));
     let mut seen = table(&mut a);
     assert_eq!(owner(&seen, 0x11), Some(3));
     a.silence(NodeId(3));
     a.silence(NodeId(3));
     seen.follow(&mut a);
     assert_eq!(owner(&seen, 0x11), Some(2));
-    // A message that arrives although nobody believes in its sender is kept, and counts later.
+    // A message from a silenced sender is kept, and takes effect later.
     learn(&mut c, START, 0x13, "p1");
-    assert!(carry(START, &mut c, &mut a));
+    assert!(deliver(START, &mut c, &mut a));
     seen.follow(&mut a);
     assert_eq!(owner(&seen, 0x13), None);
-    a.heard(NodeId(3));
+    a.unsilence(NodeId(3));
     seen.follow(&mut a);
     assert_eq!((owner(&seen, 0x11), owner(&seen, 0x13)), (Some(3), Some(3)));
 }
 
 #[test]
-fn what_a_host_says_while_it_counts_as_silent_counts_once_it_does_not() {
+fn macs_received_while_silenced_are_installed_after_unsilencing() {
     let (mut a, mut b) = pair();
     let blue = domain(&mut b, "blue");
-    // The look at the silent host's MACs has to wait, and when it began there were none.
+    // Queue the silent host's sweep behind a replay, at a time when the host has no MACs.
     b.replay(BTreeSet::from([blue]));
     b.silence(NodeId(1));
     learn(&mut a, START, 2, "p1");
-    assert!(carry(START, &mut a, &mut b));
+    assert!(deliver(START, &mut a, &mut b));
     assert_eq!(b.effects(9), []);
-    b.heard(NodeId(1));
+    b.unsilence(NodeId(1));
     assert_eq!(owner(&table(&mut b), 2), Some(1));
 }
 
 #[test]
-fn nonsense_is_ignored() {
+fn invalid_macs_and_names_in_a_message_are_ignored() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
     let mut macs = a.next(START, NodeId(2)).unwrap();

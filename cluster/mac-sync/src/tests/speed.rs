@@ -1,4 +1,4 @@
-//! How many MACs a second, and how long each takes, on one core: run it alone, with optimisation.
+//! Measures MAC sync throughput and latency on one core. Run it alone, with optimisation.
 //!
 //! `cargo test --release -p cluster-mac-sync speed -- --ignored --nocapture`
 
@@ -8,11 +8,11 @@ use prost::Message as _;
 
 use super::*;
 
-/// MACs in a round: what was learned in a few milliseconds.
+/// MACs per round, about as many as are learned in a few milliseconds.
 const ROUND: u64 = 2000;
 const ROUNDS: u64 = 500;
 
-/// A small generator; addresses are not in order.
+/// Maps a number to a pseudo-random unicast MAC, so that addresses are not in order.
 fn mac(number: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 18 & 0xfeff_ffff_ffff | 0x0200_0000_0000
 }
@@ -24,18 +24,18 @@ fn clock() -> Instant {
 
 #[test]
 #[ignore = "a measurement: cargo test --profile soak -p cluster-mac-sync speed -- --ignored --nocapture"]
-fn a_million_macs_from_one_host_to_the_next() {
+fn sync_speed_for_a_million_macs() {
     let (mut a, mut b) =
         (registry(1, &[1, 2], Limits::default()), registry(2, &[1, 2], Limits::default()));
     let now = Duration::from_secs(1);
-    while carry(now, &mut a, &mut b) | carry(now, &mut b, &mut a) {}
+    while deliver(now, &mut a, &mut b) | deliver(now, &mut b, &mut a) {}
     let bridges: Vec<_> = (0..50).map(|number| name(&format!("bridge{number}"))).collect();
     a.add_peer(NodeId(2), &bridges);
     let domains: Vec<_> = bridges.iter().map(|bridge| domain(&mut a, bridge.as_str())).collect();
     let ports: Vec<PortId> =
         (0..10).map(|number| port_id(&mut a, &format!("port{number}"))).collect();
     let mut took = Vec::new();
-    let mut octets = 0;
+    let mut bytes = 0;
     let mut installed = 0;
     let all = clock();
     for round in 0..ROUNDS {
@@ -46,7 +46,7 @@ fn a_million_macs_from_one_host_to_the_next() {
         }
         while let Some(macs) = a.next(now, NodeId(2)) {
             let wire = macs.encode_to_vec();
-            octets += wire.len();
+            bytes += wire.len();
             let macs = Macs::decode(wire.as_slice()).unwrap();
             let receipt = b.receive(now, NodeId(1), &macs);
             a.acknowledged(NodeId(2), receipt);
@@ -58,7 +58,7 @@ fn a_million_macs_from_one_host_to_the_next() {
     assert_eq!((installed, b.announced(NodeId(1))), (ROUND * ROUNDS, ROUND * ROUNDS));
     took.sort_unstable();
     #[expect(clippy::cast_precision_loss, reason = "figures to show")]
-    let (rate, each) = ((ROUND * ROUNDS) as f64 / all.as_secs_f64(), octets as f64 / 1e6);
+    let (rate, each) = ((ROUND * ROUNDS) as f64 / all.as_secs_f64(), bytes as f64 / 1e6);
     println!("{rate:.0} stations/s, {each:.1} octets each on the wire");
     println!(
         "{ROUND} stations from learned to installed: p50 {:?}, p99 {:?}, worst {:?}",
@@ -70,9 +70,9 @@ fn a_million_macs_from_one_host_to_the_next() {
     b.begin(9);
     let mut c = registry(3, &[1, 2, 3], Limits::default());
     a.add_peer(NodeId(3), &bridges);
-    while carry(now, &mut a, &mut c) {}
+    while deliver(now, &mut a, &mut c) {}
     println!("a full set of {} to a new member: {:?}", c.announced(NodeId(1)), start.elapsed());
-    // One MAC alone, while a million are known.
+    // Measure the latency of a single MAC while a million are known.
     let mut alone = Vec::new();
     for number in 0..2000 {
         let start = clock();

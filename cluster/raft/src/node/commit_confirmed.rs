@@ -19,7 +19,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let (pending, clock) = {
             let state = state.borrow_and_update();
-            (state.trial, state.clock)
+            (state.pending_confirm, state.clock)
         };
         let Some(pending) = pending else {
             *shared.confirm_deadline.lock() = None;

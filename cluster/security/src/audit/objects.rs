@@ -1,4 +1,4 @@
-//! What a request acts on, by name: objects of the site, members, tokens and clients.
+//! The names of what a request acts on: site objects, members, tokens and clients.
 
 use proto::v1;
 use proto::v1::batch_change_request::step::Step;
@@ -6,15 +6,15 @@ use proto::v1::drill_failover_request::Target;
 use proto::v1::flush_macs_request::Scope;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// A request or its result, as the audit log names it. The log lists the names of both: a refused request
-/// has no result, and only the result of a document knows what it changed.
+/// A request or result that names objects for the audit log. The log lists the names from both, because a refused
+/// request has no result, and only the result of applying a document shows what it changed.
 pub trait Audited {
     /// Names such as `bridges/web`, `members/gw-b` or `tokens/robot`. Never a secret.
     fn objects(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Whether it only asks what would happen.
+    /// Whether the request only validates a change.
     fn is_dry_run(&self) -> bool {
         false
     }

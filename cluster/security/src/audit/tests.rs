@@ -26,7 +26,7 @@ fn audit(directory: &TempDir, bounds: Bounds) -> (Audit, PathBuf) {
     (Audit::open(&path, bounds, wall()).unwrap(), path)
 }
 
-/// A log of `count` lines.
+/// Writes a log of `count` lines.
 fn written_log(count: u64) -> (TempDir, PathBuf) {
     let directory = TempDir::new().unwrap();
     let (audit, path) = audit(&directory, Bounds::default());
@@ -51,7 +51,7 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<String>)) {
 }
 
 #[test]
-fn a_log_says_who_asked_for_what_and_verifies() {
+fn audit_log_records_caller_and_method_and_verifies() {
     let (_directory, path) = written_log(3);
 
     let found = verify(&path).unwrap();
@@ -66,7 +66,7 @@ fn a_log_says_who_asked_for_what_and_verifies() {
 }
 
 #[test]
-fn a_log_goes_on_after_a_restart() {
+fn audit_chain_continues_after_a_restart() {
     let (directory, path) = written_log(3);
 
     let (audit, _) = audit(&directory, Bounds::default());
@@ -79,7 +79,7 @@ fn a_log_goes_on_after_a_restart() {
 }
 
 #[test]
-fn an_altered_line_is_found_by_the_one_after_it() {
+fn altered_audit_line_is_detected_at_the_next_line() {
     let (_directory, path) = written_log(5);
 
     edit(&path, |lines| lines[2] = lines[2].replace("robot2", "robotX"));
@@ -88,7 +88,7 @@ fn an_altered_line_is_found_by_the_one_after_it() {
 }
 
 #[test]
-fn removed_inserted_and_exchanged_lines_are_found() {
+fn removed_inserted_and_swapped_audit_lines_are_detected() {
     for (change, line) in [
         ((|lines| drop(lines.remove(2))) as fn(&mut Vec<String>), 3),
         (|lines| lines.insert(2, lines[1].clone()), 3),
@@ -101,8 +101,8 @@ fn removed_inserted_and_exchanged_lines_are_found() {
         edit(&path, change);
 
         let found = verify(&path);
-        // Without its first line the log begins with a line that follows on one that is gone: that alone
-        // may be, because old files are removed. Then the number of the first line tells.
+        // A missing first line is not an error, because old files get removed. It shows only in the first sequence
+        // number.
         if line == 1 {
             assert_eq!(found.unwrap().first, 2);
         } else {
@@ -112,9 +112,9 @@ fn removed_inserted_and_exchanged_lines_are_found() {
 }
 
 #[test]
-fn full_files_are_kept_up_to_a_number_and_the_chain_goes_through_them() {
+fn rotated_audit_files_are_limited_and_chained() {
     let directory = TempDir::new().unwrap();
-    let (audit, path) = audit(&directory, Bounds { file_octets: 1000, full_files: 3 });
+    let (audit, path) = audit(&directory, Bounds { file_bytes: 1000, full_files: 3 });
 
     for number in 0..60 {
         audit.record(entry(number));
@@ -135,7 +135,7 @@ fn full_files_are_kept_up_to_a_number_and_the_chain_goes_through_them() {
 }
 
 #[test]
-fn a_line_cut_off_by_a_crash_is_removed_and_mentioned() {
+fn audit_line_torn_by_a_crash_is_removed_with_a_note() {
     let (directory, path) = written_log(3);
     let mut file = OpenOptions::new().append(true).open(&path).unwrap();
     file.write_all(b"{\"sequence\":4,\"prev").unwrap();
@@ -150,14 +150,14 @@ fn a_line_cut_off_by_a_crash_is_removed_and_mentioned() {
 }
 
 #[test]
-fn what_a_full_disk_refuses_is_counted_and_told_in_the_next_line() {
+fn entries_lost_to_enospc_are_counted_in_the_next_line() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("audit.log");
     let mut log = Log::open(path.clone(), Bounds::default(), WallTime(0)).unwrap();
     let shared = Shared {
         lost: AtomicU64::new(0),
         head: Mutex::new(log.head.clone()),
-        trouble: Mutex::new(None),
+        write_error: Mutex::new(None),
     };
     let full = OpenOptions::new().append(true).open("/dev/full").unwrap();
     let good = std::mem::replace(&mut log.file, full);
@@ -165,19 +165,19 @@ fn what_a_full_disk_refuses_is_counted_and_told_in_the_next_line() {
     write(&mut log, &entry(1), WallTime(0), &shared);
     write(&mut log, &entry(2), WallTime(0), &shared);
     assert_eq!(shared.lost.load(Ordering::Relaxed), 2);
-    assert!(shared.trouble.lock().is_some());
+    assert!(shared.write_error.lock().is_some());
 
     log.file = good;
     write(&mut log, &entry(3), WallTime(0), &shared);
 
     assert_eq!(shared.lost.load(Ordering::Relaxed), 0);
-    assert!(shared.trouble.lock().is_none());
+    assert!(shared.write_error.lock().is_none());
     let found = verify(&path).unwrap();
     assert_eq!((found.lines, found.lost), (1, 2));
 }
 
 #[test]
-fn what_a_client_sends_cannot_make_lines_long_or_two_of_one() {
+fn client_input_cannot_split_or_bloat_an_audit_line() {
     let directory = TempDir::new().unwrap();
     let (audit, path) = audit(&directory, Bounds::default());
     let caller = Caller { name: "\n".repeat(100_000), role: ApiRole::Admin, remote: None };
@@ -190,7 +190,7 @@ fn what_a_client_sends_cannot_make_lines_long_or_two_of_one() {
 }
 
 #[test]
-fn the_longest_line_counts_the_names_that_it_leaves_out_and_verifies() {
+fn longest_audit_line_counts_omitted_objects_and_verifies() {
     use proto::v1::batch_change_request::{Step, step};
     let delete = |number| {
         let name = format!("{number}{}", "\u{1}".repeat(1000));

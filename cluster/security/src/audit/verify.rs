@@ -1,51 +1,45 @@
-//! Reads the audit log back, and says where it is not what was written.
+//! Verifies the hash chain of the audit log, and reports where it is broken.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
-use super::{Head, LINE_LIMIT, Line, NOTHING, digest, numbered};
+use super::{Head, LINE_LIMIT, Line, NO_DIGEST, digest, numbered};
 
-/// What [`verify`] found in order.
+/// The summary of a log that passed [`verify`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// How many lines there are.
+    /// Number of lines.
     pub lines: u64,
-    /// The number of the oldest one; those before were removed with their files.
+    /// The sequence number of the oldest line. Earlier ones were removed with their files.
     pub first: u64,
-    /// The last one.
+    /// The last line.
     pub head: Head,
-    /// How many requests the lines say were lost.
+    /// Total number of requests that the lines report as lost.
     pub lost: u64,
 }
 
-/// Why the log is not what was written.
+/// The reason why the log failed verification.
 #[derive(Debug, thiserror::Error)]
 pub enum Broken {
     /// A file cannot be read.
     #[error("cannot read {path}: {error}")]
-    Io {
-        /// Which.
-        path: PathBuf,
-        /// Why not.
-        error: io::Error,
-    },
-    /// A line is wrong.
+    Io { path: PathBuf, error: io::Error },
+    /// A line is malformed or breaks the chain.
     #[error("{path}, line {line}: {why}")]
     Line {
-        /// In which file.
         path: PathBuf,
-        /// Which line, from 1.
+        /// The line number, starting at 1.
         line: u64,
-        /// What is wrong with it.
+        /// A description of the fault.
         why: String,
     },
 }
 
-/// Checks the log at `path` with all of its full files, from the oldest line to the newest.
+/// Verifies the log at `path` and all its rotated files, from the oldest line to the newest.
 ///
 /// # Errors
-/// The first line that is not as it was written or does not follow on the one before it.
+/// Returns the first line that is malformed or does not chain to the previous one.
 pub fn verify(path: &Path) -> Result<Verified, Broken> {
     let mut files = Vec::new();
     let mut number = 1;
@@ -58,7 +52,7 @@ pub fn verify(path: &Path) -> Result<Verified, Broken> {
     let mut found = Verified {
         lines: 0,
         first: 0,
-        head: Head { sequence: 0, digest: NOTHING.to_owned() },
+        head: Head { sequence: 0, digest: NO_DIGEST.to_owned() },
         lost: 0,
     };
     for file in files {
@@ -83,8 +77,8 @@ fn verify_file(path: &Path, found: &mut Verified) -> Result<(), Broken> {
         let parsed: Line = serde_json::from_slice(&text)
             .map_err(|error| bad(format!("it cannot be read: {error}")))?;
         if found.lines == 0 {
-            // What came before the oldest line is gone with its file; the very first follows on nothing.
-            if (parsed.sequence == 1) != (parsed.previous == NOTHING) {
+            // The oldest line's predecessor may have been removed with its file. Only line 1 may have no predecessor.
+            if (parsed.sequence == 1) != (parsed.previous == NO_DIGEST) {
                 return Err(bad(
                     "its sequence number does not match its link to the previous line".to_owned(),
                 ));

@@ -6,13 +6,13 @@
 //!   peer-ca.<id>.key    the key of a CA that a rotation introduces, until the old one is retired
 //! ```
 //!
-//! Every step of a rotation is one rename, and between any two the first certificate has its key.
+//! Every step of a rotation is a single rename, and between any two steps the key of the first certificate is present.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
 
-use bridge_model::replicated::{Authorities, CaId, RotationPhase};
+use bridge_model::replicated::{CaId, CaState, RotationPhase};
 use rustls_pki_types::CertificateDer;
 
 use super::{FileError, KeyDirectory, read_certificates, read_key};
@@ -42,10 +42,10 @@ impl KeyDirectory {
         self.save_public(&self.ca_path(root), &pki::bundle_pem(trusted))
     }
 
-    /// The issuing CA with its key; `None`: this host does not have it.
+    /// Loads the issuing CA with its key. Returns `None` if this host does not have the key.
     ///
     /// # Errors
-    /// It cannot be used, or is that for others.
+    /// The files are unusable, or the member and client CAs are the same.
     pub fn load_ca(&self, root: Root) -> Result<Option<Ca>, FileError> {
         let Some(certificate) = self.load_ca_certificate(root)? else { return Ok(None) };
         let Some(key) = self.key_for(root, &certificate)? else { return Ok(None) };
@@ -54,7 +54,7 @@ impl KeyDirectory {
         Ca::from_parts(root, certificate, key).map(Some).map_err(FileError::content(&path))
     }
 
-    /// The CA with this certificate, trusted or not; `None`: this host does not have its key.
+    /// Loads the CA with this certificate, trusted or not. Returns `None` if this host does not have its key.
     ///
     /// # Errors
     /// A key file cannot be used.
@@ -63,7 +63,8 @@ impl KeyDirectory {
         Ok(key.and_then(|key| Ca::from_parts(root, certificate.to_vec().into(), key).ok()))
     }
 
-    /// The CA that everybody trusts: the old one until a rotation retires it. `None` without its key.
+    /// Loads the CA that all members trust, which is the old one until a rotation retires it. Returns `None` without
+    /// its key.
     ///
     /// # Errors
     /// A file cannot be used.
@@ -74,7 +75,7 @@ impl KeyDirectory {
         }
     }
 
-    /// Keeps the key of a CA that a rotation introduces. That does not make it trusted.
+    /// Saves the key of a CA that a rotation introduces, without making the CA trusted.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -83,10 +84,10 @@ impl KeyDirectory {
         self.save_secret(&path, &ca.key().pem())
     }
 
-    /// Deletes such a key, if it is there.
+    /// Deletes the key of a CA that a rotation introduced, if it exists.
     ///
     /// # Errors
-    /// It cannot be deleted.
+    /// The file cannot be deleted.
     pub fn remove_next_key(&self, root: Root, id: CaId) -> Result<(), FileError> {
         let path = self.next_key_path(root, id);
         match fs::remove_file(&path) {
@@ -97,11 +98,11 @@ impl KeyDirectory {
         }
     }
 
-    /// Brings the files of one CA to what the cluster has agreed. It can be repeated after a crash.
+    /// Updates the files of one CA to the state that the cluster has agreed on. Safe to repeat after a crash.
     ///
     /// # Errors
     /// A file cannot be read or written.
-    pub fn follow(&self, root: Root, agreed: &Authorities) -> Result<(), FileError> {
+    pub fn follow(&self, root: Root, agreed: &CaState) -> Result<(), FileError> {
         let present = self.trusted(root)?;
         let wanted = wanted(root, &present, agreed);
         let Some(issuing) = wanted.first() else { return Ok(()) };
@@ -128,7 +129,7 @@ impl KeyDirectory {
     }
 
     fn key_for(&self, root: Root, certificate: &[u8]) -> Result<Option<PrivateKey>, FileError> {
-        // In this order, because the first may be renamed to the second at any moment.
+        // Try the new CA's key file first, because it may be renamed to the second path at any moment.
         for path in [self.next_key_path(root, ca_id(certificate)), self.ca_key_path(root)] {
             match read_key(&path) {
                 Err(FileError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => {}
@@ -143,11 +144,11 @@ impl KeyDirectory {
     }
 }
 
-/// The CAs to trust, the issuing one first. Those that the operator has added stay.
+/// Returns the CAs to trust, the issuing one first. CAs that the operator has added are kept.
 fn wanted(
     root: Root,
     present: &[CertificateDer<'static>],
-    agreed: &Authorities,
+    agreed: &CaState,
 ) -> Vec<CertificateDer<'static>> {
     let mut wanted = present.to_vec();
     wanted.retain(|certificate| !agreed.retired.contains(&ca_id(certificate)));

@@ -1,14 +1,14 @@
-//! Who gets through the handshake.
+//! Tests of which peers pass the TLS handshake.
 
 use super::*;
 
 #[tokio::test]
-async fn members_know_each_other_by_their_certificates() {
+async fn members_authenticate_each_other_by_certificate() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let client = tls::peer_client(&site.member(2), site.identity(1)).unwrap();
 
-    let (accepted, connected) = server.meet(client, member_name()).await;
+    let (accepted, connected) = server.handshake(client, member_name()).await;
 
     let accepted = accepted.unwrap();
     let member = accepted.origin().member(CLUSTER).unwrap();
@@ -26,28 +26,28 @@ async fn members_know_each_other_by_their_certificates() {
 }
 
 #[tokio::test]
-async fn a_member_does_not_talk_to_another_one_than_it_called() {
+async fn member_refuses_a_server_with_another_member_id() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let client = tls::peer_client(&site.member(2), site.identity(3)).unwrap();
 
-    let (_, connected) = server.meet(client, member_name()).await;
+    let (_, connected) = server.handshake(client, member_name()).await;
 
     let why = connected.unwrap_err();
     assert!(why.contains("/member/1, but ") && why.contains("/member/3 was expected"), "{why}");
 }
 
 #[tokio::test]
-async fn a_stranger_without_certificate_gets_through_the_handshake_and_is_no_member() {
+async fn peer_without_certificate_completes_handshake_but_is_not_a_member() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let joiner = tls::joiner(pki::fingerprint(site.peer.certificate())).unwrap();
 
-    let (accepted, connected) = server.meet(joiner, member_name()).await;
+    let (accepted, connected) = server.handshake(joiner, member_name()).await;
 
     let accepted = accepted.unwrap();
     connected.unwrap();
-    assert!(matches!(accepted.origin(), Origin::Stranger(_)));
+    assert!(matches!(accepted.origin(), Origin::Anonymous(_)));
     let refused = accepted.origin().member(CLUSTER).unwrap_err();
     assert_eq!(refused.code, tonic::Code::Unauthenticated);
     assert!(refused.message.contains("no member certificate was presented"), "{refused}");
@@ -59,16 +59,16 @@ async fn a_joining_host_refuses_a_cluster_that_did_not_make_its_token() {
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
 
     for pin in [pki::fingerprint(other.peer.certificate()), [0; 32]] {
-        let (_, connected) = server.meet(tls::joiner(pin).unwrap(), member_name()).await;
+        let (_, connected) = server.handshake(tls::joiner(pin).unwrap(), member_name()).await;
 
         assert!(connected.unwrap_err().contains("the CA in the token"));
     }
 }
 
 #[tokio::test]
-async fn showing_the_pinned_ca_is_not_enough_to_be_of_it() {
+async fn server_that_only_presents_the_pinned_ca_is_refused() {
     let (site, thief) = (Site::new(CLUSTER), Site::new(CLUSTER));
-    // The thief shows the true CA's certificate after one that it did not issue.
+    // The impostor appends the real CA's certificate to one that this CA did not issue.
     let keys = thief.admit(1, now());
     let own = keys.load_member_certificate().unwrap().unwrap();
     keys.save_member(&own, site.peer.certificate()).unwrap();
@@ -76,7 +76,7 @@ async fn showing_the_pinned_ca_is_not_enough_to_be_of_it() {
     let mut server = Server::listen(Kind::Peers, &material).await;
     let joiner = tls::joiner(pki::fingerprint(site.peer.certificate())).unwrap();
 
-    let (_, connected) = server.meet(joiner, member_name()).await;
+    let (_, connected) = server.handshake(joiner, member_name()).await;
 
     assert!(connected.is_err());
 }
@@ -85,24 +85,24 @@ async fn showing_the_pinned_ca_is_not_enough_to_be_of_it() {
 async fn members_of_another_cluster_are_refused() {
     let (site, other) = (Site::new(CLUSTER), Site::new(ClusterId([2; 16])));
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
-    // It trusts the server, so that only the server can object.
+    // The client trusts the server, so that only the server can refuse.
     let keys = other.admit(2, now());
     keys.save_ca_certificate(Root::Peer, site.peer.certificate()).unwrap();
     let material = Material::load(keys.member_paths()).unwrap();
     let client = tls::peer_client(&material, site.identity(1)).unwrap();
 
-    let why = refusal(server.meet(client, member_name()).await.0);
+    let why = refusal(server.handshake(client, member_name()).await.0);
 
     assert!(why.contains("an untrusted CA"), "{why}");
 }
 
 #[tokio::test]
-async fn a_certificate_for_another_cluster_of_the_right_ca_is_refused_by_name() {
+async fn certificate_with_wrong_cluster_id_is_refused_despite_trusted_ca() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let client = tls::peer_client(&site.member(2), site.identity(1)).unwrap();
 
-    let accepted = server.meet(client, member_name()).await.0.unwrap();
+    let accepted = server.handshake(client, member_name()).await.0.unwrap();
 
     let other = ClusterId([2; 16]);
     let refused = accepted.origin().member(other).unwrap_err();
@@ -110,7 +110,7 @@ async fn a_certificate_for_another_cluster_of_the_right_ca_is_refused_by_name() 
 }
 
 #[tokio::test]
-async fn members_ignore_each_others_dates_and_a_joining_host_does_not() {
+async fn members_ignore_certificate_dates_but_joining_hosts_check_them() {
     let site = Site::new(CLUSTER);
     for at in [long_ago(), WallTime(now().0 + 24 * 3600 * 1000)] {
         let dated = |node| Material::load(site.admit(node, at).member_paths()).unwrap();
@@ -118,8 +118,8 @@ async fn members_ignore_each_others_dates_and_a_joining_host_does_not() {
         let member = tls::peer_client(&dated(2), site.identity(1)).unwrap();
         let joiner = tls::joiner(pki::fingerprint(site.peer.certificate())).unwrap();
 
-        let (accepted, connected) = server.meet(member, member_name()).await;
-        let (_, joined) = server.meet(joiner, member_name()).await;
+        let (accepted, connected) = server.handshake(member, member_name()).await;
+        let (_, joined) = server.handshake(joiner, member_name()).await;
 
         connected.unwrap();
         assert_eq!(accepted.unwrap().origin().member(CLUSTER).unwrap().identity, site.identity(2));
@@ -138,7 +138,7 @@ async fn expired_and_future_client_certificates_are_refused_with_their_date() {
     {
         let client = site.connector(Some(&site.client_of("a", ApiRole::Viewer, at)));
 
-        let why = refusal(server.meet(client, host_name()).await.0);
+        let why = refusal(server.handshake(client, host_name()).await.0);
 
         assert!(why.contains(words), "{why}");
     }
@@ -156,7 +156,7 @@ async fn a_self_signed_certificate_with_the_right_names_is_refused() {
     let key = PrivateKey::from_pkcs8(pair.serialized_der()).unwrap();
     let forged = Issued { certificate, key };
 
-    let why = refusal(server.meet(site.connector(Some(&forged)), host_name()).await.0);
+    let why = refusal(server.handshake(site.connector(Some(&forged)), host_name()).await.0);
 
     assert!(why.contains("its certificate is"), "{why}");
 }
@@ -169,7 +169,7 @@ async fn a_certificate_of_a_member_is_refused_by_the_api() {
     let certificate = keys.load_member_certificate().unwrap().unwrap();
     let member = Issued { certificate, key: keys.member_key().unwrap() };
 
-    let why = refusal(server.meet(site.connector(Some(&member)), host_name()).await.0);
+    let why = refusal(server.handshake(site.connector(Some(&member)), host_name()).await.0);
 
     assert!(why.contains("an untrusted CA"), "{why}");
 }
@@ -181,20 +181,20 @@ async fn a_certificate_of_a_client_is_refused_by_members() {
     let client = site.client_of("a", ApiRole::Admin, now());
 
     let config = connector(&site.peer, Some(&client));
-    let why = refusal(server.meet(config, member_name()).await.0);
+    let why = refusal(server.handshake(config, member_name()).await.0);
 
     assert!(why.contains("an untrusted CA"), "{why}");
 }
 
 #[tokio::test]
-async fn the_certificate_of_an_api_server_is_not_one_of_a_client() {
+async fn api_server_certificate_is_refused_as_a_client_certificate() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Api, &site.api(1)).await;
     let key = PrivateKey::generate().unwrap();
     let certificate = site.client.issue_server(&key, &["localhost".into()], now()).unwrap();
     let issued = Issued { certificate, key };
 
-    let why = refusal(server.meet(site.connector(Some(&issued)), host_name()).await.0);
+    let why = refusal(server.handshake(site.connector(Some(&issued)), host_name()).await.0);
 
     assert!(why.contains("the wrong usage"), "{why}");
 }
@@ -211,30 +211,30 @@ async fn a_client_cannot_pose_as_an_api_server() {
     let material = Material::load(keys.server_paths()).unwrap();
     let mut server = Server::listen(Kind::Api, &material).await;
 
-    let (_, connected) = server.meet(site.connector(None), host_name()).await;
+    let (_, connected) = server.handshake(site.connector(None), host_name()).await;
 
     assert!(connected.is_err());
 }
 
 #[tokio::test]
-async fn clients_and_strangers_get_through_to_the_api() {
+async fn api_handshake_succeeds_with_and_without_a_client_certificate() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Api, &site.api(1)).await;
     let client = site.client_of("alice", ApiRole::Viewer, now());
 
-    let known = server.meet(site.connector(Some(&client)), host_name()).await.0.unwrap();
-    let stranger = server.meet(site.connector(None), host_name()).await.0.unwrap();
+    let known = server.handshake(site.connector(Some(&client)), host_name()).await.0.unwrap();
+    let stranger = server.handshake(site.connector(None), host_name()).await.0.unwrap();
 
     let Origin::Client(_, certified) = known.origin() else { panic!("{:?}", known.origin()) };
     assert_eq!(
         (certified.identity.name.as_str(), certified.identity.role),
         ("alice", ApiRole::Viewer)
     );
-    assert!(matches!(stranger.origin(), Origin::Stranger(_)));
+    assert!(matches!(stranger.origin(), Origin::Anonymous(_)));
 }
 
 #[tokio::test]
-async fn what_is_not_tls_is_refused_without_reaching_a_service() {
+async fn plaintext_connection_is_refused_before_any_service() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
@@ -245,7 +245,7 @@ async fn what_is_not_tls_is_refused_without_reaching_a_service() {
     assert!(why.contains("does not speak TLS"), "{why}");
 }
 
-/// A first message of TLS 1.2, with a cipher suite and curve that this side would know.
+/// Returns a TLS 1.2 `ClientHello` with a cipher suite and curve that the server would support.
 fn hello_of_tls_1_2() -> Vec<u8> {
     let mut body = vec![3, 3];
     body.extend([7; 32]);
@@ -262,7 +262,7 @@ fn hello_of_tls_1_2() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn tls_1_2_is_refused_with_the_alert_for_it() {
+async fn tls_1_2_is_refused_with_a_protocol_version_alert() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Api, &site.api(1)).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
@@ -279,36 +279,36 @@ async fn tls_1_2_is_refused_with_the_alert_for_it() {
 }
 
 #[tokio::test]
-async fn a_connection_that_says_nothing_holds_up_no_other() {
+async fn silent_connection_does_not_delay_other_handshakes() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let _silent = TcpStream::connect(server.address).await.unwrap();
     let client = tls::peer_client(&site.member(2), site.identity(1)).unwrap();
 
-    let (accepted, _) = server.meet(client, member_name()).await;
+    let (accepted, _) = server.handshake(client, member_name()).await;
 
     assert!(accepted.is_ok());
 }
 
-/// Sends an octet each way.
+/// Sends one byte in each direction.
 async fn talk(server: &mut SecureStream, client: &mut TlsStream<TcpStream>) {
-    let mut octet = [0];
+    let mut byte = [0];
     client.write_all(&[42]).await.unwrap();
     client.flush().await.unwrap();
-    tokio::time::timeout(LIMIT, server.read_exact(&mut octet)).await.unwrap().unwrap();
-    server.write_all(&octet).await.unwrap();
+    tokio::time::timeout(LIMIT, server.read_exact(&mut byte)).await.unwrap().unwrap();
+    server.write_all(&byte).await.unwrap();
     server.flush().await.unwrap();
-    tokio::time::timeout(LIMIT, client.read_exact(&mut octet)).await.unwrap().unwrap();
-    assert_eq!(octet, [42]);
+    tokio::time::timeout(LIMIT, client.read_exact(&mut byte)).await.unwrap().unwrap();
+    assert_eq!(byte, [42]);
 }
 
 #[tokio::test]
-async fn new_certificates_are_used_without_restart_and_old_connections_go_on() {
+async fn new_certificates_apply_without_restart_and_keep_old_connections() {
     let site = Site::new(CLUSTER);
     let material = site.member(1);
     let mut server = Server::listen(Kind::Peers, &material).await;
     let client = tls::peer_client(&site.member(2), site.identity(1)).unwrap();
-    let (accepted, connected) = server.meet(Arc::clone(&client), member_name()).await;
+    let (accepted, connected) = server.handshake(Arc::clone(&client), member_name()).await;
     let (mut accepted, mut connected) = (accepted.unwrap(), connected.unwrap());
     let before = material.certificate().unwrap();
 
@@ -317,7 +317,7 @@ async fn new_certificates_are_used_without_restart_and_old_connections_go_on() {
 
     let shown = tokio::time::timeout(LIMIT, async {
         loop {
-            let (_accepted, connected) = server.meet(Arc::clone(&client), member_name()).await;
+            let (_accepted, connected) = server.handshake(Arc::clone(&client), member_name()).await;
             let shown = connected.unwrap().get_ref().1.peer_certificates().unwrap()[0].clone();
             if shown != before {
                 return shown;
@@ -329,7 +329,7 @@ async fn new_certificates_are_used_without_restart_and_old_connections_go_on() {
 }
 
 #[tokio::test]
-async fn unusable_new_certificates_leave_the_old_ones_in_use_until_they_are_put_right() {
+async fn old_certificates_stay_in_use_while_new_files_are_unusable() {
     let site = Site::new(CLUSTER);
     let material = site.member(1);
     let paths = material.paths().clone();
@@ -338,25 +338,25 @@ async fn unusable_new_certificates_leave_the_old_ones_in_use_until_they_are_put_
     let before = material.certificate();
 
     fs::set_permissions(&paths.key, fs::Permissions::from_mode(0o644)).unwrap();
-    let trouble = until(|| material.trouble()).await;
-    assert!(trouble.contains("0644"), "{trouble}");
+    let error = until(|| material.load_error()).await;
+    assert!(error.contains("0644"), "{error}");
     assert_eq!(material.certificate(), before);
-    let (accepted, _) = server.meet(Arc::clone(&client), member_name()).await;
+    let (accepted, _) = server.handshake(Arc::clone(&client), member_name()).await;
     assert!(accepted.is_ok());
 
     fs::set_permissions(&paths.key, fs::Permissions::from_mode(0o600)).unwrap();
-    until(|| material.trouble().is_none().then_some(())).await;
+    until(|| material.load_error().is_none().then_some(())).await;
 
-    // The key of somebody else.
+    // Write a key that does not match the certificate.
     let other = PrivateKey::generate().unwrap();
     fs::write(&paths.key, other.pem().as_bytes()).unwrap();
-    let trouble = until(|| material.trouble()).await;
-    assert!(trouble.contains("cannot be used together"), "{trouble}");
+    let error = until(|| material.load_error()).await;
+    assert!(error.contains("cannot be used together"), "{error}");
     assert_eq!(material.certificate(), before);
 }
 
 #[tokio::test]
-async fn a_new_ca_is_known_without_restart() {
+async fn new_ca_is_trusted_without_restart() {
     let (site, next) = (Site::new(CLUSTER), Site::new(CLUSTER));
     let material = site.member(1);
     let mut server = Server::listen(Kind::Peers, &material).await;
@@ -364,19 +364,19 @@ async fn a_new_ca_is_known_without_restart() {
     keys.save_ca_certificate(Root::Peer, site.peer.certificate()).unwrap();
     let stranger = Material::load(keys.member_paths()).unwrap();
     let client = tls::peer_client(&stranger, site.identity(1)).unwrap();
-    refusal(server.meet(Arc::clone(&client), member_name()).await.0);
+    refusal(server.handshake(Arc::clone(&client), member_name()).await.0);
 
     let both = pki::certificate_pem(site.peer.certificate())
         + &pki::certificate_pem(next.peer.certificate());
     fs::write(&material.paths().cas, both).unwrap();
 
     let accepted = tokio::time::timeout(LIMIT, async {
-        while server.meet(Arc::clone(&client), member_name()).await.0.is_err() {}
+        while server.handshake(Arc::clone(&client), member_name()).await.0.is_err() {}
     });
     accepted.await.unwrap();
 }
 
-/// Asks until there is an answer.
+/// Polls `ask` until it returns a value.
 async fn until<T>(ask: impl Fn() -> Option<T>) -> T {
     let answer = tokio::time::timeout(LIMIT, async {
         loop {

@@ -1,10 +1,10 @@
-//! CAs, certificates, and the files that hold them.
+//! Tests of CAs, certificates, and the files that hold them.
 
 use super::*;
 use crate::identity::{self, BadIdentity};
 
 #[test]
-fn a_certificate_says_what_the_ca_decided_and_has_the_key_of_the_request() {
+fn certificate_has_the_issuers_identity_choice_and_the_requests_key() {
     let site = Site::new(CLUSTER);
     let key = PrivateKey::generate().unwrap();
     let request = key.signing_request().unwrap();
@@ -20,7 +20,7 @@ fn a_certificate_says_what_the_ca_decided_and_has_the_key_of_the_request() {
 }
 
 #[test]
-fn names_and_powers_that_a_request_asks_for_are_not_given() {
+fn names_and_ca_flag_in_a_signing_request_are_ignored() {
     let site = Site::new(CLUSTER);
     let pair = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::new(vec!["evil.example".to_owned()]).unwrap();
@@ -31,7 +31,7 @@ fn names_and_powers_that_a_request_asks_for_are_not_given() {
 
     let certificate = site.peer.issue_member(request.der(), site.identity(7), now()).unwrap();
 
-    // Reading it refuses CAs and further names.
+    // Parsing would fail if the certificate were a CA or had extra names.
     let read = MemberIdentity::from_certificate(&certificate).unwrap();
     assert_eq!(read.identity, site.identity(7));
 }
@@ -52,7 +52,7 @@ fn a_request_that_is_not_signed_by_its_key_is_refused() {
 }
 
 #[test]
-fn neither_ca_issues_for_the_other() {
+fn member_and_client_cas_issue_only_their_own_kind() {
     let site = Site::new(CLUSTER);
     let request = PrivateKey::generate().unwrap().signing_request().unwrap();
     let client = ClientIdentity { cluster: CLUSTER, name: "a".into(), role: ApiRole::Admin };
@@ -68,7 +68,7 @@ fn neither_ca_issues_for_the_other() {
 }
 
 #[test]
-fn certificates_of_one_kind_name_nobody_of_another() {
+fn certificate_of_one_kind_yields_no_identity_of_another() {
     let site = Site::new(CLUSTER);
     let keys = site.admit(1, now());
     let member = keys.load_member_certificate().unwrap().unwrap();
@@ -86,7 +86,7 @@ fn certificates_of_one_kind_name_nobody_of_another() {
 }
 
 #[test]
-fn a_client_cannot_have_a_name_that_can_be_mistaken() {
+fn ambiguous_client_names_and_invalid_host_names_are_refused() {
     let site = Site::new(CLUSTER);
     for name in ["", "local:0", "a?role=admin", "a/b", "ä", "a b", &"a".repeat(64)] {
         let identity =
@@ -112,7 +112,7 @@ fn certificates_are_due_for_renewal_after_two_thirds_of_their_time() {
 }
 
 #[test]
-fn a_certificate_from_the_future_is_due_unless_the_clock_has_been_reset() {
+fn future_dated_certificate_is_due_for_renewal_unless_clock_was_reset() {
     let certificate = Site::new(CLUSTER).client_of("a", ApiRole::Viewer, now()).certificate;
     let (begin, _) = identity::validity(&certificate).unwrap();
 
@@ -133,7 +133,7 @@ fn a_ca_is_valid_whatever_the_clock_showed_when_it_was_made() {
 }
 
 #[test]
-fn no_certificate_outlives_its_ca_and_an_ended_one_issues_none() {
+fn no_certificate_outlives_its_ca_and_an_expired_ca_issues_none() {
     let site = Site::new(CLUSTER);
     let (_, end) = identity::validity(site.client.certificate()).unwrap();
     let client = ClientIdentity { cluster: CLUSTER, name: "a".into(), role: ApiRole::Viewer };
@@ -146,7 +146,7 @@ fn no_certificate_outlives_its_ca_and_an_ended_one_issues_none() {
 }
 
 #[test]
-fn cas_survive_being_kept_in_files_of_which_keys_are_for_their_owner_only() {
+fn cas_round_trip_through_files_with_owner_only_keys() {
     let site = Site::new(CLUSTER);
     let keys = site.keys(1);
     assert!(keys.load_ca(Root::Peer).unwrap().is_none());
@@ -190,7 +190,7 @@ fn a_key_that_others_can_read_is_refused_with_the_remedy() {
 }
 
 #[test]
-fn one_ca_for_members_and_clients_is_refused() {
+fn same_ca_for_members_and_clients_is_refused() {
     let site = Site::new(CLUSTER);
     let keys = site.keys(1);
     keys.save_ca(&site.peer).unwrap();
@@ -215,7 +215,7 @@ fn a_key_of_another_ca_is_refused() {
 }
 
 #[test]
-fn keys_survive_as_pem_and_are_not_shown() {
+fn keys_round_trip_through_pem_and_are_hidden_in_debug_output() {
     let site = Site::new(CLUSTER);
     let key = PrivateKey::generate().unwrap();
 

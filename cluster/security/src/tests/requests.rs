@@ -1,4 +1,4 @@
-//! Who gets through to a service, over real connections.
+//! Tests of which requests reach a service, over real connections.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -44,8 +44,8 @@ fn bearer(text: &str) -> HeaderMap {
     headers
 }
 
-fn stranger() -> Origin {
-    Origin::Stranger("192.0.2.9:1".parse().unwrap())
+fn anonymous() -> Origin {
+    Origin::Anonymous("192.0.2.9:1".parse().unwrap())
 }
 
 /// Serves the health service behind the layer.
@@ -71,7 +71,7 @@ async fn channel(address: SocketAddr, config: Arc<ClientConfig>) -> Channel {
 }
 
 #[tokio::test]
-async fn a_client_with_a_certificate_reaches_services_and_only_those_of_its_role() {
+async fn client_certificate_grants_only_the_methods_of_its_role() {
     let site = Site::new(CLUSTER);
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("audit.log");
@@ -96,7 +96,7 @@ async fn a_client_with_a_certificate_reaches_services_and_only_those_of_its_role
 }
 
 #[tokio::test]
-async fn a_stranger_is_told_what_is_missing() {
+async fn request_without_credentials_gets_an_explanatory_error() {
     let site = Site::new(CLUSTER);
     let authenticator = authenticator(state([]), None);
     let address = serve(&site, &authenticator).await;
@@ -111,7 +111,7 @@ async fn a_stranger_is_told_what_is_missing() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_ends_during_a_connection_ends_with_the_next_request() {
+async fn certificate_expiring_mid_connection_is_refused_at_the_next_request() {
     let site = Site::new(CLUSTER);
     let client = site.client_of("alice", ApiRole::Admin, now());
     let certified = ClientIdentity::from_certificate(&client.certificate).unwrap();
@@ -131,14 +131,14 @@ async fn a_certificate_that_ends_during_a_connection_ends_with_the_next_request(
 }
 
 #[test]
-fn whom_the_file_system_lets_in_is_an_administrator() {
+fn local_socket_caller_is_an_administrator() {
     let caller = authenticator(state([]), None).caller(&Origin::Local(1000), &HeaderMap::new());
 
     assert_eq!(caller, Ok(Caller::local("1000")));
 }
 
 #[test]
-fn a_member_is_no_client() {
+fn member_certificate_does_not_authenticate_an_api_client() {
     let site = Site::new(CLUSTER);
     let certificate = site.admit(1, now()).load_member_certificate().unwrap().unwrap();
     let certified = MemberIdentity::from_certificate(&certificate).unwrap();
@@ -150,7 +150,7 @@ fn a_member_is_no_client() {
 }
 
 #[test]
-fn a_token_makes_a_stranger_a_caller_until_it_expires_or_is_revoked() {
+fn api_token_authenticates_until_it_expires_or_is_revoked() {
     let (good, old, join, unknown) = (
         token::ApiToken::generate(),
         token::ApiToken::generate(),
@@ -167,11 +167,11 @@ fn a_token_makes_a_stranger_a_caller_until_it_expires_or_is_revoked() {
         ]),
         None,
     );
-    let ask = |token: &token::ApiToken| authenticator.caller(&stranger(), &bearer(&token.text()));
+    let ask = |token: &token::ApiToken| authenticator.caller(&anonymous(), &bearer(&token.text()));
 
     let caller = ask(&good).unwrap();
     assert_eq!((caller.name.as_str(), caller.role), ("robot", ApiRole::Provisioner));
-    assert_eq!(caller.remote, stranger().remote());
+    assert_eq!(caller.remote, anonymous().remote());
     for (token, words) in [
         (&old, "the token former expired on 20"),
         (&unknown, "revoked"),
@@ -185,7 +185,7 @@ fn a_token_makes_a_stranger_a_caller_until_it_expires_or_is_revoked() {
 }
 
 #[test]
-fn odd_headers_are_refused_without_showing_what_was_in_them() {
+fn malformed_authorization_headers_are_refused_without_echoing_them() {
     let authenticator = authenticator(state([]), None);
     let mut twice = bearer("a");
     twice.append(header::AUTHORIZATION, "Bearer b".parse().unwrap());
@@ -198,14 +198,14 @@ fn odd_headers_are_refused_without_showing_what_was_in_them() {
         (bearer("hunter2"), "sluice-api1."),
         (bearer("sluice-api1.abc"), "incomplete"),
     ] {
-        let refused = authenticator.caller(&stranger(), &headers).unwrap_err();
+        let refused = authenticator.caller(&anonymous(), &headers).unwrap_err();
 
         assert!(refused.message.contains(words), "{refused}");
         assert!(!refused.message.contains("hunter2") && !refused.message.contains("c2VjcmV0"));
     }
 }
 
-/// Asks a service that answers with the name of its caller.
+/// Sends a request through the layer to a service that responds with its caller's name.
 async fn rest(origin: Option<Origin>, method: &str, path: &str) -> Response<Body> {
     let inner = tower::service_fn(|request: Request<Body>| async move {
         let caller = request.extensions().get::<Caller>().unwrap().name.clone();
@@ -213,7 +213,7 @@ async fn rest(origin: Option<Origin>, method: &str, path: &str) -> Response<Body
     });
     let mut service = authenticator(state([]), None).layer().layer(inner);
     let mut request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-    // Somebody who could set extensions would still be nobody.
+    // A forged `Caller` extension must be ignored.
     request.extensions_mut().insert(Caller::local("forged"));
     if let Some(origin) = origin {
         request.extensions_mut().insert(origin);
@@ -226,13 +226,13 @@ async fn text(response: Response<Body>) -> String {
 }
 
 #[tokio::test]
-async fn rest_requests_are_refused_with_json_and_the_status_of_http() {
+async fn rest_refusals_have_a_json_body_and_an_http_status() {
     let site = Site::new(CLUSTER);
     let viewer = site.client_of("alice", ApiRole::Viewer, now());
     let viewer = ClientIdentity::from_certificate(&viewer.certificate).unwrap();
     let viewer = Some(Origin::Client("192.0.2.9:1".parse().unwrap(), viewer));
 
-    let unknown = rest(Some(stranger()), "GET", "/v1/bridges").await;
+    let unknown = rest(Some(anonymous()), "GET", "/v1/bridges").await;
     assert_eq!(unknown.status(), StatusCode::UNAUTHORIZED);
     assert_eq!(unknown.headers()[header::WWW_AUTHENTICATE], "Bearer");
     let body: serde_json::Value = serde_json::from_str(&text(unknown).await).unwrap();
@@ -264,7 +264,7 @@ async fn a_refused_request_is_read_to_its_end_so_that_http2_delivers_the_answer(
     });
     let body = Body::from_stream(parts);
     let mut request = Request::builder().method("POST").uri("/v1/bridges").body(body).unwrap();
-    request.extensions_mut().insert(stranger());
+    request.extensions_mut().insert(anonymous());
 
     let refused = service.call(request).await.unwrap();
 
@@ -272,7 +272,7 @@ async fn a_refused_request_is_read_to_its_end_so_that_http2_delivers_the_answer(
 }
 
 #[tokio::test]
-async fn a_method_without_a_row_is_unimplemented_for_everybody() {
+async fn method_missing_from_the_role_table_is_unimplemented() {
     let inner = tower::service_fn(|_: Request<Body>| async {
         Ok::<_, std::convert::Infallible>(Response::new(Body::empty()))
     });

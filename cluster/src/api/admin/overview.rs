@@ -1,4 +1,4 @@
-//! `GetCluster`: who is there, who leads, whether a write can succeed, and who reports an error.
+//! `GetCluster`: the members, the leader, whether a write can succeed, and the errors that members report.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,12 @@ use proto::v1::cluster::Health;
 
 use super::super::{Backend, MemberRefusal, VlanFault, health, still_waiting, wire};
 use super::{member_errors, redundancy};
-use crate::host::{ClockSkew, FaultKind, Heard, SILENCE, StorageFault, stranded};
+use crate::host::{ClockSkew, FaultKind, ReceivedReport, SILENCE, StorageFault, trunks_down};
 
-/// Who has so many entries less than the leader is behind.
-const BEHIND: u64 = 1000;
+/// A member that trails the leader by more than this many log entries counts as lagging.
+const MAX_LAG_ENTRIES: u64 = 1000;
 
-/// The cluster as this member sees it; its own workers run `applied`.
+/// Returns the cluster as this member sees it. `applied` is the revision that its own workers run.
 pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
     let (state, status, reports) = (backend.state(), backend.status(), backend.reports());
     let coverage = &*backend.coverage();
@@ -52,26 +52,30 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
         notes,
         leaderless: status.leaderless.map(wire::duration),
         initialised: state.cluster != ClusterId::default() && view.is_initialised(),
-        tolerated_failures: u32::try_from(votes.to_spare()).unwrap_or(u32::MAX),
+        tolerated_failures: u32::try_from(votes.tolerated_failures()).unwrap_or(u32::MAX),
         log_version: state.log_version.get(),
         failover: Some((&timers_in_force(&state)).into()),
     }
 }
 
-/// Those of the term. Where no leases are needed, heartbeats follow the site at once.
+/// Returns the fail-over timers of the current assignment. Without arbiters no leases are needed, so the site's timers
+/// apply at once.
 fn timers_in_force(state: &Replicated) -> Failover {
-    let term =
-        state.assignments.as_deref().map(Assignments::current).filter(|term| term.has_arbiters());
-    term.map_or_else(|| state.topology.failover_timers(), |term| term.failover)
+    let assignment = state
+        .assignments
+        .as_deref()
+        .map(Assignments::current)
+        .filter(|assignment| assignment.has_arbiters());
+    assignment.map_or_else(|| state.topology.failover_timers(), |assignment| assignment.failover)
 }
 
 /// The storage faults of the members, by name.
 type Faults = BTreeMap<String, StorageFault>;
 
-/// How many voters there are, and how many of them answer and can store.
+/// The number of voters, and how many of them are reachable and can write to their store.
 struct Votes {
     all: usize,
-    heard: usize,
+    available: usize,
 }
 
 impl Votes {
@@ -82,7 +86,7 @@ impl Votes {
         let voters = || members.iter().filter(|member| member.voter);
         Self {
             all: voters().count(),
-            heard: voters().filter(|voter| voter.reachable && can_store(voter)).count(),
+            available: voters().filter(|voter| voter.reachable && can_store(voter)).count(),
         }
     }
 
@@ -90,14 +94,18 @@ impl Votes {
         self.all / 2 + 1
     }
 
-    fn are_enough(&self) -> bool {
-        self.heard >= self.needed()
+    fn has_majority(&self) -> bool {
+        self.available >= self.needed()
     }
 
-    fn why_changes_wait(&self) -> String {
-        let count =
-            format!("{} of {} voters answer, {} are needed", self.heard, self.all, self.needed());
-        if self.are_enough() {
+    fn unavailable_note(&self) -> String {
+        let count = format!(
+            "{} of {} voters answer, {} are needed",
+            self.available,
+            self.all,
+            self.needed()
+        );
+        if self.has_majority() {
             return format!(
                 "a leader is being elected ({count}): changes wait, frames are forwarded as before"
             );
@@ -109,9 +117,9 @@ impl Votes {
         )
     }
 
-    /// How many more may fail.
-    fn to_spare(&self) -> usize {
-        self.heard.saturating_sub(self.needed())
+    /// Number of further voter failures that the cluster tolerates.
+    fn tolerated_failures(&self) -> usize {
+        self.available.saturating_sub(self.needed())
     }
 }
 
@@ -120,11 +128,11 @@ struct View<'a> {
     coverage: &'a Coverage,
     state: &'a Replicated,
     status: &'a NodeStatus,
-    reports: &'a BTreeMap<Name, Heard>,
+    reports: &'a BTreeMap<Name, ReceivedReport>,
     applied: Revision,
 }
 
-/// What runs on a member.
+/// Returns the name of the daemon that runs on a member.
 fn program(member: &v1::ClusterMember) -> &'static str {
     let is_witness = member.role == member_role_number(MemberRole::Witness);
     if is_witness { "sluice-witness" } else { "sluiced" }
@@ -136,7 +144,7 @@ impl View<'_> {
         known.map_or_else(|| member.to_string(), |member| member.name.to_string())
     }
 
-    /// Members that were given certificates have a key.
+    /// Whether this member has a key, which it gets with its certificates.
     fn is_initialised(&self) -> bool {
         self.state.members.get(self.status.node).is_some_and(|member| member.key != [0; 32])
     }
@@ -153,7 +161,7 @@ impl View<'_> {
         let version = heard.map(|heard| heard.report.version.clone()).unwrap_or_default();
         let leads = self.status.leader == Some(self.status.node);
         let reachable = is_self || last_heard.is_some_and(|age| age < SILENCE);
-        // What a silent member forwarded when it was last heard says nothing of now.
+        // A silent member's last report does not show what it forwards at present.
         let forwarded = report.as_ref().and_then(|report| report.forwarded);
         let findings = report.as_ref().and_then(|report| report.findings.clone());
         let findings = findings.filter(|_| reachable);
@@ -178,29 +186,29 @@ impl View<'_> {
             announced_macs: self.backend.announced(member.id),
             reachable,
             drain: self.state.drained.get(&member.id).map(redundancy::to_wire),
-            forwarded_vlans: if reachable { forwarded } else { self.sighted_links(&member.name) },
+            forwarded_vlans: if reachable { forwarded } else { self.observed_links(&member.name) },
             takeovers: report.map(|report| report.takeovers).unwrap_or_default(),
         }
     }
 
     fn health(&self, members: &[v1::ClusterMember], votes: &Votes) -> (Health, Vec<String>) {
-        // Who takes no part knows nothing of the others.
-        if let Some(trouble) = self.backend.trouble().or_else(|| self.status.stopped.clone()) {
+        // A member that does not take part in Raft knows nothing about the others.
+        if let Some(cause) = self.backend.outage_reason().or_else(|| self.status.stopped.clone()) {
             let note = format!(
-                "this member takes no part in the cluster: {trouble}; frames are forwarded as before, changes are refused here"
+                "this member takes no part in the cluster: {cause}; frames are forwarded as before, changes are refused here"
             );
             return (Health::Unavailable, vec![note]);
         }
         let mut notes = self.time_notes();
         let has_time_notes = !notes.is_empty();
-        // A leader that was cut off finds out later than we do.
-        let is_stuck = self.status.leader.is_none() || !votes.are_enough();
+        // Count the voters as well: Raft takes longer to notice that the leader is isolated.
+        let is_stuck = self.status.leader.is_none() || !votes.has_majority();
         if is_stuck {
-            notes.push(votes.why_changes_wait());
+            notes.push(votes.unavailable_note());
         }
         for member in members.iter().filter(|member| !member.reachable) {
             let mut note = format!("{} ({}) cannot be reached", member.name, member.address);
-            // Removing a member is a change, too.
+            // Removing a member needs a majority too, so suggest it only if there is one.
             if !is_stuck {
                 let (name, program) = (&member.name, program(member));
                 note = format!(
@@ -213,9 +221,9 @@ impl View<'_> {
         let reaches = |host: &Name| {
             members.iter().any(|member| member.reachable && member.name == host.as_str())
         };
-        // Whoever is cut off from the others cannot tell.
-        let stranded = stranded(self.state, self.reports);
-        let waiting = if is_stuck { Vec::new() } else { self.state.waiting(reaches, &stranded) };
+        // A member that is cut off from the majority cannot tell which VLANs wait for a forwarder.
+        let trunk_down = trunks_down(self.state, self.reports);
+        let waiting = if is_stuck { Vec::new() } else { self.state.waiting(reaches, &trunk_down) };
         let waiting = still_waiting(waiting, self.coverage);
         notes.extend(waiting.iter().map(|waiting| {
             let doubt = ", unless it is running and only cut off from the cluster";
@@ -229,7 +237,9 @@ impl View<'_> {
         notes.extend(refusals.iter().map(ToString::to_string));
         let behind = |member: &&v1::ClusterMember| {
             member.reachable
-                && member.matched_index.is_some_and(|has| has + BEHIND < self.status.last_index)
+                && member
+                    .matched_index
+                    .is_some_and(|has| has + MAX_LAG_ENTRIES < self.status.last_index)
         };
         for member in members.iter().filter(behind) {
             notes.push(format!("{} is catching up", member.name));
@@ -237,7 +247,7 @@ impl View<'_> {
         let cut_off = self.lost_tunnels(members);
         notes.extend(cut_off.iter().map(|name| format!("every tunnel of {name} is down")));
         let is_anyone_missing = members.iter().any(|member| !member.reachable);
-        let said = [
+        let covered = [
             (Reason::RevisionRefused, true),
             (Reason::VlansDown, !self.coverage.unforwarded.is_empty()),
             (Reason::VlansDuplicated, !self.coverage.duplicated.is_empty()),
@@ -247,9 +257,9 @@ impl View<'_> {
             (Reason::NoLeader, is_stuck),
             (Reason::LeaseLost, is_stuck),
         ];
-        let said: Vec<_> =
-            said.into_iter().filter_map(|(reason, is)| is.then_some(reason)).collect();
-        notes.extend(member_errors::notes(members, &said));
+        let covered: Vec<_> =
+            covered.into_iter().filter_map(|(reason, is)| is.then_some(reason)).collect();
+        notes.extend(member_errors::notes(members, &covered));
         notes.extend(self.remarks(members));
         let degraded = !waiting.is_empty()
             || has_time_notes
@@ -274,8 +284,8 @@ impl View<'_> {
         own.into_iter().chain(MemberRefusal::of_others(self.state, self.reports)).collect()
     }
 
-    /// How many VLAN links a host forwards, by the word of the gateways that hear it.
-    fn sighted_links(&self, host: &Name) -> Option<u32> {
+    /// Number of VLAN links that a host forwards, according to the gateways that receive its heartbeats.
+    fn observed_links(&self, host: &Name) -> Option<u32> {
         let (vids, index) =
             (self.coverage.evidence.forwarding.get(host)?, self.state.topology.index());
         let count: usize = vids.iter().map(|(gateway, vids)| index.link_count(gateway, vids)).sum();
@@ -301,23 +311,26 @@ impl View<'_> {
             }
             Some(StorageFault { kind: FaultKind::Unavailable, .. }) => (health, notes),
             _ => {
-                let told = faults
+                let fault_notes = faults
                     .iter()
                     .map(|(name, fault)| format!("{name}: {}", Escaped(&fault.message)));
                 let is_worse = health == Health::Ok && !faults.is_empty();
-                (if is_worse { Health::Degraded } else { health }, told.chain(notes).collect())
+                (
+                    if is_worse { Health::Degraded } else { health },
+                    fault_notes.chain(notes).collect(),
+                )
             }
         }
     }
 
-    /// Wrong clocks, and certificates that expire.
+    /// Returns notes on excessive clock skew and expiring certificates.
     fn time_notes(&self) -> Vec<String> {
         let skews = self.backend.clock_skews().into_iter().filter(ClockSkew::is_excessive);
         let skews = skews.map(|skew| format!("{skew}: synchronise the members' clocks with NTP"));
         skews.chain(self.backend.expiring().into_iter().map(|expiry| expiry.message)).collect()
     }
 
-    /// The members that answer, and report that all their tunnels are down.
+    /// Returns the reachable members that report all their tunnels as down.
     fn lost_tunnels(&self, members: &[v1::ClusterMember]) -> Vec<Name> {
         let own = self.backend.own_report();
         let others = self.reports.iter().map(|(name, heard)| (name, &heard.report));
@@ -328,7 +341,7 @@ impl View<'_> {
         lost.map(|(name, _)| name.clone()).collect()
     }
 
-    /// The notes that say nothing against the health.
+    /// Returns the informational notes, which do not affect the health.
     fn remarks(&self, members: &[v1::ClusterMember]) -> Vec<String> {
         let mut notes = Vec::new();
         let drained = members.iter().filter_map(|member| Some((member, member.drain.as_ref()?)));
@@ -339,14 +352,15 @@ impl View<'_> {
         notes.extend(
             self.state.rotation_progress().map(|progress| format!("CA rotation: {progress}")),
         );
-        if let Some(note) = self.left_out(members) {
+        if let Some(note) = self.non_voter_note(members) {
             notes.push(note);
         }
         notes
     }
 
-    /// Two voters are worse than one, so of two gateways only one votes.
-    fn left_out(&self, members: &[v1::ClusterMember]) -> Option<String> {
+    /// Returns a note on a gateway or witness that does not vote. Two voters are less available than one, so only one
+    /// of two gateways votes.
+    fn non_voter_note(&self, members: &[v1::ClusterMember]) -> Option<String> {
         let forwards_only = member_role_number(MemberRole::Host);
         let mut out = members.iter().filter(|member| !member.voter && member.role != forwards_only);
         let member = out.next().filter(|_| self.status.leader.is_some())?;

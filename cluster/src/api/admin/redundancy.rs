@@ -1,8 +1,8 @@
-//! Drain, return, drill: the right to forward is moved on purpose.
+//! Drain, undrain and fail-over drill: planned moves of the designated forwarder (DF) role.
 
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignments, Line, Table};
+use bridge_model::assignment::{Assignments, DfPair, DfTable};
 use bridge_model::replicated::{
     Action, Author, Drain, LogVersion, Member, MemberRole, NodeId, Replicated, Vlans,
 };
@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use super::super::Backend;
 use crate::host::{Report, SILENCE};
 
-/// How often it is looked.
-const LOOK: Duration = Duration::from_millis(20);
+/// Interval at which a pending drain or drill is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const NOT_READY: &str = "the other hosts have no trunk or no underlay, or have only just come back: see `sluice status` on them";
 
 /// See `GatewayCluster.DrainHost`.
@@ -42,43 +42,44 @@ pub(super) async fn drain(
     }
     if !request.force {
         let forced = ", or use --force to accept that these VLANs stop";
-        check(backend, &state, (&member, forced)).await?;
+        check_redundancy(backend, &state, (&member, forced)).await?;
     }
-    let dark = dark_without(backend, &state, &member);
+    let unforwarded = unforwarded_without(backend, &state, &member);
     let action = Action::Drain { member: member.id, forced: request.force };
     let index = backend.propose(action, author, None).await?.index;
-    // The host's copy of the state, which the answer is made of, follows that of its node.
+    // The response is built from the host's copy of the state, which trails the Raft node's.
     let mut states = backend.follow();
     let is_shown = states.wait_for(|state| state.drained.contains_key(&member.id));
     drop(tokio::time::timeout(Timing::BACKUP_READY, is_shown).await);
     let name = &member.name;
     let drain = || backend.state().drained.get(&member.id).map(to_wire);
-    if let Some(why) = cannot_hand_over(backend, &state, &member) {
+    if let Some(why) = switchover_obstacle(backend, &state, &member) {
         let note = format!("no host takes over, and {name} forwards until it is stopped: {why}");
         let (forwarded_vlans, notes) = (forwarded(backend, name), vec![note]);
         let name = name.to_string();
         return Ok(v1::DrainHostResponse { name, drain: drain(), forwarded_vlans, notes });
     }
-    // Who cannot be heard cannot say that it is done.
-    let is_silent = !is_there(backend, &member.name);
+    // An unreachable member cannot report that it has stopped forwarding.
+    let is_silent = !is_reachable(backend, &member.name);
     let quiet = async {
-        while !(is_given_away(&backend.state(), member.id)
-            && (is_silent || has_heard(backend, name, index) && forwarded(backend, name) == 0))
+        while !(has_no_df_role(&backend.state(), member.id)
+            && (is_silent || has_applied(backend, name, index) && forwarded(backend, name) == 0))
         {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     let deadline = Instant::now() + Timing::DRAIN_ANSWER;
     let is_quiet = tokio::time::timeout_at(deadline, quiet).await.is_ok();
-    if !is_silent && !is_given_away(&state, member.id) {
-        // With slow timers other hosts send to this one for a while longer, and whoever asked may switch it off.
+    if !is_silent && !has_no_df_role(&state, member.id) {
+        // With slow timers, other hosts keep sending to this one for a while. Wait, because the caller may switch it
+        // off right after the response.
         tokio::time::sleep_until(deadline.min(Instant::now() + timing(&state).slack)).await;
     }
     let mut notes = Vec::new();
     if member.role == MemberRole::Host {
         notes.push(format!("{name} is not a gateway, so there is nothing to drain; its access ports keep forwarding"));
-    } else if !dark.is_empty() {
-        notes.push(format!("no host forwards {} now", in_words(&dark)));
+    } else if !unforwarded.is_empty() {
+        notes.push(format!("no host forwards {} now", format_vlans(&unforwarded)));
     }
     if is_silent {
         notes.push(format!(
@@ -89,9 +90,9 @@ pub(super) async fn drain(
             "{name} still forwards: leave it running until `sluice cluster status` shows no VLAN there"
         ));
     }
-    if !is_silent && is_guarded(&state) && !has_guards_without(backend, &state, member.id) {
+    if !is_silent && has_arbiters(&state) && !has_quorum_without(backend, &state, member.id) {
         let gateways = || state.members.iter().filter(|one| one.role == MemberRole::Gateway);
-        let remedy = if gateways().all(|one| speaks_claims(backend, one)) {
+        let remedy = if gateways().all(|one| supports_claims(backend, one)) {
             format!("stop sluiced on {name} before you switch it off or unplug it")
         } else {
             format!(
@@ -129,24 +130,24 @@ pub(super) async fn drill(
     let state = backend.read().await?;
     let (host, gateway) = match &request.target {
         Some(Target::Host(host)) => (host.clone(), None),
-        Some(Target::Trunk(trunk)) => of_trunk(&state, trunk)?,
+        Some(Target::Trunk(trunk)) => locate_trunk(&state, trunk)?,
         None => (String::new(), None),
     };
     let member = member(backend, &state, &host)?;
-    let carried = state.dark_without(&member.name, |host| *host == member.name);
-    if !is_guarded(&state) && !carried.is_empty() {
+    let carried = state.unreachable_without(&member.name, |host| *host == member.name);
+    if !has_arbiters(&state) && !carried.is_empty() {
         let remedy =
             "a drill needs three arbiters: add a witness (`sluice cluster token --join witness`)";
         return Err(refusal(&member, "no host would forward", &carried, remedy));
     }
-    check(backend, &state, (&member, "")).await?;
+    check_redundancy(backend, &state, (&member, "")).await?;
     let vlans = designated(&state, member.id, gateway.as_ref());
-    // A host that forwards nothing may still be the arbiter that the leases of the others rest on.
+    // A host that forwards nothing may still be an arbiter on which the other hosts' leases depend.
     let needs_lease =
         |_, line| state.assignments.as_deref().is_some_and(|now| now.needs_lease(line));
     let leased = linked(&state, needs_lease);
     let at_risk = if leased.is_empty() { &vlans } else { &leased };
-    if gateway.is_none() && !at_risk.is_empty() && !has_guards_without(backend, &state, member.id) {
+    if gateway.is_none() && !at_risk.is_empty() && !has_quorum_without(backend, &state, member.id) {
         let remedy = "bring back the member that `sluice cluster status` shows as missing";
         return Err(refusal(&member, "too few arbiters would answer for", at_risk, remedy));
     }
@@ -160,8 +161,8 @@ pub(super) async fn drill(
     Ok(v1::DrillFailoverResponse { host: member.name.to_string(), vlans })
 }
 
-/// The host and the gateway bridge of a trunk that a single host has.
-fn of_trunk(state: &Replicated, trunk: &str) -> Result<(String, Option<Name>), Failure> {
+/// Returns the host and the gateway bridge of a trunk that is bound to exactly one host.
+fn locate_trunk(state: &Replicated, trunk: &str) -> Result<(String, Option<Name>), Failure> {
     let name = field::name("trunk", trunk)?;
     let missing =
         || Failure::new(ErrorReason::ResourceNotFound, format!("trunks/{name} does not exist"));
@@ -184,7 +185,7 @@ fn of_trunk(state: &Replicated, trunk: &str) -> Result<(String, Option<Name>), F
     }
 }
 
-/// A member by its name; without one, the member that answers.
+/// Looks up a member by name. An empty name means the local member.
 fn member(backend: &dyn Backend, state: &Replicated, name: &str) -> Result<Member, Failure> {
     let own = &backend.options().name;
     let name = field::optional_name("name", name)?.unwrap_or_else(|| own.clone());
@@ -196,13 +197,13 @@ fn member(backend: &dyn Backend, state: &Replicated, name: &str) -> Result<Membe
     })
 }
 
-/// Whether a member was heard lately.
-fn is_there(backend: &dyn Backend, host: &Name) -> bool {
+/// Whether a member is the local one or has reported recently.
+fn is_reachable(backend: &dyn Backend, host: &Name) -> bool {
     let is_heard = || backend.reports().get(host).is_some_and(|heard| heard.age < SILENCE);
     *host == backend.options().name || is_heard()
 }
 
-/// What a host says of itself, if it was heard.
+/// Returns a host's latest status report, if there is one.
 fn report(backend: &dyn Backend, host: &Name) -> Option<Report> {
     if *host == backend.options().name {
         return Some(backend.own_report());
@@ -210,12 +211,12 @@ fn report(backend: &dyn Backend, host: &Name) -> Option<Report> {
     backend.reports().remove(host).map(|heard| heard.report)
 }
 
-/// Whether a host says so since it knows of the command with this index.
-fn has_heard(backend: &dyn Backend, host: &Name, index: u64) -> bool {
+/// Whether a host's latest report shows that it has applied the log entry at `index`.
+fn has_applied(backend: &dyn Backend, host: &Name, index: u64) -> bool {
     report(backend, host).is_some_and(|report| report.applied >= index)
 }
 
-/// How many VLAN links a host says that it forwards, of those that others could.
+/// Number of VLAN links that a host reports as forwarded, counting only those that other hosts could take over.
 fn forwarded(backend: &dyn Backend, host: &Name) -> u32 {
     report(backend, host).and_then(|report| report.forwarded).unwrap_or_default()
 }
@@ -224,85 +225,90 @@ fn timing(state: &Replicated) -> Timing {
     Timing::of(state.topology.failover_timers())
 }
 
-/// Whether hosts take over from each other.
-fn is_guarded(state: &Replicated) -> bool {
-    state.assignments.as_deref().is_some_and(|rights| rights.current().has_arbiters())
+/// Whether the assignment has arbiters, so that hosts can take over from each other.
+fn has_arbiters(state: &Replicated) -> bool {
+    state.assignments.as_deref().is_some_and(|assignments| assignments.current().has_arbiters())
 }
 
-/// Whether a majority of the guards is heard beside a member.
-fn has_guards_without(backend: &dyn Backend, state: &Replicated, member: NodeId) -> bool {
-    let is_heard =
-        |guard| state.members.get(guard).is_some_and(|guard| is_there(backend, &guard.name));
-    let guards = state.assignments.as_deref().map(|rights| &rights.current().arbiters);
-    guards.is_some_and(|guards| guards.has_majority(|guard| guard != member && is_heard(guard)))
+/// Whether a majority of the arbiters is reachable without `member`.
+fn has_quorum_without(backend: &dyn Backend, state: &Replicated, member: NodeId) -> bool {
+    let is_heard = |arbiter| {
+        state.members.get(arbiter).is_some_and(|arbiter| is_reachable(backend, &arbiter.name))
+    };
+    let arbiters = state.assignments.as_deref().map(|assignments| &assignments.current().arbiters);
+    arbiters.is_some_and(|arbiters| {
+        arbiters.has_majority(|arbiter| arbiter != member && is_heard(arbiter))
+    })
 }
 
-/// Whether nothing is a member's to forward any more.
-fn is_given_away(state: &Replicated, member: NodeId) -> bool {
-    let designates = |rights: &Assignments| rights.current().designates(member);
-    !(is_guarded(state) && state.assignments.as_deref().is_some_and(designates))
+/// Whether the member is not, or no longer, the DF of any VLAN in an assignment with arbiters.
+fn has_no_df_role(state: &Replicated, member: NodeId) -> bool {
+    let designates = |assignments: &Assignments| assignments.current().designates(member);
+    !(has_arbiters(state) && state.assignments.as_deref().is_some_and(designates))
 }
 
-/// Whether a member is heard, and runs a release with claims.
-fn speaks_claims(backend: &dyn Backend, member: &Member) -> bool {
-    let is_recent = |said: Report| said.log_version >= LogVersion::V3;
+/// Whether a member is reachable and runs a release that supports claims.
+fn supports_claims(backend: &dyn Backend, member: &Member) -> bool {
+    let is_recent = |latest: Report| latest.log_version >= LogVersion::V3;
     member.name == backend.options().name
-        || is_there(backend, &member.name) && report(backend, &member.name).is_some_and(is_recent)
+        || is_reachable(backend, &member.name)
+            && report(backend, &member.name).is_some_and(is_recent)
 }
 
-/// Why neither a new assignment nor claims can move the VLANs of a host.
-fn cannot_hand_over(
+/// Returns the reason why neither a new assignment nor claims can move a host's VLANs, if any.
+fn switchover_obstacle(
     backend: &dyn Backend,
     state: &Replicated,
     host: &Member,
 ) -> Option<&'static str> {
-    let mut heard = state.members.iter().filter(|member| is_there(backend, &member.name));
-    if is_guarded(state) {
+    let mut heard = state.members.iter().filter(|member| is_reachable(backend, &member.name));
+    if has_arbiters(state) {
         None
     } else if state.members.iter().filter(|one| one.role == MemberRole::Gateway).count() < 2 {
         Some("the cluster has no other gateway: add one (`sluice cluster token --join gateway`)")
-    } else if !is_there(backend, &host.name) {
+    } else if !is_reachable(backend, &host.name) {
         Some(
             "it does not answer. If it is off, run `sluice cluster forward-alone` on the other gateway",
         )
-    } else if !heard.all(|member| speaks_claims(backend, member)) {
+    } else if !heard.all(|member| supports_claims(backend, member)) {
         Some("upgrade all members, or add a witness (`sluice cluster token --join witness`)")
     } else {
         None
     }
 }
 
-/// The VLANs that no other host that is heard could forward.
-fn dark_without(backend: &dyn Backend, state: &Replicated, host: &Member) -> Vlans {
-    let can_move = cannot_hand_over(backend, state, host).is_none();
-    state.dark_without(&host.name, |other| {
-        *other == host.name || can_move && is_there(backend, other)
+/// Returns the VLANs that no other reachable host could forward.
+fn unforwarded_without(backend: &dyn Backend, state: &Replicated, host: &Member) -> Vlans {
+    let can_move = switchover_obstacle(backend, state, host).is_none();
+    state.unreachable_without(&host.name, |other| {
+        *other == host.name || can_move && is_reachable(backend, other)
     })
 }
 
-/// Refuses if some VLAN would be dark without a host: by the site, or because of how things are. `or` ends the remedy.
-async fn check(
+/// Fails if a VLAN would have no forwarder without `host`, because of the configuration or of the other hosts' state.
+/// `or` is appended to the remedy in the message.
+async fn check_redundancy(
     backend: &dyn Backend,
     state: &Replicated,
     (host, or): (&Member, &str),
 ) -> Result<(), Failure> {
-    let dark = dark_without(backend, state, host);
-    if !dark.is_empty() {
-        let remedy = cannot_hand_over(backend, state, host).unwrap_or(
+    let unforwarded = unforwarded_without(backend, state, host);
+    if !unforwarded.is_empty() {
+        let remedy = switchover_obstacle(backend, state, host).unwrap_or(
             "bring up another gateway with a trunk for these VLANs (`sluice cluster status` shows \
              which hosts are missing or drained)",
         );
-        return Err(refusal(host, "no host would forward", &dark, &format!("{remedy}{or}")));
+        return Err(refusal(host, "no host would forward", &unforwarded, &format!("{remedy}{or}")));
     }
     check_successors(backend, state, (host, or))?;
     let backed = async {
-        while !unbacked(backend, host.id).is_empty() {
-            tokio::time::sleep(LOOK).await;
+        while !without_backup(backend, host.id).is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let patience = (timing(state).steady + Timing::BACKUP_READY).min(Timing::DRAIN_ANSWER);
-    if tokio::time::timeout(patience, backed).await.is_err() {
-        let vlans = unbacked(backend, host.id);
+    let timeout = (timing(state).steady + Timing::BACKUP_READY).min(Timing::DRAIN_ANSWER);
+    if tokio::time::timeout(timeout, backed).await.is_err() {
+        let vlans = without_backup(backend, host.id);
         return Err(refusal(
             host,
             "no other host is ready to forward",
@@ -313,32 +319,34 @@ async fn check(
     Ok(())
 }
 
-/// Refuses if some VLAN would be left to hosts that cannot run the site.
+/// Fails if a VLAN would be left to hosts that cannot run the site.
 fn check_successors(
     backend: &dyn Backend,
     state: &Replicated,
     (host, or): (&Member, &str),
 ) -> Result<(), Failure> {
     let is_able = |other: &Name| {
-        is_there(backend, other) && !report(backend, other).is_some_and(|said| said.lacks_vlans())
+        is_reachable(backend, other)
+            && !report(backend, other).is_some_and(|latest| latest.lacks_vlans())
     };
-    let dark = state.dark_without(&host.name, |other| *other == host.name || is_able(other));
-    if dark == dark_without(backend, state, host) {
+    let unforwarded =
+        state.unreachable_without(&host.name, |other| *other == host.name || is_able(other));
+    if unforwarded == unforwarded_without(backend, state, host) {
         return Ok(());
     }
     let remedy = format!(
         "the other gateways cannot run the site; repair what `sluice cluster status` names{or}"
     );
-    Err(refusal(host, "no host would forward", &dark, &remedy))
+    Err(refusal(host, "no host would forward", &unforwarded, &remedy))
 }
 
 fn refusal(host: &Member, what: &str, vlans: &Vlans, remedy: &str) -> Failure {
-    let message = format!("without {} {what} {}: {remedy}", host.name, in_words(vlans));
+    let message = format!("without {} {what} {}: {remedy}", host.name, format_vlans(vlans));
     Failure::new(ErrorReason::NoOtherWay, message).with("host", &host.name)
 }
 
-/// `VLANs 100,200-210 of gw`.
-fn in_words(vlans: &Vlans) -> String {
+/// Formats VLANs for a message, such as `VLANs 100,200-210 of gw`.
+fn format_vlans(vlans: &Vlans) -> String {
     let of_gateway = |(gateway, vids): (&Name, &VlanSet)| {
         let noun = if vids.len() == 1 { "VLAN" } else { "VLANs" };
         format!("{noun} {vids} of {gateway}")
@@ -346,45 +354,47 @@ fn in_words(vlans: &Vlans) -> String {
     vlans.iter().map(of_gateway).collect::<Vec<_>>().join(" and ")
 }
 
-/// The linked VLANs that the rights in force give to a member.
+/// Returns the linked VLANs for which the current assignment makes `member` the DF.
 fn designated(state: &Replicated, member: NodeId, of: Option<&Name>) -> Vlans {
     let mut vlans = linked(state, |_, line| line.designated == member);
     vlans.retain(|gateway, _| of.is_none_or(|of| of == gateway));
     vlans
 }
 
-/// Those that nobody would take over from it at the moment.
-fn unbacked(backend: &dyn Backend, member: NodeId) -> Vlans {
+/// Returns the member's VLANs that no backup could take over at the moment.
+fn without_backup(backend: &dyn Backend, member: NodeId) -> Vlans {
     let state = backend.state();
-    if !is_guarded(&state) {
+    if !has_arbiters(&state) {
         return without_adopter(backend, &state, member);
     }
     let generation = state.assignments.as_deref().map(Assignments::generation).unwrap_or_default();
     let heard = backend.reports().into_values().filter(|heard| heard.age < SILENCE);
     let reports: Vec<Report> =
         heard.map(|heard| heard.report).chain([backend.own_report()]).collect();
-    let failed = Failed::default().as_told(generation, reports.iter().map(|report| &report.failed));
-    linked(&state, |place, line| failed.leaves_unbacked(member, place, line))
+    let failed =
+        Failed::default().merge_reports(generation, reports.iter().map(|report| &report.failed));
+    linked(&state, |position, line| failed.leaves_unbacked(member, position, line))
 }
 
-/// Without arbiters: the VLANs of a member for which every other gateway has resigned.
+/// For a cluster without arbiters: returns the member's VLANs for which every other gateway has resigned.
 fn without_adopter(backend: &dyn Backend, state: &Replicated, member: NodeId) -> Vlans {
     let Some(Member { name, .. }) = state.members.get(member) else { return Vlans::new() };
     let of_gateway = |gateway: &Name| {
         let is_ready = |host: &Name| {
-            is_there(backend, host)
-                && report(backend, host).is_some_and(|said| !said.resigned.contains(gateway))
+            is_reachable(backend, host)
+                && report(backend, host).is_some_and(|latest| !latest.resigned.contains(gateway))
         };
-        state.dark_without(name, |host| host == name || is_ready(host)).remove_entry(gateway)
+        state.unreachable_without(name, |host| host == name || is_ready(host)).remove_entry(gateway)
     };
     state.topology.gateway_bridges.keys().filter_map(of_gateway).collect()
 }
 
-/// The linked VLANs that satisfy `test`, which gets the place of their segment in the assignment, and their line.
-fn linked(state: &Replicated, test: impl Fn(u16, Line) -> bool) -> Vlans {
+/// Returns the linked VLANs that satisfy `test`, which gets the index of the VLAN's segment in the assignment and the
+/// VLAN's entry.
+fn linked(state: &Replicated, test: impl Fn(u16, DfPair) -> bool) -> Vlans {
     let assignment = state.assignments.as_deref().map(Assignments::current);
-    let vids = |((gateway, table), place): ((&Name, &Table), u16)| {
-        let passes = |vid: &_| table.line(*vid).is_some_and(|line| test(place, line));
+    let vids = |((gateway, table), position): ((&Name, &DfTable), u16)| {
+        let passes = |vid: &_| table.pair(*vid).is_some_and(|line| test(position, line));
         let vids: VlanSet = state.topology.linked_vids(gateway).iter().filter(passes).collect();
         (!vids.is_empty()).then(|| (gateway.clone(), vids))
     };
@@ -397,7 +407,7 @@ fn vlans_to_wire((gateway, vids): (&Name, &VlanSet)) -> v1::VlansOfGatewayBridge
     v1::VlansOfGatewayBridge { gateway_bridge, vids }
 }
 
-/// How a member is drained.
+/// Converts a member's drain state to its API message.
 pub(super) fn to_wire(drain: &Drain) -> v1::Drain {
     v1::Drain { since: Some(timestamp(drain.since)), by: drain.by.clone(), forced: drain.forced }
 }

@@ -1,4 +1,4 @@
-//! The replicated state as a file that can be kept elsewhere, and back.
+//! Backup and restore: streams the replicated state out as a snapshot, and reads one back.
 
 use std::sync::Arc;
 
@@ -16,25 +16,27 @@ use tonic::{Status, Streaming};
 use super::super::config::check_capacity;
 use super::super::{Backend, LocalHost};
 
-/// The largest piece, in octets.
-const PIECE: usize = 256 * 1024;
-/// Pieces that wait for a slow reader.
-const QUEUE: usize = 4;
+/// Maximum chunk size, in bytes.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// Number of chunks queued for a slow reader.
+const QUEUE_LEN: usize = 4;
 
-/// The pieces of a snapshot of `state`.
-pub(super) fn pieces(state: &Replicated) -> ReceiverStream<Result<v1::SnapshotChunk, Status>> {
-    let octets = prost::bytes::Bytes::from(replicated::encode_state(state));
-    let (pieces, receiver) = mpsc::channel(QUEUE);
+/// Streams a snapshot of `state` in chunks.
+pub(super) fn stream_chunks(
+    state: &Replicated,
+) -> ReceiverStream<Result<v1::SnapshotChunk, Status>> {
+    let bytes = prost::bytes::Bytes::from(replicated::encode_state(state));
+    let (sender, receiver) = mpsc::channel(QUEUE_LEN);
     tokio::spawn(async move {
-        let digest: [u8; 32] = Sha256::digest(&octets).into();
-        let mut rest = octets;
+        let digest: [u8; 32] = Sha256::digest(&bytes).into();
+        let mut rest = bytes;
         loop {
-            let data = rest.split_to(rest.len().min(PIECE));
+            let data = rest.split_to(rest.len().min(CHUNK_BYTES));
             let is_last = rest.is_empty();
             let sha256 = if is_last { digest.to_vec() } else { Vec::new() };
-            let piece = v1::SnapshotChunk { data, sha256: sha256.into(), validate_only: false };
-            // Whoever went away does not want the rest.
-            if pieces.send(Ok(piece)).await.is_err() || is_last {
+            let chunk = v1::SnapshotChunk { data, sha256: sha256.into(), validate_only: false };
+            // Stop if the client has disconnected.
+            if sender.send(Ok(chunk)).await.is_err() || is_last {
                 return;
             }
         }
@@ -42,7 +44,7 @@ pub(super) fn pieces(state: &Replicated) -> ReceiverStream<Result<v1::SnapshotCh
     ReceiverStream::new(receiver)
 }
 
-/// A snapshot that came in whole.
+/// A completely received and verified snapshot.
 pub(super) struct Collected {
     site: Arc<Topology>,
     validate_only: bool,
@@ -53,34 +55,34 @@ fn invalid(why: impl std::fmt::Display) -> Failure {
     Failure::new(ErrorReason::SnapshotInvalid, message)
 }
 
-/// Takes the pieces of a snapshot, and checks that nothing is missing.
+/// Receives the chunks of a snapshot and verifies its digest.
 pub(super) async fn collect(
     chunks: &mut Streaming<v1::SnapshotChunk>,
 ) -> Result<Collected, Failure> {
-    let mut octets = Vec::new();
+    let mut bytes = Vec::new();
     let mut digest = None;
     let mut validate_only = false;
     while let Some(chunk) = chunks.message().await.map_err(|status| invalid(status.message()))? {
         if digest.is_some() {
             return Err(invalid("data follows the chunk with its digest"));
         }
-        if octets.len() + chunk.data.len() > SNAPSHOT_BYTES {
+        if bytes.len() + chunk.data.len() > SNAPSHOT_BYTES {
             return Err(invalid(format!("it is larger than {SNAPSHOT_BYTES} bytes")));
         }
-        octets.extend_from_slice(&chunk.data);
+        bytes.extend_from_slice(&chunk.data);
         validate_only |= chunk.validate_only;
         digest = Some(chunk.sha256).filter(|digest| !digest.is_empty());
     }
     let digest =
         digest.ok_or_else(|| invalid("its last chunk, which holds the digest, is missing"))?;
-    if Sha256::digest(&octets).as_slice() != digest.as_ref() {
+    if Sha256::digest(&bytes).as_slice() != digest.as_ref() {
         return Err(invalid("it does not match its digest"));
     }
-    let state = replicated::decode_state(&octets).map_err(invalid)?;
+    let state = replicated::decode_state(&bytes).map_err(invalid)?;
     Ok(Collected { site: state.topology, validate_only })
 }
 
-/// Makes the site that of a snapshot, or says what that would do.
+/// Replaces the site with the snapshot's, or only reports the effect if `validate_only` is set.
 pub(super) async fn restore(
     backend: &dyn Backend,
     host: &dyn LocalHost,

@@ -1,8 +1,8 @@
-//! From edits to a change that was made, or to the reason why not.
+//! Validates and commits a change of the site.
 //!
-//! In this order: what the change would do to the state that this member has; whether this host can run
-//! that; the proposal; the wait for the workers. A refusal by the state at hand is checked against the
-//! state with everything that was acknowledged before, so it is as good as one by the leader.
+//! The steps are: preview the change on the local state, check that this host can run the result, propose it, and wait
+//! for the workers. A local refusal is rechecked after a linearizable read, so it is as reliable as a refusal by the
+//! leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,55 +21,54 @@ use proto::v1::ErrorReason;
 use tokio::time::Instant;
 
 use super::super::{Backend, LocalHost, wire};
-use super::answer::{Offset, Room};
+use super::size_limit::{Offset, SizeBudget};
 use super::{exceeded, in_background};
 use crate::host::SILENCE;
 
-/// How long an answer waits for the workers.
-const PROGRAM_LIMIT: Duration = Duration::from_secs(2);
+/// How long a response waits for the workers to apply the change.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a request promises and asks.
+/// The options of a change request.
 #[derive(Clone, Debug)]
-pub(super) struct Terms {
-    /// Who asks.
+pub(super) struct ChangeOptions {
     pub(super) author: Author,
-    /// Makes a repetition harmless.
+    /// The request ID, which makes retries idempotent.
     pub(super) request: Option<RequestId>,
-    /// Only say what would change.
+    /// Report what would change without committing it.
     pub(super) validate_only: bool,
     /// The site is given as a whole, so it may replace a site file that was refused.
     pub(super) overwrites: bool,
-    /// The text that the site was written as.
+    /// The source text of the site document.
     pub(super) text: Option<String>,
 }
 
-/// What became of a change.
+/// The result of a successful or validated change.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
-    /// The revision of the site now.
+    /// The revision of the site after the change.
     pub(super) revision: Revision,
-    /// What changed, or would change.
+    /// The differences that were made, or would be made.
     pub(super) differences: Vec<Difference>,
-    /// Where the history has them, if the change was made.
+    /// The position of the differences in the history, if the change was committed.
     pub(super) recorded: Option<Offset>,
-    /// What the compiler remarked.
+    /// Notes from the site compiler.
     pub(super) notes: Vec<String>,
-    /// Every worker of this host runs it.
+    /// Whether every worker of this host runs the revision.
     pub(super) programmed: bool,
-    /// From the request until then.
+    /// Time from the request until the wait for the workers ended.
     pub(super) elapsed: Duration,
-    /// When it is undone unless confirmed.
+    /// The deadline at which a commit-confirmed change is rolled back unless confirmed.
     pub(super) deadline: Option<WallTime>,
-    /// Who committed it.
+    /// The name of the leader that committed the change.
     pub(super) leader: String,
-    /// Members that are not heard, and run it once they are back.
+    /// Unreachable members, which apply the change when they return.
     pub(super) silent: Vec<String>,
 }
 
-/// Why a change was not made: so that a batch can say which step is at fault.
+/// A rejected change, with enough detail for a batch to name the failing step.
 #[derive(Clone, Debug)]
 pub(super) struct Rejected {
-    /// As the API says it.
+    /// The error that the API returns.
     pub(super) failure: Failure,
     /// The objects at fault, as far as they are known.
     pub(super) objects: Vec<ObjectRef>,
@@ -92,18 +91,18 @@ impl From<Refusal> for Rejected {
     }
 }
 
-/// A digest of a request of `method`.
+/// Returns a digest of the method name and the request.
 pub(super) fn digest(method: &str, request: &impl prost::Message) -> u64 {
-    let mut octets = method.as_bytes().to_vec();
-    octets.push(0);
-    octets.extend(request.encode_to_vec());
-    super::super::digest(&octets)
+    let mut bytes = method.as_bytes().to_vec();
+    bytes.push(0);
+    bytes.extend(request.encode_to_vec());
+    super::super::digest(&bytes)
 }
 
-/// What an action would do: the site after it, and what differs.
+/// The preview of an action: the resulting site and its differences from the current one.
 pub(super) type Plan = Result<(Arc<Topology>, Vec<Difference>), Refusal>;
 
-/// Whoever makes changes.
+/// Validates and proposes changes of the site.
 #[derive(Clone, Debug)]
 pub(super) struct Changer {
     pub(super) backend: Arc<dyn Backend>,
@@ -112,69 +111,73 @@ pub(super) struct Changer {
 }
 
 impl Changer {
-    /// Whether the request was answered before; then the state machine has the answer, and nothing
-    /// else may refuse it.
+    /// Whether the request was already answered. If so, the state machine holds the answer, and no other check may
+    /// refuse the request.
     pub(super) fn is_repeated(&self, request: Option<&RequestId>) -> bool {
         let Some(request) = request else { return false };
         let state = self.backend.state();
         state.requests.find(&request.id, state.clock).is_some()
     }
 
-    /// Makes a change of the site, or says what it would do.
-    pub(super) async fn change(&self, change: Change, terms: Terms) -> Result<Outcome, Rejected> {
+    /// Commits a change of the site, or only validates it.
+    pub(super) async fn change(
+        &self,
+        change: Change,
+        options: ChangeOptions,
+    ) -> Result<Outcome, Rejected> {
         let action = Action::Change(change.clone());
         let plan = move |state: &Replicated| {
             state.preview(&change).map(|(site, record): (_, Record)| (site, record.differences()))
         };
-        self.perform(action, plan, terms).await
+        self.perform(action, plan, options).await
     }
 
-    /// Makes a change that `action` asks for and `plan` foresees, or says what it would do.
+    /// Commits `action`, or only validates it. `plan` previews its effect on a state.
     pub(super) async fn perform(
         &self,
         action: Action,
         plan: impl Fn(&Replicated) -> Plan + Send + Sync + 'static,
-        terms: Terms,
+        options: ChangeOptions,
     ) -> Result<Outcome, Rejected> {
         let begun = Instant::now();
-        if self.is_repeated(terms.request.as_ref()) {
-            return self.answered(action, terms, begun).await;
+        if self.is_repeated(options.request.as_ref()) {
+            return self.propose_unchecked(action, options, begun).await;
         }
         let plan = Arc::new(plan);
-        let foresee = |state: &Arc<Replicated>| {
+        let preview = |state: &Arc<Replicated>| {
             let (plan, state) = (Arc::clone(&plan), Arc::clone(state));
             in_background(move || plan(&state))
         };
         let mut state = self.backend.state();
-        let mut planned = foresee(&state).await?;
+        let mut planned = preview(&state).await?;
         let idle = matches!(&planned, Ok((_, differences)) if differences.is_empty());
         if planned.is_err() || idle {
-            // Both end the request, so neither may rest on an old state.
+            // A refusal or an empty change ends the request, so neither may be based on stale state.
             match self.backend.read().await {
                 Ok(fresh) => state = fresh,
-                Err(_) if terms.validate_only => {}
+                Err(_) if options.validate_only => {}
                 Err(failure) => return Err(failure.into()),
             }
-            if self.is_repeated(terms.request.as_ref()) {
-                return self.answered(action, terms, begun).await;
+            if self.is_repeated(options.request.as_ref()) {
+                return self.propose_unchecked(action, options, begun).await;
             }
-            planned = foresee(&state).await?;
+            planned = preview(&state).await?;
         }
-        if planned.is_err() && terms.request.is_some() && !terms.validate_only {
-            // The log refuses it, too, and remembers that: a copy of the request that is still under way
-            // comes too late then.
-            return self.answered(action, terms, begun).await;
+        if planned.is_err() && options.request.is_some() && !options.validate_only {
+            // Propose it anyway, so that the log records the refusal and a duplicate of the request that is still in
+            // flight cannot succeed.
+            return self.propose_unchecked(action, options, begun).await;
         }
         let (site, differences) = planned?;
         let idle = differences.is_empty();
-        let lenient = terms.overwrites || terms.validate_only || idle;
+        let lenient = options.overwrites || options.validate_only || idle;
         if !idle {
             check_capacity(&self.meter, &action, &state.topology, &site).await?;
         }
         let mut notes = self.host.check(Arc::clone(&site), lenient).await?;
         if !idle {
-            // First, so that no number of other notes can push it out of the answer.
-            notes.splice(..0, self.host.site_file_note(terms.text.as_deref()).await);
+            // Put this note first, so that other notes cannot push it out of the response.
+            notes.splice(..0, self.host.site_file_note(options.text.as_deref()).await);
         }
         let rest = Outcome {
             revision: state.revision,
@@ -187,28 +190,28 @@ impl Changer {
             leader: String::new(),
             silent: Vec::new(),
         };
-        if terms.validate_only {
+        if options.validate_only {
             return Ok(rest);
         }
-        if let Some(text) = terms.text {
+        if let Some(text) = options.text {
             self.host.offer_text(&site, text);
         }
-        if idle && terms.request.is_none() {
-            return Ok(self.wait(rest, begun).await);
+        if idle && options.request.is_none() {
+            return Ok(self.wait_for_workers(rest, begun).await);
         }
-        let proposed = self.backend.propose(action, terms.author, terms.request).await?;
+        let proposed = self.backend.propose(action, options.author, options.request).await?;
         let outcome = self.outcome(&proposed.answer, proposed.leader, rest)?;
-        Ok(self.wait(outcome, begun).await)
+        Ok(self.wait_for_workers(outcome, begun).await)
     }
 
-    /// Asks the log for an answer: the one that the request got the first time, if there is one.
-    async fn answered(
+    /// Proposes the action without local checks. A repeated request gets its original answer.
+    async fn propose_unchecked(
         &self,
         action: Action,
-        terms: Terms,
+        options: ChangeOptions,
         begun: Instant,
     ) -> Result<Outcome, Rejected> {
-        let proposed = self.backend.propose(action, terms.author, terms.request).await?;
+        let proposed = self.backend.propose(action, options.author, options.request).await?;
         let rest = Outcome {
             revision: Revision::default(),
             differences: Vec::new(),
@@ -221,7 +224,7 @@ impl Changer {
             silent: Vec::new(),
         };
         let outcome = self.outcome(&proposed.answer, proposed.leader, rest)?;
-        Ok(self.wait(outcome, begun).await)
+        Ok(self.wait_for_workers(outcome, begun).await)
     }
 
     fn outcome(&self, answer: &Answer, leader: NodeId, rest: Outcome) -> Result<Outcome, Rejected> {
@@ -246,13 +249,13 @@ impl Changer {
         }
     }
 
-    async fn wait(&self, outcome: Outcome, begun: Instant) -> Outcome {
-        let programmed = self.host.programmed(outcome.revision, PROGRAM_LIMIT).await;
-        Outcome { programmed, elapsed: begun.elapsed(), silent: self.silent(), ..outcome }
+    async fn wait_for_workers(&self, outcome: Outcome, begun: Instant) -> Outcome {
+        let programmed = self.host.programmed(outcome.revision, PROGRAM_TIMEOUT).await;
+        Outcome { programmed, elapsed: begun.elapsed(), silent: self.silent_members(), ..outcome }
     }
 
-    /// Members that forward frames and were heard once, but not lately.
-    fn silent(&self) -> Vec<String> {
+    /// Returns the forwarding members that have reported before, but not recently.
+    fn silent_members(&self) -> Vec<String> {
         let (state, reports) = (self.backend.state(), self.backend.reports());
         let is_silent = |member: &&Member| {
             member.role != MemberRole::Witness
@@ -261,7 +264,7 @@ impl Changer {
         state.members.iter().filter(is_silent).map(|member| member.name.to_string()).collect()
     }
 
-    /// The name of the member with this number; its number if it is gone.
+    /// Returns the member's name, or its ID if it has been removed.
     fn member_name(&self, member: NodeId) -> String {
         let state = self.backend.state();
         state
@@ -271,7 +274,7 @@ impl Changer {
     }
 }
 
-/// Whether `action` may take the site from `before` to `after`.
+/// Checks that `action` stays within the capacity limits when it changes the site from `before` to `after`.
 pub(in crate::api) async fn check_capacity(
     meter: &Arc<Mutex<Meter>>,
     action: &Action,
@@ -280,7 +283,7 @@ pub(in crate::api) async fn check_capacity(
 ) -> Result<(), Failure> {
     let check = match action {
         Action::Change(_) => Meter::check,
-        // What was stored once may come back, as long as it can be read.
+        // A site that was stored before may be restored, as long as it is small enough to be read.
         Action::Rollback { .. } | Action::Restore(_) => Meter::check_size,
         _ => return Ok(()),
     };
@@ -291,8 +294,8 @@ pub(in crate::api) async fn check_capacity(
 }
 
 impl Outcome {
-    /// As an answer that fits into `room`.
-    pub(super) fn into_response(self, mut room: Room) -> proto::v1::ChangeResponse {
+    /// Converts the outcome to a response that fits into `budget`.
+    pub(super) fn into_response(self, mut budget: SizeBudget) -> proto::v1::ChangeResponse {
         let mut response = proto::v1::ChangeResponse {
             revision: self.revision.0,
             programmed: self.programmed,
@@ -301,9 +304,9 @@ impl Outcome {
             silent_hosts: self.silent,
             ..Default::default()
         };
-        room.spend(response.encoded_len());
-        response.notes = room.notes(self.notes);
-        let listed = room.list(&self.differences, self.recorded);
+        budget.spend(response.encoded_len());
+        response.notes = budget.notes(self.notes);
+        let listed = budget.list(&self.differences, self.recorded);
         response.notes.extend(listed.note());
         proto::v1::ChangeResponse {
             differences: listed.differences,

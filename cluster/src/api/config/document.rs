@@ -1,4 +1,4 @@
-//! Reads site documents, and refuses those that are too large or look like an accident.
+//! Parses site documents, and refuses those that are too large or look truncated.
 
 use bridge_model::preflight::capacity::{self, Excess};
 use bridge_model::preflight::truncation::{Baseline, Tolerance, Truncation};
@@ -10,7 +10,7 @@ use proto::v1::ErrorReason;
 
 use super::super::failures;
 
-/// The site that a document is to replace the whole of `baseline.site` with.
+/// Parses a document that replaces the whole of `baseline.site`.
 pub fn read_whole(source: &str, text: &str, baseline: &Baseline<'_>) -> Result<Topology, Failure> {
     capacity::check_entries(baseline.site, text).map_err(|excess| exceeded(&excess))?;
     let parsed = site::parse(source, text);
@@ -20,13 +20,13 @@ pub fn read_whole(source: &str, text: &str, baseline: &Baseline<'_>) -> Result<T
     parsed.map_err(|errors| failures::site(&errors))
 }
 
-/// The objects of a document that is to be merged into `base`.
+/// Parses a document whose objects are merged into `base`.
 pub(super) fn read_part(source: &str, text: &str, base: &Topology) -> Result<Topology, Failure> {
     capacity::check_entries(base, text).map_err(|excess| exceeded(&excess))?;
     site::parse_over(source, text, base).map_err(|errors| failures::site(&errors))
 }
 
-/// The document `source` is empty or cut off.
+/// Returns the error for an empty or truncated document named `source`.
 pub fn truncated(source: &str, truncation: &Truncation, tolerance: Tolerance) -> Failure {
     let repair = match tolerance {
         Tolerance::OneObject => {
@@ -41,7 +41,7 @@ pub fn truncated(source: &str, truncation: &Truncation, tolerance: Tolerance) ->
         .with("truncation", &truncation.code())
 }
 
-/// The site would grow past a limit.
+/// Returns the error for a site that would exceed a capacity limit.
 pub fn exceeded(excess: &Excess) -> Failure {
     Failure::new(ErrorReason::LimitExceeded, excess.to_string()).with("limit", &excess.limit())
 }

@@ -1,9 +1,9 @@
-//! From requests for objects to edits. Of the state at hand it takes only what a masked update leaves
-//! out, and guards that, so that the state machine refuses when it has changed.
+//! Converts create, update and delete requests to edits. Only a masked update reads the local state, for the fields
+//! that it omits. An etag guards that read, so the state machine refuses the edit if the object has changed.
 
 use std::collections::BTreeMap;
 
-use bridge_model::replicated::{Change, Edit, Etag, Guards, Object, Presence, Replicated};
+use bridge_model::replicated::{Change, Edit, Etag, Object, Preconditions, Presence, Replicated};
 use bridge_model::topology::ObjectRef;
 use bridge_model::types::Revision;
 use proto::failure::{BadField, Failure};
@@ -15,42 +15,42 @@ use proto::v1::{self, ErrorReason};
 use super::super::failures;
 use super::change::Rejected;
 
-/// The most steps of a batch.
+/// Maximum number of steps in a batch.
 pub(super) const STEP_LIMIT: usize = 10_000;
 
-/// One step, and what stands before its fields in the path of a mistake.
+/// One requested step, with the batch index that prefixes its field paths in errors.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asked<'a> {
+pub(super) struct RequestedStep<'a> {
     pub(super) step: &'a Step,
-    /// Its number in a batch; `None`: it is the request itself.
+    /// The step's index in a batch, or `None` for a single request.
     pub(super) number: Option<usize>,
 }
 
-/// Why there are no edits.
+/// The reason why a request cannot be converted to edits.
 #[derive(Debug)]
-pub(super) enum NoDraft {
-    /// The request has a mistake, whatever the site is.
-    Bad(Failure),
-    /// The state at hand does not have what the request needs.
-    Lacking(Failure),
+pub(super) enum DraftError {
+    /// The request is invalid, regardless of the site.
+    Invalid(Failure),
+    /// The local state lacks an object that the request needs.
+    Missing(Failure),
 }
 
-/// Edits, and what they rest on.
+/// The edits of a request and the preconditions that they depend on.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     edits: Vec<Edit>,
     etags: Vec<(ObjectRef, Etag)>,
-    /// Which steps are about an object, in order.
+    /// The indices of the steps that concern each object, in order.
     steps: BTreeMap<ObjectRef, Vec<usize>>,
-    /// Objects of which something was read from the state at hand.
+    /// The objects that were read from the local state.
     read: Vec<ObjectRef>,
-    /// What the steps so far made of objects.
-    made: BTreeMap<ObjectRef, Option<Object>>,
+    /// Each edited object after the steps so far. `None` means deleted.
+    edited: BTreeMap<ObjectRef, Option<Object>>,
 }
 
 impl Draft {
-    /// The edits of `asked` over `state`.
-    pub(super) fn new(state: &Replicated, asked: &[Asked<'_>]) -> Result<Self, NoDraft> {
+    /// Builds the edits for the steps in `asked`, based on `state`.
+    pub(super) fn new(state: &Replicated, asked: &[RequestedStep<'_>]) -> Result<Self, DraftError> {
         let mut draft = Self::default();
         for asked in asked {
             let added = match asked.step {
@@ -63,13 +63,13 @@ impl Draft {
         Ok(draft)
     }
 
-    /// The change that they make.
+    /// Returns the edits and their guards as one change.
     pub(super) fn change(&self, expected: Option<Revision>) -> Change {
-        let guards = Guards { revision: expected, etags: self.etags.clone() };
-        Change { edits: self.edits.clone(), guards, trial: None }
+        let preconditions = Preconditions { revision: expected, etags: self.etags.clone() };
+        Change { edits: self.edits.clone(), preconditions, confirm_timeout: None }
     }
 
-    /// Whether the change was refused only because what it was made from is old.
+    /// Whether the change was refused only because the draft was based on stale state.
     pub(super) fn is_outdated(&self, rejected: &Rejected) -> bool {
         let reasons =
             [ErrorReason::EtagMismatch, ErrorReason::ResourceExists, ErrorReason::ResourceNotFound];
@@ -77,11 +77,11 @@ impl Draft {
             && rejected.objects.iter().any(|object| self.read.contains(object))
     }
 
-    /// The failure, with the number of the step that is at fault if this is a batch.
+    /// Returns the failure, annotated with the index of the failing step if this is a batch.
     pub(super) fn blame(&self, rejected: Rejected) -> Failure {
         let steps = rejected.objects.iter().filter_map(|object| self.steps.get(object));
-        // What exists already is refused at the first step that makes it; the limits are those of the
-        // site after all steps, so the last one is at fault.
+        // A conflict with an existing object is blamed on the first step that creates it. Limits apply to the site
+        // after all steps, so a violation is blamed on the last step.
         let is_limit = rejected.failure.reason == ErrorReason::SiteInvalid;
         let mut at = steps.filter_map(|steps| if is_limit { steps.last() } else { steps.first() });
         match at.next() {
@@ -90,21 +90,27 @@ impl Draft {
         }
     }
 
-    fn add(&mut self, asked: &Asked<'_>, object: ObjectRef, edit: Edit, after: Option<Object>) {
+    fn add(
+        &mut self,
+        asked: &RequestedStep<'_>,
+        object: ObjectRef,
+        edit: Edit,
+        after: Option<Object>,
+    ) {
         if let Some(number) = asked.number {
             self.steps.entry(object.clone()).or_default().push(number);
         }
-        self.made.insert(object, after);
+        self.edited.insert(object, after);
         self.edits.push(edit);
     }
 
     fn create(
         &mut self,
-        asked: &Asked<'_>,
+        asked: &RequestedStep<'_>,
         request: &v1::CreateResourceRequest,
-    ) -> Result<(), NoDraft> {
+    ) -> Result<(), DraftError> {
         let path = asked.path("create", "resource");
-        let object = resource::read(&path, wanted(&path, request.resource.as_ref())?)?;
+        let object = resource::read(&path, require_resource(&path, request.resource.as_ref())?)?;
         let put = Edit::Put(object.clone(), Presence::Absent);
         self.add(asked, object.reference(), put, Some(object));
         Ok(())
@@ -113,11 +119,11 @@ impl Draft {
     fn update(
         &mut self,
         state: &Replicated,
-        asked: &Asked<'_>,
+        asked: &RequestedStep<'_>,
         request: &v1::UpdateResourceRequest,
-    ) -> Result<(), NoDraft> {
+    ) -> Result<(), DraftError> {
         let path = asked.path("update", "resource");
-        let wanted = wanted(&path, request.resource.as_ref())?;
+        let wanted = require_resource(&path, request.resource.as_ref())?;
         let etag = resource::etag(&format!("{path}.etag"), &wanted.etag)?;
         let presence = if request.allow_missing { Presence::Any } else { Presence::Present };
         let mask = request.update_mask.as_ref().filter(|mask| !mask.paths.is_empty());
@@ -129,7 +135,7 @@ impl Draft {
             return Ok(());
         };
         let reference = resource::object(&format!("{path}.name"), &wanted.name)?;
-        let made = self.made.get(&reference).cloned();
+        let made = self.edited.get(&reference).cloned();
         let is_of_state = made.is_none();
         let before = made.unwrap_or_else(|| state.topology.object(&reference));
         let (object, presence) = match &before {
@@ -138,16 +144,16 @@ impl Draft {
                 let whole = whole.map_err(|bad| asked.at_update(bad))?;
                 (resource::read(&path, &whole)?, Presence::Present)
             }
-            // There is nothing to leave as it is.
+            // The object does not exist, so the mask has no fields to preserve.
             None if request.allow_missing && is_of_state => {
                 (resource::read(&path, wanted)?, Presence::Absent)
             }
             None if request.allow_missing => (resource::read(&path, wanted)?, Presence::Any),
-            None => return Err(NoDraft::Lacking(failures::not_found(&wanted.name))),
+            None => return Err(DraftError::Missing(failures::not_found(&wanted.name))),
         };
         let stamp = state.stamps.get(&reference).filter(|_| is_of_state);
         self.guard(reference.clone(), etag.or(stamp.map(|stamp| Etag(stamp.changed))));
-        // A client that insists on a version is told that it has changed.
+        // Retry only if the client gave no etag; a client that gave one gets the mismatch error.
         if is_of_state && etag.is_none() {
             self.read.push(reference.clone());
         }
@@ -157,9 +163,9 @@ impl Draft {
 
     fn delete(
         &mut self,
-        asked: &Asked<'_>,
+        asked: &RequestedStep<'_>,
         request: &v1::DeleteResourceRequest,
-    ) -> Result<(), NoDraft> {
+    ) -> Result<(), DraftError> {
         let object = resource::object(&asked.path("delete", "name"), &request.name)?;
         let etag = resource::etag(&asked.path("delete", "etag"), &request.etag)?;
         self.guard(object.clone(), etag);
@@ -173,7 +179,7 @@ impl Draft {
     }
 }
 
-impl Asked<'_> {
+impl RequestedStep<'_> {
     fn path(&self, step: &str, field: &str) -> String {
         match self.number {
             Some(number) => format!("steps[{number}].{step}.{field}"),
@@ -181,37 +187,37 @@ impl Asked<'_> {
         }
     }
 
-    /// A mistake in a field of an update.
-    fn at_update(&self, mistake: BadField) -> BadField {
-        BadField { field: self.path("update", &mistake.field), ..mistake }
+    /// Prefixes the field path of an error with this update step's path.
+    fn at_update(&self, error: BadField) -> BadField {
+        BadField { field: self.path("update", &error.field), ..error }
     }
 }
 
-impl NoDraft {
+impl DraftError {
     fn of_step(self, number: Option<usize>) -> Self {
         let Some(number) = number else { return self };
         match self {
-            Self::Bad(failure) => Self::Bad(failure.with("step", &number)),
-            Self::Lacking(failure) => Self::Lacking(failure.with("step", &number)),
+            Self::Invalid(failure) => Self::Invalid(failure.with("step", &number)),
+            Self::Missing(failure) => Self::Missing(failure.with("step", &number)),
         }
     }
 }
 
-impl From<BadField> for NoDraft {
+impl From<BadField> for DraftError {
     fn from(bad: BadField) -> Self {
-        Self::Bad(bad.into())
+        Self::Invalid(bad.into())
     }
 }
 
-fn wanted<'a>(
+fn require_resource<'a>(
     path: &str,
     resource: Option<&'a v1::Resource>,
 ) -> Result<&'a v1::Resource, BadField> {
     resource.ok_or_else(|| bad(path, &"not set: expected the object"))
 }
 
-/// The steps of a batch.
-pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<Asked<'_>>, BadField> {
+/// Validates and returns the steps of a batch.
+pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<RequestedStep<'_>>, BadField> {
     let count = request.steps.len();
     if count > STEP_LIMIT {
         let why = format!(
@@ -227,7 +233,7 @@ pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<Asked<'_>>, 
     let asked = request.steps.iter().enumerate();
     Ok(asked
         .filter_map(|(number, step)| {
-            Some(Asked { step: step.step.as_ref()?, number: Some(number) })
+            Some(RequestedStep { step: step.step.as_ref()?, number: Some(number) })
         })
         .collect())
 }

@@ -1,11 +1,11 @@
-//! The service `GatewayConfig`.
+//! The `GatewayConfig` gRPC service.
 
-mod answer;
 mod change;
 mod document;
 mod draft;
 mod read;
 mod service;
+mod size_limit;
 mod watch;
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bridge_model::preflight::truncation::{Baseline, Tolerance, Truncation};
 use bridge_model::replicated::{
-    Action, Author, Change, Edit, Guards, Presence, Replicated, RequestId,
+    Action, Author, Change, Edit, Preconditions, Presence, Replicated, RequestId,
 };
 use bridge_model::topology::{ObjectRef, Prune, Topology};
 use bridge_model::types::Revision;
@@ -26,34 +26,34 @@ use proto::v1::{self, ErrorReason};
 use tokio::sync::watch as channel;
 use tonic::{Extensions, Response, Status};
 
-pub(super) use self::answer::Room;
 pub(super) use self::change::check_capacity;
-use self::change::{Changer, Outcome, Plan, Rejected, Terms};
+use self::change::{ChangeOptions, Changer, Outcome, Plan, Rejected};
 pub use self::document::{exceeded, read_whole, truncated};
-use self::draft::{Asked, Draft, NoDraft};
+use self::draft::{Draft, DraftError, RequestedStep};
+pub(super) use self::size_limit::SizeBudget;
 pub use self::watch::StreamPermit;
-use super::caller::Door;
+use super::caller::AccessControl;
 use super::{Backend, LocalHost, failures, wire};
 use cluster_security::audit::{Audit, Audited};
 
-/// How often a masked update is made again because the object changed meanwhile.
+/// Maximum attempts of a masked update whose object changes concurrently.
 const ATTEMPTS: usize = 8;
-/// For how long a change may be on trial.
-const TRIAL: std::ops::RangeInclusive<Duration> =
+/// Allowed range of the timeout of a commit-confirmed change.
+const CONFIRM_TIMEOUT_RANGE: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
 
 /// Reads and changes the site. A clone is another handle to the same service.
 #[derive(Clone, Debug)]
 pub struct ConfigService {
     changer: Changer,
-    door: Door,
+    access: AccessControl,
     watches: Arc<watch::Quotas>,
     stopping: channel::Receiver<bool>,
 }
 
 impl ConfigService {
-    /// The service of the member `backend` on `host`, which writes changes down in `audit`; its watches
-    /// end when `stopping` becomes true.
+    /// Creates the service for the member `backend` on `host`. Changes are recorded in `audit`. Watches end when
+    /// `stopping` becomes true.
     pub fn new(
         backend: Arc<dyn Backend>,
         host: Arc<dyn LocalHost>,
@@ -61,20 +61,25 @@ impl ConfigService {
         stopping: channel::Receiver<bool>,
     ) -> Self {
         let watches = Arc::new(watch::Quotas::new());
-        let door = Door { backend: Arc::clone(&backend), audit };
-        Self { changer: Changer { backend, host, meter: Arc::default() }, door, watches, stopping }
+        let access = AccessControl { backend: Arc::clone(&backend), audit };
+        Self {
+            changer: Changer { backend, host, meter: Arc::default() },
+            access,
+            watches,
+            stopping,
+        }
     }
 
-    /// Becomes true when the API stops: the streams of other services end then, too.
+    /// Returns a flag that becomes true when the API stops, so that other services can end their streams.
     pub fn stopping(&self) -> channel::Receiver<bool> {
         self.stopping.clone()
     }
 
-    /// Does the `work` of a changing method of another service of this host for whom the role allows
-    /// it, and writes down what became of it.
+    /// Runs the `work` of another local service's mutating method if the caller's role allows it, and records the
+    /// result in the audit log.
     ///
     /// # Errors
-    /// Those of `work`; the role does not allow it.
+    /// Fails if the role does not allow the method, or if `work` fails.
     pub async fn perform<T: Audited, F>(
         &self,
         extensions: &Extensions,
@@ -85,23 +90,23 @@ impl ConfigService {
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        self.door.perform(extensions, method, asked, work).await
+        self.access.perform(extensions, method, asked, work).await
     }
 
-    /// Lets a stream of another service of this host begin, under the limits of watches.
+    /// Admits a stream of another local service, counting it against the watch quotas.
     ///
     /// # Errors
-    /// Too many are open.
+    /// Fails if too many streams are open.
     pub fn stream_permit(&self, extensions: &Extensions) -> Result<StreamPermit, Failure> {
         let consumer = watch::Consumer::of(extensions);
         Ok(StreamPermit::new(self.watches.take(consumer)?, self.stopping.clone(), consumer))
     }
 
-    /// Makes a change of the site within [`Self::perform`]; the site's revision after it. `request` is
-    /// its id and a [`digest`](super::digest) of what it asks.
+    /// Changes the site from within [`Self::perform`] and returns the new revision. `request` is the request ID and a
+    /// [`digest`](super::digest) of the request.
     ///
     /// # Errors
-    /// As those of `Apply`.
+    /// Fails like the `Apply` method.
     pub async fn edit(
         &self,
         author: Author,
@@ -110,7 +115,8 @@ impl ConfigService {
         validate_only: bool,
     ) -> Result<Revision, Failure> {
         let change = Change { edits, ..Change::default() };
-        let made = self.changer.change(change, terms(author, request, validate_only)?).await;
+        let made =
+            self.changer.change(change, change_options(author, request, validate_only)?).await;
         made.map(|outcome| outcome.revision).map_err(|rejected| rejected.failure)
     }
 
@@ -122,64 +128,64 @@ impl ConfigService {
         &*self.changer.host
     }
 
-    /// Makes a change of one object.
-    async fn change_object(&self, step: &Step, terms: Terms) -> Result<Outcome, Failure> {
-        self.change_objects(&[Asked { step, number: None }], 0, terms).await
+    /// Creates, updates or deletes one object.
+    async fn change_object(&self, step: &Step, options: ChangeOptions) -> Result<Outcome, Failure> {
+        self.change_objects(&[RequestedStep { step, number: None }], 0, options).await
     }
 
-    /// Makes changes of objects.
+    /// Applies the steps as one change, and retries if they were based on stale state.
     async fn change_objects(
         &self,
-        asked: &[Asked<'_>],
+        asked: &[RequestedStep<'_>],
         expected: u64,
-        terms: Terms,
+        options: ChangeOptions,
     ) -> Result<Outcome, Failure> {
         let mut state = self.backend().state();
         for attempt in 1.. {
-            if self.changer.is_repeated(terms.request.as_ref()) {
+            if self.changer.is_repeated(options.request.as_ref()) {
                 break;
             }
             let failure = match Draft::new(&state, asked) {
                 Ok(draft) => {
                     let change = draft.change(wire::revision(expected));
-                    match self.changer.change(change, terms.clone()).await {
+                    match self.changer.change(change, options.clone()).await {
                         Ok(outcome) => return Ok(outcome),
                         Err(rejected) if draft.is_outdated(&rejected) => draft.blame(rejected),
                         Err(rejected) => return Err(draft.blame(rejected)),
                     }
                 }
-                Err(NoDraft::Bad(failure)) => return Err(failure),
-                Err(NoDraft::Lacking(failure)) if attempt > 1 => return Err(failure),
-                Err(NoDraft::Lacking(failure)) => failure,
+                Err(DraftError::Invalid(failure)) => return Err(failure),
+                Err(DraftError::Missing(failure)) if attempt > 1 => return Err(failure),
+                Err(DraftError::Missing(failure)) => failure,
             };
             if attempt >= ATTEMPTS {
                 return Err(failure);
             }
             state = match self.backend().read().await {
                 Ok(state) => state,
-                Err(_) if terms.validate_only => return Err(failure),
+                Err(_) if options.validate_only => return Err(failure),
                 Err(no_leader) => return Err(no_leader),
             };
         }
         let nothing = Change::default();
-        self.changer.change(nothing, terms).await.map_err(|rejected| rejected.failure)
+        self.changer.change(nothing, options).await.map_err(|rejected| rejected.failure)
     }
 
-    /// The answer to a change of one object, with the object after it.
-    fn answer(
+    /// Builds the response to a change of one object, including the resulting object.
+    fn object_response(
         &self,
         outcome: Outcome,
         object: Option<ObjectRef>,
-        mut room: Room,
+        mut budget: SizeBudget,
     ) -> Response<v1::ChangeResponse> {
         let state = self.backend().state();
-        let resource =
-            object.and_then(|object| read::one(&state, self.backend(), self.host(), &object));
-        room.spend(resource.as_ref().map_or(0, Message::encoded_len));
-        Response::new(v1::ChangeResponse { resource, ..outcome.into_response(room) })
+        let resource = object
+            .and_then(|object| read::get_resource(&state, self.backend(), self.host(), &object));
+        budget.spend(resource.as_ref().map_or(0, Message::encoded_len));
+        Response::new(v1::ChangeResponse { resource, ..outcome.into_response(budget) })
     }
 
-    /// What a document says, laid over the site unless it is pruned.
+    /// Parses the request's document. Unless `prune` is set, it is parsed on top of the current site.
     async fn parse(
         &self,
         request: &v1::ApplyRequest,
@@ -209,53 +215,54 @@ impl ConfigService {
     async fn apply_document(
         &self,
         request: &v1::ApplyRequest,
-        trial: Option<Duration>,
-        mut terms: Terms,
+        confirm_timeout: Option<Duration>,
+        mut options: ChangeOptions,
     ) -> Result<Outcome, Failure> {
-        let mut change = Change { trial, ..Change::default() };
-        if !self.changer.is_repeated(terms.request.as_ref()) {
+        let mut change = Change { confirm_timeout, ..Change::default() };
+        if !self.changer.is_repeated(options.request.as_ref()) {
             let mut state = self.backend().state();
             let mut parsed = self.parse(request, &state).await;
             if parsed.is_err() && !request.prune {
-                // It may refer to what this member does not know yet.
+                // The document may refer to objects that this member has not applied yet.
                 let fresh = self.backend().read().await.ok();
                 if let Some(fresh) = fresh.filter(|fresh| fresh.revision != state.revision) {
                     state = fresh;
                     parsed = self.parse(request, &state).await;
                 }
             }
-            // Unless the state that was just read has the request.
-            if !self.changer.is_repeated(terms.request.as_ref()) {
+            // The state that was just read may show that the request is a retry.
+            if !self.changer.is_repeated(options.request.as_ref()) {
                 let document = parsed?;
                 let is_whole =
                     request.prune || state.topology.merge(&document, Prune::Keep) == document;
                 let is_suspect = Truncation::of(&request.document).is_some();
-                terms.text = (is_whole && !is_suspect).then(|| request.document.clone());
-                terms.overwrites = request.prune;
+                options.text = (is_whole && !is_suspect).then(|| request.document.clone());
+                options.overwrites = request.prune;
                 change.edits = edits(document, request.prune);
-                // It was found harmless for this revision only, and this member may lag behind.
+                // The possibly truncated document was checked against this revision only, and this member may lag
+                // behind.
                 let harmless_at = is_suspect && request.prune && !request.allow_empty;
-                change.guards.revision = wire::revision(request.expected_revision)
+                change.preconditions.revision = wire::revision(request.expected_revision)
                     .or(harmless_at.then_some(state.revision));
             }
         }
-        self.changer.change(change, terms).await.map_err(|rejected| rejected.failure)
+        self.changer.change(change, options).await.map_err(|rejected| rejected.failure)
     }
 
-    async fn load_file(&self, terms: Terms) -> Result<Outcome, Failure> {
+    async fn load_file(&self, options: ChangeOptions) -> Result<Outcome, Failure> {
         let state = self.backend().state();
         let (site, text) = self.host().site_file(Arc::clone(&state.topology)).await?;
-        // A file that says what is the case needs no guard.
+        // A site file that matches the current site needs no revision guard.
         let revision = self.host().site_file_revision(&text).filter(|_| *state.topology != site);
-        // It was found harmless for this revision only, and this member may lag behind.
+        // The possibly truncated file was checked against this revision only, and this member may lag behind.
         let harmless_at = Truncation::of(&text).map(|_| state.revision);
-        let guards = Guards { revision: revision.or(harmless_at), etags: Vec::new() };
-        let terms = Terms { overwrites: true, text: Some(text), ..terms };
+        let preconditions = Preconditions { revision: revision.or(harmless_at), etags: Vec::new() };
+        let options = ChangeOptions { overwrites: true, text: Some(text), ..options };
         let edits = vec![Edit::Replace(Box::new(site))];
-        let change = Change { edits, guards, trial: None };
-        self.changer.change(change, terms).await.map_err(|rejected| match revision {
+        let change = Change { edits, preconditions, confirm_timeout: None };
+        self.changer.change(change, options).await.map_err(|rejected| match revision {
             Some(began) if rejected.failure.reason == ErrorReason::RevisionMismatch => {
-                failures::older_file(began)
+                failures::stale_site_file(began)
             }
             _ if rejected.failure.reason == ErrorReason::LimitExceeded => {
                 self.host().site_file_refused(&rejected.failure);
@@ -268,9 +275,9 @@ impl ConfigService {
     async fn roll_back(
         &self,
         request: &v1::RollbackRequest,
-        terms: Terms,
+        options: ChangeOptions,
     ) -> Result<Outcome, Rejected> {
-        let terms = Terms { overwrites: true, ..terms };
+        let options = ChangeOptions { overwrites: true, ..options };
         let expected = wire::revision(request.expected_revision);
         if let Some(to) = wire::revision(request.to_revision) {
             let plan = move |state: &Replicated| -> Plan {
@@ -284,13 +291,13 @@ impl ConfigService {
                 let differences = state.topology.diff(&site);
                 Ok((Arc::new(site), differences))
             };
-            return self.changer.perform(Action::Rollback { to, expected }, plan, terms).await;
+            return self.changer.perform(Action::Rollback { to, expected }, plan, options).await;
         }
-        let state = self.on_trial().await?;
-        let Some(trial) = state.trial else {
+        let state = self.read_pending_confirm().await?;
+        let Some(trial) = state.pending_confirm else {
             let remedy = "to undo an older change, name the revision to go back to: \
                           `sluice rollback REVISION` (see `sluice history`)";
-            return Err(failures::nothing_on_trial(remedy).into());
+            return Err(failures::nothing_to_confirm(remedy).into());
         };
         let before = state.history.records().rev().map(|record| record.revision);
         let before = before.filter(|revision| *revision < trial.revision).max();
@@ -301,17 +308,19 @@ impl ConfigService {
             Ok((Arc::new(site), differences))
         };
         let action = Action::Revert { revision: trial.revision, expired: false };
-        self.changer.perform(action, plan, terms).await
+        self.changer.perform(action, plan, options).await
     }
 
-    /// A state with a change on trial, if there is any.
-    async fn on_trial(&self) -> Result<Arc<Replicated>, Failure> {
+    /// Returns the local state if it has a change pending confirmation, and otherwise the result of a linearizable
+    /// read.
+    async fn read_pending_confirm(&self) -> Result<Arc<Replicated>, Failure> {
         let state = self.backend().state();
-        if state.trial.is_some() { Ok(state) } else { self.backend().read().await }
+        if state.pending_confirm.is_some() { Ok(state) } else { self.backend().read().await }
     }
 }
 
-/// Does work whose time grows with the site, so that other requests and consensus do not wait for it.
+/// Runs work whose duration grows with the site on a blocking thread, so that it delays neither other requests nor
+/// Raft.
 async fn in_background<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
@@ -325,14 +334,14 @@ impl Audited for Outcome {
     }
 }
 
-/// The object that a resource is about. The name may be left out where the spec has it.
+/// Returns the reference to a resource's object. The name may be omitted if the spec contains it.
 fn reference(resource: &v1::Resource) -> Option<ObjectRef> {
     let read = resource::read("resource", resource).map(|object| object.reference());
     read.or_else(|_| resource::object("name", &resource.name)).ok()
 }
 
-/// A document as edits: without pruning every object for itself, so that what others change at the
-/// same moment stays.
+/// Converts a document to edits. Without pruning, each object gets its own edit, so that concurrent changes to other
+/// objects are kept.
 fn edits(document: Topology, prune: bool) -> Vec<Edit> {
     if prune {
         return vec![Edit::Replace(Box::new(document))];
@@ -341,19 +350,23 @@ fn edits(document: Topology, prune: bool) -> Vec<Edit> {
     objects.map(|object| Edit::Put(object, Presence::Any)).collect()
 }
 
-/// The time that a change is on trial, if it is.
-fn trial(request: &v1::ApplyRequest) -> Result<Option<Duration>, Failure> {
+/// Returns the request's commit-confirmed timeout, if it has one.
+fn confirm_timeout(request: &v1::ApplyRequest) -> Result<Option<Duration>, Failure> {
     let Some(span) = &request.confirm_timeout else { return Ok(None) };
-    let time = wire::span("confirm_timeout", span)?;
-    if TRIAL.contains(&time) {
+    let time = wire::parse_duration("confirm_timeout", span)?;
+    if CONFIRM_TIMEOUT_RANGE.contains(&time) {
         return Ok(Some(time));
     }
     Err(bad("confirm_timeout", &"expected 1 s to 24 h").into())
 }
 
-/// What a changing request promises.
-fn terms(author: Author, (id, digest): (&str, u64), validate_only: bool) -> Result<Terms, Failure> {
+/// Builds the options of a change request.
+fn change_options(
+    author: Author,
+    (id, digest): (&str, u64),
+    validate_only: bool,
+) -> Result<ChangeOptions, Failure> {
     let id = field::request_id("request_id", id)?;
     let request = id.map(|id| RequestId { id: id.to_owned(), digest });
-    Ok(Terms { author, request, validate_only, overwrites: false, text: None })
+    Ok(ChangeOptions { author, request, validate_only, overwrites: false, text: None })
 }

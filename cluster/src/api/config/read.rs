@@ -1,10 +1,10 @@
-//! Objects with their status, and the history.
+//! Reads objects with their status, and the revision history.
 
 use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bridge_model::replicated::{Etag, Forgotten, MemberRole, Record, Replicated, Stamp};
+use bridge_model::replicated::{Etag, HistoryTruncated, MemberRole, Record, Replicated, Stamp};
 use bridge_model::topology::{Filter, ObjectRef};
 use bridge_model::types::{Name, Revision};
 use prost::Message as _;
@@ -14,19 +14,20 @@ use proto::{replicated, resource, v1};
 
 use super::super::page::{key_before, page, token_after};
 use super::super::{Backend, LocalHost, wire};
-use super::answer::{ELEMENT_BYTES, Listed, OMITTED_BYTES, Offset, Room};
+use super::size_limit::{ELEMENT_BYTES, Listed, OMITTED_BYTES, Offset, SizeBudget};
 use super::watch::compacted;
 
-/// The revisions on one page if the request does not say.
+/// Default number of revisions per page.
 const REVISIONS_DEFAULT: usize = 50;
-/// The most revisions on one page.
+/// Maximum number of revisions per page.
 const REVISIONS_LIMIT: usize = 1000;
-/// The most hosts in a brief status.
+/// Maximum number of hosts in a brief status.
 const BRIEF_HOSTS: usize = 3;
-/// Each page sorts all that the index has for its filter. For more pages than this, a walk over the kind is cheaper.
+/// Each page sorts all index matches of its filter. Beyond this many pages, scanning all objects of the kind is
+/// cheaper.
 const INDEXED_PAGES: usize = 8;
 
-/// A host as far as the one that answers knows it.
+/// How far a host has applied the site, as known to the local member.
 struct Progress {
     host: String,
     applied: Revision,
@@ -34,7 +35,7 @@ struct Progress {
     refusal: String,
 }
 
-/// What the status of objects is made of, taken once for all of them.
+/// The inputs for the status of objects, collected once per request.
 pub(super) struct Statuses<'a> {
     state: &'a Replicated,
     host: &'a dyn LocalHost,
@@ -66,9 +67,9 @@ impl<'a> Statuses<'a> {
         }
     }
 
-    /// Names only a few hosts that do not run an object.
+    /// Limits each status to a few hosts that have not applied the object.
     pub(super) fn brief(mut self) -> Self {
-        // Whatever the object, those that are furthest behind lack it if any host does.
+        // If any host lacks an object, the hosts that are furthest behind lack it too.
         self.hosts.sort_by_key(|host| host.applied);
         let (refusing, others): (Vec<_>, Vec<_>) =
             self.hosts.into_iter().partition(|host| !host.refusal.is_empty());
@@ -105,12 +106,12 @@ impl<'a> Statuses<'a> {
         });
     }
 
-    /// A page of the first of `names`, with their status: at most `len`, and as many as fit.
+    /// Returns a page of the leading `names` with their status: at most `len`, and only as many as fit.
     pub(super) fn page(
         &self,
         names: &[ObjectRef],
         len: usize,
-        mut room: Room,
+        mut budget: SizeBudget,
     ) -> v1::ListResourcesResponse {
         let state = self.state;
         let mut page =
@@ -119,7 +120,7 @@ impl<'a> Statuses<'a> {
             let Some(object) = state.topology.object(name) else { continue };
             let mut resource = v1::Resource::from(&object);
             self.complete(&mut resource, state.stamps.get(name).copied());
-            let fits = room.try_spend(resource.encoded_len()) && page.resources.len() < len;
+            let fits = budget.try_spend(resource.encoded_len()) && page.resources.len() < len;
             if let Some(last) = page.resources.last().filter(|_| !fits) {
                 page.next_page_token = token_after(name.kind.collection(), &last.name);
                 break;
@@ -147,7 +148,7 @@ impl Progress {
     }
 }
 
-/// How far each member that forwards frames is, in the order of their names.
+/// Returns the progress of each forwarding member, sorted by name.
 fn progress(state: &Replicated, backend: &dyn Backend, applied: Revision) -> Vec<Progress> {
     let own = &backend.options().name;
     let reports = backend.reports();
@@ -172,8 +173,8 @@ fn progress(state: &Replicated, backend: &dyn Backend, applied: Revision) -> Vec
     hosts
 }
 
-/// The first `count` objects that a listing asks for, in the order of their names.
-pub(super) fn listed(
+/// Returns the first `count` objects that match a list request, sorted by name.
+pub(super) fn matching_objects(
     state: &Replicated,
     request: &v1::ListResourcesRequest,
     count: usize,
@@ -200,7 +201,7 @@ pub(super) fn listed(
 }
 
 /// The object with its status, if it exists.
-pub(super) fn one(
+pub(super) fn get_resource(
     state: &Replicated,
     backend: &dyn Backend,
     host: &dyn LocalHost,
@@ -217,10 +218,10 @@ pub(super) fn one(
 pub(super) fn revisions(
     state: &Replicated,
     request: &v1::ListRevisionsRequest,
-    mut room: Room,
+    mut budget: SizeBudget,
 ) -> Result<v1::ListRevisionsResponse, Failure> {
     if let Some(offset) = Offset::from_token(&request.page_token) {
-        return further_differences(state, offset, room);
+        return further_differences(state, offset, budget);
     }
     let len = match usize::try_from(request.page_size) {
         Ok(0) => REVISIONS_DEFAULT,
@@ -239,18 +240,18 @@ pub(super) fn revisions(
         record.objects.binary_search_by(|change| change.object.cmp(object)).is_ok()
     };
     let records = state.history.records().rev().filter(concerns);
-    // Keys ascend, revisions descend.
+    // Page keys must ascend, but revisions are listed in descending order.
     let key = |record: &&Arc<Record>| format!("{:020}", u64::MAX - record.revision.0);
     let listing = format!("revisions of {}", request.object);
     let (records, next_page_token) =
         page(records, key, &listing, (request.page_token.as_str(), len))?;
-    // Every revision of the page is there; the newest have the first claim to room for differences.
+    // Every revision of the page is included. The newest get the remaining budget for their differences first.
     let mut revisions: Vec<_> = records.iter().map(|record| summary(state, record)).collect();
     for revision in &revisions {
-        room.spend(revision.encoded_len() + ELEMENT_BYTES + OMITTED_BYTES);
+        budget.spend(revision.encoded_len() + ELEMENT_BYTES + OMITTED_BYTES);
     }
     for (revision, record) in revisions.iter_mut().zip(records) {
-        let listed = room.list(&record.differences(), Some(Offset::first(record.revision)));
+        let listed = budget.list(&record.differences(), Some(Offset::first(record.revision)));
         (revision.differences, revision.omitted) = (listed.differences, listed.omitted);
     }
     Ok(v1::ListRevisionsResponse { revisions, next_page_token, oldest: state.history.oldest().0 })
@@ -260,12 +261,12 @@ pub(super) fn revisions(
 fn further_differences(
     state: &Replicated,
     offset: Offset,
-    mut room: Room,
+    mut budget: SizeBudget,
 ) -> Result<v1::ListRevisionsResponse, Failure> {
     let oldest = state.history.oldest();
     let record = state.history.record(offset.revision).ok_or_else(|| {
         if offset.revision <= oldest {
-            return compacted(Forgotten { oldest });
+            return compacted(HistoryTruncated { oldest });
         }
         let why = format!(
             "this member has no revision {}: ask the member that issued the page token",
@@ -274,12 +275,12 @@ fn further_differences(
         bad("page_token", &why).into()
     })?;
     let summary = summary(state, record);
-    room.spend(summary.encoded_len());
+    budget.spend(summary.encoded_len());
     let all = record.differences();
     let rest = all.get(offset.index..).unwrap_or_default();
-    let mut listed = room.list(rest, Some(offset));
+    let mut listed = budget.list(rest, Some(offset));
     if listed.differences.is_empty() {
-        // A page that is too large is better than pages without end.
+        // Return one oversized difference, or paging would never end.
         listed = Listed::new(rest.iter().take(1).map(Into::into).collect(), rest, Some(offset));
     }
     let Listed { differences, omitted } = listed;
@@ -292,7 +293,7 @@ fn further_differences(
 
 /// A record without its differences.
 fn summary(state: &Replicated, record: &Record) -> v1::RevisionRecord {
-    let trial = state.trial.filter(|trial| trial.revision == record.revision);
+    let trial = state.pending_confirm.filter(|trial| trial.revision == record.revision);
     let (author, request) = (record.author.clone(), record.request.clone());
     let bare = Record { author, request, objects: Vec::new(), ..*record };
     replicated::revision_record(&bare, trial.map(|trial| trial.deadline))

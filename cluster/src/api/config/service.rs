@@ -1,4 +1,4 @@
-//! The methods of `GatewayConfig`: requests in, answers out.
+//! The gRPC method handlers of `GatewayConfig`.
 
 use bridge_model::preflight::capacity::DOCUMENT_BYTES;
 use bridge_model::preflight::truncation;
@@ -14,12 +14,15 @@ use tonic::{Request, Response, Status};
 
 use super::super::{caller, failures, wire};
 use super::change::digest;
-use super::{ConfigService, Room, draft, in_background, read, reference, terms, trial, watch};
+use super::{
+    ConfigService, SizeBudget, change_options, confirm_timeout, draft, in_background, read,
+    reference, watch,
+};
 
-/// The largest piece of an exported document.
-const EXPORT_PIECE_BYTES: usize = 1 << 20;
+/// Maximum chunk size of an exported document.
+const EXPORT_CHUNK_BYTES: usize = 1 << 20;
 
-/// The methods, as the table of roles and the audit log name them.
+/// Method paths, as used by the role table and the audit log.
 mod path {
     pub(super) const APPLY: &str = "/sluice.v1.GatewayConfig/Apply";
     pub(super) const RELOAD: &str = "/sluice.v1.GatewayConfig/Reload";
@@ -56,7 +59,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ApplyRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
-        let room = Room::of(&request)?;
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, request) = request.into_parts();
         let work = async |author| {
             let bytes = request.document.len();
@@ -64,7 +67,8 @@ impl GatewayConfig for ConfigService {
                 let why = format!("{bytes} bytes exceed the limit of {DOCUMENT_BYTES}");
                 return Err(bad("document", &why).into());
             }
-            // Not of the expected revision: whoever repeats a request has seen what it led to.
+            // The digest omits the expected revision, because a retrying client may have seen the revision that its
+            // first attempt created.
             let digest = digest(
                 "Apply",
                 &v1::ApplyRequest {
@@ -74,13 +78,14 @@ impl GatewayConfig for ConfigService {
                     ..request.clone()
                 },
             );
-            let terms = terms(author, (&request.request_id, digest), request.validate_only)?;
-            self.apply_document(&request, trial(&request)?, terms).await
+            let options =
+                change_options(author, (&request.request_id, digest), request.validate_only)?;
+            self.apply_document(&request, confirm_timeout(&request)?, options).await
         };
         let asked = (request.request_id.as_str(), &request);
-        let outcome = self.door.perform(&extensions, path::APPLY, asked, work).await?;
+        let outcome = self.access.perform(&extensions, path::APPLY, asked, work).await?;
         let confirm_deadline = outcome.deadline.map(proto::replicated::timestamp);
-        let answer = outcome.into_response(room);
+        let answer = outcome.into_response(budget);
         Ok(Response::new(v1::ApplyResponse {
             revision: answer.revision,
             differences: answer.differences,
@@ -98,14 +103,15 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ReloadRequest>,
     ) -> Result<Response<v1::ReloadResponse>, Status> {
-        let room = Room::of(&request)?;
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, request) = request.into_parts();
-        let work =
-            async |author| self.load_file(terms(author, ("", 0), request.validate_only)?).await;
-        let outcome = self.door.perform(&extensions, path::RELOAD, ("", &request), work).await?;
+        let work = async |author| {
+            self.load_file(change_options(author, ("", 0), request.validate_only)?).await
+        };
+        let outcome = self.access.perform(&extensions, path::RELOAD, ("", &request), work).await?;
         let v1::ChangeResponse {
             revision, differences, programmed, elapsed, notes, omitted, ..
-        } = outcome.into_response(room);
+        } = outcome.into_response(budget);
         let answer =
             v1::ReloadResponse { revision, differences, programmed, elapsed, notes, omitted };
         Ok(Response::new(answer))
@@ -115,7 +121,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ExportRequest>,
     ) -> Result<Response<v1::ExportResponse>, Status> {
-        caller::may_read(request.extensions(), path::EXPORT)?;
+        caller::authorise_read(request.extensions(), path::EXPORT)?;
         Ok(Response::new(self.exported().await?))
     }
 
@@ -123,11 +129,11 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ExportRequest>,
     ) -> Result<Response<Self::ExportStreamStream>, Status> {
-        caller::may_read(request.extensions(), path::EXPORT_STREAM)?;
+        caller::authorise_read(request.extensions(), path::EXPORT_STREAM)?;
         let v1::ExportResponse { revision, document } = self.exported().await?;
         let (mut pieces, mut rest) = (Vec::new(), document.as_str());
         while !rest.is_empty() {
-            let (piece, after) = rest.split_at(rest.floor_char_boundary(EXPORT_PIECE_BYTES));
+            let (piece, after) = rest.split_at(rest.floor_char_boundary(EXPORT_CHUNK_BYTES));
             pieces.push(Ok(v1::ExportResponse { revision, document: piece.to_owned() }));
             rest = after;
         }
@@ -138,11 +144,11 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::GetResourceRequest>,
     ) -> Result<Response<v1::Resource>, Status> {
-        caller::may_read(request.extensions(), path::GET_RESOURCE)?;
+        caller::authorise_read(request.extensions(), path::GET_RESOURCE)?;
         let name = request.into_inner().name;
         let object = resource::object("name", &name)?;
         let state = self.backend().state();
-        let found = read::one(&state, self.backend(), self.host(), &object);
+        let found = read::get_resource(&state, self.backend(), self.host(), &object);
         Ok(Response::new(found.ok_or_else(|| failures::not_found(&name))?))
     }
 
@@ -150,87 +156,87 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ListResourcesRequest>,
     ) -> Result<Response<v1::ListResourcesResponse>, Status> {
-        caller::may_read(request.extensions(), path::LIST_RESOURCES)?;
-        let room = Room::of(&request)?;
+        caller::authorise_read(request.extensions(), path::LIST_RESOURCES)?;
+        let budget = SizeBudget::of(&request)?;
         let request = request.into_inner();
         let len = field::page_len("page_size", request.page_size)?;
         let state = self.backend().state();
-        // One more tells whether another page follows.
-        let names = read::listed(&state, &request, len + 1)?;
+        // Fetch one extra name to detect whether another page follows.
+        let names = read::matching_objects(&state, &request, len + 1)?;
         let statuses = read::Statuses::new(&state, self.backend(), self.host(), &names);
         let statuses = if request.brief_status { statuses.brief() } else { statuses };
-        Ok(Response::new(statuses.page(&names, len, room)))
+        Ok(Response::new(statuses.page(&names, len, budget)))
     }
 
     async fn create_resource(
         &self,
         request: Request<v1::CreateResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
-        let room = Room::of(&request)?;
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let object = request.resource.as_ref().and_then(reference);
         let (step, validate_only) = (Step::Create(request.clone()), request.validate_only);
         let digest = digest("CreateResource", &request);
         let work = async |author| {
-            self.change_object(&step, terms(author, (&id, digest), validate_only)?).await
+            self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
         };
         let asked = (id.as_str(), &request);
-        let outcome = self.door.perform(&extensions, path::CREATE, asked, work).await?;
-        Ok(self.answer(outcome, object, room))
+        let outcome = self.access.perform(&extensions, path::CREATE, asked, work).await?;
+        Ok(self.object_response(outcome, object, budget))
     }
 
     async fn update_resource(
         &self,
         request: Request<v1::UpdateResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
-        let room = Room::of(&request)?;
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let object = request.resource.as_ref().and_then(reference);
         let (step, validate_only) = (Step::Update(request.clone()), request.validate_only);
         let digest = digest("UpdateResource", &request);
         let work = async |author| {
-            self.change_object(&step, terms(author, (&id, digest), validate_only)?).await
+            self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
         };
         let asked = (id.as_str(), &request);
-        let outcome = self.door.perform(&extensions, path::UPDATE, asked, work).await?;
-        Ok(self.answer(outcome, object, room))
+        let outcome = self.access.perform(&extensions, path::UPDATE, asked, work).await?;
+        Ok(self.object_response(outcome, object, budget))
     }
 
     async fn delete_resource(
         &self,
         request: Request<v1::DeleteResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
-        let room = Room::of(&request)?;
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let (step, validate_only) = (Step::Delete(request.clone()), request.validate_only);
         let digest = digest("DeleteResource", &request);
         let work = async |author| {
-            self.change_object(&step, terms(author, (&id, digest), validate_only)?).await
+            self.change_object(&step, change_options(author, (&id, digest), validate_only)?).await
         };
         let asked = (id.as_str(), &request);
-        let outcome = self.door.perform(&extensions, path::DELETE, asked, work).await?;
-        Ok(Response::new(outcome.into_response(room)))
+        let outcome = self.access.perform(&extensions, path::DELETE, asked, work).await?;
+        Ok(Response::new(outcome.into_response(budget)))
     }
 
     async fn batch_change(
         &self,
         request: Request<v1::BatchChangeRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
-        let room = Room::of(&request)?;
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let expected = std::mem::take(&mut request.expected_revision);
         let digest = digest("BatchChange", &request);
         let work = async |author| {
-            let terms = terms(author, (&id, digest), request.validate_only)?;
-            self.change_objects(&draft::steps(&request)?, expected, terms).await
+            let options = change_options(author, (&id, digest), request.validate_only)?;
+            self.change_objects(&draft::steps(&request)?, expected, options).await
         };
         let asked = (id.as_str(), &request);
-        let outcome = self.door.perform(&extensions, path::BATCH, asked, work).await?;
-        Ok(Response::new(outcome.into_response(room)))
+        let outcome = self.access.perform(&extensions, path::BATCH, asked, work).await?;
+        Ok(Response::new(outcome.into_response(budget)))
     }
 
     async fn confirm(
@@ -242,13 +248,14 @@ impl GatewayConfig for ConfigService {
             let revision = if let Some(revision) = wire::revision(request.revision) {
                 revision
             } else {
-                let trial = self.on_trial().await?.trial;
-                trial.ok_or_else(|| failures::nothing_on_trial("see `sluice history`"))?.revision
+                let trial = self.read_pending_confirm().await?.pending_confirm;
+                trial.ok_or_else(|| failures::nothing_to_confirm("see `sluice history`"))?.revision
             };
             self.backend().propose(Action::Confirm(revision), author, None).await?;
             Ok(revision.0)
         };
-        let revision = self.door.perform(&extensions, path::CONFIRM, ("", &request), work).await?;
+        let revision =
+            self.access.perform(&extensions, path::CONFIRM, ("", &request), work).await?;
         Ok(Response::new(v1::ConfirmResponse { revision }))
     }
 
@@ -256,27 +263,27 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::RollbackRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
-        let room = Room::of(&request)?;
+        let budget = SizeBudget::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let without = v1::RollbackRequest { expected_revision: 0, ..request.clone() };
         let digest = digest("Rollback", &without);
         let work = async |author| {
-            let terms = terms(author, (&id, digest), request.validate_only)?;
-            self.roll_back(&request, terms).await.map_err(|rejected| rejected.failure)
+            let options = change_options(author, (&id, digest), request.validate_only)?;
+            self.roll_back(&request, options).await.map_err(|rejected| rejected.failure)
         };
         let asked = (id.as_str(), &request);
-        let outcome = self.door.perform(&extensions, path::ROLLBACK, asked, work).await?;
-        Ok(Response::new(outcome.into_response(room)))
+        let outcome = self.access.perform(&extensions, path::ROLLBACK, asked, work).await?;
+        Ok(Response::new(outcome.into_response(budget)))
     }
 
     async fn list_revisions(
         &self,
         request: Request<v1::ListRevisionsRequest>,
     ) -> Result<Response<v1::ListRevisionsResponse>, Status> {
-        caller::may_read(request.extensions(), path::LIST_REVISIONS)?;
-        let (state, room) = (self.backend().state(), Room::of(&request)?);
-        let page = in_background(move || read::revisions(&state, request.get_ref(), room));
+        caller::authorise_read(request.extensions(), path::LIST_REVISIONS)?;
+        let (state, budget) = (self.backend().state(), SizeBudget::of(&request)?);
+        let page = in_background(move || read::revisions(&state, request.get_ref(), budget));
         Ok(Response::new(page.await??))
     }
 
@@ -284,8 +291,8 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        caller::may_read(request.extensions(), path::WATCH)?;
-        let wanted = watch::Wanted::new(request.get_ref())?;
+        caller::authorise_read(request.extensions(), path::WATCH)?;
+        let wanted = watch::WatchParams::new(request.get_ref())?;
         let consumer = watch::Consumer::of(request.extensions());
         let permit = self.watches.take(consumer)?;
         let (states, stopping) = (self.backend().follow(), self.stopping.clone());

@@ -1,6 +1,6 @@
-//! Changes as they happen. Each watch has a [`Cursor`] into the history and a short queue. What the
-//! consumer has not taken yet stays in the history, and when that has forgotten it, everything is listed
-//! anew. So a slow consumer costs little memory and misses nothing.
+//! Streams changes to watchers. Each watch has a [`Cursor`] into the history and a short queue. Unconsumed changes stay
+//! in the history; if it has discarded them, all objects are listed again. A slow consumer therefore costs little
+//! memory and misses nothing.
 
 mod cursor;
 
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{ApiRole, Forgotten, Replicated};
+use bridge_model::replicated::{ApiRole, HistoryTruncated, Replicated};
 use bridge_model::topology::Kind;
 use bridge_model::types::Revision;
 use proto::failure::Failure;
@@ -23,32 +23,32 @@ use tonic::{Extensions, Status};
 use self::cursor::{Cursor, event};
 use super::super::{caller, wire};
 
-/// Events that wait in the queue of one watch.
+/// Number of events queued per watch.
 const QUEUE: usize = 4;
-/// The shortest time between two events that say only how far the consumer is.
+/// Minimum interval between two events that only report progress.
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
 
-/// How long a watch of a remote client lasts: then it comes back, and shows again who it is. So no
-/// certificate and no token is of use for much longer than it is good.
+/// Maximum duration of a remote watch. The client must then reconnect and authenticate again, so an expired certificate
+/// or token cannot be used for long.
 const LASTS: Duration = Duration::from_secs(60 * 60);
 
-/// The consumer's side.
+/// The consumer's end of a watch's event queue.
 pub(super) type Events = mpsc::Receiver<Result<v1::WatchEvent, Status>>;
 
-/// What is watched.
+/// The parameters of a watch.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct WatchParams {
     start: Revision,
     kinds: BTreeSet<Kind>,
     progress: Option<Duration>,
 }
 
-impl Wanted {
-    /// What a request asks for.
+impl WatchParams {
+    /// Parses and validates a watch request.
     pub(super) fn new(request: &v1::WatchRequest) -> Result<Self, Failure> {
         let kinds = request.kinds.iter().enumerate();
         let kinds = kinds.map(|(index, kind)| resource::kind(&format!("kinds[{index}]"), *kind));
-        let progress = request.progress.as_ref().map(|span| wire::span("progress", span));
+        let progress = request.progress.as_ref().map(|span| wire::parse_duration("progress", span));
         let progress = progress.transpose()?;
         if progress.is_some_and(|progress| progress < PROGRESS_MIN) {
             return Err(bad("progress", &"shorter than 100 ms").into());
@@ -58,12 +58,12 @@ impl Wanted {
     }
 }
 
-/// Where the consumer is.
+/// Whether a watch's consumer is local or remote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Consumer {
-    /// On this host.
+    /// Connected by the local socket.
     Local,
-    /// Elsewhere, with a credential of this role.
+    /// Connected over the network, with a credential of this role.
     Remote(ApiRole),
 }
 
@@ -72,14 +72,13 @@ impl Consumer {
         caller::remote_role(extensions).map_or(Self::Local, Self::Remote)
     }
 
-    /// When a watch that begins now ends by itself.
+    /// Returns the expiry time of a watch that starts now. Local watches do not expire.
     fn deadline(self) -> Option<Instant> {
         (self != Self::Local).then(|| Instant::now() + LASTS)
     }
 }
 
-/// The watches that may still be opened. Each role and the local socket has its own, so that none can
-/// lock another out.
+/// Limits on open watches. Each role and the local socket has its own quota, so that none can lock out another.
 #[derive(Debug)]
 pub(super) struct Quotas {
     local: Arc<Semaphore>,
@@ -94,7 +93,7 @@ impl Quotas {
         Self { local: quota(), viewers: quota(), provisioners: quota(), admins: quota() }
     }
 
-    /// The right to one watch.
+    /// Acquires a permit for one watch.
     pub(super) fn take(&self, consumer: Consumer) -> Result<OwnedSemaphorePermit, Failure> {
         let (quota, whose) = match consumer {
             Consumer::Local => (&self.local, "the local socket"),
@@ -110,7 +109,7 @@ impl Quotas {
     }
 }
 
-/// The right to one stream of another service. It counts as a watch until it is dropped.
+/// A permit for one stream of another service. Counts as a watch until it is dropped.
 #[derive(Debug)]
 pub struct StreamPermit {
     _permit: OwnedSemaphorePermit,
@@ -127,8 +126,8 @@ impl StreamPermit {
         Self { _permit: permit, stopping, ends: consumer.deadline() }
     }
 
-    /// Waits until the stream has to end, and says why.
-    pub async fn over(&mut self) -> &'static str {
+    /// Waits until the stream must end, and returns the reason.
+    pub async fn wait_for_end(&mut self) -> &'static str {
         tokio::select! {
             _ = self.stopping.wait_for(|stopping| *stopping) => "sluiced is stopping",
             () = until(self.ends) => "this stream has lasted an hour",
@@ -136,14 +135,14 @@ impl StreamPermit {
     }
 }
 
-/// The consumer is gone.
+/// The consumer has disconnected.
 struct Gone;
 
-/// Why a watch goes on.
-enum Woken {
+/// The reason why a waiting watch woke up.
+enum WakeReason {
     Changed,
-    Quiet,
-    Over,
+    ProgressDue,
+    Expired,
     Stopping,
     Gone,
 }
@@ -154,35 +153,35 @@ struct Watcher {
     states: watch::Receiver<Arc<Replicated>>,
     stopping: watch::Receiver<bool>,
     events: mpsc::Sender<Result<v1::WatchEvent, Status>>,
-    /// When it ends by itself.
+    /// The expiry time of a remote watch.
     ends: Option<Instant>,
 }
 
-/// Begins to watch. `permit` is given back when it ends.
+/// Starts a watch. `permit` is released when the watch ends.
 ///
 /// # Errors
-/// The history does not reach back to where it is to begin.
+/// Fails if the start revision is no longer in the history.
 pub(super) fn start(
-    wanted: Wanted,
+    params: WatchParams,
     states: watch::Receiver<Arc<Replicated>>,
     stopping: watch::Receiver<bool>,
     permit: OwnedSemaphorePermit,
     consumer: Consumer,
 ) -> Result<Events, Failure> {
-    let Wanted { start, kinds, progress } = wanted;
+    let WatchParams { start, kinds, progress } = params;
     let cursor = Cursor::new(&states.borrow(), start, kinds).map_err(compacted)?;
     let (events, receiver) = mpsc::channel(QUEUE);
     let ends = consumer.deadline();
     let watcher = Watcher { cursor, progress, states, stopping, events, ends };
     tokio::spawn(async move {
-        // That the consumer went away is how most watches end.
+        // An error only means that the consumer disconnected, which is how most watches end.
         let _ = watcher.run().await;
         drop(permit);
     });
     Ok(receiver)
 }
 
-pub(super) fn compacted(forgotten: Forgotten) -> Failure {
+pub(super) fn compacted(forgotten: HistoryTruncated) -> Failure {
     let message = format!(
         "{forgotten}: list the objects again (start_revision 0), or begin after revision {}",
         forgotten.oldest
@@ -192,11 +191,11 @@ pub(super) fn compacted(forgotten: Forgotten) -> Failure {
 
 impl Watcher {
     async fn run(mut self) -> Result<(), Gone> {
-        let mut told = Instant::now();
+        let mut last_sent = Instant::now();
         loop {
             let state = Arc::clone(&self.states.borrow_and_update());
             let batch = self.cursor.advance(&state);
-            // Sending may wait for ever.
+            // Release the state first, because sending may block indefinitely.
             drop(state);
             let batch = match batch {
                 Ok(batch) => batch,
@@ -206,44 +205,44 @@ impl Watcher {
                 for event in batch {
                     self.send(Ok(event)).await?;
                 }
-                told = Instant::now();
-                // It ends only between revisions, where the consumer can resume.
+                last_sent = Instant::now();
+                // End the watch only between revisions, where the consumer can resume.
                 if !self.cursor.is_between_revisions() {
                     continue;
                 }
                 self.states.mark_changed();
             }
-            match self.wait(self.progress.map(|every| told + every)).await {
-                Woken::Changed => {}
-                Woken::Gone => return Err(Gone),
-                Woken::Stopping => return self.end("sluiced is stopping").await,
-                Woken::Over => return self.end("this watch has lasted an hour").await,
-                Woken::Quiet => {
+            match self.wait(self.progress.map(|every| last_sent + every)).await {
+                WakeReason::Changed => {}
+                WakeReason::Gone => return Err(Gone),
+                WakeReason::Stopping => return self.end("sluiced is stopping").await,
+                WakeReason::Expired => return self.end("this watch has lasted an hour").await,
+                WakeReason::ProgressDue => {
                     let event = v1::WatchEvent { progress: true, ..event(self.cursor.revision()) };
                     self.send(Ok(event)).await?;
-                    told = Instant::now();
+                    last_sent = Instant::now();
                 }
             }
         }
     }
 
-    /// Tells the consumer to come back.
+    /// Ends the watch with an error that asks the consumer to reconnect.
     async fn end(&self, why: &str) -> Result<(), Gone> {
         let message = format!("{why}: watch again from the revision after the last event");
         self.send(Err(Failure::new(ErrorReason::Stopping, message).into())).await
     }
 
-    /// Until there is something to do.
-    async fn wait(&mut self, progress: Option<Instant>) -> Woken {
+    /// Waits for a state change, the progress deadline, or a reason to end the watch.
+    async fn wait(&mut self, progress: Option<Instant>) -> WakeReason {
         tokio::select! {
             biased;
-            () = self.events.closed() => Woken::Gone,
-            _ = self.stopping.wait_for(|stopping| *stopping) => Woken::Stopping,
-            () = until(self.ends) => Woken::Over,
+            () = self.events.closed() => WakeReason::Gone,
+            _ = self.stopping.wait_for(|stopping| *stopping) => WakeReason::Stopping,
+            () = until(self.ends) => WakeReason::Expired,
             changed = self.states.changed() => {
-                changed.map_or(Woken::Gone, |()| Woken::Changed)
+                changed.map_or(WakeReason::Gone, |()| WakeReason::Changed)
             }
-            () = until(progress) => Woken::Quiet,
+            () = until(progress) => WakeReason::ProgressDue,
         }
     }
 
@@ -268,14 +267,14 @@ mod tests {
     use crate::api::testing::FakeMember;
 
     #[tokio::test(start_paused = true)]
-    async fn a_remote_watch_ends_after_an_hour_and_a_local_one_does_not() {
+    async fn only_remote_watches_expire_after_an_hour() {
         let states = watch::Sender::new(Arc::<Replicated>::default());
         let stopping = watch::Sender::new(false);
-        let places = Arc::new(Semaphore::new(2));
+        let permits = Arc::new(Semaphore::new(2));
         let begin = |consumer| {
-            let wanted = Wanted::new(&v1::WatchRequest::default()).unwrap();
-            let place = Arc::clone(&places).try_acquire_owned().unwrap();
-            start(wanted, states.subscribe(), stopping.subscribe(), place, consumer).unwrap()
+            let params = WatchParams::new(&v1::WatchRequest::default()).unwrap();
+            let permit = Arc::clone(&permits).try_acquire_owned().unwrap();
+            start(params, states.subscribe(), stopping.subscribe(), permit, consumer).unwrap()
         };
         let (mut remote, mut local) =
             (begin(Consumer::Remote(ApiRole::Viewer)), begin(Consumer::Local));
@@ -290,11 +289,11 @@ mod tests {
         assert!(remote.recv().await.is_none());
         tokio::time::sleep(LASTS).await;
         assert!(local.try_recv().is_err(), "nothing happened, and it goes on");
-        assert_eq!(places.available_permits(), 1);
+        assert_eq!(permits.available_permits(), 1);
     }
 
     #[test]
-    fn viewers_that_use_up_their_watches_leave_those_of_everybody_else() {
+    fn exhausted_viewer_watch_quota_does_not_affect_other_roles() {
         let quotas = Quotas::new();
         let viewer = Consumer::Remote(ApiRole::Viewer);
         let mut open: Vec<_> = (0..WATCHES).map(|_| quotas.take(viewer).unwrap()).collect();
@@ -309,16 +308,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stalled_watch_keeps_no_old_state_alive() {
+    async fn stalled_watch_does_not_retain_old_state() {
         let member = FakeMember::new();
         let bridges = (0..1000).map(|at| format!("{{name: b{at}}}")).collect::<Vec<_>>().join(",");
         let site = bridge_model::site::parse("test", &format!("bridges: [{bridges}]")).unwrap();
         member.command(Action::Restore(Box::new(site)), Author::default(), None);
         let stopping = watch::Sender::new(false);
-        let wanted = Wanted::new(&v1::WatchRequest::default()).unwrap();
+        let params = WatchParams::new(&v1::WatchRequest::default()).unwrap();
         let permit = Quotas::new().take(Consumer::Local).unwrap();
         let mut events =
-            start(wanted, member.follow(), stopping.subscribe(), permit, Consumer::Local).unwrap();
+            start(params, member.follow(), stopping.subscribe(), permit, Consumer::Local).unwrap();
         events.recv().await.unwrap().unwrap();
         let old = Arc::downgrade(&member.state().topology);
 

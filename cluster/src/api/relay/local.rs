@@ -1,4 +1,4 @@
-//! The end of every relayed call: the gRPC services of this host, called without a connection.
+//! The receiving end of relayed calls: invokes this host's gRPC services without a connection.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use super::opaque::Opaque;
 use super::{methods, not_relayed, overloaded};
 use crate::host::{Answerer, Call, Options};
 
-/// How many calls of other members this host works on at once.
+/// Maximum number of calls from other members that this host serves concurrently.
 const ANSWERING: usize = 8;
 
-/// The services of this host. No relay stands before them, so a call cannot go round.
+/// The services of this host, without the relay in front of them, so that a call cannot loop.
 #[derive(Clone, Debug)]
 pub(super) struct Local {
     routes: Routes,
@@ -33,7 +33,7 @@ pub(super) struct Local {
 }
 
 impl Local {
-    /// Call it within the runtime of the API.
+    /// Must be called within the API's runtime.
     pub(super) fn new(routes: Routes, options: &Options) -> Self {
         Self {
             routes: routes.prepare(),
@@ -50,19 +50,19 @@ impl Local {
         roles::authorise(&call.method, &call.caller)?;
         let mut request = Request::new(call.request);
         request.extensions_mut().insert(call.caller);
-        // A router is always ready.
+        // There is no need to poll for readiness: an axum router is always ready.
         let mut client =
             Grpc::new(self.routes.clone()).max_decoding_message_size(LARGEST_ANSWER_BYTES);
         match client.unary(request, path, Opaque).await {
             Ok(response) => Ok(response.into_inner()),
             Err(status) if status.code() == Code::Unimplemented && status.details().is_empty() => {
-                Err(self.lacks(&call.method).into())
+                Err(self.unsupported(&call.method).into())
             }
             Err(status) => Err(status),
         }
     }
 
-    fn lacks(&self, method: &str) -> Failure {
+    fn unsupported(&self, method: &str) -> Failure {
         let Options { name, role, version, .. } = &*self.options;
         if *role == MemberRole::Witness {
             let message = format!(
@@ -75,9 +75,9 @@ impl Local {
         Failure::new(ErrorReason::UpgradeRequired, message).with("member", name)
     }
 
-    async fn answer_in_turn(self, call: Call) -> Result<Bytes, Status> {
+    async fn answer_with_slot(self, call: Call) -> Result<Bytes, Status> {
         let name = &self.options.name;
-        // Soon enough for the member that asked to hear why.
+        // Time out early enough for the calling member to receive the reason.
         let slot = timeout(RELAY_TIME / 2, self.slots.acquire()).await;
         let _slot = slot.ok().and_then(Result::ok).ok_or_else(|| overloaded(name))?;
         let response = self.call(call).await?;
@@ -97,12 +97,13 @@ impl Local {
 impl Answerer for Local {
     async fn answer(&self, call: Call) -> Result<Bytes, Status> {
         if !methods::is_relayed(&call.method) {
-            let is_known = roles::needed(&call.method).is_some();
-            let why = if is_known { not_relayed(&call.method) } else { self.lacks(&call.method) };
+            let is_known = roles::required_role(&call.method).is_some();
+            let why =
+                if is_known { not_relayed(&call.method) } else { self.unsupported(&call.method) };
             return Err(why.into());
         }
-        // The task keeps its slot until the work is done, even if the member that asked has given up.
-        let answer = self.runtime.spawn(self.clone().answer_in_turn(call)).await;
+        // The task keeps its slot until the work is done, even if the calling member has given up.
+        let answer = self.runtime.spawn(self.clone().answer_with_slot(call)).await;
         let stopping = format!("{} is stopping", self.options.name);
         answer.map_err(|_| Failure::new(ErrorReason::Stopping, stopping))?
     }

@@ -1,6 +1,6 @@
-//! Which methods can be addressed to another member.
+//! The list of methods that can be relayed to another member.
 
-/// A method belongs here if it is unary, changes nothing, and answers about the host that it runs on.
+/// The relayable methods. Each is unary, read-only, and reports on the host that it runs on.
 const METHODS: &[&str] = &[
     "/sluice.v1.GatewayCluster/GetCluster",
     "/sluice.v1.GatewayCredentials/GetCredentials",

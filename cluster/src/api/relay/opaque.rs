@@ -1,10 +1,9 @@
-//! A gRPC codec that leaves messages encoded: the relay carries every method without knowing one.
+//! A gRPC codec that leaves messages encoded, so that the relay can carry any method without knowing its types.
 
 use prost::bytes::{Buf as _, BufMut as _, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// The codec.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Opaque;
 

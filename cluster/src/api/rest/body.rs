@@ -1,4 +1,4 @@
-//! Bodies: proto3 JSON, in which a field that nobody knows is a mistake and not a wish of the future.
+//! Parses request bodies as proto3 JSON. Unknown fields are errors and are not ignored.
 
 mod canonical;
 mod screen;
@@ -15,16 +15,16 @@ use serde_json::Value;
 
 use self::canonical::Canonical;
 
-/// The most JSON objects in a body, each of which takes some 700 bytes of memory. A batch of 10,000 steps
-/// has about 50,000.
+/// Maximum number of JSON objects in a body. Each takes about 700 bytes of memory; a batch of 10,000 steps has about
+/// 50,000.
 const OBJECTS_MAX: usize = 400_000;
 
-/// The text of a body, in any Unicode encoding.
+/// Decodes a body in any Unicode encoding to text.
 pub(super) fn text(bytes: &[u8]) -> Result<String, BadField> {
     text::decode(bytes).map_err(|why| bad("body", &why))
 }
 
-/// The message in a body; nothing is a message without fields.
+/// Parses a body as a message. An empty body is a message with no fields set.
 pub(super) fn body<T: DeserializeOwned + Name>(bytes: &[u8]) -> Result<T, BadField> {
     let text = text(if bytes.is_empty() { b"{}" } else { bytes })?;
     let objects = screen::count_objects(&text).map_err(|why| bad("body", &why))?;
@@ -32,7 +32,8 @@ pub(super) fn body<T: DeserializeOwned + Name>(bytes: &[u8]) -> Result<T, BadFie
     message(written, objects, "body")
 }
 
-/// The message that is written as so many JSON `objects` in this `part` of a request.
+/// Converts JSON to a message. `objects` is the number of JSON objects in it, and `part` names the part of the request
+/// for errors.
 pub(super) fn message<T: DeserializeOwned + Name>(
     mut written: Value,
     objects: usize,
@@ -40,7 +41,7 @@ pub(super) fn message<T: DeserializeOwned + Name>(
 ) -> Result<T, BadField> {
     Canonical { objects }.message(&T::full_name(), &mut written, "")?;
     serde_json::from_value(written).map_err(|why| {
-        // The library repeats the value, whatever its length, before it says what it expected.
+        // The serde error quotes the whole value, however long, before it says what was expected.
         let why = why.to_string();
         let why = match why.rsplit_once(", expected ") {
             Some((found, expected)) => {
@@ -52,7 +53,7 @@ pub(super) fn message<T: DeserializeOwned + Name>(
     })
 }
 
-/// The refusal of `name`, with the one that was probably meant.
+/// Returns the error for the unknown `name`, suggesting the closest known one.
 pub(super) fn unknown<'k>(
     path: &str,
     name: &str,

@@ -1,4 +1,4 @@
-//! The OpenAPI 3.1 description of REST, made from the table of routes and the contract's descriptors.
+//! Generates the OpenAPI 3.1 description of the REST API from the route table and the protobuf descriptors.
 
 mod contract;
 
@@ -9,12 +9,12 @@ use serde_json::{Map, Value, json};
 
 use self::contract::{Contract, Method};
 use super::query::{self, HOST};
-use super::routes::{self, Input, Meaning, Route, Verb};
+use super::routes::{self, Input, Operation, Route, Verb};
 
 const ABOUT: &str = "The REST form of the gRPC package `sluice.v1`. Bodies are proto3 JSON, in which \
     64-bit numbers are strings. Requests also accept the spellings of the site file.";
 
-/// The description.
+/// Builds the OpenAPI document.
 pub(super) fn document() -> Value {
     let mut contract = Contract::new();
     let mut paths = json!({});
@@ -48,9 +48,9 @@ pub(super) fn document() -> Value {
 }
 
 fn operation(route: &Route, contract: &mut Contract) -> Value {
-    let mut operation = match route.meaning {
-        Meaning::Rpc(name, input) => rpc(route, name, input, contract),
-        Meaning::Health => {
+    let mut operation = match route.operation {
+        Operation::Rpc(name, input) => rpc(route, name, input, contract),
+        Operation::Health => {
             let text = json!({ "text/plain": { "schema": { "type": "string" } } });
             json!({
                 "operationId": "GetHealth",
@@ -61,7 +61,7 @@ fn operation(route: &Route, contract: &mut Contract) -> Value {
                 },
             })
         }
-        Meaning::Description => json!({
+        Operation::Description => json!({
             "operationId": "GetOpenApi",
             "summary": "This description.",
             "responses": { "200": answer("OpenAPI 3.1.", &json_of(&json!({ "type": "object" }))) },
@@ -74,7 +74,7 @@ fn operation(route: &Route, contract: &mut Contract) -> Value {
 fn rpc(route: &Route, name: &str, input: Input, contract: &mut Contract) -> Value {
     let (service, id) = name.split_once('/').unwrap_or_default();
     let method = contract.method(name);
-    let role = roles::needed(&routes::grpc_path(name)).map(|role| role.to_string());
+    let role = roles::required_role(&routes::grpc_path(name)).map(|role| role.to_string());
     let summary = method.comment.split("\n\n").next().unwrap_or_default().replace('\n', " ");
     let success = success(&method, contract);
     let mut operation = json!({
@@ -146,7 +146,7 @@ fn parameters(route: &Route, input: Input, method: &Method, contract: &mut Contr
     let in_query = fields.iter().filter(|field| !elsewhere.contains(&field.name.as_str()));
     for outer in in_query {
         let message = outer.message.as_ref().unwrap_or(&method.request);
-        for field in query::spread(outer) {
+        for field in query::flatten_field(outer) {
             let mut schema = contract.field(message, &field.name);
             match (route.path, field.name.as_str()) {
                 ("/v1:watch", "kinds") => schema["items"] = collection.clone(),
@@ -161,12 +161,12 @@ fn parameters(route: &Route, input: Input, method: &Method, contract: &mut Contr
     all
 }
 
-fn parameter(place: &str, name: &str, mut schema: Value) -> Value {
+fn parameter(location: &str, name: &str, mut schema: Value) -> Value {
     let mut parameter = Map::new();
     parameter.extend(schema.as_object_mut().and_then(|schema| schema.remove_entry("description")));
     parameter.insert("name".to_owned(), name.into());
-    parameter.insert("in".to_owned(), place.into());
-    parameter.insert("required".to_owned(), (place == "path").into());
+    parameter.insert("in".to_owned(), location.into());
+    parameter.insert("required".to_owned(), (location == "path").into());
     parameter.insert("schema".to_owned(), schema);
     parameter.into()
 }
@@ -183,7 +183,7 @@ fn error_reference() -> Value {
     json!({ "$ref": "#/components/schemas/Error" })
 }
 
-/// What [`cluster_security::json::error_body`] writes.
+/// Returns the schema of the body that [`cluster_security::json::error_body`] writes.
 fn error_schema() -> Value {
     let text = json!({ "type": "string" });
     let violation =

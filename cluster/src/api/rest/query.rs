@@ -1,4 +1,4 @@
-//! Queries: each name at most once, except lists, and none that is not known.
+//! Parses query strings. Unknown parameters are refused, and only list parameters may repeat.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,12 +19,12 @@ use super::body::{self, unknown};
 /// The parameter that names the member whose state is read.
 pub(super) const HOST: &str = "host";
 
-/// The parameters that stand for a field of a request: itself or, if it is a message such as a filter, its fields.
-pub(super) fn spread(field: &'static Field) -> &'static [Field] {
+/// Returns the query parameters for a request field: the field itself or, for a message such as a filter, its fields.
+pub(super) fn flatten_field(field: &'static Field) -> &'static [Field] {
     field.message.as_deref().map_or(std::slice::from_ref(field), messages::fields)
 }
 
-/// The query of a request. What is asked for is noted, so that [`Query::end`] knows what nobody asks for.
+/// The query of a request. Records which parameters were read, so that [`Query::end`] can refuse the others.
 #[derive(Debug)]
 pub(super) struct Query {
     given: BTreeMap<String, Vec<String>>,
@@ -33,7 +33,7 @@ pub(super) struct Query {
 }
 
 impl Query {
-    /// The query of a request.
+    /// Parses the query string of a request.
     pub(super) fn new(parts: &Parts) -> Result<Self, BadField> {
         let pairs = Pairs::<Vec<(String, String)>>::try_from_uri(&parts.uri);
         let Pairs(pairs) = pairs.map_err(|why| bad("query", &why))?;
@@ -44,7 +44,7 @@ impl Query {
         Ok(Self { given, known: RefCell::default(), lists: RefCell::default() })
     }
 
-    /// Every value of a list; each may hold several with commas between them.
+    /// Returns all values of a list parameter. Each occurrence may hold several, separated by commas.
     pub(super) fn texts(&self, name: &'static str) -> Vec<String> {
         self.known.borrow_mut().insert(name);
         self.lists.borrow_mut().insert(name);
@@ -52,13 +52,13 @@ impl Query {
         given.flat_map(|text| text.split(',')).map(str::to_owned).collect()
     }
 
-    /// A text; empty if it is not given.
+    /// Returns a string parameter, or an empty string if it is absent.
     pub(super) fn text(&self, name: &'static str) -> String {
         self.known.borrow_mut().insert(name);
         self.given.get(name).and_then(|texts| texts.last()).cloned().unwrap_or_default()
     }
 
-    /// A flag; a name without value sets it.
+    /// Returns a boolean parameter. A name without a value means true.
     pub(super) fn flag(&self, name: &'static str) -> Result<bool, BadField> {
         match self.text(name).as_str() {
             "" => Ok(self.given.contains_key(name)),
@@ -67,7 +67,7 @@ impl Query {
         }
     }
 
-    /// A number; 0 if it is not given.
+    /// Returns a numeric parameter, or 0 if it is absent.
     pub(super) fn number<T: std::str::FromStr + Default>(
         &self,
         name: &'static str,
@@ -79,7 +79,7 @@ impl Query {
         text.parse().map_err(|_| bad(name, &format!("{} is not a valid number", Quoted(&text))))
     }
 
-    /// A duration such as `90s` or `5m`.
+    /// Returns a duration parameter, such as `90s` or `5m`.
     pub(super) fn duration(
         &self,
         name: &'static str,
@@ -92,11 +92,11 @@ impl Query {
         Ok(Some(read.into()))
     }
 
-    /// A request whose fields are all in the query, spelt as a body may spell them.
+    /// Builds a request message from the query. Values may use the same notations as in a body.
     pub(super) fn message<T: DeserializeOwned + Name>(&self) -> Result<T, BadField> {
         let mut written = json!({});
         for outer in messages::fields(&T::full_name()) {
-            for field in spread(outer) {
+            for field in flatten_field(outer) {
                 let Some(value) = self.value(field)? else { continue };
                 let parent =
                     if outer.message.is_some() { &mut written[&outer.json] } else { &mut written };
@@ -106,7 +106,7 @@ impl Query {
         body::message(written, 1, "query")
     }
 
-    /// The value of a field. One that is empty counts as not given, unless it is a flag.
+    /// Returns the value of a field. An empty value counts as absent, except for a flag.
     fn value(&self, field: &'static Field) -> Result<Option<Value>, BadField> {
         let name = field.json.as_str();
         let text = self.text(name);
@@ -117,7 +117,8 @@ impl Query {
         } else if field.is_list {
             Some(self.texts(name).into())
         } else if field.field_type == FieldType::Other {
-            // A query has no bytes or floats, so this is a time. The library's refusal would not name it.
+            // A query has no bytes or floats, so this is a timestamp. Check it here, because the serde error would not
+            // name the parameter.
             let why = format!("{} is not a time such as 2026-01-31T23:59:00Z", Quoted(&text));
             let time = Value::from(text);
             pbjson_types::Timestamp::deserialize(&time).map_err(|_| bad(name, &why))?;
@@ -127,7 +128,7 @@ impl Query {
         })
     }
 
-    /// Refuses what nobody asked for: a misspelt `validateOnly` must not change anything.
+    /// Refuses parameters that were never read, so that a request with a misspelt `validateOnly` changes nothing.
     pub(super) fn end(&self) -> Result<(), BadField> {
         let known = self.known.borrow();
         for (name, values) in &self.given {

@@ -1,4 +1,4 @@
-//! Every route of REST, once: the router and the OpenAPI description are both made from this table.
+//! The table of all REST routes, from which both the router and the OpenAPI description are built.
 
 use axum::extract::State;
 use axum::handler::Handler;
@@ -14,9 +14,9 @@ use super::Services;
 /// An HTTP method on a path.
 pub(super) struct Route {
     pub(super) verb: Verb,
-    /// As axum writes it.
+    /// The path in axum's syntax.
     pub(super) path: &'static str,
-    pub(super) meaning: Meaning,
+    pub(super) operation: Operation,
     pub(super) handler: MethodRouter<Services>,
 }
 
@@ -28,40 +28,40 @@ pub(super) enum Verb {
     Delete,
 }
 
-/// What a route stands for.
+/// The operation behind a route.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Meaning {
+pub(super) enum Operation {
     /// A method of package `sluice.v1`, as `Service/Method`.
     Rpc(&'static str, Input),
     Health,
     Description,
 }
 
-/// Where the fields of a method's request are, apart from those in the path.
+/// The location of a request's fields, apart from those in the path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Input {
-    /// In the query.
+    /// All fields are query parameters.
     Query,
-    /// In the query, with `host` for the member that is to answer.
+    /// All fields are query parameters, and `host` selects the member that responds.
     HostQuery,
-    /// In the body.
+    /// All fields are in the JSON body.
     Body,
-    /// In the body; or `document` is the body, as YAML, and the others are in the query.
+    /// All fields are in the JSON body, or the body is the YAML `document` and the other fields are query parameters.
     Document,
-    /// `resource` is the body, and the others are in the query.
+    /// The body is the `resource` field, and the other fields are query parameters.
     Resource,
 }
 
-/// The routes.
+/// Returns all REST routes.
 pub(super) fn all() -> Vec<Route> {
     use Input::{Body, Document, Query, Resource};
-    use Meaning::Rpc;
+    use Operation::Rpc;
     use Verb::{Delete, Get, Patch, Post};
     const COLLECTION: &str = "/v1/{collection}";
     const OBJECT: &str = "/v1/{collection}/{*id}";
     let mut routes = vec![
-        route(Get, "/healthz", Meaning::Health, super::healthz),
-        route(Get, "/openapi.json", Meaning::Description, super::description),
+        route(Get, "/healthz", Operation::Health, super::healthz),
+        route(Get, "/openapi.json", Operation::Description, super::description),
         route(Post, "/v1:apply", Rpc("GatewayConfig/Apply", Document), super::apply),
         route(Post, "/v1:reload", Rpc("GatewayConfig/Reload", Body), super::reload),
         route(Post, "/v1:batchChange", Rpc("GatewayConfig/BatchChange", Body), super::batch),
@@ -81,7 +81,8 @@ pub(super) fn all() -> Vec<Route> {
     routes
 }
 
-/// The routes that read the state of one host. No path may be that of a collection, such as `tunnels`.
+/// Returns the routes that read the state of one host. Their paths must not collide with a collection, such as
+/// `tunnels`.
 fn host_state() -> Vec<Route> {
     macro_rules! reads {
         ($($path:literal => $method:literal ($request:ident) -> $answer:ident;)*) => {
@@ -110,7 +111,7 @@ fn host_state() -> Vec<Route> {
 fn route<T: 'static>(
     verb: Verb,
     path: &'static str,
-    meaning: Meaning,
+    operation: Operation,
     handler: impl Handler<T, Services>,
 ) -> Route {
     let filter = match verb {
@@ -119,7 +120,7 @@ fn route<T: 'static>(
         Verb::Patch => MethodFilter::PATCH,
         Verb::Delete => MethodFilter::DELETE,
     };
-    Route { verb, path, meaning, handler: on(filter, handler) }
+    Route { verb, path, operation, handler: on(filter, handler) }
 }
 
 fn read<Q, A>(path: &'static str, method: &'static str) -> Route
@@ -130,7 +131,7 @@ where
     let handler = move |State(services): State<Services>, parts: Parts| {
         super::host_state::<Q, A>(services, method, parts)
     };
-    route(Verb::Get, path, Meaning::Rpc(method, Input::HostQuery), handler)
+    route(Verb::Get, path, Operation::Rpc(method, Input::HostQuery), handler)
 }
 
 /// The gRPC path of a method that the table names.

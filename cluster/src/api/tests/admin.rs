@@ -1,9 +1,9 @@
-//! The cluster, and what every server has.
+//! Tests of the cluster service, health checks and reflection.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Arbiters, Assignment, Assignments, Generation, Line, Table};
+use bridge_model::assignment::{Arbiters, Assignment, Assignments, DfPair, DfTable, Generation};
 use bridge_model::replicated::{MemberRole, Members, NodeId};
 use bridge_model::types::VlanId;
 use failover::member::Failed;
@@ -14,10 +14,10 @@ use tonic_reflection::pb::{v1 as reflection, v1alpha};
 
 use super::super::Backend as _;
 use super::super::testing::{document, failure, member, name, serve};
-use crate::host::{Heard, Report};
+use crate::host::{ReceivedReport, Report};
 
 #[tokio::test]
-async fn the_cluster_says_who_is_there_and_what_is_missing() {
+async fn get_cluster_reports_members_and_unreachable_ones() {
     let served = serve().await;
     let mut cluster = served.cluster.clone();
     let mut ask =
@@ -37,7 +37,7 @@ async fn the_cluster_says_who_is_there_and_what_is_missing() {
     assert_eq!(silent.health(), Health::Degraded);
     assert!(silent.notes[0].contains("gw-b (gw-b:7000) cannot be reached"), "{:?}", silent.notes);
     let report = Report { version: "0.2.0".to_owned(), ..Report::default() };
-    let heard = Heard { report, age: Duration::from_millis(300) };
+    let heard = ReceivedReport { report, age: Duration::from_millis(300) };
     served.member.reports.lock().insert(name("gw-b"), heard);
     let both = ask().await;
     assert_eq!(both.health(), Health::Ok);
@@ -51,7 +51,7 @@ async fn the_cluster_says_who_is_there_and_what_is_missing() {
 }
 
 #[tokio::test]
-async fn the_errors_of_members_are_named_and_lost_tunnels_degrade_the_cluster() {
+async fn member_errors_are_listed_and_lost_tunnels_degrade_health() {
     use v1::condition::Severity;
     use v1::status::Health::{Degraded, Failed, Unspecified};
 
@@ -81,20 +81,24 @@ async fn the_errors_of_members_are_named_and_lost_tunnels_degrade_the_cluster() 
         (None, error, 60, Unspecified, Some("gw-b (gw-b:7000) cannot be reached")),
     ] {
         *served.member.report.lock() = report(own);
-        let heard = Heard { report: report(other), age: Duration::from_secs(age) };
+        let heard = ReceivedReport { report: report(other), age: Duration::from_secs(age) };
         served.member.reports.lock().insert(name("gw-b"), heard);
 
         let seen = served.cluster.clone().get_cluster(v1::GetClusterRequest {}).await.unwrap();
 
         let seen = seen.into_inner();
         assert_eq!(seen.members[1].health(), of_other);
-        // Scripts wait for OK during an upgrade, and one unplugged port must not hold them up.
+        // Scripts wait for OK during an upgrade, so one unplugged port must not degrade the cluster's health.
         assert_eq!(seen.health() == Health::Ok, age == 0, "{:?}", seen.notes);
         assert!(note.is_none_or(|note| seen.notes[0].starts_with(note)), "{:?}", seen.notes);
     }
 
     let report = Report { has_lost_tunnels: true, ..report(error) };
-    served.member.reports.lock().insert(name("gw-b"), Heard { report, age: Duration::ZERO });
+    served
+        .member
+        .reports
+        .lock()
+        .insert(name("gw-b"), ReceivedReport { report, age: Duration::ZERO });
     let seen = served.cluster.clone().get_cluster(v1::GetClusterRequest {}).await.unwrap();
     let seen = seen.into_inner();
     assert_eq!(seen.health(), Health::Degraded);
@@ -102,7 +106,7 @@ async fn the_errors_of_members_are_named_and_lost_tunnels_degrade_the_cluster() 
 }
 
 #[tokio::test]
-async fn without_a_majority_nobody_is_told_to_remove_a_member() {
+async fn status_without_a_majority_does_not_suggest_removing_a_member() {
     let served = serve().await;
     served.member.replace(|state| {
         let names = [(1, "gw-a"), (2, "gw-b"), (3, "gw-c")];
@@ -143,9 +147,9 @@ async fn a_snapshot_restores_the_site_and_a_damaged_one_is_refused() {
     let planned = cluster.restore(tokio_stream::iter(checked)).await.unwrap().into_inner();
     assert_eq!(planned.differences, 4001);
     let mut damaged = pieces.clone();
-    let mut octets = damaged[0].data.to_vec();
-    octets[100] ^= 1;
-    damaged[0].data = octets.into();
+    let mut bytes = damaged[0].data.to_vec();
+    bytes[100] ^= 1;
+    damaged[0].data = bytes.into();
     let truncated = pieces[..pieces.len() - 1].to_vec();
     for broken in [damaged, truncated, Vec::new()] {
         let refused = cluster.restore(tokio_stream::iter(broken)).await.unwrap_err();
@@ -185,30 +189,30 @@ trunks:
 vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web}]
 ";
 
-/// The rights after gw-a has given up the VID, or before.
-fn rights(epoch: u64, designated: u64, backup: Option<u64>) -> Arc<Assignments> {
-    let line = Line { designated: NodeId(designated), backup: backup.map(NodeId) };
-    let table = Table::new([(VlanId::new(10).unwrap(), line)]).unwrap();
-    let guards = Arbiters::new([1, 2, 3].map(NodeId)).unwrap();
+/// Builds the assignments for VID 10 with the given DF and backup.
+fn df_assignments(generation: u64, designated: u64, backup: Option<u64>) -> Arc<Assignments> {
+    let line = DfPair { designated: NodeId(designated), backup: backup.map(NodeId) };
+    let table = DfTable::new([(VlanId::new(10).unwrap(), line)]).unwrap();
+    let arbiters = Arbiters::new([1, 2, 3].map(NodeId)).unwrap();
     let segments = [("gw".parse().unwrap(), table)].into();
-    let term = Assignment {
-        generation: Generation(epoch),
-        arbiters: guards,
+    let assignment = Assignment {
+        generation: Generation(generation),
+        arbiters,
         segments,
         ..Assignment::default()
     };
-    Arc::new(Assignments::new(term, None))
+    Arc::new(Assignments::new(assignment, None))
 }
 
 #[tokio::test]
-async fn a_host_is_drained_only_if_another_one_could_forward_in_its_place() {
+async fn drain_requires_another_host_that_can_forward() {
     let served = serve().await;
     served.apply(document(SHARED)).await.unwrap();
     served.member.replace(|state| {
         let members = state.members.iter().cloned();
         let second = member(2, "gw-b", MemberRole::Gateway);
         state.members = Members::new(members.chain([second]), []);
-        state.assignments = Some(rights(1, 1, None));
+        state.assignments = Some(df_assignments(1, 1, None));
     });
     let mut cluster = served.cluster.clone();
     let request = || v1::DrainHostRequest { name: "gw-a".to_owned(), force: false };
@@ -218,17 +222,21 @@ async fn a_host_is_drained_only_if_another_one_could_forward_in_its_place() {
     assert!(refused.message.contains("no host would forward VLAN 10 of gw"), "{refused}");
     assert!(served.member.state().drained.is_empty());
 
-    let heard = Heard { report: Report::default(), age: Duration::from_millis(300) };
+    let heard = ReceivedReport { report: Report::default(), age: Duration::from_millis(300) };
     served.member.reports.lock().insert(name("gw-b"), heard);
     let refused = failure(cluster.drain_host(request()).await.unwrap_err());
     assert!(refused.message.contains("no other host is ready to forward VLAN 10"), "{refused}");
     assert!(served.member.state().drained.is_empty());
 
-    served.member.replace(|state| state.assignments = Some(rights(2, 1, Some(2))));
+    served.member.replace(|state| state.assignments = Some(df_assignments(2, 1, Some(2))));
     let hear_refusal = |runs_all_vlans| {
         let refused = Some((served.member.state().revision, "too many bridges".to_owned()));
         let report = Report { refused, runs_all_vlans, ..Report::default() };
-        served.member.reports.lock().insert(name("gw-b"), Heard { report, age: Duration::ZERO });
+        served
+            .member
+            .reports
+            .lock()
+            .insert(name("gw-b"), ReceivedReport { report, age: Duration::ZERO });
     };
     hear_refusal(false);
     let refused = failure(cluster.drain_host(request()).await.unwrap_err());
@@ -237,8 +245,8 @@ async fn a_host_is_drained_only_if_another_one_could_forward_in_its_place() {
     hear_refusal(true);
     let (drained, ()) = tokio::join!(cluster.drain_host(request()), async {
         served.member.follow().wait_for(|state| !state.drained.is_empty()).await.unwrap();
-        served.member.replace(|state| state.assignments = Some(rights(3, 2, None)));
-        // What it has said before it knew does not count.
+        served.member.replace(|state| state.assignments = Some(df_assignments(3, 2, None)));
+        // The drain counts only reports sent after the host applied the drain command.
         served.member.report.lock().applied = served.member.status().applied_index;
     });
     let drained = drained.unwrap().into_inner();
@@ -256,7 +264,7 @@ async fn a_host_is_drained_only_if_another_one_could_forward_in_its_place() {
 }
 
 #[tokio::test]
-async fn a_host_is_not_drained_while_the_assignment_still_names_one_that_has_failed() {
+async fn drain_is_refused_while_the_assignment_names_a_failed_host() {
     let no_trunk = Failed { trunks: [(NodeId(2), 0)].into(), ..Failed::default() };
     let fenced = Failed { members: [NodeId(2)].into(), ..Failed::default() };
     let refusal = async |assignments, failed| {
@@ -268,7 +276,7 @@ async fn a_host_is_not_drained_while_the_assignment_still_names_one_that_has_fai
                 Members::new(members.chain([member(2, "gw-b", MemberRole::Gateway)]), []);
             state.assignments = Some(assignments);
         });
-        let heard = Heard { report: Report::default(), age: Duration::ZERO };
+        let heard = ReceivedReport { report: Report::default(), age: Duration::ZERO };
         served.member.reports.lock().insert(name("gw-b"), heard);
         served.member.report.lock().failed = (Generation(1), failed);
         let request = v1::DrainHostRequest { name: "gw-a".to_owned(), force: false };
@@ -276,8 +284,8 @@ async fn a_host_is_not_drained_while_the_assignment_still_names_one_that_has_fai
     };
 
     let (took_over, lost_backup) = tokio::join!(
-        refusal(rights(1, 2, Some(1)), no_trunk),
-        refusal(rights(1, 1, Some(2)), fenced)
+        refusal(df_assignments(1, 2, Some(1)), no_trunk),
+        refusal(df_assignments(1, 1, Some(2)), fenced)
     );
 
     for message in [took_over, lost_backup] {
@@ -286,7 +294,7 @@ async fn a_host_is_not_drained_while_the_assignment_still_names_one_that_has_fai
 }
 
 #[tokio::test]
-async fn health_and_both_versions_of_reflection_answer() {
+async fn grpc_health_and_both_reflection_versions_respond() {
     let served = serve().await;
     let mut health = tonic_health::pb::health_client::HealthClient::new(served.channel.clone());
     let service = "sluice.v1.GatewayCluster".to_owned();

@@ -1,4 +1,4 @@
-//! Site documents, trials, history.
+//! Tests of site documents, commit-confirmed changes and the history.
 
 use std::time::Duration;
 
@@ -9,25 +9,25 @@ use proto::v1::revision_record::Cause;
 use proto::v1::{self, ErrorReason};
 
 use super::super::Backend as _;
-use super::super::testing::{Served, document, failure, serve};
+use super::super::testing::{TestServer, document, failure, serve};
 
 const WEB: &str = "bridges:\n  - name: web\n";
 const MAIL: &str = "bridges:\n  - name: mail\n";
 
-async fn bridges(served: &Served) -> Vec<String> {
+async fn bridges(served: &TestServer) -> Vec<String> {
     let kind = v1::ResourceKind::Bridge.into();
     let request = v1::ListResourcesRequest { kind, ..Default::default() };
     let listed = served.config.clone().list_resources(request).await.unwrap().into_inner();
     listed.resources.into_iter().map(|resource| resource.name).collect()
 }
 
-fn on_trial(text: &str, seconds: i64) -> v1::ApplyRequest {
+fn with_confirm_timeout(text: &str, seconds: i64) -> v1::ApplyRequest {
     let confirm_timeout = Some(pbjson_types::Duration { seconds, nanos: 0 });
     v1::ApplyRequest { confirm_timeout, ..document(text) }
 }
 
 #[tokio::test]
-async fn a_document_adds_a_pruned_one_removes_and_one_that_changes_nothing_makes_no_revision() {
+async fn apply_adds_prune_removes_and_no_op_creates_no_revision() {
     let served = serve().await;
 
     let first = served.apply(document(WEB)).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_document_adds_a_pruned_one_removes_and_one_that_changes_nothing_makes
 }
 
 #[tokio::test]
-async fn what_is_only_validated_changes_nothing_and_says_what_it_would() {
+async fn validate_only_reports_differences_without_applying_them() {
     let served = serve().await;
 
     let answer =
@@ -58,7 +58,7 @@ async fn what_is_only_validated_changes_nothing_and_says_what_it_would() {
 }
 
 #[tokio::test]
-async fn a_document_with_a_mistake_is_refused_with_its_place() {
+async fn invalid_document_is_refused_with_file_and_line() {
     let served = serve().await;
     let text = "bridges:\n  - name: web\n    colour: red\n";
     let source_name = "web.yaml".to_owned();
@@ -72,7 +72,7 @@ async fn a_document_with_a_mistake_is_refused_with_its_place() {
 }
 
 #[tokio::test]
-async fn a_repeated_request_gets_the_first_answer_even_when_the_site_has_gone_on() {
+async fn retried_request_gets_its_original_response_after_later_changes() {
     let served = serve().await;
     let request_id = "r1".to_owned();
     let request = v1::ApplyRequest { request_id, ..document(WEB) };
@@ -90,7 +90,7 @@ async fn a_repeated_request_gets_the_first_answer_even_when_the_site_has_gone_on
 }
 
 #[tokio::test]
-async fn what_a_request_expects_and_its_sizes_are_checked() {
+async fn apply_checks_preconditions_and_field_ranges() {
     let served = serve().await;
     served.apply(document(WEB)).await.unwrap();
     let check = async |request, reason, field: &str| {
@@ -106,9 +106,10 @@ async fn what_a_request_expects_and_its_sizes_are_checked() {
     let request_id = "x".repeat(65);
     let request = v1::ApplyRequest { request_id, ..document(MAIL) };
     check(request, ErrorReason::FieldInvalid, "request_id").await;
-    check(on_trial(MAIL, 0), ErrorReason::FieldInvalid, "confirm_timeout").await;
-    check(on_trial(MAIL, 24 * 3600 + 1), ErrorReason::FieldInvalid, "confirm_timeout").await;
-    check(on_trial(MAIL, -5), ErrorReason::FieldInvalid, "confirm_timeout").await;
+    check(with_confirm_timeout(MAIL, 0), ErrorReason::FieldInvalid, "confirm_timeout").await;
+    check(with_confirm_timeout(MAIL, 24 * 3600 + 1), ErrorReason::FieldInvalid, "confirm_timeout")
+        .await;
+    check(with_confirm_timeout(MAIL, -5), ErrorReason::FieldInvalid, "confirm_timeout").await;
     let lag = "hosts: [{name: gw-a}]\nlags:\n  - name: l0\n    members: [{host: gw-a, interface: eth1}]\n";
     check(document(lag), ErrorReason::NotInThisRelease, "").await;
     *served.host.edited.lock() = true;
@@ -120,16 +121,16 @@ async fn what_a_request_expects_and_its_sizes_are_checked() {
 }
 
 #[tokio::test]
-async fn a_trial_that_nobody_confirms_is_undone_and_blocks_other_changes_until_then() {
+async fn unconfirmed_change_blocks_others_until_it_is_rolled_back() {
     let served = serve().await;
     served.apply(document(WEB)).await.unwrap();
-    let tried = served.apply(on_trial(MAIL, 60)).await.unwrap();
+    let tried = served.apply(with_confirm_timeout(MAIL, 60)).await.unwrap();
     assert_eq!(tried.confirm_deadline.as_ref().unwrap().seconds, 1060);
     let pending = served.apply(document("bridges:\n  - name: db\n")).await.unwrap_err();
     assert_eq!(pending.reason, ErrorReason::TrialPending);
     assert_eq!(pending.metadata["revision"], tried.revision.to_string());
 
-    served.member.pass(Duration::from_secs(60));
+    served.member.advance_time(Duration::from_secs(60));
     let revert = Action::Revert { revision: Revision(tried.revision), expired: true };
     let (_, answer) = served.member.command(revert, Author::default(), None);
 
@@ -144,14 +145,14 @@ async fn a_trial_that_nobody_confirms_is_undone_and_blocks_other_changes_until_t
 }
 
 #[tokio::test]
-async fn a_trial_can_be_confirmed_and_undone_by_request() {
+async fn pending_change_can_be_confirmed_or_rolled_back() {
     let served = serve().await;
     let mut config = served.config.clone();
-    let tried = served.apply(on_trial(WEB, 60)).await.unwrap();
+    let tried = served.apply(with_confirm_timeout(WEB, 60)).await.unwrap();
     let confirmed = config.confirm(v1::ConfirmRequest { revision: 0 }).await.unwrap().into_inner();
     assert_eq!(confirmed.revision, tried.revision);
 
-    served.apply(on_trial(MAIL, 60)).await.unwrap();
+    served.apply(with_confirm_timeout(MAIL, 60)).await.unwrap();
     let preview = v1::RollbackRequest { validate_only: true, ..Default::default() };
     let planned = config.rollback(preview).await.unwrap().into_inner();
     assert_eq!(planned.differences[0].text, "- bridges/mail");
@@ -165,7 +166,7 @@ async fn a_trial_can_be_confirmed_and_undone_by_request() {
 }
 
 #[tokio::test]
-async fn the_site_can_go_back_to_a_revision_and_the_history_says_who_did_what() {
+async fn rollback_restores_a_revision_and_history_records_author_and_cause() {
     let served = serve().await;
     let mut config = served.config.clone();
     let first = served.apply(document(WEB)).await.unwrap();
@@ -198,7 +199,7 @@ async fn the_site_can_go_back_to_a_revision_and_the_history_says_who_did_what() 
 }
 
 #[tokio::test]
-async fn the_site_file_is_loaded_unless_it_would_undo_what_others_changed() {
+async fn reload_refuses_a_site_file_that_would_undo_later_changes() {
     let served = serve().await;
     let mut config = served.config.clone();
     let missing = config.reload(v1::ReloadRequest::default()).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Requests past a limit, and answers that would be too long.
+//! Tests of oversized requests and responses.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use proto::v1::{self, ErrorReason};
 use tonic::{Code, Request};
 
 use super::super::Backend as _;
-use super::super::testing::{Served, document, failure, name, serve};
+use super::super::testing::{TestServer, document, failure, name, serve};
 
 /// A receive limit that a thousand objects exceed.
 const SMALL: usize = 16 << 10;
@@ -30,8 +30,8 @@ fn bridges(count: usize) -> Topology {
     Topology { bridges, ..Topology::default() }
 }
 
-/// Makes a site without the checks before a proposal, as an earlier release did.
-fn store(served: &Served, site: Topology) -> u64 {
+/// Stores a site directly, bypassing the checks before a proposal, as if an older release had stored it.
+fn store(served: &TestServer, site: Topology) -> u64 {
     served.member.command(Action::Restore(Box::new(site)), Author::default(), None).0
 }
 
@@ -44,7 +44,7 @@ fn links(count: usize) -> String {
 }
 
 #[tokio::test]
-async fn a_stock_client_receives_the_answers_about_a_large_site() {
+async fn responses_for_a_large_site_fit_the_default_grpc_size_limit() {
     let served = serve().await;
     let mut client = served.config.clone();
     let first = store(&served, bridges(1));
@@ -68,7 +68,7 @@ async fn a_stock_client_receives_the_answers_about_a_large_site() {
 }
 
 #[tokio::test]
-async fn differences_that_do_not_fit_are_counted_and_come_in_pages() {
+async fn omitted_differences_are_counted_and_can_be_paged() {
     let served = serve().await;
     let mut client = served.config.clone().max_decoding_message_size(SMALL);
     let request = document(&site::to_yaml(&bridges(1000)));
@@ -97,7 +97,7 @@ async fn differences_that_do_not_fit_are_counted_and_come_in_pages() {
 }
 
 #[tokio::test]
-async fn a_page_of_objects_ends_where_the_answer_is_full() {
+async fn list_page_ends_at_the_response_size_limit() {
     let served = serve().await;
     let mut client = served.config.clone().max_decoding_message_size(SMALL);
     store(&served, bridges(1000));
@@ -118,7 +118,7 @@ async fn a_page_of_objects_ends_where_the_answer_is_full() {
 }
 
 #[tokio::test]
-async fn a_limit_refuses_growth_before_the_proposal_and_lets_a_stored_site_shrink() {
+async fn capacity_limit_refuses_growth_but_lets_an_oversized_site_shrink() {
     let served = serve().await;
     let prune = |count| v1::ApplyRequest { prune: true, ..document(&links(count)) };
     served.apply(prune(126)).await.unwrap();
@@ -139,7 +139,7 @@ async fn a_limit_refuses_growth_before_the_proposal_and_lets_a_stored_site_shrin
 }
 
 #[tokio::test]
-async fn a_request_that_is_too_large_is_refused_with_the_limit() {
+async fn oversized_request_error_states_the_limit() {
     let served = serve().await;
     let mut client = served.config.clone();
     let says = |message: &str, limit: usize| {

@@ -1,4 +1,4 @@
-//! Holds the figures of docs/ops/limits.md to the constants that enforce them.
+//! Checks the figures in docs/ops/limits.md against the constants that enforce them.
 
 use bridge_model::compile::Numbering;
 use bridge_model::lacp::MAX_NODE;
@@ -6,11 +6,11 @@ use bridge_model::preflight::capacity::{
     COUNT_LIMITS, DOCUMENT_BYTES, DOCUMENT_VALUES, OBJECT_BYTES,
 };
 use bridge_model::topology::{Route, Seed, Topology};
-use bridge_model::types::{MemberId, Name, SegmentId};
+use bridge_model::types::{BridgePortId, Name, SegmentId};
 use cluster_raft::transport::{ENTRY_BYTES, MESSAGE_OCTETS};
 use proto::{failure, field, limits};
 
-/// The beginning of a row, and the file and name of a constant that its module does not export.
+/// For each private constant: the start of its table row, its source file and its name.
 const PRIVATE: &[[&str; 3]] = &[
     ["nesting of a site", "bridge-model/src/site/node/builder.rs", "DEPTH_MAX"],
     ["nesting of a site", "cluster/src/api/rest/body/screen.rs", "DEPTH_MAX"],
@@ -80,7 +80,8 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-/// The value of a constant that is a number, a product or a shift, or that many seconds.
+/// Reads a constant's value from its source file. Supports a number, a product or a shift, also inside
+/// `Duration::from_secs`.
 fn constant(path: &str, name: &str) -> usize {
     let source = read(path);
     let found = source.split_once(&format!("const {name}:"));
@@ -115,7 +116,7 @@ fn figures(page: &str, row: &str) -> Vec<usize> {
 }
 
 #[test]
-fn the_page_of_limits_has_the_figures_of_the_code() {
+fn documented_limits_match_the_constants() {
     let public = [
         ("site document", DOCUMENT_BYTES),
         ("the site as", DOCUMENT_BYTES),
@@ -132,7 +133,7 @@ fn the_page_of_limits_has_the_figures_of_the_code() {
         ("next hops", Route::MAX_NEXT_HOPS),
         ("transparent bridges", Numbering::TRANSPARENT_BRIDGES_MAX.into()),
         ("bridges and transit", Numbering::BRIDGES_MAX.into()),
-        ("ports, VLAN links and", MemberId::MAX.0.into()),
+        ("ports, VLAN links and", BridgePortId::MAX.0.into()),
         ("Apply request", limits::APPLY_REQUEST_BYTES),
         ("any other request", limits::REQUEST_BYTES),
         ("gRPC answer", limits::ANSWER_BYTES),

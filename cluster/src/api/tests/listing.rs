@@ -1,4 +1,4 @@
-//! Listings with a filter, and with a brief status.
+//! Tests of listings with a filter or a brief status.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use bridge_model::replicated::{Action, Author, MemberRole, Members};
 use bridge_model::site;
 use bridge_model::types::Revision;
 
-use super::super::testing::{Served, document, member, name, serve};
-use crate::host::{Heard, Report};
+use super::super::testing::{TestServer, document, member, name, serve};
+use crate::host::{ReceivedReport, Report};
 
 const SITE: &str = "
 hosts: [{name: a, vtep: 192.0.2.1}, {name: b, vtep: 192.0.2.2}]
@@ -30,8 +30,8 @@ tunnels:
 - {name: f, zone: z, remote: 192.0.2.9, bridges: [web, db]}
 ";
 
-/// The identities on all pages, with one object to a page.
-async fn listed(served: &Served, query: &str) -> Vec<String> {
+/// Returns the IDs of all listed objects, fetched one per page.
+async fn listed(served: &TestServer, query: &str) -> Vec<String> {
     let (mut ids, mut token) = (Vec::new(), String::new());
     loop {
         let (code, _, page) =
@@ -47,7 +47,7 @@ async fn listed(served: &Served, query: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_filter_narrows_a_listing_page_by_page() {
+async fn filter_applies_across_listing_pages() {
     let served = serve().await;
     let site = Box::new(site::parse("test", SITE).unwrap());
     served.member.command(Action::Restore(site), Author::default(), None);
@@ -75,7 +75,7 @@ async fn a_filter_narrows_a_listing_page_by_page() {
 }
 
 #[tokio::test]
-async fn a_filter_that_passes_many_pages_misses_none() {
+async fn filter_matching_many_pages_returns_every_match() {
     let served = serve().await;
     let ports: Vec<_> = (10..70).map(|n| format!("{{name: p{n}, bridge: b{}}}", n % 2)).collect();
     let site = format!("bridges: [{{name: b0}}, {{name: b1}}]\naccessPorts: [{}]", ports.join(","));
@@ -86,7 +86,7 @@ async fn a_filter_that_passes_many_pages_misses_none() {
 }
 
 #[tokio::test]
-async fn a_wrong_filter_is_refused_with_the_keys_of_the_kind() {
+async fn invalid_filter_error_lists_the_valid_keys() {
     let served = serve().await;
     for (query, remedy) in [
         ("accessPorts?filter=zone=y", "expected bridge=NAME or host=NAME"),
@@ -101,7 +101,7 @@ async fn a_wrong_filter_is_refused_with_the_keys_of_the_kind() {
 }
 
 #[tokio::test]
-async fn a_brief_status_names_a_few_hosts_that_are_behind_and_prefers_one_that_refuses() {
+async fn brief_status_lists_few_lagging_hosts_and_prefers_refusing_ones() {
     let served = serve().await;
     let revision =
         Revision(served.apply(document("bridges: [{name: web}]")).await.unwrap().revision);
@@ -115,7 +115,7 @@ async fn a_brief_status_names_a_few_hosts_that_are_behind_and_prefers_one_that_r
             .member
             .reports
             .lock()
-            .insert(name(&format!("h{n}")), Heard { report, age: Duration::ZERO });
+            .insert(name(&format!("h{n}")), ReceivedReport { report, age: Duration::ZERO });
     };
     let status = async |query: &str| {
         let (_, _, page) = served.http(&format!("GET /v1/bridges{query}"), "").await;

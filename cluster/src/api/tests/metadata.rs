@@ -1,4 +1,4 @@
-//! Descriptions and labels through the API, the log and the history.
+//! Tests of descriptions and labels in the API, the log and the history.
 
 use bridge_model::site;
 use proto::{replicated, v1};
@@ -8,7 +8,7 @@ use super::super::Backend as _;
 use super::super::testing::{document, serve};
 
 #[tokio::test]
-async fn they_are_set_masked_listed_exported_and_rolled_back() {
+async fn labels_and_description_survive_update_list_export_and_rollback() {
     let served = serve().await;
     let (text, labels) = ("\"Web\"\ttier\n\u{202e}é", json!({ "x.io/owner": "net ops", "n": "1" }));
     let body = json!({
@@ -44,7 +44,7 @@ async fn they_are_set_masked_listed_exported_and_rolled_back() {
 }
 
 #[tokio::test]
-async fn a_selector_narrows_a_listing_page_by_page() {
+async fn label_selector_applies_across_listing_pages() {
     let served = serve().await;
     let site =
         "bridges: [{name: a, labels: {env: x}}, {name: b}, {name: c, labels: {env: x}}, {name: d}]";
@@ -63,7 +63,7 @@ async fn a_selector_narrows_a_listing_page_by_page() {
 }
 
 #[tokio::test]
-async fn they_go_with_their_object() {
+async fn metadata_is_removed_when_its_object_is_replaced_or_deleted() {
     let served = serve().await;
     let described = "bridges: [{name: web, description: Web tier}]";
     served.apply(document(described)).await.unwrap();
@@ -79,7 +79,7 @@ async fn they_go_with_their_object() {
 }
 
 #[tokio::test]
-async fn past_a_limit_the_field_is_named() {
+async fn invalid_description_or_label_error_names_the_field() {
     let served = serve().await;
     for (field, value) in
         [("description", json!("x".repeat(4097))), ("labels", json!({ "a=b": "c" }))]

@@ -1,4 +1,4 @@
-//! Objects one by one, and in batches.
+//! Tests of changes to single objects and of batches.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use proto::v1::batch_change_request::step::Step as S;
 use proto::v1::resource::Spec;
 use proto::v1::{self, ErrorReason};
 
-use super::super::testing::{Served, bridge, document, failure, member, name, serve};
-use crate::host::{Heard, Report};
+use super::super::testing::{TestServer, bridge, document, failure, member, name, serve};
+use crate::host::{ReceivedReport, Report};
 
 fn create(resource: v1::Resource) -> v1::CreateResourceRequest {
     v1::CreateResourceRequest { resource: Some(resource), ..Default::default() }
@@ -30,7 +30,7 @@ fn delete(name: &str) -> v1::DeleteResourceRequest {
     v1::DeleteResourceRequest { name: name.to_owned(), ..Default::default() }
 }
 
-async fn get(served: &Served, name: &str) -> Result<v1::Resource, Failure> {
+async fn get(served: &TestServer, name: &str) -> Result<v1::Resource, Failure> {
     let request = v1::GetResourceRequest { name: name.to_owned() };
     let answer = served.config.clone().get_resource(request).await;
     answer.map(tonic::Response::into_inner).map_err(failure)
@@ -42,7 +42,7 @@ fn spec(resource: &v1::Resource) -> &v1::Bridge {
 }
 
 #[tokio::test]
-async fn what_is_refused_comes_with_what_to_do() {
+async fn refused_change_error_includes_a_remedy() {
     let served = serve().await;
     let site = "bridges: [{name: db}]\ngatewayBridges: [{name: gw}]\nvlanLinks: [{gatewayBridge: gw, vid: 20, bridge: db}]\n";
     served.apply(document(site)).await.unwrap();
@@ -67,7 +67,7 @@ async fn what_is_refused_comes_with_what_to_do() {
 }
 
 #[tokio::test]
-async fn an_object_is_made_read_changed_and_removed() {
+async fn object_create_get_update_delete() {
     let served = serve().await;
     let mut config = served.config.clone();
 
@@ -102,7 +102,7 @@ async fn an_object_is_made_read_changed_and_removed() {
 }
 
 #[tokio::test]
-async fn a_mask_sets_some_fields_and_an_unknown_one_is_refused() {
+async fn update_mask_sets_listed_fields_and_refuses_unknown_ones() {
     let served = serve().await;
     let mut config = served.config.clone();
     config.create_resource(create(bridge("web", Some(7)))).await.unwrap();
@@ -127,7 +127,7 @@ async fn a_mask_sets_some_fields_and_an_unknown_one_is_refused() {
 }
 
 #[tokio::test]
-async fn an_object_that_has_changed_since_it_was_read_is_left_alone() {
+async fn stale_etag_refuses_update_and_delete() {
     let served = serve().await;
     let mut config = served.config.clone();
     let made = config.create_resource(create(bridge("web", Some(7)))).await.unwrap().into_inner();
@@ -154,7 +154,7 @@ async fn an_object_that_has_changed_since_it_was_read_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_batch_is_made_whole_or_not_at_all_and_says_which_step_is_at_fault() {
+async fn batch_is_atomic_and_names_the_failing_step() {
     let served = serve().await;
     let mut config = served.config.clone();
     let link = v1::VlanLink {
@@ -200,7 +200,7 @@ async fn a_batch_is_made_whole_or_not_at_all_and_says_which_step_is_at_fault() {
 }
 
 #[tokio::test]
-async fn a_repeated_creation_is_no_conflict() {
+async fn retried_create_with_same_request_id_does_not_conflict() {
     let served = serve().await;
     let mut config = served.config.clone();
     let request = create(bridge("web", None));
@@ -215,7 +215,7 @@ async fn a_repeated_creation_is_no_conflict() {
 }
 
 #[tokio::test]
-async fn an_object_says_how_far_each_host_is() {
+async fn object_status_reports_progress_per_host() {
     let served = serve().await;
     served.apply(document("bridges:\n  - name: web\n")).await.unwrap();
     served.member.replace(|state| {
@@ -229,7 +229,7 @@ async fn an_object_says_how_far_each_host_is() {
     let revision = served.apply(document("bridges:\n  - name: mail\n")).await.unwrap().revision;
     let refused = Some((Revision(revision), "too many".to_owned()));
     let report = Report { programmed: Revision(2), refused, ..Report::default() };
-    let heard = Heard { report, age: Duration::from_secs(1) };
+    let heard = ReceivedReport { report, age: Duration::from_secs(1) };
     served.member.reports.lock().insert(name("gw-b"), heard);
 
     let status = host().await;
@@ -240,7 +240,7 @@ async fn an_object_says_how_far_each_host_is() {
 }
 
 #[tokio::test]
-async fn a_change_names_the_hosts_that_are_not_heard() {
+async fn change_response_lists_silent_hosts() {
     let served = serve().await;
     let others = [("gw-b", 9), ("gw-c", 1)];
     served.member.replace(|state| {
@@ -249,7 +249,7 @@ async fn a_change_names_the_hosts_that_are_not_heard() {
         state.members = bridge_model::replicated::Members::new(members.chain(new), []);
     });
     for (host, seconds) in others {
-        let heard = Heard { report: Report::default(), age: Duration::from_secs(seconds) };
+        let heard = ReceivedReport { report: Report::default(), age: Duration::from_secs(seconds) };
         served.member.reports.lock().insert(name(host), heard);
     }
 
@@ -259,7 +259,7 @@ async fn a_change_names_the_hosts_that_are_not_heard() {
 }
 
 #[tokio::test]
-async fn pages_of_a_listing_are_the_whole_and_tokens_are_not_exchanged() {
+async fn pages_cover_the_listing_and_tokens_of_other_kinds_are_refused() {
     let served = serve().await;
     served.apply(document("bridges:\n  - name: a\n  - name: b\n  - name: c\n")).await.unwrap();
     let mut config = served.config.clone();
@@ -274,7 +274,7 @@ async fn pages_of_a_listing_are_the_whole_and_tokens_are_not_exchanged() {
     assert_eq!((first.resources.len(), second.resources.len()), (2, 1));
     assert_eq!(second.next_page_token, "");
     let kind = v1::ResourceKind::Host.into();
-    let foreign = v1::ListResourcesRequest { kind, page_token, ..Default::default() };
-    let foreign = failure(config.list_resources(foreign).await.unwrap_err());
-    assert_eq!(foreign.fields[0].field, "page_token");
+    let other_kind = v1::ListResourcesRequest { kind, page_token, ..Default::default() };
+    let other_kind = failure(config.list_resources(other_kind).await.unwrap_err());
+    assert_eq!(other_kind.fields[0].field, "page_token");
 }

@@ -1,12 +1,12 @@
-//! The OpenAPI description against the server that it describes.
+//! Checks the OpenAPI description against the running server.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::super::testing::{Served, serve};
+use super::super::testing::{TestServer, serve};
 
-async fn description(served: &Served) -> Value {
+async fn description(served: &TestServer) -> Value {
     let (code, _, description) = served.http("GET /openapi.json", "").await;
     assert_eq!(code, 200);
     description
@@ -18,7 +18,7 @@ fn paths(description: &Value) -> impl Iterator<Item = (String, &Value)> {
 }
 
 #[tokio::test]
-async fn the_description_has_the_methods_and_query_parameters_that_the_server_takes() {
+async fn openapi_matches_server_methods_and_query_parameters() {
     let served = serve().await;
     let description = description(&served).await;
     let mut operations = 0;
@@ -37,7 +37,7 @@ async fn the_description_has_the_methods_and_query_parameters_that_the_server_ta
             let in_query = parameters.filter(|parameter| parameter["in"] == "query");
             let mut described: Vec<_> = in_query.map(|one| one["name"].as_str().unwrap()).collect();
             described.sort_unstable();
-            // The refusal of a parameter lists the known ones.
+            // The error for an unknown parameter lists the known ones.
             let message = answer["error"]["message"].as_str().unwrap_or_default();
             let known = message.split_once("expected one of [").map_or("", |(_, list)| list);
             assert_eq!(known.trim_end_matches(']'), described.join(", "), "{head}");
@@ -48,7 +48,7 @@ async fn the_description_has_the_methods_and_query_parameters_that_the_server_ta
 }
 
 #[tokio::test]
-async fn every_reference_is_defined_and_every_method_is_one_of_the_contract() {
+async fn openapi_refs_resolve_and_operations_have_role_and_summary() {
     let description = description(&serve().await).await;
 
     let text = description.to_string();

@@ -1,4 +1,4 @@
-//! REST and JSON.
+//! Tests of the REST API.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn reason(answer: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn an_object_goes_there_and_back_as_json() {
+async fn object_round_trips_as_json() {
     let served = serve().await;
     let body = json!({ "name": "bridges/web", "bridge": { "vni": 7 } }).to_string();
 
@@ -46,7 +46,7 @@ async fn an_object_goes_there_and_back_as_json() {
 }
 
 #[tokio::test]
-async fn an_object_with_a_name_of_several_parts_has_a_path_of_several_parts() {
+async fn multi_segment_object_name_maps_to_a_multi_segment_path() {
     let served = serve().await;
     let text = "bridges:\n  - name: web\ngatewayBridges:\n  - name: gw\n";
     let (code, _, applied) =
@@ -64,7 +64,7 @@ async fn an_object_with_a_name_of_several_parts_has_a_path_of_several_parts() {
 }
 
 #[tokio::test]
-async fn documents_batches_history_and_cluster_have_their_paths() {
+async fn apply_batch_history_and_cluster_have_rest_routes() {
     let served = serve().await;
     let apply = json!({ "document": "bridges:\n  - name: web\n", "confirmTimeout": "60s" });
     let (code, _, applied) = served.http("POST /v1:apply", &apply.to_string()).await;
@@ -90,7 +90,7 @@ async fn documents_batches_history_and_cluster_have_their_paths() {
 }
 
 #[tokio::test]
-async fn what_is_asked_wrongly_is_refused_and_changes_nothing() {
+async fn invalid_rest_requests_are_refused_and_change_nothing() {
     let served = serve().await;
     let body = json!({ "name": "bridges/web", "bridge": {} }).to_string();
     let check = async |head: &str, body: &str, code: u16, word: &str| {
@@ -127,7 +127,7 @@ async fn what_is_asked_wrongly_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn changes_are_watched_as_lines_and_as_events() {
+async fn watch_streams_json_lines_and_server_sent_events() {
     let served = serve().await;
     for (head, prefix) in [
         ("GET /v1:watch?kinds=bridges", "{"),
@@ -152,7 +152,7 @@ async fn changes_are_watched_as_lines_and_as_events() {
 }
 
 #[tokio::test]
-async fn a_client_that_comes_too_early_is_told_when_to_come_back() {
+async fn no_leader_error_has_retry_after() {
     let served = serve().await;
     *served.member.cut_off.lock() = true;
     let body = json!({ "name": "bridges/web", "bridge": {} }).to_string();

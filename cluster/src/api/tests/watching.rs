@@ -1,4 +1,4 @@
-//! Watches.
+//! Tests of the `Watch` method.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use tokio::time::timeout;
 use tonic::Streaming;
 
 use super::super::Backend as _;
-use super::super::testing::{Served, document, failure, serve};
+use super::super::testing::{TestServer, document, failure, serve};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-async fn watch(served: &Served, request: v1::WatchRequest) -> Streaming<v1::WatchEvent> {
+async fn watch(served: &TestServer, request: v1::WatchRequest) -> Streaming<v1::WatchEvent> {
     served.config.clone().watch(request).await.unwrap().into_inner()
 }
 
@@ -21,7 +21,7 @@ async fn next(events: &mut Streaming<v1::WatchEvent>) -> v1::WatchEvent {
     timeout(LIMIT, events.message()).await.unwrap().unwrap().unwrap()
 }
 
-fn says(event: &v1::WatchEvent) -> String {
+fn summary(event: &v1::WatchEvent) -> String {
     let sign = if event.removed { "-" } else { "+" };
     event.resource.as_ref().map_or_else(String::new, |it| format!("{sign}{}", it.name))
 }
@@ -31,25 +31,25 @@ fn site(bridge: &str) -> v1::ApplyRequest {
 }
 
 #[tokio::test]
-async fn a_watch_lists_what_is_there_and_then_tells_every_change() {
+async fn watch_lists_existing_objects_then_streams_changes() {
     let served = serve().await;
     served.apply(site("a")).await.unwrap();
     let mut events = watch(&served, v1::WatchRequest::default()).await;
 
     let listed = next(&mut events).await;
-    assert_eq!((says(&listed).as_str(), listed.resync), ("+bridges/a", true));
+    assert_eq!((summary(&listed).as_str(), listed.resync), ("+bridges/a", true));
     assert_ne!(listed.resource.unwrap().etag, "");
     let end = next(&mut events).await;
     assert!(end.resync && end.resource.is_none());
     let changed = served.apply(v1::ApplyRequest { prune: true, ..site("b") }).await.unwrap();
 
     let two = [next(&mut events).await, next(&mut events).await];
-    assert_eq!(two.each_ref().map(says), ["-bridges/a", "+bridges/b"]);
+    assert_eq!(two.each_ref().map(summary), ["-bridges/a", "+bridges/b"]);
     assert_eq!(two.each_ref().map(|event| event.revision), [changed.revision; 2]);
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_from_a_revision_with_the_kinds_it_asks_for() {
+async fn watch_resumes_from_a_revision_and_filters_by_kind() {
     let served = serve().await;
     let first = served.apply(site("a")).await.unwrap().revision;
     served.apply(document("gatewayBridges:\n  - name: gw\n")).await.unwrap();
@@ -60,13 +60,13 @@ async fn a_watch_goes_on_from_a_revision_with_the_kinds_it_asks_for() {
     let mut events =
         watch(&served, v1::WatchRequest { start_revision, kinds, progress: None }).await;
 
-    assert_eq!(says(&next(&mut events).await), "+bridges/b");
+    assert_eq!(summary(&next(&mut events).await), "+bridges/b");
     served.apply(site("c")).await.unwrap();
-    assert_eq!(says(&next(&mut events).await), "+bridges/c");
+    assert_eq!(summary(&next(&mut events).await), "+bridges/c");
 }
 
 #[tokio::test]
-async fn a_revision_that_is_forgotten_cannot_be_watched_from() {
+async fn watch_from_a_compacted_revision_is_refused() {
     let served = serve().await;
     served.apply(site("a")).await.unwrap();
     let oldest = served.member.state().revision;
@@ -80,14 +80,14 @@ async fn a_revision_that_is_forgotten_cannot_be_watched_from() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_is_too_slow_is_told_everything_anew() {
+async fn watch_resyncs_a_consumer_that_fell_behind_the_history() {
     let served = serve().await;
     let mut events = watch(&served, v1::WatchRequest::default()).await;
     assert!(next(&mut events).await.resync);
     served.apply(site("a")).await.unwrap();
-    assert_eq!(says(&next(&mut events).await), "+bridges/a");
+    assert_eq!(summary(&next(&mut events).await), "+bridges/a");
 
-    // As if it had slept while the history forgot all that happened.
+    // Simulate a consumer that slept while the history was compacted.
     served.member.replace(|state| {
         let topology = std::sync::Arc::make_mut(&mut state.topology);
         topology.bridges.clear();
@@ -101,13 +101,13 @@ async fn a_consumer_that_is_too_slow_is_told_everything_anew() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_does_not_read_misses_nothing() {
+async fn paused_watch_consumer_misses_no_events() {
     let served = serve().await;
     let mut events = watch(&served, v1::WatchRequest::default()).await;
     assert!(next(&mut events).await.resync);
     let mut last = 0;
     for round in 0..20 {
-        // More than the queues between here and there hold.
+        // Produce more events than the queues between server and client hold.
         let lines: Vec<_> =
             (0..100).map(|at| format!("  - name: b{round}-{at}-{}\n", "x".repeat(40))).collect();
         let lines = lines.concat();
@@ -124,7 +124,7 @@ async fn a_consumer_that_does_not_read_misses_nothing() {
 }
 
 #[tokio::test]
-async fn another_cluster_is_listed_from_the_beginning() {
+async fn watch_resyncs_when_the_cluster_id_changes() {
     let served = serve().await;
     let mut events = watch(&served, v1::WatchRequest::default()).await;
     assert!(next(&mut events).await.resync);
@@ -135,7 +135,7 @@ async fn another_cluster_is_listed_from_the_beginning() {
 }
 
 #[tokio::test]
-async fn who_asks_for_progress_hears_of_it_while_nothing_happens() {
+async fn idle_watch_sends_progress_events_on_request() {
     let served = serve().await;
     let revision = served.apply(site("a")).await.unwrap().revision;
     let progress = Some(pbjson_types::Duration { seconds: 0, nanos: 100_000_000 });
@@ -158,7 +158,7 @@ async fn the_257th_watch_is_refused_until_another_one_ends() {
     for _ in 0..254 {
         open.push(watch(&served, v1::WatchRequest::default()).await);
     }
-    // A connection has 256 streams, so the rest needs one of its own.
+    // A connection is limited to 256 streams, so the last watches need their own connections.
     let raw = [
         served.http_stream("GET /v1:watch", "").await,
         served.http_stream("GET /v1:watch", "").await,
@@ -166,7 +166,7 @@ async fn the_257th_watch_is_refused_until_another_one_ends() {
     let refused = async || served.http("GET /v1:watch?startRevision=1", "").await;
     let wait = async {
         loop {
-            // The two are counted as soon as they are taken.
+            // The two REST watches count only once the server has accepted them, so poll.
             let request = v1::WatchRequest::default();
             match served.config.clone().watch(request).await {
                 Err(status) => return failure(status),
@@ -191,7 +191,7 @@ async fn the_257th_watch_is_refused_until_another_one_ends() {
 }
 
 #[tokio::test]
-async fn a_server_that_stops_says_so_to_who_watches() {
+async fn stopping_server_ends_watches_with_a_stopping_error() {
     let served = serve().await;
     let mut events = watch(&served, v1::WatchRequest::default()).await;
     assert!(next(&mut events).await.resync);

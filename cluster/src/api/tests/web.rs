@@ -1,9 +1,9 @@
-//! The files of the web page. The lab's part `operate_web` runs them in a browser.
+//! Tests of serving the web page's files. The lab test `operate_web` runs them in a browser.
 
 use super::super::testing::serve;
 
 #[tokio::test]
-async fn every_file_of_the_page_is_served_under_the_policy() {
+async fn every_web_file_is_served_with_a_content_security_policy() {
     let served = serve().await;
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/api/web");
 
@@ -20,7 +20,7 @@ async fn every_file_of_the_page_is_served_under_the_policy() {
 }
 
 #[tokio::test]
-async fn a_page_of_another_site_cannot_make_a_browser_change_anything() {
+async fn cross_site_browser_requests_cannot_make_changes() {
     let served = serve().await;
     let body = r#"{"name": "bridges/web", "bridge": {}}"#;
 

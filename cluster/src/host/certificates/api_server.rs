@@ -1,4 +1,4 @@
-//! What serving clients needs of the host: a certificate for remote ones, and the audit log.
+//! Provides the API server with its TLS certificate for remote clients, and with the audit log.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,11 +19,11 @@ use crate::host::state::Shared;
 use crate::host::{Cluster, Options};
 
 impl Cluster {
-    /// TLS for the API at `address`. The certificate is the operator's, if there is one in the key
-    /// directory; else the clients' CA issues it, on hosts that hold its key.
+    /// Returns the TLS configuration for the API at `address`. Uses the operator certificate if the key directory has
+    /// one. Otherwise the client CA issues one, on hosts that hold its key.
     ///
     /// # Errors
-    /// `NOT_INITIALISED`: there are no certificates yet; or the files cannot be used.
+    /// Fails with `NOT_INITIALISED` if there are no certificates yet, or if the files are unusable.
     pub fn api_tls(&self, address: SocketAddr) -> Result<Arc<rustls::ServerConfig>, Failure> {
         self.shared.remote_api.lock().address = Some(address);
         renew_server(&self.shared, address)?;
@@ -45,11 +45,11 @@ impl Cluster {
         }
         let material = Material::load(paths).map_err(|error| unusable(&error))?;
         self.shared.remote_api.lock().material = Some(Arc::clone(&material));
-        tls::api_server(&material).map_err(|error| unusable(&tls::explained(&error)))
+        tls::api_server(&material).map_err(|error| unusable(&tls::explain(&error)))
     }
 
-    /// The audit log; `None` if it cannot be opened, which is logged: a full disk must not keep
-    /// anybody from mending it.
+    /// Opens the audit log. On failure, logs the error and returns `None`, so that a full disk does not prevent an
+    /// operator from fixing it.
     pub fn audit(&self) -> Option<Audit> {
         let path = self.options().directory.join("audit.log");
         match Audit::open(&path, Bounds::default(), Arc::clone(&self.options().wall)) {
@@ -62,8 +62,9 @@ impl Cluster {
     }
 }
 
-/// Issues the certificate of the API server if there is none, or if ours is due or does not match the key.
-/// One that somebody else issued is the operator's: they renew it. Returns whether there is a new one.
+/// Issues the API server's certificate if there is none, or if the cluster-issued one is due for renewal or does not
+/// match the key. A certificate from another issuer is the operator's to renew. Returns whether a certificate was
+/// issued.
 pub(crate) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool, Failure> {
     let keys = shared.directory.lock_keys()?;
     let files = &keys.files;
@@ -97,8 +98,8 @@ pub(crate) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool,
     reload(shared).map(|()| true)
 }
 
-/// Moves a server certificate from a retired CA to the new one, with the same names, and has the listener
-/// trust what the files say now.
+/// Reissues a server certificate of a retired CA from the new CA, with the same names, and reloads the listener's TLS
+/// material.
 pub(crate) fn leave_retired_ca(
     shared: &Shared,
     keys: &KeysLock,
@@ -125,7 +126,7 @@ fn unusable(why: &dyn ToString) -> Failure {
     Failure::new(ErrorReason::Internal, why.to_string())
 }
 
-/// What clients may call this host.
+/// Returns the names and addresses by which clients may reach this host.
 fn api_names(options: &Options, address: SocketAddr) -> Vec<String> {
     let advertised = options.advertise.iter().filter_map(|text| text.rsplit_once(':'));
     let advertised =

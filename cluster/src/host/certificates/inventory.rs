@@ -1,4 +1,4 @@
-//! The certificates that this host presents and trusts, and which of them end soon.
+//! Lists the certificates that this host presents and trusts, and those that expire soon.
 
 use cluster_security::expiry::{self, Expiry, InUse, Renewal, Usage};
 use cluster_security::hexadecimal;
@@ -37,7 +37,7 @@ pub(crate) fn expiring(shared: &Shared) -> Vec<Expiry> {
     expiry::warnings(&in_use(shared), &shared.options.name, renewal, (shared.options.wall)())
 }
 
-/// What the listeners use, which differs from the files if those were replaced by unusable ones.
+/// Returns the certificates that the listeners use. They differ from the files if those were replaced by unusable ones.
 fn in_use(shared: &Shared) -> Vec<InUse> {
     let (trust, api) = (shared.trust(), shared.remote_api.lock().material.clone());
     let mut all = Vec::new();

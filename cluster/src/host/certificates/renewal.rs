@@ -1,8 +1,8 @@
-//! Renews the certificates of this host before they end: its own as a member, and that of its API server.
+//! Renews this host's member certificate and API server certificate before they expire.
 //!
-//! A host that holds the keys of the CAs does it alone. One that does not asks members that do;
-//! they issue for the key that the replicated list has for the member that asks, and for no other. The key
-//! stays, so nothing changes in that list.
+//! A host that holds the CA keys renews its own certificates. Any other host asks a member that holds them, which
+//! issues only for the requester's key in the replicated member list. The key stays the same, so that list does not
+//! change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,25 +21,26 @@ use proto::v1::ErrorReason;
 use tokio::time::Instant;
 
 use super::{api_server, inventory};
-use crate::host::failures::{blocking, elsewhere, not_initialised};
+use crate::host::failures::{blocking, no_ca_keys, not_initialised};
 use crate::host::keys::Trust;
 use crate::host::state::{Shared, others};
 
-/// How often certificates are checked, besides after each step of the clock.
+/// Interval between certificate checks. They are also checked after each step of the clock.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// How often certificates that end soon are logged: a witness has no `sluice status` to show them.
+/// Interval between log warnings about expiring certificates, needed because a witness has no `sluice status` to show
+/// them.
 const REMINDER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The pause after the first attempt that failed, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60 * 60));
+/// Initial and maximum backoff after a failed renewal.
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60 * 60));
 
-/// How long a member may take to issue.
-const LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for another member to issue a certificate.
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Renews what is due, for as long as this node runs.
+/// Renews certificates as they become due, for as long as this node runs.
 pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Transport>) {
-    let mut pause = PAUSES.0;
+    let mut pause = BACKOFF.0;
     let mut next_reminder = Instant::now();
     loop {
         let steps = shared.time.steps();
@@ -47,13 +48,13 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
         let server = renew_server(&shared).await;
         let wait = match member.and(server) {
             Ok(()) => {
-                pause = PAUSES.0;
+                pause = BACKOFF.0;
                 INTERVAL
             }
             Err(failure) => {
                 tracing::warn!(error = %failure, retry_in = %Readable(pause), "cannot renew a certificate that is due");
                 let wait = pause;
-                pause = (pause * 2).min(PAUSES.1);
+                pause = (pause * 2).min(BACKOFF.1);
                 wait
             }
         };
@@ -64,7 +65,7 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
             }
         }
         if tokio::time::timeout(wait, shared.time.stepped_since(steps)).await.is_ok() {
-            pause = PAUSES.0;
+            pause = BACKOFF.0;
         }
     }
 }
@@ -90,7 +91,7 @@ pub(crate) async fn reissue(
     let directory = shared.directory.clone();
     let (own, at) = (trust.clone(), directory.clone());
     let unsigned = blocking(move || {
-        // From reading the CA to saving, so that a rotation cannot come in between.
+        // Hold the lock from reading the CA until saving, so that a rotation cannot intervene.
         let keys = at.lock_keys()?;
         let request = own.signing_request()?;
         let Some(ca) = own.ca(Root::Peer)? else { return Ok(Some(request)) };
@@ -100,7 +101,7 @@ pub(crate) async fn reissue(
         let step = admin_request::Step::Renew(request.into());
         let issued =
             |answer: AdminResponse| Some(answer.certificate.to_vec()).filter(|der| !der.is_empty());
-        let certificate = ask(shared, me, transport, step, issued).await?;
+        let certificate = request_from_ca_holders(shared, me, transport, step, issued).await?;
         blocking(move || trust.renew(&directory.lock_keys()?, certificate)).await?;
     }
     tracing::info!("the certificate of this member was renewed");
@@ -118,8 +119,8 @@ async fn renew_server(shared: &Arc<Shared>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Asks gateways and witnesses one after the other until `usable` finds something in an answer.
-pub(crate) async fn ask<T>(
+/// Sends the request to each gateway and witness in turn, until `usable` accepts a response.
+pub(crate) async fn request_from_ca_holders<T>(
     shared: &Shared,
     me: Identity,
     transport: &dyn Transport,
@@ -140,7 +141,7 @@ pub(crate) async fn ask<T>(
             to: member.id.0,
             message: Some(peer_request::Message::Admin(AdminRequest { step })),
         };
-        let answer = transport.call(&to, request, LIMIT).await;
+        let answer = transport.call(&to, request, ISSUE_TIMEOUT).await;
         why = match answer.map(|answer| answer.message) {
             Ok(Some(peer_response::Message::Admin(answer))) => match &answer.refused {
                 None => match usable(answer) {
@@ -159,7 +160,7 @@ pub(crate) async fn ask<T>(
     Err(Failure::new(ErrorReason::MemberUnreachable, why))
 }
 
-/// A certificate for the member `from`, which has proved to be it, for the key that it has in the list.
+/// Issues a certificate to the authenticated member `from`, only for its key in the member list.
 pub(crate) async fn issue(
     shared: &Arc<Shared>,
     from: NodeId,
@@ -170,7 +171,7 @@ pub(crate) async fn issue(
     let state = shared.node()?.state();
     blocking(move || {
         let ca =
-            trust.ca(Root::Peer)?.ok_or_else(|| elsewhere(&state, "renew certificates"))?;
+            trust.ca(Root::Peer)?.ok_or_else(|| no_ca_keys(&state, "renew certificates"))?;
         let certificate = trust.sign(&ca, &csr, me.cluster, from)?;
         let member = state.members.get(from);
         let asked = key_digest(&certificate).ok();

@@ -1,12 +1,12 @@
-//! Carries out a CA rotation on this member. The replicated state decides the phase; this task brings
-//! the files and listeners to it, and then confirms it in the log. Every step can be repeated, so a
-//! member that crashes or was down goes on where the log says.
+//! Carries out a CA rotation on this member. The replicated state decides the phase; this task updates the files and
+//! listeners to match, and then confirms the phase in the log. Every step is idempotent, so a member that crashed or
+//! was down resumes from the log.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Author, Authorities, Refusal, Replacement, Replicated, Rotation, RotationPhase,
+    Action, Author, CaState, Refusal, Replacement, Replicated, Rotation, RotationPhase,
     RotationRefusal, RotationStep,
 };
 use cluster_raft::store::Identity;
@@ -21,30 +21,30 @@ use proto::v1::{self, ErrorReason};
 
 use super::{api_server, renewal};
 use crate::host::Cluster;
-use crate::host::failures::{blocking, elsewhere, not_initialised};
+use crate::host::failures::{blocking, no_ca_keys, not_initialised};
 use crate::host::keys::Trust;
 use crate::host::membership::registration;
 use crate::host::state::Shared;
-use crate::leases::Order;
+use crate::leases::Command;
 
-/// The pause after the first attempt that failed, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
+/// Initial and maximum backoff after a failed attempt.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
 
-/// How long a request waits for the members before it answers with those that are missing.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// How long a request waits for all members before it responds with those that are still pending.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// See `GatewayCredentials.RotateCa`.
     ///
     /// # Errors
-    /// As documented there.
+    /// Fails as documented for `GatewayCredentials.RotateCa`.
     pub async fn rotate_ca(
         &self,
         author: Author,
         step: Step,
     ) -> Result<v1::RotateCaResponse, Failure> {
         let shared = self.shared.clone();
-        self.inside(async move {
+        self.run_on_runtime(async move {
             let step = match step {
                 Step::Start => prepare(&shared).await?,
                 Step::Finish => RotationStep::Finish,
@@ -56,7 +56,8 @@ impl Cluster {
             let node = shared.node()?;
             let proposed = node.propose(Action::Rotate(Box::new(step.clone())), author, None).await;
             if let Err(failure) = proposed {
-                // After any other failure the command may still be in the log, and need its keys.
+                // Discard the new keys only after a definite refusal. After any other failure the command may still be
+                // committed and need them.
                 if matches!(
                     failure.reason,
                     ErrorReason::RotationRefused | ErrorReason::UpgradeRequired
@@ -69,14 +70,14 @@ impl Cluster {
             let settled = states.wait_for(|state| {
                 state.rotation_progress().is_none_or(|progress| progress.waiting.is_empty())
             });
-            drop(tokio::time::timeout(ANSWER_WITHIN, settled).await);
+            drop(tokio::time::timeout(RESPONSE_TIMEOUT, settled).await);
             Ok(v1::RotateCaResponse { rotation: node.state().rotation_progress().map(Into::into) })
         })
         .await
     }
 }
 
-/// Makes the new CAs. Their keys are on disk before the log names them.
+/// Generates the new CAs. Their keys are written to disk before the log refers to them.
 async fn prepare(shared: &Arc<Shared>) -> Result<RotationStep, Failure> {
     let trust = shared.trust().ok_or_else(not_initialised)?;
     let state = shared.node()?.read().await?;
@@ -87,7 +88,7 @@ async fn prepare(shared: &Arc<Shared>) -> Result<RotationStep, Failure> {
     blocking(move || {
         let keys = directory.lock_keys()?;
         let replace = |root| -> Result<Replacement, Failure> {
-            let old = trust.ca(root)?.ok_or_else(|| elsewhere(&state, "rotate the CAs"))?;
+            let old = trust.ca(root)?.ok_or_else(|| no_ca_keys(&state, "rotate the CAs"))?;
             let new = Ca::generate(root, state.cluster, now)?;
             keys.files.save_next_key(&new)?;
             let certificate = new.certificate().to_vec();
@@ -98,7 +99,7 @@ async fn prepare(shared: &Arc<Shared>) -> Result<RotationStep, Failure> {
     .await
 }
 
-/// Deletes the keys of a rotation that the log has not taken.
+/// Deletes the keys of a rotation that the state machine refused.
 async fn discard(shared: &Shared, step: RotationStep) -> Result<(), Failure> {
     let RotationStep::Start { peer, client } = step else { return Ok(()) };
     let directory = shared.directory.clone();
@@ -110,7 +111,7 @@ async fn discard(shared: &Shared, step: RotationStep) -> Result<(), Failure> {
     .await
 }
 
-/// What a member has to act on: all of [`Authorities`] but who else is done.
+/// The part of [`CaState`] that a member has to act on. Omits which members have completed the phase.
 #[derive(Default, PartialEq, Eq)]
 struct Target {
     phase: Option<(u64, RotationPhase)>,
@@ -118,7 +119,7 @@ struct Target {
 }
 
 impl Target {
-    fn of(agreed: &Authorities) -> Self {
+    fn of(agreed: &CaState) -> Self {
         let phase = agreed.rotation.as_ref().map(|rotation| (rotation.id, rotation.phase));
         Self { phase, retired_count: agreed.retired.len() }
     }
@@ -127,45 +128,46 @@ impl Target {
 /// Follows the rotations in the log, for as long as this node runs.
 pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Transport>) {
     let mut states = shared.follow();
-    let (mut reached, mut pause) = (Target::default(), PAUSES.0);
+    let (mut reached, mut pause) = (Target::default(), BACKOFF.0);
     loop {
         let state = states.borrow_and_update().clone();
-        let target = Target::of(&state.authorities);
+        let target = Target::of(&state.ca_state);
         if target == reached {
             if states.changed().await.is_err() {
                 return;
             }
         } else if !is_current(&shared, &state, me) {
-            tokio::time::sleep(PAUSES.0).await;
-        } else if let Err(failure) = reach(&shared, me, &*transport, &state).await {
+            tokio::time::sleep(BACKOFF.0).await;
+        } else if let Err(failure) = apply_phase(&shared, me, &*transport, &state).await {
             tracing::warn!(error = %failure, "this member cannot follow the CA rotation yet");
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
+            pause = (pause * 2).min(BACKOFF.1);
         } else {
-            (reached, pause) = (target, PAUSES.0);
+            (reached, pause) = (target, BACKOFF.0);
         }
     }
 }
 
-/// A member that starts replays its log. Acting on that past would bring retired CAs back.
+/// Whether `state` has caught up with this member's current run. A starting member replays its log, and acting on old
+/// entries would bring retired CAs back.
 fn is_current(shared: &Shared, state: &Replicated, me: Identity) -> bool {
     let member = state.members.get(me.node).filter(|_| state.cluster == me.cluster);
     member.zip(shared.begun(me)).is_some_and(|(member, begun)| member.incarnation >= begun)
 }
 
-async fn reach(
+async fn apply_phase(
     shared: &Arc<Shared>,
     me: Identity,
     transport: &dyn Transport,
     state: &Replicated,
 ) -> Result<(), Failure> {
     let trust = shared.trust().ok_or_else(not_initialised)?;
-    let rotation = state.authorities.rotation.as_ref();
+    let rotation = state.ca_state.rotation.as_ref();
     let holds_keys = state.members.get(me.node).is_some_and(|member| member.role.may_vote());
     if let Some(rotation) = rotation.filter(|_| holds_keys) {
         fetch_keys(shared, me, transport, rotation).await?;
     }
-    let (host, files, agreed) = (shared.clone(), trust.clone(), state.authorities.clone());
+    let (host, files, agreed) = (shared.clone(), trust.clone(), state.ca_state.clone());
     blocking(move || install(&host, &files, &agreed)).await?;
     let Some(rotation) = rotation else { return Ok(()) };
     let has_moved =
@@ -188,8 +190,8 @@ async fn reach(
     Ok(())
 }
 
-/// Writes what the cluster has agreed, and takes it into use.
-fn install(shared: &Shared, trust: &Trust, agreed: &Authorities) -> Result<(), Failure> {
+/// Writes the CAs that the cluster has agreed on, and starts using them.
+fn install(shared: &Shared, trust: &Trust, agreed: &CaState) -> Result<(), Failure> {
     let keys = shared.directory.lock_keys()?;
     for root in Root::BOTH {
         keys.files.follow(root, agreed)?;
@@ -197,12 +199,12 @@ fn install(shared: &Shared, trust: &Trust, agreed: &Authorities) -> Result<(), F
     api_server::leave_retired_ca(shared, &keys, &agreed.retired)?;
     trust.reload(|key| {
         if let Some(leases) = shared.leases.get() {
-            leases.tell(Order::Rekey(Box::new(key.clone())));
+            leases.send(Command::Rekey(Box::new(key.clone())));
         }
     })
 }
 
-/// Gets the keys of the new CAs from a member that has them, unless this one does.
+/// Fetches the keys of the new CAs from another member, unless this one has them.
 async fn fetch_keys(
     shared: &Arc<Shared>,
     me: Identity,
@@ -222,8 +224,14 @@ async fn fetch_keys(
             checked(Root::Client, &answer.client_ca_key)?,
         ])
     };
-    let new =
-        renewal::ask(shared, me, transport, admin_request::Step::NewCaKeys(Blank {}), both).await?;
+    let new = renewal::request_from_ca_holders(
+        shared,
+        me,
+        transport,
+        admin_request::Step::NewCaKeys(Blank {}),
+        both,
+    )
+    .await?;
     let directory = shared.directory.clone();
     blocking(move || {
         let keys = directory.lock_keys()?;
@@ -232,7 +240,7 @@ async fn fetch_keys(
     .await
 }
 
-/// The answer to a member that asks for the keys; `None`: this member does not have them.
+/// Returns the keys of the new CAs as a response, or `None` if this member does not have them.
 async fn new_keys(shared: &Shared, rotation: &Rotation) -> Result<Option<AdminResponse>, Failure> {
     let (directory, rotation) = (shared.directory.clone(), rotation.clone());
     blocking(move || {
@@ -251,10 +259,10 @@ async fn new_keys(shared: &Shared, rotation: &Rotation) -> Result<Option<AdminRe
     .await
 }
 
-/// The keys of the new CAs, for a member that the listener has found entitled to them.
+/// Returns the keys of the new CAs to a member that the listener has authorised to get them.
 pub(crate) async fn share_keys(shared: &Shared) -> Result<AdminResponse, Failure> {
     let state = shared.node()?.state();
-    let held = match &state.authorities.rotation {
+    let held = match &state.ca_state.rotation {
         Some(rotation) => new_keys(shared, rotation).await?,
         None => None,
     };

@@ -1,18 +1,20 @@
-//! Decides whom a member calls outside the log, when, and with what. It has no I/O and no clock.
+//! Decides which members this one calls outside the Raft log, when, and with what content. Performs no I/O and reads no
+//! clock.
 //!
 //! ```text
 //!   hub <--reports--> hub       gateways and witnesses are the hubs
 //!    ^                 ^
-//!    | reports; rosters of all hosts come back
+//!    | reports; the hubs reply with summaries of all hosts
 //!    v                 v
 //!   host <---MACs---> host      only if they share a bridge
 //! ```
 //!
-//! Two hosts exchange reports of their own accord only if they share a bridge and no hub has heard the other
-//! lately, so MAC sync outlasts the hubs. While a member runs release 0.1.0, everybody reports to everybody.
+//! Two compute hosts exchange periodic reports only if they share a bridge and no hub has heard from the other
+//! recently, so MAC sync survives the loss of the hubs. While any member runs release 0.1.0, every member reports to
+//! every other.
 
+mod host_summary;
 mod reports;
-mod roster;
 mod sharing;
 #[cfg(test)]
 mod tests;
@@ -28,29 +30,30 @@ use proto::cluster::{Macs, Roster};
 
 use self::reports::Reports;
 use self::sharing::Sharing;
-use super::{Heard, Report, SILENCE};
+use super::{ReceivedReport, Report, SILENCE};
 
-/// Between two reports to a member.
+/// Interval between two reports to a member.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same from a host to a hub during the [`INTERVAL`] after a new revision, for which somebody may wait.
-const HURRIED: Duration = Duration::from_millis(250);
-/// After a call without an answer.
-const PAUSE: Duration = Duration::from_millis(250);
-/// A host that nobody has heard for so long is asked directly, in time before [`SILENCE`].
-const DOUBT: Duration = Duration::from_secs(3);
-/// How often [`Gossip::review`] is due.
+/// Shorter report interval from a host to a hub, used for one [`INTERVAL`] after a new revision, for which a client may
+/// be waiting.
+const FAST_INTERVAL: Duration = Duration::from_millis(250);
+/// Backoff after an unanswered call.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// A host without any report for this long is called directly, well before [`SILENCE`] expires.
+const PROBE_AFTER: Duration = Duration::from_secs(3);
+/// Interval between calls of [`Gossip::review`].
 pub(crate) const REVIEW: Duration = Duration::from_millis(500);
 
 fn is_hub(member: &Member) -> bool {
     member.role.may_vote()
 }
 
-/// What to do about one contact.
+/// The next action for one contact.
 #[derive(Debug)]
 pub(crate) enum Next {
-    /// Send this host's report and these MACs, then call [`Gossip::answered`].
+    /// Send this host's report and these MACs, then call [`Gossip::finish_call`].
     Call(Option<Macs>),
-    /// Ask again at this time, or when there is news or the registry has changed.
+    /// Check again at this time, or earlier if the report or the MAC registry changes.
     Wait(Duration),
 }
 
@@ -60,13 +63,13 @@ struct Contact {
     member: Member,
     called: Option<Duration>,
     not_before: Duration,
-    /// Since when calls fail without a word from it.
+    /// Since when calls have failed without any report from the member.
     unreachable: Option<Duration>,
-    /// Its MACs do not count until it is heard again.
+    /// Whether the member's MACs are withdrawn until it reports again.
     is_silenced: bool,
 }
 
-/// One member's state of gossip. The MAC registry is passed in, because it has a lock of its own.
+/// One member's gossip state. The MAC registry is passed in, because it has its own lock.
 #[derive(Debug, Default)]
 pub(crate) struct Gossip {
     me: Option<Member>,
@@ -76,13 +79,13 @@ pub(crate) struct Gossip {
     contacts: BTreeMap<NodeId, Contact>,
     generation: u64,
     has_old_release: bool,
-    hurried_until: Duration,
+    fast_until: Duration,
     reviewed: Duration,
     listening_since: Duration,
 }
 
 impl Gossip {
-    /// Follows the members and the site.
+    /// Updates the contacts and shared bridges from the member list and the site.
     pub(crate) fn follow(&mut self, now: Duration, state: &Replicated, macs: &mut Registry) {
         if let Some(me) = state.members.get(macs.node()) {
             self.me = Some(me.clone());
@@ -108,7 +111,7 @@ impl Gossip {
 
     fn choose_contacts(&mut self, macs: &mut Registry) {
         let members = self.members.clone();
-        // Under another name a member has other bridges.
+        // A renamed member has different bridges, so its contact is recreated.
         let is_outdated = |known: &&Member| {
             let is_same = |now: &Member| (&now.name, &now.address) == (&known.name, &known.address);
             !members.get(known.id).is_some_and(is_same)
@@ -158,18 +161,18 @@ impl Gossip {
         self.is_hub() || is_hub(member) || self.has_old_release
     }
 
-    /// The members to ask [`Self::next`] about.
+    /// The members for which to call [`Self::next`].
     pub(crate) fn contacts(&self) -> impl Iterator<Item = &Member> {
         self.contacts.values().map(|contact| &contact.member)
     }
 
-    /// Changes when [`Self::contacts`] does.
+    /// A counter that changes whenever [`Self::contacts`] does.
     pub(crate) fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// The hosts with which this one needs no BFD session; they come to the same conclusion. A host with a
-    /// trunk watches all others, since that is how it tells that it has lost its underlay.
+    /// Returns the hosts with which this one needs no BFD session; they reach the same result. A host with a trunk
+    /// monitors all others, because that is how it detects the loss of its underlay.
     pub(crate) fn unrelated_hosts(&self) -> BTreeSet<Name> {
         let trunk_hosts = self.sharing.trunk_hosts();
         let Some(me) = self.me.as_ref().filter(|me| !trunk_hosts.contains(&me.name)) else {
@@ -183,19 +186,20 @@ impl Gossip {
         others.map(|member| member.name.clone()).collect()
     }
 
-    /// This member's report has news that cannot wait, such as a failed forwarder.
+    /// Makes a report due to every contact at once, for urgent news such as a failed forwarder.
     pub(crate) fn announce(&mut self) {
         for contact in self.contacts.values_mut() {
             contact.called = None;
         }
     }
 
-    /// This member runs a new revision. Returns whether calls may be due sooner.
-    pub(crate) fn hurry(&mut self, now: Duration) -> bool {
-        !self.is_hub() && std::mem::replace(&mut self.hurried_until, now + INTERVAL) < now + HURRIED
+    /// Speeds up reports after this member has applied a new revision. Returns whether calls may be due sooner.
+    pub(crate) fn start_fast_reports(&mut self, now: Duration) -> bool {
+        !self.is_hub()
+            && std::mem::replace(&mut self.fast_until, now + INTERVAL) < now + FAST_INTERVAL
     }
 
-    /// What is due for a contact that has no call under way.
+    /// Returns the next action for a contact that has no call in flight.
     pub(crate) fn next(&mut self, now: Duration, to: NodeId, macs: &mut Registry) -> Next {
         let Some(contact) = self.contacts.get(&to) else { return Next::Wait(now + INTERVAL) };
         if now < contact.not_before {
@@ -211,19 +215,19 @@ impl Gossip {
 
     fn report_due(&self, now: Duration, contact: &Contact) -> Duration {
         let Some(called) = contact.called else { return now };
-        if is_hub(&contact.member) && called < self.hurried_until {
-            return called + HURRIED;
+        if is_hub(&contact.member) && called < self.fast_until {
+            return called + FAST_INTERVAL;
         }
         if self.reports_to(&contact.member) || contact.is_silenced || contact.unreachable.is_some()
         {
             return called + INTERVAL;
         }
-        let age = self.reports.age(now, &contact.member).unwrap_or(DOUBT);
-        (called + INTERVAL).max(now + DOUBT.saturating_sub(age))
+        let age = self.reports.age(now, &contact.member).unwrap_or(PROBE_AFTER);
+        (called + INTERVAL).max(now + PROBE_AFTER.saturating_sub(age))
     }
 
-    /// A call has ended; without a receipt if it was not answered.
-    pub(crate) fn answered(
+    /// Records the end of a call. `receipt` is `None` if the call was not answered.
+    pub(crate) fn finish_call(
         &mut self,
         now: Duration,
         by: NodeId,
@@ -233,63 +237,65 @@ impl Gossip {
         if let Some(receipt) = receipt {
             macs.acknowledged(by, receipt);
         } else if let Some(contact) = self.contacts.get_mut(&by) {
-            contact.not_before = now + PAUSE;
+            contact.not_before = now + RETRY_DELAY;
             contact.unreachable.get_or_insert(contact.called.unwrap_or(now));
             macs.failed(by);
         }
     }
 
-    /// Takes in a member's own report. Returns whether [`Self::revive`] is due for it.
-    pub(crate) fn hear(
+    /// Records a report received directly from a member. Returns whether [`Self::revive`] must be called for it.
+    pub(crate) fn record_report(
         &mut self,
         now: Duration,
         from: NodeId,
         report: Report,
-        roster: Option<Roster>,
+        summary: Option<Roster>,
     ) -> bool {
-        self.reports.hear(now, from, report);
+        self.reports.record(now, from, report);
         let Some(contact) = self.contacts.get_mut(&from) else { return false };
-        if let Some(roster) = roster.filter(|_| is_hub(&contact.member)) {
-            self.reports.hear_roster(now, from, roster);
+        if let Some(summary) = summary.filter(|_| is_hub(&contact.member)) {
+            self.reports.record_summary(now, from, summary);
         }
         contact.unreachable = None;
         contact.is_silenced
     }
 
-    /// This member's roster, if it is a hub.
-    pub(crate) fn roster(&mut self, now: Duration) -> Option<Roster> {
-        self.is_hub().then(|| self.reports.roster(now, &self.members))
+    /// Returns this member's summary of the compute hosts, if it is a hub.
+    pub(crate) fn host_summary(&mut self, now: Duration) -> Option<Roster> {
+        self.is_hub().then(|| self.reports.host_summary(now, &self.members))
     }
 
-    /// Whether a call to this member asks for its roster. Not each does: MACs can go every millisecond.
-    pub(crate) fn wants_roster(&self, now: Duration, of: NodeId) -> bool {
-        !self.is_hub() && self.reports.is_roster_due(now, of)
+    /// Whether a call to this member should request its host summary. Rate-limited, because MAC updates can cause a
+    /// call every millisecond.
+    pub(crate) fn wants_summary(&self, now: Duration, of: NodeId) -> bool {
+        !self.is_hub() && self.reports.is_summary_due(now, of)
     }
 
-    /// The MACs of a member do not count until it is heard again.
+    /// Withdraws a member's MACs until it reports again.
     pub(crate) fn silence(&mut self, member: NodeId, macs: &mut Registry) {
         self.contacts.entry(member).and_modify(|contact| contact.is_silenced = true);
         macs.silence(member);
     }
 
-    /// They count again.
+    /// Restores the MACs of a member that was silenced.
     pub(crate) fn revive(&mut self, member: NodeId, macs: &mut Registry) {
         self.contacts.entry(member).and_modify(|contact| contact.is_silenced = false);
-        macs.heard(member);
+        macs.unsilence(member);
     }
 
-    /// Looks at the releases of the members, and at who has gone silent.
+    /// Checks the members' releases, and silences members that have stopped reporting.
     pub(crate) fn review(&mut self, now: Duration, macs: &mut Registry) {
         let has_old_release = self.reports.has_old_release(&self.members);
         if std::mem::replace(&mut self.has_old_release, has_old_release) != has_old_release {
             self.choose_contacts(macs);
         }
-        // A host that has stalled has heard nobody for that reason.
+        // If this host has stalled, the missing reports are its own fault, so restart the silence timer.
         if now >= std::mem::replace(&mut self.reviewed, now) + REVIEW + INTERVAL {
             self.listening_since = now;
         }
-        // When all fall silent together, the management network has failed. Their MACs stay: a backup announces them.
-        let is_heard = |member| self.reports.age(now, member).is_some_and(|age| age < DOUBT);
+        // If all contacts fall silent together, the management network has failed. Keep their MACs, because a backup
+        // forwarder announces them.
+        let is_heard = |member| self.reports.age(now, member).is_some_and(|age| age < PROBE_AFTER);
         if self.contacts.len() > 1 && !self.contacts().any(is_heard) {
             self.listening_since = now;
         }
@@ -297,7 +303,7 @@ impl Gossip {
             return;
         }
         for (id, contact) in &mut self.contacts {
-            // Even if a hub hears it: its MACs go stale here.
+            // Silence an unreachable member even if a hub still hears it, because its MACs go stale here.
             let unreachable = contact.unreachable.map(|since| now.saturating_sub(since));
             if self.reports.age(now, &contact.member).max(unreachable) >= Some(SILENCE) {
                 contact.is_silenced = true;
@@ -306,13 +312,13 @@ impl Gossip {
         }
     }
 
-    /// The newest word on another member.
-    pub(crate) fn report_of(&self, now: Duration, member: &Member) -> Option<Heard> {
+    /// Returns the newest report about another member, direct or from a hub's summary.
+    pub(crate) fn report_of(&self, now: Duration, member: &Member) -> Option<ReceivedReport> {
         let is_me = self.me.as_ref().is_some_and(|me| me.id == member.id);
         self.reports.of(now, member).filter(|_| !is_me)
     }
 
-    /// The reports that came from the members themselves, as those of all hubs do.
+    /// Returns the reports received directly from members, which include those of all hubs.
     pub(crate) fn direct_reports(&self) -> impl Iterator<Item = &Report> {
         self.reports.direct()
     }

@@ -1,4 +1,4 @@
-//! The hosts that have a bridge in common with this one, kept up at the cost of what changes.
+//! Tracks the hosts that share a bridge with this one. Updates cost time in proportion to the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,11 +8,12 @@ use bridge_model::types::Name;
 
 type Groups = BTreeMap<Name, BTreeSet<Name>>;
 
-/// A host has a bridge if it has an access port there, or a trunk of a gateway bridge that is linked to it.
-/// Ports that are down and backup forwarders count: they need the MACs the moment they forward.
+/// The bridges shared with other hosts. A host has a bridge if it has an access port on it, or a trunk of a gateway
+/// bridge that is linked to it. Ports that are down and backup forwarders count, because they need the MACs as soon as
+/// they forward.
 #[derive(Debug, Default)]
 pub(super) struct Sharing {
-    /// This host's name, and the site that was followed last.
+    /// This host's name and the last site that was processed.
     followed: Option<(Name, Arc<Topology>)>,
     trunk_hosts_by_gateway: Groups,
     /// The other hosts of each bridge that this one has.
@@ -53,7 +54,7 @@ impl Sharing {
         changed
     }
 
-    /// Moves on to `site`, and returns the bridges whose hosts may be others there.
+    /// Switches to `site`, and returns the bridges whose set of hosts may have changed.
     fn affected_bridges(&mut self, me: &Name, site: &Arc<Topology>) -> BTreeSet<Name> {
         let before = self.followed.replace((me.clone(), Arc::clone(site)));
         if let Some((name, before)) = before

@@ -1,4 +1,4 @@
-//! Administration of the cluster: see the methods of `GatewayCluster` with the same names.
+//! Cluster administration: implements the `GatewayCluster` methods of the same names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -22,45 +22,45 @@ use proto::v1::{self, ErrorReason};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{registration, voter_advice};
-use crate::host::failures::{blocking, elsewhere, not_initialised};
+use crate::host::failures::{blocking, no_ca_keys, not_initialised};
 use crate::host::keys::{self, Trust};
-use crate::host::order::Order;
+use crate::host::request::SupervisorRequest;
 use crate::host::state::{Shared, others};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(60 * 60);
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// How long something is good for: at least, at most, and unless something else is asked for.
-struct Span {
-    least: Duration,
-    most: Duration,
-    usual: Duration,
+/// The minimum, maximum and default lifetime of a credential.
+struct LifetimeRange {
+    min: Duration,
+    max: Duration,
+    default: Duration,
 }
 
 /// The longest lifetime of a join token.
 pub(super) const MAX_JOIN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
-const JOIN_SPAN: Span =
-    Span { least: Duration::from_secs(1), most: MAX_JOIN_LIFETIME, usual: HOUR };
-const API_SPAN: Span = Span {
-    least: Duration::from_secs(1),
-    most: Duration::from_secs(3650 * 24 * 60 * 60),
-    usual: YEAR,
+const JOIN_LIFETIME: LifetimeRange =
+    LifetimeRange { min: Duration::from_secs(1), max: MAX_JOIN_LIFETIME, default: HOUR };
+const API_LIFETIME: LifetimeRange = LifetimeRange {
+    min: Duration::from_secs(1),
+    max: Duration::from_secs(3650 * 24 * 60 * 60),
+    default: YEAR,
 };
-const CERTIFICATE_SPAN: Span =
-    Span { least: MINUTE, most: Duration::from_secs(3650 * 24 * 60 * 60), usual: YEAR };
+const CERTIFICATE_LIFETIME: LifetimeRange =
+    LifetimeRange { min: MINUTE, max: Duration::from_secs(3650 * 24 * 60 * 60), default: YEAR };
 
-/// Where members listen in all examples.
-const USUAL_PORT: u16 = 7400;
+/// The cluster port used in all examples.
+const EXAMPLE_PORT: u16 = 7400;
 
-/// How often it is looked whether a removed member still votes.
-const VOTERS_LOOK: Duration = Duration::from_millis(20);
+/// Interval at which a removal polls whether the member still votes.
+const VOTERS_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// See `GatewayCluster.InitCluster`.
 pub(crate) async fn init(
     shared: &Arc<Shared>,
-    orders: &mpsc::Sender<Order>,
+    requests: &mpsc::Sender<SupervisorRequest>,
 ) -> Result<v1::InitClusterResponse, Failure> {
     let address = shared.address().ok_or_else(no_peer_address)?;
     let node = shared.node()?;
@@ -69,10 +69,10 @@ pub(crate) async fn init(
     if !already {
         let (directory, wall) = (shared.directory.clone(), shared.options.wall.clone());
         let identity = MemberIdentity { cluster: me.cluster, node: me.node };
-        blocking(move || keys::found(&directory.lock_keys()?, identity, &wall)).await?;
+        blocking(move || keys::bootstrap(&directory.lock_keys()?, identity, &wall)).await?;
         let (reply, done) = oneshot::channel();
         let stopping = || Failure::new(ErrorReason::Stopping, "this host is stopping");
-        orders.send(Order::Initialised(reply)).await.map_err(|_| stopping())?;
+        requests.send(SupervisorRequest::Initialised(reply)).await.map_err(|_| stopping())?;
         done.await
             .map_err(|_| stopping())?
             .map_err(|error| Failure::new(ErrorReason::NoPeerAddress, error.to_string()))?;
@@ -91,16 +91,16 @@ pub(crate) async fn create_token(
     request: v1::CreateTokenRequest,
 ) -> Result<v1::CreateTokenResponse, Failure> {
     let trust = shared.trust().ok_or_else(not_initialised)?;
-    let (purpose, span) = match request.purpose {
+    let (purpose, range) = match request.purpose {
         Some(Asked::Join(role)) => {
-            (Purpose::Join(proto::replicated::member_role("join", role)?), JOIN_SPAN)
+            (Purpose::Join(proto::replicated::member_role("join", role)?), JOIN_LIFETIME)
         }
         Some(Asked::Api(role)) => {
-            (Purpose::Api(proto::replicated::api_role("api", role)?), API_SPAN)
+            (Purpose::Api(proto::replicated::api_role("api", role)?), API_LIFETIME)
         }
         None => return Err(bad("purpose", "expected join or api".to_owned())),
     };
-    let lifetime = within(request.lifetime, &span)?;
+    let lifetime = checked_lifetime(request.lifetime, &range)?;
     let name = match request.name.as_str() {
         "" => format!("token-{}", hexadecimal(&rand::random::<[u8; 4]>())),
         name => client_name(name)?,
@@ -128,9 +128,9 @@ pub(crate) async fn create_token(
     })
 }
 
-/// The CA that a join token pins: the one that members present, or are about to.
+/// Returns the fingerprint of the CA that a join token pins: the one that members present, or are about to present.
 fn pin(trust: &Trust, state: &Replicated) -> Result<[u8; 32], Failure> {
-    match &state.authorities.rotation {
+    match &state.ca_state.rotation {
         Some(rotation) if rotation.phase > RotationPhase::Trust => {
             Ok(pki::fingerprint(&rotation.peer.certificate))
         }
@@ -142,7 +142,7 @@ fn pin(trust: &Trust, state: &Replicated) -> Result<[u8; 32], Failure> {
     }
 }
 
-/// Tokens and certificates name callers in the same way.
+/// Validates a client name. Tokens and certificates share the same rules.
 fn client_name(name: &str) -> Result<String, Failure> {
     check_client_name(name).map_err(|error| bad("name", error.to_string()))?;
     Ok(name.to_owned())
@@ -157,13 +157,14 @@ async fn mint(shared: &Shared, author: Author, token: Token) -> Result<(), Failu
         let message = format!(
             "the token would expire at {}, and the cluster's log has already passed that time: a clock is or \
              was wrong. See `sluice cluster status` and docs/ops/clocks.md, or give a longer --lifetime",
-            cluster_security::written(expires)
+            cluster_security::format_time(expires)
         );
         Failure { message, ..failure }
     })
 }
 
-/// Where a host that joins can ask: this member first, then others that can admit.
+/// Returns the addresses that a joining host can contact: this member's first, then those of other members that can
+/// admit it.
 fn join_addresses(shared: &Shared, state: &Replicated) -> Vec<String> {
     let me = shared.identity().map_or(NodeId(0), |identity| identity.node);
     let mut addresses = shared.addresses();
@@ -183,17 +184,17 @@ pub(crate) async fn remove(
     let state = node.read().await?;
     let member = state.members.by_name(name).ok_or_else(|| no_such_member(name))?.clone();
     let status = node.status();
-    // Without this the cluster would be without a leader for the time of an election.
+    // Transfer leadership first, or the cluster would have no leader until an election completes.
     if status.leader == Some(member.id) && status.voters.len() > 1 {
         node.transfer(None).await?;
     }
     let proposed = node.propose(Action::Expel(member.id), author, None).await?;
-    // A host that removes itself hears no more of the cluster: what is true now follows from what was.
+    // A host that removes itself gets no further updates, so derive the remaining members from the earlier state.
     let others = state.members.iter().filter(|other| other.id != member.id);
     let others = Members::new(others.cloned(), []);
-    let mut remaining = voter_advice::of_remaining(&others, &others.voters(Some(proposed.leader)));
+    let mut remaining = voter_advice::after_removal(&others, &others.voters(Some(proposed.leader)));
     let is_here = status.node == member.id;
-    let still_votes = !is_here && !stops_voting(shared, &node, member.id).await;
+    let still_votes = !is_here && !wait_until_non_voter(shared, &node, member.id).await;
     remaining.insert(
         0,
         format!(
@@ -211,15 +212,15 @@ pub(crate) async fn remove(
     Ok(v1::RemoveMemberResponse { notes: remaining })
 }
 
-/// Waits until the others vote without a removed member: switched off before, it could be what they wait
-/// for. False if that takes too long.
-async fn stops_voting(shared: &Shared, node: &Node, removed: NodeId) -> bool {
+/// Waits until the removed member has left the voter set. Switching it off earlier could cost the majority. Returns
+/// false on timeout.
+async fn wait_until_non_voter(shared: &Shared, node: &Node, removed: NodeId) -> bool {
     let deadline = tokio::time::Instant::now() + shared.options.timing.patience;
     while node.status().voters.contains(&removed) {
         if tokio::time::Instant::now() >= deadline {
             return false;
         }
-        tokio::time::sleep(VOTERS_LOOK).await;
+        tokio::time::sleep(VOTERS_POLL_INTERVAL).await;
     }
     true
 }
@@ -275,11 +276,11 @@ pub(crate) async fn issue_certificate(
     let trust: Arc<Trust> = shared.trust().ok_or_else(not_initialised)?;
     let me = shared.identity().ok_or_else(not_initialised)?;
     let role = proto::replicated::api_role("role", request.role)?;
-    let lifetime = within(request.lifetime, &CERTIFICATE_SPAN)?;
+    let lifetime = checked_lifetime(request.lifetime, &CERTIFICATE_LIFETIME)?;
     let identity = ClientIdentity { cluster: me.cluster, name: client_name(&request.name)?, role };
     let (state, now) = (shared.state(), (shared.options.wall)());
     blocking(move || {
-        let ca = trust.ca(Root::Client)?.ok_or_else(|| elsewhere(&state, "issue certificates"))?;
+        let ca = trust.ca(Root::Client)?.ok_or_else(|| no_ca_keys(&state, "issue certificates"))?;
         let issued = ca.issue_client(&identity, lifetime, now).map_err(|error| {
             Failure::new(ErrorReason::Internal, format!("cannot issue the certificate: {error}"))
         })?;
@@ -292,18 +293,18 @@ pub(crate) async fn issue_certificate(
     .await
 }
 
-/// Who votes by now, and what that means for this member.
+/// Returns the current voters, and advice on them for this newly joined member.
 pub(crate) fn voters_and_notes(shared: &Shared, me: NodeId) -> (BTreeSet<NodeId>, Vec<String>) {
     let status = shared.status();
     let state = shared.state();
-    let notes = voter_advice::of_joined(&state.members, &status.voters, me);
+    let notes = voter_advice::after_join(&state.members, &status.voters, me);
     (status.voters, notes)
 }
 
-/// The node file does not say where members reach this host.
+/// Returns the failure for a node file without a cluster address.
 pub(crate) fn no_peer_address() -> Failure {
-    let address = own_address().map(|ip| SocketAddr::new(ip, USUAL_PORT).to_string());
-    let address = address.unwrap_or_else(|| format!("ADDRESS:{USUAL_PORT}"));
+    let address = own_address().map(|ip| SocketAddr::new(ip, EXAMPLE_PORT).to_string());
+    let address = address.unwrap_or_else(|| format!("ADDRESS:{EXAMPLE_PORT}"));
     let message = format!(
         "the node file does not say where members reach this host: add the section `[cluster]` \
          with `listen = \"{address}\"` to it, or another address that they can reach, and restart"
@@ -311,7 +312,7 @@ pub(crate) fn no_peer_address() -> Failure {
     Failure::new(ErrorReason::NoPeerAddress, message)
 }
 
-/// An address by which others may reach this host.
+/// Returns a local IP address to suggest as the cluster address.
 fn own_address() -> Option<IpAddr> {
     let addresses = getifaddrs().ok()?.filter_map(|interface| {
         let address = interface.address?;
@@ -334,17 +335,20 @@ fn bad(field: &str, description: String) -> Failure {
     BadField { field: field.to_owned(), description }.into()
 }
 
-fn within(asked: Option<pbjson_types::Duration>, span: &Span) -> Result<Duration, Failure> {
-    let Some(asked) = asked else { return Ok(span.usual) };
+fn checked_lifetime(
+    asked: Option<pbjson_types::Duration>,
+    range: &LifetimeRange,
+) -> Result<Duration, Failure> {
+    let Some(asked) = asked else { return Ok(range.default) };
     let seconds = u64::try_from(asked.seconds).ok();
     let nanos = u32::try_from(asked.nanos).ok().filter(|nanos| *nanos < 1_000_000_000);
     let lifetime = seconds.zip(nanos).map(|(seconds, nanos)| Duration::new(seconds, nanos));
-    lifetime.filter(|lifetime| (span.least..=span.most).contains(lifetime)).ok_or_else(|| {
+    lifetime.filter(|lifetime| (range.min..=range.max).contains(lifetime)).ok_or_else(|| {
         let description = format!(
             "{} s: expected {} s to {} s",
             asked.seconds,
-            span.least.as_secs(),
-            span.most.as_secs()
+            range.min.as_secs(),
+            range.max.as_secs()
         );
         bad("lifetime", description)
     })
@@ -358,34 +362,45 @@ fn later(WallTime(now): WallTime, by: Duration) -> WallTime {
 mod tests {
     use super::*;
 
-    fn lasting(seconds: i64, nanos: i32) -> pbjson_types::Duration {
+    fn proto_duration(seconds: i64, nanos: i32) -> pbjson_types::Duration {
         pbjson_types::Duration { seconds, nanos }
     }
 
     #[test]
-    fn a_join_token_lasts_from_a_second_to_a_day() {
-        assert_eq!(within(None, &JOIN_SPAN), Ok(HOUR));
-        assert_eq!(within(Some(lasting(1, 0)), &JOIN_SPAN), Ok(Duration::from_secs(1)));
-        assert_eq!(within(Some(lasting(86_400, 0)), &JOIN_SPAN), Ok(24 * HOUR));
-        for wrong in [lasting(0, 999_999_999), lasting(86_400, 1), lasting(-1, 0), lasting(1, -1)] {
-            let refused = within(Some(wrong), &JOIN_SPAN).unwrap_err();
+    fn join_token_lifetime_is_one_second_to_one_day() {
+        assert_eq!(checked_lifetime(None, &JOIN_LIFETIME), Ok(HOUR));
+        assert_eq!(
+            checked_lifetime(Some(proto_duration(1, 0)), &JOIN_LIFETIME),
+            Ok(Duration::from_secs(1))
+        );
+        assert_eq!(
+            checked_lifetime(Some(proto_duration(86_400, 0)), &JOIN_LIFETIME),
+            Ok(24 * HOUR)
+        );
+        for wrong in [
+            proto_duration(0, 999_999_999),
+            proto_duration(86_400, 1),
+            proto_duration(-1, 0),
+            proto_duration(1, -1),
+        ] {
+            let refused = checked_lifetime(Some(wrong), &JOIN_LIFETIME).unwrap_err();
             assert_eq!(refused.reason, ErrorReason::FieldInvalid, "{wrong:?}");
         }
     }
 
     #[test]
-    fn the_address_that_is_proposed_would_be_accepted() {
+    fn suggested_listen_address_is_valid() {
         let message = no_peer_address().message;
         let proposed = message.split('"').nth(1).unwrap();
 
-        // A machine without a network has none to propose.
-        let address = proposed.parse().unwrap_or(SocketAddr::from(([192, 0, 2, 1], USUAL_PORT)));
+        // A machine without a network has no address to suggest.
+        let address = proposed.parse().unwrap_or(SocketAddr::from(([192, 0, 2, 1], EXAMPLE_PORT)));
         assert!(!address.ip().is_unspecified() && !address.ip().is_loopback(), "{message}");
-        assert_eq!(address.port(), USUAL_PORT, "{message}");
+        assert_eq!(address.port(), EXAMPLE_PORT, "{message}");
     }
 
     #[test]
-    fn nobody_gets_a_name_that_stands_for_somebody_else() {
+    fn reserved_and_malformed_client_names_are_refused() {
         assert_eq!(client_name("robot-1@site.example"), Ok("robot-1@site.example".to_owned()));
         for wrong in ["", "local:0", "member:gw-a", "two words", "a/b", &"x".repeat(64)] {
             let refused = client_name(wrong).unwrap_err();

@@ -1,12 +1,12 @@
-//! Admits hosts that present a token: the token is used up through the log, which also gives the host
-//! its number; then its key is signed.
+//! Admits hosts that present a join token. The token is redeemed through the log, which also assigns the host its
+//! member ID. Then the host's key is signed.
 //!
-//! Whoever asks is a stranger until the token is known, so nothing costly is done before that: it is
-//! looked for in the state that this member has; no key is read, nothing signed, no other member asked.
-//! And nobody waits for a place because of strangers: who has a token takes one, and only then.
+//! A caller is unauthenticated until its token is found, so nothing costly happens before that: the token is looked up
+//! in the local state, without reading a key, signing, or asking another member. A caller takes an admission slot only
+//! after that, so unauthenticated callers cannot block others.
 //!
-//! The answer may be lost on its way. Then the host asks again with the same token, which is used up by
-//! then; the log still says for some time which token admitted which member.
+//! If the response is lost, the host retries with the same, already redeemed token. For that case the log remembers for
+//! some time which token admitted which member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,33 +31,33 @@ use tonic::{Request, Response, Status};
 use super::admin::MAX_JOIN_LIFETIME;
 use super::registration;
 use crate::host::directory::KeysLock;
-use crate::host::failures::{blocking, elsewhere, not_initialised, token_invalid};
-use crate::host::keys::{Handed, Trust};
+use crate::host::failures::{blocking, no_ca_keys, not_initialised, token_invalid};
+use crate::host::keys::{JoinCas, Trust};
 use crate::host::state::Shared;
 
-/// How many hosts with a token are admitted at once.
-const AT_ONCE: usize = 4;
+/// Maximum number of concurrent admissions.
+const MAX_CONCURRENT: usize = 4;
 
-/// How long a stranger waits for its refusal, so that guessing is slow. Then it is looked once more: the
-/// token may be so new that this member had not heard of it.
-const PENALTY: Duration = Duration::from_millis(500);
+/// Delay before an unknown token is refused, to slow down guessing. The token is then looked up again, because it may
+/// be too new to have reached this member.
+const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
-/// How far ahead the clock that dated a join token may be.
+/// Tolerance for a join token that was dated by a clock running ahead.
 const CLOCK_MARGIN: Duration = Duration::from_secs(60 * 60);
 
-/// The longest address.
+/// Maximum length of a cluster address, in bytes.
 const ADDRESS_LIMIT: usize = 255;
 
-/// The service.
+/// The gRPC service that admits joining hosts.
 #[derive(Debug)]
 pub(crate) struct Admission {
     shared: Arc<Shared>,
-    places: Semaphore,
+    slots: Semaphore,
 }
 
 impl Admission {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, places: Semaphore::new(AT_ONCE) }
+        Self { shared, slots: Semaphore::new(MAX_CONCURRENT) }
     }
 }
 
@@ -88,16 +88,16 @@ impl admission_server::Admission for Admission {
 
 impl Admission {
     async fn admit(&self, request: cluster::JoinRequest) -> Result<cluster::JoinResponse, Failure> {
-        let secret = self.expect(&request).await?;
-        let place = self.places.acquire().await;
-        let _place = place.map_err(|error| internal(&error.to_string()))?;
+        let secret = self.authenticate(&request).await?;
+        let slot = self.slots.acquire().await;
+        let _slot = slot.map_err(|error| internal(&error.to_string()))?;
         let node = self.shared.node()?;
         let state = node.read().await?;
         let trust = self.shared.trust().ok_or_else(not_initialised)?;
         let me = self.shared.identity().ok_or_else(not_initialised)?;
-        // Signed for nobody: that shows whether the key is the host's own, before the token is used up.
-        let nobody = sign(&trust, &state, &request, me.cluster, NodeId(0)).await?;
-        let candidate = candidate(&request, &nobody)?;
+        // Sign a throwaway certificate for member 0, to verify that the host owns the key before the token is redeemed.
+        let throwaway = sign(&trust, &state, &request, me.cluster, NodeId(0)).await?;
+        let candidate = candidate(&request, &throwaway)?;
         let before = admitted_before(&node, &state, &request.name, secret.digest());
         let supported = LogVersion::from_wire(request.log_version);
         let admitted = match before.filter(|member| member.key == candidate.key) {
@@ -105,7 +105,8 @@ impl Admission {
             None => self.redeem(&node, &state, &secret, candidate, supported).await?,
         };
         if !request.further_addresses.is_empty() {
-            // The host registers them too, but only after the leader has reached it, which may need one of them.
+            // The host registers its further addresses itself, but only after the leader has reached it, which may
+            // require one of them.
             let further = request.further_addresses.clone();
             let action = Action::Advertise { member: admitted.id, further };
             if let Err(error) = node.propose(action, registration::author(&self.shared), None).await
@@ -118,31 +119,31 @@ impl Admission {
         blocking(move || respond(&directory.lock_keys()?, &state, &admitted, certificate)).await
     }
 
-    /// The secret of a token that this member knows; a stranger has none.
-    async fn expect(&self, request: &cluster::JoinRequest) -> Result<Secret, Failure> {
+    /// Returns the request's token secret if this member knows the token, and otherwise fails after a delay.
+    async fn authenticate(&self, request: &cluster::JoinRequest) -> Result<Secret, Failure> {
         let secret = Secret::from_text(&request.secret);
         if let Ok(secret) = &secret
-            && self.knows(&request.name, secret.digest()).is_ok()
+            && self.check_token(&request.name, secret.digest()).is_ok()
         {
             return Ok(secret.clone());
         }
-        tokio::time::sleep(PENALTY).await;
+        tokio::time::sleep(REFUSAL_DELAY).await;
         let secret = secret.map_err(|error| token_invalid(&error.to_string()))?;
-        self.knows(&request.name, secret.digest()).map(|()| secret)
+        self.check_token(&request.name, secret.digest()).map(|()| secret)
     }
 
-    /// Whether a token is good, or was for this host.
-    fn knows(&self, name: &str, digest: TokenDigest) -> Result<(), Failure> {
+    /// Checks that the token is valid, or has already admitted this host.
+    fn check_token(&self, name: &str, digest: TokenDigest) -> Result<(), Failure> {
         let node = self.shared.node()?;
         let state = node.state();
         if admitted_before(&node, &state, name, digest).is_some() {
             return Ok(());
         }
         let token = state.tokens.iter().find(|token| token.digest == digest);
-        judge(token, (self.shared.options.wall)()).map(drop)
+        validate_token(token, (self.shared.options.wall)()).map(drop)
     }
 
-    /// Uses the token up, and gives the host its number.
+    /// Redeems the token and assigns the host its member ID.
     async fn redeem(
         &self,
         node: &Node,
@@ -153,7 +154,7 @@ impl Admission {
     ) -> Result<Member, Failure> {
         let digest = secret.digest();
         let token = state.tokens.iter().find(|token| token.digest == digest);
-        let role = judge(token, (self.shared.options.wall)())?;
+        let role = validate_token(token, (self.shared.options.wall)())?;
         let member = Member { role, ..candidate };
         let action = Action::Admit { member: member.clone(), token: digest, supported };
         let author = Author {
@@ -168,7 +169,8 @@ impl Admission {
     }
 }
 
-/// What the host says of itself. Its number, role and time are not its own to choose.
+/// Builds the member entry from the request. The ID, role and join time are placeholders, because the host may not
+/// choose them.
 fn candidate(request: &cluster::JoinRequest, certificate: &[u8]) -> Result<Member, Failure> {
     let bad = |field: &str, description: String| {
         Failure::from(BadField { field: field.to_owned(), description })
@@ -198,12 +200,12 @@ fn is_host_and_port(address: &str) -> bool {
     let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
     port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port != 0))
         && address.len() <= ADDRESS_LIMIT
-        && address.bytes().all(|octet| octet.is_ascii_graphic())
+        && address.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// The member that a host is already, because the answer to its first request was lost: it has the token
-/// that admitted that member; and it has never begun, so it has no store that its number could be used
-/// with twice.
+/// Returns the member that this host already is, if the response to its first request was lost. The host must present
+/// the token that admitted that member, and the member must never have started, so that its ID cannot be used with two
+/// stores.
 fn admitted_before(
     node: &Node,
     state: &Replicated,
@@ -215,7 +217,7 @@ fn admitted_before(
     is_it.then(|| member.clone())
 }
 
-/// A certificate for the key of whoever asks, made where nobody waits for it.
+/// Issues a certificate for the requester's key, on a blocking thread.
 async fn sign(
     trust: &Arc<Trust>,
     state: &Arc<Replicated>,
@@ -225,14 +227,15 @@ async fn sign(
 ) -> Result<Vec<u8>, Failure> {
     let (trust, state, csr) = (Arc::clone(trust), Arc::clone(state), request.csr.clone());
     blocking(move || {
-        let ca = trust.ca(Root::Peer)?.ok_or_else(|| elsewhere(&state, "admit hosts"))?;
+        let ca = trust.ca(Root::Peer)?.ok_or_else(|| no_ca_keys(&state, "admit hosts"))?;
         trust.sign(&ca, &csr, cluster, node)
     })
     .await
 }
 
-/// The role that the token gives, by this member's clock. The log decides by the leader's.
-fn judge(token: Option<&Token>, now: WallTime) -> Result<MemberRole, Failure> {
+/// Checks the token against this member's clock and returns the role that it grants. The state machine makes the final
+/// decision, by the leader's clock.
+fn validate_token(token: Option<&Token>, now: WallTime) -> Result<MemberRole, Failure> {
     let token = token.ok_or_else(|| token_invalid("it is unknown, used up or revoked"))?;
     if token.expires <= now {
         return Err(token_invalid("it has expired"));
@@ -253,8 +256,8 @@ fn respond(
     member: &Member,
     certificate: Vec<u8>,
 ) -> Result<cluster::JoinResponse, Failure> {
-    let peer = Handed::to(member.role, keys, Root::Peer)?;
-    let client = Handed::to(member.role, keys, Root::Client)?;
+    let peer = JoinCas::for_role(member.role, keys, Root::Peer)?;
+    let client = JoinCas::for_role(member.role, keys, Root::Client)?;
     let node = |member: &Member| cluster::Node {
         id: member.id.0,
         address: member.address.clone(),
@@ -294,26 +297,26 @@ mod tests {
     }
 
     #[test]
-    fn only_a_join_token_that_has_not_expired_gives_a_role() {
+    fn only_an_unexpired_join_token_grants_a_role() {
         let join = token(Purpose::Join(MemberRole::Witness), 100);
         let api = token(Purpose::Api(bridge_model::replicated::ApiRole::Admin), 100);
 
-        assert_eq!(judge(Some(&join), WallTime(99)), Ok(MemberRole::Witness));
+        assert_eq!(validate_token(Some(&join), WallTime(99)), Ok(MemberRole::Witness));
         for (token, now, why) in [
             (None, 0, "unknown"),
             (Some(&join), 100, "expired"),
             (Some(&api), 0, "for clients of the API"),
         ] {
-            let refused = judge(token, WallTime(now)).unwrap_err();
+            let refused = validate_token(token, WallTime(now)).unwrap_err();
             assert_eq!(refused.reason, ErrorReason::TokenInvalid);
             assert!(refused.message.contains(why), "{refused}");
         }
     }
 
     #[test]
-    fn who_holds_the_keys_is_named() {
+    fn missing_ca_keys_error_says_where_to_ask() {
         let state = Replicated::default();
 
-        assert!(elsewhere(&state, "admit hosts").message.contains("to admit hosts: ask"));
+        assert!(no_ca_keys(&state, "admit hosts").message.contains("to admit hosts: ask"));
     }
 }

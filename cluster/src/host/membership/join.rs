@@ -1,8 +1,7 @@
 //! Joins this host to another cluster.
 //!
-//! What it is given is collected beside what is in force, and put in its place in one step
-//! ([`crate::host::directory`]): whatever happens on the way, this host is either a whole member of its old cluster
-//! or a whole member of the new one.
+//! The new store and keys are staged next to the current ones and swapped in atomically ([`crate::host::directory`]).
+//! Whatever fails in between, this host is a complete member of either its old cluster or the new one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,37 +25,37 @@ use super::admin::{no_peer_address, voters_and_notes};
 use crate::host::SILENCE;
 use crate::host::failures::{blocking, token_invalid};
 use crate::host::keys;
-use crate::host::order::Order;
+use crate::host::request::SupervisorRequest;
 use crate::host::state::{Shared, others};
 use crate::transport::client;
 
-/// How long a member may take to admit this host: the admission goes through the log.
-const ADMISSION_LIMIT: Duration = Duration::from_secs(15);
+/// Timeout for a member to admit this host, which involves a log commit.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long it is waited until the new cluster has brought this host up to date.
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(20);
+/// Timeout for the new cluster to bring this host up to date.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long it is waited for the vote of a host that should have one.
-const VOTE_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for an eligible host to become a voter.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// See `GatewayCluster.JoinCluster`.
 pub(crate) async fn join(
     shared: &Arc<Shared>,
-    orders: &mpsc::Sender<Order>,
+    requests: &mpsc::Sender<SupervisorRequest>,
     request: v1::JoinClusterRequest,
 ) -> Result<v1::JoinClusterResponse, Failure> {
     let address = shared.address().ok_or_else(no_peer_address)?;
     let token =
         JoinToken::from_text(&request.token).map_err(|error| token_invalid(&error.to_string()))?;
     let _one_at_a_time = shared.joining.lock().await;
-    let departure = may_leave(shared, request.discard_site)?;
+    let scope = may_leave(shared, request.discard_site)?;
     let asked = match request.address.as_str() {
         "" => token.addresses.clone(),
         address => vec![address.to_owned()],
     };
-    let config = match &departure {
-        Departure::Free => tls::joiner(token.ca),
-        Departure::Rejoin { cluster, .. } => tls::rejoiner(token.ca, *cluster),
+    let config = match &scope {
+        JoinScope::Any => tls::joiner(token.ca),
+        JoinScope::Rejoin { cluster, .. } => tls::rejoiner(token.ca, *cluster),
     };
     let config = config
         .map_err(|error| Failure::new(ErrorReason::Internal, format!("cannot use TLS: {error}")))?;
@@ -81,29 +80,30 @@ pub(crate) async fn join(
         csr: csr.into(),
         log_version: proto::replicated::VERSION,
     };
-    let response = ask(&asked, &config, &message).await.inspect_err(|failure| {
-        // Whoever refuses has not admitted this host; otherwise the key is needed for the next attempt.
+    let response = request_admission(&asked, &config, &message).await.inspect_err(|failure| {
+        // Discard the staged key only after a definite refusal. Otherwise the host may have been admitted, and the next
+        // attempt needs the same key.
         if matches!(failure.reason, ErrorReason::TokenInvalid | ErrorReason::MemberExists) {
             staging.discard();
         }
     });
-    let response = response.map_err(|failure| departure.explain(failure))?;
+    let response = response.map_err(|failure| scope.explain(failure))?;
     let identity = stage(shared, response).await?;
     keep_site(shared).await?;
-    switch(orders).await?;
-    arrived(shared, identity).await
+    switch(requests).await?;
+    wait_until_joined(shared, identity).await
 }
 
-/// Which cluster a host may join.
-enum Departure {
-    /// Any.
-    Free,
-    /// Only its own. The host is cut off, perhaps because the others refuse its certificate, so it cannot
-    /// hear that it was removed. Being admitted under its name proves that it was.
+/// The clusters that a host may join.
+enum JoinScope {
+    /// Any cluster.
+    Any,
+    /// Only the host's own cluster. The host is cut off, perhaps because the others refuse its certificate, so it
+    /// cannot learn that it was removed. Being admitted under its name proves the removal.
     Rejoin { cluster: ClusterId, still_a_member: Failure },
 }
 
-impl Departure {
+impl JoinScope {
     fn explain(self, failure: Failure) -> Failure {
         match (self, failure.reason) {
             (Self::Rejoin { still_a_member, .. }, ErrorReason::MemberExists) => still_a_member,
@@ -116,13 +116,13 @@ impl Departure {
     }
 }
 
-/// Whether this host may give up what it has.
-fn may_leave(shared: &Shared, discard_site: bool) -> Result<Departure, Failure> {
+/// Checks that this host may leave its current cluster and site.
+fn may_leave(shared: &Shared, discard_site: bool) -> Result<JoinScope, Failure> {
     let state = shared.state();
     let me = shared.identity().map_or(NodeId(0), |identity| identity.node);
     let companions: Vec<_> = others(&state, me).map(|member| member.name.to_string()).collect();
     if shared.is_removed() || companions.is_empty() {
-        return permit_discard(&state.topology, discard_site).map(|()| Departure::Free);
+        return permit_discard(&state.topology, discard_site).map(|()| JoinScope::Any);
     }
     let message = format!(
         "this host belongs to the cluster {} with {}: remove it there first (sluice cluster remove {})",
@@ -137,7 +137,7 @@ fn may_leave(shared: &Shared, discard_site: bool) -> Result<Departure, Failure> 
     {
         return Err(still_a_member);
     }
-    Ok(Departure::Rejoin { cluster: state.cluster, still_a_member })
+    Ok(JoinScope::Rejoin { cluster: state.cluster, still_a_member })
 }
 
 fn permit_discard(site: &Topology, discard_site: bool) -> Result<(), Failure> {
@@ -152,8 +152,8 @@ fn permit_discard(site: &Topology, discard_site: bool) -> Result<(), Failure> {
     Err(Failure::new(ErrorReason::SiteNotEmpty, message).with("objects", &count))
 }
 
-/// Asks one member after the other until one admits this host, or says why it does not.
-async fn ask(
+/// Tries each address in turn, until a member admits this host or definitely refuses it.
+async fn request_admission(
     addresses: &[String],
     config: &Arc<ClientConfig>,
     message: &JoinRequest,
@@ -161,12 +161,12 @@ async fn ask(
     let mut silent = Vec::new();
     let mut last_refusal = None;
     for address in addresses {
-        match ask_one(address, config.clone(), message.clone()).await {
+        match request_admission_at(address, config.clone(), message.clone()).await {
             Ok(response) => match response.refused {
                 None => return Ok(response),
                 Some(refused) => {
                     let failure = proto::replicated::failure(&refused);
-                    // Another one may have the keys, or a leader.
+                    // Another member may have the CA keys or know a leader.
                     if !may_differ_elsewhere(failure.reason) {
                         return Err(failure);
                     }
@@ -200,32 +200,32 @@ fn may_differ_elsewhere(reason: ErrorReason) -> bool {
     )
 }
 
-async fn ask_one(
+async fn request_admission_at(
     address: &str,
     config: Arc<ClientConfig>,
     message: JoinRequest,
 ) -> Result<JoinResponse, String> {
     let channel = client::channel(address, config)?;
     let mut client = AdmissionClient::new(channel);
-    let answer = tokio::time::timeout(ADMISSION_LIMIT, client.join(message)).await;
-    let answer = answer.map_err(|_| format!("no answer in {} s", ADMISSION_LIMIT.as_secs()))?;
+    let answer = tokio::time::timeout(ADMISSION_TIMEOUT, client.join(message)).await;
+    let answer = answer.map_err(|_| format!("no answer in {} s", ADMISSION_TIMEOUT.as_secs()))?;
     answer.map(tonic::Response::into_inner).map_err(|status| client::reason(&status))
 }
 
-/// Keeps what was given, and makes the new store. Nothing of it is in force yet.
+/// Saves the received keys and creates the new store, both in the staging directory.
 async fn stage(shared: &Arc<Shared>, response: JoinResponse) -> Result<Identity, Failure> {
     let cluster = response.cluster_id.as_ref().try_into().map(ClusterId);
-    let cluster = cluster.map_err(|_| nonsense("the identity of the cluster"))?;
+    let cluster = cluster.map_err(|_| invalid_response("the identity of the cluster"))?;
     let identity = Identity { cluster, node: NodeId(response.id) };
     let certified = MemberIdentity::from_certificate(&response.certificate)
-        .map_err(|error| nonsense(&error.to_string()))?;
+        .map_err(|error| invalid_response(&error.to_string()))?;
     if certified.identity != (MemberIdentity { cluster, node: identity.node }) {
-        return Err(nonsense("its certificate is for another identity"));
+        return Err(invalid_response("its certificate is for another identity"));
     }
     let directory = shared.directory.clone();
     blocking(move || {
         let (_keys, staging) = (directory.lock_keys()?, directory.joining());
-        keys::keep(&staging.tls(), response)?;
+        keys::save(&staging.tls(), response)?;
         let path = staging.fresh_store()?;
         let store = Store::open(&path, Execution::Inline).map_err(|error| storage(&error))?;
         store.set_identity(identity).map_err(|error| storage(&error))?;
@@ -236,7 +236,7 @@ async fn stage(shared: &Arc<Shared>, response: JoinResponse) -> Result<Identity,
     Ok(identity)
 }
 
-/// Keeps the site that is given up, as a file that a person can read.
+/// Saves the site that the join replaces, as a YAML file.
 async fn keep_site(shared: &Arc<Shared>) -> Result<(), Failure> {
     let state = shared.state();
     if *state.topology == Topology::default() {
@@ -252,16 +252,16 @@ async fn keep_site(shared: &Arc<Shared>) -> Result<(), Failure> {
     .await
 }
 
-async fn switch(orders: &mpsc::Sender<Order>) -> Result<(), Failure> {
+async fn switch(requests: &mpsc::Sender<SupervisorRequest>) -> Result<(), Failure> {
     let (reply, switched) = oneshot::channel();
     let stopping = || Failure::new(ErrorReason::Stopping, "this host is stopping");
-    orders.send(Order::Switch(reply)).await.map_err(|_| stopping())?;
+    requests.send(SupervisorRequest::Switch(reply)).await.map_err(|_| stopping())?;
     let switched = switched.await.map_err(|_| stopping())?;
     switched.map_err(|why| Failure::new(ErrorReason::StorageFailed, why))
 }
 
-/// Waits until the cluster has brought this host up to date, and says whether it votes.
-async fn arrived(
+/// Waits until the cluster has brought this host up to date, and reports whether it votes.
+async fn wait_until_joined(
     shared: &Arc<Shared>,
     identity: Identity,
 ) -> Result<v1::JoinClusterResponse, Failure> {
@@ -274,19 +274,19 @@ async fn arrived(
     let caught_up = states.wait_for(|state| {
         state.cluster == identity.cluster && state.members.get(identity.node).is_some()
     });
-    let caught_up = tokio::time::timeout(CATCH_UP_LIMIT, caught_up).await;
+    let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
     let Ok(Ok(state)) = caught_up.map(|state| state.map(|state| state.clone())) else {
         response.notes.push(format!(
             "this host is a member, but no other member has reached it at {} within {} s: can they \
              reach that address (cluster.advertise), and is the port open?",
             shared.addresses().join(" or "),
-            CATCH_UP_LIMIT.as_secs()
+            CATCH_UP_TIMEOUT.as_secs()
         ));
         return Ok(response);
     };
     let member = state.members.get(identity.node);
     let eligible = member.is_some_and(|member| member.role != MemberRole::Host);
-    let until = tokio::time::Instant::now() + VOTE_LIMIT;
+    let until = tokio::time::Instant::now() + VOTE_TIMEOUT;
     loop {
         let (voters, notes) = voters_and_notes(shared, identity.node);
         response.voter = voters.contains(&identity.node);
@@ -300,7 +300,7 @@ async fn arrived(
     }
 }
 
-fn nonsense(what: &str) -> Failure {
+fn invalid_response(what: &str) -> Failure {
     let message = format!("the member that admits this host gave an invalid answer: {what}");
     Failure::new(ErrorReason::Internal, message)
 }
@@ -314,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_site_is_given_up_only_when_that_was_said() {
+    fn join_discards_a_site_only_with_discard_site() {
         let empty = Topology::default();
         let site = site::parse("t", "bridges:\n- name: web\n").unwrap();
 

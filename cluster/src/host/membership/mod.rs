@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: founding, joining, admission and removal.
+//! Cluster membership: founding, joining, admission and removal.
 
 pub(super) mod admin;
 pub(super) mod admission;

@@ -1,5 +1,5 @@
-//! What a member does once its node runs: shows the state, takes over its site into a new cluster, says
-//! under which name and address it goes now, and begins to announce stations.
+//! Start-up tasks of a member whose Raft node is running: publish the state, import the site file into a new cluster,
+//! register the current name and address, and begin announcing MACs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,34 +12,34 @@ use tokio::sync::watch;
 
 use crate::host::state::Shared;
 
-/// The pause after the first attempt that failed, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+/// Initial and maximum backoff after a failed proposal.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 
-/// The pause between two proposals of the further addresses.
+/// Interval between two proposals of the further addresses.
 const ADVERTISE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Shows each state of the node, for as long as it runs.
-pub(crate) async fn show(shared: Arc<Shared>, node: Node, me: Identity) {
+/// Publishes each state of the Raft node, for as long as it runs.
+pub(crate) async fn publish_states(shared: Arc<Shared>, node: Node, me: Identity) {
     let mut states = node.follow_places();
     drop(node);
     loop {
-        let place = states.borrow_and_update().clone();
-        shared.advance(place, me);
+        let applied = states.borrow_and_update().clone();
+        shared.advance(applied, me);
         if states.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// Proposes what follows from the start of this node, until it is done.
-pub(crate) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
+/// Proposes the start-up commands of this node, retrying until they are committed.
+pub(crate) async fn register(shared: Arc<Shared>, node: Node, me: Identity) {
     let mut states = node.follow();
     let Some(state) = wait_for_me(&mut states, me.node).await else { return };
     if shared.awaits_first_site(&state, me) {
         let site = Box::new((*shared.options.first_site).clone());
         let change = Change { edits: vec![Edit::Replace(site)], ..Change::default() };
         let author = Author { name: "site file".to_owned(), origin: own_name(&shared) };
-        if let Err(failure) = persist(&node, Action::Change(change), author).await {
+        if let Err(failure) = propose_with_retry(&node, Action::Change(change), author).await {
             tracing::error!(error = %failure, "the site file was not imported into the cluster");
             shared.refuse_first_site();
             shared.publish(&states.borrow().clone(), me);
@@ -47,14 +47,15 @@ pub(crate) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
     }
     let state = states.borrow_and_update().clone();
     if let Some(member) = amended(&shared, &state, me.node)
-        && let Err(failure) = persist(&node, Action::Amend(member), author(&shared)).await
+        && let Err(failure) =
+            propose_with_retry(&node, Action::Amend(member), author(&shared)).await
     {
         tracing::error!(error = %failure, "the cluster did not accept this host's name and address");
     }
     if shared.begun(me).is_some() {
         return;
     }
-    match persist(&node, Action::Begin(me.node), author(&shared)).await {
+    match propose_with_retry(&node, Action::Begin(me.node), author(&shared)).await {
         Ok(proposed) => shared.set_begun(me, proposed.index),
         Err(failure) => {
             tracing::error!(error = %failure, "this host cannot announce the MACs that it learns");
@@ -72,7 +73,7 @@ pub(crate) async fn advertise(shared: Arc<Shared>, node: Node, me: Identity) {
     let (mut states, mut has_warned) = (node.follow(), false);
     while states.wait_for(differs).await.is_ok() {
         let action = Action::Advertise { member: me.node, further: further.clone() };
-        if let Err(error) = persist(&node, action, author(&shared)).await
+        if let Err(error) = propose_with_retry(&node, action, author(&shared)).await
             && !std::mem::replace(&mut has_warned, true)
         {
             tracing::warn!(%error, "members use only the first cluster address of this host for now; retrying");
@@ -89,13 +90,13 @@ async fn wait_for_me(
     state.ok().map(|state| state.clone())
 }
 
-/// This member as it should be in the list, if it is there in another way.
+/// Returns this member's corrected entry, if the one in the member list differs.
 pub(crate) fn amended(shared: &Shared, state: &Replicated, me: NodeId) -> Option<Member> {
     let member = state.members.get(me)?;
     let trust = shared.trust();
     let amended = Member {
         name: shared.options.name.clone(),
-        // Without keys nobody can reach it.
+        // Without keys no member can connect to this one, so it has no address.
         address: trust.as_ref().and_then(|_| shared.address()).unwrap_or_default(),
         key: trust.map_or(member.key, |trust| trust.key()),
         ..member.clone()
@@ -103,29 +104,29 @@ pub(crate) fn amended(shared: &Shared, state: &Replicated, me: NodeId) -> Option
     (amended != *member).then_some(amended)
 }
 
-/// Proposes until it is decided.
-pub(crate) async fn persist(
+/// Proposes `action`, retrying after transient failures.
+pub(crate) async fn propose_with_retry(
     node: &Node,
     action: Action,
     author: Author,
 ) -> Result<Proposed, Failure> {
-    let mut pause = PAUSES.0;
+    let mut pause = BACKOFF.0;
     loop {
         let failure = match node.propose(action.clone(), author.clone(), None).await {
             Ok(proposed) => return Ok(proposed),
             Err(failure) => failure,
         };
-        if !is_passing(&failure) {
+        if !is_transient(&failure) {
             return Err(failure);
         }
         tracing::debug!(error = %failure, "will be proposed again");
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSES.1);
+        pause = (pause * 2).min(BACKOFF.1);
     }
 }
 
-/// Whether the same may succeed later.
-fn is_passing(failure: &Failure) -> bool {
+/// Whether the failure is transient, so that a retry may succeed.
+fn is_transient(failure: &Failure) -> bool {
     use proto::v1::ErrorReason as Reason;
     matches!(
         failure.reason,
@@ -140,7 +141,7 @@ fn is_passing(failure: &Failure) -> bool {
     )
 }
 
-/// The host itself, as an author.
+/// Returns the author for commands that this host proposes on its own.
 pub(crate) fn author(shared: &Shared) -> Author {
     let name = own_name(shared);
     Author { name: format!("member:{name}"), origin: name }

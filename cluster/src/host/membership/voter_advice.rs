@@ -1,12 +1,12 @@
-//! What follows from who votes, in words, with what to do: for join, remove and status.
+//! Advice for the operator about the voter set, shown by join, remove and status.
 
 use std::collections::BTreeSet;
 
 use bridge_model::replicated::{Member, MemberRole, Members, NodeId};
 
-/// Why a member that has just joined does not vote, and what would change that; nothing if it does, or
-/// if a host of its role never should.
-pub(crate) fn of_joined(members: &Members, voters: &BTreeSet<NodeId>, me: NodeId) -> Vec<String> {
+/// Explains why a newly joined member does not vote, and what would change that. Returns nothing if it votes, or if its
+/// role never does.
+pub(crate) fn after_join(members: &Members, voters: &BTreeSet<NodeId>, me: NodeId) -> Vec<String> {
     let Some(member) = members.get(me) else { return Vec::new() };
     if voters.contains(&me) {
         return Vec::new();
@@ -14,13 +14,13 @@ pub(crate) fn of_joined(members: &Members, voters: &BTreeSet<NodeId>, me: NodeId
     match member.role {
         MemberRole::Host => Vec::new(),
         MemberRole::Gateway | MemberRole::Witness => {
-            vec![spare(member, eligible(members).count())]
+            vec![non_voter_note(member, eligible(members).count())]
         }
     }
 }
 
-/// What the voters can bear now that somebody has gone.
-pub(crate) fn of_remaining(members: &Members, voters: &BTreeSet<NodeId>) -> Vec<String> {
+/// Describes how many failures the remaining voters tolerate after a removal.
+pub(crate) fn after_removal(members: &Members, voters: &BTreeSet<NodeId>) -> Vec<String> {
     let mut notes = Vec::new();
     match voters.len() {
         0 | 2 => {}
@@ -38,7 +38,7 @@ pub(crate) fn of_remaining(members: &Members, voters: &BTreeSet<NodeId>) -> Vec<
     notes.extend(
         eligible(members)
             .filter(|member| !voters.contains(&member.id))
-            .map(|member| spare(member, eligible_count)),
+            .map(|member| non_voter_note(member, eligible_count)),
     );
     notes
 }
@@ -47,7 +47,7 @@ fn eligible(members: &Members) -> impl Iterator<Item = &Member> {
     members.iter().filter(|member| member.role != MemberRole::Host)
 }
 
-fn spare(member: &Member, eligible: usize) -> String {
+fn non_voter_note(member: &Member, eligible: usize) -> String {
     let name = &member.name;
     if eligible == 2 && member.role == MemberRole::Witness {
         return format!(
@@ -95,20 +95,20 @@ mod tests {
     }
 
     #[test]
-    fn the_second_gateway_is_told_to_add_a_witness() {
+    fn second_gateway_gets_advice_to_add_a_witness() {
         let two = members(&[MemberRole::Gateway; 2]);
 
-        let notes = of_joined(&two, &ids(&[1]), NodeId(2));
+        let notes = after_join(&two, &ids(&[1]), NodeId(2));
 
         assert!(notes[0].contains("sluice cluster token --join witness"), "{notes:?}");
-        assert!(of_joined(&two, &ids(&[1]), NodeId(1)).is_empty());
+        assert!(after_join(&two, &ids(&[1]), NodeId(1)).is_empty());
     }
 
     #[test]
-    fn a_fourth_gateway_is_told_that_it_is_a_spare() {
+    fn fourth_gateway_gets_a_note_that_it_does_not_vote() {
         let four = members(&[MemberRole::Gateway; 4]);
 
-        let notes = of_joined(&four, &ids(&[1, 2, 3]), NodeId(4));
+        let notes = after_join(&four, &ids(&[1, 2, 3]), NodeId(4));
 
         assert!(
             notes[0].contains("gw-4 follows and does not vote: 4 voters tolerate"),
@@ -117,17 +117,17 @@ mod tests {
     }
 
     #[test]
-    fn a_compute_host_needs_no_explanation() {
+    fn compute_host_gets_no_voter_advice() {
         let site = members(&[MemberRole::Gateway, MemberRole::Host]);
 
-        assert!(of_joined(&site, &ids(&[1]), NodeId(2)).is_empty());
+        assert!(after_join(&site, &ids(&[1]), NodeId(2)).is_empty());
     }
 
     #[test]
-    fn whoever_removes_the_third_voter_learns_that_one_is_left() {
+    fn removing_the_third_voter_warns_that_one_is_left() {
         let two = members(&[MemberRole::Gateway; 2]);
 
-        let notes = of_remaining(&two, &ids(&[1]));
+        let notes = after_removal(&two, &ids(&[1]));
 
         assert!(notes[0].starts_with("one voter is left"), "{notes:?}");
         assert!(notes[1].contains("gw-2 follows"), "{notes:?}");

@@ -8,14 +8,16 @@ use cluster_raft::node::Diskless;
 use crate::host::membership::registration::author;
 use crate::host::state::Shared;
 
-/// How often the store is checked.
+/// Interval at which the store's health is checked.
 const POLL: Duration = Duration::from_millis(100);
-/// A write that takes this long is bypassed: well within the time that arbiters give a host to run a new assignment.
+/// A store write that takes this long is bypassed. Well below the time that arbiters give a host to apply a new
+/// assignment.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
-/// The pause between two attempts to begin.
+/// Interval between two attempts to obtain an incarnation.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Runs for as long as the host is this member.
+/// Fetches the log from other members whenever the store is closed or slow. Runs for as long as the host keeps this
+/// member identity.
 pub(super) async fn run(shared: Arc<Shared>, log: Diskless) {
     tokio::join!(follow(&shared, &log), begin(&shared, &log));
 }

@@ -14,13 +14,13 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::host::gossip::{Next, REVIEW};
 use crate::host::state::Shared;
 
-/// How long a member may take to answer.
-const LIMIT: Duration = Duration::from_secs(3);
+/// Timeout of a gossip call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often a member that was removed asks whether it still is.
+/// Interval at which a removed member checks whether the others still refuse it.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Keeps one task for each contact, for as long as the host is this member.
+/// Runs one task per contact, for as long as the host keeps this member identity.
 pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Transport>) {
     let mut contacts = shared.contacts.subscribe();
     let mut tasks = JoinSet::new();
@@ -35,10 +35,10 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
         for to in wanted {
             running.entry(to.clone()).or_insert_with(|| {
                 let (shared, transport) = (shared.clone(), transport.clone());
-                tasks.spawn(Speaker { shared, me, to, transport }.run())
+                tasks.spawn(ContactTask { shared, me, to, transport }.run())
             });
         }
-        // Tasks that were aborted are collected here.
+        // Reap aborted tasks.
         while tasks.try_join_next().is_some() {}
         if contacts.changed().await.is_err() {
             return;
@@ -58,15 +58,15 @@ async fn review(shared: Arc<Shared>) {
     }
 }
 
-/// Speaks to one member.
-struct Speaker {
+/// The task that gossips with one member.
+struct ContactTask {
     shared: Arc<Shared>,
     me: Identity,
     to: Callee,
     transport: Arc<dyn Transport>,
 }
 
-impl Speaker {
+impl ContactTask {
     async fn run(self) {
         let (shared, to) = (&self.shared, self.to.node);
         let mut due = shared.calls_due.subscribe();
@@ -76,14 +76,14 @@ impl Speaker {
                 Next::Call(message) => {
                     let receipt = self.call(message).await;
                     shared.with_gossip(|gossip, macs| {
-                        gossip.answered(shared.now(), to, receipt, macs);
+                        gossip.finish_call(shared.now(), to, receipt, macs);
                     });
                     if receipt.is_none() && shared.is_removed() {
-                        self.rest().await;
+                        self.wait_while_removed().await;
                     }
                 }
                 Next::Wait(until) => {
-                    // Either end of the wait is a reason to ask again.
+                    // A timeout and a notification both mean: check again.
                     let _ = tokio::time::timeout(until.saturating_sub(shared.now()), due.changed())
                         .await;
                 }
@@ -91,18 +91,18 @@ impl Speaker {
         }
     }
 
-    /// Waits while this member believes that it was removed, until it is time to ask again.
-    async fn rest(&self) {
+    /// While this member considers itself removed, waits until it is time to check again.
+    async fn wait_while_removed(&self) {
         let until = self.shared.now() + REMOVED_INTERVAL;
         while self.shared.is_removed() && self.shared.now() < until {
             tokio::time::sleep(REVIEW).await;
         }
     }
 
-    /// `None` if the call was refused or not answered.
+    /// Sends one gossip request. Returns `None` if it was refused or not answered.
     async fn call(&self, macs: Option<cluster::Macs>) -> Option<Receipt> {
         let (shared, to) = (&self.shared, self.to.node);
-        let wants_roster = shared.gossip.lock().wants_roster(shared.now(), to);
+        let wants_roster = shared.gossip.lock().wants_summary(shared.now(), to);
         let gossip =
             cluster::GossipRequest { report: Some(shared.own_report().into()), macs, wants_roster };
         let request = cluster::PeerRequest {
@@ -112,23 +112,23 @@ impl Speaker {
             message: Some(peer_request::Message::Gossip(gossip)),
         };
         let called = shared.now();
-        match self.transport.call(&self.to, request, LIMIT).await.ok()?.message? {
+        match self.transport.call(&self.to, request, CALL_TIMEOUT).await.ok()?.message? {
             peer_response::Message::Gossip(answer) => {
                 let cluster::GossipResponse { report, incarnation, upto, resync, roster, wall_ms } =
                     answer;
                 if let Some((member, wall)) = shared.state().members.get(to).zip(wall_ms) {
-                    shared.time.hear(member, WallTime(wall), called);
+                    shared.time.record(member, WallTime(wall), called);
                 }
-                shared.judged(to, false);
+                shared.record_refusal(to, false);
                 if let Some(report) = report {
-                    shared.hear(to, report.into(), roster);
+                    shared.record_report(to, report.into(), roster);
                 }
                 Some(Receipt { incarnation, upto, resync })
             }
             peer_response::Message::Error(error)
                 if error.reason() == peer_error::Reason::WrongSender =>
             {
-                shared.judged(to, true);
+                shared.record_refusal(to, true);
                 None
             }
             _ => None,
@@ -136,21 +136,21 @@ impl Speaker {
     }
 }
 
-impl Drop for Speaker {
-    /// The registry would wait for ever for the end of a call that was aborted.
+impl Drop for ContactTask {
+    /// Reports the call as failed, or the MAC registry would wait indefinitely for an aborted call.
     fn drop(&mut self) {
         self.shared.with_macs(|macs| macs.failed(self.to.node));
     }
 }
 
-/// Takes in what a member said, and answers.
+/// Processes a gossip request from a member and builds the response.
 pub(crate) fn receive(
     shared: &Shared,
     from: NodeId,
     gossip: cluster::GossipRequest,
 ) -> cluster::GossipResponse {
     if let Some(report) = gossip.report {
-        shared.hear(from, report.into(), None);
+        shared.record_report(from, report.into(), None);
     }
     let receipt = gossip.macs.map(|macs| {
         let applied = shared.applied_index().unwrap_or_default();
@@ -160,7 +160,8 @@ pub(crate) fn receive(
         })
     });
     let Receipt { incarnation, upto, resync } = receipt.unwrap_or_default();
-    let roster = gossip.wants_roster.then(|| shared.gossip.lock().roster(shared.now())).flatten();
+    let roster =
+        gossip.wants_roster.then(|| shared.gossip.lock().host_summary(shared.now())).flatten();
     let report = Some(shared.own_report().into());
     let wall_ms = Some(shared.time.own().wall.0);
     cluster::GossipResponse { report, incarnation, upto, resync, roster, wall_ms }

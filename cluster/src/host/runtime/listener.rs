@@ -1,4 +1,4 @@
-//! The listener for members: mutual TLS, the services for members, and the one for hosts that join.
+//! The listener for members, with mutual TLS. Serves the member-to-member services and the admission of joining hosts.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -20,9 +20,9 @@ use crate::host::keys::Trust;
 use crate::host::membership::admission::Admission;
 use crate::host::state::Shared;
 use crate::transport::relay;
-use crate::transport::server::{self, Gate, PeerService, Serving};
+use crate::transport::server::{self, MemberInterceptor, PeerService, Serving};
 
-/// The largest request of a host that joins, in octets.
+/// Maximum size of a join request, in bytes.
 const ADMISSION_LIMIT: usize = 16 * 1024;
 
 /// An open listener. It is closed when dropped.
@@ -56,7 +56,7 @@ impl Listener {
         Ok(Self { address, socket, refusals, serving })
     }
 
-    /// Goes on with other keys; connections that were made with the old ones end.
+    /// Switches to new keys. Connections made with the old ones are closed.
     pub(crate) fn replace(
         &mut self,
         shared: &Arc<Shared>,
@@ -70,7 +70,7 @@ impl Listener {
     }
 }
 
-/// Listens at an address that the host lacks for now, as it may after a boot with a dead switch.
+/// Binds an address that no interface has yet, as can happen after booting with a dead switch.
 fn bind_in_advance(address: SocketAddr) -> std::io::Result<TcpListener> {
     const BACKLOG: u32 = 1024;
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
@@ -89,17 +89,17 @@ fn serve(
     let listener = TcpListener::from_std(socket.try_clone()?)?;
     let config = tls::peer_server(trust.material()).map_err(std::io::Error::other)?;
     let me = trust.identity();
-    let acquaintances = Arc::clone(shared);
+    let membership = Arc::clone(shared);
     let peers = PeerService::server(
         (me.cluster, me.node),
-        Arc::new(move |node, key| !acquaintances.is_stranger(node, Some(key))),
+        Arc::new(move |node, key| !membership.is_non_member(node, Some(key))),
         Arc::new(HostHandler(Arc::clone(shared))),
     );
     let admission = AdmissionServer::new(Admission::new(shared.clone()))
         .max_decoding_message_size(ADMISSION_LIMIT);
     let relayed = RelayServer::new(RelayService(Arc::clone(shared)))
         .max_decoding_message_size(relay::REQUEST_BYTES);
-    let relayed = InterceptedService::new(relayed, Gate::new(me.cluster));
+    let relayed = InterceptedService::new(relayed, MemberInterceptor::new(me.cluster));
     let routes = Routes::new(peers).add_service(admission).add_service(relayed);
     Ok(server::serve(listener, config, refusals, routes))
 }

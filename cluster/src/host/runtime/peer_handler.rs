@@ -1,5 +1,5 @@
-//! What answers other members: the node of the moment, and for gossip and certificates the
-//! host itself.
+//! Dispatches requests from other members: Raft messages to the current node, gossip and certificate requests to the
+//! host.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::host::certificates::{renewal, rotation};
 use crate::host::state::Shared;
 use crate::transport::server::PeerHandler;
 
-/// Answers for whichever node runs.
+/// Handles peer requests across restarts of the Raft node.
 #[derive(Debug)]
 pub(crate) struct HostHandler(pub(crate) Arc<Shared>);
 
@@ -29,15 +29,15 @@ impl PeerHandler for HostHandler {
         sender: &Certified<MemberIdentity>,
         request: &PeerRequest,
     ) -> Result<(), Failure> {
-        sender.check_issuers(&self.0.state().authorities.retired)?;
+        sender.check_issuers(&self.0.state().ca_state.retired)?;
         let Some(peer_request::Message::Admin(AdminRequest {
             step: Some(admin_request::Step::NewCaKeys(_)),
         })) = request.message
         else {
             return Ok(());
         };
-        // Other messages give a member that this one has not heard of the benefit of the doubt. Whoever has
-        // the old CA's key could use that, so this one is checked against the newest list.
+        // For other messages, an unknown member is assumed to be newly admitted. A holder of the old CA's key could
+        // exploit that, so a request for CA keys is checked against the latest member list.
         let state = self.0.node()?.read().await?;
         let listed = state.members.get(sender.identity.node);
         if listed.is_some_and(|member| member.key == sender.key && member.role.may_vote()) {
@@ -76,7 +76,7 @@ impl HostHandler {
         }
     }
 
-    /// Who sent a message for this member.
+    /// Validates the recipient and sender of a request, and returns the sender's ID.
     fn sender(&self, request: &PeerRequest) -> Result<NodeId, PeerError> {
         let shared = &self.0;
         let Some(me) = shared.identity() else {
@@ -90,7 +90,7 @@ impl HostHandler {
             return Err(refusal(peer_error::Reason::WrongRecipient, why));
         }
         let from = NodeId(request.from);
-        if from == me.node || shared.is_stranger(from, None) {
+        if from == me.node || shared.is_non_member(from, None) {
             let why = format!("{from} is not a member of the cluster {}", me.cluster);
             return Err(refusal(peer_error::Reason::WrongSender, why));
         }

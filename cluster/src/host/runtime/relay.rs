@@ -1,7 +1,7 @@
-//! The cluster's part in relayed reads: the way to another member, and whose word counts for what.
+//! The cluster side of relayed reads: the connection to another member, and how far a relayed role is trusted.
 //!
-//! Relayed reads have connections of their own, and the API's threads do the work at both ends. The
-//! cluster's threads only move the bytes of the member that answers.
+//! Relayed reads use separate connections, and the API's threads do the work at both ends. The cluster's threads only
+//! move the bytes on the responding member.
 
 use std::sync::{Arc, Weak};
 
@@ -25,11 +25,11 @@ use crate::transport::client::reason;
 use crate::transport::relay::{Answerer, Call, packed, unpacked};
 
 impl Cluster {
-    /// Has the member `to` answer a call. It needs no leader and no store. The connection belongs to the
-    /// runtime of the caller.
+    /// Relays a call to the member `to`. Needs neither a leader nor a store. The connection belongs to the caller's
+    /// runtime.
     ///
     /// # Errors
-    /// What the method answered, or why the member was not asked.
+    /// Returns the method's error, or the reason why the member could not be reached.
     pub async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status> {
         let trust = self.shared.trust().ok_or_else(not_initialised)?;
         let callee = Callee { node: to.id, address: to.address.clone(), lane: Lane::Bulk };
@@ -44,7 +44,7 @@ impl Cluster {
         }
     }
 
-    /// Lets `answerer` answer what other members relay, for as long as it lives.
+    /// Registers `answerer` as the handler of relayed calls, for as long as it lives.
     pub fn answer_relayed(&self, answerer: Weak<dyn Answerer>) {
         *self.shared.answerer.lock() = Some(answerer);
     }
@@ -64,9 +64,9 @@ fn too_old(member: &Member) -> Failure {
     Failure::new(ErrorReason::UpgradeRequired, message).with("member", name)
 }
 
-/// The highest role that a member can vouch for: what it could do by itself. A member that this one has
-/// not heard of yet has no `role`.
-const fn vouches_for(role: Option<MemberRole>) -> ApiRole {
+/// Returns the highest API role that a member may relay, which matches what it could do by itself. `role` is `None` for
+/// a member that this one does not know yet.
+const fn max_relayed_role(role: Option<MemberRole>) -> ApiRole {
     match role {
         Some(MemberRole::Gateway | MemberRole::Witness) => ApiRole::Admin,
         Some(MemberRole::Host) => ApiRole::Provisioner,
@@ -74,25 +74,26 @@ const fn vouches_for(role: Option<MemberRole>) -> ApiRole {
     }
 }
 
-/// The service `Relay`.
+/// The `Relay` gRPC service.
 #[derive(Debug)]
 pub(super) struct RelayService(pub(super) Arc<Shared>);
 
 impl RelayService {
-    /// The client of the member at `origin`, as this host knows it.
+    /// Authenticates the relaying member at `origin`, and returns its client as a local caller.
     fn caller(&self, origin: Option<&Origin>, request: &RelayRequest) -> Result<Caller, Failure> {
         let refused = |message: String| Failure::new(ErrorReason::Unauthenticated, message);
         let Some(Origin::Member(remote, sender)) = origin else {
             return Err(refused("only members may relay".to_owned()));
         };
         let state = self.0.state();
-        sender.check_issuers(&state.authorities.retired)?;
-        if self.0.is_stranger(sender.identity.node, Some(sender.key)) {
+        sender.check_issuers(&state.ca_state.retired)?;
+        if self.0.is_non_member(sender.identity.node, Some(sender.key)) {
             return Err(refused(format!("{} is not a member of this cluster", sender.identity)));
         }
         let member = state.members.get(sender.identity.node).filter(|one| one.key == sender.key);
         let via = member.map_or_else(|| sender.identity.to_string(), |one| one.name.to_string());
-        let role = api_role("role", request.role)?.min(vouches_for(member.map(|one| one.role)));
+        let role =
+            api_role("role", request.role)?.min(max_relayed_role(member.map(|one| one.role)));
         Ok(Caller { name: format!("{} via {via}", request.caller), role, remote: Some(*remote) })
     }
 }

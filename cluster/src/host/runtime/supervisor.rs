@@ -1,5 +1,5 @@
-//! The supervisor opens the store, runs a node until it fails or is replaced, and begins again.
-//! It runs on threads of its own, so that a busy API cannot cause elections.
+//! The supervisor: opens the store, runs a Raft node until it fails or is replaced, and starts over. Runs on dedicated
+//! threads, so that a busy API cannot cause elections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,29 +20,29 @@ use crate::host::certificates::{renewal, rotation};
 use crate::host::directory::LayoutError;
 use crate::host::keys::Trust;
 use crate::host::membership::registration;
-use crate::host::order::Order;
+use crate::host::request::SupervisorRequest;
 use crate::host::state::Shared;
 use crate::host::{StartError, coordinator, drained};
 use crate::transport::addresses::AddressBook;
 
-/// The first pause before a store is opened again, and the longest.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+/// Initial and maximum backoff before the store is reopened.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 
-/// How often it is looked whether the node still runs.
-const LOOK: Duration = Duration::from_millis(100);
+/// Interval at which the supervisor checks that the node still runs.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A node that has run for so long has not failed at once: the next pause is the first one again.
+/// Run time after which a node counts as stable, and the backoff is reset.
 const STABLE: Duration = Duration::from_secs(30);
 
-/// How long connections may take to end when the process does.
+/// How long connections may take to close when the process exits.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The number of the first member of a cluster.
+/// The member ID of a cluster's founder.
 const FOUNDER: NodeId = NodeId(1);
 
-/// Why a node does not run.
+/// The reason why a node could not start or has failed.
 #[derive(Debug, thiserror::Error)]
-enum Failed {
+enum NodeError {
     #[error(transparent)]
     Layout(#[from] LayoutError),
     #[error(transparent)]
@@ -55,19 +55,19 @@ enum Failed {
     Task(String),
 }
 
-/// Why a node no longer runs.
+/// The reason why a node stopped running.
 enum End {
-    Failed(Failed),
+    Failed(NodeError),
     Switch(oneshot::Sender<Result<(), String>>),
     Stop(oneshot::Sender<()>),
-    /// Nobody holds the cluster any more.
+    /// The last `Cluster` handle was dropped.
     Abandoned,
 }
 
-/// Runs on the current thread until it is stopped or nobody is left to give orders.
+/// Runs the supervisor on the current thread, until it is stopped or the last `Cluster` handle is dropped.
 pub(crate) fn run(
     shared: &Arc<Shared>,
-    orders: mpsc::Receiver<Order>,
+    requests: mpsc::Receiver<SupervisorRequest>,
     ready: oneshot::Sender<Result<tokio::runtime::Handle, StartError>>,
 ) {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -75,7 +75,7 @@ pub(crate) fn run(
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
-            // Nobody waits any more: then nobody needs to know.
+            // Ignore the error if the caller has stopped waiting.
             let _ = ready.send(Err(StartError::Threads(error.to_string())));
             return;
         }
@@ -87,7 +87,7 @@ pub(crate) fn run(
             shared: shared.clone(),
             transport,
             listeners: Vec::new(),
-            orders,
+            requests,
             member_tasks: JoinSet::new(),
         };
         let watched = shared.clone();
@@ -102,10 +102,10 @@ pub(crate) fn run(
         };
         let first = supervisor.begin(first).await;
         if let Err(failed) = &first {
-            supervisor.shared.set_trouble(failed.to_string());
+            supervisor.shared.set_store_error(failed.to_string());
         }
         let _ = ready.send(Ok(handle));
-        supervisor.live(first).await
+        supervisor.supervise(first).await
     });
     runtime.shutdown_timeout(GRACE);
     if let Some(stopped) = stopped {
@@ -117,12 +117,13 @@ struct Supervisor {
     shared: Arc<Shared>,
     transport: Arc<Switchable>,
     listeners: Vec<Listener>,
-    orders: mpsc::Receiver<Order>,
-    /// What fail-over needs. These outlive a node whose store fails, and end when the host becomes another member.
+    requests: mpsc::Receiver<SupervisorRequest>,
+    /// The tasks that fail-over needs. They outlive a node whose store fails, and end when the host's member identity
+    /// changes.
     member_tasks: JoinSet<()>,
 }
 
-/// A node that runs, and its tasks.
+/// A running node and its tasks.
 struct Running {
     node: Node,
     since: Instant,
@@ -130,22 +131,22 @@ struct Running {
 }
 
 impl Supervisor {
-    /// What must be right for the process to start at all: keys, and the address. That the disk is not is
-    /// for [`Supervisor::live`].
-    async fn prepare(&mut self) -> Result<Result<(), Failed>, StartError> {
+    /// Sets up what the process cannot start without: the keys and the listen address. A disk error is returned as the
+    /// inner error, for [`Supervisor::supervise`] to retry.
+    async fn prepare(&mut self) -> Result<Result<(), NodeError>, StartError> {
         if let Err(error) = self.shared.directory.prepare() {
             return Ok(Err(error.into()));
         }
-        self.equip().await.map(Ok)
+        self.load_keys().await.map(Ok)
     }
 
-    async fn begin(&mut self, prepared: Result<(), Failed>) -> Result<Running, Failed> {
+    async fn begin(&mut self, prepared: Result<(), NodeError>) -> Result<Running, NodeError> {
         prepared?;
         self.start().await
     }
 
-    /// Takes the keys into use, if there are any.
-    async fn equip(&mut self) -> Result<(), StartError> {
+    /// Loads the keys, if there are any, and opens or updates the listeners.
+    async fn load_keys(&mut self) -> Result<(), StartError> {
         let book = AddressBook::new(self.shared.follow());
         let trust = Trust::load(&self.shared.directory.tls(), &self.shared.options.wall, book)?;
         let trust = trust.map(Arc::new);
@@ -164,8 +165,11 @@ impl Supervisor {
         Ok(())
     }
 
-    async fn live(&mut self, first: Result<Running, Failed>) -> Option<oneshot::Sender<()>> {
-        let mut pause = PAUSES.0;
+    async fn supervise(
+        &mut self,
+        first: Result<Running, NodeError>,
+    ) -> Option<oneshot::Sender<()>> {
+        let mut pause = BACKOFF.0;
         let mut attempt = first;
         loop {
             let end = match attempt {
@@ -174,7 +178,7 @@ impl Supervisor {
                     let end = self.watch(&running).await;
                     self.halt(running).await;
                     if since.elapsed() >= STABLE {
-                        pause = PAUSES.0;
+                        pause = BACKOFF.0;
                     }
                     end
                 }
@@ -183,9 +187,9 @@ impl Supervisor {
             let end = match end {
                 End::Failed(failed) => {
                     tracing::error!(error = %failed, retry_in = %Readable(pause), "the store of the cluster cannot be used");
-                    self.shared.set_trouble(failed.to_string());
-                    let end = self.rest(pause).await;
-                    pause = (pause * 2).min(PAUSES.1);
+                    self.shared.set_store_error(failed.to_string());
+                    let end = self.back_off(pause).await;
+                    pause = (pause * 2).min(BACKOFF.1);
                     end
                 }
                 end => Some(end),
@@ -194,12 +198,12 @@ impl Supervisor {
                 None | Some(End::Failed(_)) => {}
                 Some(End::Switch(reply)) => {
                     let switched = self.switch().await;
-                    pause = PAUSES.0;
+                    pause = BACKOFF.0;
                     attempt = match &switched {
                         Ok(()) => self.start().await,
-                        Err(why) => Err(Failed::Task(why.clone())),
+                        Err(why) => Err(NodeError::Task(why.clone())),
                     };
-                    // Whoever asked may have given up; the switch is made all the same.
+                    // The requester may have given up. The switch has happened regardless.
                     let _ = reply.send(switched);
                     continue;
                 }
@@ -208,44 +212,44 @@ impl Supervisor {
             }
             attempt = match self.prepare().await {
                 Ok(prepared) => self.begin(prepared).await,
-                Err(error) => Err(Failed::Task(error.to_string())),
+                Err(error) => Err(NodeError::Task(error.to_string())),
             };
         }
     }
 
-    /// Waits until the node fails, or something else is to be done.
+    /// Waits until the node fails or a request ends it.
     async fn watch(&mut self, running: &Running) -> End {
         loop {
             tokio::select! {
-                () = tokio::time::sleep(LOOK) => {
+                () = tokio::time::sleep(CHECK_INTERVAL) => {
                     if let Some(why) = running.node.status().stopped {
-                        return End::Failed(Failed::Stopped(why));
+                        return End::Failed(NodeError::Stopped(why));
                     }
                 }
-                order = self.orders.recv() => match order {
+                order = self.requests.recv() => match order {
                     None => return End::Abandoned,
-                    Some(Order::Stop(reply)) => return End::Stop(reply),
-                    Some(Order::Switch(reply)) => return End::Switch(reply),
-                    Some(Order::Initialised(reply)) => {
-                        let _ = reply.send(self.equip().await);
+                    Some(SupervisorRequest::Stop(reply)) => return End::Stop(reply),
+                    Some(SupervisorRequest::Switch(reply)) => return End::Switch(reply),
+                    Some(SupervisorRequest::Initialised(reply)) => {
+                        let _ = reply.send(self.load_keys().await);
                     }
                 },
             }
         }
     }
 
-    /// Waits for the next attempt; `None`: it is time for it.
-    async fn rest(&mut self, pause: Duration) -> Option<End> {
+    /// Waits out the backoff while handling requests. Returns `None` when it is time to retry.
+    async fn back_off(&mut self, pause: Duration) -> Option<End> {
         let until = Instant::now() + pause;
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(until) => return None,
-                order = self.orders.recv() => match order {
+                order = self.requests.recv() => match order {
                     None => return Some(End::Abandoned),
-                    Some(Order::Stop(reply)) => return Some(End::Stop(reply)),
-                    Some(Order::Switch(reply)) => return Some(End::Switch(reply)),
-                    Some(Order::Initialised(reply)) => {
-                        let _ = reply.send(self.equip().await);
+                    Some(SupervisorRequest::Stop(reply)) => return Some(End::Stop(reply)),
+                    Some(SupervisorRequest::Switch(reply)) => return Some(End::Switch(reply)),
+                    Some(SupervisorRequest::Initialised(reply)) => {
+                        let _ = reply.send(self.load_keys().await);
                     }
                 },
             }
@@ -255,30 +259,30 @@ impl Supervisor {
     async fn halt(&mut self, running: Running) {
         drop(self.shared.take_node());
         let Running { node, _tasks: mut tasks, .. } = running;
-        // Each of them may hold the node, and with it the lock of the store.
+        // Stop the tasks first: each may hold the node, and with it the store's lock.
         tasks.shutdown().await;
         node.stop().await;
     }
 
-    /// Puts what is staged in place of what is there. The node does not run.
+    /// Replaces the store and keys with the staged ones. The node must not be running.
     async fn switch(&mut self) -> Result<(), String> {
         self.member_tasks.shutdown().await;
         let old = self.shared.identity().map_or(ClusterId::default(), |identity| identity.cluster);
         let now = (self.shared.options.wall)();
         self.shared.directory.switch(old, now).map_err(|error| error.to_string())?;
-        self.equip().await.map_err(|error| error.to_string())
+        self.load_keys().await.map_err(|error| error.to_string())
     }
 
     /// Opens the store and starts its node, and founds a cluster if the store is empty.
-    async fn start(&mut self) -> Result<Running, Failed> {
+    async fn start(&mut self) -> Result<Running, NodeError> {
         let path = self.shared.directory.store();
         let store = tokio::task::spawn_blocking(move || Store::open(&path, Execution::Thread));
-        let store = store.await.map_err(|error| Failed::Task(error.to_string()))??;
+        let store = store.await.map_err(|error| NodeError::Task(error.to_string()))??;
         for repair in store.repairs() {
             tracing::warn!(repair, "the store was repaired when it was opened");
         }
         let (identity, found) = match store.identity() {
-            Some(identity) => (identity, self.unfounded(identity)),
+            Some(identity) => (identity, self.founder_entry(identity)),
             None => self.founder().await?,
         };
         let transport: Arc<dyn Transport> = self.transport.clone();
@@ -303,8 +307,8 @@ impl Supervisor {
             self.spawn_member_tasks(identity);
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(registration::show(self.shared.clone(), node.clone(), identity));
-        tasks.spawn(registration::settle(self.shared.clone(), node.clone(), identity));
+        tasks.spawn(registration::publish_states(self.shared.clone(), node.clone(), identity));
+        tasks.spawn(registration::register(self.shared.clone(), node.clone(), identity));
         tasks.spawn(registration::advertise(self.shared.clone(), node.clone(), identity));
         tasks.spawn(renewal::run(self.shared.clone(), identity, transport.clone()));
         tasks.spawn(rotation::run(self.shared.clone(), identity, transport));
@@ -323,23 +327,23 @@ impl Supervisor {
         tasks.spawn(diskless::run(shared.clone(), Diskless { identity, transport }));
     }
 
-    /// The first member of a new cluster. Keys that are there are those of another one, whose store is
-    /// gone: its numbers are not used again, so neither are they.
-    async fn founder(&mut self) -> Result<(Identity, Option<Member>), Failed> {
+    /// Creates the identity of a new cluster's founder. Existing keys belong to a cluster whose store is gone. They are
+    /// moved aside, because that cluster's member IDs must not be reused.
+    async fn founder(&mut self) -> Result<(Identity, Option<Member>), NodeError> {
         let options = &self.shared.options;
         let now = (options.wall)();
         if self.shared.trust().is_some() {
             self.shared.directory.retire_keys(now)?;
             tracing::warn!("found keys of a cluster whose store is gone; moved them aside");
-            self.equip().await.map_err(|error| Failed::Task(error.to_string()))?;
+            self.load_keys().await.map_err(|error| NodeError::Task(error.to_string()))?;
         }
         let identity = Identity { cluster: ClusterId(rand::random()), node: FOUNDER };
-        Ok((identity, self.unfounded(identity)))
+        Ok((identity, self.founder_entry(identity)))
     }
 
-    /// What is to be founded if the log does not say so already: its identity is on disk before the first
-    /// entries are, and the process may have ended in between. Who joins never gets this number.
-    fn unfounded(&self, identity: Identity) -> Option<Member> {
+    /// Returns the founder's entry, in case the log does not have it yet: the identity is stored before the first
+    /// entries, and the process may have exited in between. A joining host never gets the founder's ID.
+    fn founder_entry(&self, identity: Identity) -> Option<Member> {
         let options = &self.shared.options;
         (identity.node == FOUNDER).then(|| Member {
             id: identity.node,

@@ -1,4 +1,4 @@
-//! The way to other members, which is there only once there are keys, and another one when they change.
+//! A transport to other members that exists only once there are keys, and is replaced when they change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use cluster_raft::transport::{CallError, Callee, Transport};
 use parking_lot::RwLock;
 use proto::cluster::{PeerRequest, PeerResponse};
 
-/// A transport that can be replaced under a node that runs.
+/// A transport that can be replaced while a node is using it.
 #[derive(Debug, Default)]
 pub(crate) struct Switchable(RwLock<Option<Arc<dyn Transport>>>);
 

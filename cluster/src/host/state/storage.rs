@@ -9,15 +9,15 @@ use super::Shared;
 use crate::host::{FaultKind, StorageFault};
 
 impl Shared {
-    /// Publishes a state unless a later one is known: the store is behind after it was reopened or has hung.
-    pub(crate) fn advance(&self, place: StateAt, me: Identity) {
+    /// Publishes a state unless a newer one is known. The store lags after it was reopened or has hung.
+    pub(crate) fn advance(&self, applied: StateAt, me: Identity) {
         let _in_order = self.advancing.lock();
         let known = self.newest();
-        if place.index >= known.index {
-            if !std::sync::Arc::ptr_eq(&place.state, &known.state) {
-                self.publish(&place.state, me);
+        if applied.index >= known.index {
+            if !std::sync::Arc::ptr_eq(&applied.state, &known.state) {
+                self.publish(&applied.state, me);
             }
-            *self.newest.lock() = place;
+            *self.newest.lock() = applied;
         }
     }
 
@@ -40,7 +40,7 @@ impl Shared {
 
     pub(crate) fn storage_fault(&self) -> Option<StorageFault> {
         let fault = |kind| move |message| StorageFault { kind, message };
-        let closed = self.current.lock().trouble.as_ref().map(|(why, _)| why.clone());
+        let closed = self.current.lock().store_error.as_ref().map(|(why, _)| why.clone());
         let diverged = self.divergence().map(fault(FaultKind::Diverged));
         diverged.or(closed.map(fault(FaultKind::Unavailable))).or_else(|| self.disk_fault())
     }

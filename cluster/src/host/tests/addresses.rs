@@ -1,4 +1,4 @@
-//! Members with several cluster addresses.
+//! Tests of members with several cluster addresses.
 
 use bridge_model::replicated::LogVersion;
 
@@ -18,36 +18,38 @@ async fn half_silent(label: &str) -> (Host, TcpListener) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_forms_and_works_while_every_first_address_is_silent() {
+async fn cluster_works_when_every_first_address_is_unresponsive() {
     let ((a, _silent_a), (b, _silent_b)) = (half_silent("gw-a").await, half_silent("gw-b").await);
-    a.it().init().await.unwrap();
+    a.cluster().init().await.unwrap();
 
     b.join(&a.token(v1::MemberRole::Gateway).await.unwrap()).await.unwrap();
-    add(b.it(), "web").await.unwrap();
+    add(b.cluster(), "web").await.unwrap();
 
     until("the change and the reports", || {
-        [&a, &b].iter().all(|host| has(&host.it().state(), "web") && host.it().reports().len() == 1)
+        [&a, &b]
+            .iter()
+            .all(|host| has(&host.cluster().state(), "web") && host.cluster().reports().len() == 1)
     })
     .await;
-    a.it().remove(author(), &name("gw-b")).await.unwrap();
-    assert_eq!(a.it().read().await.unwrap().further_addresses.len(), 1);
+    a.cluster().remove(author(), &name("gw-b")).await.unwrap();
+    assert_eq!(a.cluster().read().await.unwrap().further_addresses.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_adds_and_removes_addresses_and_only_a_second_one_raises_the_log_version() {
+async fn restart_updates_addresses_and_a_second_address_raises_log_version() {
     let a = founder().await;
     let mut b = member(&a, v1::MemberRole::Host, "node-b").await;
     b.settled().await;
-    assert_eq!(a.it().state().log_version, LogVersion::V1);
-    let (id, first) = (b.it().status().node, b.options.listen[0]);
+    assert_eq!(a.cluster().state().log_version, LogVersion::V1);
+    let (id, first) = (b.cluster().status().node, b.options.listen[0]);
 
     for listen in [vec![first, free_address()], vec![first]] {
         let further: Vec<_> = listen[1..].iter().map(ToString::to_string).collect();
-        b.it().stop().await;
+        b.cluster().stop().await;
         b.options.listen = listen;
         b.restart().await;
 
-        until("the addresses", || a.it().state().further_addresses_of(id) == further).await;
-        assert_eq!(a.it().state().log_version, LogVersion::V3);
+        until("the addresses", || a.cluster().state().further_addresses_of(id) == further).await;
+        assert_eq!(a.cluster().state().log_version, LogVersion::V3);
     }
 }

@@ -1,4 +1,4 @@
-//! Remote clients of a real member's API, over TLS: how long their credentials let them in.
+//! Tests of remote API clients over TLS: expiry and revocation of their credentials.
 
 use cluster_security::pki;
 use hyper_util::rt::TokioIo;
@@ -52,7 +52,7 @@ pub(super) struct Remote {
 
 impl Remote {
     pub(super) async fn of(host: &Host) -> Self {
-        let (cluster, routes) = (host.it(), |_: &_| Routes::default());
+        let (cluster, routes) = (host.cluster(), |_: &_| Routes::default());
         let api = Api::new(Arc::new(cluster.clone()), Arc::new(Idle), cluster.audit(), routes, &[]);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -61,7 +61,7 @@ impl Remote {
         Self { address, _server: api.await.unwrap().serve(listener).unwrap() }
     }
 
-    /// Connects when it is first used.
+    /// Returns a channel that connects on first use.
     pub(super) fn channel(&self, mut config: ClientConfig) -> Channel {
         config.alpn_protocols = vec![b"h2".to_vec()];
         let address = self.address;
@@ -95,7 +95,7 @@ pub(super) fn with_certificate(issued: &v1::IssueCertificateResponse) -> ClientC
     trusting(&issued.ca).with_client_auth_cert(chain, key.try_into().unwrap()).unwrap()
 }
 
-/// For a client that shows a token.
+/// Returns a TLS configuration without a client certificate, for token authentication.
 async fn anonymous(host: &Host) -> ClientConfig {
     trusting(&certificate(host).await.ca).with_no_client_auth()
 }
@@ -104,17 +104,17 @@ async fn anonymous(host: &Host) -> ClientConfig {
 pub(super) async fn certificate(host: &Host) -> v1::IssueCertificateResponse {
     let (name, role) = ("alice".to_owned(), v1::ApiRole::Admin.into());
     let request = v1::IssueCertificateRequest { name, role, lifetime: None };
-    host.it().issue_certificate(request).await.unwrap()
+    host.cluster().issue_certificate(request).await.unwrap()
 }
 
 /// An administrator's token, valid for a year.
 async fn token(host: &Host, name: &str) -> String {
     let purpose = Some(Purpose::Api(v1::ApiRole::Admin.into()));
     let request = v1::CreateTokenRequest { purpose, name: name.to_owned(), lifetime: None };
-    host.it().create_token(author(), request).await.unwrap().token
+    host.cluster().create_token(author(), request).await.unwrap().token
 }
 
-fn bearing<T>(token: &str, message: T) -> Request<T> {
+fn with_bearer<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
     request
@@ -129,11 +129,11 @@ pub(super) async fn watch(
     events
 }
 
-/// The events until the stream fails, and the failure.
+/// Reads events until the stream fails, and returns them with the failure.
 pub(super) async fn rest_of(mut events: Streaming<v1::WatchEvent>) -> (String, Failure) {
     let mut seen = Vec::new();
     loop {
-        match tokio::time::timeout(PATIENCE, events.message()).await.expect("it did not end") {
+        match tokio::time::timeout(TIMEOUT, events.message()).await.expect("it did not end") {
             Ok(event) => seen.push(event.expect("it ended without a status")),
             Err(status) => return (format!("{seen:?}"), Failure::from_status(&status).unwrap()),
         }
@@ -141,19 +141,19 @@ pub(super) async fn rest_of(mut events: Streaming<v1::WatchEvent>) -> (String, F
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_ends_when_its_token_is_revoked_and_others_go_on() {
+async fn revoking_a_token_ends_only_its_own_watches() {
     let a = founder().await;
     let remote = Remote::of(&a).await;
     let channel = remote.channel(anonymous(&a).await);
     let (doomed, kept) = (token(&a, "doomed").await, token(&a, "kept").await);
-    let ending = watch(channel.clone(), bearing(&doomed, v1::WatchRequest::default())).await;
+    let ending = watch(channel.clone(), with_bearer(&doomed, v1::WatchRequest::default())).await;
     let other = remote.channel(anonymous(&a).await);
-    let mut lasting = watch(other, bearing(&kept, v1::WatchRequest::default())).await;
+    let mut lasting = watch(other, with_bearer(&kept, v1::WatchRequest::default())).await;
 
-    // By the token itself: that answer still arrives.
-    let revoke = bearing(&doomed, v1::RevokeTokenRequest { name: "doomed".into() });
+    // Revoke the token using the token itself. The response must still arrive.
+    let revoke = with_bearer(&doomed, v1::RevokeTokenRequest { name: "doomed".into() });
     GatewayClusterClient::new(channel).revoke_token(revoke).await.unwrap();
-    add(a.it(), "afterwards").await.unwrap();
+    add(a.cluster(), "afterwards").await.unwrap();
 
     let (seen, failure) = rest_of(ending).await;
     assert_eq!(failure.code, Code::Unauthenticated, "{failure}");
@@ -166,7 +166,7 @@ async fn a_watch_ends_when_its_token_is_revoked_and_others_go_on() {
 async fn an_idle_watch_ends_when_its_token_or_certificate_expires() {
     let a = founder().await;
     let remote = Remote::of(&a).await;
-    let request = bearing(&token(&a, "robot").await, v1::WatchRequest::default());
+    let request = with_bearer(&token(&a, "robot").await, v1::WatchRequest::default());
     let by_token = watch(remote.channel(anonymous(&a).await), request).await;
     let channel = remote.channel(with_certificate(&certificate(&a).await));
     let by_certificate = watch(channel, Request::new(v1::WatchRequest::default())).await;
@@ -183,7 +183,7 @@ async fn an_idle_watch_ends_when_its_token_or_certificate_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rest_watch_ends_with_an_error_in_its_own_format() {
+async fn revoked_rest_watch_ends_with_an_error_in_the_stream_format() {
     let a = founder().await;
     let remote = Remote::of(&a).await;
     for (accept, before, after) in
@@ -200,9 +200,9 @@ async fn a_rest_watch_ends_with_an_error_in_its_own_format() {
         stream.read_line(&mut text).await.unwrap();
         assert!(text.contains("200 OK"), "{text}");
 
-        a.it().propose(Action::Revoke("robot".into()), author(), None).await.unwrap();
+        a.cluster().propose(Action::Revoke("robot".into()), author(), None).await.unwrap();
 
-        tokio::time::timeout(PATIENCE, stream.read_to_string(&mut text)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut text)).await.unwrap().unwrap();
         let (_, last) = text.strip_suffix(after).unwrap().rsplit_once(before).unwrap();
         let last: serde_json::Value = serde_json::from_str(last).unwrap();
         assert_eq!(last["error"]["status"], "UNAUTHENTICATED", "{text}");
@@ -210,7 +210,7 @@ async fn a_rest_watch_ends_with_an_error_in_its_own_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_method_is_unimplemented_for_a_known_caller_only() {
+async fn unknown_method_is_unimplemented_only_for_authenticated_callers() {
     let a = founder().await;
     let remote = Remote::of(&a).await;
     let known = with_certificate(&certificate(&a).await);
@@ -231,7 +231,7 @@ async fn an_unknown_method_is_unimplemented_for_a_known_caller_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_audit_log_names_what_was_acted_on_and_no_secret() {
+async fn audit_log_names_affected_objects_but_no_secrets() {
     let a = founder().await;
     let remote = Remote::of(&a).await;
     let channel = remote.channel(with_certificate(&certificate(&a).await));

@@ -1,4 +1,4 @@
-//! Who comes in, and who does not.
+//! Tests of which hosts are admitted to a cluster and which are refused.
 
 use cluster_security::pki::PrivateKey;
 use cluster_security::tls;
@@ -11,7 +11,7 @@ use super::*;
 use crate::transport::client;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_hosts_join_and_the_third_makes_three_voters() {
+async fn second_gateway_does_not_vote_until_a_third_joins() {
     let a = founder().await;
     let (b, c) = (Host::new("gw-b").await, Host::new("gw-c").await);
     b.settled().await;
@@ -22,29 +22,29 @@ async fn two_hosts_join_and_the_third_makes_three_voters() {
 
     assert!(!second.voter);
     assert!(second.notes[0].contains("sluice cluster token --join witness"), "{second:?}");
-    assert_eq!(second.cluster_id, a.it().state().cluster.to_string());
+    assert_eq!(second.cluster_id, a.cluster().state().cluster.to_string());
 
     let token = b.token(v1::MemberRole::Gateway).await.unwrap();
     let third = c.join(&token).await.unwrap();
 
     assert!(third.voter, "{third:?}");
     assert_eq!(third.notes, Vec::<String>::new());
-    until("three voters", || a.it().status().voters.len() == 3).await;
+    until("three voters", || a.cluster().status().voters.len() == 3).await;
     for (host, label) in [(&a, "at-a"), (&b, "at-b"), (&c, "at-c")] {
-        add(host.it(), label).await.unwrap();
+        add(host.cluster(), label).await.unwrap();
     }
     for host in [&a, &b, &c] {
         until("every change everywhere", || {
-            ["at-a", "at-b", "at-c"].iter().all(|label| has(&host.it().state(), label))
+            ["at-a", "at-b", "at-c"].iter().all(|label| has(&host.cluster().state(), label))
         })
         .await;
     }
-    let hashes = c.it().hash().await.unwrap();
+    let hashes = c.cluster().hash().await.unwrap();
     assert!(hashes.equal && hashes.hashes.len() == 3, "{hashes:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_good_for_one_host_until_it_expires() {
+async fn join_token_is_single_use_and_expires() {
     let a = founder().await;
     let (b, c) = (Host::new("gw-b").await, Host::new("gw-c").await);
     b.settled().await;
@@ -63,16 +63,16 @@ async fn a_token_is_good_for_one_host_until_it_expires() {
 
     assert_eq!(late.reason, ErrorReason::TokenInvalid, "{late}");
     assert!(late.message.contains("expired"), "{late}");
-    assert_eq!(a.it().state().members.iter().count(), 2);
-    assert_eq!(c.it().state().members.iter().count(), 1);
+    assert_eq!(a.cluster().state().members.iter().count(), 2);
+    assert_eq!(c.cluster().state().members.iter().count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_answers_for_the_cluster_must_be_of_it() {
+async fn join_refuses_a_server_of_another_cluster() {
     let (a, other, b) = (founder().await, Host::new("other").await, Host::new("gw-b").await);
     other.settled().await;
     b.settled().await;
-    other.it().init().await.unwrap();
+    other.cluster().init().await.unwrap();
     let token = a.token(v1::MemberRole::Gateway).await.unwrap();
 
     let request = v1::JoinClusterRequest {
@@ -80,33 +80,33 @@ async fn whoever_answers_for_the_cluster_must_be_of_it() {
         address: other.options.listen[0].to_string(),
         discard_site: false,
     };
-    let refused = b.it().join(request).await.unwrap_err();
+    let refused = b.cluster().join(request).await.unwrap_err();
 
     assert_eq!(refused.reason, ErrorReason::MemberUnreachable, "{refused}");
     assert!(
         refused.message.contains("another cluster, or the connection is being intercepted"),
         "{refused}"
     );
-    assert_eq!(other.it().state().members.iter().count(), 1);
+    assert_eq!(other.cluster().state().members.iter().count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_without_a_token_is_refused_and_leaves_no_trace() {
+async fn unknown_join_token_is_refused_without_a_log_entry() {
     let (a, b) = (founder().await, Host::new("gw-b").await);
     b.settled().await;
     let good = JoinToken::from_text(&a.token(v1::MemberRole::Gateway).await.unwrap()).unwrap();
     let forged = JoinToken::generate(good.addresses, good.ca).unwrap();
-    let before = a.it().status().last_index;
+    let before = a.cluster().status().last_index;
 
     let refused = b.join(&forged.text()).await.unwrap_err();
 
     assert_eq!(refused.reason, ErrorReason::TokenInvalid, "{refused}");
-    assert_eq!(a.it().state().members.iter().count(), 1);
-    assert_eq!(a.it().status().last_index, before, "a stranger has made the log longer");
+    assert_eq!(a.cluster().state().members.iter().count(), 1);
+    assert_eq!(a.cluster().status().last_index, before, "a stranger has made the log longer");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_admission_is_repeated_for_who_has_the_token_of_it_and_for_nobody_else() {
+async fn admission_can_be_retried_only_with_the_original_token() {
     let a = founder().await;
     let token = JoinToken::from_text(&a.token(v1::MemberRole::Gateway).await.unwrap()).unwrap();
     let other = JoinToken::from_text(&a.token(v1::MemberRole::Gateway).await.unwrap()).unwrap();
@@ -136,11 +136,11 @@ async fn an_admission_is_repeated_for_who_has_the_token_of_it_and_for_nobody_els
         assert!(stolen.peer_ca_key.is_empty() && stolen.client_ca_key.is_empty());
         assert!(stolen.certificate.is_empty());
     }
-    assert_eq!(a.it().state().members.iter().count(), 2);
+    assert_eq!(a.cluster().state().members.iter().count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_with_a_site_gives_it_up_only_when_told_to_and_keeps_it_aside() {
+async fn join_replaces_a_site_only_with_discard_site_and_keeps_a_copy() {
     let a = founder().await;
     let b = Host::with("gw-b", |options| options.first_site = site_with("mine")).await;
     b.settled().await;
@@ -151,9 +151,9 @@ async fn a_host_with_a_site_gives_it_up_only_when_told_to_and_keeps_it_aside() {
     assert_eq!(refused.reason, ErrorReason::SiteNotEmpty, "{refused}");
 
     let request = v1::JoinClusterRequest { token, address: String::new(), discard_site: true };
-    b.it().join(request).await.unwrap();
+    b.cluster().join(request).await.unwrap();
 
-    assert!(!has(&b.it().state(), "mine"));
+    assert!(!has(&b.cluster().state(), "mine"));
     let kept = std::fs::read_dir(&b.options.directory).unwrap().flatten();
     let kept: Vec<_> = kept.map(|file| file.file_name().into_string().unwrap()).collect();
     for part in ["site.old-", "store.old-"] {
@@ -162,7 +162,7 @@ async fn a_host_with_a_site_gives_it_up_only_when_told_to_and_keeps_it_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_several_cannot_join_another_cluster_and_names_are_unique() {
+async fn join_is_refused_for_an_existing_member_or_duplicate_name() {
     let (a, b, twin) = (founder().await, Host::new("gw-b").await, Host::new("gw-b").await);
     b.settled().await;
     twin.settled().await;
@@ -184,20 +184,20 @@ async fn a_host_that_joined_is_still_a_member_after_a_restart() {
     let token = a.token(v1::MemberRole::Gateway).await.unwrap();
     let joined = b.join(&token).await.unwrap();
 
-    b.it().stop().await;
+    b.cluster().stop().await;
     b.restart().await;
-    add(a.it(), "later").await.unwrap();
+    add(a.cluster(), "later").await.unwrap();
 
-    until("the change on the host that was restarted", || has(&b.it().state(), "later")).await;
-    assert_eq!(b.it().status().node.to_string(), joined.id);
+    until("the change on the host that was restarted", || has(&b.cluster().state(), "later")).await;
+    assert_eq!(b.cluster().status().node.to_string(), joined.id);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_an_address_nobody_can_join_and_no_token_is_made() {
+async fn init_and_join_tokens_need_a_cluster_address() {
     let alone = Host::with("gw-a", |options| options.listen.clear()).await;
     alone.settled().await;
 
-    let init = alone.it().init().await.unwrap_err();
+    let init = alone.cluster().init().await.unwrap_err();
     let token = alone.token(v1::MemberRole::Gateway).await.unwrap_err();
 
     assert_eq!(init.reason, ErrorReason::NoPeerAddress, "{init}");

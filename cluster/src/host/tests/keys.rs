@@ -1,4 +1,4 @@
-//! Keys and certificates of hosts: whose they are, until when, and when they are void.
+//! Tests of hosts' keys and certificates: ownership, renewal and invalidation.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Barrier;
@@ -18,8 +18,8 @@ use crate::host::keys::Trust;
 
 pub(super) const API: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// More than two thirds of the life of a certificate.
-const MOST_OF_ITS_LIFE: Duration = Duration::from_secs(250 * 24 * 60 * 60);
+/// More than two thirds of a certificate's lifetime.
+const MOST_OF_LIFETIME: Duration = Duration::from_secs(250 * 24 * 60 * 60);
 
 pub(super) fn files(host: &Host) -> KeyDirectory {
     KeyDirectory::new(host.options.directory.join("tls"))
@@ -36,12 +36,16 @@ pub(super) async fn member(of: &Host, role: v1::MemberRole, label: &str) -> Host
     host
 }
 
-/// What `to` says to a message under `identity`, with the keys in `tls`.
-async fn said(tls: &Path, identity: MemberIdentity, to: &Host) -> Option<peer_response::Message> {
+/// Sends a gossip request to `to` as `identity`, with the keys in `tls`, and returns the response.
+async fn gossip_as(
+    tls: &Path,
+    identity: MemberIdentity,
+    to: &Host,
+) -> Option<peer_response::Message> {
     let wall = to.options.wall.clone();
     let transport = Trust::load(tls, &wall, AddressBook::empty()).unwrap().unwrap().transport();
     let callee = Callee {
-        node: to.it().status().node,
+        node: to.cluster().status().node,
         address: to.options.listen[0].to_string(),
         lane: Lane::Bulk,
     };
@@ -51,26 +55,26 @@ async fn said(tls: &Path, identity: MemberIdentity, to: &Host) -> Option<peer_re
         to: callee.node.0,
         message: Some(peer_request::Message::Gossip(cluster::GossipRequest::default())),
     };
-    transport.call(&callee, request, PATIENCE).await.unwrap().message
+    transport.call(&callee, request, TIMEOUT).await.unwrap().message
 }
 
-fn is_refused(said: Option<&peer_response::Message>) -> bool {
-    matches!(said, Some(peer_response::Message::Error(error))
+fn is_refused(response: Option<&peer_response::Message>) -> bool {
+    matches!(response, Some(peer_response::Message::Error(error))
         if error.reason() == peer_error::Reason::WrongSender)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_is_good_only_for_a_member_with_that_key() {
+async fn member_certificate_is_valid_only_with_the_listed_key() {
     let a = founder().await;
     let b = member(&a, v1::MemberRole::Host, "gw-b").await;
-    let state = a.it().state();
-    let identity = MemberIdentity { cluster: state.cluster, node: b.it().status().node };
-    until("the number of the new member", || b.it().status().node.0 > 1).await;
+    let state = a.cluster().state();
+    let identity = MemberIdentity { cluster: state.cluster, node: b.cluster().status().node };
+    until("the number of the new member", || b.cluster().status().node.0 > 1).await;
     let tls = files(&b).path().to_owned();
-    let good = said(&tls, identity, &a).await;
+    let good = gossip_as(&tls, identity, &a).await;
     assert!(matches!(good, Some(peer_response::Message::Gossip(_))), "{good:?}");
 
-    // Of the right CA and for the right number, and for a key that nobody was admitted with.
+    // A certificate from the right CA and for the right member ID, but for a key that was never admitted.
     let ca = files(&a).load_ca(Root::Peer).unwrap().unwrap();
     let stolen = tempfile::tempdir().unwrap();
     let forged = KeyDirectory::new(stolen.path());
@@ -79,70 +83,70 @@ async fn a_certificate_is_good_only_for_a_member_with_that_key() {
     let client_ca = files(&a).load_ca_certificate(Root::Client).unwrap().unwrap();
     forged.save_ca_certificate(Root::Client, &client_ca).unwrap();
     forged.save_member(&certificate, ca.certificate()).unwrap();
-    let other_key = said(stolen.path(), identity, &a).await;
+    let other_key = gossip_as(stolen.path(), identity, &a).await;
     assert!(is_refused(other_key.as_ref()), "{other_key:?}");
 
-    a.it().remove(author(), &name("gw-b")).await.unwrap();
-    let removed = said(&tls, identity, &a).await;
+    a.cluster().remove(author(), &name("gw-b")).await.unwrap();
+    let removed = gossip_as(&tls, identity, &a).await;
     assert!(is_refused(removed.as_ref()), "{removed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_with_the_keys_of_the_cas_renews_its_certificates() {
     let mut a = founder().await;
-    a.it().api_tls(API).unwrap();
+    a.cluster().api_tls(API).unwrap();
     let server = files(&a).server_paths().certificate;
     let (member, api) = (certificate(&a), std::fs::read(&server).unwrap());
 
-    a.it().stop().await;
+    a.cluster().stop().await;
     a.restart().await;
     a.settled().await;
-    a.it().api_tls(API).unwrap();
+    a.cluster().api_tls(API).unwrap();
     assert_eq!(certificate(&a), member, "it was not due");
     assert_eq!(std::fs::read(&server).unwrap(), api);
 
-    a.clock.advance(MOST_OF_ITS_LIFE);
-    a.it().stop().await;
+    a.clock.advance(MOST_OF_LIFETIME);
+    a.cluster().stop().await;
     a.restart().await;
     until("a renewed certificate", || certificate(&a) != member).await;
-    a.it().api_tls(API).unwrap();
+    a.cluster().api_tls(API).unwrap();
     assert_ne!(std::fs::read(&server).unwrap(), api);
     assert_eq!(key_digest(&certificate(&a)), key_digest(&member), "the key stays");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_without_them_has_its_certificate_renewed_and_no_other() {
+async fn host_without_ca_keys_gets_renewal_only_for_its_own_key() {
     let a = founder().await;
     let mut b = member(&a, v1::MemberRole::Host, "gw-b").await;
-    until("the number of the new member", || b.it().status().node.0 > 1).await;
-    let (before, me) = (certificate(&b), b.it().status().node);
+    until("the number of the new member", || b.cluster().status().node.0 > 1).await;
+    let (before, me) = (certificate(&b), b.cluster().status().node);
 
-    // Only by its own clock, so that others take what they issue now for good.
-    b.clock.advance(MOST_OF_ITS_LIFE);
-    b.it().stop().await;
+    // Advance only this host's clock, so that the other members accept the certificate that they issue.
+    b.clock.advance(MOST_OF_LIFETIME);
+    b.cluster().stop().await;
     b.restart().await;
     until("a renewed certificate", || certificate(&b) != before).await;
 
     assert_eq!(key_digest(&certificate(&b)), key_digest(&before), "the key stays");
-    add(a.it(), "later").await.unwrap();
-    until("a change on the host that was renewed", || has(&b.it().state(), "later")).await;
-    let foreign = PrivateKey::generate().unwrap().signing_request().unwrap();
-    let refused = renewal::issue(&a.it().shared, me, foreign).await.unwrap_err();
+    add(a.cluster(), "later").await.unwrap();
+    until("a change on the host that was renewed", || has(&b.cluster().state(), "later")).await;
+    let other_key_csr = PrivateKey::generate().unwrap().signing_request().unwrap();
+    let refused = renewal::issue(&a.cluster().shared, me, other_key_csr).await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::Unauthenticated, "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_certificate_of_the_operator_is_left_alone() {
+async fn operator_certificate_is_not_renewed() {
     let a = founder().await;
     let other = founder().await;
-    other.it().api_tls(API).unwrap();
+    other.cluster().api_tls(API).unwrap();
     let (theirs, ours) = (files(&other).server_paths(), files(&a).server_paths());
     std::fs::copy(&theirs.certificate, &ours.certificate).unwrap();
     std::fs::copy(&theirs.key, &ours.key).unwrap();
     let before = std::fs::read(&ours.certificate).unwrap();
 
-    a.clock.advance(MOST_OF_ITS_LIFE);
-    a.it().api_tls(API).unwrap();
+    a.clock.advance(MOST_OF_LIFETIME);
+    a.cluster().api_tls(API).unwrap();
 
     assert_eq!(std::fs::read(&ours.certificate).unwrap(), before);
 }
@@ -157,7 +161,9 @@ async fn callers_that_race_for_the_server_certificate_all_get_a_matching_pair() 
             for _ in 0..CALLERS {
                 scope.spawn(|| {
                     start.wait();
-                    a.it().api_tls(API).unwrap_or_else(|error| panic!("round {round}: {error}"));
+                    a.cluster()
+                        .api_tls(API)
+                        .unwrap_or_else(|error| panic!("round {round}: {error}"));
                 });
             }
         });
@@ -173,7 +179,7 @@ async fn racing_inits_make_one_set_of_keys() {
     let a = Host::new("gw-a").await;
     a.settled().await;
 
-    let inits = futures_util::future::join_all((0..8).map(|_| a.it().init())).await;
+    let inits = futures_util::future::join_all((0..8).map(|_| a.cluster().init())).await;
 
     assert!(inits.iter().all(Result::is_ok), "{inits:?}");
     for root in [Root::Peer, Root::Client] {
@@ -182,15 +188,15 @@ async fn racing_inits_make_one_set_of_keys() {
     member(&a, v1::MemberRole::Host, "gw-b").await;
 }
 
-/// Puts a key in place that belongs to no certificate, as an interrupted write leaves it.
+/// Writes a key that matches no certificate, as an interrupted write would leave.
 fn replace_key(path: &Path) {
     std::fs::write(path, PrivateKey::generate().unwrap().pem()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_server_pair_of_our_own_is_repaired() {
+async fn broken_cluster_issued_server_certificate_is_reissued() {
     let a = founder().await;
-    a.it().api_tls(API).unwrap();
+    a.cluster().api_tls(API).unwrap();
     let paths = files(&a).server_paths();
     let damages: [&dyn Fn(); 3] =
         [&|| replace_key(&paths.key), &|| std::fs::remove_file(&paths.key).unwrap(), &|| {
@@ -200,7 +206,7 @@ async fn a_broken_server_pair_of_our_own_is_repaired() {
         damage();
         let key = std::fs::read(&paths.key).ok();
 
-        a.it().api_tls(API).unwrap();
+        a.cluster().api_tls(API).unwrap();
 
         Material::load(paths.clone()).unwrap();
         assert!(key.is_none_or(|key| key == std::fs::read(&paths.key).unwrap()), "the key stays");
@@ -208,9 +214,9 @@ async fn a_broken_server_pair_of_our_own_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_server_pair_of_the_operator_is_reported_and_left_alone() {
+async fn mismatched_operator_certificate_is_reported_and_kept() {
     let (a, other) = (founder().await, founder().await);
-    other.it().api_tls(API).unwrap();
+    other.cluster().api_tls(API).unwrap();
     let (theirs, ours) = (files(&other).server_paths(), files(&a).server_paths());
     std::fs::copy(&theirs.certificate, &ours.certificate).unwrap();
     std::fs::copy(&theirs.key, &ours.key).unwrap();
@@ -218,7 +224,7 @@ async fn a_broken_server_pair_of_the_operator_is_reported_and_left_alone() {
     let contents = || [&ours.certificate, &ours.key].map(|path| std::fs::read(path).unwrap());
     let before = contents();
 
-    let refused = a.it().api_tls(API).unwrap_err();
+    let refused = a.cluster().api_tls(API).unwrap_err();
 
     assert!(refused.message.contains("cannot be used together"), "{refused}");
     assert_eq!(contents(), before);

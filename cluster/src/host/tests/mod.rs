@@ -31,10 +31,10 @@ use proto::v1::{self, create_token_request::Purpose};
 use super::{Cluster, Options};
 use crate::transport::addresses::AddressBook;
 
-/// How long anything may take on a machine that has a lot else to do.
-const PATIENCE: Duration = Duration::from_secs(40);
+/// Timeout for any wait, generous enough for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Wall clock of the tests: real, so that certificates are good, plus what a test adds.
+/// The tests' wall clock: real time, so that certificates are valid, plus an adjustable offset.
 #[derive(Clone, Default)]
 struct Clock(Arc<AtomicI64>);
 
@@ -58,7 +58,7 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap()
 }
 
-/// A host that can be started again.
+/// A test host that can be restarted.
 struct Host {
     cluster: Option<Cluster>,
     options: Options,
@@ -111,11 +111,11 @@ impl Host {
         Self { cluster, options, clock, _directory: Some(directory) }
     }
 
-    fn it(&self) -> &Cluster {
+    fn cluster(&self) -> &Cluster {
         self.cluster.as_ref().unwrap()
     }
 
-    /// As by a crash: nothing is said to anybody.
+    /// Stops the host as a crash would, without notifying other members.
     async fn kill(&mut self) {
         self.cluster = None;
         let address = self.options.listen[0];
@@ -128,7 +128,7 @@ impl Host {
 
     async fn settled(&self) {
         until("a state that knows this host", || {
-            let state = self.it().state();
+            let state = self.cluster().state();
             state.members.by_name(&self.options.name).is_some_and(|me| me.incarnation > 0)
         })
         .await;
@@ -139,13 +139,13 @@ impl Host {
             purpose: Some(Purpose::Join(role.into())),
             ..v1::CreateTokenRequest::default()
         };
-        Ok(self.it().create_token(author(), request).await?.token)
+        Ok(self.cluster().create_token(author(), request).await?.token)
     }
 
     async fn join(&self, token: &str) -> Result<v1::JoinClusterResponse, Failure> {
         let request =
             v1::JoinClusterRequest { token: token.to_owned(), ..v1::JoinClusterRequest::default() };
-        self.it().join(request).await
+        self.cluster().join(request).await
     }
 }
 
@@ -175,7 +175,7 @@ fn site_with(label: &str) -> Arc<Topology> {
 
 /// Waits for a condition.
 async fn until(what: &str, condition: impl Fn() -> bool) {
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -183,16 +183,16 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
     assert!(waited.await.is_ok(), "not in time: {what}");
 }
 
-/// A gateway that can be joined.
+/// Starts a gateway that is initialised and ready to admit others.
 async fn founder() -> Host {
     let host = Host::new("gw-a").await;
     host.settled().await;
-    host.it().init().await.unwrap();
+    host.cluster().init().await.unwrap();
     host
 }
 
 /// Three gateways in one cluster.
-async fn three() -> BTreeMap<&'static str, Host> {
+async fn three_gateways() -> BTreeMap<&'static str, Host> {
     let a = founder().await;
     let (b, c) = (Host::new("gw-b").await, Host::new("gw-c").await);
     for host in [&b, &c] {
@@ -201,6 +201,7 @@ async fn three() -> BTreeMap<&'static str, Host> {
         host.join(&token).await.unwrap();
     }
     let hosts = BTreeMap::from([("gw-a", a), ("gw-b", b), ("gw-c", c)]);
-    until("three voters", || hosts.values().all(|host| host.it().status().voters.len() == 3)).await;
+    until("three voters", || hosts.values().all(|host| host.cluster().status().voters.len() == 3))
+        .await;
     hosts
 }

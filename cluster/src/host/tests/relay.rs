@@ -1,4 +1,4 @@
-//! Reads that one real member relays to another.
+//! Tests of reads relayed between real members.
 
 use axum::Extension;
 use bridge_model::replicated::ApiRole;
@@ -12,7 +12,7 @@ use tonic::{Request, Status};
 
 use super::clients::{Idle, Remote, certificate, with_certificate};
 use super::*;
-use crate::api::{Api, Reading};
+use crate::api::{Api, ReadTarget};
 use crate::host::Call;
 
 const STATUS: &str = "/sluice.v1.GatewayState/GetStatus";
@@ -20,10 +20,11 @@ const PORTS: &str = "/sluice.v1.GatewayState/ListPorts";
 const TRANSFER: &str = "/sluice.v1.GatewayCluster/TransferLeader";
 
 async fn api(host: &Host, routes: Routes) -> Api {
-    Api::new(Arc::new(host.it().clone()), Arc::new(Idle), None, |_| routes, &[]).await.unwrap()
+    Api::new(Arc::new(host.cluster().clone()), Arc::new(Idle), None, |_| routes, &[]).await.unwrap()
 }
 
-/// `GetStatus` fails with the name and role of its caller, and `ListPorts` says too much.
+/// Returns test routes: `GetStatus` fails with its caller's name and role, and `ListPorts` returns an oversized
+/// response.
 fn probes() -> Routes {
     let who = async |Extension(caller): Extension<Caller>| {
         let failure =
@@ -47,7 +48,7 @@ fn alice(role: ApiRole) -> Caller {
 }
 
 async fn refusal(from: &Api, role: ApiRole, host: &str, method: &str) -> Failure {
-    let reading = Reading { caller: &alice(role), host, method };
+    let reading = ReadTarget { caller: &alice(role), host, method };
     let answer = from.relay().read::<v1::Status>(reading, &v1::GetStatusRequest {}).await;
     Failure::from_status(&answer.unwrap_err()).unwrap()
 }
@@ -62,11 +63,11 @@ async fn joined(founder: &Host, label: &str, role: v1::MemberRole) -> Host {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_member_reads_another_under_the_role_of_its_client_and_says_why_it_cannot() {
+async fn relayed_reads_use_the_clients_role_and_explain_failures() {
     let gateway = founder().await;
     let witness = joined(&gateway, "w-1", v1::MemberRole::Witness).await;
     let compute = joined(&gateway, "cn-1", v1::MemberRole::Host).await;
-    let knows_all = |host: &&Host| host.it().state().members.iter().count() == 3;
+    let knows_all = |host: &&Host| host.cluster().state().members.iter().count() == 3;
     until("three members", || [&gateway, &witness, &compute].iter().all(knows_all)).await;
     let remote = Remote::of(&gateway).await;
     let of_gateway = api(&gateway, probes()).await;
@@ -103,14 +104,14 @@ async fn any_member_reads_another_under_the_role_of_its_client_and_says_why_it_c
         assert!(refused.message.contains(words), "{refused}");
     }
 
-    // The member that answers does not rely on the checks of the one that asks.
-    let to = gateway.it().state().members.by_name(&name("gw-a")).unwrap().clone();
+    // The responding member repeats the checks instead of trusting the relaying member.
+    let to = gateway.cluster().state().members.by_name(&name("gw-a")).unwrap().clone();
     let call =
         Call { caller: alice(ApiRole::Admin), method: TRANSFER.into(), request: Bytes::new() };
-    let refused = witness.it().relay(&to, call).await.unwrap_err();
+    let refused = witness.cluster().relay(&to, call).await.unwrap_err();
     assert!(refused.message().contains("cannot be addressed"), "{refused}");
 
-    compute.it().stop().await;
+    compute.cluster().stop().await;
     let refused = refusal(&of_gateway, ApiRole::Viewer, "cn-1", STATUS).await;
     assert_eq!(refused.reason, ErrorReason::MemberUnreachable, "{refused}");
 }

@@ -1,4 +1,4 @@
-//! CA rotations among real members.
+//! Tests of CA rotation among real members.
 
 use std::collections::BTreeSet;
 
@@ -20,14 +20,14 @@ use super::*;
 use crate::host::keys::Trust;
 
 async fn rotate(host: &Host, step: Step) -> Result<v1::RotateCaResponse, Failure> {
-    host.it().rotate_ca(author(), step).await
+    host.cluster().rotate_ca(author(), step).await
 }
 
 /// Waits until the rotation is in `phase` and only these members have not completed it.
 async fn reaches(host: &Host, phase: RotationPhase, waiting: &[&str]) {
     let waiting: Vec<_> = waiting.iter().map(|label| name(label)).collect();
     until(&format!("{phase:?}, waiting for {waiting:?}"), || {
-        let progress = host.it().state().rotation_progress();
+        let progress = host.cluster().state().rotation_progress();
         progress.is_some_and(|progress| progress.phase == phase && progress.waiting == waiting)
     })
     .await;
@@ -36,7 +36,7 @@ async fn reaches(host: &Host, phase: RotationPhase, waiting: &[&str]) {
 async fn finish(host: &Host) {
     reaches(host, RotationPhase::Reissue, &[]).await;
     rotate(host, Step::Finish).await.unwrap();
-    until("the end of the rotation", || host.it().state().rotation_progress().is_none()).await;
+    until("the end of the rotation", || host.cluster().state().rotation_progress().is_none()).await;
 }
 
 fn file_names(host: &Host) -> BTreeSet<std::ffi::OsString> {
@@ -48,7 +48,7 @@ fn trusted(host: &Host) -> Vec<rustls_pki_types::CertificateDer<'static>> {
 }
 
 fn heartbeat_key(host: &Host) -> ClusterKey {
-    host.it().pulse_key(None).unwrap().key
+    host.cluster().heartbeat_key(None).unwrap().key
 }
 
 fn accepts(receiver: &ClusterKey, sender: &ClusterKey) -> bool {
@@ -56,28 +56,28 @@ fn accepts(receiver: &ClusterKey, sender: &ClusterKey) -> bool {
 }
 
 async fn restart(host: &mut Host) {
-    host.it().stop().await;
+    host.cluster().stop().await;
     host.restart().await;
 }
 
-/// Sends `message` to `to` under the number `from`.
+/// Sends `message` to `to` with the sender ID `from`.
 async fn call(
     transport: &dyn Transport,
     from: NodeId,
     to: &Host,
     message: peer_request::Message,
 ) -> Result<cluster::PeerResponse, CallError> {
-    let (node, address) = (to.it().status().node, to.options.listen[0].to_string());
+    let (node, address) = (to.cluster().status().node, to.options.listen[0].to_string());
     let request = cluster::PeerRequest {
-        cluster_id: to.it().state().cluster.0.to_vec().into(),
+        cluster_id: to.cluster().state().cluster.0.to_vec().into(),
         from: from.0,
         to: node.0,
         message: Some(message),
     };
-    transport.call(&Callee { node, address, lane: Lane::Bulk }, request, PATIENCE).await
+    transport.call(&Callee { node, address, lane: Lane::Bulk }, request, TIMEOUT).await
 }
 
-/// The transport of a copy of the files of `host`, which no rotation reaches.
+/// Copies the key files of `host` and returns a transport that uses the copy, which no rotation updates.
 fn copy_of(host: &Host, into: &Path) -> Arc<dyn Transport> {
     for file in file_names(host) {
         std::fs::copy(files(host).path().join(&file), into.join(file)).unwrap();
@@ -86,8 +86,8 @@ fn copy_of(host: &Host, into: &Path) -> Arc<dyn Transport> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rotation_replaces_both_cas_while_writes_go_on() {
-    let hosts = three().await;
+async fn rotation_replaces_both_cas_while_writes_continue() {
+    let hosts = three_gateways().await;
     let (a, b) = (&hosts["gw-a"], &hosts["gw-b"]);
     let node = member(a, v1::MemberRole::Host, "node-d").await;
     let all: Vec<_> = hosts.values().chain([&node]).collect();
@@ -100,7 +100,7 @@ async fn a_rotation_replaces_both_cas_while_writes_go_on() {
     };
     let writes = async {
         for count in 0.. {
-            add(all[count % all.len()].it(), &format!("b{count}")).await.unwrap();
+            add(all[count % all.len()].cluster(), &format!("b{count}")).await.unwrap();
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -113,7 +113,7 @@ async fn a_rotation_replaces_both_cas_while_writes_go_on() {
         assert_eq!(trusted(host), new);
         assert_eq!(issuer_id(&own), ca_id(&new[0]));
         assert_eq!(file_names(host), names, "the same files as before, and no key for role host");
-        add(host.it(), &format!("at-{}", host.options.name)).await.unwrap();
+        add(host.cluster(), &format!("at-{}", host.options.name)).await.unwrap();
     }
     for host in hosts.values() {
         assert!(accepts(&heartbeat_key(host), &heartbeat_key(a)));
@@ -123,15 +123,15 @@ async fn a_rotation_replaces_both_cas_while_writes_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_is_down_holds_each_phase_and_is_heard_when_it_returns() {
-    let mut hosts = three().await;
+async fn offline_member_blocks_each_rotation_phase_until_it_returns() {
+    let mut hosts = three_gateways().await;
     let mut c = hosts.remove("gw-c").unwrap();
     let (a, b) = (&hosts["gw-a"], &hosts["gw-b"]);
-    // The first rotation raises the log version, for which everybody has to answer.
+    // The first rotation raises the log version, which requires a response from every member.
     rotate(a, Step::Start).await.unwrap();
     finish(a).await;
     let before = heartbeat_key(&c);
-    c.it().stop().await;
+    c.cluster().stop().await;
 
     rotate(a, Step::Start).await.unwrap();
     reaches(a, RotationPhase::Trust, &["gw-c"]).await;
@@ -147,24 +147,24 @@ async fn a_member_that_is_down_holds_each_phase_and_is_heard_when_it_returns() {
     reaches(a, RotationPhase::Reissue, &[]).await;
     let moved = heartbeat_key(&c);
     assert!(accepts(&moved, &trusting) && accepts(&trusting, &moved) && !accepts(&before, &moved));
-    c.it().stop().await;
+    c.cluster().stop().await;
     rotate(a, Step::Finish).await.unwrap();
     reaches(a, RotationPhase::Retire, &["gw-c"]).await;
     assert!(accepts(&moved, &heartbeat_key(b)) && accepts(&heartbeat_key(b), &moved));
 
     c.restart().await;
-    until("the end of the rotation", || a.it().state().rotation_progress().is_none()).await;
+    until("the end of the rotation", || a.cluster().state().rotation_progress().is_none()).await;
     assert_eq!(trusted(&c), trusted(a));
-    // The thread that sends heartbeats has the same key whether it was restarted or told.
+    // The heartbeat thread must have the same key whether it was restarted or rekeyed.
     let hears_all = |host: &Host| {
-        let seen = host.it().leases().unwrap().overview();
+        let seen = host.cluster().leases().unwrap().overview();
         seen.view.values().filter(|peer| peer.is_alive).count() == 3
     };
     until("heartbeats among all", || hears_all(a) && hears_all(b) && hears_all(&c)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_update_in_between_are_never_locked_out_and_the_others_are_at_the_end() {
+async fn finished_rotation_locks_out_only_clients_that_did_not_update() {
     let a = founder().await;
     let remote = Remote::of(&a).await;
     let is_served = async |issued: &v1::IssueCertificateResponse| {
@@ -178,7 +178,7 @@ async fn clients_that_update_in_between_are_never_locked_out_and_the_others_are_
     rotate(&a, Step::Start).await.unwrap();
     reaches(&a, RotationPhase::Reissue, &[]).await;
     let new = certificate(&a).await;
-    assert_eq!(new.ca, a.it().credentials().ca);
+    assert_eq!(new.ca, a.cluster().credentials().ca);
     assert!(is_served(&old).await && is_served(&new).await);
 
     finish(&a).await;
@@ -190,7 +190,7 @@ async fn clients_that_update_in_between_are_never_locked_out_and_the_others_are_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_joins_during_a_rotation_with_a_new_token_only() {
+async fn join_during_ca_rotation_requires_a_new_token() {
     let a = founder().await;
     let stale = a.token(v1::MemberRole::Gateway).await.unwrap();
     rotate(&a, Step::Start).await.unwrap();
@@ -213,29 +213,29 @@ async fn a_member_that_was_removed_and_missed_the_rotation_can_join_again() {
     let a = founder().await;
     let mut b = member(&a, v1::MemberRole::Host, "node-b").await;
     b.settled().await;
-    b.it().stop().await;
+    b.cluster().stop().await;
     let names = file_names(&a);
     let refused = rotate(&a, Step::Start).await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::UpgradeRequired, "it might run 0.1.0: {refused}");
     assert_eq!(file_names(&a), names);
-    a.it().remove(author(), &name("node-b")).await.unwrap();
+    a.cluster().remove(author(), &name("node-b")).await.unwrap();
     rotate(&a, Step::Start).await.unwrap();
     finish(&a).await;
 
     b.restart().await;
-    until("the state in its store", || b.it().state().members.iter().count() == 2).await;
+    until("the state in its store", || b.cluster().state().members.iter().count() == 2).await;
     b.join(&a.token(v1::MemberRole::Host).await.unwrap()).await.unwrap();
 
-    add(b.it(), "back").await.unwrap();
+    add(b.cluster(), "back").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_aborted_rotation_leaves_nothing_behind_even_after_a_replay() {
+async fn aborted_rotation_leaves_no_files_even_after_log_replay() {
     let mut a = founder().await;
     rotate(&a, Step::Start).await.unwrap();
     finish(&a).await;
     let b = member(&a, v1::MemberRole::Host, "node-b").await;
-    b.it().stop().await;
+    b.cluster().stop().await;
     let before = (trusted(&a), file_names(&a));
     rotate(&a, Step::Start).await.unwrap();
     reaches(&a, RotationPhase::Trust, &["node-b"]).await;
@@ -243,26 +243,26 @@ async fn an_aborted_rotation_leaves_nothing_behind_even_after_a_replay() {
     rotate(&a, Step::Abort).await.unwrap();
     until("the files as they were", || (trusted(&a), file_names(&a)) == before).await;
     restart(&mut a).await;
-    add(a.it(), "later").await.unwrap();
+    add(a.cluster(), "later").await.unwrap();
 
     assert_eq!((trusted(&a), file_names(&a)), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_keys_go_to_listed_voters_only_and_an_old_certificate_ends_on_an_open_connection() {
+async fn only_listed_voters_get_new_ca_keys_and_retired_certificates_fail() {
     let a = founder().await;
     let b = member(&a, v1::MemberRole::Host, "node-b").await;
     b.settled().await;
     let (copy, unlisted) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (as_host, host) = (copy_of(&b, copy.path()), b.it().status().node);
+    let (as_host, host) = (copy_of(&b, copy.path()), b.cluster().status().node);
     let gossip = || peer_request::Message::Gossip(cluster::GossipRequest::default());
     call(&*as_host, host, &a, gossip()).await.unwrap();
     let old_ca = files(&a).load_ca(Root::Peer).unwrap().unwrap();
     rotate(&a, Step::Start).await.unwrap();
     reaches(&a, RotationPhase::Reissue, &[]).await;
 
-    // A number that the log has not reached, which the listener takes for a member admitted since.
-    let identity = MemberIdentity { cluster: a.it().state().cluster, node: NodeId(1 << 40) };
+    // Use a member ID beyond the log, which the listener treats as a newly admitted member.
+    let identity = MemberIdentity { cluster: a.cluster().state().cluster, node: NodeId(1 << 40) };
     copy_of(&b, unlisted.path());
     let keys = KeyDirectory::new(unlisted.path());
     let request = keys.member_key().unwrap().signing_request().unwrap();
@@ -272,7 +272,7 @@ async fn new_keys_go_to_listed_voters_only_and_an_old_certificate_ends_on_an_ope
         .unwrap()
         .unwrap()
         .transport();
-    let as_listed = b.it().shared.trust().unwrap().transport();
+    let as_listed = b.cluster().shared.trust().unwrap().transport();
     for (transport, from) in [(as_listed, host), (as_unlisted, identity.node)] {
         let step = Some(admin_request::Step::NewCaKeys(cluster::Blank {}));
         let ask = peer_request::Message::Admin(cluster::AdminRequest { step });
@@ -287,9 +287,9 @@ async fn new_keys_go_to_listed_voters_only_and_an_old_certificate_ends_on_an_ope
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_between_the_renames_of_the_last_phase_is_resumed_and_the_operators_ca_stays() {
+async fn rotation_resumes_after_a_crash_in_last_phase_and_keeps_operator_ca() {
     let mut a = founder().await;
-    let theirs = Ca::generate(Root::Peer, a.it().state().cluster, a.clock.now()).unwrap();
+    let theirs = Ca::generate(Root::Peer, a.cluster().state().cluster, a.clock.now()).unwrap();
     let ours = files(&a).trusted(Root::Client).unwrap().remove(0);
     files(&a).save_trusted(Root::Client, &[ours, theirs.certificate().clone()]).unwrap();
     drop(Remote::of(&a).await);
@@ -299,9 +299,9 @@ async fn a_crash_between_the_renames_of_the_last_phase_is_resumed_and_the_operat
     let saved = tempfile::tempdir().unwrap();
     copy_of(&a, saved.path());
     finish(&a).await;
-    a.it().stop().await;
+    a.cluster().stop().await;
 
-    // The lists of CAs are replaced; keys and the server's certificate are not yet.
+    // Simulate a crash after the CA lists were replaced, but before the keys and the server certificate were.
     for file in std::fs::read_dir(saved.path()).unwrap().map(|file| file.unwrap().file_name()) {
         if !file.to_string_lossy().ends_with("-ca.pem") {
             std::fs::copy(saved.path().join(&file), files(&a).path().join(&file)).unwrap();

@@ -1,4 +1,4 @@
-//! A cluster that runs: leaders that go, members that are removed, and what is beside the log.
+//! Tests of a running cluster: leader loss, member removal, gossip and MAC sync.
 
 use bridge_model::types::Revision;
 use cluster_mac_sync::{Effect, MacDomain};
@@ -8,95 +8,97 @@ use super::*;
 use crate::host::Report;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_on_when_its_leader_is_killed_and_takes_it_back() {
-    let mut hosts = three().await;
-    add(hosts["gw-b"].it(), "before").await.unwrap();
-    let leader = hosts["gw-b"].it().status().leader.unwrap();
-    let leader = hosts["gw-b"].it().state().members.get(leader).unwrap().name.to_string();
+async fn cluster_survives_a_killed_leader_which_later_catches_up() {
+    let mut hosts = three_gateways().await;
+    add(hosts["gw-b"].cluster(), "before").await.unwrap();
+    let leader = hosts["gw-b"].cluster().status().leader.unwrap();
+    let leader = hosts["gw-b"].cluster().state().members.get(leader).unwrap().name.to_string();
 
     hosts.get_mut(leader.as_str()).unwrap().kill().await;
     let survivor = hosts.values().find(|host| host.cluster.is_some()).unwrap();
-    let mut added = add(survivor.it(), "after").await;
+    let mut added = add(survivor.cluster(), "after").await;
     for _ in 0..10 {
         if added.is_ok() {
             break;
         }
-        added = add(survivor.it(), "after").await;
+        added = add(survivor.cluster(), "after").await;
     }
     added.unwrap();
     hosts.get_mut(leader.as_str()).unwrap().restart().await;
 
     let back = &hosts[leader.as_str()];
     until("both changes on the one that was killed", || {
-        let state = back.it().state();
+        let state = back.cluster().state();
         has(&state, "before") && has(&state, "after")
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leadership_is_handed_over_on_request() {
-    let hosts = three().await;
+async fn leadership_is_transferred_on_request() {
+    let hosts = three_gateways().await;
 
-    let leader = hosts["gw-a"].it().transfer(Some(&name("gw-c"))).await.unwrap();
+    let leader = hosts["gw-a"].cluster().transfer(Some(&name("gw-c"))).await.unwrap();
 
     assert_eq!(leader, name("gw-c"));
-    add(hosts["gw-a"].it(), "after").await.unwrap();
+    add(hosts["gw-a"].cluster(), "after").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_is_refused_says_so_and_keeps_its_site() {
-    let mut hosts = three().await;
-    add(hosts["gw-a"].it(), "kept").await.unwrap();
-    until("the site on the one to go", || has(&hosts["gw-c"].it().state(), "kept")).await;
+async fn removed_member_is_refused_reports_it_and_keeps_its_site() {
+    let mut hosts = three_gateways().await;
+    add(hosts["gw-a"].cluster(), "kept").await.unwrap();
+    until("the site on the one to go", || has(&hosts["gw-c"].cluster().state(), "kept")).await;
 
-    let removed = hosts["gw-a"].it().remove(author(), &name("gw-c")).await.unwrap();
+    let removed = hosts["gw-a"].cluster().remove(author(), &name("gw-c")).await.unwrap();
 
     assert!(removed.notes.iter().any(|note| note.contains("one voter is left")), "{removed:?}");
     let gone = &hosts["gw-c"];
     until("the removal is noticed", || {
-        gone.it().trouble().is_some_and(|why| why.contains("was removed from the cluster"))
+        gone.cluster()
+            .outage_reason()
+            .is_some_and(|why| why.contains("was removed from the cluster"))
     })
     .await;
-    assert!(has(&gone.it().state(), "kept"));
-    let refused = add(gone.it(), "refused").await.unwrap_err();
+    assert!(has(&gone.cluster().state(), "kept"));
+    let refused = add(gone.cluster(), "refused").await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::NoLeader, "{refused}");
 
-    // Nor after it was started again; and the others go on.
+    // The removed member stays out after a restart, and the others continue.
     hosts.get_mut("gw-c").unwrap().kill().await;
     hosts.get_mut("gw-c").unwrap().restart().await;
     let gone = &hosts["gw-c"];
-    until("the removal is noticed again", || gone.it().trouble().is_some()).await;
-    add(hosts["gw-b"].it(), "without").await.unwrap();
-    assert!(!has(&gone.it().state(), "without"));
+    until("the removal is noticed again", || gone.cluster().outage_reason().is_some()).await;
+    add(hosts["gw-b"].cluster(), "without").await.unwrap();
+    assert!(!has(&gone.cluster().state(), "without"));
 
-    // With a new token it comes back as somebody else.
+    // With a new token the host rejoins under a new member ID.
     let token = hosts["gw-a"].token(v1::MemberRole::Gateway).await.unwrap();
     let request = v1::JoinClusterRequest { token, address: String::new(), discard_site: true };
-    let before = gone.it().status().node;
-    let joined = gone.it().join(request).await.unwrap();
+    let before = gone.cluster().status().node;
+    let joined = gone.cluster().join(request).await.unwrap();
     assert_ne!(joined.id, before.to_string());
-    until("what it missed", || has(&gone.it().state(), "without")).await;
-    assert_eq!(gone.it().trouble(), None);
+    until("what it missed", || has(&gone.cluster().state(), "without")).await;
+    assert_eq!(gone.cluster().outage_reason(), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_removes_itself_says_who_votes_after_it() {
-    let hosts = three().await;
-    // With an even number left, whoever leads keeps its vote.
-    let handed_over = tokio::time::timeout(PATIENCE, async {
+async fn self_removal_reports_the_remaining_voters() {
+    let hosts = three_gateways().await;
+    // With an even number of members left, the leader keeps its vote.
+    let handed_over = tokio::time::timeout(TIMEOUT, async {
         // On a busy machine a member may not take over in time.
-        while hosts["gw-a"].it().transfer(Some(&name("gw-c"))).await.is_err() {}
+        while hosts["gw-a"].cluster().transfer(Some(&name("gw-c"))).await.is_err() {}
     });
     handed_over.await.unwrap();
 
-    let removed = hosts["gw-b"].it().remove(author(), &name("gw-b")).await.unwrap();
+    let removed = hosts["gw-b"].cluster().remove(author(), &name("gw-b")).await.unwrap();
 
     let notes = removed.notes.join("\n");
     assert!(notes.contains("gw-a follows and does not vote"), "{notes}");
     assert!(!notes.contains("still votes"), "{notes}");
     until("what was said", || {
-        let status = hosts["gw-c"].it().status();
+        let status = hosts["gw-c"].cluster().status();
         status.voters == [status.node].into()
     })
     .await;
@@ -106,16 +108,16 @@ async fn a_host_that_removes_itself_says_who_votes_after_it() {
 async fn the_last_voter_cannot_be_removed() {
     let a = founder().await;
 
-    let refused = a.it().remove(author(), &name("gw-a")).await.unwrap_err();
-    let unknown = a.it().remove(author(), &name("gw-z")).await.unwrap_err();
+    let refused = a.cluster().remove(author(), &name("gw-a")).await.unwrap_err();
+    let unknown = a.cluster().remove(author(), &name("gw-z")).await.unwrap_err();
 
     assert_eq!(refused.reason, ErrorReason::LastVoter, "{refused}");
     assert_eq!(unknown.reason, ErrorReason::ResourceNotFound, "{unknown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_host_reports_is_heard_by_all_others() {
-    let hosts = three().await;
+async fn status_report_reaches_all_other_members() {
+    let hosts = three_gateways().await;
     let report = Report {
         version: "9.9".into(),
         programmed: Revision(41),
@@ -124,11 +126,11 @@ async fn what_a_host_reports_is_heard_by_all_others() {
         ..Report::default()
     };
 
-    hosts["gw-b"].it().report(report);
+    hosts["gw-b"].cluster().report(report);
 
     for listener in ["gw-a", "gw-c"] {
         until("the report of gw-b", || {
-            let reports = hosts[listener].it().reports();
+            let reports = hosts[listener].cluster().reports();
             reports.get(&name("gw-b")).is_some_and(|heard| {
                 heard.report.version == "9.9"
                     && heard.report.programmed == Revision(41)
@@ -141,10 +143,10 @@ async fn what_a_host_reports_is_heard_by_all_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_station_that_one_host_learns_is_known_to_the_others_of_its_bridge() {
-    let hosts = three().await;
-    let space = MacDomain { bridge: name("web"), payload_vid: None };
-    let learner = hosts["gw-a"].it();
+async fn learned_mac_reaches_other_hosts_of_the_bridge() {
+    let hosts = three_gateways().await;
+    let domain = MacDomain { bridge: name("web"), payload_vid: None };
+    let learner = hosts["gw-a"].cluster();
     let owner = learner.status().node;
     let text = "
 hosts: [{name: gw-a}, {name: gw-b}, {name: gw-c}]
@@ -160,14 +162,14 @@ accessPorts:
 
     let now = learner.now();
     learner.with_macs(|macs| {
-        let (space, place) = (macs.domain(&space), macs.port(&name("trunk0")));
-        macs.learned(now, space, 0x0002_0304_0506, place);
+        let (domain, port) = (macs.domain(&domain), macs.port(&name("trunk0")));
+        macs.learned(now, domain, 0x0002_0304_0506, port);
     });
 
     for other in ["gw-b", "gw-c"] {
-        let other = hosts[other].it();
+        let other = hosts[other].cluster();
         let mut changed = other.mac_effects();
-        let found = tokio::time::timeout(PATIENCE, async {
+        let found = tokio::time::timeout(TIMEOUT, async {
             loop {
                 let effects = other.with_macs(|macs| macs.effects(100));
                 let installed = effects.iter().find_map(|effect| match effect {
@@ -185,7 +187,7 @@ accessPorts:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_for_a_client_is_issued_by_any_member_that_votes() {
+async fn voter_issues_client_certificates_for_valid_names() {
     let a = founder().await;
     let request = v1::IssueCertificateRequest {
         name: "robot".into(),
@@ -193,9 +195,9 @@ async fn a_certificate_for_a_client_is_issued_by_any_member_that_votes() {
         lifetime: None,
     };
 
-    let issued = a.it().issue_certificate(request.clone()).await.unwrap();
+    let issued = a.cluster().issue_certificate(request.clone()).await.unwrap();
     let nameless = v1::IssueCertificateRequest { name: "a b".into(), ..request };
-    let refused = a.it().issue_certificate(nameless).await.unwrap_err();
+    let refused = a.cluster().issue_certificate(nameless).await.unwrap_err();
 
     assert!(issued.certificate.contains("BEGIN CERTIFICATE"));
     assert!(issued.key.contains("PRIVATE KEY"));

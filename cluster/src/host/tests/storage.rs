@@ -1,4 +1,4 @@
-//! A store that cannot be used: the host goes on with what it knows, and says what is wrong.
+//! Tests of an unusable store: the host continues with its last state and reports the fault.
 
 use std::io::Write as _;
 use std::process::Command;
@@ -10,27 +10,27 @@ use proto::v1::ErrorReason;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_alone_takes_its_site_file_into_a_cluster_of_one_and_keeps_it() {
+async fn standalone_host_imports_its_site_file_and_persists_changes() {
     let mut host = Host::with("gw-a", |options| {
         options.first_site = site_with("web");
         options.listen.clear();
     })
     .await;
     host.settled().await;
-    let revision = host.it().state().revision;
-    assert!(has(&host.it().state(), "web"));
-    assert_eq!(host.it().state().history.records().next().unwrap().author.name, "site file");
-    add(host.it(), "db").await.unwrap();
+    let revision = host.cluster().state().revision;
+    assert!(has(&host.cluster().state(), "web"));
+    assert_eq!(host.cluster().state().history.records().next().unwrap().author.name, "site file");
+    add(host.cluster(), "db").await.unwrap();
 
-    host.it().stop().await;
+    host.cluster().stop().await;
     host.restart().await;
 
-    until("the site from the store", || has(&host.it().state(), "db")).await;
-    assert!(host.it().state().revision > revision);
+    until("the site from the store", || has(&host.cluster().state(), "db")).await;
+    assert!(host.cluster().state().revision > revision);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_on_the_same_store_is_told_so_and_takes_over_when_the_first_ends() {
+async fn second_process_reports_a_locked_store_and_opens_it_once_free() {
     let first = Host::new("gw-a").await;
     first.settled().await;
     let mut options = first.options.clone();
@@ -38,19 +38,19 @@ async fn a_second_process_on_the_same_store_is_told_so_and_takes_over_when_the_f
 
     let second = Cluster::start(options).await.unwrap();
 
-    let why = second.trouble().unwrap();
+    let why = second.outage_reason().unwrap();
     assert!(why.contains("another process uses this store"), "{why}");
     let refused = add(&second, "web").await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::StoreUnavailable, "{refused}");
     assert!(refused.message.contains("another process uses this store"), "{refused}");
 
-    first.it().stop().await;
-    until("the store is opened", || second.trouble().is_none()).await;
+    first.cluster().stop().await;
+    until("the store is opened", || second.outage_reason().is_none()).await;
     add(&second, "web").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_is_in_the_way_is_tried_until_it_is_not() {
+async fn obstructed_store_path_is_retried_until_it_opens() {
     let directory = tempfile::tempdir().unwrap();
     // A file where the directory of the store should be.
     std::fs::write(directory.path().join("store"), b"in the way").unwrap();
@@ -60,17 +60,17 @@ async fn a_store_that_is_in_the_way_is_tried_until_it_is_not() {
 
     let host = Cluster::start(options).await.unwrap();
 
-    let why = host.trouble().unwrap();
+    let why = host.outage_reason().unwrap();
     assert!(why.contains("store"), "{why}");
     assert_eq!(add(&host, "web").await.unwrap_err().reason, ErrorReason::StoreUnavailable);
     std::fs::remove_file(directory.path().join("store")).unwrap();
-    until("the store is opened", || host.trouble().is_none()).await;
+    until("the store is opened", || host.outage_reason().is_none()).await;
     until("a change", || host.status().leader.is_some()).await;
     add(&host, "web").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_start_that_ended_before_the_cluster_was_founded_is_taken_up_again() {
+async fn interrupted_founding_resumes_at_next_start() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir(directory.path().join("store")).unwrap();
     let path = directory.path().join("store").join("cluster.redb");
@@ -88,7 +88,7 @@ async fn a_first_start_that_ended_before_the_cluster_was_founded_is_taken_up_aga
     assert!(host.state().members.get(NodeId(1)).is_some());
 }
 
-/// A file system of its own that goes with the test.
+/// A private tmpfs that is unmounted when the test ends.
 struct Disk(tempfile::TempDir);
 
 impl Disk {
@@ -102,13 +102,13 @@ impl Disk {
         Self(directory)
     }
 
-    /// Leaves `octets` free.
-    fn fill(&self, octets: usize) {
+    /// Fills the file system, leaving `bytes` free.
+    fn fill(&self, bytes: usize) {
         let path = self.0.path().join("fill");
         let mut file = std::fs::File::create(path).unwrap();
         while file.write_all(&[1; 8 * 1024]).is_ok() {}
         let size = file.metadata().unwrap().len();
-        file.set_len(size.saturating_sub(octets as u64)).unwrap();
+        file.set_len(size.saturating_sub(bytes as u64)).unwrap();
     }
 
     fn clear(&self) {
@@ -124,7 +124,7 @@ impl Drop for Disk {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root: ./scripts/test --rust"]
-async fn a_full_disk_refuses_changes_then_stops_the_store_and_is_over_when_there_is_room() {
+async fn a_full_disk_refuses_changes_stops_the_store_and_recovers_with_space() {
     let disk = Disk::mount();
     let clock = Clock::default();
     let mut options = options("gw-a", MemberRole::Gateway, disk.0.path(), &clock);
@@ -137,17 +137,17 @@ async fn a_full_disk_refuses_changes_then_stops_the_store_and_is_over_when_there
     let refused = add(&host, "refused").await.unwrap_err();
 
     assert_eq!(refused.reason, ErrorReason::StorageFull, "{refused}");
-    let place = disk.0.path().display();
-    for part in ["the disk of gw-a", &format!("MiB are free at {place}"), "16 MiB are needed"] {
+    let path = disk.0.path().display();
+    for part in ["the disk of gw-a", &format!("MiB are free at {path}"), "16 MiB are needed"] {
         assert!(refused.message.contains(part), "{refused}");
     }
     assert!(!refused.message.contains("transfer-leader"), "nobody else could lead: {refused}");
-    assert_eq!(host.trouble(), None);
+    assert_eq!(host.outage_reason(), None);
 
-    // What is let through uses up the rest.
+    // Commands that are exempt from the reserve use up the remaining space.
     disk.fill(0);
-    let filled = tokio::time::timeout(PATIENCE, async {
-        while host.trouble().is_none() {
+    let filled = tokio::time::timeout(TIMEOUT, async {
+        while host.outage_reason().is_none() {
             let _ = host.propose(Action::Revoke("none".into()), author(), None).await;
         }
     });
@@ -157,10 +157,10 @@ async fn a_full_disk_refuses_changes_then_stops_the_store_and_is_over_when_there
     assert_eq!(refused.reason, ErrorReason::StoreUnavailable, "{refused}");
 
     disk.clear();
-    until("the store is opened again", || host.trouble().is_none()).await;
+    until("the store is opened again", || host.outage_reason().is_none()).await;
     until("a leader", || host.status().leader.is_some()).await;
     add(&host, "after").await.unwrap();
-    // The host's copy of the state follows that of its node.
+    // The host's copy of the state trails that of its Raft node.
     until("the change", || has(&host.state(), "after")).await;
     let state = host.state();
     assert_eq!(["before", "refused"].map(|name| has(&state, name)), [true, false]);

@@ -1,9 +1,9 @@
-//! What the files say about the interfaces of this host, and what is wrong with them.
+//! This host's interface definitions, from the node file and the added-interfaces file, and errors in those files.
 
 use std::path::{Path, PathBuf};
 
+use pmd_config::interface_list::InterfaceList;
 use pmd_config::node::{NodeFile, NodeText};
-use pmd_config::roster::Roster;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
@@ -19,11 +19,11 @@ pub struct Configured {
     pub(super) started: NodeFile,
     /// The node file as it was last applied.
     pub(super) node: NodeText,
-    pub(super) roster: Roster,
+    pub(super) list: InterfaceList,
     pub(super) added_file: AddedFile,
-    /// Why the added file could not be read. It is not written meanwhile.
+    /// Error from reading the added-interfaces file. The file is not written while this is set.
     pub(super) damage: Option<String>,
-    /// Why the last reload changed nothing.
+    /// Error of the last reload, if it was refused.
     pub(super) refused: Option<String>,
 }
 
@@ -33,7 +33,7 @@ impl Configured {
         let mut configured = Self {
             node_path: node_path.to_owned(),
             started: node.file.clone(),
-            roster: Roster::default().with_node_file(&node.definitions),
+            list: InterfaceList::default().with_node_file(&node.definitions),
             added_file: AddedFile::in_folder(&node.file.state),
             node,
             damage: None,
@@ -45,35 +45,36 @@ impl Configured {
 
     /// The node file, with the added interfaces after its own.
     pub fn merged(&self) -> NodeFile {
-        NodeFile { interfaces: self.roster.interfaces(), ..self.node.file.clone() }
+        NodeFile { interfaces: self.list.interfaces(), ..self.node.file.clone() }
     }
 
-    /// Where the added interfaces begin among those of [`merged`](Self::merged).
+    /// Index of the first added interface in [`merged`](Self::merged).
     pub fn first_added(&self) -> usize {
         self.node.definitions.len()
     }
 
-    /// Why the added interfaces could not be read.
+    /// Returns the error from reading the added-interfaces file, if any.
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
 
     fn read_added(&mut self) {
-        match self.added_file.read_into(&self.roster) {
-            Ok(roster) => (self.roster, self.damage) = (roster, None),
+        match self.added_file.read_into(&self.list) {
+            Ok(list) => (self.list, self.damage) = (list, None),
             Err(why) => self.damage = Some(why),
         }
     }
 
-    /// The same with the node file as it is now, and with the added file if that was damaged.
+    /// Rereads the node file, and the added-interfaces file if it was damaged.
     pub(super) fn reloaded(mut self) -> Result<Self, Failure> {
         let path = self.node_path.display().to_string();
         let invalid = |message| Failure::new(ErrorReason::NodeFileInvalid, message);
         let text = read_text(&self.node_path)
             .map_err(|error| invalid(format!("{path}: cannot read the node file: {error}")))?;
         let node = NodeText::parse(&path, text).map_err(|errors| invalid(errors.to_string()))?;
-        node.check_whole(&self.node).map_err(|accident| invalid(format!("{path} {accident}")))?;
-        self.roster = self.roster.with_node_file(&node.definitions);
+        node.check_complete(&self.node)
+            .map_err(|accident| invalid(format!("{path} {accident}")))?;
+        self.list = self.list.with_node_file(&node.definitions);
         self.node = node;
         self.refused = None;
         if self.damage.is_some() {
@@ -98,7 +99,7 @@ impl Configured {
         let of_host = of_host
             .into_iter()
             .filter_map(|(reason, message)| Some(Condition::new(reason, HOST, message?)));
-        let overridden = self.roster.overridden().iter().map(|one| {
+        let overridden = self.list.overridden().iter().map(|one| {
             let message = format!("the added interface is not in use: {}", one.why);
             Condition::new(Reason::InterfaceOverridden, format!("interfaces/{}", one.name), message)
         });

@@ -1,8 +1,8 @@
 //! Adds, removes and reloads the interfaces of this host, one change at a time.
 //!
-//! [`Roster`] decides what a request means, and the control thread opens and closes the devices. A
-//! change is checked by both and stored before a device is touched, so a refusal leaves no trace and
-//! an answer survives a crash.
+//! [`InterfaceList`] computes the new interface list, and the control thread opens and closes the devices. Both
+//! validate a change, and it is stored before any device is touched, so a refused change has no effect and an
+//! acknowledged one survives a crash.
 
 mod configured;
 mod errors;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use cluster::api::not_found;
 use parking_lot::Mutex;
+use pmd_config::interface_list::{Existing, InterfaceList, Source};
 use pmd_config::node::{Definition, Requester};
-use pmd_config::roster::{Existing, Roster, Source};
 use proto::failure::Failure;
 use proto::v1;
 use proto::v1::interface_change::Action;
@@ -34,20 +34,20 @@ pub struct Registry {
     control: ControlHandle,
     /// Held for the whole of a change.
     configured: tokio::sync::Mutex<Configured>,
-    /// For readers, who do not wait for a change.
-    published: Mutex<Arc<Roster>>,
+    /// Snapshot for readers, so that they do not wait for a change in progress.
+    published: Mutex<Arc<InterfaceList>>,
 }
 
-/// How a request wants its change made.
+/// Options of a change request.
 #[derive(Clone, Copy, Debug)]
-struct Manner {
-    /// Interfaces that the site uses may go.
+struct ChangeOptions {
+    /// Allows removing interfaces that the site uses.
     force: bool,
-    /// Nothing is changed.
+    /// Validates the change without applying it.
     validate_only: bool,
 }
 
-/// Runs what reads a file or parses a long text beside the threads that serve connections.
+/// Runs file I/O or parsing on the blocking pool, off the threads that serve connections.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
@@ -59,15 +59,15 @@ impl Registry {
     /// The registry of a daemon that has started with the interfaces of `configured`.
     pub fn new(shared: Arc<Shared>, control: ControlHandle, configured: Configured) -> Self {
         shared.observed.lock().interface_files = configured.conditions();
-        let published = Mutex::new(Arc::new(configured.roster.clone()));
+        let published = Mutex::new(Arc::new(configured.list.clone()));
         Self { shared, control, configured: configured.into(), published }
     }
 
-    /// Says of each interface where and how it is defined.
+    /// Fills in the source and settings of each interface.
     pub fn describe(&self, interfaces: &mut [v1::Interface]) {
-        let roster = Arc::clone(&self.published.lock());
+        let list = Arc::clone(&self.published.lock());
         let defined: BTreeMap<_, _> =
-            roster.in_use().map(|entry| (entry.1.name().as_str(), entry)).collect();
+            list.in_use().map(|entry| (entry.1.name().as_str(), entry)).collect();
         for interface in interfaces {
             // Only an interface that is being added is open and not yet published.
             let Some((source, definition)) = defined.get(interface.name.as_str()) else { continue };
@@ -85,14 +85,13 @@ impl Registry {
         requester: Requester,
     ) -> Result<v1::AddInterfacesResponse, Failure> {
         let existing = if request.replace { Existing::Replace } else { Existing::Keep };
-        let manner = Manner { force: false, validate_only: request.validate_only };
+        let options = ChangeOptions { force: false, validate_only: request.validate_only };
         let wanted = blocking(move || request::definitions(&request)).await?;
         let mut configured = self.configured.lock().await;
         check_allowed(&configured, &wanted, requester)?;
-        let roster =
-            configured.roster.add(&wanted, existing).map_err(|why| errors::refused(&why))?;
+        let list = configured.list.add(&wanted, existing).map_err(|why| errors::refused(&why))?;
         let named = wanted.iter().map(|one| (one.name().to_string(), Action::Unchanged)).collect();
-        let changes = self.change_added(&mut configured, roster, named, manner).await?;
+        let changes = self.change_added(&mut configured, list, named, options).await?;
         Ok(v1::AddInterfacesResponse { changes })
     }
 
@@ -100,14 +99,14 @@ impl Registry {
         &self,
         request: v1::RemoveInterfacesRequest,
     ) -> Result<v1::RemoveInterfacesResponse, Failure> {
-        let manner = Manner { force: request.force, validate_only: request.validate_only };
+        let options = ChangeOptions { force: request.force, validate_only: request.validate_only };
         let names = request::names(&request)?;
         let mut configured = self.configured.lock().await;
-        let roster = configured.roster.remove(&names).map_err(|why| errors::refused(&why))?;
+        let list = configured.list.remove(&names).map_err(|why| errors::refused(&why))?;
         let mut named = Actions::new();
         for name in names {
-            // An added interface that is in use turns out to be removed instead.
-            let action = if configured.roster.was_added(&name) {
+            // If the added interface is in use, `plan` overrides this action with `Removed`.
+            let action = if configured.list.was_added(&name) {
                 Action::Forgotten
             } else if request.allow_missing || configured.damage.is_some() {
                 Action::Unchanged
@@ -116,34 +115,34 @@ impl Registry {
             };
             named.insert(name.to_string(), action);
         }
-        let changes = self.change_added(&mut configured, roster, named, manner).await?;
+        let changes = self.change_added(&mut configured, list, named, options).await?;
         Ok(v1::RemoveInterfacesResponse { changes })
     }
 
-    /// Stores and runs `roster`. `named` is what the answer says of interfaces whose device stays.
+    /// Stores and applies `list`. `named` holds the actions to report for interfaces whose device is unchanged.
     async fn change_added(
         &self,
         configured: &mut Configured,
-        roster: Roster,
+        list: InterfaceList,
         named: Actions,
-        manner: Manner,
+        options: ChangeOptions,
     ) -> Result<Vec<v1::InterfaceChange>, Failure> {
         if let Some(why) = &configured.damage {
             return Err(errors::damaged(why));
         }
-        let mut changes = self.plan(&roster, named, manner).await?;
-        if manner.validate_only {
+        let mut changes = self.plan(&list, named, options).await?;
+        if options.validate_only {
             return Ok(changes);
         }
-        if !roster.stores_the_same(&configured.roster) {
-            store(configured, &roster).await?;
-            if let Err(failure) = self.run(&roster, &changes).await {
-                if let Err(error) = store(configured, &configured.roster).await {
+        if !list.has_same_added(&configured.list) {
+            store(configured, &list).await?;
+            if let Err(failure) = self.run(&list, &changes).await {
+                if let Err(error) = store(configured, &configured.list).await {
                     tracing::error!(%error, "a refused change of interfaces stays on disk");
                 }
                 return Err(failure);
             }
-            configured.roster = roster;
+            configured.list = list;
             self.publish(configured);
         }
         outcome::note_devices(&self.shared, &mut changes);
@@ -154,10 +153,10 @@ impl Registry {
         &self,
         request: v1::ReloadInterfacesRequest,
     ) -> Result<v1::ReloadInterfacesResponse, Failure> {
-        let manner = Manner { force: request.force, validate_only: request.validate_only };
+        let options = ChangeOptions { force: request.force, validate_only: request.validate_only };
         let mut configured = self.configured.lock().await;
-        let reloaded = self.try_reload(&mut configured, manner).await;
-        if !manner.validate_only {
+        let reloaded = self.try_reload(&mut configured, options).await;
+        if !options.validate_only {
             configured.refused = reloaded.as_ref().err().map(ToString::to_string);
             self.publish(&configured);
         }
@@ -167,15 +166,15 @@ impl Registry {
     async fn try_reload(
         &self,
         configured: &mut Configured,
-        manner: Manner,
+        options: ChangeOptions,
     ) -> Result<v1::ReloadInterfacesResponse, Failure> {
         let before = configured.clone();
         let after = blocking(move || before.reloaded()).await?;
-        let mut changes = self.plan(&after.roster, Actions::new(), manner).await?;
+        let mut changes = self.plan(&after.list, Actions::new(), options).await?;
         let restart_keys = after.restart_keys().into_iter().map(str::to_owned).collect();
-        if !manner.validate_only {
+        if !options.validate_only {
             if !changes.is_empty() {
-                self.run(&after.roster, &changes).await?;
+                self.run(&after.list, &changes).await?;
             }
             *configured = after;
             outcome::note_devices(&self.shared, &mut changes);
@@ -183,27 +182,31 @@ impl Registry {
         Ok(v1::ReloadInterfacesResponse { changes, restart_keys })
     }
 
-    /// What running `roster` would do, laid over `actions`.
+    /// Returns the changes that applying `list` would make, merged over `actions`.
     async fn plan(
         &self,
-        roster: &Roster,
+        list: &InterfaceList,
         mut actions: Actions,
-        manner: Manner,
+        options: ChangeOptions,
     ) -> Result<Vec<v1::InterfaceChange>, Failure> {
-        let differences = self.control.check_interfaces(roster.interfaces()).await?;
+        let differences = self.control.check_interfaces(list.interfaces()).await?;
         actions.extend(outcome::actions(&differences));
         let changes = outcome::with_users(&self.shared, actions);
-        match changes.iter().find(|change| strands_ports(change)) {
-            Some(removal) if !manner.force => {
+        match changes.iter().find(|change| removes_used_interface(change)) {
+            Some(removal) if !options.force => {
                 Err(errors::in_use(removal, &outcome::mirrored_to(&self.shared, &removal.name)))
             }
             _ => Ok(changes),
         }
     }
 
-    async fn run(&self, roster: &Roster, changes: &[v1::InterfaceChange]) -> Result<(), Failure> {
-        self.control.set_interfaces(roster.interfaces()).await?;
-        for removal in changes.iter().filter(|change| strands_ports(change)) {
+    async fn run(
+        &self,
+        list: &InterfaceList,
+        changes: &[v1::InterfaceChange],
+    ) -> Result<(), Failure> {
+        self.control.set_interfaces(list.interfaces()).await?;
+        for removal in changes.iter().filter(|change| removes_used_interface(change)) {
             let (interface, ports) = (&removal.name, removal.ports.join(","));
             tracing::warn!(interface, ports, "an interface in use was removed by force");
         }
@@ -211,23 +214,24 @@ impl Registry {
     }
 
     fn publish(&self, configured: &Configured) {
-        *self.published.lock() = Arc::new(configured.roster.clone());
+        *self.published.lock() = Arc::new(configured.list.clone());
         self.shared.observed.lock().interface_files = configured.conditions();
     }
 }
 
-fn strands_ports(change: &v1::InterfaceChange) -> bool {
+fn removes_used_interface(change: &v1::InterfaceChange) -> bool {
     change.action() == Action::Removed && !change.ports.is_empty()
 }
 
-/// Whether `requester` may name what `wanted` name. Repeating an interface that runs names nothing new.
+/// Checks that `requester` may use the devices and paths in `wanted`. Definitions identical to a running interface are
+/// exempt.
 fn check_allowed(
     configured: &Configured,
     wanted: &[Definition],
     requester: Requester,
 ) -> Result<(), Failure> {
     let running: BTreeMap<_, _> =
-        configured.roster.in_use().map(|(_, one)| (one.name(), &one.interface)).collect();
+        configured.list.in_use().map(|(_, one)| (one.name(), &one.interface)).collect();
     let (allow, control_socket) = (&configured.node.file.allow, &configured.started.control_socket);
     for Definition { interface, .. } in wanted {
         if running.get(&interface.name) != Some(&interface) {
@@ -240,7 +244,7 @@ fn check_allowed(
     Ok(())
 }
 
-async fn store(configured: &Configured, roster: &Roster) -> Result<(), Failure> {
-    let (file, roster) = (configured.added_file.clone(), roster.clone());
-    blocking(move || file.write(&roster).map_err(|error| errors::unwritten(&error))).await
+async fn store(configured: &Configured, list: &InterfaceList) -> Result<(), Failure> {
+    let (file, list) = (configured.added_file.clone(), list.clone());
+    blocking(move || file.write(&list).map_err(|error| errors::write_failed(&error))).await
 }

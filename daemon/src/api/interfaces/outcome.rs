@@ -1,4 +1,4 @@
-//! What a change means for each interface, and for the site.
+//! Builds the per-interface results of a change, with the ports that each affects.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,9 @@ use proto::v1::interface_change::Action;
 use crate::control::InterfaceChanges;
 use crate::state::Shared;
 
-/// What is done to each interface, by its name.
+/// Action taken on each interface, by name.
 pub(super) type Actions = BTreeMap<String, Action>;
 
-/// The actions of `changes`.
 pub(super) fn actions(changes: &InterfaceChanges) -> Actions {
     let lists = [
         (&changes.added, Action::Added),
@@ -24,7 +23,7 @@ pub(super) fn actions(changes: &InterfaceChanges) -> Actions {
     each.collect()
 }
 
-/// The actions with the ports, underlay links and mirrored ports that each of them concerns.
+/// Adds to each action the ports, underlay links and mirrored ports that use the interface.
 pub(super) fn with_users(shared: &Shared, actions: Actions) -> Vec<v1::InterfaceChange> {
     let change = |(name, action): (String, Action)| {
         (name.clone(), v1::InterfaceChange { name, action: action.into(), ..Default::default() })
@@ -68,7 +67,7 @@ pub(super) fn mirrored_to(shared: &Shared, interface: &str) -> Vec<String> {
     ports
 }
 
-/// Says of each interface why it is not open, or what is unwise about its device.
+/// Adds each interface's device warning, and the reason if it is not open.
 pub(super) fn note_devices(shared: &Shared, changes: &mut [v1::InterfaceChange]) {
     let interfaces = shared.interfaces.all();
     for change in changes {

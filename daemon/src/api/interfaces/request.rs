@@ -1,4 +1,4 @@
-//! From the fields of a request to what the reader of the node file makes of them.
+//! Parses interface requests with the node file's parser.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,10 +12,10 @@ use proto::v1::{self, ErrorReason};
 
 use super::errors;
 
-/// The interfaces that are to be added; at least one.
+/// Parses the interfaces to add. Fails if there are none.
 pub(super) fn definitions(request: &v1::AddInterfacesRequest) -> Result<Vec<Definition>, Failure> {
     let definitions = match (request.interfaces.as_slice(), request.document.as_str()) {
-        (specs, "") => of_specs(specs)?,
+        (specs, "") => parse_specs(specs)?,
         ([], document) => {
             let source = Some(request.source_name.as_str()).filter(|name| !name.is_empty());
             Definition::parse_all(source.unwrap_or("document"), document)
@@ -29,7 +29,7 @@ pub(super) fn definitions(request: &v1::AddInterfacesRequest) -> Result<Vec<Defi
     Ok(definitions)
 }
 
-fn of_specs(specs: &[v1::InterfaceSpec]) -> Result<Vec<Definition>, Failure> {
+fn parse_specs(specs: &[v1::InterfaceSpec]) -> Result<Vec<Definition>, Failure> {
     let mut names = BTreeSet::new();
     if let Some(twice) = specs.iter().find(|spec| !names.insert(&spec.name)) {
         let why = format!("{} is named twice", Quoted(&twice.name));
@@ -39,15 +39,16 @@ fn of_specs(specs: &[v1::InterfaceSpec]) -> Result<Vec<Definition>, Failure> {
     Definition::parse_all("request", &sections.collect::<String>()).map_err(|e| without_lines(&e))
 }
 
-/// Lines and columns would point into a text that the caller has never seen.
+/// Converts parse errors without their lines and columns, which refer to generated text that the caller never saw.
 fn without_lines(errors: &NodeErrors) -> Failure {
-    let said: Vec<_> = errors.iter().map(|one| format!("{} ({})", one.message, one.help)).collect();
-    let failure = Failure::new(ErrorReason::FieldInvalid, said.join("\n"));
+    let messages: Vec<_> =
+        errors.iter().map(|one| format!("{} ({})", one.message, one.help)).collect();
+    let failure = Failure::new(ErrorReason::FieldInvalid, messages.join("\n"));
     let field = |description| BadField { field: "interfaces".to_owned(), description };
-    failure.with_fields(said.into_iter().map(field))
+    failure.with_fields(messages.into_iter().map(field))
 }
 
-/// The interfaces that are to be removed; at least one.
+/// Parses the names of the interfaces to remove. Fails if there are none.
 pub(super) fn names(
     request: &v1::RemoveInterfacesRequest,
 ) -> Result<BTreeSet<ObjectName>, Failure> {
@@ -59,7 +60,7 @@ pub(super) fn names(
     names.map_err(|error| bad("names", &error).into())
 }
 
-/// Refuses a socket path that holds something else, such as a symbolic link out of its folder.
+/// Refuses a socket path at which a non-socket exists, such as a symbolic link out of its directory.
 pub(super) fn check_socket_path(interface: &Interface) -> Result<(), Failure> {
     let (Kind::Memif { socket, .. }
     | Kind::VhostUser { socket, .. }

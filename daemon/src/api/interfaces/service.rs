@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::Registry;
 
-/// The methods, as the table of roles and the audit log name them.
+/// Method paths, as used by the role table and the audit log.
 mod path {
     pub(super) const ADD: &str = "/sluice.v1.GatewayInterfaces/AddInterfaces";
     pub(super) const REMOVE: &str = "/sluice.v1.GatewayInterfaces/RemoveInterfaces";
@@ -34,8 +34,8 @@ impl InterfaceService {
         Self { registry, config }
     }
 
-    /// Does `work` in a task of its own: a client that hangs up must not stop a change between the
-    /// disk and the devices, nor keep it out of the audit log.
+    /// Runs `work` in its own task, so that a client disconnect cannot interrupt a change between disk and devices, or
+    /// skip its audit record.
     async fn perform<Q, A, F>(
         &self,
         method: &'static str,

@@ -1,4 +1,4 @@
-//! The conditions, as the control thread found them within the last second.
+//! Metrics of the conditions that the control thread found within the last second.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use crate::state::conditions::{Reason, Severity};
 
 type Family = cluster::metrics::Family<Sample>;
 
-/// Objects that are named for one code. The rest of a mass failure is counted in one series.
+/// Maximum number of objects labelled individually per condition code. The rest are counted in one series.
 const OBJECTS_PER_CODE: usize = 100;
-/// The object of that series.
+/// The `object` label of the series that counts objects beyond the limit.
 const OTHERS: &str = "others";
 
 /// For each code, how many conditions have the same labels.
@@ -27,7 +27,7 @@ struct Labels {
 impl Sample {
     pub(super) fn take(shared: &Shared) -> Self {
         let seen = shared.observed.lock().since.seen();
-        // In order, so that the same objects are named in every scrape.
+        // Sorted, so that every scrape labels the same objects.
         let sorted: BTreeMap<_, _> = seen.iter().collect();
         let mut by_code: BTreeMap<Reason, BTreeMap<Labels, u64>> = BTreeMap::new();
         for ((reason, object), one) in sorted {
@@ -48,7 +48,7 @@ impl Sample {
     }
 }
 
-/// `staticMacs/BRIDGE` of a static MAC's name: no label holds a MAC.
+/// Shortens a static MAC's name to `staticMacs/BRIDGE`, so that no label contains a MAC.
 fn without_mac(object: &str) -> &str {
     match object.match_indices('/').nth(1) {
         Some((end, _)) if object.starts_with(Kind::StaticMac.collection()) => &object[..end],

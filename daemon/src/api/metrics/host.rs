@@ -1,4 +1,4 @@
-//! Workers, and how long programming and takeovers take.
+//! Metrics of workers, and of programming and takeover durations.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Interfaces, LAGs and tunnels.
+//! Metrics of interfaces, LAGs and tunnels.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The MAC table, from the counts that the learner keeps anyway.
+//! MAC table metrics, from the learner's existing counters.
 
 use std::collections::BTreeMap;
 
@@ -29,13 +29,14 @@ impl Sample {
             learned: learning.learned,
             moved: learning.moved,
             refused: learning.refused,
-            flapping: learning.learner.held().len(),
+            flapping: learning.learner.pinned().len(),
             bridges,
         }
     }
 }
 
-/// A transparent bridge has a learning domain for each VID, and so has a gateway bridge with transit.
+/// Sums learned MACs by bridge. A transparent bridge, or a gateway bridge with transit, has one learning domain per
+/// VID.
 fn learned_by_bridge(shared: &Shared, site: &SiteView) -> BTreeMap<Name, u64> {
     let domains = (0..=u16::MAX).map(Fid).zip(&site.tables.fids);
     let mut counts = Vec::with_capacity(site.tables.fids.len());

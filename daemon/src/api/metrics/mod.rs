@@ -1,8 +1,8 @@
 //! The metrics of a host that forwards. Those of the cluster, and the listener, are in [`cluster::metrics`].
 //!
-//! Each file has a sample, which copies from the shared state, and the families that read it. A scrape asks no
-//! driver, walks no MAC table and derives no condition. Its only loops under a lock are under the learner's, which
-//! they give up after each step if another thread waits.
+//! Each submodule has a `Sample`, copied from the shared state, and the metric families that read it. A scrape queries
+//! no driver, walks no MAC table and derives no condition. It loops only under the learner's lock, which it yields
+//! after each step if another thread waits.
 
 mod conditions;
 mod host;
@@ -41,7 +41,7 @@ impl Source for HostMetrics {
     }
 
     fn note_unserved(&self, why: Option<String>) {
-        self.shared.observed.lock().metrics_unserved = why;
+        self.shared.observed.lock().metrics_error = why;
     }
 }
 

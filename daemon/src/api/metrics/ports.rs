@@ -1,4 +1,4 @@
-//! Ports with their state, traffic and drops. Tunnels and underlay links count as ports, as in `sluice drops`.
+//! Metrics of port state, traffic and drops. Tunnels and underlay links count as ports, as in `sluice drops`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,13 +19,13 @@ type Family = cluster::metrics::Family<Sample>;
 
 #[derive(Debug)]
 pub(super) struct Sample {
-    /// The trunks and access ports by label, as they are without a lease if theirs is over.
+    /// Trunks and access ports by label, adjusted for expired leases.
     pub(super) bound: BTreeMap<String, PortView>,
     counted: Vec<Counted>,
     total: Snapshot,
 }
 
-/// Something that has counters.
+/// A port, tunnel or interface that has a counter slot.
 #[derive(Debug)]
 struct Counted {
     label: String,
@@ -51,13 +51,13 @@ impl Sample {
         Self { bound, counted, total: shared.reading().total }
     }
 
-    /// The counters of everything that has counted a frame or could.
+    /// Returns the label and counters of each counter owner.
     fn counters(&self) -> impl Iterator<Item = (&str, PortSnapshot)> {
         self.counted.iter().map(|one| (one.label.as_str(), self.total.port(one.slot)))
     }
 
-    /// Prometheus sees no increase in the first value of a series, so alerts need a zero before the first burst.
-    /// All reasons for all ports would be too many series.
+    /// Whether to export this drop series before its first drop. Prometheus sees no increase in a series' first value,
+    /// so alerts need an initial zero; doing so for every reason and port would create too many series.
     fn begins_at_zero(&self, label: &str, reason: DropReason) -> bool {
         let is_trunk = || self.bound.get(label).is_some_and(|port| port.kind == Kind::Trunk);
         matches!(reason, DropReason::MtuExceeded | DropReason::RxTooLong)
@@ -100,7 +100,7 @@ const fn state_word(state: PortState) -> &'static str {
         PortState::AdminDown => "admin_down",
         PortState::LinkDown => "link_down",
         PortState::Waiting => "waiting",
-        PortState::Shut => "shut",
+        PortState::Blocked => "shut",
     }
 }
 
@@ -157,7 +157,7 @@ pub(super) const FAMILIES: &[Family] = &[
         "sluice_port_receive_bytes_total",
         &["port"],
         "Bytes received, without the FCS.",
-        |sample, out| sample.each(out, |port| port.rx.octets),
+        |sample, out| sample.each(out, |port| port.rx.bytes),
     ),
     Family::counter(
         "sluice_port_transmit_packets_total",
@@ -169,7 +169,7 @@ pub(super) const FAMILIES: &[Family] = &[
         "sluice_port_transmit_bytes_total",
         &["port"],
         "Bytes sent, without the FCS.",
-        |sample, out| sample.each(out, |port| port.tx.octets),
+        |sample, out| sample.each(out, |port| port.tx.bytes),
     ),
     Family::gauge("sluice_port_macs", &["port"], "Learned MACs behind the port.", |sample, out| {
         sample.counted.iter().try_for_each(|one| out.put(&[one.label.as_str()], one.learned_macs))

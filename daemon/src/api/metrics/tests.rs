@@ -31,7 +31,7 @@ fn series(shared: &Shared, vlans: &VlanSet, family: &str) -> Vec<String> {
 }
 
 #[test]
-fn ports_are_named_as_in_drops_and_vlans_come_only_on_request() {
+fn port_series_use_object_names_and_vlan_series_are_opt_in() {
     let shared = testing::shared(SITE, &["eth1"]);
     let none = VlanSet::default();
     let some: VlanSet = [20, 30].map(|vid| VlanId::new(vid).unwrap()).into_iter().collect();
@@ -53,7 +53,7 @@ fn ports_are_named_as_in_drops_and_vlans_come_only_on_request() {
 }
 
 #[test]
-fn conditions_name_no_mac_and_a_bounded_number_of_objects() {
+fn condition_labels_omit_macs_and_cap_object_count() {
     let shared = testing::shared(SITE, &["eth1"]);
     let statics =
         (1..=3).map(|n| (Reason::NotActive, format!("staticMacs/web/02:00:00:00:00:0{n}")));
@@ -98,7 +98,7 @@ fn sections() -> [(&'static str, Vec<Description>); 7] {
 
 /// `SNAPSHOTS=overwrite` rewrites the page from its first section on.
 #[test]
-fn the_reference_of_the_metrics_is_current() {
+fn metrics_reference_page_is_current() {
     let path = format!("{ROOT}/docs/ops/metrics.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let mut expected = page.split("\n## ").next().unwrap().to_owned();
@@ -168,7 +168,7 @@ fn every_alert_is_in_the_manual_and_has_a_test() {
 }
 
 #[test]
-fn the_alerts_and_the_dashboard_use_only_metrics_labels_and_codes_that_exist() {
+fn alerts_and_dashboard_use_only_existing_metrics_labels_and_codes() {
     let families: Vec<_> = sections().into_iter().flat_map(|(_, families)| families).collect();
     for file in ["alerts.yml", "alerts.test.yml", "dashboard.json"] {
         let text = std::fs::read_to_string(format!("{ROOT}/packaging/monitoring/{file}")).unwrap();

@@ -1,4 +1,4 @@
-//! The VLANs of the trunks. There can be thousands on each, so a scrape has to ask for them.
+//! Per-VLAN trunk metrics. A trunk can have thousands of VLANs, so a scrape must request them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,7 +25,7 @@ struct Vlan {
 }
 
 impl Sample {
-    /// Those of the `requested` VLANs that a trunk forwards or has counted frames of, as in `sluice ports --vlans`.
+    /// Samples the `requested` VLANs that a trunk forwards or has counted frames for, as in `sluice ports --vlans`.
     pub(super) fn take(
         shared: &Shared,
         site: &SiteView,
@@ -77,7 +77,7 @@ pub(super) const FAMILIES: &[Family] = &[
         "sluice_vlan_receive_bytes_total",
         &["port", "vlan"],
         "Bytes received in the VLAN.",
-        |sample, out| sample.each(out, |vlan| vlan.counted.rx.octets),
+        |sample, out| sample.each(out, |vlan| vlan.counted.rx.bytes),
     ),
     Family::counter(
         "sluice_vlan_transmit_packets_total",
@@ -89,7 +89,7 @@ pub(super) const FAMILIES: &[Family] = &[
         "sluice_vlan_transmit_bytes_total",
         &["port", "vlan"],
         "Bytes sent in the VLAN.",
-        |sample, out| sample.each(out, |vlan| vlan.counted.tx.octets),
+        |sample, out| sample.each(out, |vlan| vlan.counted.tx.bytes),
     ),
     Family::counter(
         "sluice_vlan_storm_dropped_packets_total",

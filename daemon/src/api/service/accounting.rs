@@ -1,4 +1,4 @@
-//! Where every frame went.
+//! Frame accounting: totals of received, sent, consumed and dropped frames.
 
 use bridge_model::catalog::reason::PuntReason;
 use fwd::counters::{Accounting, PortSlot, Snapshot};
@@ -19,7 +19,7 @@ fn line(accounting: &Accounting) -> v1::AccountingLine {
     }
 }
 
-/// `GetAccounting`.
+/// Implements `GetAccounting`.
 pub(super) fn accounting(shared: &Shared) -> v1::Accounting {
     let site = shared.site();
     let snapshots: Vec<_> =

@@ -19,7 +19,7 @@ use crate::state::interfaces::Interfaces;
 use crate::state::{Shared, SiteView};
 use crate::status::owner_text;
 
-/// As the table of roles and the audit log name the method.
+/// Method path, as used by the role table and the audit log.
 const CLEAR: &str = "/sluice.v1.GatewayCounters/ClearCounters";
 
 /// Clears the counters that the API shows.
@@ -30,7 +30,7 @@ pub struct CounterService {
 }
 
 impl CounterService {
-    /// The service; `config` checks roles and writes the audit log.
+    /// Creates the service. `config` checks roles and writes the audit log.
     pub fn new(shared: Arc<Shared>, config: ConfigService) -> Self {
         Self { shared, config }
     }
@@ -53,14 +53,14 @@ impl GatewayCounters for CounterService {
     }
 }
 
-/// What each port has counted since it was cleared.
+/// Returns each port's counters since they were last cleared.
 pub(super) fn since_clear(shared: &Shared) -> Snapshot {
     let mut total = shared.reading().total;
     shared.baselines.lock().subtract(&mut total);
     total
 }
 
-/// When the counters of a port were cleared last.
+/// Returns when a port's counters were last cleared.
 pub(super) fn clear_time(
     shared: &Shared,
     slot: Option<PortSlot>,
@@ -73,7 +73,7 @@ fn clear(shared: &Shared, names: &[String]) -> Result<v1::ClearCountersResponse,
     let mut owners = BTreeSet::new();
     for name in names.iter().collect::<BTreeSet<_>>() {
         let missing = || not_found(&format!("port or interface {} of this host", Shortened(name)));
-        owners.extend(named(&site, &interfaces, name).ok_or_else(missing)?);
+        owners.extend(resolve_owners(&site, &interfaces, name).ok_or_else(missing)?);
     }
     let cleared = owners.iter().map(|owner| owner_text(&site, owner)).collect();
     if names.is_empty() {
@@ -105,8 +105,8 @@ fn clear(shared: &Shared, names: &[String]) -> Result<v1::ClearCountersResponse,
     })
 }
 
-/// Whose counters `text` means: a port with its interfaces, an interface, a tunnel peer or an underlay link.
-fn named(site: &SiteView, interfaces: &Interfaces, text: &str) -> Option<Vec<Owner>> {
+/// Resolves `text` to counter owners: a port with its interfaces, an interface, a tunnel peer or an underlay link.
+fn resolve_owners(site: &SiteView, interfaces: &Interfaces, text: &str) -> Option<Vec<Owner>> {
     let mut ports = site.ports.iter();
     let port = ports.find(|port| port.name.as_str() == text || port.object().to_string() == text);
     if let Some(port) = port {
@@ -121,8 +121,8 @@ fn named(site: &SiteView, interfaces: &Interfaces, text: &str) -> Option<Vec<Own
     }
     // Tunnel peers, underlay links, and ports that are gone but still have drops.
     let bare = text.strip_prefix("ports/").unwrap_or(text);
-    let is_it = |owner: &&Owner| matches!(owner, Owner::Port(name) if name.as_str() == bare);
-    site.slots.owners().iter().find(is_it).map(|owner| vec![owner.clone()])
+    let is_match = |owner: &&Owner| matches!(owner, Owner::Port(name) if name.as_str() == bare);
+    site.slots.owners().iter().find(is_match).map(|owner| vec![owner.clone()])
 }
 
 fn counted_vids(shared: &Shared, site: &SiteView, port: &Name) -> BTreeMap<VlanId, VidSnapshot> {

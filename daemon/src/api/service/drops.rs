@@ -1,4 +1,4 @@
-//! Why frames were dropped, with an example of each kind.
+//! Lists drop counts by port and reason, each with a sample frame.
 
 use std::cmp::Reverse;
 
@@ -16,7 +16,7 @@ use super::timestamp;
 use crate::state::{Observed, Shared, SiteView};
 use crate::status::owner_text;
 
-const fn badness(severity: Severity) -> u8 {
+const fn severity_rank(severity: Severity) -> u8 {
     match severity {
         Severity::Bug => 4,
         Severity::Attack => 3,
@@ -34,7 +34,7 @@ fn drop_line(
 ) -> v1::Drop {
     let sample = observed.samples.get(slot, reason).map(|(moment, sample)| v1::FrameSample {
         octets: sample.head.to_vec().into(),
-        frame_length: sample.octets,
+        frame_length: sample.len,
         time: Some(timestamp(shared.clock.wall_at(*moment))),
         summary: wire::text::describe(&sample.head),
         interface: shared
@@ -55,7 +55,7 @@ fn drop_line(
     }
 }
 
-/// The VLANs of which `trunk` has dropped frames as `vlan_unknown`, most frames first.
+/// Returns the VLANs whose frames `trunk` has dropped as `vlan_unknown`, most frames first.
 pub(super) fn unknown_vlans(
     shared: &Shared,
     site: &SiteView,
@@ -87,7 +87,7 @@ fn is_port(topology: &Topology, name: &str) -> bool {
     topology.trunks.contains_key(name) || topology.access_ports.contains_key(name)
 }
 
-/// `ListDrops`.
+/// Implements `ListDrops`.
 pub(super) fn drops(
     shared: &Shared,
     request: &v1::ListDropsRequest,
@@ -142,7 +142,7 @@ pub(super) fn drops(
     }
     lines.sort_by(|(a, line_a), (b, line_b)| {
         let dropped = (line_a.frames == 0).cmp(&(line_b.frames == 0));
-        let severity = badness(b.severity()).cmp(&badness(a.severity()));
+        let severity = severity_rank(b.severity()).cmp(&severity_rank(a.severity()));
         dropped.then(severity).then(line_b.frames.cmp(&line_a.frames))
     });
     let drops = lines.into_iter().map(|(_, line)| line).collect();

@@ -15,14 +15,13 @@ use wire::lacpdu::Participant;
 
 use crate::state::{Shared, SiteView};
 
-/// Shows what the LAGs of this host do.
+/// Reports the state of this host's LAGs.
 #[derive(Debug)]
 pub struct LagService {
     shared: Arc<Shared>,
 }
 
 impl LagService {
-    /// The service.
     pub fn new(shared: Arc<Shared>) -> Self {
         Self { shared }
     }
@@ -62,7 +61,7 @@ fn status(site: &SiteView, lag: &Lag, group: Option<&GroupView>) -> v1::LagStatu
         let id = site.view.interface_id(&link.interface);
         let running = group.and_then(|group| {
             let member = group.members.iter().find(|member| Some(member.interface) == id)?;
-            Some(running(group, member))
+            Some(member_status(group, member))
         });
         let reason = match (trunk, id) {
             (None, _) => "no trunk uses the LAG",
@@ -90,8 +89,8 @@ fn status(site: &SiteView, lag: &Lag, group: Option<&GroupView>) -> v1::LagStatu
     }
 }
 
-/// A member that the protocol thread runs, without its name.
-fn running(group: &GroupView, member: &MemberView) -> v1::LagMemberStatus {
+/// Returns the status of a LAG member that the protocol thread runs. The caller fills in the interface name.
+fn member_status(group: &GroupView, member: &MemberView) -> v1::LagMemberStatus {
     let state = match member.why_not {
         None if group.fallback == Some(member.interface) => State::Individual,
         None => State::Bundled,

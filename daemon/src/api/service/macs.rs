@@ -1,4 +1,4 @@
-//! The MAC tables: listing, and what a request to change them means.
+//! Lists the MAC table, and resolves flush and delete requests to entries.
 
 use bridge_model::compile::{Domain, Location, Scope};
 use bridge_model::topology::{Kind, ObjectRef, StaticKey, StaticMac};
@@ -12,17 +12,17 @@ use proto::{field, v1};
 use super::duration;
 use crate::state::{Shared, SiteView};
 
-/// Steps in which the data plane notes idleness: sixths of the ageing time.
+/// Resolution of an entry's idle time: the data plane tracks it in sixths of the ageing time.
 const IDLE_STEPS: u32 = 6;
-/// Lookups between two chances for a takeover to get the learner.
+/// Lookups per hold of the learner's lock, so that a takeover is not blocked for long.
 const LOOKUPS_AT_ONCE: usize = 256;
 
-/// The token was not given by this listing.
-fn foreign_token() -> BadField {
+/// Error for a page token that this listing did not issue.
+fn bad_token() -> BadField {
     field::bad("page_token", &"it belongs to another listing: repeat the request that gave it")
 }
 
-/// Which entries are asked for.
+/// Selects MAC table entries.
 #[derive(Debug, Default)]
 struct Filter {
     bridge: Option<Name>,
@@ -62,7 +62,7 @@ impl Filter {
         })
     }
 
-    /// What is asked for exists.
+    /// Checks that the bridge and port named in the filter exist.
     fn check(&self, site: &SiteView) -> Result<(), Failure> {
         let topology = &site.topology;
         if let Some(bridge) = &self.bridge
@@ -74,16 +74,16 @@ impl Filter {
         self.port.as_ref().map_or(Ok(()), |port| port_exists(site, port))
     }
 
-    fn takes_entry(&self, entry: &EntryView) -> bool {
+    fn matches_entry(&self, entry: &EntryView) -> bool {
         self.mac.is_none_or(|mac| mac.to_u64() == entry.mac)
             && self.is_static.is_none_or(|wanted| wanted == entry.is_static)
     }
 
-    fn asks_for_location(&self) -> bool {
+    fn needs_location(&self) -> bool {
         self.bridge.is_some() || self.port.is_some() || self.vid.is_some()
     }
 
-    fn takes_location(&self, location: &Location) -> bool {
+    fn matches_location(&self, location: &Location) -> bool {
         self.bridge.as_ref().is_none_or(|bridge| *bridge == location.owner)
             && self.port.as_ref().is_none_or(|port| *port == location.port)
             && self.vid.is_none_or(|vid| Some(vid) == location.vid)
@@ -102,15 +102,14 @@ fn port_exists(site: &SiteView, port: &Name) -> Result<(), Failure> {
     Err(cluster::api::not_found(&format!("port {port}")))
 }
 
-/// The learning domains in the order of a listing: by bridge, then by VID of the payload (of a
-/// gateway bridge: of the VLAN in transit).
+/// The learning domains in listing order: by bridge, then by payload VID (for a gateway bridge, by transit VLAN).
 struct Order {
     domains: Vec<(Name, u16)>,
-    /// By fid: the place in `domains`.
+    /// Index into `domains`, by fid.
     ranks: Vec<Option<u32>>,
 }
 
-/// Where an entry stands in a listing.
+/// Sort key of an entry in a listing: domain index and MAC.
 type Rank = (u32, u64);
 
 impl Order {
@@ -143,14 +142,13 @@ impl Order {
         Some((domain, entry.mac))
     }
 
-    /// The token of the page after the entry of this rank.
+    /// Returns the token of the page that follows the entry with this rank.
     fn token(&self, (domain, mac): Rank) -> String {
         let at = usize::try_from(domain).ok().and_then(|at| self.domains.get(at));
         at.map(|(owner, vid)| format!("macs:{owner}/{vid}/{mac:012x}")).unwrap_or_default()
     }
 
-    /// What stands before the page of this token: everything up to that rank. The domain may have
-    /// gone since.
+    /// Returns the last rank before the page that `token` starts. The token's domain may no longer exist.
     fn before(&self, token: &str) -> Result<Option<Rank>, BadField> {
         if token.is_empty() {
             return Ok(None);
@@ -162,7 +160,7 @@ impl Order {
             let mac = u64::from_str_radix(words.next()?, 16).ok()?;
             Some(((owner, vid), mac))
         });
-        let (key, mac) = parsed.ok_or_else(foreign_token)?;
+        let (key, mac) = parsed.ok_or_else(bad_token)?;
         Ok(match self.domains.binary_search(&key) {
             Ok(at) => Some((u32::try_from(at).unwrap_or(u32::MAX), mac)),
             Err(0) => None,
@@ -172,7 +170,7 @@ impl Order {
 }
 
 fn message(site: &SiteView, entry: &EntryView) -> Option<v1::Mac> {
-    let location = site.numbering.locate(entry.fid, entry.member)?;
+    let location = site.numbering.locate(entry.fid, entry.bridge_port)?;
     let payload_vid = site.numbering.domain_of(entry.fid).and_then(|(_, vid)| vid);
     let origin = if entry.is_static { v1::mac::Origin::Static } else { v1::mac::Origin::Learned };
     let ageing = site.tables.fids.get(entry.fid.index()).map(|fid| fid.ageing);
@@ -191,23 +189,23 @@ fn message(site: &SiteView, entry: &EntryView) -> Option<v1::Mac> {
     })
 }
 
-/// Every entry that `filter` takes, in no order.
+/// Returns the entries that match `filter`, unordered.
 fn find(shared: &Shared, site: &SiteView, filter: &Filter) -> Vec<EntryView> {
     let mut entries: Vec<EntryView> = {
         let learning = shared.learning.lock();
-        learning.learner.entries().filter(|entry| filter.takes_entry(entry)).collect()
+        learning.learner.entries().filter(|entry| filter.matches_entry(entry)).collect()
     };
-    // Names are looked up only if they are asked for: it takes a while for a million entries.
-    if filter.asks_for_location() {
+    // Resolve names only if the filter needs them: it is slow for a million entries.
+    if filter.needs_location() {
         entries.retain(|entry| {
-            let location = site.numbering.locate(entry.fid, entry.member);
-            location.is_some_and(|location| filter.takes_location(&location))
+            let location = site.numbering.locate(entry.fid, entry.bridge_port);
+            location.is_some_and(|location| filter.matches_location(&location))
         });
     }
     entries
 }
 
-/// `ListMacs`.
+/// Implements `ListMacs`.
 pub(super) fn list(
     shared: &Shared,
     request: &v1::ListMacsRequest,
@@ -239,7 +237,7 @@ pub(super) fn list(
     })
 }
 
-/// The entries of one address, in the order of a listing.
+/// Returns the entries of one MAC, in listing order.
 pub(super) fn entries_of(
     shared: &Shared,
     mac: IndividualMac,
@@ -262,7 +260,7 @@ pub(super) fn entries_of(
     macs
 }
 
-/// What a request to flush covers.
+/// Parses and validates the scope of a flush request.
 pub(super) fn scope(site: &SiteView, request: &v1::FlushMacsRequest) -> Result<Scope, Failure> {
     let topology = &site.topology;
     match &request.scope {
@@ -291,27 +289,30 @@ pub(super) fn scope(site: &SiteView, request: &v1::FlushMacsRequest) -> Result<S
     }
 }
 
-/// How many learned entries `scope` covers now.
+/// Counts the learned entries in `scope`.
 pub(super) fn count_learned(shared: &Shared, site: &SiteView, scope: &Scope) -> u64 {
     let filter = Filter { is_static: Some(false), ..Filter::default() };
     let is_covered = |entry: &&EntryView| {
         *scope == Scope::All
-            || site.numbering.covers(scope, &site.topology, (entry.fid, entry.member))
+            || site.numbering.covers(scope, &site.topology, (entry.fid, entry.bridge_port))
     };
     let count = find(shared, site, &filter).iter().filter(is_covered).count();
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-/// What a request to delete an entry means.
-pub(super) struct Doomed {
+/// The entries that a delete request matches.
+pub(super) struct DeleteTargets {
     /// Static entries of the site.
     pub(super) statics: Vec<StaticKey>,
     /// Learned entries of the table.
     pub(super) learned: Vec<(Fid, IndividualMac)>,
 }
 
-/// The entries that a request to delete names.
-pub(super) fn doomed(shared: &Shared, request: &v1::DeleteMacRequest) -> Result<Doomed, Failure> {
+/// Finds the static and learned entries that a delete request matches.
+pub(super) fn delete_targets(
+    shared: &Shared,
+    request: &v1::DeleteMacRequest,
+) -> Result<DeleteTargets, Failure> {
     let site = shared.site();
     let mac = field::mac("mac", &request.mac)?;
     let filter = Filter {
@@ -334,7 +335,7 @@ pub(super) fn doomed(shared: &Shared, request: &v1::DeleteMacRequest) -> Result<
         .filter(|entry| !entry.is_static)
         .map(|entry| (entry.fid, mac))
         .collect();
-    Ok(Doomed { statics, learned })
+    Ok(DeleteTargets { statics, learned })
 }
 
 #[cfg(test)]

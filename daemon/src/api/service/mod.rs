@@ -1,4 +1,4 @@
-//! The gRPC services: requests in, replies out. No decision is made here.
+//! The gRPC services. They convert requests and responses, and hold no policy.
 
 mod accounting;
 mod capture;
@@ -33,8 +33,8 @@ pub use trace::TraceService;
 
 use crate::state::clock::duration;
 
-/// A moment on the wire.
-fn timestamp(moment: SystemTime) -> pbjson_types::Timestamp {
-    let since = duration(moment.duration_since(UNIX_EPOCH).unwrap_or_default());
+/// Converts a system time to a protobuf timestamp.
+fn timestamp(time: SystemTime) -> pbjson_types::Timestamp {
+    let since = duration(time.duration_since(UNIX_EPOCH).unwrap_or_default());
     pbjson_types::Timestamp { seconds: since.seconds, nanos: since.nanos }
 }

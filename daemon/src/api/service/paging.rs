@@ -5,17 +5,17 @@ use proto::failure::BadField;
 use proto::limits::ANSWER_BYTES;
 use proto::{field, v1};
 
-/// What the entries of one answer may take. The rest is for its other fields.
+/// Size budget for the entries of one response. The remainder is for its other fields.
 const ENTRIES_BYTES: usize = ANSWER_BYTES - (256 << 10);
-/// What a field's tag and length add to an entry.
+/// Encoding overhead of an entry's protobuf tag and length.
 const ENTRY_OVERHEAD_BYTES: usize = 6;
 
 /// The page that a request asks for.
 #[derive(Debug)]
 pub(super) struct Page {
-    /// `None`: the whole list, for clients that know nothing of pages.
+    /// Page size. `None` returns the whole list, for clients that do not page.
     len: Option<usize>,
-    /// The name of the last entry before it.
+    /// Name of the last entry of the previous page.
     after: String,
 }
 
@@ -31,16 +31,16 @@ impl Page {
         let Some(len) = self.len else { return String::new() };
         entries.retain(|entry| name(entry) > self.after.as_str());
         entries.sort_by(|a, b| name(a).cmp(name(b)));
-        let len = len.min(fitting(entries).max(1));
+        let len = len.min(count_fitting(entries).max(1));
         let is_last = entries.len() <= len;
         entries.truncate(len);
         entries.last().filter(|_| !is_last).map(name).unwrap_or_default().to_owned()
     }
 }
 
-/// Drops the least severe conditions of a status that would be too long, and says so.
+/// Drops the least severe conditions from an oversized status, and adds a note about it.
 pub(super) fn shorten(status: &mut v1::Status) {
-    let listed = fitting(&status.conditions);
+    let listed = count_fitting(&status.conditions);
     let omitted = status.conditions.len() - listed;
     if omitted > 0 {
         status.conditions.truncate(listed);
@@ -50,8 +50,8 @@ pub(super) fn shorten(status: &mut v1::Status) {
     }
 }
 
-/// How many of the first entries fit into one answer.
-pub(super) fn fitting(entries: &[impl Message]) -> usize {
+/// Returns how many leading entries fit into one response.
+pub(super) fn count_fitting(entries: &[impl Message]) -> usize {
     let mut bytes = 0;
     let fits = |entry: &&_| {
         bytes += Message::encoded_len(*entry) + ENTRY_OVERHEAD_BYTES;
@@ -88,14 +88,14 @@ mod tests {
     }
 
     #[test]
-    fn a_page_ends_at_its_size_or_where_the_answer_is_full_and_no_size_means_no_pages() {
+    fn page_is_limited_by_count_and_bytes_and_size_zero_returns_all() {
         assert_eq!(page_lengths(2), [2; 5]);
         assert_eq!(page_lengths(100), [3, 3, 3, 1]);
         assert_eq!(page_lengths(0), [10]);
     }
 
     #[test]
-    fn a_status_counts_the_conditions_that_do_not_fit() {
+    fn oversized_status_notes_the_number_of_omitted_conditions() {
         let condition = v1::Condition { message: "m".repeat(1 << 20), ..Default::default() };
         let mut status = v1::Status { conditions: vec![condition; 10], ..Default::default() };
 

@@ -12,7 +12,7 @@ use crate::state::interface::Interface;
 use crate::state::ports::{PortState, PortView, without_lease};
 use crate::state::{Observed, Reading, Shared, SiteView};
 
-/// `ListPorts`.
+/// Implements `ListPorts`.
 pub(super) fn list(
     shared: &Shared,
     wanted: Option<&Name>,
@@ -39,9 +39,9 @@ pub(super) fn list(
 pub(super) fn counters(rx: Traffic, tx: Traffic) -> v1::Counters {
     v1::Counters {
         rx_packets: rx.frames,
-        rx_octets: rx.octets,
+        rx_octets: rx.bytes,
         tx_packets: tx.frames,
-        tx_octets: tx.octets,
+        tx_octets: tx.bytes,
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn rates(observed: &Observed, slot: Option<PortSlot>) -> v1::Rates {
     }
 }
 
-/// The counters of one VID of a trunk, of all workers together and since the start.
+/// Returns the counters of one VID of a trunk, summed over all workers since startup.
 pub(super) fn vid_counts(shared: &Shared, block: TrunkBlock, vid: VlanId) -> VidSnapshot {
     let mut sum = VidSnapshot::default();
     for worker in &shared.workers {
@@ -98,7 +98,7 @@ fn port(
         PortState::AdminDown => v1::port::State::AdminDown,
         PortState::LinkDown => v1::port::State::LinkDown,
         PortState::Waiting => v1::port::State::Waiting,
-        PortState::Shut => v1::port::State::Shut,
+        PortState::Blocked => v1::port::State::Shut,
     };
     let is_trunk = view.kind == Kind::Trunk;
     let role = if is_trunk { v1::port::Role::Trunk } else { v1::port::Role::Access };
@@ -164,9 +164,9 @@ pub(super) fn interface(
         mac: interface.mac().to_string(),
         counters: Some(v1::DriverCounters {
             rx_packets: now.received_frames.saturating_sub(before.received_frames),
-            rx_octets: now.received_octets.saturating_sub(before.received_octets),
+            rx_octets: now.received_bytes.saturating_sub(before.received_bytes),
             tx_packets: now.sent_frames.saturating_sub(before.sent_frames),
-            tx_octets: now.sent_octets.saturating_sub(before.sent_octets),
+            tx_octets: now.sent_bytes.saturating_sub(before.sent_bytes),
             rx_missed: now.missed_frames.saturating_sub(before.missed_frames),
             rx_errors: now.receive_errors.saturating_sub(before.receive_errors),
             tx_errors: now.transmit_errors.saturating_sub(before.transmit_errors),

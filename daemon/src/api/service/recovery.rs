@@ -9,10 +9,10 @@ use tonic::{Request, Response, Status};
 
 use crate::api::recovery::Recovery;
 
-/// As the table of roles and the audit log name the method.
+/// Method path, as used by the role table and the audit log.
 const FORWARD_ALONE: &str = "/sluice.v1.GatewayRecovery/ForwardAlone";
 
-/// Lets a lone survivor forward.
+/// Lets the only surviving gateway forward without the others.
 #[derive(Debug)]
 pub struct RecoveryService {
     recovery: Arc<Recovery>,
@@ -20,7 +20,7 @@ pub struct RecoveryService {
 }
 
 impl RecoveryService {
-    /// The service; `config` checks roles and writes the audit log.
+    /// Creates the service. `config` checks roles and writes the audit log.
     pub fn new(recovery: Arc<Recovery>, config: ConfigService) -> Self {
         Self { recovery, config }
     }

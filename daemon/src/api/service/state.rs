@@ -19,7 +19,7 @@ use crate::api::interfaces::Registry;
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
-/// The methods that change something, as the table of roles and the audit log name them.
+/// Paths of the mutating methods, as used by the role table and the audit log.
 mod path {
     pub(super) const ADD: &str = "/sluice.v1.GatewayState/AddMac";
     pub(super) const DELETE: &str = "/sluice.v1.GatewayState/DeleteMac";
@@ -36,7 +36,7 @@ pub struct StateService {
 }
 
 impl StateService {
-    /// The service over its parts; static MACs are changed through `config`.
+    /// Creates the service. Static MACs are changed through `config`.
     pub fn new(
         shared: Arc<Shared>,
         control: ControlHandle,
@@ -57,7 +57,7 @@ impl StateService {
         if !topology.bridges.contains_key(&entry.key.bridge) {
             return Err(not_found(&format!("bridges/{}", entry.key.bridge)));
         }
-        if !is_place(&topology, &entry.port) {
+        if !is_static_mac_port(&topology, &entry.port) {
             return Err(not_found(&format!("port {}", entry.port)));
         }
         let mac = Some(v1::StaticMac::from(&entry));
@@ -66,8 +66,8 @@ impl StateService {
         let unused = unused.filter(|_| !entry.seed.is_empty());
         let notes = unused.iter().map(|hint| Line::from(hint).to_string()).collect();
         let edits = vec![Edit::Put(topology.annotate(Object::StaticMac(entry)), Presence::Any)];
-        let asked = (request.request_id.as_str(), digest(&wire.encode_to_vec()));
-        let made = self.config.edit(author, edits, asked, request.validate_only).await?;
+        let request_key = (request.request_id.as_str(), digest(&wire.encode_to_vec()));
+        let made = self.config.edit(author, edits, request_key, request.validate_only).await?;
         Ok(v1::AddMacResponse { mac, revision: made.0, previous, notes })
     }
 
@@ -78,26 +78,26 @@ impl StateService {
     ) -> Result<v1::DeleteMacResponse, Failure> {
         let id = request.request_id.clone();
         let unnamed = v1::DeleteMacRequest { request_id: String::new(), ..request.clone() };
-        let asked = (id.as_str(), digest(&unnamed.encode_to_vec()));
+        let request_key = (id.as_str(), digest(&unnamed.encode_to_vec()));
         let allow_missing = request.allow_missing;
         let named = format!("{} in bridges/{}", request.mac, request.bridge);
-        let (doomed, forgotten) = self
+        let (targets, forgotten) = self
             .read(move |shared| {
-                let doomed = macs::doomed(shared, &request)?;
+                let targets = macs::delete_targets(shared, &request)?;
                 let mut learning = shared.learning.lock();
                 let forget = |(fid, mac): &&(_, _)| learning.learner.forget(*fid, *mac);
-                let forgotten = doomed.learned.iter().filter(forget).count();
-                Ok::<_, Failure>((doomed.statics, forgotten))
+                let forgotten = targets.learned.iter().filter(forget).count();
+                Ok::<_, Failure>((targets.statics, forgotten))
             })
             .await??;
-        let removed = u64::try_from(doomed.len() + forgotten).unwrap_or(u64::MAX);
+        let removed = u64::try_from(targets.len() + forgotten).unwrap_or(u64::MAX);
         let mut revision = self.shared.site().revision;
-        if !doomed.is_empty() {
-            let gone = doomed.iter().map(|key| Edit::Remove {
+        if !targets.is_empty() {
+            let gone = targets.iter().map(|key| Edit::Remove {
                 object: ObjectRef::new(Kind::StaticMac, key),
                 allow_missing: true,
             });
-            revision = self.config.edit(author, gone.collect(), asked, false).await?;
+            revision = self.config.edit(author, gone.collect(), request_key, false).await?;
         } else if removed == 0 && !allow_missing {
             return Err(not_found(&named));
         }
@@ -117,8 +117,8 @@ impl StateService {
         Ok(v1::FlushMacsResponse { flushed, programmed })
     }
 
-    /// Runs `read` where it may take a while: scanning a large MAC table is no work for a thread
-    /// that serves connections.
+    /// Runs `read` on the blocking pool, because scanning a large MAC table would stall a thread that serves
+    /// connections.
     async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Shared) -> T + Send + 'static,
@@ -130,8 +130,8 @@ impl StateService {
     }
 }
 
-/// A static MAC may name a trunk, an access port, or a tunnel to a foreign endpoint.
-fn is_place(topology: &Topology, port: &Name) -> bool {
+/// Whether a static MAC may name `port`: a trunk, an access port, or a tunnel to an external VTEP.
+fn is_static_mac_port(topology: &Topology, port: &Name) -> bool {
     topology.trunks.contains_key(port)
         || topology.access_ports.contains_key(port)
         || topology.tunnels.contains_key(port)
@@ -195,9 +195,9 @@ impl GatewayState for StateService {
         request: Request<v1::AddMacRequest>,
     ) -> Result<Response<v1::AddMacResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let asked = (request.request_id.as_str(), &request);
+        let request_key = (request.request_id.as_str(), &request);
         let work = |author| self.add(author, &request);
-        self.config.perform(&extensions, path::ADD, asked, work).await.map(Response::new)
+        self.config.perform(&extensions, path::ADD, request_key, work).await.map(Response::new)
     }
 
     async fn delete_mac(
@@ -205,9 +205,9 @@ impl GatewayState for StateService {
         request: Request<v1::DeleteMacRequest>,
     ) -> Result<Response<v1::DeleteMacResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let asked = (request.request_id.as_str(), &request);
+        let request_key = (request.request_id.as_str(), &request);
         let work = |author| self.delete(author, request.clone());
-        self.config.perform(&extensions, path::DELETE, asked, work).await.map(Response::new)
+        self.config.perform(&extensions, path::DELETE, request_key, work).await.map(Response::new)
     }
 
     async fn flush_macs(

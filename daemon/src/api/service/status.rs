@@ -1,4 +1,4 @@
-//! `GetStatus`: what an operator has to know, worst thing first.
+//! Implements `GetStatus`: this host's state and conditions, most severe first.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use cluster::api::health;
 use proto::v1;
 
 use super::{duration, timestamp};
-use crate::state::conditions::{Condition, Since};
+use crate::state::conditions::{Condition, ConditionTracker};
 use crate::state::interfaces::Interfaces;
 use crate::state::peers::{self, PeerState};
 use crate::state::ports::PortState;
@@ -15,8 +15,12 @@ use crate::state::workers::WorkerView;
 use crate::state::{Observed, Reading, Shared, SiteView};
 use crate::status::{self, STALLED};
 
-/// A condition on the wire.
-pub(crate) fn condition(condition: &Condition, since: &Since, now: Duration) -> v1::Condition {
+/// Converts a condition to its API message.
+pub(crate) fn condition(
+    condition: &Condition,
+    since: &ConditionTracker,
+    now: Duration,
+) -> v1::Condition {
     let cause = condition.cause.as_ref().map(|cause| v1::condition::Cause {
         reason: cause.reason.word().to_owned(),
         object: cause.object.clone(),
@@ -76,12 +80,12 @@ fn mac_table(shared: &Shared) -> v1::MacTableStatus {
         entries: statistics.entries,
         static_entries: statistics.statics,
         capacity: statistics.capacity,
-        memory_octets: statistics.octets,
+        memory_octets: statistics.size_bytes,
         refused: learning.refused,
     }
 }
 
-/// How many far ends of tunnels there are; `None` on a host without.
+/// Counts the tunnel peers. Returns `None` if this host has none.
 fn peers(shared: &Shared, site: &SiteView) -> Option<v1::PeerCount> {
     let all = &site.tables.underlay.peers;
     if all.is_empty() {
@@ -98,7 +102,7 @@ fn peers(shared: &Shared, site: &SiteView) -> Option<v1::PeerCount> {
     })
 }
 
-/// The underlay links that the site gives this host, whether or not it has their interfaces.
+/// Counts the underlay links that the site gives this host, whether or not their interfaces exist.
 fn underlay_links(site: &SiteView) -> Option<v1::PortCount> {
     let links = &site.topology.hosts.get(&site.view.host)?.underlay;
     let interfaces = links.iter().filter_map(|link| site.view.interface_id(&link.interface));
@@ -108,7 +112,7 @@ fn underlay_links(site: &SiteView) -> Option<v1::PortCount> {
     (!links.is_empty()).then(|| v1::PortCount { total: count(links.len()), up: count(up) })
 }
 
-/// The state of this host.
+/// Builds the status of this host.
 pub(super) fn status(shared: &Shared) -> v1::Status {
     let now = shared.now();
     let site = shared.site();
@@ -153,6 +157,6 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
         peers: peers(shared, &site),
         underlay_links: underlay_links(&site),
         convergence: observed.convergence.view(),
-        pulse_gap_max: observed.cluster.pulse_gap_max.map(duration),
+        pulse_gap_max: observed.cluster.heartbeat_gap_max.map(duration),
     }
 }

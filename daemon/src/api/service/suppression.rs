@@ -17,10 +17,10 @@ use super::duration;
 use crate::state::suppression::{Request as CacheRequest, Selection};
 use crate::state::{Shared, SiteView};
 
-/// As the table of roles and the audit log name the method.
+/// Method path, as used by the role table and the audit log.
 const FLUSH: &str = "/sluice.v1.GatewaySuppression/FlushSuppressionEntries";
 
-/// The number of no learning domain.
+/// A fid that no learning domain has.
 const NO_DOMAIN: Fid = Fid(0);
 
 /// Lists and flushes the cache of ARP and ND suppression.
@@ -31,13 +31,13 @@ pub struct SuppressionService {
 }
 
 impl SuppressionService {
-    /// The service; `config` checks roles and writes the audit log.
+    /// Creates the service. `config` checks roles and writes the audit log.
     pub fn new(shared: Arc<Shared>, config: ConfigService) -> Self {
         Self { shared, config }
     }
 
-    /// Waits for the protocol thread's answer.
-    async fn ask<T>(
+    /// Sends a request to the protocol thread and waits for its reply.
+    async fn query<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<T>) -> CacheRequest,
     ) -> Result<T, Failure> {
@@ -53,11 +53,11 @@ impl SuppressionService {
     ) -> Result<v1::ListSuppressionEntriesResponse, Failure> {
         let site = self.shared.site();
         let selection = selection(&site, &request.bridge, &request.address)?;
-        let mac = given(&request.mac).map(|text| field::mac("mac", text)).transpose()?;
+        let mac = non_empty(&request.mac).map(|text| field::mac("mac", text)).transpose()?;
         let len = field::page_len("page_size", request.page_size)?;
-        let after = given(&request.page_token).map(last_of_page).transpose()?;
+        let after = non_empty(&request.page_token).map(parse_page_token).transpose()?;
 
-        let entries = self.ask(|reply| CacheRequest::List(selection, reply)).await?;
+        let entries = self.query(|reply| CacheRequest::List(selection, reply)).await?;
 
         let mut named: Vec<(&Name, &Entry)> = entries
             .iter()
@@ -90,18 +90,18 @@ impl SuppressionService {
             return Err(field::bad("all", &why).into());
         }
         let selection = selection(&self.shared.site(), &request.bridge, &request.address)?;
-        let flushed = self.ask(|reply| CacheRequest::Flush(selection, reply)).await?;
+        let flushed = self.query(|reply| CacheRequest::Flush(selection, reply)).await?;
         let flushed = u64::try_from(flushed).unwrap_or(u64::MAX);
         Ok(v1::FlushSuppressionEntriesResponse { flushed })
     }
 }
 
-fn given(text: &str) -> Option<&str> {
+fn non_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
 fn selection(site: &SiteView, bridge: &str, address: &str) -> Result<Selection, Failure> {
-    let ip = given(address).map(|text| field::ip("address", text)).transpose()?;
+    let ip = non_empty(address).map(|text| field::ip("address", text)).transpose()?;
     let Some(bridge) = field::optional_name("bridge", bridge)? else {
         return Ok(Selection { fid: None, ip });
     };
@@ -113,7 +113,7 @@ fn selection(site: &SiteView, bridge: &str, address: &str) -> Result<Selection, 
     Ok(Selection { fid: Some(fid), ip })
 }
 
-fn last_of_page(token: &str) -> Result<(Name, IpAddr), BadField> {
+fn parse_page_token(token: &str) -> Result<(Name, IpAddr), BadField> {
     let parts = token.split_once('/');
     let last = parts.and_then(|(bridge, ip)| Some((bridge.parse().ok()?, ip.parse().ok()?)));
     let why = "it belongs to another listing: repeat the request that gave it";

@@ -1,42 +1,42 @@
-//! The service `GatewayTrace`: asks [`fwd::trace`] about a frame, and puts names to its numbers.
+//! The service `GatewayTrace`: runs [`fwd::trace`] on a frame and resolves the resulting IDs to names.
 
-mod case;
 mod cause;
+mod context;
 mod fields;
 mod ingress;
 mod outer;
-mod story;
+mod output;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fwd::Image;
-use fwd::trace::what_if;
+use fwd::trace::trace_frame;
 use proto::failure::Failure;
 use proto::v1;
 use proto::v1::gateway_trace_server::GatewayTrace;
 use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
 
-use self::case::Case;
+use self::context::TraceContext;
 use crate::state::{Shared, SiteView};
 
-/// How long a trace waits for the control thread to publish the names of new tables, and how often.
-const PAUSE: Duration = Duration::from_millis(10);
-const PAUSES: usize = 300;
+/// Retry interval, and number of retries, while a trace waits for the control thread to publish the site that matches
+/// new tables.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+const RETRIES: usize = 300;
 
-/// Says what the data plane would do with a frame.
+/// Reports what the data plane would do with a frame.
 #[derive(Debug)]
 pub struct TraceService {
     shared: Arc<Shared>,
-    /// One trace at a time: a flood to 4,095 ports holds a copy for each.
-    turn: Arc<Mutex<()>>,
+    /// Allows one trace at a time, to bound memory: a flood to 4,095 ports holds a copy for each.
+    lock: Arc<Mutex<()>>,
 }
 
 impl TraceService {
-    /// The service for this host.
     pub fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, turn: Arc::default() }
+        Self { shared, lock: Arc::default() }
     }
 }
 
@@ -47,9 +47,9 @@ impl GatewayTrace for TraceService {
         request: Request<v1::TraceFrameRequest>,
     ) -> Result<Response<v1::FrameTrace>, Status> {
         let (shared, request) = (Arc::clone(&self.shared), request.into_inner());
-        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let guard = Arc::clone(&self.lock).lock_owned().await;
         let traced = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+            let _guard = guard;
             trace(&shared, &request, rte_rs::ticks)
         });
         let ended = |error: tokio::task::JoinError| {
@@ -59,7 +59,7 @@ impl GatewayTrace for TraceService {
     }
 }
 
-/// `TraceFrame`; `ticks` reads the workers' clock.
+/// Implements `TraceFrame`. `ticks` reads the workers' clock.
 fn trace(
     shared: &Shared,
     request: &v1::TraceFrameRequest,
@@ -68,9 +68,9 @@ fn trace(
     let (site, image) = tables(shared)?;
     let arrival = ingress::arrival(shared, &site, &image, request)?;
     let frames: Vec<&[u8]> = arrival.frames.iter().map(Vec::as_slice).collect();
-    let trace = what_if(&image, arrival.interface, &frames, ticks());
+    let trace = trace_frame(&image, arrival.interface, &frames, ticks());
     let frame = frames.first().copied().unwrap_or_default();
-    Ok(story::tell(&Case {
+    Ok(output::render(&TraceContext {
         shared,
         site: &site,
         interface: arrival.interface,
@@ -79,16 +79,16 @@ fn trace(
     }))
 }
 
-/// The newest tables, and the site that says what their numbers mean. The control thread publishes one after the
-/// other.
+/// Returns the newest tables and the site of the same epoch. The control thread publishes them separately, so this
+/// retries until they match.
 fn tables(shared: &Shared) -> Result<(Arc<SiteView>, Arc<Image>), Failure> {
-    for _ in 0..PAUSES {
+    for _ in 0..RETRIES {
         let image = shared.learning.lock().learner.image();
         let site = shared.site();
         if let Some(image) = image.filter(|image| image.epoch() == site.epoch) {
             return Ok((site, image));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_INTERVAL);
     }
     Err(Failure::new(v1::ErrorReason::Overloaded, "the tables keep changing: repeat the trace"))
 }

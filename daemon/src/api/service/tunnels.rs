@@ -1,4 +1,4 @@
-//! The far ends of tunnels, and where this host joins the underlay.
+//! Lists tunnel peers and this host's underlay links.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::state::peers::{self, PeerState};
 use crate::state::protocols::{ProtocolView, diagnostic_text};
 use crate::state::{Shared, SiteView};
 
-/// Octets of an Ethernet header without tags.
-const ETHERNET: u16 = 14;
+/// Length of an untagged Ethernet header, in bytes.
+const ETHERNET_HEADER_LEN: u16 = 14;
 
-/// What all lines of one reply are made from.
+/// State snapshot shared by all entries of one response.
 struct Sources<'s> {
     shared: &'s Shared,
     site: &'s SiteView,
@@ -31,7 +31,7 @@ struct Sources<'s> {
     now: Duration,
 }
 
-/// What is counted for one port.
+/// The counters of one port.
 struct Counted {
     clear_time: Option<pbjson_types::Timestamp>,
     port: PortSnapshot,
@@ -132,7 +132,7 @@ impl Sources<'_> {
                 link_mtu: seen.path_mtu.link_mtu.into(),
                 state: seen.path_mtu.state.name().to_owned(),
             }),
-            inner_mtu: peer.max_frame().saturating_sub(ETHERNET).into(),
+            inner_mtu: peer.max_frame().saturating_sub(ETHERNET_HEADER_LEN).into(),
             bfd: seen.and_then(|seen| seen.bfd.as_ref()).map(|session| self.session(session)),
             bridges: bridges.iter().map(ToString::to_string).collect(),
             counters: Some(counters(counted.rx, counted.tx)),
@@ -187,7 +187,7 @@ impl Sources<'_> {
     }
 }
 
-/// `ListTunnels`.
+/// Implements `ListTunnels`.
 pub(super) fn tunnels(
     shared: &Shared,
     request: &v1::ListTunnelsRequest,
@@ -219,14 +219,14 @@ pub(super) fn tunnels(
     }
 }
 
-/// `ListUnderlay`.
+/// Implements `ListUnderlay`.
 pub(super) fn underlay(shared: &Shared) -> v1::ListUnderlayResponse {
     let (site, seen) = (shared.site(), shared.protocols.get());
     let total = since_clear(shared);
     let sources = Sources { shared, site: &site, seen: &seen, total, now: shared.now() };
     let links = &site.tables.underlay.links;
     let host = site.topology.hosts.get(&site.view.host);
-    let did = seen.statistics;
+    let statistics = seen.statistics;
     v1::ListUnderlayResponse {
         links: (0_u16..).map(UnderlayId).zip(links).map(|link| sources.link(link)).collect(),
         vtep: host
@@ -235,14 +235,14 @@ pub(super) fn underlay(shared: &Shared) -> v1::ListUnderlayResponse {
             .map(|a| a.to_string())
             .collect(),
         protocols: Some(v1::ProtocolThread {
-            lateness_max: Some(duration(did.lateness_max)),
-            lateness_recent: Some(duration(did.lateness_recent)),
-            frames_received: did.received,
-            frames_sent: did.sent,
-            frames_lost: did.lost,
-            too_big_answers: did.too_big,
-            known_neighbors: did.known_neighbors,
-            scheduling: did.scheduling.name().to_owned(),
+            lateness_max: Some(duration(statistics.lateness_max)),
+            lateness_recent: Some(duration(statistics.lateness_recent)),
+            frames_received: statistics.received,
+            frames_sent: statistics.sent,
+            frames_lost: statistics.lost,
+            too_big_answers: statistics.too_big,
+            known_neighbors: statistics.known_neighbors,
+            scheduling: statistics.scheduling.name().to_owned(),
         }),
         revision: site.revision.0,
     }

@@ -1,4 +1,5 @@
-//! Builds announcements from the MAC table and the recent MACs, and adds what workers saw afterwards to the takeover records.
+//! Builds RARP announcements from the MAC table and the recent MACs, and adds the takeover monitor's results to the
+//! takeover records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,19 +9,19 @@ use failover::Timing;
 use failover::announce::{Audience, Plan, Site};
 use failover::gateway::Round;
 use fwd::mac::EntryView;
-use fwd::{Aftermath, Live};
+use fwd::{LiveState, TakeoverMonitor};
 use parking_lot::Mutex;
 use wire::rarp;
 
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::{Announcement, ProtocolHandle};
 use crate::state::takeovers::Outcome;
 use crate::state::{Shared, SiteView};
 
 pub(super) struct Announcer {
     shared: Arc<Shared>,
-    live: Arc<Live>,
-    /// The MACs that were announced to the fabric during this watch.
+    live: Arc<LiveState>,
+    /// MACs announced to the physical network since the takeover monitor started.
     announced: Mutex<BTreeMap<Fid, BTreeSet<u64>>>,
     send: Box<dyn Fn(Vec<Announcement>) + Send + Sync>,
 }
@@ -31,8 +32,8 @@ impl Announcer {
         Self { shared, live, announced: Mutex::default(), send: Box::new(protocol.announcer()) }
     }
 
-    pub(super) fn begin_watch(&self, keeper: &Keeper) {
-        self.live.aftermath().begin(keeper.ticks(Timing::DUPLICATE_WINDOW));
+    pub(super) fn start_monitor(&self, keeper: &LeaseKeeper) {
+        self.live.takeover_monitor().begin(keeper.ticks(Timing::DUPLICATE_WINDOW));
     }
 
     /// Sends one round, and returns the number of its frames.
@@ -41,17 +42,18 @@ impl Announcer {
         let plan = Plan::new(compiled(&site), round);
         let mut frames = Vec::new();
         if plan.has_gained() {
-            self.add(&mut frames, round, |entry| plan.for_gained(entry.fid, entry.member));
+            self.add(&mut frames, round, |entry| plan.for_gained(entry.fid, entry.bridge_port));
         }
         if plan.has_lost() {
-            self.add(&mut frames, round, |entry| plan.for_lost(entry.fid, entry.member));
+            self.add(&mut frames, round, |entry| plan.for_lost(entry.fid, entry.bridge_port));
         }
         let count = frames.len();
         (self.send)(frames);
         count + self.announce_recent(&plan)
     }
 
-    /// Announces the recent MACs that the MAC table lacks. They may be gone, so no takeover record counts them.
+    /// Announces the recent MACs that are not in the MAC table. They may no longer exist, so takeover records do not
+    /// count them.
     fn announce_recent(&self, plan: &Plan<'_>) -> usize {
         let recent = Arc::clone(&self.shared.recent_macs.lock());
         let wanted =
@@ -76,19 +78,21 @@ impl Announcer {
         round: &Round,
         audience: impl Fn(&EntryView) -> Option<Audience<'a>>,
     ) {
-        let watch = self.live.aftermath();
+        let monitor = self.live.takeover_monitor();
         let learning = self.shared.learning.lock();
-        let entries = hottest(learning.learner.entries().filter(|entry| audience(entry).is_some()));
+        let entries = most_recently_active(
+            learning.learner.entries().filter(|entry| audience(entry).is_some()),
+        );
         drop(learning);
         let mut announced = self.announced.lock();
         for entry @ EntryView { fid, mac, .. } in entries {
             let Some(audience) = audience(&entry) else { continue };
-            let is_reached = round.number > 0 && watch.is_reached(fid, mac);
+            let is_reached = round.number > 0 && monitor.is_reached(fid, mac);
             let Some(ports) = audience.in_round(round, is_reached) else {
                 continue;
             };
             if matches!(audience, Audience::Fabric(_)) && !is_reached {
-                watch.expect(fid, mac);
+                monitor.watch_mac(fid, mac);
                 announced.entry(fid).or_default().insert(mac);
             }
             let frame = rarp::announcement(MacAddr::from_u64(mac));
@@ -96,17 +100,17 @@ impl Announcer {
         }
     }
 
-    pub(super) fn end_watch(&self) {
+    pub(super) fn finish_monitor(&self) {
         let announced = std::mem::take(&mut *self.announced.lock());
-        let (site, watch) = (self.shared.site(), self.live.aftermath());
+        let (site, monitor) = (self.shared.site(), self.live.takeover_monitor());
         self.shared.observed.lock().convergence.conclude(|gateway, vids| {
             let mut outcome = Outcome::default();
             for (link, fid) in compiled(&site).links(gateway, vids) {
                 for mac in announced.get(&fid).into_iter().flatten() {
                     outcome.announced += 1;
-                    outcome.reached += u32::from(watch.is_reached(fid, *mac));
+                    outcome.reached += u32::from(monitor.is_reached(fid, *mac));
                 }
-                let duplicates = watch.duplicates(fid);
+                let duplicates = monitor.duplicates(fid);
                 outcome.duplicates += u64::from(duplicates);
                 outcome.doubled.extend((duplicates > 0).then_some(link.key.vid));
             }
@@ -116,7 +120,7 @@ impl Announcer {
             }
             outcome
         });
-        watch.end();
+        monitor.end();
     }
 }
 
@@ -124,41 +128,43 @@ fn compiled(site: &SiteView) -> Site<'_> {
     Site { topology: &site.topology, numbering: &site.numbering, tables: &site.tables }
 }
 
-/// As many stations as can be awaited, those first that were heard last. Others are found by flooding, or by what they send.
-fn hottest(stations: impl Iterator<Item = EntryView>) -> Vec<EntryView> {
+/// Selects the most recently active entries, up to the takeover monitor's capacity. The rest are relearned by flooding
+/// or from their own traffic.
+fn most_recently_active(entries: impl Iterator<Item = EntryView>) -> Vec<EntryView> {
     let mut by_idleness: BTreeMap<u8, Vec<EntryView>> = BTreeMap::new();
-    for station in stations {
-        let alike = by_idleness.entry(station.idle_steps).or_default();
-        if alike.len() < Aftermath::MAX_STATIONS {
-            alike.push(station);
-        } else if station.idle_steps == 0 {
+    for entry in entries {
+        let alike = by_idleness.entry(entry.idle_steps).or_default();
+        if alike.len() < TakeoverMonitor::MAX_MACS {
+            alike.push(entry);
+        } else if entry.idle_steps == 0 {
             break;
         }
     }
-    by_idleness.into_values().flatten().take(Aftermath::MAX_STATIONS).collect()
+    by_idleness.into_values().flatten().take(TakeoverMonitor::MAX_MACS).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use bridge_model::types::MemberId;
+    use bridge_model::types::BridgePortId;
 
     use super::*;
 
     #[test]
-    fn of_more_stations_than_are_announced_the_idle_ones_are_left_out() {
-        let stations = |idle_steps, count| {
-            let (fid, member) = (Fid(1), MemberId(1));
+    fn announcements_over_the_limit_skip_the_most_idle_macs() {
+        let entries = |idle_steps, count| {
+            let (fid, bridge_port) = (Fid(1), BridgePortId(1));
             (0..).take(count).map(move |mac| EntryView {
                 fid,
                 mac,
-                member,
+                bridge_port,
                 is_static: false,
                 idle_steps,
             })
         };
         let all =
-            stations(5, 2 * Aftermath::MAX_STATIONS).chain(stations(1, 1)).chain(stations(0, 2));
-        let idle: Vec<u8> = hottest(all).iter().map(|station| station.idle_steps).collect();
-        assert_eq!((idle.len(), &idle[..4]), (Aftermath::MAX_STATIONS, &[0, 0, 1, 5][..]));
+            entries(5, 2 * TakeoverMonitor::MAX_MACS).chain(entries(1, 1)).chain(entries(0, 2));
+        let idle: Vec<u8> =
+            most_recently_active(all).iter().map(|entry| entry.idle_steps).collect();
+        assert_eq!((idle.len(), &idle[..4]), (TakeoverMonitor::MAX_MACS, &[0, 0, 1, 5][..]));
     }
 }

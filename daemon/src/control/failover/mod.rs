@@ -1,4 +1,4 @@
-//! The control thread's part in a fail-over: it carries out what [`failover::gateway::Gateway`] decides.
+//! The control thread's side of fail-over: executes the actions of [`failover::gateway::Gateway`].
 
 mod announcements;
 mod takeover;
@@ -20,14 +20,14 @@ use self::takeover::{Common, Marks};
 use super::publisher::Publisher;
 use super::{Control, events};
 use crate::drivers::claims::ClaimsThread;
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::ProtocolHandle;
 use crate::state::Shared;
 use crate::state::takeovers::Takeover;
 
 pub(super) struct FailoverDriver {
-    pub(super) keeper: Arc<Keeper>,
-    /// How far each worker was when the news came that waits to be compiled.
+    pub(super) keeper: Arc<LeaseKeeper>,
+    /// Each worker's progress at the time of the change that is waiting to be compiled.
     marks: Option<Marks>,
     common: Arc<Common>,
     takeover: Option<JoinHandle<()>>,
@@ -38,7 +38,7 @@ impl FailoverDriver {
     /// Starts the takeover thread and the claims thread.
     pub(super) fn start(
         shared: &Arc<Shared>,
-        keeper: Arc<Keeper>,
+        keeper: Arc<LeaseKeeper>,
         publisher: &Publisher,
         protocol: &ProtocolHandle,
     ) -> std::io::Result<Self> {
@@ -55,113 +55,113 @@ impl FailoverDriver {
         Ok(Self { keeper, marks: None, common, takeover, claims })
     }
 
-    /// Ends both threads.
+    /// Stops the takeover thread and the claims thread.
     pub(super) fn stop(&mut self) {
         self.claims = None;
         self.common.is_stopping.store(true, Ordering::Release);
         if let Some(takeover) = self.takeover.take() {
             takeover.thread().unpark();
-            // A panic there has been reported.
+            // The panic hook has already reported any panic in the thread.
             let _ = takeover.join();
         }
     }
 
-    /// News waits for the workers, or for this host's turn in a switchover.
+    /// Whether a change is waiting for the workers, or for this host's step in a switchover.
     pub(super) const fn is_waiting(&self) -> bool {
         self.marks.is_some()
     }
 }
 
 impl Control {
-    /// Compiles what may be forwarded now, once it is time.
+    /// Polls the fail-over state machine, and compiles its forwarding decisions once they are due.
     pub(super) fn follow_leases(&mut self) {
-        self.carry_out(self.failover.keeper.handle(Event::Poll));
+        self.execute(self.failover.keeper.handle(Event::Poll));
         let Some(marks) = &self.failover.marks else { return };
         let have_emptied_queues = marks.are_passed(&self.failover.common.workers);
         let site = self.shared.site();
         let host = Host { topology: &site.topology, view: &self.view };
-        self.carry_out(self.failover.keeper.handle(Event::Workers { host, have_emptied_queues }));
-        if !self.failover.keeper.ask(Gateway::is_waiting) {
+        self.execute(self.failover.keeper.handle(Event::Workers { host, have_emptied_queues }));
+        if !self.failover.keeper.with_gateway(Gateway::is_waiting) {
             self.failover.marks = None;
         }
     }
 
-    /// The leases for a site that has arbiters before the heartbeat thread knows of them.
+    /// Returns the initial leases for a site with arbiters that the heartbeat thread has not seen yet.
     pub(super) fn first_leases(&self) -> Option<Leases> {
-        self.failover.keeper.ask(|gateway| gateway.first_leases(self.view.leases.as_ref()))
+        self.failover.keeper.with_gateway(|gateway| gateway.first_leases(self.view.leases.as_ref()))
     }
 
-    /// A link has gone down or come up.
-    pub(super) fn note_links(&self) {
+    /// Notifies the fail-over state machine that a link has gone down or come up.
+    pub(super) fn notify_links(&self) {
         let site = self.shared.site();
         self.failover
             .keeper
             .handle(Event::Links(Host { topology: &site.topology, view: &self.view }));
     }
 
-    /// Every worker runs the newest image.
-    pub(super) fn note_running(&mut self) {
+    /// Notifies the fail-over state machine that every worker runs the newest image.
+    pub(super) fn notify_running(&mut self) {
         let event = Event::Running(self.publisher.published(), self.view.leases.as_ref());
-        self.carry_out(self.failover.keeper.handle(event));
+        self.execute(self.failover.keeper.handle(event));
     }
 
-    pub(super) fn note_tunnel_up(&mut self, peer: &Name) {
+    pub(super) fn notify_tunnel_up(&mut self, peer: &Name) {
         let site = self.shared.site();
         let vids = vids_of_peer(Host { topology: &site.topology, view: &self.view }, peer);
-        self.carry_out(self.failover.keeper.handle(Event::TunnelUp(vids)));
+        self.execute(self.failover.keeper.handle(Event::TunnelUp(vids)));
     }
 
     pub(super) fn follow_announcements(&mut self) {
-        self.carry_out(self.failover.keeper.handle(Event::Announce(self.view.leases.as_ref())));
+        self.execute(self.failover.keeper.handle(Event::Announce(self.view.leases.as_ref())));
     }
 
-    pub(super) fn carry_out(&mut self, actions: Vec<Action>) {
+    pub(super) fn execute(&mut self, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Compile(change) => self.change_leases(*change),
-                action => self.failover.common.carry_out(action, &mut self.failover.marks),
+                action => self.failover.common.execute(action, &mut self.failover.marks),
             }
         }
     }
 
     fn change_leases(&mut self, change: Change) {
         if change.fenced.contains(&self.view.host) {
-            self.shared.events.record(events::of_fencing(self.failover.keeper.longest_stall()));
+            self.shared.events.record(events::fenced_event(self.failover.keeper.longest_stall()));
         }
         let store = self.site_file.store();
         if store.needs_leases() != change.needs_lease
-            && let Err(error) = store.note_leases(change.needs_lease)
+            && let Err(error) = store.set_needs_leases(change.needs_lease)
         {
             tracing::error!(%error, "cannot record for the next start whether this host needs leases");
         }
-        let void = change.void();
+        let flushes = change.flush_scopes();
         if let Some(leases) = change.leases.as_ref().filter(|_| change.leases != self.view.leases) {
             let open_vlans: usize = leases.open.values().map(VlanSet::len).sum();
-            let (generation, fenced_hosts) = (leases.assignments.generation(), void.len());
+            let (generation, fenced_hosts) = (leases.assignments.generation(), flushes.len());
             tracing::info!(%generation, open_vlans, fenced_hosts, "the designated forwarder assignment has changed");
         }
         (self.view.leases, self.view.passed_over) = (change.leases, change.passed_over);
         self.view.verdicts = change.verdicts;
-        self.republish(&void);
+        self.republish(&flushes);
     }
 }
 
 impl Common {
-    /// Carries out an action that either thread may get. `marks` are the calling thread's.
-    fn carry_out(&self, action: Action, marks: &mut Option<Marks>) {
+    /// Executes an action that either thread may receive. `marks` belongs to the calling thread.
+    fn execute(&self, action: Action, marks: &mut Option<Marks>) {
         match action {
             Action::MarkQueues => *marks = Some(Marks::new(&self.workers)),
             Action::TookOver(takeover) => self.record(*takeover),
-            Action::BeginWatch => self.announcer.begin_watch(&self.keeper),
+            Action::BeginWatch => self.announcer.start_monitor(&self.keeper),
             Action::Announce(round) => {
                 self.keeper.handle(Event::Announced(self.announcer.announce(&round)));
             }
-            Action::EndWatch => self.announcer.end_watch(),
-            // The caller or the keeper has done the first five, and the others answer events of other threads.
+            Action::EndWatch => self.announcer.finish_monitor(),
+            // The caller or `LeaseKeeper` has executed the first five. The rest result only from other threads' events.
             Action::Compile(_)
             | Action::FailOver(_)
             | Action::Deadlines(_)
-            | Action::Tell(_)
+            | Action::SendOrder(_)
             | Action::Wake
             | Action::Uplink(_)
             | Action::HoldLags(_)
@@ -176,9 +176,9 @@ impl Common {
         let gateway::Takeover { gateway, vids, from, had_failed, gap } = takeover;
         let timings = &self.shared.timings;
         let takeovers = if had_failed { &timings.after_failure } else { &timings.planned };
-        takeovers.note(gap);
+        takeovers.record(gap);
         let takeover = Takeover { gateway, vids, from, had_failed, gap, at, outcome: None };
-        self.shared.events.record(events::of_takeover(&takeover));
-        self.shared.observed.lock().convergence.note(takeover);
+        self.shared.events.record(events::takeover_event(&takeover));
+        self.shared.observed.lock().convergence.record(takeover);
     }
 }

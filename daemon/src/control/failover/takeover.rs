@@ -1,7 +1,7 @@
-//! The takeover thread: it puts the standby entries of the newest image in force, and sends the first announcements.
+//! The takeover thread: activates the standby entries of the newest image and sends the first announcements.
 //!
-//! It never waits for a compile. The control thread publishes through the same [`Images`], so an image that was being
-//! compiled during a takeover cannot undo it.
+//! The thread never waits for a compile. The control thread publishes through the same [`Images`], so an image that was
+//! being compiled during a takeover cannot undo it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,29 +15,33 @@ use fwd_worker::{Heartbeat, Progress};
 use parking_lot::Mutex;
 
 use super::announcements::Announcer;
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::state::Shared;
 
-/// How often the thread looks at the workers while it waits for them.
+/// Poll interval while the thread waits for the workers.
 const POLL: Duration = Duration::from_micros(100);
 
-/// The way to the workers. Its lock is taken after the learner's and before the gateway's.
+/// Publishes images to the workers. Lock order: after the learner's lock, before the gateway's.
 pub(in crate::control) struct Images {
     pub(in crate::control) mailboxes: fwd::Publisher,
-    /// As it was compiled. The first image has no leases, and so no standby entries.
+    /// The newest image as compiled, without any fail-over applied. `None` for the first image, which has no leases and
+    /// so no standby entries.
     newest: Option<Arc<Image>>,
-    keeper: Arc<Keeper>,
+    keeper: Arc<LeaseKeeper>,
 }
 
 impl Images {
-    pub(in crate::control) const fn new(mailboxes: fwd::Publisher, keeper: Arc<Keeper>) -> Self {
+    pub(in crate::control) const fn new(
+        mailboxes: fwd::Publisher,
+        keeper: Arc<LeaseKeeper>,
+    ) -> Self {
         Self { mailboxes, newest: None, keeper }
     }
 
-    /// Publishes an image, of which the gateway knows by [`Event::Publishing`].
+    /// Publishes an image. The caller must first notify the gateway with [`Event::Publishing`].
     pub(in crate::control) fn publish(&mut self, image: &Arc<Image>) {
         self.newest = Some(Arc::clone(image));
-        self.send(&self.keeper.ask(Gateway::failed_over));
+        self.send(&self.keeper.with_gateway(Gateway::failed_over));
         if self.keeper.is_failing_over() {
             self.keeper.wake_takeover();
         }
@@ -55,7 +59,7 @@ impl Images {
     }
 }
 
-/// How far each worker was at some instant.
+/// A snapshot of each worker's progress.
 pub(super) struct Marks(Vec<Progress>);
 
 impl Marks {
@@ -63,16 +67,16 @@ impl Marks {
         Self(workers.iter().map(Heartbeat::mark).collect())
     }
 
-    /// Whether all have emptied their queues since.
+    /// Whether every worker has emptied its queues since the snapshot.
     pub(super) fn are_passed(&self, workers: &[Heartbeat]) -> bool {
         workers.iter().zip(&self.0).all(|(worker, mark)| worker.progress().is_past(*mark))
     }
 }
 
-/// What the takeover thread shares with the control thread.
+/// State shared by the takeover thread and the control thread.
 pub(super) struct Common {
     pub(super) shared: Arc<Shared>,
-    pub(super) keeper: Arc<Keeper>,
+    pub(super) keeper: Arc<LeaseKeeper>,
     pub(super) images: Arc<Mutex<Images>>,
     pub(super) workers: Vec<Heartbeat>,
     pub(super) announcer: Announcer,
@@ -84,7 +88,7 @@ pub(super) fn spawn(common: Arc<Common>) -> std::io::Result<JoinHandle<()>> {
         common.keeper.attach_takeover(std::thread::current());
         let mut marks = None;
         while !common.is_stopping.load(Ordering::Acquire) {
-            turn(&common, &mut marks);
+            run_once(&common, &mut marks);
             if common.keeper.is_failing_over() {
                 std::thread::park_timeout(POLL);
             } else {
@@ -94,7 +98,7 @@ pub(super) fn spawn(common: Arc<Common>) -> std::io::Result<JoinHandle<()>> {
     })
 }
 
-fn turn(common: &Common, marks: &mut Option<Marks>) {
+fn run_once(common: &Common, marks: &mut Option<Marks>) {
     let mut images = common.images.lock();
     images.mailboxes.poll();
     let actions = common.keeper.handle(Event::Standby(gateway::Progress {
@@ -109,6 +113,6 @@ fn turn(common: &Common, marks: &mut Option<Marks>) {
     }
     drop(images);
     for action in actions {
-        common.carry_out(action, marks);
+        common.execute(action, marks);
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps the site file a copy of the running site, and never overwrites an edit that nobody has loaded.
+//! Keeps the site file a copy of the running site, without overwriting an edit that has not been loaded.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -13,24 +13,24 @@ use proto::v1::ErrorReason;
 use crate::drivers::site_store::{Fingerprint, ReadError, SiteStore, Stamp, heading};
 use crate::state::{FileState, Shared, SiteView};
 
-/// How often a copy begins while the file keeps changing under it.
+/// Maximum attempts at a copy while the file is being modified concurrently.
 const ATTEMPTS: usize = 3;
 
-/// A site file that no person has written.
-fn written(topology: &Topology, revision: Revision) -> String {
+/// Generates the text of a site file.
+fn generate_text(topology: &Topology, revision: Revision) -> String {
     heading(revision) + &truncation::export(topology)
 }
 
 pub(super) struct Copier {
     shared: Arc<Shared>,
     store: SiteStore,
-    /// Of the file, when it last was a copy of what the cluster has agreed on.
+    /// The file's fingerprint when it was last a copy of a committed revision.
     fingerprint: Option<Fingerprint>,
-    /// Of the file, when it was last looked at.
+    /// The file's stamp at the last check.
     stamp: Option<Stamp>,
     /// An author's text that could not be written to the file.
     uncopied: Option<String>,
-    /// What the file holds, if it was made or found to be a copy.
+    /// The file's fingerprint and site, if it was written as or found to be a copy.
     copied: Option<(Fingerprint, Arc<Topology>)>,
 }
 
@@ -43,7 +43,7 @@ impl Copier {
         Self { shared, stamp: store.stamp(), store, fingerprint, uncopied: None, copied: None }
     }
 
-    /// The file has been a copy of a revision, at the start or since.
+    /// Whether the file has ever been a copy of a revision.
     pub(super) const fn was_copy(&self) -> bool {
         self.fingerprint.is_some()
     }
@@ -53,17 +53,17 @@ impl Copier {
         self.store.read().is_ok_and(|text| Some(Fingerprint::of(&text)) == self.fingerprint)
     }
 
-    /// Makes the site file what `revision` is, so that a start without the cluster finds it. What
-    /// somebody has written there and not loaded is left alone, and shown as a condition.
+    /// Writes `revision` to the site file, so that a start without the cluster finds it. An edit that has not been
+    /// loaded is left in place and reported as a condition.
     pub(super) fn copy(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) {
         if !(0..ATTEMPTS).any(|_| self.try_copy(site, revision, text)) {
-            self.note_edited();
+            self.record_edited();
         }
     }
 
-    /// False if somebody wrote or touched the file meanwhile.
+    /// Returns false if the file was modified or touched during the attempt.
     fn try_copy(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) -> bool {
-        let says_the_same = |disk: &str, found| match &self.copied {
+        let is_same_site = |disk: &str, found| match &self.copied {
             Some((fingerprint, there)) if *fingerprint == found => there == site,
             _ => {
                 Some(disk) == text
@@ -74,28 +74,28 @@ impl Copier {
         let (same, is_ours) = match self.store.read() {
             Ok(disk) => {
                 let found = Fingerprint::of(&disk);
-                (says_the_same(&disk, found).then_some(disk), Some(found) == self.fingerprint)
+                (is_same_site(&disk, found).then_some(disk), Some(found) == self.fingerprint)
             }
             Err(ReadError::Missing { .. }) if **site == Topology::default() => return true,
             Err(ReadError::Missing { .. }) => (None, true),
-            // Whatever it is, we did not write it.
+            // An unreadable file was not written by this daemon.
             Err(_) => (None, false),
         };
         let result = if let Some(disk) = same {
-            self.store.note(revision, &disk)
+            self.store.record(revision, &disk)
         } else if is_ours || (text.is_some() && self.is_refused()) {
-            let written = text.map_or_else(|| written(site, revision), ToOwned::to_owned);
+            let written = text.map_or_else(|| generate_text(site, revision), ToOwned::to_owned);
             if self.store.stamp() != stamp {
                 return false;
             }
             self.store.write(revision, &written)
         } else {
-            self.note_edited();
+            self.record_edited();
             return true;
         };
         match result {
             Ok(fingerprint) => {
-                self.note_in_force(fingerprint);
+                self.record_in_force(fingerprint);
                 self.copied = Some((fingerprint, Arc::clone(site)));
             }
             Err(error) if error.source.kind() == ErrorKind::Interrupted => return false,
@@ -114,27 +114,27 @@ impl Copier {
         true
     }
 
-    fn note_edited(&self) {
+    fn record_edited(&self) {
         let mut observed = self.shared.observed.lock();
         if observed.file == FileState::InForce {
             observed.file = FileState::Edited;
         }
     }
 
-    /// Makes the copy that could not be made before, if there is one.
-    pub(super) fn copy_again(&mut self, running: &SiteView) {
+    /// Retries a failed copy, if there is one.
+    pub(super) fn retry_copy(&mut self, running: &SiteView) {
         if self.shared.observed.lock().state_error.is_some() {
             let text = self.uncopied.take();
             self.copy_running(running, text.as_deref());
         }
     }
 
-    /// Makes the site file what runs.
+    /// Writes the running site to the site file.
     fn copy_running(&mut self, running: &SiteView, text: Option<&str>) {
         self.copy(&running.topology, running.revision, text);
     }
 
-    /// Accepts a site file that says what runs, or replaces a refused one by `text`, which does.
+    /// Accepts a site file that matches the running site, or replaces a refused file with `text`, which matches it.
     pub(super) fn adopt(&mut self, running: &SiteView, text: &str) {
         let on_disk = self.store.read().ok().map(|disk| Fingerprint::of(&disk));
         if on_disk.is_none() || on_disk != self.fingerprint || self.is_refused() {
@@ -146,10 +146,10 @@ impl Copier {
         matches!(self.shared.observed.lock().file, FileState::Refused(_))
     }
 
-    /// Notices an edit of the site file. Reads it only when its time, length or inode has changed.
+    /// Checks whether the site file has been edited. Reads it only when its time, length or inode has changed.
     ///
-    /// A copy that is gone is written again, but not at once: some editors take the old file away
-    /// before they write the new one.
+    /// A deleted file is rewritten, but not immediately: some editors remove the old file before they write the new
+    /// one.
     pub(super) fn poll(&mut self, running: &SiteView) {
         let stamp = self.store.stamp();
         let has_site = *running.topology != Topology::default();
@@ -170,14 +170,14 @@ impl Copier {
         self.shared.observed.lock().file = state;
     }
 
-    /// The site file was to be loaded and cannot be.
-    pub(super) fn note_refused(&mut self, why: String) {
+    /// Records that the site file failed to load.
+    pub(super) fn record_refused(&mut self, why: String) {
         tracing::error!(why, "the site file is refused");
         self.stamp = self.store.stamp();
         self.shared.observed.lock().file = FileState::Refused(why);
     }
 
-    /// Refuses a change to `site` while the file holds an edit that nobody has loaded, unless the file says the same.
+    /// Refuses a change to `site` while the file holds an edit that has not been loaded, unless the edit equals `site`.
     pub(super) fn protect_edit(&self, site: &Topology) -> Result<(), Failure> {
         let on_disk = match self.store.read() {
             Ok(text) => Some(text),
@@ -185,9 +185,9 @@ impl Copier {
             Err(_) => None,
         };
         let is_loaded = on_disk.as_deref().map(Fingerprint::of) == self.fingerprint;
-        let says_the_same =
+        let is_same_site =
             |disk: &str| site::parse("site file", disk).is_ok_and(|there| there == *site);
-        if is_loaded || on_disk.as_deref().is_some_and(says_the_same) {
+        if is_loaded || on_disk.as_deref().is_some_and(is_same_site) {
             return Ok(());
         }
         let path = self.store.path().display();
@@ -202,8 +202,8 @@ impl Copier {
         Err(Failure::new(ErrorReason::SiteFileChanged, message))
     }
 
-    /// The site file is what runs.
-    fn note_in_force(&mut self, fingerprint: Fingerprint) {
+    /// Records that the site file matches the running site.
+    fn record_in_force(&mut self, fingerprint: Fingerprint) {
         self.fingerprint = Some(fingerprint);
         self.stamp = self.store.stamp();
         self.uncopied = None;

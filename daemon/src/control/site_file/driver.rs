@@ -15,14 +15,14 @@ use crate::control::handle::Reply;
 use crate::drivers::site_store::{Fingerprint, SiteStore};
 use crate::state::Shared;
 
-/// After a job has taken this long, nothing waits for the site file any more.
+/// Once a job has run this long, other operations stop waiting for the site file.
 const SLOW: Duration = Duration::from_secs(2);
-/// After this long, a condition says so.
+/// Once a job has run this long, a condition reports the hung disk.
 const HUNG: Duration = Duration::from_secs(5);
-/// How often a postponed copy of a long site is considered.
+/// Interval at which a postponed copy of a large site is reconsidered.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Work on the site file. Each job brings the site that it is about, because the running one may be newer by then.
+/// Work on the site file. Each job carries its own site, because the running one may be newer when the job runs.
 struct Job {
     kind: Kind,
     /// For a copy: the revision that ran before it.
@@ -40,16 +40,16 @@ enum Kind {
 #[derive(Default)]
 struct Backlog {
     jobs: VecDeque<Job>,
-    /// When the job in progress began, and its [`Job::before`].
+    /// Start time of the job in progress, and its [`Job::before`].
     running: Option<(Duration, Option<Revision>)>,
-    /// A long copy would compete with workers that somebody waits for.
+    /// Defers large copies, which would compete for CPU with workers that an operation is waiting for.
     are_workers_awaited: bool,
     /// The thread to wake after a copy.
     control: Option<Thread>,
     is_stopping: bool,
 }
 
-/// The control thread's side.
+/// The control thread's handle to the site file thread.
 pub(in crate::control) struct SiteFileDriver {
     shared: Arc<Shared>,
     store: SiteStore,
@@ -88,7 +88,7 @@ impl SiteFileDriver {
         self.thread.thread().unpark();
     }
 
-    /// The same, only if the file has never been a copy.
+    /// Copies the running site only if the file has never been a copy.
     pub(in crate::control) fn copy_first(&self, text: Option<&str>) {
         let schedule = self.schedule(text);
         self.submit_unless_slow(move |file| {
@@ -105,7 +105,8 @@ impl SiteFileDriver {
         move |file| file.schedule(&site, revision, text.as_deref())
     }
 
-    /// The newest revision that may be reported as programmed: a client that then reads the file finds its change.
+    /// Returns the newest revision that may be reported as programmed, so that a client that then reads the file finds
+    /// its change.
     pub(in crate::control) fn ceiling(&self) -> Option<Revision> {
         if self.busy_for() >= SLOW {
             return None;
@@ -115,8 +116,8 @@ impl SiteFileDriver {
         running.or_else(|| backlog.jobs.iter().find_map(|job| job.before))
     }
 
-    /// Replies with `verdict`, unless a change to `site` would pass over an edit of the file. A slow disk is not
-    /// asked: no copy overwrites an edit either.
+    /// Replies with `verdict`, unless a change to `site` would bypass an edit of the file. The check is skipped while
+    /// the disk is slow, which is safe because no copy overwrites an edit.
     pub(in crate::control) fn protect_edit(
         &self,
         site: Arc<Topology>,
@@ -139,24 +140,24 @@ impl SiteFileDriver {
         self.submit(move |_| drop(reply.send(Ok(()))));
     }
 
-    /// See [`SiteFile::adopt`].
+    /// Queues [`SiteFile::adopt`] on the site file thread.
     pub(in crate::control) fn adopt(&self, text: String) {
         let running = self.shared.site();
         self.submit(move |file| file.adopt(&running, &text));
     }
 
-    /// See [`SiteFile::note_refused`].
-    pub(in crate::control) fn note_refused(&self, why: String) {
-        self.submit(move |file| file.note_refused(why));
+    /// Queues [`SiteFile::record_refused`] on the site file thread.
+    pub(in crate::control) fn record_refused(&self, why: String) {
+        self.submit(move |file| file.record_refused(why));
     }
 
-    /// See [`SiteFile::copy_again`].
-    pub(in crate::control) fn copy_again(&self) {
+    /// Queues [`SiteFile::retry_copy`] on the site file thread, unless the disk is slow.
+    pub(in crate::control) fn retry_copy(&self) {
         let running = self.shared.site();
-        self.submit_unless_slow(move |file| file.copy_again(&running));
+        self.submit_unless_slow(move |file| file.retry_copy(&running));
     }
 
-    /// Notices an edit of the file, and a disk that hangs.
+    /// Checks for an edit of the file, and for a hung disk.
     pub(in crate::control) fn poll(&self) {
         let running = self.shared.site();
         self.submit_unless_slow(move |file| file.poll(&running));
@@ -172,12 +173,12 @@ impl SiteFileDriver {
         self.backlog.lock().are_workers_awaited = are_awaited;
     }
 
-    /// Completes every copy, unless the disk hangs already.
+    /// Stops the thread after it completes all copies. Does not wait if the disk is already hung.
     pub(in crate::control) fn stop(self) {
         self.backlog.lock().is_stopping = true;
         self.thread.thread().unpark();
         if self.busy_for() < HUNG {
-            // A panic there has been reported.
+            // The panic hook has already reported any panic in the thread.
             let _ = self.thread.join();
         }
     }
@@ -193,7 +194,7 @@ impl SiteFileDriver {
         self.thread.thread().unpark();
     }
 
-    /// For jobs that recur, and would pile up.
+    /// Submits a periodic job, unless the disk is slow and such jobs would pile up.
     fn submit_unless_slow(&self, work: impl FnOnce(&mut SiteFile) + Send + 'static) {
         if self.busy_for() < SLOW {
             self.submit(work);
@@ -215,7 +216,7 @@ fn run(mut file: SiteFile, backlog: &Mutex<Backlog>) {
             None if is_stopping => return file.copy_due(),
             None => {}
         }
-        if !(are_workers_awaited && file.is_long_copy_due()) {
+        if !(are_workers_awaited && file.is_large_copy_due()) {
             file.copy_if_due();
         }
         let mut locked = backlog.lock();
@@ -224,7 +225,7 @@ fn run(mut file: SiteFile, backlog: &Mutex<Backlog>) {
             control.unpark();
         }
         drop(locked);
-        if is_idle && file.is_long_copy_due() {
+        if is_idle && file.is_large_copy_due() {
             thread::park_timeout(TICK);
         } else if is_idle {
             thread::park();

@@ -6,19 +6,19 @@ use proto::v1::ErrorReason;
 use super::*;
 use crate::state::testing::shared;
 
-/// A long site with one more bridge.
-fn long_site(extra: &str) -> Arc<Topology> {
-    let bridges: Vec<_> = (0..LONG_SITE).map(|n| format!("{{name: b{n}}}")).collect();
+/// Returns a large site with one extra bridge named `extra`.
+fn large_site(extra: &str) -> Arc<Topology> {
+    let bridges: Vec<_> = (0..LARGE_SITE).map(|n| format!("{{name: b{n}}}")).collect();
     let text = format!("bridges: [{{name: {extra}}}, {}]", bridges.join(","));
     Arc::new(site::parse("test", &text).unwrap())
 }
 
-/// A file that the other thread has made a copy of `long_site("one")`.
+/// Returns a site file to which the writer thread has copied `large_site("one")`.
 fn copied() -> (tempfile::TempDir, SiteFile) {
     let folder = tempfile::tempdir().unwrap();
     let store = SiteStore::new(&folder.path().join("site.yaml"), folder.path());
     let mut file = SiteFile::new(shared("hosts: [{name: gw-a}]", &[]).into(), store, None);
-    file.schedule(&long_site("one"), Revision(1), None);
+    file.schedule(&large_site("one"), Revision(1), None);
     file.copy_if_due();
     assert!(file.writer.is_some());
     file.join_writer();
@@ -27,7 +27,7 @@ fn copied() -> (tempfile::TempDir, SiteFile) {
 }
 
 fn holds(file: &SiteFile, extra: &str) -> bool {
-    site::parse("test", &file.store.read().unwrap()).unwrap() == *long_site(extra)
+    site::parse("test", &file.store.read().unwrap()).unwrap() == *large_site(extra)
 }
 
 fn edit(file: &SiteFile, extra: &str) -> String {
@@ -37,49 +37,51 @@ fn edit(file: &SiteFile, extra: &str) -> String {
 }
 
 #[test]
-fn a_request_does_not_read_the_file_and_even_an_edit_that_keeps_its_stamp_is_not_lost() {
+fn site_file_edit_with_unchanged_mtime_is_not_overwritten() {
     let (_folder, mut file) = copied();
     let written = fs::metadata(file.store.path()).unwrap().modified().unwrap();
     edit(&file, "own");
     File::open(file.store.path()).unwrap().set_modified(written).unwrap();
 
-    file.protect_edit(&long_site("two")).unwrap();
-    file.schedule(&long_site("two"), Revision(2), None);
+    file.protect_edit(&large_site("two")).unwrap();
+    file.schedule(&large_site("two"), Revision(2), None);
     file.copy_due();
 
     assert!(holds(&file, "own"));
-    let refused = file.protect_edit(&long_site("three")).unwrap_err();
+    let refused = file.protect_edit(&large_site("three")).unwrap_err();
     assert_eq!(refused.reason, ErrorReason::SiteFileChanged);
 }
 
 #[test]
-fn an_edit_stops_changes_until_it_is_loaded_and_not_until_it_is_copied() {
+fn site_file_edit_blocks_changes_only_until_it_is_loaded() {
     let (_folder, mut file) = copied();
     edit(&file, "edited");
-    assert!(file.protect_edit(&long_site("two")).is_err());
-    file.protect_edit(&long_site("edited")).unwrap();
+    assert!(file.protect_edit(&large_site("two")).is_err());
+    file.protect_edit(&large_site("edited")).unwrap();
 
-    file.schedule(&long_site("edited"), Revision(2), None);
+    file.schedule(&large_site("edited"), Revision(2), None);
 
-    file.protect_edit(&long_site("two")).unwrap();
+    file.protect_edit(&large_site("two")).unwrap();
 }
 
 #[test]
-fn a_loaded_edit_is_replaced_by_a_revision_that_overtakes_its_copy() {
+fn newer_revision_overwrites_a_loaded_edit_whose_copy_is_pending() {
     let (_folder, mut file) = copied();
     let text = edit(&file, "edited");
 
-    file.schedule(&long_site("edited"), Revision(2), Some(&text));
-    file.schedule(&long_site("three"), Revision(3), None);
+    file.schedule(&large_site("edited"), Revision(2), Some(&text));
+    file.schedule(&large_site("three"), Revision(3), None);
     file.copy_due();
 
     assert!(holds(&file, "three"));
 }
 
 #[test]
-fn the_pause_is_longer_while_changes_keep_coming_and_ends_within_a_minute() {
+fn copy_pause_grows_under_continuous_changes_up_to_one_minute() {
     let ms = Duration::from_millis;
-    for (took, unchanged, pause) in [(100, REST, 900), (100, ms(99), 9900), (1000, ms(0), 60_000)] {
+    for (took, unchanged, pause) in
+        [(100, IDLE_AFTER, 900), (100, ms(99), 9900), (1000, ms(0), 60_000)]
+    {
         let last = LastCopy { ended: Duration::ZERO, took: ms(took) };
         let is_over = |now: Duration| last.is_pause_over(now.saturating_sub(unchanged), now);
         assert!(is_over(ms(pause)) && !is_over(ms(pause - 1)), "{pause}");

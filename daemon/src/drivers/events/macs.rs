@@ -1,29 +1,29 @@
-//! Turns the learner's records, which have numbers, into events, which have names.
+//! Converts the learner's numeric records into events with names.
 //!
-//! A flush only retires numbers, and the sweep finds their entries a second or two later. So what the numbers stood
-//! for, and when and why they were retired, is remembered until then.
+//! A flush only retires numbers, and the sweep finds their entries a second or two later. The names of retired numbers,
+//! and the time and cause of their retirement, are kept until then.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::WallTime;
-use bridge_model::types::{Fid, MacAddr, MemberId};
-use fwd::{Evidence, History, Record, Step};
+use bridge_model::types::{BridgePortId, Fid, MacAddr};
+use fwd::{History, LearnCause, Record, Step};
 use parking_lot::RwLock;
 
 use crate::state::SiteView;
 use crate::state::clock::Clock;
 use crate::state::events::{
-    Body, Cause, Event, EventKind, EventType, Lane, Log, MacEvent, Place, Publication,
+    Body, Cause, Event, EventKind, EventType, Lane, Log, MacEvent, MacLocation, Publication,
 };
 use crate::state::ports::PortState;
 
-/// For how long a flush is remembered. The sweep needs two seconds, and stands still while the MAC table grows.
+/// How long a flush is remembered. The sweep needs two seconds, and pauses while the MAC table grows.
 const FLUSH_MEMORY: Duration = Duration::from_secs(60);
 
-/// The wall clock at the start of the daemon, as the wall clock has it now. It stays the same until somebody sets
-/// that clock, so that rounding cannot put two events out of order.
+/// The daemon's start time on the wall clock, in milliseconds. Updated only when the wall clock is stepped, so that
+/// rounding cannot reorder events.
 #[derive(Clone, Copy, Debug, Default)]
 struct Origin(u64);
 
@@ -47,7 +47,7 @@ fn millis(time: Duration) -> u64 {
 
 #[derive(Debug)]
 struct Flush {
-    place: Arc<Place>,
+    location: Arc<MacLocation>,
     cause: Cause,
     at: Duration,
 }
@@ -56,14 +56,19 @@ struct Flush {
 pub(super) struct MacNamer {
     clock: Clock,
     origin: Origin,
-    /// The places of the site in force that were looked up.
-    places: HashMap<(Fid, MemberId), Arc<Place>>,
-    flushes: HashMap<(Fid, MemberId), Flush>,
+    /// Cache of resolved bridge ports of the running site.
+    locations: HashMap<(Fid, BridgePortId), Arc<MacLocation>>,
+    flushes: HashMap<(Fid, BridgePortId), Flush>,
 }
 
 impl MacNamer {
     pub(super) fn new(clock: Clock) -> Self {
-        Self { clock, origin: Origin::default(), places: HashMap::new(), flushes: HashMap::new() }
+        Self {
+            clock,
+            origin: Origin::default(),
+            locations: HashMap::new(),
+            flushes: HashMap::new(),
+        }
     }
 
     /// Adds `history`, whose numbers are those of `site`, to the log.
@@ -74,7 +79,7 @@ impl MacNamer {
         self.origin.follow(&self.clock);
         let events: Vec<_> =
             history.records.iter().filter_map(|record| self.event(site, record)).collect();
-        // A worker has moved these to a port in the moment of its flush.
+        // Records without a name: a worker moved these MACs to a port just as it was flushed.
         let nameless = (history.records.len() - events.len()) as u64;
         let (now, mut log) = (self.clock.wall(), log.write());
         for (time, event) in events {
@@ -85,12 +90,12 @@ impl MacNamer {
     }
 
     fn event(&mut self, site: &SiteView, record: &Record) -> Option<(WallTime, MacEvent)> {
-        let Record { fid, member, .. } = *record;
+        let Record { fid, bridge_port, .. } = *record;
         let mac = MacAddr::from_u64(record.mac);
         let (what, cause, moved_from) = match record.step {
             Step::Learned(evidence) => (EventType::MacLearned, cause(evidence), None),
             Step::Moved(from, evidence) => {
-                (EventType::MacMoved, cause(evidence), Some(self.place(site, fid, from)?))
+                (EventType::MacMoved, cause(evidence), Some(self.locate(site, fid, from)?))
             }
             Step::Pinned => (EventType::MacPinned, Cause::Flapping, None),
             Step::Aged => (EventType::MacAged, Cause::Idle, None),
@@ -98,82 +103,90 @@ impl MacNamer {
             Step::Deleted => (EventType::MacRemoved, Cause::Request, None),
             Step::Overridden => (EventType::MacRemoved, Cause::Static, None),
             Step::Flushed => {
-                let flush = self.flushes.get(&(fid, member))?;
+                let flush = self.flushes.get(&(fid, bridge_port))?;
                 let (what, cause, at) =
-                    (EventType::MacFlushed, flush.cause, Arc::clone(&flush.place));
+                    (EventType::MacFlushed, flush.cause, Arc::clone(&flush.location));
                 return Some((
                     self.origin.wall_at(flush.at),
                     MacEvent { what, cause, mac, at, moved_from: None },
                 ));
             }
         };
-        let at = self.place(site, fid, member)?;
+        let at = self.locate(site, fid, bridge_port)?;
         Some((self.origin.wall_at(record.at), MacEvent { what, cause, mac, at, moved_from }))
     }
 
-    fn place(&mut self, site: &SiteView, fid: Fid, member: MemberId) -> Option<Arc<Place>> {
-        if let Some(place) = self.places.get(&(fid, member)) {
-            return Some(Arc::clone(place));
+    fn locate(
+        &mut self,
+        site: &SiteView,
+        fid: Fid,
+        bridge_port: BridgePortId,
+    ) -> Option<Arc<MacLocation>> {
+        if let Some(location) = self.locations.get(&(fid, bridge_port)) {
+            return Some(Arc::clone(location));
         }
-        let place = Arc::new(Place::locate(site, fid, member)?);
-        self.places.insert((fid, member), Arc::clone(&place));
-        Some(place)
+        let location = Arc::new(MacLocation::locate(site, fid, bridge_port)?);
+        self.locations.insert((fid, bridge_port), Arc::clone(&location));
+        Some(location)
     }
 
-    /// Changes over to the numbers of new tables. Returns one event for each cause for which they flush MACs.
+    /// Switches to the numbering of new tables. Returns one event per cause for which they flush MACs.
     pub(super) fn follow(&mut self, publication: &Publication) -> Vec<Event> {
         let now = self.clock.now();
         self.flushes.retain(|_, flush| flush.at + FLUSH_MEMORY > now);
-        let mut sums: BTreeMap<Cause, Sum> = BTreeMap::new();
+        let mut sums: BTreeMap<Cause, FlushTotals> = BTreeMap::new();
         for flushed in &publication.flushed {
-            let (fid, member) = (flushed.fid, flushed.member);
-            let Some(place) = self.place(&publication.before, fid, member) else { continue };
+            let (fid, bridge_port) = (flushed.fid, flushed.bridge_port);
+            let Some(location) = self.locate(&publication.before, fid, bridge_port) else {
+                continue;
+            };
             let cause =
-                publication.cause.unwrap_or_else(|| local_cause(&publication.after, &place));
+                publication.cause.unwrap_or_else(|| local_cause(&publication.after, &location));
             let sum = sums.entry(cause).or_default();
             sum.macs += flushed.entries;
-            sum.ports.insert(place.object.to_string());
-            sum.bridges.insert(place.bridge.to_string());
-            self.flushes.insert((fid, member), Flush { place, cause, at: flushed.at });
+            sum.ports.insert(location.object.to_string());
+            sum.bridges.insert(location.bridge.to_string());
+            self.flushes.insert((fid, bridge_port), Flush { location, cause, at: flushed.at });
         }
-        self.places.clear();
+        self.locations.clear();
         sums.into_iter().map(|(cause, sum)| sum.event(cause)).collect()
     }
 }
 
-const fn cause(evidence: Evidence) -> Cause {
+const fn cause(evidence: LearnCause) -> Cause {
     match evidence {
-        Evidence::Frame => Cause::Frame,
-        Evidence::Announcement => Cause::Announcement,
-        Evidence::Claim => Cause::Claim,
+        LearnCause::Frame => Cause::Frame,
+        LearnCause::Announcement => Cause::Announcement,
+        LearnCause::MoveRequest => Cause::Claim,
     }
 }
 
-/// Why a place has lost its MACs although the site is the same and nobody has asked for it.
-fn local_cause(site: &SiteView, place: &Place) -> Cause {
-    if place.port.peer().is_some_and(|peer| site.view.peers_down.contains(peer)) {
+/// Infers why a bridge port's MACs were flushed when neither a site change nor a request caused it.
+fn local_cause(site: &SiteView, location: &MacLocation) -> Cause {
+    if location.port.peer().is_some_and(|peer| site.view.peers_down.contains(peer)) {
         return Cause::TunnelDown;
     }
-    let shut = site.view.shut.get(&place.port);
-    let is_vlan_shut = shut.zip(place.vid).is_some_and(|(shut, vid)| shut.vids.contains_key(&vid));
-    let port = site.ports.binary_search_by(|port| port.name.cmp(&place.port));
+    let blocked = site.view.blocked.get(&location.port);
+    let is_vlan_blocked =
+        blocked.zip(location.vid).is_some_and(|(blocked, vid)| blocked.vids.contains_key(&vid));
+    let port = site.ports.binary_search_by(|port| port.name.cmp(&location.port));
     match port.map(|at| site.ports[at].state) {
         Ok(PortState::LinkDown | PortState::Waiting) => Cause::LinkDown,
-        Ok(PortState::Shut) => Cause::Blocked,
-        _ if is_vlan_shut => Cause::Blocked,
+        Ok(PortState::Blocked) => Cause::Blocked,
+        _ if is_vlan_blocked => Cause::Blocked,
         _ => Cause::ForwarderChange,
     }
 }
 
-/// What was flushed for one cause.
+/// Totals of the MACs flushed for one cause.
 #[derive(Debug, Default)]
-struct Sum {
+struct FlushTotals {
     macs: u64,
     ports: BTreeSet<String>,
     bridges: BTreeSet<String>,
 }
 
-impl Sum {
+impl FlushTotals {
     fn event(self, cause: Cause) -> Event {
         let Self { macs, mut ports, bridges } = self;
         let macs = if macs == 1 { "1 MAC".to_owned() } else { format!("{macs} MACs") };

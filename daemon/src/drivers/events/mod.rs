@@ -1,4 +1,4 @@
-//! The event thread: the only writer of the event log. It also derives the events that new tables mean.
+//! The event thread, the only writer of the event log. It also derives events from newly published tables.
 
 mod macs;
 
@@ -12,15 +12,15 @@ use bridge_model::topology::{Kind, ObjectRef, VlanSet};
 use bridge_model::types::Name;
 
 use self::macs::MacNamer;
-use crate::state::events::{Body, Detail, Event, EventType, News, Reroute, port_object};
+use crate::state::events::{Body, Detail, Event, EventType, Queued, Reroute, port_object};
 use crate::state::{Shared, SiteView};
 
-/// How long the thread sleeps between two turns.
+/// Sleep between two iterations.
 const PERIOD: Duration = Duration::from_millis(10);
-/// Changes of MACs that the learner keeps for one turn.
+/// Maximum number of MAC changes that the learner buffers between iterations.
 const HISTORY: usize = 16_384;
 
-/// The thread, until it is dropped.
+/// Handle of the event thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub struct EventThread {
     stop: Arc<AtomicBool>,
@@ -30,7 +30,7 @@ pub struct EventThread {
 /// Starts the thread.
 ///
 /// # Errors
-/// The system has no thread left.
+/// The thread cannot be spawned.
 pub fn spawn(shared: Arc<Shared>) -> std::io::Result<EventThread> {
     shared.learning.lock().learner.keep_history(HISTORY);
     let message = format!("sluiced {} has started", env!("CARGO_PKG_VERSION"));
@@ -41,21 +41,21 @@ pub fn spawn(shared: Arc<Shared>) -> std::io::Result<EventThread> {
     let thread = thread.spawn(move || {
         let mut macs = MacNamer::new(shared.clock);
         while !stopped.load(Ordering::Relaxed) {
-            turn(&shared, &mut macs);
+            run_once(&shared, &mut macs);
             std::thread::sleep(PERIOD);
         }
     })?;
     Ok(EventThread { stop, thread: Some(thread) })
 }
 
-fn turn(shared: &Shared, macs: &mut MacNamer) {
-    // Read first: its publication is then among the news, or was before.
+fn run_once(shared: &Shared, macs: &mut MacNamer) {
+    // Read the site first, so that its publication is either in the queue below or already processed.
     let site = shared.site();
     let log = &shared.events.log;
-    for (time, news) in shared.events.take_news() {
+    for (time, news) in shared.events.take_queued() {
         let events = match news {
-            News::Event(event) => vec![event],
-            News::Publication(publication) => {
+            Queued::Event(event) => vec![event],
+            Queued::Publication(publication) => {
                 macs.record(&publication.before, &publication.history, log);
                 let mut events = forwarding(&publication.before, &publication.after);
                 events.extend(reroutes(&publication.before, &publication.after));
@@ -69,7 +69,8 @@ fn turn(shared: &Shared, macs: &mut MacNamer) {
         }
     }
     let mut learning = shared.learning.lock();
-    // Otherwise the records have numbers that `site` does not know, and wait for the next turn.
+    // If the learner has a newer epoch, its records use numbers that `site` does not know. Leave them for the next
+    // iteration.
     let is_current = learning.learner.epoch() == Some(site.epoch);
     let history = is_current.then(|| learning.learner.take_history());
     drop(learning);
@@ -78,7 +79,7 @@ fn turn(shared: &Shared, macs: &mut MacNamer) {
     }
 }
 
-/// The VLANs that each trunk has started or stopped to forward.
+/// Returns events for the VLANs that each trunk has started or stopped forwarding.
 fn forwarding(before: &SiteView, after: &SiteView) -> Vec<Event> {
     let mut events = Vec::new();
     let changes = [
@@ -93,7 +94,7 @@ fn forwarding(before: &SiteView, after: &SiteView) -> Vec<Event> {
             if vids.is_empty() {
                 continue;
             }
-            let message = format!("{} {verb} {}", trunk.name, vlans(&vids));
+            let message = format!("{} {verb} {}", trunk.name, format_vlans(&vids));
             let gateway = ObjectRef::new(Kind::GatewayBridge, &trunk.bridge).to_string();
             let event = Event::new(what, trunk.object().to_string(), message);
             events.push(event.related([gateway]).detail(Detail::Vids(Box::new(vids))));
@@ -102,17 +103,18 @@ fn forwarding(before: &SiteView, after: &SiteView) -> Vec<Event> {
     events
 }
 
-/// The VLANs that this host reaches by another port than before.
+/// Returns events for the VLANs that this host reaches through a different port than before.
 fn reroutes(before: &SiteView, after: &SiteView) -> Vec<Event> {
-    let mut ways: BTreeMap<[&Name; 3], VlanSet> = BTreeMap::new();
+    let mut paths: BTreeMap<[&Name; 3], VlanSet> = BTreeMap::new();
     for segment in after.numbering.rerouted(&before.numbering) {
-        ways.entry([segment.gateway_bridge, segment.from, segment.to])
+        paths
+            .entry([segment.gateway_bridge, segment.from, segment.to])
             .or_default()
             .insert(segment.vid);
     }
     let mut events = Vec::new();
-    for ([gateway, from, to], vids) in ways {
-        let message = format!("{to} replaces {from} as the way to {}", vlans(&vids));
+    for ([gateway, from, to], vids) in paths {
+        let message = format!("{to} replaces {from} as the way to {}", format_vlans(&vids));
         let object = ObjectRef::new(Kind::GatewayBridge, gateway).to_string();
         let to_object = port_object(after, to);
         let related = [port_object(before, from).to_string(), to_object.to_string()];
@@ -129,8 +131,8 @@ fn reroutes(before: &SiteView, after: &SiteView) -> Vec<Event> {
     events
 }
 
-/// `VLAN 10`, `VLANs 10,20-30`.
-pub fn vlans(vids: &VlanSet) -> String {
+/// Formats a VLAN set, as in `VLAN 10` or `VLANs 10,20-30`.
+pub fn format_vlans(vids: &VlanSet) -> String {
     format!("{} {vids}", if vids.len() == 1 { "VLAN" } else { "VLANs" })
 }
 
@@ -138,7 +140,7 @@ impl Drop for EventThread {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It does not panic; and if it has, there is nothing left to stop.
+            // The join fails only if the thread panicked, and then there is nothing left to stop.
             let _ = thread.join();
         }
     }

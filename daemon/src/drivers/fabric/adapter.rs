@@ -1,4 +1,4 @@
-//! Runs the adapter of a control plane on a thread of its own, and starts it again when it fails.
+//! Runs a control plane's adapter on its own thread, and restarts it when it fails.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 
 use crate::state::Shared;
 
-/// Between a failure and the next start.
-const RESTART: Duration = Duration::from_secs(1);
+/// Delay before restarting a failed adapter.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs one session.
 async fn run(
@@ -42,11 +42,11 @@ async fn keep_running(source: ControlPlane, shared: &Shared) {
     while let Some(session) = hub.attach(source) {
         let Err(why) = run(source, session, shared).await;
         hub.with(|fabric| fabric.end_session(&why));
-        tokio::time::sleep(RESTART).await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 }
 
-/// Removes what the adapter of a former control plane has kept for its next start.
+/// Removes the state that a former control plane's adapter kept for its next start.
 pub(super) fn clean_up(source: ControlPlane) {
     if source == ControlPlane::Evpn
         && let Err(why) = fabric_evpn::remove_mirror()
@@ -55,7 +55,7 @@ pub(super) fn clean_up(source: ControlPlane) {
     }
 }
 
-/// The thread, until it is dropped.
+/// Handle of the adapter thread. Dropping it stops the thread.
 pub(super) struct Adapter(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Adapter {

@@ -1,4 +1,4 @@
-//! Passes a controller's IP addresses to ARP and ND suppression.
+//! Passes a controller's IP-to-MAC bindings to ARP and ND suppression.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,27 @@ use protocols::suppression::Key;
 use crate::state::Shared;
 use crate::state::suppression::Request;
 
-/// Addresses in one request: the protocol thread must not be late.
+/// Maximum bindings per request, so that the protocol thread meets its deadlines.
 const BATCH: usize = 256;
 
 #[derive(Debug, Default)]
-pub(super) struct Bound {
-    told: BTreeMap<Fid, Bindings>,
+pub(super) struct BindingSync {
+    current: BTreeMap<Fid, Bindings>,
     waiting: BTreeMap<Key, Option<MacAddr>>,
 }
 
-impl Bound {
+impl BindingSync {
     pub(super) fn set(&mut self, fid: Fid, wanted: Bindings) {
-        let told = self.told.remove(&fid).unwrap_or_default();
+        let current = self.current.remove(&fid).unwrap_or_default();
         let differing =
-            told.keys().chain(wanted.keys()).filter(|ip| told.get(ip) != wanted.get(ip));
+            current.keys().chain(wanted.keys()).filter(|ip| current.get(ip) != wanted.get(ip));
         self.waiting.extend(differing.map(|&ip| (Key { fid, ip }, wanted.get(&ip).copied())));
         if !wanted.is_empty() {
-            self.told.insert(fid, wanted);
+            self.current.insert(fid, wanted);
         }
     }
 
-    /// Sends the next batch. False if there was none.
+    /// Sends the next batch. Returns false if none was waiting.
     pub(super) fn send(&mut self, shared: &Shared) -> bool {
         if self.waiting.is_empty() {
             return false;

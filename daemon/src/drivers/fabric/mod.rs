@@ -1,12 +1,12 @@
-//! The thread between the zone's controller and this host's tables.
+//! The fabric thread, which synchronises the zone's controller with this host's tables.
 //!
-//! It locks the hub before the learner, and holds the learner for one batch of MACs at most.
+//! The thread locks the hub before the learner, and holds the learner's lock for at most one batch of MACs.
 
 mod adapter;
 mod bindings;
+mod driver;
 mod ports;
 mod table;
-mod turn;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 
 use crate::state::Shared;
 
-/// The thread, until it is dropped.
+/// Handle of the fabric thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub struct FabricThread {
     shared: Arc<Shared>,
@@ -25,18 +25,18 @@ pub struct FabricThread {
 /// Starts the thread.
 ///
 /// # Errors
-/// The system has no thread left.
+/// The thread cannot be spawned.
 pub fn spawn(shared: Arc<Shared>) -> std::io::Result<FabricThread> {
     let (stop, stopped) = mpsc::channel();
-    let mut driver = turn::Driver::new(Arc::clone(&shared));
+    let mut driver = driver::Driver::new(Arc::clone(&shared));
     let thread = std::thread::Builder::new().name("sluice-fabric".to_owned()).spawn(move || {
-        while stopped.recv_timeout(driver.turn()) == Err(mpsc::RecvTimeoutError::Timeout) {}
+        while stopped.recv_timeout(driver.run_once()) == Err(mpsc::RecvTimeoutError::Timeout) {}
     })?;
     Ok(FabricThread { shared, stop, thread: Some(thread) })
 }
 
 impl FabricThread {
-    /// Stops attracting the frames for an anycast address, while this host can still hand them on.
+    /// Stops attracting traffic to the anycast VTEP while this host can still forward what arrives.
     pub fn prepare_to_stop(&self) {
         self.shared.fabric.is_stopping.store(true, Ordering::Relaxed);
     }
@@ -44,7 +44,7 @@ impl FabricThread {
 
 impl Drop for FabricThread {
     fn drop(&mut self) {
-        // Either fails only if the thread has ended already.
+        // These fail only if the thread has already ended.
         let _ = self.stop.send(());
         let _ = self.thread.take().map(JoinHandle::join);
     }

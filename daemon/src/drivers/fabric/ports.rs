@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use bridge_model::compile::MemberRoute;
-use bridge_model::types::{Fid, MemberId, Vni};
+use bridge_model::compile::BridgePortRoute;
+use bridge_model::types::{BridgePortId, Fid, Vni};
 
 use crate::state::SiteView;
 
@@ -12,25 +12,25 @@ use crate::state::SiteView;
 pub(super) struct Bridge {
     pub(super) fid: Fid,
     pub(super) suppresses: bool,
-    /// The external VTEPs to which a route leads.
-    pub(super) vteps: BTreeMap<IpAddr, MemberId>,
+    /// Bridge ports of the external VTEPs that have a route.
+    pub(super) vteps: BTreeMap<IpAddr, BridgePortId>,
     /// The ports of all external VTEPs.
-    pub(super) external: BTreeSet<MemberId>,
+    pub(super) external: BTreeSet<BridgePortId>,
     /// The ports whose MACs this host advertises.
-    pub(super) local: BTreeSet<MemberId>,
+    pub(super) local: BTreeSet<BridgePortId>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Ports {
     pub(super) bridges: BTreeMap<Vni, Bridge>,
     pub(super) vnis: BTreeMap<Fid, Vni>,
-    /// This host has a port of its own, or reaches a sibling.
+    /// Whether this host has a local port, or reaches a sibling.
     pub(super) can_deliver: bool,
 }
 
 impl Ports {
-    /// A VLAN's MACs are advertised by its DF alone, or the fabric would see them move back and forth. Siblings have
-    /// one address, so all of them advertise, and the MACs outlive any one.
+    /// Collects the bridge ports of `site`. Only a VLAN's DF advertises its MACs, or the fabric would see them flap.
+    /// Siblings share one VTEP address, so all of them advertise, and the MACs survive the loss of one.
     pub(super) fn of(site: &SiteView) -> Self {
         let underlay = &site.tables.underlay;
         let has_sibling = underlay.peers.iter().any(|peer| peer.is_sibling);
@@ -40,14 +40,14 @@ impl Ports {
             let Some(table) = site.tables.fids.get(fid.index()) else { continue };
             let (mut vteps, mut external, mut local) =
                 (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
-            for (id, member) in (0..).map(MemberId).zip(table.members.iter()) {
-                let is_local = match member.route {
-                    MemberRoute::Retired => false,
-                    MemberRoute::Port { .. } => {
+            for (id, bridge_port) in (0..).map(BridgePortId).zip(table.bridge_ports.iter()) {
+                let is_local = match bridge_port.route {
+                    BridgePortRoute::Retired => false,
+                    BridgePortRoute::Port { .. } => {
                         ports.can_deliver = true;
                         has_sibling || table.takes_floods(id)
                     }
-                    MemberRoute::Tunnel { peer, .. } => {
+                    BridgePortRoute::Tunnel { peer, .. } => {
                         let Some(peer) = underlay.peers.get(peer.index()) else { continue };
                         if !peer.is_host {
                             external.insert(id);

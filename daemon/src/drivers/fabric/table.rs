@@ -1,20 +1,20 @@
-//! The MAC table in a controller's terms.
+//! Presents the MAC table to the fabric state, keyed by VNI and VTEP.
 
 use std::net::IpAddr;
 
 use bridge_model::types::{IndividualMac, MacAddr, Vni};
-use fabric::{Fabric, MacKey, MacTable, Whereabouts};
+use fabric::{Fabric, MacKey, MacLocation, MacTable};
 use fwd::mac::EntryView;
-use fwd::{Learner, Shared as Outcome};
+use fwd::{AnnounceResult as Outcome, Learner};
 
 use super::ports::Ports;
 
-/// Buckets that are walked under one lock.
+/// Buckets scanned per hold of the lock.
 const BUCKETS: u64 = 4096;
-/// How often the table is walked, at most, if entries change buckets meanwhile.
+/// Maximum number of passes over the table, if entries move between buckets during a scan.
 const WALKS: u32 = 3;
 
-/// The learner, and the ports of the image that it has.
+/// The learner, with the bridge ports of its current image.
 pub(super) struct Table<'a> {
     pub(super) learner: &'a mut Learner,
     pub(super) ports: &'a Ports,
@@ -29,7 +29,7 @@ pub(super) struct Scan {
 }
 
 impl Table<'_> {
-    /// Passes on which entries have changed. False if too many have.
+    /// Reports changed entries to `fabric`. Returns false if the change journal overflowed.
     pub(super) fn pass_changes(&mut self, fabric: &mut Fabric) -> bool {
         let changes = self.learner.drain_touched();
         for change in changes.list {
@@ -40,21 +40,21 @@ impl Table<'_> {
         !changes.overflowed
     }
 
-    /// Takes one step, and returns what is left.
+    /// Scans one batch of buckets. Returns the scan's state, or `None` when it is complete.
     pub(super) fn scan(&self, mut scan: Scan, fabric: &mut Fabric) -> Option<Scan> {
         if scan.bucket == 0 {
-            (scan.layout, scan.walks) = (self.learner.layout(), scan.walks + 1);
+            (scan.layout, scan.walks) = (self.learner.layout_version(), scan.walks + 1);
         }
         let local = |entry: &EntryView| {
             let vni = self.ports.vnis.get(&entry.fid)?;
-            let is_local = self.ports.bridges.get(vni)?.local.contains(&entry.member);
+            let is_local = self.ports.bridges.get(vni)?.local.contains(&entry.bridge_port);
             is_local.then(|| (*vni, MacAddr::from_u64(entry.mac)))
         };
         let (entries, next) =
             self.learner.entries_in(scan.bucket, BUCKETS, |entry| local(entry).is_some());
         entries.iter().filter_map(local).for_each(|key| fabric.touch(key));
-        if next.is_none() && (scan.layout == self.learner.layout() || scan.walks == WALKS) {
-            fabric.note_scanned();
+        if next.is_none() && (scan.layout == self.learner.layout_version() || scan.walks == WALKS) {
+            fabric.mark_scanned();
             return None;
         }
         Some(Scan { bucket: next.unwrap_or(0), ..scan })
@@ -62,16 +62,16 @@ impl Table<'_> {
 }
 
 impl MacTable for Table<'_> {
-    fn locate(&self, (vni, mac): MacKey) -> Whereabouts {
+    fn locate(&self, (vni, mac): MacKey) -> MacLocation {
         let (Some(bridge), Ok(mac)) = (self.ports.bridges.get(&vni), IndividualMac::try_from(mac))
         else {
-            return Whereabouts::Unknown;
+            return MacLocation::Unknown;
         };
         match self.learner.get(bridge.fid, mac) {
-            None => Whereabouts::Unknown,
-            Some(entry) if bridge.local.contains(&entry.member) => Whereabouts::Local,
-            Some(entry) if bridge.external.contains(&entry.member) => Whereabouts::External,
-            Some(_) => Whereabouts::OtherHost,
+            None => MacLocation::Unknown,
+            Some(entry) if bridge.local.contains(&entry.bridge_port) => MacLocation::Local,
+            Some(entry) if bridge.external.contains(&entry.bridge_port) => MacLocation::External,
+            Some(_) => MacLocation::OtherHost,
         }
     }
 
@@ -81,7 +81,11 @@ impl MacTable for Table<'_> {
 
     fn place(&mut self, (vni, mac): MacKey, vtep: IpAddr) -> bool {
         let outcome = self.ports.bridges.get(&vni).and_then(|bridge| {
-            Some(self.learner.place(bridge.fid, mac.try_into().ok()?, *bridge.vteps.get(&vtep)?))
+            Some(self.learner.set_remote_mac(
+                bridge.fid,
+                mac.try_into().ok()?,
+                *bridge.vteps.get(&vtep)?,
+            ))
         });
         matches!(outcome, Some(Outcome::Done | Outcome::Static))
     }

@@ -1,25 +1,21 @@
-//! The carrier of trunks follows the life of this process (redundancy rule 4, "fate sharing").
+//! The link watchdog: takes trunk links down when the daemon dies or stalls (redundancy rule 4, "fate sharing").
 //!
-//! A switch that sees a link go down sends by another one at once; by silence alone LACP takes three seconds
-//! to find that a host is dead. So a small process beside the daemon holds the other end of a `Wire`:
+//! A switch reroutes at once when a link goes down, whereas LACP needs three seconds to detect a silent host. A thread
+//! of the daemon therefore sends a heartbeat with the links to watch, every few milliseconds, to a second process of
+//! the same program (`watch`). That process takes the links down if the heartbeats stop, or if the `Channel` closes
+//! without a shutdown message.
 //!
-//! ```text
-//!   Guard, a thread: what to guard, then a beat every few ms --wire--> watch(): the same program, another process
-//!                                                                          |
-//!              the wire is closed without a farewell, or the beats cease --+--> links down
-//! ```
+//! The kernel closes a dead process's channel, taps, and memif and vhost-user connections, but frees its memory first,
+//! which takes longer than a fail-over may. So the watchdog also checks whether a silent daemon has begun to exit, and
+//! holds duplicates of those connections so that it can shut them down.
 //!
-//! The kernel closes the wire of a process that dies, however it does, and with it taps and the connections of memif and
-//! vhost-user; but it frees the memory first, which takes longer than a failover may. So the process beside also looks
-//! whether a silent daemon has begun to end, and holds these connections, too, in order to shut them.
-//!
-//! Where frames for an aggregation that hosts share would go on to arrive, or switches use this host as a cable, a process
-//! that stands still is as good as dead; elsewhere leases see to that. A link of such an aggregation only goes down while
-//! another host is heard that carries it, too: the last one is better slow than gone. A connection cannot be given back, nor
-//! the routes of a tap: those go at death alone. A NIC that the kernel does not know is out of that process's reach: see `nics`.
+//! On an MLAG, or where switches use this host for transit, a stalled process is treated as dead; elsewhere leases
+//! cover stalls. An MLAG link goes down only while another host of the MLAG is alive, since a slow last link is better
+//! than none. Connections and the routes of a tap cannot be restored, so they go down only when the daemon dies. The
+//! watchdog cannot control a NIC that the kernel does not manage: see `nics`.
 
+mod channel;
 mod nics;
-mod wire;
 
 use std::collections::BTreeSet;
 use std::os::unix::process::parent_id;
@@ -40,61 +36,61 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
 use rte_rs::KernelLink;
 
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::transit;
 use crate::state::Shared;
 use crate::state::interface::Interface;
+use channel::{Channel, Received};
 use nics::NicLinks;
-use wire::{Heard, Wire};
 
-/// The option by which the program becomes the process beside the daemon.
+/// Command-line option that runs the program as the watchdog process.
 const OPTION: &str = "--guard-carrier";
 
-/// Between two beats.
+/// Interval between heartbeats to the watchdog.
 const BEAT: Duration = Duration::from_millis(5);
-/// After so many beats connections are looked for again: a peer may have come back before its link was seen down.
-const CONNECTIONS: u32 = 200;
-/// When a beat is overdue, and how often the process is looked at from then on.
+/// Heartbeats between rescans of the connections. A peer may reconnect before its link is seen down.
+const RESCAN_BEATS: u32 = 200;
+/// Time after which a heartbeat is overdue. From then on the daemon is checked every `POLL`.
 const OVERDUE: Duration = Duration::from_millis(7);
-const LOOK: Duration = Duration::from_millis(2);
+const POLL: Duration = Duration::from_millis(2);
 
-/// Kernel interfaces by index, or NICs by the numbers of their interfaces.
+/// A set of kernel interface indexes, or of NICs' interface IDs.
 type Links = BTreeSet<u32>;
 
-/// What is guarded: all of these go down with the process. When it stands still, those in an aggregation that
-/// another host carries, too, do at once, and those that switches use as a cable a little later.
+/// The links under watch. All go down when the daemon dies. When it stalls, MLAG links that another host also serves go
+/// down first, and transit links a little later.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Guarded {
+struct WatchedLinks {
     all: Links,
     shared: Links,
-    cables: Links,
-    /// Those that are to be down now, since a worker stands still.
+    transit: Links,
+    /// Links to hold down because a worker is stalled.
     down: Links,
-    /// What the site's fail-over timers add to every patience.
+    /// Extra time that the site's fail-over timers add to every timeout.
     slack: Duration,
 }
 
-/// The links of this host's trunks, by who can take them down.
+/// This host's trunk links, grouped by which process can take them down.
 struct Trunks {
-    /// The process beside the daemon.
-    kernel: Guarded,
-    /// The daemon alone.
-    nics: Guarded,
-    /// The sockets by which trunks in shared memory are connected now.
+    /// Kernel interfaces, which the watchdog process can take down.
+    kernel: WatchedLinks,
+    /// NICs that only the daemon can take down.
+    nics: WatchedLinks,
+    /// Socket paths of the connected shared-memory trunks.
     connected: BTreeSet<PathBuf>,
 }
 
 impl Trunks {
-    fn of(shared: &Shared, leases: &Keeper) -> Self {
+    fn of(shared: &Shared, leases: &LeaseKeeper) -> Self {
         let (site, table) = (shared.site(), shared.interfaces.all());
-        let mut kernel = Guarded { slack: leases.timing().slack, ..Guarded::default() };
+        let mut kernel = WatchedLinks { slack: leases.timing().slack, ..WatchedLinks::default() };
         let (mut nics, mut connected) = (kernel.clone(), BTreeSet::new());
         let transit = transit::members(&site.topology, &site.view);
         for trunk in site.topology.trunks.values().filter(|trunk| trunk.admin.is_up()) {
             let hosts = site.topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
-            let is_replaceable = hosts
-                .iter()
-                .any(|host| leases.ask(|gateway| gateway.hears(host, &trunk.gateway_bridge)));
+            let is_replaceable = hosts.iter().any(|host| {
+                leases.with_gateway(|gateway| gateway.hears(host, &trunk.gateway_bridge))
+            });
             let links = site.topology.links_of_trunk(trunk).iter();
             let here = links.filter(|link| link.host == shared.host.name);
             let interfaces = here.filter_map(|link| site.view.interface_id(&link.interface));
@@ -102,19 +98,19 @@ impl Trunks {
                 let interface = table.get(id);
                 let socket = interface.filter(|one| one.is_up()).and_then(Interface::socket);
                 connected.extend(socket.map(PathBuf::from));
-                let (guarded, index) = match interface.and_then(Interface::kernel_index) {
+                let (watched, index) = match interface.and_then(Interface::kernel_index) {
                     Some(index) => (&mut kernel, index),
                     None if interface.is_some_and(Interface::is_nic) => (&mut nics, id.0.into()),
                     None => continue,
                 };
-                guarded.all.insert(index);
+                watched.all.insert(index);
                 if interface.is_some_and(Interface::is_tap) {
                     continue;
                 }
                 if is_replaceable {
-                    guarded.shared.insert(index);
+                    watched.shared.insert(index);
                 } else if transit.contains(&id) {
-                    guarded.cables.insert(index);
+                    watched.transit.insert(index);
                 }
             }
         }
@@ -122,16 +118,16 @@ impl Trunks {
     }
 }
 
-impl Guarded {
+impl WatchedLinks {
     fn line(&self) -> String {
         let list =
             |links: &Links| links.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let Self { all, shared, cables, down, slack } = self;
-        let lists = [all, shared, cables, down].map(list).join(" ");
+        let Self { all, shared, transit: transit_links, down, slack } = self;
+        let lists = [all, shared, transit_links, down].map(list).join(" ");
         format!("{} {lists}", slack.as_millis())
     }
 
-    /// The opposite of [`Self::line`]; `None` for anything else.
+    /// Parses the output of [`Self::line`]. Returns `None` for anything else.
     fn parse(line: &str) -> Option<Self> {
         let list = |text: &str| -> Option<Links> {
             text.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().ok()).collect()
@@ -140,53 +136,53 @@ impl Guarded {
         let slack = Duration::from_millis(slack.parse().ok()?);
         let mut lists = lists.split(' ').map(list);
         let mut next = || lists.next().flatten();
-        Some(Self { all: next()?, shared: next()?, cables: next()?, down: next()?, slack })
+        Some(Self { all: next()?, shared: next()?, transit: next()?, down: next()?, slack })
     }
 
-    /// What is down once nothing has moved for so long.
-    fn lost(&self, silence: Duration, patience: Duration) -> Links {
+    /// Returns the links to take down after a stall of `silence`.
+    fn links_to_drop(&self, silence: Duration, timeout: Duration) -> Links {
         let silence = silence.saturating_sub(self.slack);
-        if silence < patience {
+        if silence < timeout {
             return Links::new();
         }
-        let cables = self.cables.iter().filter(|_| silence >= Timing::WATCHDOG_TRANSIT);
-        self.shared.iter().chain(cables).copied().collect()
+        let transit_links = self.transit.iter().filter(|_| silence >= Timing::WATCHDOG_TRANSIT);
+        self.shared.iter().chain(transit_links).copied().collect()
     }
 }
 
-/// What a process that ends in order says.
-const FAREWELL: &str = "bye";
+/// Message that the daemon sends on a clean shutdown.
+const SHUTDOWN: &str = "bye";
 
-/// The daemon's end.
+/// The daemon's handle to the watchdog process.
 #[derive(Debug)]
-pub struct Guard {
+pub struct LinkWatchdog {
     process: Child,
-    /// Until a thread has it.
-    wire: Option<Wire>,
+    /// Held until the heartbeat thread takes it.
+    channel: Option<Channel>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Guard {
-    /// Starts the process. Before any device is there, whose sockets it would inherit.
+impl LinkWatchdog {
+    /// Starts the watchdog process. Call before opening any device, or the process would inherit its sockets.
     ///
     /// # Errors
-    /// The system has no room for another process.
+    /// The process cannot be spawned.
     pub fn start() -> std::io::Result<Self> {
-        let (wire, far_end) = Wire::new()?;
+        let (channel, far_end) = Channel::new()?;
         let process = Command::new("/proc/self/exe").arg(OPTION).stdin(far_end).spawn()?;
-        Ok(Self { process, wire: Some(wire), stop: Arc::default(), thread: None })
+        Ok(Self { process, channel: Some(channel), stop: Arc::default(), thread: None })
     }
 
-    /// Guards the trunks of this host from now on.
+    /// Starts the thread that sends heartbeats and this host's trunk links to the watchdog.
     ///
     /// # Errors
-    /// The system has no room for another thread.
-    pub fn follow(&mut self, shared: Arc<Shared>, leases: Arc<Keeper>) -> std::io::Result<()> {
-        let Some(wire) = self.wire.take() else { return Ok(()) };
-        // It was started before the CPUs were shared out, and would interrupt a worker with every beat.
-        if shared.workers.iter().any(|worker| worker.is_alone)
-            && let Err(error) = keep_beside(self.process.id())
+    /// A thread cannot be spawned.
+    pub fn follow(&mut self, shared: Arc<Shared>, leases: Arc<LeaseKeeper>) -> std::io::Result<()> {
+        let Some(channel) = self.channel.take() else { return Ok(()) };
+        // The watchdog started before CPUs were assigned, and would interrupt a worker at every heartbeat.
+        if shared.workers.iter().any(|worker| worker.is_dedicated)
+            && let Err(error) = share_affinity(self.process.id())
         {
             tracing::warn!(%error, "the link watchdog may run on the CPU of a worker");
         }
@@ -195,7 +191,7 @@ impl Guard {
         let mut nics = NicLinks::start(move |nic, link| set_nic(&of_nics, nic, link))?;
         let thread = std::thread::Builder::new().name("sluice-beat".to_owned());
         let thread = thread.spawn(move || {
-            if let Err(error) = beat((&shared, &leases), &stopped, &wire, &mut nics) {
+            if let Err(error) = send_heartbeats((&shared, &leases), &stopped, &channel, &mut nics) {
                 tracing::error!(%error, "the link watchdog is unreachable: trunk links will stay up if sluiced dies");
             }
             nics.stop();
@@ -205,21 +201,21 @@ impl Guard {
     }
 }
 
-impl Drop for Guard {
+impl Drop for LinkWatchdog {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It does not panic; and if it has, there is nothing left to stop.
+            // The join fails only if the thread panicked, and then there is nothing left to stop.
             let _ = thread.join();
         }
-        // Without a thread nothing is guarded yet, and a closed wire does no harm.
-        drop(self.wire.take());
+        // If the thread never started, no link is watched yet, so closing the channel is harmless.
+        drop(self.channel.take());
         let _ = self.process.wait();
     }
 }
 
-/// Keeps all threads of a process on the CPUs of the calling thread.
-fn keep_beside(process: u32) -> std::io::Result<()> {
+/// Restricts all threads of a process to the CPUs of the calling thread.
+fn share_affinity(process: u32) -> std::io::Result<()> {
     let cpus = sched_getaffinity(Pid::from_raw(0))?;
     for thread in std::fs::read_dir(format!("/proc/{process}/task"))? {
         if let Ok(id) = thread?.file_name().to_string_lossy().parse() {
@@ -245,96 +241,103 @@ fn set_nic(shared: &Shared, nic: u32, link: Link) {
     }
 }
 
-fn beat(
-    (shared, leases): (&Shared, &Keeper),
+fn send_heartbeats(
+    (shared, leases): (&Shared, &LeaseKeeper),
     stop: &AtomicBool,
-    wire: &Wire,
+    channel: &Channel,
     nic_links: &mut NicLinks,
 ) -> std::io::Result<()> {
-    let _ = rte_rs::wake_promptly();
-    let mut looks: Vec<Look> = shared.workers.iter().map(|_| Look::default()).collect();
+    let _ = rte_rs::request_realtime();
+    let mut detectors: Vec<StallDetector> =
+        shared.workers.iter().map(|_| StallDetector::default()).collect();
     let (mut was_down, mut were_connected, mut beats) = (Links::new(), BTreeSet::new(), 0_u32);
     while !stop.load(Ordering::Relaxed) {
-        let Trunks { kernel: mut guarded, mut nics, connected } = Trunks::of(shared, leases);
+        let Trunks { kernel: mut watched, mut nics, connected } = Trunks::of(shared, leases);
         beats = beats.wrapping_add(1);
-        if connected != were_connected || beats.is_multiple_of(CONNECTIONS) && !connected.is_empty()
+        if connected != were_connected
+            || beats.is_multiple_of(RESCAN_BEATS) && !connected.is_empty()
         {
-            wire.hand_connections(&connected)?;
+            channel.send_connections(&connected)?;
             were_connected = connected;
         }
-        for (look, worker) in looks.iter_mut().zip(&shared.workers) {
-            let patience = if worker.is_alone {
+        for (detector, worker) in detectors.iter_mut().zip(&shared.workers) {
+            let timeout = if worker.is_dedicated {
                 Timing::WATCHDOG_STOPPED
             } else {
                 Timing::WATCHDOG_SHARED_CORE
             };
-            let silence = look.still_for(worker.turned_at());
-            guarded.down.extend(guarded.lost(silence, patience));
-            nics.down.extend(nics.lost(silence, patience));
+            let silence = detector.stalled_for(worker.last_iteration());
+            watched.down.extend(watched.links_to_drop(silence, timeout));
+            nics.down.extend(nics.links_to_drop(silence, timeout));
         }
         nic_links.hold_down(nics.down);
-        wire.say(&guarded.line())?;
-        if guarded.down != was_down {
+        channel.send_line(&watched.line())?;
+        if watched.down != was_down {
             if was_down.is_empty() {
                 tracing::warn!(
                     "a worker has stalled: taking down the links that other hosts can replace"
                 );
             }
-            was_down = guarded.down;
+            was_down = watched.down;
         }
         std::thread::sleep(BEAT);
     }
-    wire.say(FAREWELL)
+    channel.send_line(SHUTDOWN)
 }
 
-/// How a worker looked at the last beat.
+/// Detects a stalled worker by comparing its progress between heartbeats.
 #[derive(Default)]
-struct Look {
-    turned_at: u64,
-    /// Beats since it last turned. Their number counts and not the time: when the whole machine stands still,
-    /// nobody is to blame.
+struct StallDetector {
+    last_iteration: u64,
+    /// Heartbeats since the worker's last iteration. Counting heartbeats instead of time ignores pauses of the whole
+    /// machine.
     since: u32,
 }
 
-impl Look {
-    fn still_for(&mut self, turned_at: u64) -> Duration {
-        let has_turned = std::mem::replace(&mut self.turned_at, turned_at) != turned_at;
-        self.since = if has_turned { 0 } else { self.since.saturating_add(1) };
+impl StallDetector {
+    fn stalled_for(&mut self, last_iteration: u64) -> Duration {
+        let has_progressed =
+            std::mem::replace(&mut self.last_iteration, last_iteration) != last_iteration;
+        self.since = if has_progressed { 0 } else { self.since.saturating_add(1) };
         BEAT * self.since
     }
 }
 
-/// The life of the process beside the daemon: until that says farewell or is dead.
+/// Main loop of the watchdog process. Runs until the daemon shuts down cleanly or dies.
 pub fn watch() {
-    // Or `top` calls it "exe".
+    // Without a name, `top` shows the process as "exe".
     let _ = nix::sys::prctl::set_name(c"sluice-guard");
-    // A terminal and a service manager send these to the whole group. This process ends after the daemon.
+    // Terminals and service managers send these signals to the whole process group, but the watchdog must outlive the
+    // daemon.
     let ends: SigSet = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP].into_iter().collect();
     let _ = ends.thread_block();
-    // Without it, what happens when the daemon dies may come from disk. The daemon says so if that is not allowed.
+    // Lock the code in memory, so that reacting to the daemon's death needs no disk read. The daemon warns if locking
+    // is not permitted.
     let _ = rte_rs::lock_code();
-    let _ = rte_rs::wake_promptly();
+    let _ = rte_rs::request_realtime();
     let daemon = parent_id();
-    let (mut guarded, mut far_end) = (Guarded::default(), wire::FarEnd::default());
+    let (mut watched, mut far_end) = (WatchedLinks::default(), channel::FarEnd::default());
     let (mut silence, mut down) = (Duration::ZERO, Links::new());
     loop {
-        let wait = if silence.is_zero() { OVERDUE } else { LOOK };
-        let lost = match far_end.hear(wait) {
-            Heard::Line(line) if line == FAREWELL => return set(&down, KernelLink::set_up),
-            Heard::Line(line) => {
+        let wait = if silence.is_zero() { OVERDUE } else { POLL };
+        let lost = match far_end.receive_line(wait) {
+            Received::Line(line) if line == SHUTDOWN => return set(&down, KernelLink::set_up),
+            Received::Line(line) => {
                 silence = Duration::ZERO;
-                guarded = Guarded::parse(&line).unwrap_or(guarded);
-                guarded.down.clone()
+                watched = WatchedLinks::parse(&line).unwrap_or(watched);
+                watched.down.clone()
             }
-            Heard::Nothing => {
+            Received::Timeout => {
                 silence += wait;
-                match Doing::of(daemon) {
-                    Doing::Ending => break,
-                    Doing::Stopped => guarded.lost(silence, Timing::WATCHDOG_STOPPED),
-                    Doing::Other => guarded.lost(silence, Timing::WATCHDOG_SILENT),
+                match ProcessState::of(daemon) {
+                    ProcessState::Exiting => break,
+                    ProcessState::Stopped => {
+                        watched.links_to_drop(silence, Timing::WATCHDOG_STOPPED)
+                    }
+                    ProcessState::Other => watched.links_to_drop(silence, Timing::WATCHDOG_SILENT),
                 }
             }
-            Heard::Closed => break,
+            Received::Closed => break,
         };
         if lost != down {
             set(&lost.difference(&down).copied().collect(), KernelLink::set_down);
@@ -350,37 +353,37 @@ pub fn watch() {
         }
     }
     let has_connections = far_end.shut_connections();
-    // A start that fails has nothing to guard yet, and says itself why.
-    if has_connections || !guarded.all.is_empty() {
-        set(&guarded.all, KernelLink::set_down);
+    // After a failed start no link is watched yet, and the daemon reports its own error.
+    if has_connections || !watched.all.is_empty() {
+        set(&watched.all, KernelLink::set_down);
         tracing::error!(process = daemon, "sluiced is gone: the links of its trunks are down");
     }
 }
 
-/// What a process does, as far as it matters here.
+/// The state of the daemon process, as read from `/proc`.
 #[derive(Debug, PartialEq, Eq)]
-enum Doing {
-    /// It has begun to end. Until the kernel closes its wire it frees the memory first, of which a large MAC
-    /// table has much.
-    Ending,
-    /// By a signal, or a debugger.
+enum ProcessState {
+    /// The process is exiting. The kernel frees its memory before closing the channel, which is slow with a large MAC
+    /// table.
+    Exiting,
+    /// The process is stopped by a signal or a debugger.
     Stopped,
     Other,
 }
 
-impl Doing {
+impl ProcessState {
     fn of(process: u32) -> Self {
         let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-        Self::by(&stat)
+        Self::parse(&stat)
     }
 
-    /// By what proc(5) says.
-    fn by(stat: &str) -> Self {
-        /// `PF_EXITING`, and `PF_SIGNALED`, which it has while its core is dumped.
+    /// Parses the contents of `/proc/PID/stat`; see proc(5).
+    fn parse(stat: &str) -> Self {
+        /// `PF_EXITING`, and `PF_SIGNALED`, which is set during a core dump.
         const EXITING: u64 = 0x404;
-        /// It is pending until the process gets a CPU to end with.
+        /// SIGKILL, which stays pending until the process is scheduled.
         const KILLED: u64 = 1 << (Signal::SIGKILL as u64 - 1);
-        // Behind the name, which may have blanks: state, five numbers, flags, 21 numbers, pending signals.
+        // The fields after the name, which may contain spaces: state, five numbers, flags, 21 numbers, pending signals.
         let mut rest = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let state = rest.next();
         let mut has = |skipped, bits: u64| {
@@ -389,14 +392,14 @@ impl Doing {
                 .is_some_and(|all: u64| all & bits != 0)
         };
         match state {
-            _ if has(5, EXITING) || has(21, KILLED) => Self::Ending,
+            _ if has(5, EXITING) || has(21, KILLED) => Self::Exiting,
             Some("T" | "t") => Self::Stopped,
             _ => Self::Other,
         }
     }
 }
 
-/// A link that is gone needs nothing.
+/// Applies `change` to each link, skipping those that no longer exist.
 fn set(links: &Links, change: impl Fn(&KernelLink) -> Result<(), rte_rs::Errno>) {
     for link in links.iter().filter_map(|index| KernelLink::open(*index).ok()) {
         let _ = change(&link);
@@ -412,14 +415,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_guarded_survives_the_wire() {
-        let (shared, cables, down) = (Links::from([17]), Links::from([4, 5]), Links::from([17]));
+    fn watched_links_round_trip_through_a_line() {
+        let (shared, transit_links, down) =
+            (Links::from([17]), Links::from([4, 5]), Links::from([17]));
         let slack = Duration::from_millis(980);
-        let some = Guarded { all: Links::from([3, 4, 5, 17]), shared, cables, down, slack };
-        for guarded in [Guarded::default(), some] {
-            assert_eq!(Guarded::parse(&guarded.line()), Some(guarded));
+        let some = WatchedLinks {
+            all: Links::from([3, 4, 5, 17]),
+            shared,
+            transit: transit_links,
+            down,
+            slack,
+        };
+        for watched in [WatchedLinks::default(), some] {
+            assert_eq!(WatchedLinks::parse(&watched.line()), Some(watched));
         }
-        assert_eq!(Guarded::parse(FAREWELL), None);
+        assert_eq!(WatchedLinks::parse(SHUTDOWN), None);
     }
 
     proptest! {
@@ -429,26 +439,34 @@ mod tests {
         })]
 
         #[test]
-        fn any_line_is_refused_or_read_as_what_survives_the_wire(
+        fn any_parsed_watchdog_line_round_trips(
             line in prop_oneof![".{0,40}", "[0-9]{1,21}( [0-9,]{0,12}){3,5}"],
         ) {
-            if let Some(guarded) = Guarded::parse(&line) {
-                prop_assert_eq!(Guarded::parse(&guarded.line()), Some(guarded));
+            if let Some(watched) = WatchedLinks::parse(&line) {
+                prop_assert_eq!(WatchedLinks::parse(&watched.line()), Some(watched));
             }
         }
     }
 
     #[test]
-    fn a_cable_is_given_up_later_than_a_link_that_has_others_beside_it() {
-        let (shared, cables) = (Links::from([1]), Links::from([2]));
-        let guarded = Guarded { all: Links::from([1, 2, 3]), shared, cables, ..Guarded::default() };
+    fn stall_takes_transit_links_down_later_than_mlag_links() {
+        let (shared, transit_links) = (Links::from([1]), Links::from([2]));
+        let watched = WatchedLinks {
+            all: Links::from([1, 2, 3]),
+            shared,
+            transit: transit_links,
+            ..WatchedLinks::default()
+        };
         assert_eq!(
-            guarded.lost(Timing::WATCHDOG_STOPPED, Timing::WATCHDOG_STOPPED),
+            watched.links_to_drop(Timing::WATCHDOG_STOPPED, Timing::WATCHDOG_STOPPED),
             Links::from([1])
         );
-        assert_eq!(guarded.lost(Timing::WATCHDOG_STOPPED, Timing::WATCHDOG_SILENT), Links::new());
         assert_eq!(
-            guarded.lost(Timing::WATCHDOG_TRANSIT, Timing::WATCHDOG_STOPPED),
+            watched.links_to_drop(Timing::WATCHDOG_STOPPED, Timing::WATCHDOG_SILENT),
+            Links::new()
+        );
+        assert_eq!(
+            watched.links_to_drop(Timing::WATCHDOG_TRANSIT, Timing::WATCHDOG_STOPPED),
             Links::from([1, 2])
         );
     }
@@ -456,46 +474,46 @@ mod tests {
     #[test]
     fn slow_failover_timers_keep_links_up_through_a_longer_stall() {
         let slack = Duration::from_secs(1);
-        let guarded = Guarded { shared: Links::from([1]), slack, ..Guarded::default() };
-        assert_eq!(guarded.lost(slack, Timing::WATCHDOG_STOPPED), Links::new());
+        let watched = WatchedLinks { shared: Links::from([1]), slack, ..WatchedLinks::default() };
+        assert_eq!(watched.links_to_drop(slack, Timing::WATCHDOG_STOPPED), Links::new());
         assert_eq!(
-            guarded.lost(slack + Timing::WATCHDOG_STOPPED, Timing::WATCHDOG_STOPPED),
+            watched.links_to_drop(slack + Timing::WATCHDOG_STOPPED, Timing::WATCHDOG_STOPPED),
             Links::from([1])
         );
     }
 
     #[test]
-    fn a_process_that_was_started_earlier_is_kept_off_the_cpus_of_workers() {
+    fn watchdog_process_gets_the_callers_cpu_affinity() {
         let mut process = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         rte_rs::pin_to_cpu(nix::sched::sched_getcpu().unwrap().try_into().unwrap()).unwrap();
-        keep_beside(process.id()).unwrap();
+        share_affinity(process.id()).unwrap();
         let cpus = |id: u32| sched_getaffinity(Pid::from_raw(id.cast_signed())).unwrap();
         assert_eq!(cpus(process.id()), cpus(0));
         process.wait().unwrap();
     }
 
     #[test]
-    fn a_worker_stands_still_when_beats_pass_without_a_turn() {
-        let mut look = Look::default();
-        assert_eq!(look.still_for(7), Duration::ZERO);
-        assert_eq!(look.still_for(7), BEAT);
-        assert_eq!(look.still_for(7), 2 * BEAT);
-        assert_eq!(look.still_for(8), Duration::ZERO);
+    fn stall_time_counts_heartbeats_without_worker_progress() {
+        let mut detector = StallDetector::default();
+        assert_eq!(detector.stalled_for(7), Duration::ZERO);
+        assert_eq!(detector.stalled_for(7), BEAT);
+        assert_eq!(detector.stalled_for(7), 2 * BEAT);
+        assert_eq!(detector.stalled_for(8), Duration::ZERO);
     }
 
     #[test]
-    fn the_kernel_tells_a_stopped_process_from_one_that_ends_and_from_a_busy_one() {
+    fn proc_stat_distinguishes_stopped_exiting_and_running() {
         let stat = |state, flags| format!("12 (a) b) {state} 1 12 12 0 -1 {flags} 55 0 0");
-        assert_eq!(Doing::by(&stat("T", 0x40_0000)), Doing::Stopped);
-        assert_eq!(Doing::by(&stat("T", 0x40_0004)), Doing::Ending);
-        assert_eq!(Doing::by(&stat("S", 0x40_0000)), Doing::Other);
-        assert_eq!(Doing::by(&stat("D", 0x40_0400)), Doing::Ending);
+        assert_eq!(ProcessState::parse(&stat("T", 0x40_0000)), ProcessState::Stopped);
+        assert_eq!(ProcessState::parse(&stat("T", 0x40_0004)), ProcessState::Exiting);
+        assert_eq!(ProcessState::parse(&stat("S", 0x40_0000)), ProcessState::Other);
+        assert_eq!(ProcessState::parse(&stat("D", 0x40_0400)), ProcessState::Exiting);
         let pending = |signals| format!("12 (a) R 1 12 12 0 -1 0 {}{signals} 0", "0 ".repeat(21));
         assert_eq!(
-            [256, 1].map(|signals| Doing::by(&pending(signals))),
-            [Doing::Ending, Doing::Other]
+            [256, 1].map(|signals| ProcessState::parse(&pending(signals))),
+            [ProcessState::Exiting, ProcessState::Other]
         );
-        assert_eq!(Doing::by(""), Doing::Other);
-        assert_eq!(Doing::of(std::process::id()), Doing::Other);
+        assert_eq!(ProcessState::parse(""), ProcessState::Other);
+        assert_eq!(ProcessState::of(std::process::id()), ProcessState::Other);
     }
 }

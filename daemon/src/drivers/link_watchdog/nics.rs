@@ -1,7 +1,7 @@
-//! Takes down the links of NICs that the kernel does not know, while a worker stalls.
+//! Takes down the links of NICs that the kernel does not manage, while a worker stalls.
 //!
-//! Only the process that drives such a NIC can do that. It has a thread of its own because a driver
-//! may take a second, in which the beats must go on.
+//! Only the process that drives such a NIC can set its link. A separate thread does so, because a driver may take a
+//! second and heartbeats must continue.
 
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
@@ -10,7 +10,7 @@ use bridge_model::compile::Link;
 
 use super::Links;
 
-/// The NICs that are held down, by the numbers of their interfaces.
+/// The NICs that are held down, by interface ID.
 pub(super) struct NicLinks {
     down: Links,
     orders: Sender<(u32, Link)>,
@@ -23,7 +23,7 @@ impl NicLinks {
         let (orders, received) = channel();
         let thread = std::thread::Builder::new().name("sluice-nic-link".to_owned());
         let thread = thread.spawn(move || {
-            let _ = rte_rs::wake_promptly();
+            let _ = rte_rs::request_realtime();
             for (nic, link) in received {
                 set(nic, link);
             }
@@ -31,7 +31,7 @@ impl NicLinks {
         Ok(Self { down: Links::new(), orders, thread })
     }
 
-    /// These are to be down from now on, and all others up. Does not wait.
+    /// Holds the links in `down` down and restores all others. Does not block.
     pub(super) fn hold_down(&mut self, down: Links) {
         let lost = down.difference(&self.down).map(|nic| (*nic, Link::Down));
         let back = self.down.difference(&down).map(|nic| (*nic, Link::Up));
@@ -42,11 +42,11 @@ impl NicLinks {
         self.down = down;
     }
 
-    /// Gives every link back, and waits for that.
+    /// Restores every link, and waits until that is done.
     pub(super) fn stop(mut self) {
         self.hold_down(Links::new());
         drop(self.orders);
-        // It does not panic; and if it has, there is nothing left to stop.
+        // The join fails only if the thread panicked, and then there is nothing left to stop.
         let _ = self.thread.join();
     }
 }
@@ -57,13 +57,13 @@ mod tests {
 
     #[test]
     fn each_link_is_set_once_per_change_and_is_up_at_the_end() {
-        let (said, heard) = channel();
-        let mut nics = NicLinks::start(move |nic, link| said.send((nic, link)).unwrap()).unwrap();
+        let (sender, receiver) = channel();
+        let mut nics = NicLinks::start(move |nic, link| sender.send((nic, link)).unwrap()).unwrap();
         for down in [&[][..], &[1], &[1], &[1, 2], &[2]] {
             nics.hold_down(down.iter().copied().collect());
         }
         nics.stop();
         let expected = [(1, Link::Down), (2, Link::Down), (1, Link::Up), (2, Link::Up)];
-        assert_eq!(heard.iter().collect::<Vec<_>>(), expected);
+        assert_eq!(receiver.iter().collect::<Vec<_>>(), expected);
     }
 }

@@ -1,5 +1,6 @@
-//! The registry is made to agree with the whole MAC table: at the start, with another registry, and when changes were
-//! lost. Piece by piece, since a large table takes longer than what others announce may wait, and than an image may last.
+//! Reconciles the registry with the whole MAC table: at startup, after the registry is replaced, and after lost
+//! changes. It works in chunks, because scanning a large table would delay remote announcements and may outlast an
+//! image.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,123 +10,123 @@ use fwd::mac::EntryView;
 use parking_lot::MutexGuard;
 
 use super::Exchange;
+use super::driver::MacSync;
 use super::routes::Route;
-use super::turn::Bridge;
 
-/// Buckets of the table that are walked under one lock: seven stations each, at most.
+/// Buckets scanned per hold of the lock. Each has at most seven MACs.
 const BUCKETS: u64 = 512;
-/// Pieces of one turn.
-const PIECES: usize = 16;
-/// How often the table is walked, at most, if entries change their places meanwhile.
+/// Chunks processed per iteration.
+const CHUNKS: usize = 16;
+/// Maximum number of passes over the table, if entries move between buckets during a scan.
 const WALKS: u32 = 3;
 
-/// How far it is.
+/// Progress of a full comparison.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     has_begun: bool,
     /// The next bucket.
     at: u64,
-    /// Walks that are over.
+    /// Number of completed passes.
     walks: u32,
-    /// What the table looked like when this walk began.
+    /// The table's layout when this pass began.
     layout: (u64, u64),
-    /// Stations behind ports of this host.
+    /// MACs found behind this host's ports.
     here: BTreeSet<(DomainId, u64)>,
 }
 
-/// A piece of the table.
-struct Piece {
-    /// The stations behind ports of this host.
+/// The result of scanning one range of buckets.
+struct Chunk {
+    /// The MACs behind this host's ports.
     entries: Vec<EntryView>,
-    /// Where to go on.
+    /// The next bucket, or `None` at the end of the table.
     next: Option<u64>,
-    /// What the table looks like.
+    /// The table's layout during the scan.
     layout: (u64, u64),
 }
 
-/// How a piece ended.
+/// The outcome of processing one chunk.
 enum Step {
-    /// There is more.
-    On,
-    /// Routes and table are of two images: a moment later they are not.
+    /// More chunks remain.
+    Continue,
+    /// The routes and the table briefly belong to different images; retry shortly.
     Wait,
-    /// Another registry: from the beginning.
-    Again,
+    /// The registry was replaced; start over.
+    Restart,
     Done,
 }
 
-impl<E: Exchange> Bridge<E> {
-    /// Goes on for a while. What is left of the comparison, and whether anything was done.
+impl<E: Exchange> MacSync<E> {
+    /// Processes up to `CHUNKS` chunks. Returns the unfinished comparison, if any, and whether any work was done.
     pub(super) fn compare(
         &mut self,
         now: Duration,
         mut comparison: Comparison,
     ) -> (Option<Comparison>, bool) {
-        for piece in 0..PIECES {
-            match self.compare_piece(now, &mut comparison) {
-                Step::On => {}
-                Step::Wait => return (Some(comparison), piece > 0),
-                Step::Again => return (Some(Comparison::default()), true),
+        for chunk in 0..CHUNKS {
+            match self.compare_chunk(now, &mut comparison) {
+                Step::Continue => {}
+                Step::Wait => return (Some(comparison), chunk > 0),
+                Step::Restart => return (Some(Comparison::default()), true),
                 Step::Done => return (None, true),
             }
         }
         (Some(comparison), true)
     }
 
-    fn compare_piece(&mut self, now: Duration, comparison: &mut Comparison) -> Step {
-        let Some(piece) = self.piece(comparison) else { return Step::Wait };
-        let announced = self.on_registry(|registry, routes| {
-            for entry in &piece.entries {
-                let route = routes.outward((entry.fid, Some(entry.member)), registry);
-                if let Route::Here(space, place) = route {
-                    comparison.here.insert((space, entry.mac));
-                    registry.learned(now, space, entry.mac, place);
+    fn compare_chunk(&mut self, now: Duration, comparison: &mut Comparison) -> Step {
+        let Some(chunk) = self.next_chunk(comparison) else { return Step::Wait };
+        let announced = self.with_registry(|registry, routes| {
+            for entry in &chunk.entries {
+                let route = routes.outward((entry.fid, Some(entry.bridge_port)), registry);
+                if let Route::Here(domain, port) = route {
+                    comparison.here.insert((domain, entry.mac));
+                    registry.learned(now, domain, entry.mac, port);
                 }
             }
         });
         if announced.is_none() {
-            return Step::Again;
+            return Step::Restart;
         }
-        comparison.at = piece.next.unwrap_or_default();
-        if piece.next.is_some() {
-            return Step::On;
+        comparison.at = chunk.next.unwrap_or_default();
+        if chunk.next.is_some() {
+            return Step::Continue;
         }
         comparison.walks += 1;
-        // Entries that have changed their place may have been missed: once more, then.
-        if piece.layout != comparison.layout && comparison.walks < WALKS {
-            return Step::On;
+        // Entries that moved between buckets may have been missed, so scan again.
+        if chunk.layout != comparison.layout && comparison.walks < WALKS {
+            return Step::Continue;
         }
-        self.withdraw(now, &comparison.here).map_or(Step::Again, |()| Step::Done)
+        self.withdraw(now, &comparison.here).map_or(Step::Restart, |()| Step::Done)
     }
 
-    /// The next piece. Between two of them others have their turn at the table.
-    fn piece(&self, comparison: &mut Comparison) -> Option<Piece> {
+    /// Scans the next chunk, and then yields the table's lock to other threads.
+    fn next_chunk(&self, comparison: &mut Comparison) -> Option<Chunk> {
         let mut learning = self.shared.learning.lock();
-        if !self.agrees(&learning.learner) {
+        if !self.is_in_step(&learning.learner) {
             return None;
         }
         if !std::mem::replace(&mut comparison.has_begun, true) {
-            // The table has them. What changes from now on comes afterwards.
+            // The scan covers the queued changes, so discard them. Later changes are sent after the comparison.
             drop(learning.learner.drain_changes());
         }
-        let layout = learning.learner.layout();
+        let layout = learning.learner.layout_version();
         if comparison.at == 0 {
             comparison.layout = layout;
         }
         let (entries, next) = learning.learner.local_entries_in(comparison.at, BUCKETS);
         MutexGuard::unlock_fair(learning);
-        Some(Piece { entries, next, layout })
+        Some(Chunk { entries, next, layout })
     }
 
-    /// What was announced and is not here any more. `None`: the registry is another one.
+    /// Withdraws announced MACs that the scan did not find. Returns `None` if the registry was replaced.
     fn withdraw(&mut self, now: Duration, here: &BTreeSet<(DomainId, u64)>) -> Option<()> {
         let mut from = Some(0);
         while let Some(at) = from {
-            from = self.on_registry(|registry, _| {
-                let (stations, next) = registry.own_macs_from(at);
-                for station in stations {
-                    if !here.contains(&station) {
-                        registry.gone(now, station.0, station.1);
+            from = self.with_registry(|registry, _| {
+                let (macs, next) = registry.own_macs_from(at);
+                for key in macs {
+                    if !here.contains(&key) {
+                        registry.gone(now, key.0, key.1);
                     }
                 }
                 next

@@ -1,5 +1,5 @@
-//! The bridge between the MAC table and the cluster's registry of stations: what is learned behind ports
-//! of this host is announced, and what others announce goes into the table.
+//! Synchronises the MAC table with the cluster's MAC registry: announces MACs learned on this host's ports, and
+//! installs those that other hosts announce.
 //!
 //! ```text
 //!   Learner -- journal --> routes (numbers to names) --> Registry -- messages --> other hosts
@@ -7,16 +7,16 @@
 //!      +------- share <--- routes (names to numbers) <-- effects
 //! ```
 //!
-//! Only bridges with a VNI are shared: no other one is on more than one host. The two sides have
-//! locks of their own, and neither is held while the other one is taken. What the bridge may not know:
-//! who wins when two hosts announce a station, and how messages travel.
+//! Only bridges with a VNI are synchronised, since no other bridge spans hosts. The table and the registry have
+//! separate locks, which are never held together. Conflicts between hosts and message transport are the registry's
+//! concern.
 
 mod comparison;
+mod driver;
 mod ports;
 mod routes;
 #[cfg(test)]
 mod tests;
-mod turn;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,22 +28,22 @@ use cluster::host::Cluster;
 use cluster::macs::Registry;
 
 use crate::state::Shared;
-use turn::{Bridge, LOOK};
+use driver::{CHECK_INTERVAL, MacSync};
 
-/// Between two turns while there is work, so that changes travel in batches.
+/// Sleep between iterations while there is work, so that changes are sent in batches.
 const PERIOD: Duration = Duration::from_millis(1);
-/// Changes of the MAC table that can wait: 4 MiB, half a second of learning as fast as it can be.
+/// Capacity of the journal of MAC table changes: 4 MiB, or half a second at the maximum learning rate.
 const JOURNAL: usize = 1 << 18;
 
-/// The registry, and whose numbers are in it.
+/// Access to the MAC registry and the cluster's members.
 pub trait Exchange: Send + 'static {
-    /// Works on the stations; then what is due is sent.
+    /// Runs `work` on the registry, and then sends any messages that are due.
     fn with_macs<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T;
-    /// The time that the registry goes by.
+    /// Returns the time on the registry's clock.
     fn now(&self) -> Duration;
-    /// A number that is another one each time there are effects, or another registry.
+    /// Returns a counter that changes whenever there are new effects or the registry is replaced.
     fn effects_counter(&self) -> u64;
-    /// The members.
+    /// Returns the cluster's members.
     fn hosts(&self) -> Members;
 }
 
@@ -65,9 +65,9 @@ impl Exchange for Cluster {
     }
 }
 
-/// The thread, until it is dropped.
+/// Handle of the MAC sync thread. Dropping it stops the thread.
 #[derive(Debug)]
-pub struct SharingThread {
+pub struct MacSyncThread {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -75,37 +75,37 @@ pub struct SharingThread {
 /// Starts the thread.
 ///
 /// # Errors
-/// The system has no thread left.
-pub fn spawn(shared: Arc<Shared>, cluster: Cluster) -> std::io::Result<SharingThread> {
+/// The thread or its runtime cannot be created.
+pub fn spawn(shared: Arc<Shared>, cluster: Cluster) -> std::io::Result<MacSyncThread> {
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
     let thread = std::thread::Builder::new().name("sluice-share".to_owned());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let thread = thread.spawn(move || {
         let mut effects = cluster.mac_effects();
-        let mut bridge = Bridge::new(Arc::clone(&shared), cluster);
+        let mut sync = MacSync::new(Arc::clone(&shared), cluster);
         while !stopped.load(Ordering::Relaxed) {
-            let is_busy = bridge.turn() || bridge.is_waiting();
+            let is_busy = sync.run_once() || sync.is_waiting();
             std::thread::sleep(PERIOD);
             if !is_busy {
                 runtime.block_on(async {
                     tokio::select! {
                         () = shared.mac_sync_due.notified() => {}
                         Ok(()) = effects.changed() => {}
-                        () = tokio::time::sleep(LOOK) => {}
+                        () = tokio::time::sleep(CHECK_INTERVAL) => {}
                     }
                 });
             }
         }
     })?;
-    Ok(SharingThread { stop, thread: Some(thread) })
+    Ok(MacSyncThread { stop, thread: Some(thread) })
 }
 
-impl Drop for SharingThread {
+impl Drop for MacSyncThread {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It does not panic; and if it has, there is nothing left to stop.
+            // The join fails only if the thread panicked, and then there is nothing left to stop.
             let _ = thread.join();
         }
     }

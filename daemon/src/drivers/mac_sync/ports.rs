@@ -1,9 +1,9 @@
-//! The ports of this host that are in a learning domain, and so may have stations.
+//! Tracks which of this host's ports are in a learning domain, and so may have MACs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bridge_model::compile::MemberRoute;
+use bridge_model::compile::BridgePortRoute;
 use bridge_model::types::Name;
 
 use crate::state::SiteView;
@@ -11,15 +11,15 @@ use crate::state::SiteView;
 #[derive(Debug)]
 pub(super) struct UsedPorts {
     site: Arc<SiteView>,
-    /// How many members lead to each port, by its number.
+    /// Number of bridge ports on each port, by port index.
     uses: BTreeMap<usize, usize>,
 }
 
 fn ports_of(site: &SiteView, fid: usize) -> impl Iterator<Item = usize> {
-    let members = site.tables.fids.get(fid).into_iter().flat_map(|table| &table.members);
-    members.filter_map(|member| match member.route {
-        MemberRoute::Port { port, .. } => Some(port.index()),
-        MemberRoute::Retired | MemberRoute::Tunnel { .. } => None,
+    let bridge_ports = site.tables.fids.get(fid).into_iter().flat_map(|table| &table.bridge_ports);
+    bridge_ports.filter_map(|bridge_port| match bridge_port.route {
+        BridgePortRoute::Port { port, .. } => Some(port.index()),
+        BridgePortRoute::Retired | BridgePortRoute::Tunnel { .. } => None,
     })
 }
 
@@ -32,10 +32,10 @@ impl UsedPorts {
         Self { site, uses }
     }
 
-    /// Follows another image, and returns the ports that are no longer used.
+    /// Switches to a new image, and returns the ports that are no longer used.
     pub(super) fn follow(&mut self, new: &Arc<SiteView>) -> Vec<Name> {
         let old = std::mem::replace(&mut self.site, Arc::clone(new));
-        // A number may stand for another port now.
+        // A port index may have been reused for another port.
         let edited = new.tables.ports.changed(&old.tables.ports);
         let mut doubtful: BTreeSet<usize> = edited.filter(|port| self.is_used(*port)).collect();
         for fid in new.tables.fids.changed(&old.tables.fids) {

@@ -1,59 +1,59 @@
-//! Numbers of the MAC table and numbers of the registry, for one image. Both ways are looked up by name
-//! once; a new image costs a look at the bridges that have changed.
+//! Maps between MAC table IDs and registry IDs for one image. Each mapping is resolved by name once and cached; a new
+//! image rechecks only the bridges that changed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use bridge_model::compile::{Domain, MemberRoute, Place};
+use bridge_model::compile::{BridgePortKey, BridgePortRoute, Domain};
 use bridge_model::replicated::{Members, NodeId};
 use bridge_model::topology::LinkKey;
-use bridge_model::types::{Fid, MemberId, Name};
+use bridge_model::types::{BridgePortId, Fid, Name};
 use cluster::macs::{DomainId, MacDomain, PortId, Registry};
 
 use crate::state::SiteView;
 
-/// No member has this number.
-const NOWHERE: MemberId = MemberId(0);
+/// An ID that no bridge port has.
+const NOWHERE: BridgePortId = BridgePortId(0);
 
-/// What is behind the numbers of one learning domain.
+/// The registry IDs of one learning domain.
 #[derive(Debug)]
 struct Outward {
-    space: DomainId,
-    /// By [`MemberId`]: ports of this host.
-    places: Vec<Option<PortId>>,
+    domain_id: DomainId,
+    /// The registry's port ID for each local bridge port, indexed by [`BridgePortId`].
+    ports: Vec<Option<PortId>>,
 }
 
-/// Where a space is in this host's MAC table.
+/// The MAC table IDs of one registry domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Inward {
     pub(super) fid: Option<Fid>,
-    /// The member that each host is, of those that have announced something here.
-    members: BTreeMap<NodeId, Option<MemberId>>,
-    /// The segment that each trunk of a host leads to, if it leads to one only: what is behind it is there,
-    /// whichever host says so.
-    segments: BTreeMap<Name, MemberId>,
+    /// The bridge port of each host that has announced a MAC in this domain.
+    host_ports: BTreeMap<NodeId, Option<BridgePortId>>,
+    /// The segment behind each trunk that leads to exactly one. MACs behind such a trunk belong to that segment,
+    /// whichever host announces them.
+    segments: BTreeMap<Name, BridgePortId>,
 }
 
 impl Inward {
-    /// The member for a station that a host announces behind a port of its own.
-    pub(super) fn member(&self, owner: NodeId, port: Option<&Name>) -> Option<MemberId> {
+    /// Returns the bridge port for a MAC that `owner` announces behind its `port`.
+    pub(super) fn bridge_port(&self, owner: NodeId, port: Option<&Name>) -> Option<BridgePortId> {
         let segment = port.and_then(|port| self.segments.get(port));
-        segment.or_else(|| self.members.get(&owner)?.as_ref()).copied()
+        segment.or_else(|| self.host_ports.get(&owner)?.as_ref()).copied()
     }
 }
 
-/// What became of a number of the MAC table.
+/// The registry's view of a bridge port in the MAC table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
     /// A port of this host, in a bridge that is shared.
     Here(DomainId, PortId),
-    /// The bridge is shared, the number is not that of a port of this host.
+    /// The bridge is shared, but the bridge port is not local.
     Elsewhere(DomainId),
-    /// The bridge is on this host only, or not at all any more.
+    /// The bridge exists only on this host, or no longer exists.
     Private,
 }
 
-/// The routes of one image.
+/// The ID mappings of one image.
 #[derive(Debug)]
 pub(super) struct Routes {
     site: Arc<SiteView>,
@@ -61,10 +61,10 @@ pub(super) struct Routes {
     outward: HashMap<Fid, Option<Outward>>,
     inward: BTreeMap<DomainId, Inward>,
     /// The keys of `inward`, by bridge.
-    spaces: BTreeMap<Name, Vec<DomainId>>,
+    domain_ids: BTreeMap<Name, Vec<DomainId>>,
 }
 
-/// The bridges whose stations may belong elsewhere in `new`, given the same trunks.
+/// Returns the bridges whose MACs may map differently in `new`, assuming unchanged trunks.
 fn changed_bridges<'a>(old: &'a SiteView, new: &'a SiteView) -> BTreeSet<&'a Name> {
     let fids = new.tables.fids.changed(&old.tables.fids);
     let tables = fids.flat_map(|fid| [old, new].map(|site| site.tables.fids.get(fid)));
@@ -82,7 +82,7 @@ impl Routes {
             hosts,
             outward: HashMap::new(),
             inward: BTreeMap::new(),
-            spaces: BTreeMap::new(),
+            domain_ids: BTreeMap::new(),
         }
     }
 
@@ -90,57 +90,58 @@ impl Routes {
         &self.site
     }
 
-    /// Follows another image, or other members. The spaces whose entries are elsewhere now, or can only
-    /// now be anywhere.
+    /// Switches to a new image or member list. Returns the registry domains whose mapping changed, so that their
+    /// entries are replayed.
     pub(super) fn follow(
         &mut self,
         (site, hosts): (Arc<SiteView>, Members),
         registry: &Registry,
     ) -> BTreeSet<DomainId> {
-        let mut spaces: BTreeSet<DomainId> =
-            if hosts == self.hosts && site.topology.trunks == self.site.topology.trunks {
-                let bridges = changed_bridges(&self.site, &site).into_iter();
-                bridges.filter_map(|bridge| self.spaces.get(bridge)).flatten().copied().collect()
-            } else {
-                self.inward.keys().copied().collect()
-            };
+        let mut domain_ids: BTreeSet<DomainId> = if hosts == self.hosts
+            && site.topology.trunks == self.site.topology.trunks
+        {
+            let bridges = changed_bridges(&self.site, &site).into_iter();
+            bridges.filter_map(|bridge| self.domain_ids.get(bridge)).flatten().copied().collect()
+        } else {
+            self.inward.keys().copied().collect()
+        };
         (self.site, self.hosts) = (site, hosts);
         self.outward.clear();
-        spaces.retain(|space| {
-            let Some(before) = self.inward.remove(space) else { return false };
-            let mut now = self.look_up(*space, registry);
-            let member =
-                |host: &NodeId| (*host, member_of_host(&self.site, &self.hosts, now.fid, *host));
-            now.members = before.members.keys().map(member).collect();
-            *self.inward.entry(*space).or_insert(now) != before
+        domain_ids.retain(|domain_id| {
+            let Some(before) = self.inward.remove(domain_id) else { return false };
+            let mut now = self.look_up(*domain_id, registry);
+            let bridge_port =
+                |host: &NodeId| (*host, host_port(&self.site, &self.hosts, now.fid, *host));
+            now.host_ports = before.host_ports.keys().map(bridge_port).collect();
+            *self.inward.entry(*domain_id).or_insert(now) != before
         });
-        spaces
+        domain_ids
     }
 
     pub(super) fn is_of(&self, site: &Arc<SiteView>, hosts: &Members) -> bool {
         Arc::ptr_eq(&self.site, site) && self.hosts == *hosts
     }
 
-    /// What a number of the MAC table stands for; without a member, its bridge.
+    /// Maps a learning domain, and optionally one of its bridge ports, to registry IDs.
     pub(super) fn outward(
         &mut self,
-        (fid, member): (Fid, Option<MemberId>),
+        (fid, bridge_port): (Fid, Option<BridgePortId>),
         registry: &mut Registry,
     ) -> Route {
         if !self.outward.contains_key(&fid) {
-            let known = self.name_fid(fid, registry);
+            let known = self.resolve_fid(fid, registry);
             self.outward.insert(fid, known);
         }
         let Some(Some(known)) = self.outward.get(&fid) else { return Route::Private };
-        let Some(member) = member else { return Route::Elsewhere(known.space) };
-        match known.places.get(usize::from(member.0)) {
-            Some(Some(place)) => Route::Here(known.space, *place),
-            Some(None) | None => Route::Elsewhere(known.space),
+        let Some(bridge_port) = bridge_port else { return Route::Elsewhere(known.domain_id) };
+        match known.ports.get(usize::from(bridge_port.0)) {
+            Some(Some(target)) => Route::Here(known.domain_id, *target),
+            Some(None) | None => Route::Elsewhere(known.domain_id),
         }
     }
 
-    /// Who a learning domain is; `None`: nobody whom other hosts know.
-    fn name_fid(&self, fid: Fid, registry: &mut Registry) -> Option<Outward> {
+    /// Resolves a learning domain to registry IDs. Returns `None` if it is not shared with other hosts.
+    fn resolve_fid(&self, fid: Fid, registry: &mut Registry) -> Option<Outward> {
         let site = &self.site;
         let (domain, payload_vid) = site.numbering.domain_of(fid)?;
         let (bridge, payload_vid) = match domain {
@@ -150,72 +151,75 @@ impl Routes {
         };
         site.topology.bridges.get(bridge)?.vni?;
         let table = site.tables.fids.get(fid.index())?;
-        let places = table.members.iter().map(|member| match &member.route {
-            MemberRoute::Port { port, .. } => {
+        let ports = table.bridge_ports.iter().map(|bridge_port| match &bridge_port.route {
+            BridgePortRoute::Port { port, .. } => {
                 let port = site.tables.ports.get(usize::from(port.0))?;
                 Some(registry.port(&port.name))
             }
-            MemberRoute::Retired | MemberRoute::Tunnel { .. } => None,
+            BridgePortRoute::Retired | BridgePortRoute::Tunnel { .. } => None,
         });
-        let places = places.collect();
-        let space = registry.domain(&MacDomain { bridge: bridge.clone(), payload_vid });
-        Some(Outward { space, places })
+        let ports = ports.collect();
+        let domain_id = registry.domain(&MacDomain { bridge: bridge.clone(), payload_vid });
+        Some(Outward { domain_id, ports })
     }
 
-    /// Where the stations that `owner` announces in a space are in the MAC table.
+    /// Returns the MAC table IDs for the MACs that `owner` announces in a registry domain.
     pub(super) fn inward(
         &mut self,
-        space: DomainId,
+        domain_id: DomainId,
         owner: NodeId,
         registry: &Registry,
     ) -> Option<&Inward> {
-        if !self.inward.contains_key(&space) {
-            self.spaces.entry(registry.domain_of(space)?.bridge.clone()).or_default().push(space);
-            self.inward.insert(space, self.look_up(space, registry));
+        if !self.inward.contains_key(&domain_id) {
+            self.domain_ids
+                .entry(registry.domain_of(domain_id)?.bridge.clone())
+                .or_default()
+                .push(domain_id);
+            self.inward.insert(domain_id, self.look_up(domain_id, registry));
         }
-        let inward = self.inward.get_mut(&space)?;
-        let member = || member_of_host(&self.site, &self.hosts, inward.fid, owner);
-        inward.members.entry(owner).or_insert_with(member);
+        let inward = self.inward.get_mut(&domain_id)?;
+        let bridge_port = || host_port(&self.site, &self.hosts, inward.fid, owner);
+        inward.host_ports.entry(owner).or_insert_with(bridge_port);
         Some(inward)
     }
 
-    /// Whether a member of a space that was looked up is a segment.
-    pub(super) fn is_segment(&self, space: DomainId, member: MemberId) -> bool {
+    /// Whether `bridge_port` is a segment. The domain must already be cached.
+    pub(super) fn is_segment(&self, domain_id: DomainId, bridge_port: BridgePortId) -> bool {
         self.inward
-            .get(&space)
-            .is_some_and(|inward| inward.segments.values().any(|one| *one == member))
+            .get(&domain_id)
+            .is_some_and(|inward| inward.segments.values().any(|one| *one == bridge_port))
     }
 
-    /// The domain of a space that was looked up, if frames for one of its members go to this host.
+    /// Returns the fid of a cached domain, if frames for `bridge_port` are sent to `host`.
     pub(super) fn leading_to(
         &self,
-        space: DomainId,
-        member: MemberId,
+        domain_id: DomainId,
+        bridge_port: BridgePortId,
         host: NodeId,
     ) -> Option<Fid> {
-        let inward = self.inward.get(&space)?;
-        let members = &self.site.tables.fids.get(inward.fid?.index())?.members;
-        let route = |member: MemberId| Some(members.get(member.index())?.route);
-        inward
-            .fid
-            .filter(|_| inward.member(host, None).is_some_and(|host| route(host) == route(member)))
+        let inward = self.inward.get(&domain_id)?;
+        let bridge_ports = &self.site.tables.fids.get(inward.fid?.index())?.bridge_ports;
+        let route = |bridge_port: BridgePortId| Some(bridge_ports.get(bridge_port.index())?.route);
+        inward.fid.filter(|_| {
+            inward.bridge_port(host, None).is_some_and(|host| route(host) == route(bridge_port))
+        })
     }
 
-    fn look_up(&self, space: DomainId, registry: &Registry) -> Inward {
+    fn look_up(&self, domain_id: DomainId, registry: &Registry) -> Inward {
         let site = &self.site;
-        let fid = registry.domain_of(space).and_then(|space| {
-            let is_shared = site.topology.bridges.get(&space.bridge)?.vni.is_some();
-            let fid = site.numbering.fid_of_bridge(&space.bridge, space.payload_vid)?;
+        let fid = registry.domain_of(domain_id).and_then(|domain_id| {
+            let is_shared = site.topology.bridges.get(&domain_id.bridge)?.vni.is_some();
+            let fid = site.numbering.fid_of_bridge(&domain_id.bridge, domain_id.payload_vid)?;
             let (domain, _) = site.numbering.domain_of(fid)?;
             let is_plain = matches!(domain, Domain::Bridge(_));
-            (is_shared && !(is_plain && space.payload_vid.is_some())).then_some(fid)
+            (is_shared && !(is_plain && domain_id.payload_vid.is_some())).then_some(fid)
         });
         let domain = fid.and_then(|fid| site.numbering.domain_of(fid)).map(|(domain, _)| domain);
         let segments = domain.map_or_else(BTreeMap::new, |domain| self.segments_by_trunk(domain));
-        Inward { fid, members: BTreeMap::new(), segments }
+        Inward { fid, host_ports: BTreeMap::new(), segments }
     }
 
-    fn segments_by_trunk(&self, domain: &Domain) -> BTreeMap<Name, MemberId> {
+    fn segments_by_trunk(&self, domain: &Domain) -> BTreeMap<Name, BridgePortId> {
         let site = &self.site;
         let index = site.topology.index();
         let links = || index.links_of_bridge(domain.owner());
@@ -227,31 +231,32 @@ impl Routes {
             };
             let mut keys = links().filter(leads_to);
             if let (Some(key), None) = (keys.next(), keys.next())
-                && let Some(member) = self.member_of_segment(domain, key)
+                && let Some(bridge_port) = self.segment_port(domain, key)
             {
-                by_trunk.insert(trunk.name.clone(), member);
+                by_trunk.insert(trunk.name.clone(), bridge_port);
             }
         }
         by_trunk
     }
 
-    /// What a segment is here. Where trunks of this host lead there, each a place of its own, what another
-    /// host had found behind its trunks is nowhere until it is heard.
-    fn member_of_segment(&self, domain: &Domain, key: &LinkKey) -> Option<MemberId> {
+    /// Returns the bridge port of a segment. If this host's own trunks lead there, each as a separate bridge port,
+    /// returns `NOWHERE`: MACs that another host found behind its trunks are unknown until learned locally.
+    fn segment_port(&self, domain: &Domain, key: &LinkKey) -> Option<BridgePortId> {
         let SiteView { numbering, topology, .. } = &*self.site;
-        let is_here = |place| numbering.member_of(domain, &place).is_some();
-        let segment = numbering.member_of(domain, &Place::segment(key));
-        segment.or_else(|| Place::trunks_of(topology, key).any(is_here).then_some(NOWHERE))
+        let is_here = |target| numbering.bridge_port_id(domain, &target).is_some();
+        let segment = numbering.bridge_port_id(domain, &BridgePortKey::segment(key));
+        segment.or_else(|| BridgePortKey::trunks_of(topology, key).any(is_here).then_some(NOWHERE))
     }
 }
 
-/// Not whatever is reached by a tunnel to the host: so are segments that it forwards.
-fn member_of_host(
+/// Returns the bridge port of the host itself, as opposed to the segments that are reached through its tunnel.
+fn host_port(
     site: &SiteView,
     hosts: &Members,
     fid: Option<Fid>,
     host: NodeId,
-) -> Option<MemberId> {
+) -> Option<BridgePortId> {
     let (domain, _) = site.numbering.domain_of(fid?)?;
-    site.numbering.member_of(domain, &Place::Peer(Name::of_peer(&hosts.get(host)?.name)))
+    site.numbering
+        .bridge_port_id(domain, &BridgePortKey::Peer(Name::of_peer(&hosts.get(host)?.name)))
 }

@@ -1,11 +1,11 @@
-//! Two hosts, of which one is real: its table, its site and its bridge. The other one is a registry.
+//! Tests of MAC sync between two hosts. One has a real MAC table, site and sync driver; the other is only a registry.
 
 use std::sync::atomic::AtomicU64;
 
-use bridge_model::compile::{Domain, Place, compile};
+use bridge_model::compile::{BridgePortKey, Domain, compile};
 use bridge_model::replicated::{Member, MemberRole, NodeId, WallTime};
 use bridge_model::site;
-use bridge_model::types::{Epoch, Fid, IndividualMac, MacAddr, MemberId, Name, VlanId};
+use bridge_model::types::{BridgePortId, Epoch, Fid, IndividualMac, MacAddr, Name, VlanId};
 use cluster::macs::{DomainId, Limits, MacDomain, PortId};
 use fwd::Image;
 use fwd::mac::LearnEvent;
@@ -37,7 +37,7 @@ const NOW: Duration = Duration::from_secs(50);
 #[derive(Clone)]
 struct Own {
     registry: Arc<Mutex<Registry>>,
-    /// Messages that came in.
+    /// Number of messages received.
     received: Arc<AtomicU64>,
 }
 
@@ -71,7 +71,7 @@ impl Exchange for Own {
 struct World {
     shared: Arc<Shared>,
     own: Own,
-    bridge: Bridge<Own>,
+    sync: MacSync<Own>,
     events: Producer<LearnEvent>,
     other: Registry,
 }
@@ -95,20 +95,20 @@ impl World {
         let (events, ring) = RingBuffer::new(64);
         shared.learning.lock().learner.add_ring(ring);
         let own = Own { registry: Arc::new(Mutex::new(registry(HERE))), received: Arc::default() };
-        let bridge = Bridge::new(Arc::clone(&shared), own.clone());
-        Self { shared, own, bridge, events, other: registry(THERE) }
+        let sync = MacSync::new(Arc::clone(&shared), own.clone());
+        Self { shared, own, sync, events, other: registry(THERE) }
     }
 
-    /// Everything that is due is done, here and between the two registries.
+    /// Runs the sync and exchanges messages until no work is left.
     fn settle(&mut self) {
         for _ in 0..4 {
-            while self.bridge.turn() {}
-            self.carry();
+            while self.sync.run_once() {}
+            self.exchange();
         }
     }
 
-    /// The two registries tell each other what is due.
-    fn carry(&mut self) {
+    /// Exchanges all due messages between the two registries.
+    fn exchange(&mut self) {
         let mut own = self.own.registry.lock();
         while let Some(macs) = own.next(NOW, THERE) {
             let receipt = self.other.receive(NOW, HERE, &macs);
@@ -121,42 +121,43 @@ impl World {
         }
     }
 
-    fn place(&self, bridge: &str, place: &Place) -> (Fid, MemberId) {
+    fn bridge_port(&self, bridge: &str, key: &BridgePortKey) -> (Fid, BridgePortId) {
         let domain = Domain::Bridge(bridge.parse().unwrap());
         let site = self.shared.site();
-        let member = site.numbering.member_of(&domain, place).unwrap();
-        (site.numbering.fid_of(&domain).unwrap(), member)
+        let bridge_port = site.numbering.bridge_port_id(&domain, key).unwrap();
+        (site.numbering.fid_of(&domain).unwrap(), bridge_port)
     }
 
     fn learn(&mut self, bridge: &str, port: &str, mac: u64) {
-        let (fid, member) = self.place(bridge, &Place::Access(port.parse().unwrap()));
-        self.events.push(LearnEvent { mac, fid, member, moved_from: None }).unwrap();
-        self.shared.learning.lock().learner.turn(NOW);
+        let (fid, bridge_port) =
+            self.bridge_port(bridge, &BridgePortKey::Access(port.parse().unwrap()));
+        self.events.push(LearnEvent { mac, fid, bridge_port, moved_from: None }).unwrap();
+        self.shared.learning.lock().learner.poll(NOW);
     }
 
-    /// The other host learns a station.
+    /// Makes the other host learn a MAC.
     fn learn_there(&mut self, mac: u64) {
         let port = self.other.port(&"q1".parse().unwrap());
-        let space = blue(&mut self.other);
-        self.other.learned(NOW, space, mac, port);
+        let domain = blue(&mut self.other);
+        self.other.learned(NOW, domain, mac, port);
     }
 
     fn forget_there(&mut self, mac: u64) {
-        let space = blue(&mut self.other);
-        self.other.gone(NOW, space, mac);
+        let domain = blue(&mut self.other);
+        self.other.gone(NOW, domain, mac);
     }
 
-    /// Behind which port the MAC table has a station of `blue`.
+    /// Returns the port on which the MAC table has `mac` in bridge `blue`.
     fn at(&self, mac: u64) -> Option<String> {
         let site = self.shared.site();
         let fid = site.numbering.fid_of_bridge(&"blue".parse().unwrap(), None)?;
         let mac = IndividualMac::try_from(MacAddr::from_u64(mac)).unwrap();
         let entry = self.shared.learning.lock().learner.get(fid, mac)?;
-        Some(site.numbering.locate(fid, entry.member)?.port.to_string())
+        Some(site.numbering.locate(fid, entry.bridge_port)?.port.to_string())
     }
 
-    /// What the other host knows of this one.
-    fn told(&self) -> u64 {
+    /// Returns the number of MACs that this host has announced to the other.
+    fn announced(&self) -> u64 {
         self.other.announced(HERE)
     }
 
@@ -174,8 +175,8 @@ impl World {
             learner.install(&image, &compiled.static_macs, NOW);
             learner.retire(numbering.retired(), numbering.retired_fids());
         }
-        // Between an image and the view of it nothing must go wrong.
-        self.bridge.turn();
+        // Run an iteration between installing the image and publishing its site, which must be harmless.
+        self.sync.run_once();
         self.shared.set_site(Arc::new(SiteView {
             topology: Arc::new(topology),
             epoch,
@@ -192,18 +193,18 @@ fn peer() -> String {
 }
 
 #[test]
-fn what_is_learned_behind_a_port_of_this_host_is_announced_if_its_bridge_is_on_other_hosts_too() {
+fn local_mac_is_announced_only_if_its_bridge_spans_hosts() {
     let mut world = World::new(SITE);
     world.learn("blue", "p1", 0x0200_0000_0001);
     world.learn("own", "p2", 0x0200_0000_0002);
     world.settle();
-    assert_eq!(world.told(), 1);
+    assert_eq!(world.announced(), 1);
     assert_eq!(world.at(0x0200_0000_0001).as_deref(), Some("p1"));
-    let (fid, _) = world.place("blue", &Place::Access("p1".parse().unwrap()));
+    let (fid, _) = world.bridge_port("blue", &BridgePortKey::Access("p1".parse().unwrap()));
     let mac = IndividualMac::try_from(MacAddr::from_u64(0x0200_0000_0001)).unwrap();
     assert!(world.shared.learning.lock().learner.forget(fid, mac));
     world.settle();
-    assert_eq!(world.told(), 0);
+    assert_eq!(world.announced(), 0);
 }
 
 const SERVER: u64 = 0x0200_0000_0002;
@@ -219,79 +220,79 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
     )
 }
 
-/// A world in which the other host announces [`SERVER`] behind its trunk.
+/// Returns a setup in which the other host announces [`SERVER`] behind its trunk.
 fn with_server() -> (World, PortId) {
     let mut world = World::new(&with_segment("gw-b"));
-    let (space, trunk) = (blue(&mut world.other), world.other.port(&"t".parse().unwrap()));
-    world.other.learned(NOW, space, SERVER, trunk);
+    let (domain, trunk) = (blue(&mut world.other), world.other.port(&"t".parse().unwrap()));
+    world.other.learned(NOW, domain, SERVER, trunk);
     world.settle();
     assert!(world.at(SERVER).is_some());
     (world, trunk)
 }
 
 #[test]
-fn stations_of_a_segment_outlast_their_host_while_rights_move_and_no_others_do() {
+fn only_withdrawn_trunk_macs_are_kept_and_only_during_a_takeover() {
     const GUEST: u64 = 0x0200_0000_0001;
-    for rights_move in [false, true] {
+    for is_takeover in [false, true] {
         let (mut world, trunk) = with_server();
         world.learn_there(GUEST);
         world.settle();
-        if rights_move {
-            world.shared.learning.lock().learner.live().aftermath().begin(1);
+        if is_takeover {
+            world.shared.learning.lock().learner.live().takeover_monitor().begin(1);
         }
         world.other.port_gone(trunk);
         world.forget_there(GUEST);
         world.settle();
-        assert_eq!((world.at(SERVER).is_some(), world.at(GUEST)), (rights_move, None));
-        assert_eq!(world.shared.learning.lock().learner.announced(), 0, "it ages");
+        assert_eq!((world.at(SERVER).is_some(), world.at(GUEST)), (is_takeover, None));
+        assert_eq!(world.shared.learning.lock().learner.announced_count(), 0, "it ages");
     }
 }
 
 #[test]
-fn a_station_that_was_kept_goes_if_its_segment_stays_with_the_host_that_withdrew_it() {
+fn mac_kept_during_takeover_is_removed_if_the_df_did_not_change() {
     for (forwarder, is_back, stays) in
         [("gw-b", false, false), ("gw-b", true, true), ("gw-c", false, true)]
     {
         let (mut world, trunk) = with_server();
-        world.shared.learning.lock().learner.live().aftermath().begin(1);
+        world.shared.learning.lock().learner.live().takeover_monitor().begin(1);
         world.forget_there(SERVER);
         world.settle();
         world.reconfigure(&with_segment(forwarder));
         if is_back {
-            let space = blue(&mut world.other);
-            world.other.learned(NOW, space, SERVER, trunk);
+            let domain = blue(&mut world.other);
+            world.other.learned(NOW, domain, SERVER, trunk);
         }
         world.settle();
         assert!(world.at(SERVER).is_some());
-        world.shared.learning.lock().learner.live().aftermath().end();
+        world.shared.learning.lock().learner.live().takeover_monitor().end();
         world.settle();
         assert_eq!(world.at(SERVER).is_some(), stays, "{forwarder}, announced again: {is_back}");
     }
 }
 
 #[test]
-fn what_another_host_announces_is_in_the_table_until_it_is_withdrawn() {
+fn remote_mac_stays_in_the_table_until_withdrawn() {
     let mut world = World::new(SITE);
     world.learn_there(0x0200_0000_0007);
     world.settle();
     assert_eq!(world.at(0x0200_0000_0007), Some(peer()));
-    assert_eq!(world.told(), 0, "it is not ours");
+    assert_eq!(world.announced(), 0, "it is not ours");
     world.forget_there(0x0200_0000_0007);
     world.settle();
     assert_eq!(world.at(0x0200_0000_0007), None);
 }
 
 #[test]
-fn what_another_host_announces_does_not_wait_until_the_table_was_walked() {
+fn remote_mac_is_installed_during_a_full_table_scan() {
     let mut world = World::new(SITE);
     world.learn_there(0x0200_0000_0007);
-    world.carry();
-    assert!(world.bridge.turn() && world.bridge.turn(), "the walk has begun and is not over");
+    world.exchange();
+    assert!(world.sync.run_once() && world.sync.run_once(), "the walk has begun and is not over");
     assert_eq!(world.at(0x0200_0000_0007), Some(peer()));
 }
 
 #[test]
-fn a_station_of_another_host_is_there_or_in_the_segment_of_its_trunk() {
+fn remote_mac_is_installed_on_its_host_or_its_trunks_segment() {
     let gateway = "\
 gatewayBridges: [{name: gw}]
 trunks: [{name: t1, gatewayBridge: gw, host: gw-b, interface: eth1}]
@@ -300,35 +301,35 @@ vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]
     let mut world = World::new(&format!("{SITE}{gateway}"));
     world.learn_there(0x0200_0000_0007);
     let trunk = world.other.port(&"t1".parse().unwrap());
-    let space = blue(&mut world.other);
-    world.other.learned(NOW, space, 0x0200_0000_0009, trunk);
+    let domain = blue(&mut world.other);
+    world.other.learned(NOW, domain, 0x0200_0000_0009, trunk);
     world.settle();
 
     let fid = world.shared.site().numbering.fid_of_bridge(&"blue".parse().unwrap(), None).unwrap();
     let vid = |mac| {
         let mac = IndividualMac::try_from(MacAddr::from_u64(mac)).unwrap();
-        let member = world.shared.learning.lock().learner.get(fid, mac).unwrap().member;
-        world.shared.site().numbering.locate(fid, member).unwrap().vid.map(VlanId::get)
+        let bridge_port = world.shared.learning.lock().learner.get(fid, mac).unwrap().bridge_port;
+        world.shared.site().numbering.locate(fid, bridge_port).unwrap().vid.map(VlanId::get)
     };
     assert_eq!([0x0200_0000_0007, 0x0200_0000_0009].map(vid), [None, Some(10)]);
 }
 
 #[test]
-fn a_station_that_moves_between_hosts_is_announced_by_the_one_that_heard_it_last() {
+fn moving_mac_is_announced_by_the_host_that_learned_it_last() {
     let mut world = World::new(SITE);
     world.learn("blue", "p1", 0x0200_0000_0007);
     world.settle();
     world.learn_there(0x0200_0000_0007);
     world.settle();
-    assert_eq!((world.at(0x0200_0000_0007), world.told()), (Some(peer()), 0));
+    assert_eq!((world.at(0x0200_0000_0007), world.announced()), (Some(peer()), 0));
     world.learn("blue", "p1", 0x0200_0000_0007);
     world.settle();
-    assert_eq!((world.at(0x0200_0000_0007), world.told()), (Some("p1".to_owned()), 1));
+    assert_eq!((world.at(0x0200_0000_0007), world.announced()), (Some("p1".to_owned()), 1));
     assert_eq!(world.other.announced(THERE), 0);
 }
 
 #[test]
-fn a_bridge_that_comes_to_this_host_later_finds_its_stations() {
+fn bridge_added_later_gets_previously_announced_macs() {
     let without = SITE.replace("  - {name: p1, bridge: blue, host: gw-a, interface: vm1}\n", "");
     let mut world = World::new(&without);
     world.learn_there(0x0200_0000_0007);
@@ -337,7 +338,7 @@ fn a_bridge_that_comes_to_this_host_later_finds_its_stations() {
     world.reconfigure(SITE);
     world.settle();
     assert_eq!(world.at(0x0200_0000_0007), Some(peer()));
-    // And again, when its numbers are others.
+    // The MAC is also installed after the bridge is re-added with new IDs.
     world.reconfigure(&without);
     world.settle();
     world.reconfigure(SITE);
@@ -346,18 +347,18 @@ fn a_bridge_that_comes_to_this_host_later_finds_its_stations() {
 }
 
 #[test]
-fn a_port_that_goes_takes_its_announcements_along_before_any_sweep() {
+fn disabling_a_port_withdraws_its_macs_before_the_sweep() {
     let mut world = World::new(SITE);
     world.learn("blue", "p1", 0x0200_0000_0001);
     world.settle();
-    assert_eq!(world.told(), 1);
+    assert_eq!(world.announced(), 1);
     world.reconfigure(&SITE.replace("p1, bridge: blue", "p1, bridge: blue, admin: down"));
     world.settle();
-    assert_eq!(world.told(), 0);
+    assert_eq!(world.announced(), 0);
 }
 
 #[test]
-fn another_registry_is_told_everything_and_tells_everything() {
+fn replacing_the_registry_resyncs_macs_in_both_directions() {
     let mut world = World::new(SITE);
     world.learn("blue", "p1", 0x0200_0000_0001);
     world.learn_there(0x0200_0000_0007);
@@ -366,18 +367,18 @@ fn another_registry_is_told_everything_and_tells_everything() {
     world.own.registry.lock().begin(9);
     world.other.begin(10);
     world.own.received.fetch_add(1, Ordering::Relaxed);
-    // It looks for another registry now and then.
+    // The sync checks for a replaced registry only periodically.
     let until = world.shared.now() + Duration::from_millis(150);
     while world.shared.now() < until {
         std::thread::yield_now();
     }
     world.settle();
-    assert_eq!((world.told(), world.other.announced(THERE)), (1, 1));
+    assert_eq!((world.announced(), world.other.announced(THERE)), (1, 1));
     assert_eq!(world.at(0x0200_0000_0007), Some(peer()));
 }
 
 #[test]
-fn an_announcement_against_a_static_entry_or_a_limit_is_not_taken_in() {
+fn remote_mac_beyond_the_mac_limit_is_refused() {
     let text = SITE.replace("vni: 5001}", "vni: 5001, macLimit: 1}");
     let mut world = World::new(&text);
     world.learn_there(0x0200_0000_0007);
@@ -385,16 +386,16 @@ fn an_announcement_against_a_static_entry_or_a_limit_is_not_taken_in() {
     world.settle();
     let known = [0x0200_0000_0007, 0x0200_0000_0009].map(|mac| world.at(mac).is_some());
     assert_eq!(known.iter().filter(|known| **known).count(), 1);
-    assert_eq!(world.bridge.refused, 1);
+    assert_eq!(world.sync.refused, 1);
 }
 
 #[test]
-fn a_station_that_moves_all_the_time_is_announced_by_the_clock_of_the_registry() {
+fn flapping_mac_is_rate_limited_on_the_registry_clock() {
     let mut world = World::new(&SITE.replace(
         "  - {name: p2, bridge: own, host: gw-a, interface: vm2}",
         "  - {name: p2, bridge: blue, host: gw-a, interface: vm2}",
     ));
-    // More often in a second than is told at once: the last word waits for the next second.
+    // Exceed the per-second limit of immediate announcements, so that the last move waits for the next second.
     for round in 0..40 {
         world.learn("blue", if round % 2 == 0 { "p1" } else { "p2" }, 0x0200_0000_0001);
         world.settle();

@@ -1,57 +1,57 @@
-//! Aggregations: runs their machines and lets workers follow.
+//! Runs the LACP state machines of the LAGs, and publishes their state to the workers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{LagTable, Link};
-use bridge_model::lacp::Elsewhere;
+use bridge_model::lacp::RemoteLagState;
 use bridge_model::types::{InterfaceId, Name};
-use fwd::aggregation::{LagCell, LagCells, LagMember};
 use fwd::counters::PortSlot;
+use fwd::lag::{AtomicLag, AtomicLagMember, LagRegistry};
 use fwd_worker::Links;
 use protocols::lacp::{Action, Data, Event, Group, GroupView, Hold};
 
 use super::{MemberChange, Report};
 
-/// A frame to send as it is.
+/// A complete frame to transmit.
 #[derive(Debug)]
 pub struct Outgoing {
-    /// By which interface.
+    /// The egress interface.
     pub interface: InterfaceId,
-    /// What it is counted for.
+    /// The counter slot that it is counted in.
     pub slot: PortSlot,
     /// The frame with all its tags.
     pub frame: Vec<u8>,
 }
 
-/// An aggregation.
+/// The runtime state of one LAG.
 #[derive(Debug)]
 struct Lag {
     group: Group,
     is_shared: bool,
     slot: PortSlot,
-    cell: Arc<LagCell>,
+    atomic: Arc<AtomicLag>,
     members: BTreeMap<InterfaceId, Member>,
-    /// Frames leave by it.
+    /// Whether any member is distributing.
     is_up: bool,
 }
 
 #[derive(Debug)]
 struct Member {
-    cell: Arc<LagMember>,
+    atomic: Arc<AtomicLagMember>,
     link: Link,
-    /// It collects and distributes.
+    /// Whether the member is collecting and distributing.
     is_open: bool,
 }
 
-/// All of this host.
+/// All LAGs of this host.
 #[derive(Debug, Default)]
 pub(super) struct Lags {
     lags: BTreeMap<Name, Lag>,
-    /// To be sent, in order.
+    /// Frames waiting to be sent, in order.
     pub(super) outgoing: Vec<Outgoing>,
-    /// For the control thread.
+    /// Reports waiting for the control thread.
     pub(super) reports: Vec<Report>,
 }
 
@@ -60,17 +60,17 @@ impl Lags {
         self.lags.is_empty()
     }
 
-    /// Follows the tables. What is not in them any more takes leave.
+    /// Applies new tables. A removed LAG notifies its partner first.
     pub(super) fn configure(
         &mut self,
         now: Duration,
         tables: &[(LagTable, PortSlot)],
-        (cells, links): (&LagCells, &Links),
+        (atomics, links): (&LagRegistry, &Links),
     ) {
         let is_wanted = |name: &Name| tables.iter().any(|(table, _)| table.name == *name);
         let gone: Vec<Name> = self.lags.keys().filter(|name| !is_wanted(name)).cloned().collect();
         for name in gone {
-            self.leave(now, &name);
+            self.remove(now, &name);
         }
         for (table, slot) in tables {
             let event = Event::Configure(table.config.clone());
@@ -78,19 +78,19 @@ impl Lags {
                 group: Group::new(table.config.clone()),
                 is_shared: table.is_shared,
                 slot: *slot,
-                cell: cells.lag(&table.name),
+                atomic: atomics.lag(&table.name),
                 members: BTreeMap::new(),
                 is_up: false,
             });
             (lag.slot, lag.is_shared) = (*slot, table.is_shared);
             for interface in table.interfaces() {
                 lag.members.entry(interface).or_insert_with(|| Member {
-                    cell: cells.member(&table.name, interface),
+                    atomic: atomics.member(&table.name, interface),
                     link: Link::Down,
                     is_open: false,
                 });
             }
-            // Members that are gone are told so by their cells.
+            // Configure before dropping removed members, so that workers see them close.
             self.handle(now, &table.name, event);
             if let Some(lag) = self.lags.get_mut(&table.name) {
                 lag.members.retain(|member, _| table.interfaces().any(|one| one == *member));
@@ -99,7 +99,7 @@ impl Lags {
         self.follow_links(now, links);
     }
 
-    /// Notices links that went down or came up.
+    /// Passes link state changes to the state machines.
     pub(super) fn follow_links(&mut self, now: Duration, links: &Links) {
         let mut changes = Vec::new();
         for (name, lag) in &mut self.lags {
@@ -115,39 +115,39 @@ impl Lags {
         }
     }
 
-    /// Takes a frame that came by a member.
+    /// Processes a frame received on a LAG member.
     pub(super) fn frame(&mut self, now: Duration, member: InterfaceId, bytes: &[u8]) {
-        if let Some(name) = self.of(member) {
+        if let Some(name) = self.lag_of(member) {
             self.handle(now, &name, Event::Frame { member, bytes });
         }
     }
 
-    /// A frame could not be sent.
-    pub(super) fn unsent(&mut self, now: Duration, member: InterfaceId) {
-        if let Some(name) = self.of(member) {
+    /// Reports that a frame could not be sent on `member`.
+    pub(super) fn send_failed(&mut self, now: Duration, member: InterfaceId) {
+        if let Some(name) = self.lag_of(member) {
             self.handle(now, &name, Event::Unsent { member });
         }
     }
 
-    /// By which interface data leaves that is to leave by `interface`: of an aggregation by a member that
-    /// distributes, if there is one.
-    pub(super) fn way(&self, interface: InterfaceId) -> Option<InterfaceId> {
+    /// Returns the egress interface for data addressed to `interface`: for a LAG member, any distributing member of its
+    /// LAG; otherwise `interface` itself.
+    pub(super) fn egress(&self, interface: InterfaceId) -> Option<InterfaceId> {
         let lag = self.lags.values().find(|lag| lag.members.contains_key(&interface));
         lag.map_or(Some(interface), |lag| lag.group.distribution().member(0))
     }
 
-    /// The aggregation of a member.
-    fn of(&self, member: InterfaceId) -> Option<Name> {
+    /// Returns the name of the LAG that `member` belongs to.
+    fn lag_of(&self, member: InterfaceId) -> Option<Name> {
         let mut lags = self.lags.iter();
         lags.find(|(_, lag)| lag.members.contains_key(&member)).map(|(name, _)| name.clone())
     }
 
-    /// When [`tick`](Self::tick) has to be called.
+    /// Returns when [`tick`](Self::tick) must next be called.
     pub(super) fn due(&self) -> Option<Duration> {
         self.lags.values().filter_map(|lag| lag.group.due()).min()
     }
 
-    /// Does what is due.
+    /// Runs the expired timers.
     pub(super) fn tick(&mut self, now: Duration) {
         let due = |lag: &Lag| lag.group.due().is_some_and(|due| due <= now);
         let names = self.lags.iter().filter(|(_, lag)| due(lag)).map(|(name, _)| name.clone());
@@ -156,15 +156,19 @@ impl Lags {
         }
     }
 
-    /// Partners of aggregations that hosts share send by the others for as long as there is a reason for it.
+    /// Sets or clears the hold on all MLAGs. While it is set, partners send through the other hosts.
     pub(super) fn hold_shared(&mut self, now: Duration, hold: Option<Hold>) {
         for name in self.shared() {
             self.handle(now, &name, Event::HoldHost(hold));
         }
     }
 
-    /// What they have on the others.
-    pub(super) fn tell_elsewhere(&mut self, now: Duration, elsewhere: &BTreeMap<Name, Elsewhere>) {
+    /// Passes the other hosts' MLAG state to the state machines.
+    pub(super) fn set_remote_state(
+        &mut self,
+        now: Duration,
+        elsewhere: &BTreeMap<Name, RemoteLagState>,
+    ) {
         for name in self.shared() {
             let elsewhere = elsewhere.get(&name).copied().unwrap_or_default();
             self.handle(now, &name, Event::Elsewhere(elsewhere));
@@ -175,29 +179,29 @@ impl Lags {
         self.lags.iter().filter(|(_, lag)| lag.is_shared).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Asks all partners to send no more, without losing what they have sent.
+    /// Signals all partners to stop sending, while still accepting frames in flight.
     pub(super) fn drain(&mut self, now: Duration) {
         for name in self.lags.keys().cloned().collect::<Vec<_>>() {
             self.handle(now, &name, Event::HoldHost(Some(Hold::Draining)));
         }
     }
 
-    /// No partner sends any more.
+    /// Whether every LAG member is closed.
     pub(super) fn is_drained(&self) -> bool {
         let closed = |lag: &Lag| lag.group.view().members.iter().all(|m| m.data == Data::Closed);
         self.lags.values().all(closed)
     }
 
-    /// As they are, by name.
+    /// Returns the current state of each LAG, by name.
     pub(super) fn view(&self) -> Vec<(Name, GroupView)> {
         self.lags.iter().map(|(name, lag)| (name.clone(), lag.group.view())).collect()
     }
 
-    fn leave(&mut self, now: Duration, name: &Name) {
+    fn remove(&mut self, now: Duration, name: &Name) {
         self.handle(now, name, Event::HoldHost(Some(Hold::Draining)));
         if let Some(lag) = self.lags.remove(name) {
-            lag.cell.distribute(&bridge_model::lacp::Distribution::default());
-            lag.members.values().for_each(|member| member.cell.collect(false));
+            lag.atomic.distribute(&bridge_model::lacp::Distribution::default());
+            lag.members.values().for_each(|member| member.atomic.set_collecting(false));
             if lag.is_up {
                 self.reports.push(Report::Lag { name: name.clone(), link: Link::Down });
             }
@@ -214,13 +218,13 @@ impl Lags {
                 }
                 Action::Data { member: interface, data } => {
                     let Some(member) = lag.members.get_mut(&interface) else { continue };
-                    member.cell.collect(data != Data::Closed);
+                    member.atomic.set_collecting(data != Data::Closed);
                     let is_open = data == Data::Open;
                     if std::mem::replace(&mut member.is_open, is_open) != is_open {
                         changed.push((interface, is_open));
                     }
                 }
-                Action::Distribute => lag.cell.distribute(lag.group.distribution()),
+                Action::Distribute => lag.atomic.distribute(lag.group.distribution()),
             }
         }
         for (interface, is_open) in changed {

@@ -1,5 +1,5 @@
-//! The protocol thread: ARP, neighbour discovery, ping, BFD and path MTU on the underlay, answers on
-//! behalf of tunnels, and LACP on aggregations.
+//! The protocol thread: ARP, neighbour discovery, ping, BFD and path MTU on the underlay, ICMP errors on behalf of
+//! tunnels, and LACP.
 //!
 //! ```text
 //!  workers ==== protocol rings ===> Thread: Underlay, Suppression, Lags ===== Transmitter ==> workers
@@ -9,18 +9,17 @@
 //!                                       control thread
 //! ```
 //!
-//! It never waits for the control thread: that a peer is gone takes effect by a store into the peer's
-//! cell, and the control thread compiles the site without the peer when it gets to it. All it waits
-//! for is the time, in steps of at most a millisecond, so that BFD intervals of 10 ms hold while the
-//! rest of the daemon compiles.
+//! The thread never waits for the control thread. A peer's failure takes effect through an atomic store that the
+//! workers read, and the control thread recompiles later. The thread sleeps for at most a millisecond at a time, so
+//! that BFD intervals of 10 ms hold during compiles.
 
-mod answers;
-mod attention;
-mod carry;
 mod lags;
+mod poll_barrier;
 mod suppression;
+mod switchover;
 mod thread;
 mod timing;
+mod too_big;
 mod transmitter;
 mod underlay;
 mod uplink;
@@ -30,13 +29,15 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use bridge_model::compile::{FloodGroups, LagTable, Link, PassingTable, Tables, UnderlayTable};
-use bridge_model::lacp::Elsewhere;
+use bridge_model::compile::{FloodGroups, LagTable, Link, SwitchoverTable, Tables, UnderlayTable};
+use bridge_model::lacp::RemoteLagState;
 use bridge_model::replicated::ClusterId;
-use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, Name, PortId, Revision, SharedMap};
+use bridge_model::types::{
+    BridgePortId, Epoch, Fid, InterfaceId, Name, PortId, Revision, SharedMap,
+};
 use cluster::inbox::Inbox;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
-use fwd::{Live, ProtocolFrame};
+use fwd::{LiveState, ProtocolFrame};
 use fwd_worker::{Links, Originator};
 use protocols::lacp::{Hold, WhyNot};
 use protocols::suppression::{Domains, Seeds};
@@ -44,36 +45,36 @@ use rtrb::Consumer;
 use wire::bfd::{Diagnostic, Trailer};
 use wire::rarp;
 
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
-use crate::state::protocols::{Board, Conflict};
+use crate::state::protocols::{Conflict, ProtocolState};
 use crate::state::suppression::Request;
 pub use lags::Outgoing;
 use thread::Thread;
 
-/// What the thread needs to know of the site in force.
+/// The parts of the running site that the protocol thread needs.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// Links and peers.
+    /// Underlay links and peers.
     pub table: UnderlayTable,
-    /// By link: what its packets are counted for, and the name of that.
+    /// Counter slot and port name of each underlay link.
     pub ports: Vec<Option<(PortSlot, Name)>>,
-    /// How long what is learned in a domain with `neighborSuppression` lives, by fid.
+    /// Ageing time of each domain with `neighborSuppression`, by fid.
     pub suppress: SharedMap<Fid, Duration>,
     /// The addresses that the site gives to static MACs in those domains.
     pub seeds: Seeds,
-    /// Aggregations, each with what its frames are counted for.
+    /// The LAGs, each with its counter slot.
     pub lags: Vec<(LagTable, PortSlot)>,
-    /// VLANs that pass from one host to another, each with what frames to the fabric are counted for.
-    pub passing: Vec<(PassingTable, PortSlot)>,
-    /// The generation of the image that was made of the same tables.
+    /// VLANs in switchover, each with the counter slot for frames sent to the physical network.
+    pub switchovers: Vec<(SwitchoverTable, PortSlot)>,
+    /// Epoch of the image built from the same tables.
     pub image: Epoch,
-    /// Domains in which stations have been forgotten.
+    /// Learning domains in which MACs have been flushed.
     pub withdrawn: BTreeSet<Fid>,
 }
 
 impl Facts {
-    /// Those of compiled tables, and of the image that was made of them.
+    /// Extracts the facts from compiled tables and the epoch of their image.
     pub fn new(
         (tables, image): (&Tables, Epoch),
         slots: &CounterSlots,
@@ -93,31 +94,31 @@ impl Facts {
                     (lag.clone(), port(lag.port).map_or_else(PortSlot::default, |(slot, _)| slot))
                 })
                 .collect(),
-            passing: tables
-                .passing
+            switchovers: tables
+                .switchovers
                 .iter()
                 .map(|one| {
                     (one.clone(), port(one.port).map_or_else(PortSlot::default, |(slot, _)| slot))
                 })
                 .collect(),
             image,
-            table: machine_part(&tables.underlay),
+            table: protocol_table(&tables.underlay),
             suppress: SharedMap::new(),
             seeds: Seeds::default(),
             withdrawn,
         }
     }
 
-    /// The same, with the domains of these tables that suppress ARP and ND.
+    /// Adds the domains that suppress ARP and ND.
     #[must_use]
     pub fn suppressing(self, domains: &Domains) -> Self {
         Self { suppress: domains.ageing.clone(), seeds: domains.seeds.clone(), ..self }
     }
 }
 
-/// What the machines read. The bridges of each VNI are not among it: of a large site they would take
-/// longer to free than a BFD interval.
-fn machine_part(table: &UnderlayTable) -> UnderlayTable {
+/// Copies the part of the table that the state machines read. It omits the per-VNI bridges, which for a large site take
+/// longer than a BFD interval to free.
+fn protocol_table(table: &UnderlayTable) -> UnderlayTable {
     UnderlayTable {
         links: table.links.clone(),
         local: table.local.clone(),
@@ -130,118 +131,113 @@ fn machine_part(table: &UnderlayTable) -> UnderlayTable {
     }
 }
 
-/// A frame for a member of a learning domain.
-pub type Announcement = (Fid, MemberId, [u8; rarp::LEN]);
+/// A RARP frame, with the learning domain and bridge port to send it to.
+pub type Announcement = (Fid, BridgePortId, [u8; rarp::LEN]);
 
-/// What the control thread asks of the protocol thread.
+/// A command from the control thread to the protocol thread.
 #[derive(Debug)]
 enum Order {
-    /// Another site is in force.
+    /// A new site is in force.
     Site(Box<Facts>),
     /// All workers run the tables of the newest site.
     Runs,
     /// The new trailer of BFD packets.
     Trailer(Option<Trailer>),
-    /// Send these frames, each to a member of a learning domain.
+    /// Send these frames, each to a bridge port.
     Announce(Vec<Announcement>),
-    /// Send these frames as they are.
+    /// Send these frames unchanged. On a LAG, any distributing member may be used.
     Probe(Vec<Outgoing>),
-    /// The same, each by exactly its interface.
+    /// Send these frames unchanged, each on exactly its interface.
     Send(Vec<Outgoing>),
-    /// Have partners of aggregations that hosts share send by the others, or by this one again.
+    /// Set or clear the hold that makes MLAG partners send through the other hosts.
     Hold(Option<Hold>),
-    /// What aggregations that hosts share have on the others, by name.
-    Elsewhere(BTreeMap<Name, Elsewhere>),
-    /// Take leave of peers and end.
+    /// The other hosts' state of each MLAG, by name.
+    Elsewhere(BTreeMap<Name, RemoteLagState>),
+    /// Notify the peers of shutdown and exit.
     Stop,
 }
 
-/// What the protocol thread tells the control thread.
+/// A report from the protocol thread to the control thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// Nothing is sent to a peer any more.
+    /// A peer is down, and no frames are sent to it.
     PeerDown {
         /// The host or tunnel.
         name: Name,
-        /// Why.
+        /// The BFD diagnostic code.
         diagnostic: Diagnostic,
     },
-    /// Frames are sent to it again.
+    /// A peer is up, and frames are sent to it again.
     PeerUp {
         /// The host or tunnel.
         name: Name,
     },
-    /// A host's BFD packets name another revision.
+    /// The revision in a host's BFD packets has changed.
     PeerRevision {
-        /// The host.
         name: Name,
-        /// The revision that it runs, if they name one.
+        /// The revision that the host runs, if its packets name one.
         runs: Option<(ClusterId, Revision)>,
     },
-    /// The largest packet that reaches a peer has changed.
+    /// The path MTU to a peer has changed.
     PathMtu {
         /// The host or tunnel.
         name: Name,
-        /// In octets.
+        /// The path MTU in bytes.
         mtu: u16,
     },
-    /// Another station uses an address of ours.
+    /// Another device uses one of this host's addresses.
     Conflict(Conflict),
-    /// Frames leave by an aggregation, or do not any more.
+    /// A LAG has come up or gone down.
     Lag {
-        /// Its name.
         name: Name,
-        /// What a trunk on it has for a link.
+        /// The link state of a trunk on the LAG.
         link: Link,
     },
-    /// A member of a LAG is in use, or is no longer.
+    /// A LAG member has gone into or out of use.
     LagMember {
-        /// The LAG.
         name: Name,
-        /// The member.
+        /// The member's interface.
         interface: InterfaceId,
-        /// What it does now.
         change: MemberChange,
     },
-    /// Down: this host reaches nobody by its underlay, and other gateways may. Up: that is over.
+    /// `Down` if this host reaches no peer on the underlay while other gateways may; `Up` when it recovers.
     Uplink(Link),
 }
 
-/// What has become of a member of a LAG.
+/// A change in the state of a LAG member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// It collects and distributes.
+    /// The member is collecting and distributing.
     Joined,
-    /// It no longer distributes; without a reason, it was taken out of the LAG.
+    /// The member stopped distributing. `None` means that it was removed from the LAG.
     Left(Option<WhyNot>),
 }
 
-/// What the thread is made of.
+/// Inputs for starting the protocol thread.
 #[derive(Debug)]
 pub struct Parts {
-    /// The clock.
     pub clock: Clock,
-    /// Makes discriminators and jitter; differs from start to start.
+    /// Random seed for BFD discriminators and jitter, different at each start.
     pub seed: u64,
-    /// Which interfaces can send.
+    /// Link state of the interfaces.
     pub links: Links,
-    /// The cells of next hops and peers, and the neighbours that workers answer for.
-    pub live: Arc<Live>,
+    /// State shared with the workers: next hops, peers and the suppression table.
+    pub live: Arc<LiveState>,
     /// Frames from each worker.
     pub rings: Vec<Consumer<ProtocolFrame>>,
-    /// The way to send by each worker.
+    /// Transmit handle of each worker.
     pub originators: Vec<Originator>,
     /// The site in force.
     pub facts: Facts,
-    /// The way to the hosts that VLANs pass to, and from them.
-    pub leases: Arc<Keeper>,
-    /// Where it shows itself.
-    pub board: Arc<Board>,
-    /// What the API asks about ARP and ND suppression.
+    /// The fail-over state, through which switchover messages are exchanged with other hosts.
+    pub leases: Arc<LeaseKeeper>,
+    /// Shared slot in which the thread publishes its state for readers.
+    pub board: Arc<ProtocolState>,
+    /// API requests for ARP and ND suppression.
     pub requests: Arc<Inbox<Request>>,
 }
 
-/// The control thread's end.
+/// The control thread's handle to the protocol thread.
 #[derive(Debug)]
 pub struct ProtocolHandle {
     orders: Arc<Inbox<Order>>,
@@ -252,7 +248,7 @@ pub struct ProtocolHandle {
 /// Starts the thread.
 ///
 /// # Errors
-/// The system has no thread left.
+/// The thread cannot be spawned.
 pub fn spawn(parts: Parts) -> std::io::Result<ProtocolHandle> {
     let orders = Arc::new(Inbox::default());
     let given = Arc::clone(&orders);
@@ -263,13 +259,13 @@ pub fn spawn(parts: Parts) -> std::io::Result<ProtocolHandle> {
 }
 
 impl ProtocolHandle {
-    /// Another site is in force. Does not wait.
-    pub fn site(&self, facts: Facts) {
+    /// Sends the thread a new site. Does not block.
+    pub fn set_site(&self, facts: Facts) {
         self.orders.put(Order::Site(Box::new(facts)));
     }
 
-    /// All workers run the tables of the newest site. Does not wait.
-    pub fn runs(&self) {
+    /// Reports that all workers run the tables of the newest site. Does not block.
+    pub fn notify_running(&self) {
         self.orders.put(Order::Runs);
     }
 
@@ -280,36 +276,36 @@ impl ProtocolHandle {
         self.orders.put(Order::Trailer(trailer));
     }
 
-    /// By which any thread sends frames that tell the fabric where stations are, without haste. Does not wait.
+    /// Returns a function with which any thread can queue paced MAC announcements. It does not block.
     pub fn announcer(&self) -> impl Fn(Vec<Announcement>) + Send + Sync + use<> {
         let orders = Arc::clone(&self.orders);
         move |frames| orders.put(Order::Announce(frames))
     }
 
-    /// Has partners of aggregations that hosts share send by the others, or by this one again, when it is called.
-    /// Does not wait.
+    /// Returns a function that sets or clears the MLAG hold, which makes partners send through the other hosts. It does
+    /// not block.
     pub fn hold(&self, hold: Option<Hold>) -> impl FnOnce() + Send + use<> {
         let orders = Arc::clone(&self.orders);
         move || orders.put(Order::Hold(hold))
     }
 
-    /// What aggregations that hosts share have on the others; nothing of those that are not named. Does not wait.
-    pub fn elsewhere(&self, elsewhere: BTreeMap<Name, Elsewhere>) {
+    /// Sets the other hosts' state of each MLAG. An MLAG that is not listed has no remote state. Does not block.
+    pub fn set_remote_lags(&self, elsewhere: BTreeMap<Name, RemoteLagState>) {
         self.orders.put(Order::Elsewhere(elsewhere));
     }
 
-    /// What the thread has to tell, oldest first.
+    /// Returns the pending reports, oldest first.
     pub fn reports(&self) -> impl Iterator<Item = Report> {
         self.reports.try_iter()
     }
 
-    /// Sends frames as they are, each by an interface; for one of an aggregation any link of it will do. Does not
-    /// wait.
+    /// Sends frames unchanged on their interfaces. For a LAG member, any distributing member may be used. Does not
+    /// block.
     pub fn probe(&self, frames: Vec<Outgoing>) {
         self.orders.put(Order::Probe(frames));
     }
 
-    /// [`Self::probe`] for another thread.
+    /// Returns a function that does the same as [`Self::probe`], for use on another thread.
     pub fn prober(&self) -> impl Fn(Vec<Outgoing>) + Send + use<> {
         let orders = Arc::clone(&self.orders);
         move |frames| orders.put(Order::Probe(frames))
@@ -320,11 +316,11 @@ impl ProtocolHandle {
         self.orders.put(Order::Send(frames));
     }
 
-    /// Takes leave of the peers and ends the thread. What it sends last is with the workers then.
+    /// Notifies the peers of shutdown and joins the thread. Its final frames are then queued on the workers.
     pub fn stop(&mut self) {
         self.orders.put(Order::Stop);
         if let Some(thread) = self.thread.take() {
-            // It does not panic; and if it has, there is nothing left to stop.
+            // The join fails only if the thread panicked, and then there is nothing left to stop.
             let _ = thread.join();
         }
     }

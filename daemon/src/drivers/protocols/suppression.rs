@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bridge_model::suppression::Handling;
 use cluster::inbox::Inbox;
-use fwd::{Live, ProtocolFrame};
+use fwd::{LiveState, ProtocolFrame};
 use protocols::suppression::{Action, Cache};
 
 use super::Facts;
@@ -13,12 +13,12 @@ use crate::state::suppression::Request;
 
 pub(super) struct Suppression {
     cache: Cache,
-    live: Arc<Live>,
+    live: Arc<LiveState>,
     requests: Arc<Inbox<Request>>,
 }
 
 impl Suppression {
-    pub(super) fn new(live: Arc<Live>, requests: Arc<Inbox<Request>>) -> Self {
+    pub(super) fn new(live: Arc<LiveState>, requests: Arc<Inbox<Request>>) -> Self {
         Self { cache: Cache::default(), live, requests }
     }
 
@@ -33,25 +33,25 @@ impl Suppression {
         self.act(actions);
     }
 
-    /// Takes a worker's copy of a frame. Returns the question to pass to its owner, if there is one.
+    /// Processes a worker's copy of an ARP or ND frame. Returns the request to forward to the address's owner, if any.
     pub(super) fn frame(
         &mut self,
         now: Duration,
         handling: Handling,
         frame: &ProtocolFrame,
     ) -> Option<Vec<u8>> {
-        let actions = self.cache.frame(now, frame.place.0, handling, &frame.bytes);
+        let actions = self.cache.frame(now, frame.bridge_port.0, handling, &frame.bytes);
         self.act(actions)
     }
 
-    /// To be called once a second.
+    /// Ages the cache. Call once a second.
     pub(super) fn tick(&mut self, now: Duration, facts: &Facts) {
         self.live.neighbors().set_time(now);
         let actions = self.cache.tick(now, |fid| facts.suppress.get(&fid).copied());
         self.act(actions);
     }
 
-    /// Answers the API. A caller that has given up meanwhile needs no answer.
+    /// Serves API requests. A reply to a caller that has gone is discarded.
     pub(super) fn serve(&mut self, now: Duration) {
         for request in self.requests.take() {
             match request {
@@ -76,20 +76,20 @@ impl Suppression {
 
     fn act(&mut self, actions: Vec<Action>) -> Option<Vec<u8>> {
         let table = self.live.neighbors();
-        let mut question = None;
+        let mut request = None;
         for action in actions {
             match action {
                 Action::Answer(key, owner) => {
                     if !table.insert(key.fid, key.ip, owner.mac, owner.is_router) {
-                        self.cache.refused(key);
+                        self.cache.record_table_full(key);
                     }
                 }
                 Action::Flood(key) => {
                     table.remove(key.fid, key.ip);
                 }
-                Action::Pass(frame) => question = Some(frame),
+                Action::Pass(frame) => request = Some(frame),
             }
         }
-        question
+        request
     }
 }

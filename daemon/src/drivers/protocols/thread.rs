@@ -6,62 +6,61 @@ use std::time::Duration;
 use cluster::inbox::Inbox;
 use failover::Timing;
 use failover::switchover::Relay;
-use fwd::{Live, ProtocolEvent, ProtocolFrame};
+use fwd::{LiveState, ProtocolEvent, ProtocolFrame};
 use fwd_worker::{Links, Originator};
 use protocols::lacp::Hold;
 use rtrb::Consumer;
 
-use super::answers::Answers;
-use super::attention::Attention;
 use super::lags::{Lags, Outgoing};
+use super::poll_barrier::PollBarrier;
 use super::suppression::Suppression;
 use super::timing::Lateness;
+use super::too_big::TooBigResponder;
 use super::transmitter::Transmitter;
 use super::underlay::Underlay;
 use super::uplink::Uplink;
 use super::{Facts, Order, Parts, Report};
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
-use crate::state::protocols::{Board, ProtocolView, Statistics};
+use crate::state::protocols::{ProtocolState, ProtocolView, Statistics};
 
-/// The longest nap while there is anything to speak of: a bound on the delay of a frame.
-const NAP: Duration = Duration::from_millis(1);
-/// The same on a host without underlay.
-const NAP_IDLE: Duration = Duration::from_millis(10);
-/// The shortest nap: whatever comes, the CPU is left to others in between, which matters all the more
-/// as they do not get it otherwise.
-const NAP_BUSY: Duration = Duration::from_micros(50);
+/// Maximum sleep while any protocol is active, which bounds the delay of a frame.
+const SLEEP: Duration = Duration::from_millis(1);
+/// Maximum sleep on a host without an underlay.
+const SLEEP_IDLE: Duration = Duration::from_millis(10);
+/// Minimum sleep under load. The thread has priority, so other threads would otherwise get no CPU.
+const SLEEP_BUSY: Duration = Duration::from_micros(50);
 /// Frames taken from one worker at a time.
 const BATCH: usize = 256;
-/// How often the view is replaced.
-const SHOW: Duration = Duration::from_millis(200);
-/// How often what has aged is looked for.
-const EXPIRE: Duration = Duration::from_secs(1);
+/// Interval at which the state is published for readers.
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval at which aged entries are expired.
+const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Everything that the thread owns.
+/// The state of the protocol thread.
 pub(super) struct Thread {
     clock: Clock,
     underlay: Underlay,
     suppression: Suppression,
     pub(super) facts: Facts,
     links: Links,
-    live: Arc<Live>,
+    live: Arc<LiveState>,
     rings: Vec<Consumer<ProtocolFrame>>,
     pub(super) transmitter: Transmitter,
     orders: Arc<Inbox<Order>>,
     reports: mpsc::Sender<Report>,
-    board: Arc<Board>,
-    answers: Answers,
+    board: Arc<ProtocolState>,
+    too_big: TooBigResponder,
     pub(super) lags: Lags,
     pub(super) relay: Relay,
-    pub(super) leases: Arc<Keeper>,
+    pub(super) leases: Arc<LeaseKeeper>,
     uplink: Uplink,
-    /// Why it is not to receive by aggregations that hosts share, as the control thread says.
+    /// The MLAG hold requested by the control thread.
     held: Option<Hold>,
     statistics: Statistics,
     lateness: Lateness,
-    attention: Attention,
-    shown: Duration,
+    poll_barrier: PollBarrier,
+    published: Duration,
     expired: Duration,
 }
 
@@ -85,7 +84,7 @@ impl Thread {
             orders,
             reports,
             board,
-            answers: Answers::default(),
+            too_big: TooBigResponder::default(),
             lags: Lags::default(),
             relay: Relay::default(),
             leases,
@@ -93,30 +92,30 @@ impl Thread {
             held: None,
             statistics: Statistics::default(),
             lateness: Lateness::default(),
-            attention: Attention::default(),
-            shown: Duration::ZERO,
+            poll_barrier: PollBarrier::default(),
+            published: Duration::ZERO,
             expired: Duration::ZERO,
         };
         thread.install(facts);
         thread
     }
 
-    /// Until told to stop.
+    /// Runs until ordered to stop.
     pub(super) fn run(mut self) {
-        // By default the kernel adds up to 50 us to every nap.
-        rte_rs::sleep_precisely();
-        // Others on the CPUs of the control plane compile, and scan tables; each turn here is short.
-        self.statistics.scheduling = rte_rs::wake_promptly();
+        // By default the kernel adds up to 50 us of timer slack to every sleep.
+        rte_rs::minimize_timer_slack();
+        // Take priority over the control-plane threads that compile and scan tables. Each iteration here is short.
+        self.statistics.scheduling = rte_rs::request_realtime();
         self.leases.attach_protocols(std::thread::current());
         while !self.follow_orders() {
             self.follow_links();
             let frames = self.take_frames();
-            self.hand_over(self.clock.now());
+            self.exchange_digests(self.clock.now());
             self.send_messages();
             self.transmitter.announce();
             self.suppression.serve(self.clock.now());
             self.follow_time();
-            std::thread::park_timeout(if frames { NAP_BUSY } else { self.nap() });
+            std::thread::park_timeout(if frames { SLEEP_BUSY } else { self.sleep_time() });
         }
         self.drain_lags();
         let now = self.clock.now();
@@ -124,7 +123,7 @@ impl Thread {
         self.act(now);
     }
 
-    /// Takes the newest site. True if the thread is to end.
+    /// Processes queued orders, installing only the newest site. Returns true if the thread must exit.
     fn follow_orders(&mut self) -> bool {
         let mut newest: Option<Box<Facts>> = None;
         let mut runs = false;
@@ -154,7 +153,7 @@ impl Thread {
                 }
                 Order::Elsewhere(elsewhere) => {
                     let now = self.clock.now();
-                    self.lags.tell_elsewhere(now, &elsewhere);
+                    self.lags.set_remote_state(now, &elsewhere);
                     self.act_for_lags(now);
                 }
                 Order::Stop => return true,
@@ -164,26 +163,26 @@ impl Thread {
             self.install(*facts);
         }
         if runs {
-            self.relay.runs();
+            self.relay.mark_running();
         }
         false
     }
 
     fn probe(&mut self, frames: Vec<Outgoing>) {
         for Outgoing { interface, slot, frame } in frames {
-            let Some(interface) = self.lags.way(interface) else { continue };
+            let Some(interface) = self.lags.egress(interface) else { continue };
             self.transmitter.send(interface.index(), interface, slot, &frame);
         }
     }
 
     fn install(&mut self, facts: Facts) {
         let now = self.clock.now();
-        // Most changes leave the underlay alone, and then must not cost a look at every peer.
+        // Most changes do not affect the underlay, and must not cost a pass over all peers.
         let is_underlay_new = facts.table != self.facts.table;
         let is_view_new = is_underlay_new || facts.lags != self.facts.lags;
         self.facts = facts;
         if is_underlay_new {
-            self.underlay.bind_cells(&self.facts.table, &self.live);
+            self.underlay.bind_slots(&self.facts.table, &self.live);
             self.underlay.configure(now, &self.facts.table, &self.links);
             self.act(now);
         }
@@ -191,33 +190,34 @@ impl Thread {
         self.follow_uplink();
         self.lags.hold_shared(now, self.hold());
         self.act_for_lags(now);
-        self.configure_passing(now);
+        self.configure_switchover(now);
         self.suppression.configure(now, &mut self.facts);
         if is_view_new {
-            self.show(now);
+            self.publish_view(now);
         }
     }
 
-    /// Looks at the way to the other hosts, and reports when it is lost or back. True if anything has changed.
+    /// Checks underlay connectivity to the other hosts, and reports its loss or return. Returns true if the MLAG hold
+    /// changed.
     fn follow_uplink(&mut self) -> bool {
         let links = &self.facts.table.links;
-        let is_dark =
+        let has_no_link =
             !links.is_empty() && !links.iter().any(|link| self.links.is_up(link.interface));
         let (hold, link) = (self.uplink.hold(), self.uplink.link());
         let peers = (&self.facts.table, &self.underlay.peers, &self.underlay.machine);
-        self.uplink.follow(is_dark, peers, &self.leases);
+        self.uplink.follow(has_no_link, peers, &self.leases);
         if link != self.uplink.link() {
             self.report(Report::Uplink(self.uplink.link()));
         }
         hold != self.uplink.hold()
     }
 
-    /// Why partners of aggregations that hosts share are to send by the others, if so.
+    /// Returns the reason, if any, why MLAG partners should send through the other hosts.
     fn hold(&self) -> Option<Hold> {
         self.uplink.hold().or(self.held)
     }
 
-    /// Notices links that went down or came up: their addresses are announced again.
+    /// Handles link state changes. Underlay links announce their addresses again.
     fn follow_links(&mut self) {
         let has_changed = self.follow_uplink();
         if !self.lags.is_empty() {
@@ -236,20 +236,20 @@ impl Thread {
         self.act(now);
     }
 
-    /// Takes what the workers have. True if there was anything.
+    /// Processes the frames from the workers. Returns true if there were any.
     fn take_frames(&mut self) -> bool {
         let mut any = false;
         for worker in 0..self.rings.len() {
             for _ in 0..BATCH {
                 let Some(Ok(frame)) = self.rings.get_mut(worker).map(Consumer::pop) else { break };
                 any = true;
-                self.take(worker, &frame);
+                self.handle_frame(worker, &frame);
             }
         }
         any
     }
 
-    fn take(&mut self, worker: usize, frame: &ProtocolFrame) {
+    fn handle_frame(&mut self, worker: usize, frame: &ProtocolFrame) {
         let now = self.clock.now();
         self.statistics.received += 1;
         match frame.event {
@@ -262,19 +262,23 @@ impl Thread {
                 self.act_for_lags(now);
             }
             ProtocolEvent::TooBig { mtu } => {
-                let (fid, member) = frame.place;
-                if let Some(answer) = self.answers.too_big(now, fid, &frame.bytes, mtu) {
+                let (fid, bridge_port) = frame.bridge_port;
+                if let Some(answer) = self.too_big.too_big(now, fid, &frame.bytes, mtu) {
                     self.statistics.too_big += 1;
                     let worker = self.transmitter.originators.get_mut(worker);
-                    let sent = worker.is_some_and(|by| by.inject(fid, member, &answer).is_ok());
+                    let sent = worker.is_some_and(|originator| {
+                        originator.inject(fid, bridge_port, &answer).is_ok()
+                    });
                     self.transmitter.count_sent(sent);
                 }
             }
-            ProtocolEvent::Passing(sight) => self.take_passing(now, sight, frame),
+            ProtocolEvent::Switchover(sight) => self.handle_switchover_frame(now, sight, frame),
             ProtocolEvent::Neighbor(handling, mark) => {
-                if let Some(question) = self.suppression.frame(now, handling, frame) {
-                    let by = self.transmitter.originators.get_mut(worker);
-                    let sent = by.is_some_and(|by| by.relay(frame.place, mark, &question).is_ok());
+                if let Some(request) = self.suppression.frame(now, handling, frame) {
+                    let originator = self.transmitter.originators.get_mut(worker);
+                    let sent = originator.is_some_and(|originator| {
+                        originator.relay(frame.bridge_port, mark, &request).is_ok()
+                    });
                     self.transmitter.count_sent(sent);
                 }
             }
@@ -284,31 +288,31 @@ impl Thread {
     fn follow_time(&mut self) {
         let now = self.clock.now();
         let due = self.due().filter(|due| *due <= now);
-        if let Some((due, met)) = self.attention.once_sure(
+        if let Some((due, met)) = self.poll_barrier.confirm(
             now,
             due,
-            self.transmitter.originators.iter().map(Originator::turns),
+            self.transmitter.originators.iter().map(Originator::iterations),
         ) {
-            // What the workers have polled meanwhile comes first: it may be what is waited for.
+            // Process newly polled frames first: one of them may cancel the timeout.
             self.take_frames();
-            self.lateness.note(now, due);
+            self.lateness.record(now, due);
             self.underlay.machine.tick(now);
             self.act(now);
             self.lags.tick(now);
             self.act_for_lags(now);
-            // A later word may name a frame that a worker still has before it.
+            // A later digest may name a frame that a worker has not processed yet.
             self.replay(met);
         }
-        if now.saturating_sub(self.expired) >= EXPIRE {
+        if now.saturating_sub(self.expired) >= EXPIRE_INTERVAL {
             self.expired = now;
             self.expire(now);
         }
-        if now.saturating_sub(self.shown) >= SHOW {
+        if now.saturating_sub(self.published) >= PUBLISH_INTERVAL {
             if self.underlay.set_idle_hosts(self.board.idle_hosts()) {
                 self.underlay.configure(now, &self.facts.table, &self.links);
                 self.act(now);
             }
-            self.show(now);
+            self.publish_view(now);
         }
     }
 
@@ -316,20 +320,20 @@ impl Thread {
         self.underlay.machine.due().into_iter().chain(self.lags.due()).chain(self.relay.due()).min()
     }
 
-    fn nap(&self) -> Duration {
+    fn sleep_time(&self) -> Duration {
         let has_work = !self.facts.table.links.is_empty()
             || !self.lags.is_empty()
             || !self.relay.is_empty()
             || !self.facts.suppress.is_empty();
-        let longest = if has_work { NAP } else { NAP_IDLE };
+        let longest = if has_work { SLEEP } else { SLEEP_IDLE };
         let due = self.due().map(|due| due.saturating_sub(self.clock.now()));
-        due.map_or(longest, |due| due.clamp(NAP_BUSY, longest))
+        due.map_or(longest, |due| due.clamp(SLEEP_BUSY, longest))
     }
 
     fn expire(&mut self, now: Duration) {
         self.suppression.tick(now, &self.facts);
         self.statistics.known_neighbors = self.live.neighbors().len() as u64;
-        self.answers.prune(now);
+        self.too_big.prune(now);
         self.lateness.advance(now);
         self.underlay.expire_conflicts(now);
     }
@@ -346,11 +350,11 @@ impl Thread {
         }
     }
 
-    /// Sends what aggregations have to say, and passes on what the control thread has to know.
+    /// Sends the queued LACP frames, and passes LAG reports to the control thread.
     fn act_for_lags(&mut self, now: Duration) {
         for Outgoing { interface, slot, frame } in std::mem::take(&mut self.lags.outgoing) {
             if !self.transmitter.send(interface.index(), interface, slot, &frame) {
-                self.lags.unsent(now, interface);
+                self.lags.send_failed(now, interface);
             }
         }
         for report in std::mem::take(&mut self.lags.reports) {
@@ -358,7 +362,7 @@ impl Thread {
         }
     }
 
-    /// Has partners of aggregations send by other links, and takes what is on its way meanwhile.
+    /// Signals LAG partners to stop sending, and keeps processing frames until they have or the timeout expires.
     fn drain_lags(&mut self) {
         let begin = self.clock.now();
         self.lags.drain(begin);
@@ -368,18 +372,18 @@ impl Thread {
             self.take_frames();
             self.send_messages();
             self.follow_time();
-            std::thread::sleep(NAP);
+            std::thread::sleep(SLEEP);
         }
     }
 
     fn report(&self, report: Report) {
-        // If the control thread is gone, so are we soon.
+        // The send fails only if the control thread has exited, during shutdown.
         let _ = self.reports.send(report);
     }
 
-    fn show(&mut self, now: Duration) {
-        self.shown = now;
-        self.board.put(ProtocolView {
+    fn publish_view(&mut self, now: Duration) {
+        self.published = now;
+        self.board.publish(ProtocolView {
             neighbors: self.underlay.machine.neighbors().collect(),
             peers: self.underlay.machine.peers().collect(),
             conflicts: self.underlay.conflicts.clone(),

@@ -1,11 +1,11 @@
-//! How late the thread is.
+//! Measures how late the protocol thread runs its timers.
 
 use std::time::Duration;
 
-/// "Lately" is at least this long and at most twice as long.
+/// Length of one measurement window. The recent maximum covers between one and two windows.
 const SPAN: Duration = Duration::from_secs(5);
 
-/// The largest lateness, ever and lately.
+/// The maximum timer lateness, overall and recently.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Lateness {
     max: Duration,
@@ -15,14 +15,14 @@ pub(super) struct Lateness {
 }
 
 impl Lateness {
-    /// Something that was due at `due` is done at `now`.
-    pub(super) fn note(&mut self, now: Duration, due: Duration) {
+    /// Records that a timer due at `due` ran at `now`.
+    pub(super) fn record(&mut self, now: Duration, due: Duration) {
         let late = now.saturating_sub(due);
         self.max = self.max.max(late);
         self.this_span = self.this_span.max(late);
     }
 
-    /// Lets old values fade. To be called now and then.
+    /// Starts a new window when the current one has ended. Call periodically.
     pub(super) fn advance(&mut self, now: Duration) {
         if now.saturating_sub(self.span_begun) >= SPAN {
             self.span_begun = now;
@@ -30,12 +30,12 @@ impl Lateness {
         }
     }
 
-    /// The most ever.
+    /// Returns the maximum lateness since startup.
     pub(super) const fn max(&self) -> Duration {
         self.max
     }
 
-    /// The most lately.
+    /// Returns the maximum lateness of the current and the previous window.
     pub(super) fn recent(&self) -> Duration {
         self.this_span.max(self.last_span)
     }
@@ -46,24 +46,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_is_kept_and_fades_from_the_recent_figure_only() {
+    fn recent_lateness_decays_while_the_overall_maximum_stays() {
         let at = Duration::from_millis;
         let mut lateness = Lateness::default();
-        lateness.note(at(107), at(100));
-        lateness.note(at(203), at(200));
+        lateness.record(at(107), at(100));
+        lateness.record(at(203), at(200));
         assert_eq!((lateness.max(), lateness.recent()), (at(7), at(7)));
 
         lateness.advance(at(5000));
         assert_eq!(lateness.recent(), at(7));
-        lateness.note(at(5002), at(5000));
+        lateness.record(at(5002), at(5000));
         lateness.advance(at(10_000));
         assert_eq!((lateness.max(), lateness.recent()), (at(7), at(2)));
     }
 
     #[test]
-    fn what_is_done_early_is_not_late() {
+    fn early_timer_has_zero_lateness() {
         let mut lateness = Lateness::default();
-        lateness.note(Duration::from_millis(1), Duration::from_millis(2));
+        lateness.record(Duration::from_millis(1), Duration::from_millis(2));
         assert_eq!(lateness.max(), Duration::ZERO);
     }
 }

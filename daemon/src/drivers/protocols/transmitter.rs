@@ -8,16 +8,16 @@ use fwd_worker::{OriginateError, Originator};
 
 use super::Announcement;
 
-/// Announcements of MACs in one turn: some ten thousand a second.
-const ANNOUNCED: usize = 16;
+/// Maximum MAC announcements per iteration, which gives about ten thousand a second.
+const ANNOUNCE_BATCH: usize = 16;
 
 pub(super) struct Transmitter {
-    /// One for each worker.
+    /// Transmit handle of each worker.
     pub(super) originators: Vec<Originator>,
-    /// Those that are still to be sent.
+    /// MAC announcements waiting to be sent.
     pub(super) announcements: VecDeque<Announcement>,
     pub(super) sent: u64,
-    /// Frames that no worker took.
+    /// Number of frames that no worker accepted.
     pub(super) lost: u64,
 }
 
@@ -26,7 +26,7 @@ impl Transmitter {
         Self { originators, announcements: VecDeque::new(), sent: 0, lost: 0 }
     }
 
-    /// Sends a frame as it is. The frames of one `flow` take the same worker, and so stay in order.
+    /// Sends a frame unchanged. Frames of one `flow` use the same worker, and so stay in order.
     pub(super) fn send(
         &mut self,
         flow: usize,
@@ -35,21 +35,22 @@ impl Transmitter {
         frame: &[u8],
     ) -> bool {
         let worker = flow.checked_rem(self.originators.len()).unwrap_or_default();
-        let by = self.originators.get_mut(worker);
-        let sent = by.is_some_and(|by| by.send(interface, slot, frame).is_ok());
+        let originator = self.originators.get_mut(worker);
+        let sent =
+            originator.is_some_and(|originator| originator.send(interface, slot, frame).is_ok());
         self.count_sent(sent);
         sent
     }
 
-    /// Sends a few of the announcements.
+    /// Sends the next batch of MAC announcements.
     pub(super) fn announce(&mut self) {
-        for _ in 0..ANNOUNCED {
-            let Some((fid, member, frame)) = self.announcements.pop_front() else { return };
-            let by = self.originators.first_mut();
-            let result = by.map(|by| by.inject(fid, member, &frame));
+        for _ in 0..ANNOUNCE_BATCH {
+            let Some((fid, bridge_port, frame)) = self.announcements.pop_front() else { return };
+            let originator = self.originators.first_mut();
+            let result = originator.map(|originator| originator.inject(fid, bridge_port, &frame));
             if matches!(result, Some(Err(OriginateError::Full))) {
-                // The worker is behind, as it often is just after a takeover.
-                return self.announcements.push_front((fid, member, frame));
+                // The worker's ring is full, as is common just after a takeover. Retry in the next iteration.
+                return self.announcements.push_front((fid, bridge_port, frame));
             }
             self.count_sent(matches!(result, Some(Ok(()))));
         }

@@ -8,30 +8,30 @@ use std::time::Duration;
 use bridge_model::compile::UnderlayTable;
 use bridge_model::replicated::ClusterId;
 use bridge_model::types::{Name, Revision, UnderlayId, VlanId};
-use fwd::Live;
-use fwd::underlay::{NextHop, NextHopKey, PeerCell};
+use fwd::LiveState;
+use fwd::underlay::{AtomicPeer, NextHop, NextHopKey};
 use fwd_worker::Links;
 use protocols::underlay::{Action, Machine};
 use wire::ethernet::ADDRESSES_LEN;
 
 use super::transmitter::Transmitter;
 use super::{Facts, Report};
-use crate::drivers::failover::Keeper;
+use crate::drivers::failover::LeaseKeeper;
 use crate::state::protocols::Conflict;
 
-/// For how long a conflict is shown after it was last seen.
+/// How long an address conflict is reported after it was last seen.
 const CONFLICT_SHOWN: Duration = Duration::from_secs(60);
 /// The TPID of underlay VLANs.
 const TPID: [u8; 2] = [0x81, 0x00];
 
 pub(super) struct Underlay {
     pub(super) machine: Machine,
-    /// The carrier of each underlay link, as the machine knows it.
+    /// The carrier of each underlay link, as last given to the state machine.
     links_up: Vec<bool>,
-    /// The cells of the next hops in the table: held, so that none is forgotten between two images.
+    /// The shared slots of the table's next hops. Holding them keeps them from being pruned between two images.
     next_hops: BTreeMap<(UnderlayId, IpAddr), (NextHopKey, Arc<NextHop>)>,
-    /// The cells of the peers in the table.
-    pub(super) peers: BTreeMap<Name, Arc<PeerCell>>,
+    /// The shared slots of the table's peers.
+    pub(super) peers: BTreeMap<Name, Arc<AtomicPeer>>,
     idle_hosts: Arc<BTreeSet<Name>>,
     pub(super) conflicts: Vec<Conflict>,
     reports: mpsc::Sender<Report>,
@@ -50,46 +50,46 @@ impl Underlay {
         }
     }
 
-    /// Finds the cells of the next hops and peers of a new table.
-    pub(super) fn bind_cells(&mut self, table: &UnderlayTable, live: &Live) {
-        let cells = live.underlay();
+    /// Looks up the shared slots of the next hops and peers of a new table.
+    pub(super) fn bind_slots(&mut self, table: &UnderlayTable, live: &LiveState) {
+        let slots = live.underlay();
         let before: BTreeSet<NextHopKey> =
             std::mem::take(&mut self.next_hops).into_values().map(|(key, _)| key).collect();
         for path in table.peers.iter().flat_map(|peer| &peer.paths) {
             let Some(link) = table.links.get(path.link.index()) else { continue };
             let key = (link.interface, link.vlan, path.next_hop);
-            let cell = cells.next_hop(key);
-            // A new one may have been here before: what it was then is not known to hold.
+            let shared_slot = slots.next_hop(key);
+            // A re-added next hop may reuse an old slot, whose MAC is stale.
             if !before.contains(&key) {
-                cell.set(None);
+                shared_slot.set(None);
             }
-            self.next_hops.insert((path.link, path.next_hop), (key, cell));
+            self.next_hops.insert((path.link, path.next_hop), (key, shared_slot));
         }
         let before = std::mem::take(&mut self.peers);
         for peer in &table.peers {
-            let cell = cells.peer(&peer.name);
-            // A new one may have been here before and been down when it went.
+            let shared_slot = slots.peer(&peer.name);
+            // A re-added peer may reuse an old slot that was left down.
             if !before.contains_key(&peer.name) {
-                cell.set_up(true);
+                shared_slot.set_up(true);
             }
-            self.peers.insert(peer.name.clone(), cell);
+            self.peers.insert(peer.name.clone(), shared_slot);
         }
     }
 
-    /// Gives the machine the table, and the carrier of its links.
+    /// Gives the state machine the table and the carrier of its links.
     pub(super) fn configure(&mut self, now: Duration, table: &UnderlayTable, links: &Links) {
         self.links_up = table.links.iter().map(|link| links.is_up(link.interface)).collect();
         self.machine.configure(now, table, &self.links_up);
     }
 
-    /// Returns whether the machine has to be configured again.
+    /// Sets the hosts that need no BFD. Returns whether the state machine must be reconfigured.
     pub(super) fn set_idle_hosts(&mut self, hosts: Arc<BTreeSet<Name>>) -> bool {
-        let are_others = !Arc::ptr_eq(&self.idle_hosts, &hosts);
-        if are_others {
+        let has_changed = !Arc::ptr_eq(&self.idle_hosts, &hosts);
+        if has_changed {
             self.machine.set_idle(BTreeSet::clone(&hosts));
             self.idle_hosts = hosts;
         }
-        are_others
+        has_changed
     }
 
     pub(super) fn has_carrier_changed(&self, table: &UnderlayTable, links: &Links) -> bool {
@@ -100,30 +100,32 @@ impl Underlay {
         self.conflicts.retain(|conflict| now.saturating_sub(conflict.at) < CONFLICT_SHOWN);
     }
 
-    /// Does what the machine wants done.
+    /// Executes the state machine's pending actions.
     pub(super) fn act(
         &mut self,
         now: Duration,
         facts: &Facts,
         transmitter: &mut Transmitter,
-        keeper: &Keeper,
+        keeper: &LeaseKeeper,
     ) {
         while let Some(action) = self.machine.poll() {
             match action {
                 Action::Send { link, frame } => send(transmitter, facts, link, &frame),
                 Action::Resolved { link, next_hop, mac } => {
-                    if let Some((_, cell)) = self.next_hops.get(&(link, next_hop)) {
-                        cell.set(Some(mac));
+                    if let Some((_, shared_slot)) = self.next_hops.get(&(link, next_hop)) {
+                        shared_slot.set(Some(mac));
                     }
                 }
                 Action::Unresolved { link, next_hop } => {
-                    if let Some((_, cell)) = self.next_hops.get(&(link, next_hop)) {
-                        cell.set(None);
+                    if let Some((_, shared_slot)) = self.next_hops.get(&(link, next_hop)) {
+                        shared_slot.set(None);
                     }
                 }
-                Action::PeerUp { name } => self.peer(Report::PeerUp { name: name.clone() }, &name),
+                Action::PeerUp { name } => {
+                    self.update_peer(Report::PeerUp { name: name.clone() }, &name)
+                }
                 Action::PeerDown { name, diagnostic } => {
-                    self.peer(Report::PeerDown { name: name.clone(), diagnostic }, &name);
+                    self.update_peer(Report::PeerDown { name: name.clone(), diagnostic }, &name);
                 }
                 Action::Trailer { name, trailer } => {
                     let runs = trailer.map(|one| (ClusterId(one.cluster), Revision(one.revision)));
@@ -144,16 +146,16 @@ impl Underlay {
         }
     }
 
-    /// A peer is up or down: at once for the workers, then for the control thread.
-    fn peer(&self, report: Report, name: &Name) {
-        if let Some(cell) = self.peers.get(name) {
-            cell.set_up(matches!(report, Report::PeerUp { .. }));
+    /// Applies a peer's up or down state to the workers at once, and then reports it to the control thread.
+    fn update_peer(&self, report: Report, name: &Name) {
+        if let Some(shared_slot) = self.peers.get(name) {
+            shared_slot.set_up(matches!(report, Report::PeerUp { .. }));
         }
         self.report(report);
     }
 
     fn report(&self, report: Report) {
-        // If the control thread is gone, so are we soon.
+        // The send fails only if the control thread has exited, during shutdown.
         let _ = self.reports.send(report);
     }
 }
@@ -167,7 +169,7 @@ fn send(transmitter: &mut Transmitter, facts: &Facts, link: UnderlayId, frame: &
     transmitter.send(at, link.interface, *slot, frame);
 }
 
-/// `frame` with the tag of an underlay VLAN, priority 0.
+/// Returns `frame` with the tag of an underlay VLAN, priority 0.
 fn tagged(frame: &[u8], vlan: VlanId) -> Vec<u8> {
     let (addresses, rest) = frame.split_at(frame.len().min(ADDRESSES_LEN));
     [addresses, &TPID, &vlan.get().to_be_bytes(), rest].concat()
@@ -178,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tag_of_an_underlay_vlan_stands_behind_the_addresses_with_priority_0() {
+    fn underlay_vlan_tag_follows_the_addresses_with_priority_0() {
         let frame: Vec<u8> = (0..20).collect();
 
         let tagged = tagged(&frame, VlanId::new(0x123).unwrap());

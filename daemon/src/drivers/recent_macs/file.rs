@@ -1,6 +1,7 @@
 //! Keeps the recent MACs across a restart, as an encoded `ListMacsResponse`.
 //!
-//! The file is only a hint, so a damaged one is ignored. It has a thread of its own, for which nothing waits.
+//! The file is only a hint, so a damaged one is ignored. It is written by a separate thread, which no other thread
+//! waits for.
 
 use std::fs;
 use std::io;
@@ -10,7 +11,7 @@ use std::sync::mpsc::{self, SyncSender};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bridge_model::types::MacAddr;
-use failover::announce::{RecentMac, RecentMacs, Whereabouts};
+use failover::announce::{MacSide, RecentMac, RecentMacs};
 use prost::Message as _;
 use proto::{field, v1};
 use tokio::sync::oneshot;
@@ -23,7 +24,7 @@ const REFRESH: Duration = Duration::from_secs(60);
 /// Pause after a write, for each entry. It limits the writes to about 10 kB a second.
 const PAUSE_PER_ENTRY: Duration = Duration::from_millis(4);
 
-/// Sends the MACs of the last run to `loaded`, and then writes the lists that it is sent.
+/// Spawns a thread that sends the previous run's MACs to `loaded`, and then writes each list that it receives.
 pub(super) fn spawn(
     state: &Path,
     clock: Clock,
@@ -53,17 +54,17 @@ pub(super) fn spawn(
 
 fn load(path: &Path, clock: Clock) -> Option<Vec<RecentMac>> {
     let written = fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-    // A clock that the power loss has set back makes the file count as new.
+    // If a power loss has set the clock back, the file counts as new.
     let age = Duration::from_millis(clock.wall().0).saturating_sub(written);
     decode(&fs::read(path).ok()?, clock.now(), age)
 }
 
 fn encode(macs: &[RecentMac], now: Duration) -> Vec<u8> {
     let macs = macs.iter().filter_map(|one| {
-        let vid = match one.whereabouts {
-            Whereabouts::Overlay => None,
-            Whereabouts::Vlan(vid) => Some(vid.get().into()),
-            Whereabouts::Uncertain => return None,
+        let vid = match one.side {
+            MacSide::Overlay => None,
+            MacSide::Vlan(vid) => Some(vid.get().into()),
+            MacSide::Uncertain => return None,
         };
         let idle_max = Some(duration((now + RecentMacs::LIFETIME).saturating_sub(one.expires)));
         Some(v1::Mac {
@@ -77,15 +78,15 @@ fn encode(macs: &[RecentMac], now: Duration) -> Vec<u8> {
     v1::ListMacsResponse { macs: macs.collect(), ..Default::default() }.encode_to_vec()
 }
 
-/// The entries of a file of this `age` that have not expired.
-fn decode(octets: &[u8], now: Duration, age: Duration) -> Option<Vec<RecentMac>> {
-    let macs = v1::ListMacsResponse::decode(octets).ok()?.macs.into_iter().filter_map(|one| {
+/// Decodes the unexpired entries of a file that is `age` old.
+fn decode(bytes: &[u8], now: Duration, age: Duration) -> Option<Vec<RecentMac>> {
+    let macs = v1::ListMacsResponse::decode(bytes).ok()?.macs.into_iter().filter_map(|one| {
         let idle = Duration::from_secs(one.idle_max?.seconds.try_into().ok()?);
         let vid = field::optional_vid("vid", one.vid).ok()?;
         Some(RecentMac {
             bridge: one.bridge.parse().ok()?,
             mac: one.mac.parse::<MacAddr>().ok()?.try_into().ok()?,
-            whereabouts: vid.map_or(Whereabouts::Overlay, Whereabouts::Vlan),
+            side: vid.map_or(MacSide::Overlay, MacSide::Vlan),
             expires: now + RecentMacs::LIFETIME.checked_sub(idle)?.checked_sub(age)?,
         })
     });
@@ -99,18 +100,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mac_goes_on_ageing_while_the_host_is_down() {
+    fn stored_mac_keeps_ageing_while_the_host_is_down() {
         let seconds = Duration::from_secs;
         let mac = |expires| RecentMac {
             bridge: "blue".parse().unwrap(),
             mac: MacAddr::from_u64(1).try_into().unwrap(),
-            whereabouts: Whereabouts::Vlan(VlanId::MIN),
+            side: MacSide::Vlan(VlanId::MIN),
             expires: seconds(expires),
         };
-        let octets = encode(&[mac(1100)], seconds(1000));
+        let bytes = encode(&[mac(1100)], seconds(1000));
 
-        assert_eq!(decode(&octets, seconds(5), seconds(99)), Some(vec![mac(6)]));
-        assert_eq!(decode(&octets, seconds(5), seconds(101)), Some(Vec::new()));
-        assert_eq!(decode(&octets[..10], seconds(5), seconds(0)), None);
+        assert_eq!(decode(&bytes, seconds(5), seconds(99)), Some(vec![mac(6)]));
+        assert_eq!(decode(&bytes, seconds(5), seconds(101)), Some(Vec::new()));
+        assert_eq!(decode(&bytes[..10], seconds(5), seconds(0)), None);
     }
 }

@@ -13,7 +13,7 @@ use bridge_model::topology::Topology;
 use bridge_model::types::{MacAddr, Name};
 use cluster::host::Cluster;
 use cluster::inbox::Inbox;
-use failover::announce::{RecentMac, RecentMacs, Whereabouts};
+use failover::announce::{MacSide, RecentMac, RecentMacs};
 use failover::coverage::trunk_hosts;
 use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
@@ -21,21 +21,21 @@ use tokio::task::spawn_blocking;
 
 use crate::state::{Shared, SiteView};
 
-/// Minimum time between two scans of the MAC table, and what each of its entries adds to that.
+/// Minimum time between two scans of the MAC table. Each table entry adds `SCAN_PER_ENTRY`.
 const SCAN: Duration = Duration::from_secs(1);
 const SCAN_PER_ENTRY: Duration = Duration::from_micros(100);
-/// Maximum wait for the file.
+/// Timeout for loading the file of recent MACs.
 const LOAD: Duration = Duration::from_secs(5);
 /// Buckets of the MAC table that are read under one lock.
 const BUCKETS: u64 = 512;
 
-/// MACs from the file and from other gateways, until the next scan.
+/// MACs from the file and from other gateways, queued until the next scan.
 type Arrivals = Arc<Inbox<Vec<RecentMac>>>;
 
 /// Keeps the list up to date until the current runtime ends, with a copy in the folder `state`.
 ///
 /// # Errors
-/// The system has no thread left.
+/// The writer thread cannot be spawned.
 pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Result<()> {
     let (shared, arrivals) = (Arc::clone(shared), Arrivals::default());
     let (load, loaded) = oneshot::channel();
@@ -49,7 +49,7 @@ pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Resul
         loop {
             let (host, arrivals) = (Arc::clone(&shared), Arc::clone(&arrivals));
             if let Ok(Some(recent)) = spawn_blocking(move || refresh(&host, &arrivals)).await {
-                // A busy writer takes a later list.
+                // If the writer is busy, drop this list. It gets a later one.
                 drop(copies.try_send(recent));
             }
             let entries = shared.learning.lock().learner.statistics().entries;
@@ -69,7 +69,7 @@ fn siblings<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
     shared.flat_map(hosts).filter(|one| *one != host).collect()
 }
 
-/// Returns the new list; `None` on a host that cannot take over from another.
+/// Rebuilds the list of recent MACs. Returns `None` on a host that cannot take over from another.
 fn refresh(shared: &Shared, arrivals: &Arrivals) -> Option<Arc<RecentMacs>> {
     let site = shared.site();
     if siblings(&site.topology, &site.view.host).is_empty() {
@@ -91,7 +91,7 @@ fn scan(shared: &Shared) -> Vec<RecentMac> {
         let site = shared.site();
         let SiteView { topology, numbering, epoch, .. } = &*site;
         let learning = shared.learning.lock();
-        // Under other tables, the numbers of an entry may stand for another bridge.
+        // If the learner has a different epoch, an entry's numbers may belong to another bridge.
         let is_current = learning.learner.epoch() == Some(*epoch);
         let (entries, rest) =
             learning.learner.entries_in(from, BUCKETS, |entry| is_current && !entry.is_static);
@@ -99,11 +99,11 @@ fn scan(shared: &Shared) -> Vec<RecentMac> {
         let gateways = trunk_hosts(topology);
         seen.extend(entries.iter().filter_map(|entry| {
             let location = numbering
-                .locate(entry.fid, entry.member)
+                .locate(entry.fid, entry.bridge_port)
                 .filter(|at| RecentMacs::covers(topology, &at.owner))?;
             let mac = MacAddr::from_u64(entry.mac).try_into().ok()?;
-            let whereabouts = Whereabouts::of(&location, &gateways);
-            Some(RecentMac { bridge: location.owner, mac, whereabouts, expires })
+            let side = MacSide::of(&location, &gateways);
+            Some(RecentMac { bridge: location.owner, mac, side, expires })
         }));
         next = rest;
     }

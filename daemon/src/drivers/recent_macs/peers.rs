@@ -11,18 +11,19 @@ use bridge_model::replicated::{ApiRole, Member, NodeId};
 use bridge_model::types::MacAddr;
 use cluster::host::{Call, Cluster};
 use cluster::security::Caller;
-use failover::announce::{RecentMac, RecentMacs, Whereabouts};
+use failover::announce::{MacSide, RecentMac, RecentMacs};
 use prost::Message as _;
 use proto::v1;
 
 use super::{Arrivals, SCAN, siblings};
 use crate::state::Shared;
 
-/// Time between two readings of one gateway, and the same after a failure.
+/// Interval between two polls of one gateway. `RETRY` applies after a failure.
 const INTERVAL: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(2);
 const PAGE_SIZE: i32 = 10_000;
-/// Of a larger MAC table only one page is read, and less often: each page costs its host a scan of the whole table.
+/// A MAC table larger than this is polled less often, and only its first page is read: each page costs its host a full
+/// table scan.
 const TABLE_MAX: u64 = 50_000;
 
 pub(super) async fn poll(shared: Arc<Shared>, cluster: Cluster, arrivals: Arrivals) {
@@ -43,7 +44,7 @@ pub(super) async fn poll(shared: Arc<Shared>, cluster: Cluster, arrivals: Arriva
     }
 }
 
-/// Returns the time until the next reading; `None` if the member did not answer.
+/// Polls one gateway. Returns the time until the next poll, or `None` if it did not answer.
 async fn read(
     shared: &Shared,
     cluster: &Cluster,
@@ -70,7 +71,7 @@ async fn read(
             Some(RecentMac {
                 bridge: entry.bridge.parse().ok()?,
                 mac,
-                whereabouts: Whereabouts::Overlay,
+                side: MacSide::Overlay,
                 expires,
             })
         });

@@ -1,4 +1,4 @@
-//! Keeps a site file that holds a person's work before the daemon overwrites it.
+//! Backs up a site file with manual edits or comments before the daemon overwrites it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,12 +9,12 @@ use bridge_model::preflight::truncation::{self, Truncation};
 use super::{Fingerprint, HEADING, ReadError, SiteStore, WriteError, durable};
 
 impl SiteStore {
-    /// Where the site file would be kept if `replacement` took its place; `None` if nothing would be lost.
+    /// Returns the backup path that writing `replacement` would create, or `None` if nothing would be lost.
     pub fn planned_backup(&self, replacement: &str) -> Option<PathBuf> {
         self.content_to_keep(replacement).map(|content| self.backup_path(&content))
     }
 
-    /// The same for an export. It reads the file only if that has changed.
+    /// Returns the backup path that writing an export would create. Reads the file only if it has changed.
     pub fn backup_for_export(&self) -> Option<PathBuf> {
         let stamp = self.stamp()?;
         let known = self.known.lock().backup.clone();
@@ -40,22 +40,22 @@ impl SiteStore {
     fn content_to_keep(&self, replacement: &str) -> Option<Vec<u8>> {
         let text = match self.read() {
             Ok(text) if text != replacement => text,
-            // Saved in a legacy code page, for example, and so never loaded.
+            // A file that is not Unicode, such as one in a legacy code page, was never loaded.
             Err(ReadError::NotText { .. }) => return fs::read(&self.site).ok(),
             _ => return None,
         };
-        let kept: BTreeSet<&str> = personal_comments(replacement).collect();
-        let is_lost = match self.note_of(Fingerprint::of(&text)) {
+        let kept: BTreeSet<&str> = user_comments(replacement).collect();
+        let is_lost = match self.record_of(Fingerprint::of(&text)) {
             None => Truncation::of(&text) != Some(Truncation::Empty),
-            // One applied document follows another: their author has both, and a generator that
-            // stamps each with the time must not fill the disk.
+            // One applied document replaces another. The author has both, and a generator that adds timestamps must not
+            // fill the disk with backups.
             Some(note) if note.is_ours && !kept.is_empty() => false,
-            Some(_) => personal_comments(&text).any(|comment| !kept.contains(comment)),
+            Some(_) => user_comments(&text).any(|comment| !kept.contains(comment)),
         };
         is_lost.then(|| fs::read(&self.site).ok()).flatten()
     }
 
-    /// The first of `FILE.bak.1`, `FILE.bak.2`, ... that is free or has this very content.
+    /// Returns the first of `FILE.bak.1`, `FILE.bak.2`, ... that is free or already has this content.
     fn backup_path(&self, content: &[u8]) -> PathBuf {
         let mut number = 1_u64;
         loop {
@@ -71,7 +71,7 @@ impl SiteStore {
     }
 }
 
-pub(super) fn personal_comments(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn user_comments(text: &str) -> impl Iterator<Item = &str> {
     let is_ours = |comment| truncation::is_marker_comment(comment) || comment.starts_with(HEADING);
     truncation::comments(text).filter(move |comment| !is_ours(comment))
 }

@@ -1,4 +1,4 @@
-//! The last document without an end marker that was in force, by which a truncated copy of it is recognised.
+//! Stores the last applied document that had no end marker, in order to recognise a truncated copy of it.
 //!
 //! The file's first line holds the fingerprints of the latest such documents, newest first. The newest
 //! document follows.
@@ -9,11 +9,12 @@ use bridge_model::preflight::truncation::ends_with_marker;
 
 use super::{Fingerprint, SiteStore, durable};
 
-/// How many earlier documents are known by fingerprint.
+/// Number of earlier documents whose fingerprints are kept.
 const FINGERPRINTS: usize = 64;
 
 impl SiteStore {
-    /// The last document, unless `text` was in force itself: going back to a shorter one is no accident.
+    /// Returns the last applied document, or `None` if `text` was itself applied earlier: going back to a shorter
+    /// document is not an accident.
     pub fn document_before(&self, text: &str) -> Option<String> {
         let content = fs::read_to_string(&self.last_document).ok()?;
         let (known, document) = content.split_once('\n')?;
@@ -21,7 +22,7 @@ impl SiteStore {
         known.split(' ').all(|known| known != wanted).then(|| document.to_owned())
     }
 
-    /// Notes that `text` is in force. It is only evidence, so a failure stops nothing.
+    /// Records `text` as the last applied document. A failure is only logged, since this is just a heuristic.
     pub fn remember(&self, text: &str) {
         if ends_with_marker(text) {
             return;

@@ -1,4 +1,4 @@
-//! A flag that survives a restart as an empty file, and that is read and set without depending on the disk.
+//! A flag persisted as an empty file. Reading and setting it do not depend on the disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{WriteError, durable};
 
-/// How long raising the flag waits for the disk.
-const PATIENCE: Duration = Duration::from_millis(250);
+/// Maximum wait for the disk when setting the flag to true.
+const WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// The pause after a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -24,7 +24,7 @@ pub(super) struct Marker {
 #[derive(Debug)]
 struct State {
     is_set: bool,
-    /// A thread is bringing the file in line with `is_set`.
+    /// Whether a thread is writing `is_set` to disk.
     is_writing: bool,
 }
 
@@ -38,7 +38,8 @@ impl Marker {
         self.state.lock().is_set
     }
 
-    /// Sets the flag. Another thread writes it, and retries until that succeeds. Only raising it waits, briefly.
+    /// Sets the flag. A background thread writes it, retrying until it succeeds. Waits briefly for the write, and only
+    /// if `is_set` is true.
     pub(super) fn set(self: &Arc<Self>, is_set: bool) -> Result<(), WriteError> {
         let error = |step, source| WriteError { path: self.path.clone(), step, source };
         let mut state = self.state.lock();
@@ -51,7 +52,7 @@ impl Marker {
         if is_set
             && self
                 .written
-                .wait_while_for(&mut state, |state| state.is_writing, PATIENCE)
+                .wait_while_for(&mut state, |state| state.is_writing, WRITE_TIMEOUT)
                 .timed_out()
         {
             return Err(error("still trying", io::ErrorKind::TimedOut.into()));
@@ -73,7 +74,7 @@ impl Marker {
     }
 }
 
-/// Whether it succeeded.
+/// Creates or removes the file. Returns whether that succeeded.
 fn store(path: &Path, is_set: bool) -> bool {
     if is_set {
         return durable::replace(path, b"").is_ok();
@@ -86,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flag_that_cannot_be_written_counts_at_once_and_reaches_the_disk_later() {
+    fn unwritable_flag_takes_effect_at_once_and_is_stored_later() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("state/leases");
         let marker = Marker::load(path.clone());

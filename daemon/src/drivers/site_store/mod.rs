@@ -1,13 +1,12 @@
 //! The site file, and the number of its revision.
 //!
-//! The site file is this host's copy of what the cluster has agreed on: what it starts from before the
-//! cluster answers, and what an administrator edits. A new one is written beside the old one, forced to
-//! disk and renamed over it, so that a reader, a crash or a full disk finds the old file or the new
-//! one, never a part.
+//! The site file is this host's copy of the committed site. The host starts from it before the cluster answers, and an
+//! administrator may edit it. A new version is written to a temporary file, synced and renamed, so that a reader, a
+//! crash or a full disk leaves the old file or the new one, never a partial one.
 //!
-//! A note beside it says which contents are copies, and of which revisions. It is written first, and names
-//! the old content as well as the new one: whatever a crash leaves in the site file is known for a copy,
-//! and only what a person has written there is taken for an edit.
+//! A revision file records which contents are copies of which revisions. It is written first and lists both the old and
+//! the new content, so after a crash the site file is still recognised as a copy, and only a manual change counts as an
+//! edit.
 
 mod backup;
 pub(crate) mod durable;
@@ -29,16 +28,15 @@ use parking_lot::Mutex;
 use self::marker::Marker;
 use self::reuse_marker::MarkerFile;
 
-/// Where the cluster's store is, in the state folder.
+/// Subdirectory of the state folder that holds the cluster's store.
 pub const CLUSTER_FOLDER: &str = "cluster";
 
-/// What the site file held when it was read or written: FNV-1a of its octets. It tells an edited
-/// file from an unchanged one; it is no protection against forgery.
+/// FNV-1a hash of the site file's content. It detects edits, but does not protect against forgery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint(u64);
 
 impl Fingerprint {
-    /// Of this text, without the byte order mark that reading a file drops.
+    /// Hashes `text`, ignoring the byte order mark that reading a file drops.
     pub fn of(text: &str) -> Self {
         let text = text.trim_start_matches('\u{feff}');
         let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
@@ -48,61 +46,44 @@ impl Fingerprint {
     }
 }
 
-/// What tells, without reading it, that a file may have changed: modification time in nanoseconds,
-/// length and inode.
+/// File metadata that detects a change without reading: modification time in nanoseconds, length and inode.
 pub type Stamp = (i128, u64, u64);
 
 /// The site file could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// It does not exist.
+    /// The file does not exist.
     #[error("{path}: there is no such site file: create it, or correct `site` in the node file", path = path.display())]
-    Missing {
-        /// Its path.
-        path: PathBuf,
-    },
-    /// It is too long to be a site file.
+    Missing { path: PathBuf },
+    /// The file exceeds the size limit of a site file.
     #[error(
         "{path}: {octets} bytes are too many for a site file: the limit is {DOCUMENT_BYTES}",
         path = path.display()
     )]
     TooLong {
-        /// Its path.
         path: PathBuf,
-        /// Its length.
+        /// The file's length in bytes.
         octets: u64,
     },
-    /// It is not text.
+    /// The file is not valid text.
     #[error("{path}: not UTF-8 text: {source}", path = path.display())]
-    NotText {
-        /// Its path.
-        path: PathBuf,
-        /// Where.
-        source: NotText,
-    },
-    /// The system refused.
+    NotText { path: PathBuf, source: NotText },
+    /// Reading the file failed with an I/O error.
     #[error("{path}: cannot read the site file: {source}", path = path.display())]
-    Io {
-        /// Its path.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
-/// A file could not be written. What was there before is still there.
+/// A file could not be written. Its previous content is intact.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write {path}: {step}: {source}", path = path.display())]
 pub struct WriteError {
-    /// The file.
     pub path: PathBuf,
-    /// What was being done.
+    /// The step that failed.
     pub step: &'static str,
-    /// Why it failed.
     pub source: io::Error,
 }
 
-/// Where a site lives on disk.
+/// The site file and its metadata files on disk.
 #[derive(Clone, Debug)]
 pub struct SiteStore {
     site: PathBuf,
@@ -113,12 +94,12 @@ pub struct SiteStore {
     known: Arc<Mutex<Known>>,
 }
 
-/// What spares a request the reading of the site file.
+/// Cached facts that spare a request from reading the site file.
 #[derive(Debug, Default)]
 struct Known {
-    /// Of the file that was written last.
+    /// Stamp of the last file that the daemon wrote.
     written: Option<Stamp>,
-    /// The backup that an export would cause in place of the file with this stamp.
+    /// A file stamp, and the backup that overwriting that file with an export would create.
     backup: Option<(Stamp, Option<PathBuf>)>,
 }
 
@@ -129,7 +110,7 @@ fn stamp_of(path: &Path) -> Option<Stamp> {
 }
 
 impl SiteStore {
-    /// The site file `site`, with its revision noted in the directory `state`.
+    /// Opens the store of the site file `site`, whose revision is recorded in the directory `state`.
     pub fn new(site: &Path, state: &Path) -> Self {
         let (revision, leases) = (state.join("revision"), Marker::load(state.join("leases")));
         Self {
@@ -142,14 +123,14 @@ impl SiteStore {
         }
     }
 
-    /// Whether this host forwarded by leases when it ran last. Then others may have taken over since, and it
-    /// must not go by the site file alone.
+    /// Whether this host forwarded under leases in its last run. If so, another host may have taken over since, and
+    /// this one must not forward from the site file alone.
     pub fn needs_leases(&self) -> bool {
         self.leases.get()
     }
 
-    /// Notes whether it does. A full or hung disk gets the note when it recovers.
-    pub fn note_leases(&self, needed: bool) -> Result<(), WriteError> {
+    /// Records whether this host needs leases. On a full or hung disk the write is retried until it succeeds.
+    pub fn set_needs_leases(&self, needed: bool) -> Result<(), WriteError> {
         self.leases.set(needed)
     }
 
@@ -158,7 +139,7 @@ impl SiteStore {
         &self.site
     }
 
-    /// The stamp of the site file; `None` if it cannot be looked at.
+    /// Returns the stamp of the site file, or `None` if its metadata cannot be read.
     pub fn stamp(&self) -> Option<Stamp> {
         stamp_of(&self.site)
     }
@@ -183,57 +164,57 @@ impl SiteStore {
         text::decode(&octets).map_err(|source| ReadError::NotText { path: path(), source })
     }
 
-    /// The revision that a site file with this fingerprint is a copy of; `None` if it is none.
+    /// Returns the revision of which a file with this fingerprint is a copy, if any.
     pub fn revision_of(&self, fingerprint: Fingerprint) -> Option<Revision> {
-        self.note_of(fingerprint).map(|note| note.revision)
+        self.record_of(fingerprint).map(|record| record.revision)
     }
 
-    fn note_of(&self, fingerprint: Fingerprint) -> Option<Note> {
-        self.noted().into_iter().find(|note| note.fingerprint == fingerprint)
+    fn record_of(&self, fingerprint: Fingerprint) -> Option<CopyRecord> {
+        self.records().into_iter().find(|record| record.fingerprint == fingerprint)
     }
 
-    /// The revision that was noted last.
-    pub fn noted_revision(&self) -> Option<Revision> {
-        self.noted().first().map(|note| note.revision)
+    /// Returns the last recorded revision.
+    pub fn last_revision(&self) -> Option<Revision> {
+        self.records().first().map(|record| record.revision)
     }
 
-    /// The revision that an edit of the site file began with. That is the last copy, unless the heading is that of
-    /// an older one, which an editor had open while the file was written anew.
+    /// Returns the revision on which an edit of the site file is based. That is the last copy, unless the heading names
+    /// an older one, which an editor had open while the file was rewritten.
     pub fn base_of(&self, text: &str) -> Option<Revision> {
-        let last = self.noted().into_iter().next()?;
+        let last = self.records().into_iter().next()?;
         let older = heading_of(text).filter(|heading| *heading != last.heading);
         Some(older.unwrap_or(last.revision))
     }
 
-    /// Notes that `revision` is the site file with this text.
-    pub fn note(&self, revision: Revision, text: &str) -> Result<Fingerprint, WriteError> {
-        let mut note = Note::new(revision, text);
-        note.is_ours = self.note_of(note.fingerprint).is_some_and(|known| known.is_ours);
-        self.write_notes(&[note])?;
+    /// Records that the site file, with content `text`, is a copy of `revision`.
+    pub fn record(&self, revision: Revision, text: &str) -> Result<Fingerprint, WriteError> {
+        let mut record = CopyRecord::new(revision, text);
+        record.is_ours = self.record_of(record.fingerprint).is_some_and(|known| known.is_ours);
+        self.write_records(&[record])?;
         *self.known.lock() = Known::default();
         self.remember(text);
-        Ok(note.fingerprint)
+        Ok(record.fingerprint)
     }
 
-    /// Replaces the site file by `text` and makes that `revision`. What a person would lose by that is
-    /// backed up first. If the file changes meanwhile, it stays, and the error is `Interrupted`.
+    /// Replaces the site file with `text` and records it as `revision`. Manual edits and comments are backed up first.
+    /// If the file changes during the write, it is kept and the error is `Interrupted`.
     pub fn write(&self, revision: Revision, text: &str) -> Result<Fingerprint, WriteError> {
         if text.len() > DOCUMENT_BYTES {
             let why = format!("{} bytes are more than the limit of {DOCUMENT_BYTES}", text.len());
             let source = io::Error::new(io::ErrorKind::FileTooLarge, why);
             return Err(WriteError { path: self.site.clone(), step: "check its size", source });
         }
-        let (stamp, noted) = (self.stamp(), self.noted());
+        let (stamp, old_records) = (self.stamp(), self.records());
         self.back_up(text)?;
-        let note = Note { is_ours: true, ..Note::new(revision, text) };
-        let before = self.read().ok().and_then(|text| self.note_of(Fingerprint::of(&text)));
-        let notes: Vec<_> = std::iter::once(note).chain(before).collect();
-        self.write_notes(&notes)?;
-        let is_plain = backup::personal_comments(text).next().is_none();
+        let record = CopyRecord { is_ours: true, ..CopyRecord::new(revision, text) };
+        let before = self.read().ok().and_then(|text| self.record_of(Fingerprint::of(&text)));
+        let records: Vec<_> = std::iter::once(record).chain(before).collect();
+        self.write_records(&records)?;
+        let is_plain = backup::user_comments(text).next().is_none();
         durable::replace_if(&self.site, &self.site, text.as_bytes(), |new| {
             if self.stamp() != stamp {
-                // The edit began with the older revision.
-                self.write_notes(&noted).map_err(|error| error.source)?;
+                // Restore the old records, since the concurrent edit is based on the older revision.
+                self.write_records(&old_records).map_err(|error| error.source)?;
                 return Err(io::ErrorKind::Interrupted.into());
             }
             let written = stamp_of(new);
@@ -242,34 +223,34 @@ impl SiteStore {
             Ok(())
         })?;
         self.remember(text);
-        Ok(note.fingerprint)
+        Ok(record.fingerprint)
     }
 
-    fn write_notes(&self, notes: &[Note]) -> Result<(), WriteError> {
+    fn write_records(&self, records: &[CopyRecord]) -> Result<(), WriteError> {
         self.reuse.flush()?;
-        let text: Vec<String> = notes.iter().map(Note::line).collect();
+        let text: Vec<String> = records.iter().map(CopyRecord::line).collect();
         durable::replace(&self.revision, text.concat().as_bytes())
     }
 
-    /// Contents that are copies, the newest first.
-    fn noted(&self) -> Vec<Note> {
+    /// Reads the records of known copies, newest first.
+    fn records(&self) -> Vec<CopyRecord> {
         let text = fs::read_to_string(&self.revision).unwrap_or_default();
-        text.lines().filter_map(Note::parse).collect()
+        text.lines().filter_map(CopyRecord::parse).collect()
     }
 }
 
-/// A content of the site file that is a copy of a revision.
+/// A record that one content of the site file is a copy of a revision.
 #[derive(Clone, Copy, Debug)]
-struct Note {
+struct CopyRecord {
     revision: Revision,
     fingerprint: Fingerprint,
-    /// What its heading says: of an edit that was loaded that is the revision it began with.
+    /// The revision in the file's heading. For a loaded edit, this is its base revision.
     heading: Revision,
-    /// The daemon wrote the file, if only from a client's document.
+    /// Whether the daemon wrote the file, even if from a client's document.
     is_ours: bool,
 }
 
-impl Note {
+impl CopyRecord {
     fn new(revision: Revision, text: &str) -> Self {
         let heading = heading_of(text).unwrap_or(revision);
         Self { revision, fingerprint: Fingerprint::of(text), heading, is_ours: false }
@@ -292,7 +273,7 @@ impl Note {
 
 const HEADING: &str = "# Written by sluiced as revision ";
 
-/// The first line of a site file that no person has written.
+/// Returns the first line of a generated site file.
 pub fn heading(revision: Revision) -> String {
     format!("{HEADING}{revision}. Comments do not survive the next change by API.\n")
 }

@@ -11,7 +11,7 @@ use super::{SiteStore, WriteError, durable};
 #[derive(Debug)]
 pub(super) struct MarkerFile {
     path: PathBuf,
-    /// Never locked during a write, because the control thread sets it.
+    /// The marker to store next. Never locked during a write, because the control thread sets it.
     wanted: Mutex<Marker>,
     stored: Mutex<Marker>,
 }

@@ -1,4 +1,4 @@
-//! Which events a reader wants.
+//! Filters for reading the event log.
 
 use bridge_model::replicated::WallTime;
 use bridge_model::topology::ObjectRef;
@@ -7,20 +7,20 @@ use bridge_model::types::{MacAddr, Name, VlanId};
 use super::{Body, Detail, Entry, Event, EventKind, EventType, Lane, MacEvent};
 use crate::state::conditions::Severity;
 
-/// All fields that are set must match.
+/// Selects events. All fields that are set must match.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     /// Only these kinds.
     pub kinds: Vec<EventKind>,
     /// Only these actions.
     pub actions: Vec<&'static str>,
-    /// Only events that are at least so bad.
+    /// Only events of at least this severity.
     pub severity: Option<Severity>,
     /// Only events that concern this resource name, or this name of any kind.
     pub object: Option<String>,
     /// Only changes of this MAC.
     pub mac: Option<MacAddr>,
-    /// Of the changes of MACs, only those in this bridge.
+    /// Restricts MAC events to this bridge.
     pub bridge: Option<Name>,
     /// Only events that concern this VID.
     pub vid: Option<VlanId>,
@@ -31,34 +31,34 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether any event of `lane` can match. The reader is not told of losses in other lanes.
-    pub(super) fn takes_lane(&self, lane: Lane) -> bool {
-        EventType::ALL.iter().any(|what| Lane::of(*what) == lane && self.takes_type(*what))
+    /// Whether any event of `lane` can match. Losses in other lanes are not reported to the reader.
+    pub(super) fn matches_lane(&self, lane: Lane) -> bool {
+        EventType::ALL.iter().any(|what| Lane::of(*what) == lane && self.matches_type(*what))
     }
 
-    fn takes_type(&self, what: EventType) -> bool {
+    fn matches_type(&self, what: EventType) -> bool {
         let kind = what.kind();
         let has_vids = matches!(kind, EventKind::Takeover | EventKind::Forwarding | EventKind::Mac);
         (self.kinds.is_empty() || self.kinds.contains(&kind))
             && (self.actions.is_empty() || self.actions.contains(&what.action()))
             && (self.vid.is_none() || has_vids)
             && if kind == EventKind::Mac {
-                self.severity.is_none_or(|least| MacEvent::severity(what) >= least)
+                self.severity.is_none_or(|min| MacEvent::severity(what) >= min)
             } else {
                 self.mac.is_none()
             }
     }
 
-    pub(super) fn takes(&self, entry: &Entry) -> bool {
+    pub(super) fn matches(&self, entry: &Entry) -> bool {
         self.since.is_none_or(|since| entry.time >= since)
             && self.until.is_none_or(|until| entry.time < until)
             && match &entry.body {
-                Body::Event(event) => self.takes_event(event),
-                Body::Mac(event) => self.takes_mac(event),
+                Body::Event(event) => self.matches_event(event),
+                Body::Mac(event) => self.matches_mac(event),
             }
     }
 
-    fn takes_event(&self, event: &Event) -> bool {
+    fn matches_event(&self, event: &Event) -> bool {
         let has_vid = |vid| match &event.detail {
             Detail::Takeover(takeover) => takeover.vids.contains(vid),
             Detail::Vids(vids) => vids.contains(vid),
@@ -70,21 +70,21 @@ impl Filter {
                 name == wanted || name.split_once('/').is_some_and(|(_, id)| id == wanted)
             })
         };
-        self.takes_type(event.what)
-            && self.severity.is_none_or(|least| event.severity >= least)
+        self.matches_type(event.what)
+            && self.severity.is_none_or(|min| event.severity >= min)
             && self.vid.is_none_or(has_vid)
             && self.object.as_deref().is_none_or(concerns)
     }
 
-    fn takes_mac(&self, event: &MacEvent) -> bool {
+    fn matches_mac(&self, event: &MacEvent) -> bool {
         let concerns = |wanted: &str| {
             is_named(&event.at.bridge, wanted)
-                || event.places().any(|place| is_named(&place.object, wanted))
+                || event.locations().any(|location| is_named(&location.object, wanted))
         };
         self.mac.is_none_or(|mac| mac == event.mac)
-            && self.takes_type(event.what)
+            && self.matches_type(event.what)
             && self.bridge.as_ref().is_none_or(|bridge| bridge.as_str() == event.at.bridge.id)
-            && (self.vid.is_none() || event.places().any(|place| place.vid == self.vid))
+            && (self.vid.is_none() || event.locations().any(|location| location.vid == self.vid))
             && self.object.as_deref().is_none_or(concerns)
     }
 }

@@ -1,7 +1,7 @@
-//! The events that are kept: one ring for each [`Lane`], so that a storm in one pushes out nothing of the others.
+//! The in-memory event log. Each [`Lane`] has its own ring, so that a storm of one kind does not evict the others.
 //!
-//! Each lane numbers its events, lost ones included. A reader owns only a [`Cursor`], and a hole in the numbers is
-//! exactly what it has missed.
+//! Each lane numbers its events, including lost ones. A reader holds only a [`Cursor`], and a gap in the numbers is
+//! exactly the count of events that it missed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -11,23 +11,23 @@ use bridge_model::replicated::WallTime;
 
 use super::{Event, EventKind, EventType, Filter, MacEvent};
 
-/// Events that are kept of each kind but `mac`.
+/// Ring capacity for each event kind except `mac`.
 const KEPT: usize = 4096;
-/// Moves of MACs that are kept.
+/// Ring capacity for MAC moves.
 const MOVES_KEPT: usize = 32_768;
-/// Other events about MACs that are kept.
+/// Ring capacity for other MAC events.
 const MACS_KEPT: usize = 131_072;
-/// Entries that one read looks at: it bounds how long the lock is held.
+/// Maximum entries examined in one read, which bounds how long the lock is held.
 const SCAN: usize = 2048;
 
 const LANES: usize = EventKind::ALL.len() + 1;
 
-/// Events that may push each other out.
+/// A class of events that share one ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// Those of one kind, except moves.
+    /// The events of one kind, except MAC moves and pins.
     Kind(EventKind),
-    /// Moves and pins, which tell more than the many MACs that come and go.
+    /// MAC moves and pins, kept apart from the far more frequent learn and age events.
     Moves,
 }
 
@@ -67,32 +67,30 @@ impl Lane {
     }
 }
 
-/// An event of either sort.
+/// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// About anything but a single MAC.
+    /// Any event that is not about a single MAC.
     Event(Arc<Event>),
-    /// About one MAC.
+    /// An event about one MAC.
     Mac(MacEvent),
 }
 
 /// An event in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its number in its lane.
+    /// Sequence number within the lane.
     pub(super) number: u64,
-    /// Its place among the events of all lanes.
+    /// Sequence number across all lanes.
     pub order: u64,
-    /// When it happened.
     pub time: WallTime,
-    /// What happened.
     pub body: Body,
 }
 
-/// How far a reader has come: in each lane, the number of the next event.
+/// A reader's position: the number of the next event in each lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// When the daemon started, which tells its cursors from those of an earlier one.
+    /// The daemon's start time, which distinguishes its cursors from those of an earlier process.
     run: WallTime,
     next: [u64; LANES],
 }
@@ -104,19 +102,19 @@ impl fmt::Display for Cursor {
     }
 }
 
-/// How many events a reader has missed, by kind.
+/// Number of events that a reader has missed, by kind.
 pub type Missed = BTreeMap<EventKind, u64>;
 
-/// What a reader has gathered.
+/// The result of reading the log.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// In the order in which they were recorded.
+    /// The matching entries, in recording order.
     pub entries: Vec<Entry>,
-    /// What was lost on the way.
+    /// Counts of events that were lost before they could be read.
     pub missed: Missed,
 }
 
-/// The text is no cursor of any daemon.
+/// Error for text that is not a valid cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it is not a cursor: expected the `cursor` of an earlier response, or \"oldest\"")]
 pub struct NotACursor;
@@ -126,18 +124,18 @@ struct Ring {
     entries: VecDeque<Entry>,
     next: u64,
     lost: u64,
-    /// The time of the newest event that is lost.
+    /// The time of the newest lost event.
     lost_until: WallTime,
 }
 
 impl Ring {
-    fn note_lost(&mut self, count: u64, time: WallTime) {
+    fn record_lost(&mut self, count: u64, time: WallTime) {
         self.lost += count;
         self.lost_until = self.lost_until.max(time);
     }
 }
 
-/// The events that are kept.
+/// The retained events of this host.
 #[derive(Debug)]
 pub struct Log {
     started: WallTime,
@@ -146,12 +144,12 @@ pub struct Log {
 }
 
 impl Log {
-    /// The empty log of a daemon that has started at this time.
+    /// Creates an empty log for a daemon that started at `started`.
     pub fn new(started: WallTime) -> Self {
         Self { started, rings: Default::default(), order: 0 }
     }
 
-    /// Keeps an event, and forgets the oldest one of its lane if that is full.
+    /// Appends an event, evicting the oldest of its lane if that is full.
     pub fn push(&mut self, time: WallTime, body: Body) {
         let lane = Lane::of(match &body {
             Body::Event(event) => event.what,
@@ -161,33 +159,33 @@ impl Log {
         if ring.entries.len() == lane.capacity()
             && let Some(oldest) = ring.entries.pop_front()
         {
-            ring.note_lost(1, oldest.time);
+            ring.record_lost(1, oldest.time);
         }
         ring.entries.push_back(Entry { number: ring.next, order: self.order, time, body });
         ring.next += 1;
         self.order += 1;
     }
 
-    /// So many events of a lane have happened until `time`, and were not recorded.
+    /// Counts `count` events of `lane`, up to `time`, that were lost before they could be recorded.
     pub fn skip(&mut self, lane: Lane, count: u64, time: WallTime) {
         if count > 0 {
             let ring = &mut self.rings[lane.index()];
             ring.next += count;
-            ring.note_lost(count, time);
+            ring.record_lost(count, time);
         }
     }
 
-    /// Before the first event.
+    /// Returns the cursor before the first event.
     pub const fn start(&self) -> Cursor {
         Cursor { run: self.started, next: [0; LANES] }
     }
 
-    /// After the newest event.
+    /// Returns the cursor after the newest event.
     pub fn end(&self) -> Cursor {
         Cursor { run: self.started, next: self.rings.each_ref().map(|ring| ring.next) }
     }
 
-    /// Reads a cursor; `None` if it is that of an earlier daemon, which may have had other lanes.
+    /// Parses a cursor. Returns `None` if it is from an earlier process, which may have had different lanes.
     pub fn cursor(&self, text: &str) -> Result<Option<Cursor>, NotACursor> {
         let (run, next) = text.split_once('.').ok_or(NotACursor)?;
         let number = |word: &str| u64::from_str_radix(word, 16).map_err(|_| NotACursor);
@@ -201,20 +199,20 @@ impl Log {
         if is_ahead { Err(NotACursor) } else { Ok(Some(Cursor { run, next })) }
     }
 
-    /// From when on no event about a MAC is lost, and how many are lost before.
+    /// Returns the time since which no MAC event has been lost, and the number lost before it.
     pub fn mac_losses(&self) -> (WallTime, u64) {
         let [moves, others] =
             [Lane::Moves, Lane::Kind(EventKind::Mac)].map(|lane| &self.rings[lane.index()]);
         (self.started.max(moves.lost_until).max(others.lost_until), moves.lost + others.lost)
     }
 
-    /// Moves `cursor` a bounded step towards `end`, and adds what matches to `batch` until that has `most` entries.
+    /// Advances `cursor` a bounded step towards `end`, adding matching entries to `batch` until it has `limit`.
     pub fn read(
         &self,
         cursor: &mut Cursor,
         end: &Cursor,
         filter: &Filter,
-        most: usize,
+        limit: usize,
         batch: &mut Batch,
     ) {
         let mut pass = |cursor: &mut Cursor, lane: usize, number: u64| {
@@ -225,7 +223,7 @@ impl Log {
         };
         let mut heads = Vec::new();
         for (lane, ring) in self.rings.iter().enumerate() {
-            if !filter.takes_lane(Lane::at(lane)) {
+            if !filter.matches_lane(Lane::at(lane)) {
                 cursor.next[lane] = end.next[lane];
                 continue;
             }
@@ -243,10 +241,12 @@ impl Log {
             });
             let oldest = heads.iter_mut().filter_map(|head| Some((head.1.peek()?.order, head)));
             let Some((_, (lane, entries))) = oldest.min_by_key(|(order, _)| *order) else { return };
-            let Some(entry) = entries.next().filter(|_| batch.entries.len() < most) else { return };
+            let Some(entry) = entries.next().filter(|_| batch.entries.len() < limit) else {
+                return;
+            };
             pass(cursor, *lane, entry.number);
             cursor.next[*lane] += 1;
-            if filter.takes(entry) {
+            if filter.matches(entry) {
                 batch.entries.push(entry.clone());
             }
         }

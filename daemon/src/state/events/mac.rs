@@ -1,19 +1,19 @@
-//! Events about single MACs. There are many, so they are small and become text only when they are read.
+//! Events about single MACs. They are numerous, so they are stored compactly and formatted only when read.
 
 use std::fmt;
 use std::sync::Arc;
 
 use bridge_model::compile::Domain;
 use bridge_model::topology::{Kind, ObjectRef};
-use bridge_model::types::{Fid, MacAddr, MemberId, Name, VlanId};
+use bridge_model::types::{BridgePortId, Fid, MacAddr, Name, VlanId};
 
 use super::EventType;
 use crate::state::SiteView;
 use crate::state::conditions::Severity;
 
-/// A place in a bridge by its names, which outlast the numbers.
+/// A bridge port identified by names, which stay valid after its numbers are reused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct MacLocation {
     /// The bridge, or the gateway bridge of a VLAN in transit.
     pub bridge: ObjectRef,
     /// The bridge port, as `sluice fdb show` names it.
@@ -22,20 +22,20 @@ pub struct Place {
     pub object: ObjectRef,
     /// The VID on a trunk; in a transparent bridge, that of the payload.
     pub vid: Option<VlanId>,
-    /// The gateway bridge, if the place is a VLAN of it by whichever port: a takeover then changes `port`.
+    /// The gateway bridge, if this is one of its VLANs regardless of port. A takeover then changes `port`.
     pub segment: Option<Name>,
 }
 
-impl Place {
-    /// What a pair of numbers stands for in `site`.
-    pub fn locate(site: &SiteView, fid: Fid, member: MemberId) -> Option<Self> {
-        let location = site.numbering.locate(fid, member)?;
+impl MacLocation {
+    /// Resolves a learning domain and bridge port to their names in `site`.
+    pub fn locate(site: &SiteView, fid: Fid, bridge_port: BridgePortId) -> Option<Self> {
+        let location = site.numbering.locate(fid, bridge_port)?;
         let bridge = match site.numbering.domain_of(fid)?.0 {
             Domain::Bridge(name) | Domain::Transparent(name) => ObjectRef::new(Kind::Bridge, name),
             Domain::Transit(name, _) => ObjectRef::new(Kind::GatewayBridge, name),
         };
         let (object, segment) =
-            (port_object(site, &location.port), site.numbering.segment_of(fid, member));
+            (port_object(site, &location.port), site.numbering.segment_of(fid, bridge_port));
         Some(Self {
             bridge,
             port: location.port,
@@ -57,7 +57,7 @@ pub fn port_object(site: &SiteView, port: &Name) -> ObjectRef {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for MacLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.vid {
             Some(vid) => write!(f, "{} VLAN {vid}", self.port),
@@ -66,7 +66,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// Why an entry of the MAC table has changed.
+/// The cause of a change to a MAC table entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "`describe` says it for each")]
 pub enum Cause {
@@ -87,12 +87,12 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// The word for programs.
+    /// Returns the machine-readable name.
     pub const fn word(self) -> &'static str {
         self.describe().0
     }
 
-    /// The reason for people.
+    /// Returns the human-readable description.
     pub const fn text(self) -> &'static str {
         self.describe().1
     }
@@ -124,32 +124,29 @@ impl Cause {
 /// A change of one entry of the MAC table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MacEvent {
-    /// What happened.
     pub what: EventType,
-    /// Why.
     pub cause: Cause,
-    /// The address.
     pub mac: MacAddr,
-    /// Where it is, or was last.
-    pub at: Arc<Place>,
-    /// Of a move: where it was before.
-    pub moved_from: Option<Arc<Place>>,
+    /// The MAC's current or last location.
+    pub at: Arc<MacLocation>,
+    /// The previous location, for a move.
+    pub moved_from: Option<Arc<MacLocation>>,
 }
 
 impl MacEvent {
-    /// How bad an event about a MAC is.
+    /// Returns the severity of a MAC event type.
     pub fn severity(what: EventType) -> Severity {
         if what == EventType::MacPinned { Severity::Warning } else { Severity::Info }
     }
 
-    /// Whether the MAC is in the table afterwards.
-    pub const fn stays(&self) -> bool {
+    /// Whether the MAC is in the table after the event.
+    pub const fn is_present(&self) -> bool {
         matches!(self.what, EventType::MacLearned | EventType::MacMoved | EventType::MacPinned)
     }
 
-    /// Where it is or was last, and where it has moved from.
-    pub fn places(&self) -> impl Iterator<Item = &Place> {
-        [&self.at].into_iter().chain(&self.moved_from).map(|place| &**place)
+    /// Returns the MAC's current or last location, and for a move its previous one.
+    pub fn locations(&self) -> impl Iterator<Item = &MacLocation> {
+        [&self.at].into_iter().chain(&self.moved_from).map(|location| &**location)
     }
 }
 

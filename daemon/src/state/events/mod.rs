@@ -1,4 +1,4 @@
-//! What has happened on this host. The catalogue is [`bridge_model::catalog::event`].
+//! This host's events. The catalogue is [`bridge_model::catalog::event`].
 //!
 //! ```text
 //!   control thread --> inbox --+
@@ -18,57 +18,53 @@ use std::sync::Arc;
 pub use bridge_model::catalog::event::{EventKind, EventType};
 use bridge_model::replicated::WallTime;
 use bridge_model::topology::VlanSet;
-use fwd::{FlushedPlace, History};
+use fwd::{FlushedBridgePort, History};
 use parking_lot::{Mutex, RwLock};
 
 pub use self::filter::Filter;
 pub use self::log::{Batch, Body, Cursor, Entry, Lane, Log, Missed, NotACursor};
-pub use self::mac::{Cause, MacEvent, Place, port_object};
+pub use self::mac::{Cause, MacEvent, MacLocation, port_object};
 pub use self::reroute::{Reroute, with_reroutes};
 use crate::state::SiteView;
 use crate::state::clock::Clock;
 use crate::state::conditions::{Reason, Severity};
 use crate::state::takeovers::Takeover;
 
-/// The longest message that is kept, in bytes.
+/// Maximum length of a stored message, in bytes.
 const MESSAGE_MAX: usize = 1024;
-/// The most related objects that an event names.
+/// Maximum number of related objects in an event.
 const RELATED_MAX: usize = 16;
 
 /// An event that is not about a single MAC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What happened.
     pub what: EventType,
-    /// How bad it is.
     pub severity: Severity,
     /// The resource name of the object concerned; `host` for the host as a whole.
     pub object: String,
     /// The resource names of other objects concerned.
     pub related: Vec<String>,
-    /// What happened, in a sentence.
+    /// A one-sentence description.
     pub message: String,
-    /// What programs get besides.
+    /// Structured data for API clients.
     pub detail: Detail,
 }
 
-/// The facts of an event that only some kinds have.
+/// Structured data that only some kinds of event have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// There are none.
     None,
-    /// Which condition.
+    /// The reason of the condition that was raised or cleared.
     Condition(Reason),
-    /// The takeover.
     Takeover(Box<Takeover>),
     /// The VIDs that a trunk has started or stopped to forward.
     Vids(Box<VlanSet>),
-    /// The VLANs that are reached by another port.
+    /// VLANs that are reached through a different port.
     Reroute(Box<Reroute>),
 }
 
 impl Event {
-    /// An event of the severity "info".
+    /// Creates an event with severity `Info`.
     pub fn new(what: EventType, object: impl Into<String>, message: impl Into<String>) -> Self {
         let (object, mut message) = (object.into(), message.into());
         if message.len() > MESSAGE_MAX {
@@ -78,25 +74,25 @@ impl Event {
         Self { what, severity, object, related, message, detail }
     }
 
-    /// The same with another severity.
+    /// Sets the severity.
     #[must_use]
     pub fn severity(self, severity: Severity) -> Self {
         Self { severity, ..self }
     }
 
-    /// The same with related objects.
+    /// Sets the related objects.
     #[must_use]
     pub fn related(self, objects: impl IntoIterator<Item = String>) -> Self {
         Self { related: objects.into_iter().take(RELATED_MAX).collect(), ..self }
     }
 
-    /// The same with its facts.
+    /// Sets the structured data.
     #[must_use]
     pub fn detail(self, detail: Detail) -> Self {
         Self { detail, ..self }
     }
 
-    /// Writes its line to the daemon's log.
+    /// Writes the event to the daemon's log.
     pub fn log(&self) {
         let Self { what, object, message, .. } = self;
         let event = format!("{}.{}", what.kind().name(), what.action());
@@ -108,27 +104,27 @@ impl Event {
     }
 }
 
-/// New tables have replaced the old ones.
+/// The replacement of the workers' tables, from which the event thread derives events.
 #[derive(Debug)]
 pub struct Publication {
-    /// The site until now, whose numbers `history` and `flushed` have.
+    /// The previous site. `history` and `flushed` use its numbering.
     pub before: Arc<SiteView>,
-    /// The site from now on.
+    /// The new site.
     pub after: Arc<SiteView>,
-    /// What the learner had recorded until then.
+    /// The learner's records up to the replacement.
     pub history: History,
-    /// Where learned MACs have become void.
-    pub flushed: Vec<FlushedPlace>,
-    /// Why; `None`: something has changed on this host, and `after` shows what.
+    /// The bridge ports whose learned MACs were flushed.
+    pub flushed: Vec<FlushedBridgePort>,
+    /// The cause of the flush. `None` means a local state change, which `after` shows.
     pub cause: Option<Cause>,
 }
 
-/// What waits for the event thread.
+/// An item queued for the event thread.
 #[derive(Debug)]
-pub enum News {
-    /// An event, which is logged already.
+pub enum Queued {
+    /// An event that has already been written to the daemon's log.
     Event(Event),
-    /// New tables.
+    /// A publication of new tables.
     Publication(Publication),
 }
 
@@ -136,35 +132,35 @@ pub enum News {
 #[derive(Debug)]
 pub struct Events {
     clock: Clock,
-    inbox: Mutex<Vec<(WallTime, News)>>,
-    /// Those that are kept.
+    inbox: Mutex<Vec<(WallTime, Queued)>>,
+    /// The retained events.
     pub log: RwLock<Log>,
 }
 
 impl Events {
-    /// None yet.
+    /// Creates an empty event log.
     pub fn new(clock: Clock) -> Self {
         Self { clock, inbox: Mutex::default(), log: RwLock::new(Log::new(clock.wall())) }
     }
 
-    /// Logs an event that happens now, and has it kept.
+    /// Logs an event and queues it for the event log, with the current time.
     pub fn record(&self, event: Event) {
         event.log();
-        self.put(News::Event(event));
+        self.put(Queued::Event(event));
     }
 
-    /// Call it before readers see `publication.after`: the event thread relies on that order.
-    pub fn note_publication(&self, publication: Publication) {
-        self.put(News::Publication(publication));
+    /// Queues a publication. Call before readers see `publication.after`: the event thread relies on that order.
+    pub fn record_publication(&self, publication: Publication) {
+        self.put(Queued::Publication(publication));
     }
 
-    fn put(&self, news: News) {
+    fn put(&self, item: Queued) {
         let time = self.clock.wall();
-        self.inbox.lock().push((time, news));
+        self.inbox.lock().push((time, item));
     }
 
-    /// What has come since the last call, oldest first.
-    pub fn take_news(&self) -> Vec<(WallTime, News)> {
+    /// Takes the queued items, oldest first.
+    pub fn take_queued(&self) -> Vec<(WallTime, Queued)> {
         std::mem::take(&mut *self.inbox.lock())
     }
 }

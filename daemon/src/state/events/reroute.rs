@@ -1,43 +1,41 @@
-//! A takeover moves every MAC of a VLAN to another port without touching its entry. That is one event, and
-//! becomes a move of a single MAC only when somebody asks for its history.
+//! A takeover moves every MAC of a VLAN to another port without touching its entry. That is logged as one event, and
+//! expanded to a per-MAC move only when a MAC's history is requested.
 
 use std::sync::Arc;
 
 use bridge_model::topology::{ObjectRef, VlanSet};
 use bridge_model::types::Name;
 
-use super::{Body, Cause, Detail, Entry, EventType, MacEvent, Place};
+use super::{Body, Cause, Detail, Entry, EventType, MacEvent, MacLocation};
 
-/// VLANs of a gateway bridge that this host reaches by another port than before.
+/// VLANs of a gateway bridge that this host reaches through a different port than before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reroute {
-    /// Their gateway bridge.
     pub gateway: Name,
-    /// Their VIDs.
     pub vids: VlanSet,
-    /// The port until now.
+    /// The previous port.
     pub from: Name,
-    /// The port from now on.
+    /// The new port.
     pub to: Name,
-    /// The trunk or host of that port.
+    /// The trunk or host of the new port.
     pub to_object: ObjectRef,
 }
 
 impl Reroute {
-    /// Where a MAC is afterwards that was at `place`, if this concerns it.
-    fn apply(&self, place: &Place) -> Option<Place> {
-        let is_concerned = place.segment.as_ref() == Some(&self.gateway)
-            && place.port == self.from
-            && place.vid.is_some_and(|vid| self.vids.contains(vid));
-        is_concerned.then(|| Place {
+    /// Returns the new location of a MAC at `location`, if this reroute affects it.
+    fn apply(&self, location: &MacLocation) -> Option<MacLocation> {
+        let is_concerned = location.segment.as_ref() == Some(&self.gateway)
+            && location.port == self.from
+            && location.vid.is_some_and(|vid| self.vids.contains(vid));
+        is_concerned.then(|| MacLocation {
             port: self.to.clone(),
             object: self.to_object.clone(),
-            ..place.clone()
+            ..location.clone()
         })
     }
 }
 
-/// Of the events of one MAC and all reroutes: the events of the MAC, with a move for each reroute that took it along.
+/// Merges one MAC's events with all reroutes. Returns the MAC's events, plus a move for each reroute that affected it.
 pub fn with_reroutes(mut entries: Vec<Entry>) -> Vec<Entry> {
     entries.sort_by_key(|entry| (entry.time, entry.order));
     let mut history = Vec::new();
@@ -46,8 +44,8 @@ pub fn with_reroutes(mut entries: Vec<Entry>) -> Vec<Entry> {
     for entry in entries {
         match &entry.body {
             Body::Mac(event) => {
-                present.retain(|last| event.places().all(|place| *place != *last.at));
-                if event.stays() {
+                present.retain(|last| event.locations().all(|location| *location != *last.at));
+                if event.is_present() {
                     present.push(event.clone());
                 }
                 history.push(entry);
@@ -55,8 +53,8 @@ pub fn with_reroutes(mut entries: Vec<Entry>) -> Vec<Entry> {
             Body::Event(event) => {
                 let Detail::Reroute(reroute) = &event.detail else { continue };
                 for last in &mut present {
-                    let Some(place) = reroute.apply(&last.at) else { continue };
-                    last.moved_from = Some(std::mem::replace(&mut last.at, Arc::new(place)));
+                    let Some(location) = reroute.apply(&last.at) else { continue };
+                    last.moved_from = Some(std::mem::replace(&mut last.at, Arc::new(location)));
                     (last.what, last.cause) = (EventType::MacMoved, Cause::ForwarderChange);
                     history.push(Entry { body: Body::Mac(last.clone()), ..entry.clone() });
                 }

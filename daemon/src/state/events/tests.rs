@@ -9,7 +9,7 @@ fn event(what: EventType, object: &str) -> Body {
 }
 
 fn mac(what: EventType, mac: u64) -> Body {
-    let at = Arc::new(Place {
+    let at = Arc::new(MacLocation {
         bridge: ObjectRef::new(Kind::Bridge, "web"),
         port: "t0".parse().unwrap(),
         object: ObjectRef::new(Kind::Trunk, "t0"),
@@ -29,7 +29,7 @@ fn read(log: &Log, mut cursor: Cursor, filter: &Filter) -> Batch {
 }
 
 #[test]
-fn a_storm_of_new_macs_pushes_out_neither_links_nor_moves_and_is_counted() {
+fn mac_learn_storm_evicts_no_link_or_move_events_and_counts_losses() {
     let mut log = Log::new(WallTime(1));
     let kept = [event(EventType::LinkDown, "interfaces/eth0"), mac(EventType::MacMoved, 1)];
     for body in &kept {
@@ -52,7 +52,7 @@ fn a_storm_of_new_macs_pushes_out_neither_links_nor_moves_and_is_counted() {
 }
 
 #[test]
-fn every_field_of_a_filter_selects() {
+fn each_filter_field_selects_the_matching_events() {
     let mut log = Log::new(WallTime(0));
     let down = Event::new(EventType::TunnelDown, "hosts/gw-b", "").severity(Severity::Error);
     let vids = Detail::Vids(Box::new(VlanId::new(20).into_iter().collect()));
@@ -90,7 +90,7 @@ fn every_field_of_a_filter_selects() {
 }
 
 #[test]
-fn losses_before_the_time_that_a_reader_asks_for_are_not_its_losses() {
+fn events_lost_before_since_are_not_reported_as_missed() {
     let mut log = Log::new(WallTime(0));
     log.skip(Lane::Moves, 7, WallTime(5));
     let missed = |since| {
@@ -101,7 +101,7 @@ fn losses_before_the_time_that_a_reader_asks_for_are_not_its_losses() {
 }
 
 #[test]
-fn a_cursor_is_read_back_and_one_of_an_earlier_daemon_is_recognised() {
+fn cursor_round_trips_and_detects_a_daemon_restart() {
     let (mut log, empty) = (Log::new(WallTime(7)), Log::new(WallTime(7)));
     log.push(WallTime(8), mac(EventType::MacMoved, 1));
     let text = log.end().to_string();
@@ -113,7 +113,7 @@ fn a_cursor_is_read_back_and_one_of_an_earlier_daemon_is_recognised() {
 }
 
 #[test]
-fn a_takeover_is_a_move_in_the_history_of_the_macs_that_its_vlan_has_then() {
+fn takeover_appears_as_a_move_in_the_history_of_affected_macs() {
     let reroute = |vid: u16| {
         let reroute = Reroute {
             gateway: "gw".parse().unwrap(),
@@ -136,12 +136,12 @@ fn a_takeover_is_a_move_in_the_history_of_the_macs_that_its_vlan_has_then() {
 
     assert_eq!(history.iter().map(|entry| entry.time.0).collect::<Vec<_>>(), [0, 1, 3, 5]);
     let Body::Mac(moved) = &history[3].body else { panic!("{history:?}") };
-    let told = "moved from t0 VLAN 10 to t1 VLAN 10: the designated forwarder changed";
-    assert!(moved.to_string().ends_with(told), "{moved}");
+    let expected = "moved from t0 VLAN 10 to t1 VLAN 10: the designated forwarder changed";
+    assert!(moved.to_string().ends_with(expected), "{moved}");
 }
 
 #[test]
-fn the_manual_names_every_event() {
+fn manual_lists_every_event_type() {
     let page = include_str!("../../../../docs/ops/events.md");
     for what in EventType::ALL {
         let start = format!("| `{}` |", what.kind().name());
@@ -152,7 +152,7 @@ fn the_manual_names_every_event() {
 
 proptest! {
     #[test]
-    fn whatever_the_steps_a_reader_gets_each_event_once_in_order_or_is_told(
+    fn reader_gets_each_event_once_in_order_or_counts_it_as_missed(
         steps in prop::collection::vec((0..EventType::ALL.len(), 0..3_u64, 0..3_usize), 0..40),
     ) {
         let mut log = Log::new(WallTime(0));
@@ -161,9 +161,9 @@ proptest! {
             let what = EventType::ALL[*what];
             log.push(WallTime(1), event(what, "host"));
             log.skip(Lane::of(what), *lost, WallTime(1));
-            let most = batch.entries.len() + more / 2;
-            log.read(&mut cursor, &log.end(), &Filter::default(), most, &mut batch);
-            prop_assert!(batch.entries.len() <= most);
+            let limit = batch.entries.len() + more / 2;
+            log.read(&mut cursor, &log.end(), &Filter::default(), limit, &mut batch);
+            prop_assert!(batch.entries.len() <= limit);
         }
         log.read(&mut cursor, &log.end(), &Filter::default(), usize::MAX, &mut batch);
 
@@ -172,7 +172,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_a_cursor_that_can_be_read_from_or_is_refused(text in "0(\\.[01+]){0,12}|\\PC*") {
+    fn arbitrary_cursor_text_is_rejected_or_safe_to_read_from(text in "0(\\.[01+]){0,12}|\\PC*") {
         let mut log = Log::new(WallTime(0));
         log.push(WallTime(1), mac(EventType::MacMoved, 1));
         if let Ok(Some(cursor)) = log.cursor(&text) {

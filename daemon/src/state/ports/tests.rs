@@ -21,8 +21,8 @@ accessPorts:
   - {name: a4, bridge: web, host: gw-a, interface: nowhere}
 ";
 
-/// The ports of gw-a as `name state VIDs`, when these of its interfaces have no carrier, and when
-/// the device of `absent` is not there.
+/// Returns the ports of gw-a as `name state VIDs`, with the interfaces `down` lacking carrier and `absent` lacking a
+/// device.
 fn states(down: &[&str], absent: &str) -> Vec<String> {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let interface = |name: &str| InterfaceView {
@@ -44,7 +44,7 @@ fn states(down: &[&str], absent: &str) -> Vec<String> {
 }
 
 #[test]
-fn each_port_of_this_host_is_there_with_what_it_does() {
+fn local_ports_are_listed_with_their_forwarding_state() {
     let states = states(&[], "");
 
     let trunks: Vec<_> = states.iter().filter(|state| state.starts_with("trunks/")).collect();
@@ -63,7 +63,7 @@ fn each_port_of_this_host_is_there_with_what_it_does() {
 }
 
 #[test]
-fn a_trunk_takes_over_when_the_other_has_no_carrier() {
+fn trunk_takes_over_when_the_other_has_no_carrier() {
     let with_eth1_down = states(&["eth1"], "");
     assert!(with_eth1_down.contains(&"trunks/t1 LinkDown".to_owned()), "{with_eth1_down:?}");
     assert!(with_eth1_down.contains(&"trunks/t2 Forwarding 10".to_owned()), "{with_eth1_down:?}");
@@ -74,6 +74,6 @@ fn a_trunk_takes_over_when_the_other_has_no_carrier() {
 }
 
 #[test]
-fn a_port_whose_device_is_absent_waits() {
+fn port_without_a_device_is_in_state_waiting() {
     assert_eq!(states(&[], "vm1")[0], "accessPorts/a1 Waiting");
 }

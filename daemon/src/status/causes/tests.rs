@@ -39,7 +39,7 @@ fn n(name: &str) -> Name {
     name.parse().unwrap()
 }
 
-/// What is so beside the conditions.
+/// The site and cluster state against which conditions are explained.
 struct Case {
     site: Arc<SiteView>,
     cluster: ClusterView,
@@ -57,14 +57,14 @@ impl Case {
         self
     }
 
-    /// VLANs of `gw` wait for one of these hosts, or for a trunk on one of the `stranded`.
-    fn waiting(mut self, hosts: &[&str], stranded: &[&str]) -> Self {
+    /// Makes the VLANs of `gw` wait for one of `hosts`, or for a trunk on one of `trunks_down`.
+    fn waiting(mut self, hosts: &[&str], trunks_down: &[&str]) -> Self {
         self.cluster.waiting.push(Waiting {
             gateway: n("gw"),
             hosts: hosts.iter().copied().map(n).collect(),
-            stranded: stranded.iter().copied().map(n).collect(),
+            trunk_down: trunks_down.iter().copied().map(n).collect(),
             drained: BTreeSet::new(),
-            away: BTreeSet::new(),
+            missing_and_drained: BTreeSet::new(),
             vids: VlanSet::default(),
         });
         self
@@ -75,7 +75,7 @@ impl Case {
         self
     }
 
-    /// Each finding is its cause and then its consequences, each written as `REASON object`.
+    /// Checks the grouping into findings. Each lists its cause and then its consequences, as `REASON object`.
     #[track_caller]
     fn check(&self, findings: &[&[&str]]) {
         let parse = |text: &str| {
@@ -104,7 +104,7 @@ impl Case {
 }
 
 #[test]
-fn a_dead_underlay_interface_explains_the_tunnels_that_it_led_to_and_no_others() {
+fn failed_underlay_interface_explains_only_the_tunnels_that_use_it() {
     for cause in [
         "LINK_DOWN %up0",
         "INTERFACE_GONE interfaces/up0",
@@ -127,7 +127,7 @@ fn a_dead_underlay_interface_explains_the_tunnels_that_it_led_to_and_no_others()
 }
 
 #[test]
-fn one_cable_under_a_trunk_and_two_underlay_links_is_one_finding() {
+fn interface_shared_by_a_trunk_and_underlay_links_fails_as_one_finding() {
     Case::new().check(&[&[
         "LINK_DOWN %up1:40",
         "LINK_DOWN %up1:41",
@@ -138,7 +138,7 @@ fn one_cable_under_a_trunk_and_two_underlay_links_is_one_finding() {
 }
 
 #[test]
-fn next_hops_explain_a_tunnel_only_if_none_of_them_answers() {
+fn next_hops_explain_a_down_tunnel_only_if_all_are_unresolved() {
     let first = "NEIGHBOR_UNRESOLVED underlay/%up1:40/203.0.113.2";
     let second = "NEIGHBOR_UNRESOLVED underlay/%up1:41/203.0.113.18";
     Case::new().check(&[&[first], &["TUNNEL_DOWN tunnels/far"]]);
@@ -146,7 +146,7 @@ fn next_hops_explain_a_tunnel_only_if_none_of_them_answers() {
 }
 
 #[test]
-fn a_dead_peer_is_one_finding() {
+fn conditions_of_a_dead_peer_fold_into_one_finding() {
     let hop = "NEIGHBOR_UNRESOLVED underlay/%up0/192.0.2.2";
     Case::new().check(&[&[hop, "TUNNEL_DOWN hosts/gw-b"], &["TUNNEL_DOWN hosts/gw-c"]]);
     Case::new().silent(&["gw-b"]).waiting(&["gw-b"], &[]).check(&[
@@ -161,7 +161,7 @@ fn a_dead_peer_is_one_finding() {
 }
 
 #[test]
-fn a_lost_majority_is_one_finding() {
+fn conditions_of_a_lost_majority_fold_into_one_finding() {
     let case = Case::new().silent(&["gw-b", "w1"]);
     let rest = ["MEMBER_SILENT members/gw-b", "MEMBER_SILENT members/w1"];
     for first in [
@@ -175,7 +175,7 @@ fn a_lost_majority_is_one_finding() {
 }
 
 #[test]
-fn the_underlay_explains_a_lost_majority_only_if_the_kernel_uses_it_and_no_link_is_left() {
+fn underlay_explains_lost_majority_only_if_shared_with_kernel_and_all_down() {
     let (up0, up1) = ("LINK_DOWN %up0", "LINK_DOWN %up1:40");
     let (leaderless, silent) = ("NO_LEADER host", "MEMBER_SILENT members/gw-b");
     let mut case = Case::new().silent(&["gw-b"]);
@@ -188,7 +188,7 @@ fn the_underlay_explains_a_lost_majority_only_if_the_kernel_uses_it_and_no_link_
 }
 
 #[test]
-fn a_trunk_explains_the_vlans_that_wait_for_it_and_no_others() {
+fn trunk_fault_explains_only_the_vlans_waiting_for_that_trunk() {
     let waiting = "VLANS_WAITING gatewayBridges/gw";
     let own = || Case::new().waiting(&[], &["gw-a"]);
     for cause in ["LINK_DOWN trunks/t1", "TRUNK_SILENT trunks/t1", "INTERFACE_GONE interfaces/eth1"]
@@ -202,7 +202,7 @@ fn a_trunk_explains_the_vlans_that_wait_for_it_and_no_others() {
 }
 
 #[test]
-fn a_lag_is_explained_by_its_members_and_explains_its_trunk() {
+fn member_fault_explains_the_lag_which_explains_its_trunk() {
     let (lag, trunk) = ("LAG_MEMBER_OUT lags/bond", "LINK_DOWN trunks/t2");
     let gone = "INTERFACE_GONE interfaces/eth3";
     let down = || Case::new().out("eth3", WhyNot::LinkDown);
@@ -215,7 +215,7 @@ fn a_lag_is_explained_by_its_members_and_explains_its_trunk() {
 }
 
 #[test]
-fn a_port_that_waits_is_explained_by_what_keeps_its_interface_away() {
+fn waiting_port_is_explained_by_its_interface_definition_error() {
     let waits = "PORT_WAITING accessPorts/p9";
     Case::new().check(&[&["ADDED_INTERFACES_DAMAGED host", waits]]);
     Case::new().check(&[&["INTERFACE_OVERRIDDEN interfaces/vm9", waits]]);
@@ -223,7 +223,7 @@ fn a_port_that_waits_is_explained_by_what_keeps_its_interface_away() {
 }
 
 #[test]
-fn a_static_mac_is_explained_by_its_port() {
+fn inactive_static_mac_is_explained_by_its_ports_fault() {
     let text = format!("{SITE}staticMacs: [{{bridge: web, mac: '52:54:00:00:00:01', port: p9}}]");
     let mut site = SiteView::clone(&compiled(&text));
     let entry = ObjectRef::new(Kind::StaticMac, site.topology.static_macs.keys().next().unwrap());

@@ -36,10 +36,10 @@ fn neighbor(state: NeighborState, since: u64) -> NeighborView {
 }
 
 fn show(shared: &Shared, neighbors: Vec<NeighborView>) {
-    shared.protocols.put(ProtocolView { neighbors, ..ProtocolView::default() });
+    shared.protocols.publish(ProtocolView { neighbors, ..ProtocolView::default() });
 }
 
-/// The conditions of the overlay, as `REASON object`.
+/// Returns the conditions of the overlay.
 #[track_caller]
 fn found(shared: &Shared) -> Vec<Condition> {
     let mut list = Vec::new();
@@ -54,7 +54,7 @@ fn words(shared: &Shared) -> Vec<String> {
 const TOO_SMALL: &str = "PATH_MTU host";
 
 #[test]
-fn ports_that_take_more_than_the_tunnels_of_their_bridge_are_named_with_both_numbers() {
+fn port_mtu_above_tunnel_mtu_is_reported_with_both_values() {
     let shared = shared();
     show(&shared, vec![neighbor(NeighborState::Reachable, 0)]);
 
@@ -67,7 +67,7 @@ fn ports_that_take_more_than_the_tunnels_of_their_bridge_are_named_with_both_num
 }
 
 #[test]
-fn a_next_hop_is_reported_when_it_had_time_to_answer() {
+fn unresolved_next_hop_is_reported_after_a_grace_period() {
     let shared = shared();
     let silent = "NEIGHBOR_UNRESOLVED underlay/%up0:40/192.0.2.2";
     for (state, since, is_reported) in [
@@ -85,7 +85,7 @@ fn a_next_hop_is_reported_when_it_had_time_to_answer() {
 }
 
 #[test]
-fn a_peer_that_is_down_says_why() {
+fn tunnel_down_condition_includes_the_bfd_diagnostic() {
     let shared = shared();
     let mut site = SiteView::clone(&shared.site());
     site.view.peers_down.insert("gw-b".parse().unwrap());
@@ -106,7 +106,7 @@ fn a_peer_that_is_down_says_why() {
     };
     let path_mtu = PathMtuView { mtu: 1500, link_mtu: 1500, state: PathMtuState::Unknown };
     let peer = PeerView { name: "gw-b".parse().unwrap(), bfd: Some(session), path_mtu };
-    shared.protocols.put(ProtocolView { peers: vec![peer], ..ProtocolView::default() });
+    shared.protocols.publish(ProtocolView { peers: vec![peer], ..ProtocolView::default() });
 
     let conditions = found(&shared);
 
@@ -116,7 +116,7 @@ fn a_peer_that_is_down_says_why() {
 }
 
 #[test]
-fn a_dead_member_is_no_error_of_this_host() {
+fn silent_member_replaces_its_tunnel_and_neighbour_conditions() {
     let shared = shared();
     let peer: Name = "gw-b".parse().unwrap();
     let mut site = SiteView::clone(&shared.site());
@@ -137,7 +137,7 @@ fn a_dead_member_is_no_error_of_this_host() {
 }
 
 #[test]
-fn a_conflict_names_the_other_station() {
+fn address_conflict_names_the_other_mac() {
     let shared = shared();
     let conflict = Conflict {
         link: "up0".parse().unwrap(),
@@ -145,7 +145,7 @@ fn a_conflict_names_the_other_station() {
         mac: MacAddr::new([2, 0, 0, 0, 0, 9]),
         at: NOW,
     };
-    shared.protocols.put(ProtocolView { conflicts: vec![conflict], ..ProtocolView::default() });
+    shared.protocols.publish(ProtocolView { conflicts: vec![conflict], ..ProtocolView::default() });
 
     assert_eq!(words(&shared)[0], "ADDRESS_CONFLICT underlay/up0/192.0.2.1");
     let message = &found(&shared)[0].message;
@@ -153,7 +153,7 @@ fn a_conflict_names_the_other_station() {
 }
 
 #[test]
-fn a_tunnel_without_a_route_is_named() {
+fn tunnel_without_a_route_is_reported() {
     let shared = shared();
     let conditions = crate::status::conditions(&shared, Duration::ZERO);
     let words: Vec<_> = conditions.iter().map(|c| (c.reason.word(), c.object.as_str())).collect();

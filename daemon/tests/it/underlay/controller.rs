@@ -8,8 +8,8 @@ use tonic::{Code, Status, Streaming};
 
 use super::{INTERFACES, Scene};
 use crate::client::Client;
-use crate::frames::{ALL, frame, station, text};
-use crate::gateway::{PATIENCE, wait_for};
+use crate::frames::{ALL, frame, test_mac, text};
+use crate::gateway::{TIMEOUT, wait_for};
 use crate::packets;
 
 const SITE: &str = "\
@@ -43,21 +43,21 @@ impl<'a> Controller<'a> {
     }
 
     fn next(&mut self) -> v1::AttachControllerResponse {
-        let next = async { tokio::time::timeout(PATIENCE, self.events.message()).await };
+        let next = async { tokio::time::timeout(TIMEOUT, self.events.message()).await };
         self.client.wait(next).unwrap().unwrap().unwrap()
     }
 
-    fn tell(&self, request: v1::UpdateFabricRequest) -> Result<(), Status> {
+    fn update(&self, request: v1::UpdateFabricRequest) -> Result<(), Status> {
         let request = v1::UpdateFabricRequest { session: self.session.clone(), ..request };
         self.client.wait(api(self.client).update_fabric(request)).map(drop)
     }
 }
 
-/// The bridge's VNI, and some end hosts, each with its VTEP.
-fn everything(stations: &[(u8, &str)]) -> v1::UpdateFabricRequest {
+/// Builds a full update with the bridge's VNI and some end hosts, each with its VTEP.
+fn full_update(hosts: &[(u8, &str)]) -> v1::UpdateFabricRequest {
     let mac = |&(number, vtep): &(u8, &str)| v1::FabricMac {
         vni: VNI,
-        mac: text(station(number)),
+        mac: text(test_mac(number)),
         vteps: vec![vtep.to_owned()],
         addresses: vec![format!("10.0.0.{number}")],
         ..Default::default()
@@ -65,11 +65,11 @@ fn everything(stations: &[(u8, &str)]) -> v1::UpdateFabricRequest {
     let via = vec![v1::fabric_route::NextHop { link: "up0".into(), address: "fe80::9".into() }];
     v1::UpdateFabricRequest {
         bridges: vec![v1::FabricBridge { bridge: "web".into(), vni: Some(VNI), vlans: vec![] }],
-        peers: stations
+        peers: hosts
             .iter()
             .map(|&(_, vtep)| v1::FabricPeer { vni: VNI, vtep: vtep.into() })
             .collect(),
-        macs: stations.iter().map(mac).collect(),
+        macs: hosts.iter().map(mac).collect(),
         routes: vec![v1::FabricRoute { to: "198.51.100.0/24".into(), via }],
         synced: true,
         ..Default::default()
@@ -77,10 +77,10 @@ fn everything(stations: &[(u8, &str)]) -> v1::UpdateFabricRequest {
 }
 
 #[track_caller]
-fn wait_for_macs(client: &Client, stations: &[(u8, &str)]) {
-    let line = |&(number, vtep): &(u8, &str)| format!("web {} @{vtep}", text(station(number)));
+fn wait_for_macs(client: &Client, hosts: &[(u8, &str)]) {
+    let line = |&(number, vtep): &(u8, &str)| format!("web {} @{vtep}", text(test_mac(number)));
     let remote = || client.mac_lines().into_iter().filter(|line| line.contains('@'));
-    wait_for("the remote MACs", || remote().eq(stations.iter().map(line)).then_some(()));
+    wait_for("the remote MACs", || remote().eq(hosts.iter().map(line)).then_some(()));
 }
 
 #[track_caller]
@@ -93,7 +93,7 @@ fn wait_for_conditions(client: &Client, wanted: &[&str]) {
 }
 
 #[test]
-fn peers_macs_and_routes_come_and_go_without_a_revision_and_outlive_their_controller() {
+fn controller_state_needs_no_revision_and_survives_a_disconnect() {
     let scene = Scene::start(SITE, INTERFACES);
     let Scene { client, guest, wire, .. } = &scene;
     scene.address();
@@ -101,24 +101,29 @@ fn peers_macs_and_routes_come_and_go_without_a_revision_and_outlive_their_contro
     wait_for_conditions(client, &["CONTROLLER_DOWN"]);
     let (revisions, both) = (client.revisions(), [(2, NEAR), (3, ROUTED)]);
     let mut controller = Controller::attach(client);
-    controller.tell(everything(&both)).unwrap();
+    controller.update(full_update(&both)).unwrap();
     wait_for_macs(client, &both);
     wait_for("the next hops", || {
         client.tunnels().iter().all(|peer| peer.state() == v1::peer::State::Up).then_some(())
     });
     let forwards = |number| {
-        let inner = frame(station(3), station(1), number);
+        let inner = frame(test_mac(3), test_mac(1), number);
         guest.send(&inner);
         let outer = wire.expect_where(|outer| outer.ends_with(&packets::vxlan(VNI, &inner)));
         assert_eq!(outer[30..34], [198, 51, 100, 7]);
     };
     forwards(1);
-    assert_eq!(wait_for("the local MAC", || controller.next().macs.pop()).mac, text(station(1)));
+    assert_eq!(wait_for("the local MAC", || controller.next().macs.pop()).mac, text(test_mac(1)));
     let answer = wait_for("an answer to ARP", || {
-        guest.send(&packets::arp(ALL, false, (station(1), [10, 0, 0, 1]), ([0; 6], [10, 0, 0, 2])));
+        guest.send(&packets::arp(
+            ALL,
+            false,
+            (test_mac(1), [10, 0, 0, 1]),
+            ([0; 6], [10, 0, 0, 2]),
+        ));
         guest.receive().filter(|frame| frame[12..14] == [8, 6])
     });
-    assert_eq!(answer[22..28], station(2));
+    assert_eq!(answer[22..28], test_mac(2));
 
     drop(controller);
     wait_for_conditions(client, &["CONTROLLER_STALE"]);
@@ -130,7 +135,7 @@ fn peers_macs_and_routes_come_and_go_without_a_revision_and_outlive_their_contro
     wait_for("the local MAC", || (client.mac_lines().len() == 3).then_some(()));
 
     let (controller, moved) = (Controller::attach(client), [(1, NEAR), (3, NEAR)]);
-    controller.tell(everything(&moved)).unwrap();
+    controller.update(full_update(&moved)).unwrap();
     wait_for_macs(client, &moved);
     wait_for_conditions(client, &[]);
     wait_for("the peer to go", || (client.tunnels().len() == 1).then_some(()));
@@ -138,14 +143,14 @@ fn peers_macs_and_routes_come_and_go_without_a_revision_and_outlive_their_contro
 }
 
 #[test]
-fn a_malformed_request_and_a_replaced_controller_change_nothing() {
+fn malformed_update_or_replaced_controller_changes_nothing() {
     let scene = Scene::start(SITE, INTERFACES);
     let client = &scene.client;
     let (old, new) = (Controller::attach(client), Controller::attach(client));
-    assert_eq!(old.tell(everything(&[(1, NEAR)])).unwrap_err().code(), Code::NotFound);
-    let refusal = new.tell(everything(&[(2, NEAR), (3, "far")])).unwrap_err();
+    assert_eq!(old.update(full_update(&[(1, NEAR)])).unwrap_err().code(), Code::NotFound);
+    let refusal = new.update(full_update(&[(2, NEAR), (3, "far")])).unwrap_err();
     assert!(refusal.message().contains("peers[1].vtep"), "{refusal}");
-    new.tell(everything(&[(4, NEAR), (5, NEAR)])).unwrap();
+    new.update(full_update(&[(4, NEAR), (5, NEAR)])).unwrap();
 
     let mut page_token = String::new();
     for number in [4, 5] {
@@ -156,7 +161,7 @@ fn a_malformed_request_and_a_replaced_controller_change_nothing() {
             page_token,
         };
         let page = client.wait(api(client).list_fabric_entries(request)).unwrap().into_inner();
-        assert_eq!(page.macs[0].mac, text(station(number)));
+        assert_eq!(page.macs[0].mac, text(test_mac(number)));
         page_token = page.next_page_token;
     }
     assert_eq!(page_token, "");

@@ -1,27 +1,30 @@
-//! Judges FRR: whether the fabric knows this host, and whether an absence from the mirror means anything.
+//! Tracks FRR's health: whether it advertises this host, and whether an entry missing from the mirror was really
+//! withdrawn.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use fabric::{Health, Site};
 
-/// The first routes have all arrived when none has for so long. End-of-RIB is optional, and says nothing of zebra's queue.
+/// The initial routes count as complete after this long without a new one. End-of-RIB is optional, and does not cover
+/// zebra's queue.
 pub(super) const QUIET: Duration = Duration::from_secs(2);
-/// A large fabric is never quiet.
+/// Maximum wait for the initial routes, since a large fabric is never quiet.
 pub(super) const MAX_SETTLING: Duration = Duration::from_secs(30);
-/// How long the other sessions get to follow the first after an outage: more than the retry time of FRR's profile `datacenter`.
+/// After an outage, how long stale entries are kept for the other sessions to come up. Longer than the retry time of
+/// FRR's `datacenter` profile.
 pub(super) const STALE_TIME: Duration = Duration::from_secs(15);
 
 /// An established EVPN session, with its counts of routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Neighbor {
-    /// An unnumbered one has none.
+    /// The neighbour's address; `None` for an unnumbered session.
     pub address: Option<IpAddr>,
     pub received: u64,
     pub sent: u64,
 }
 
-/// FRR's sessions, or why it does not follow the mirror.
+/// FRR's established sessions, or the reason why FRR is not following the mirror.
 pub(crate) type Probe = Result<Vec<Neighbor>, String>;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,21 +44,21 @@ pub(super) struct Bgp {
     phase: Phase,
     has_been_up: bool,
     received: u64,
-    last_news: Duration,
-    told: Option<Health>,
+    last_activity: Duration,
+    reported: Option<Health>,
 }
 
 impl Bgp {
-    pub(super) fn note_news(&mut self, now: Duration) {
-        self.last_news = now;
+    pub(super) fn record_activity(&mut self, now: Duration) {
+        self.last_activity = now;
     }
 
-    /// Whether what the mirror lacks has been withdrawn by its owner.
+    /// Whether an entry missing from the mirror can be taken as withdrawn.
     pub(super) fn is_trusted(&self, now: Duration) -> bool {
         matches!(self.phase, Phase::Up { trusted_from } if now >= trusted_from)
     }
 
-    /// Returns the health if it has changed.
+    /// Processes a probe result. Returns the health if it has changed.
     pub(super) fn probe(&mut self, now: Duration, site: &Site, probe: Probe) -> Option<Health> {
         let health = match routes_received(site, probe) {
             Ok(received) => self.settle(now, received)?,
@@ -64,24 +67,25 @@ impl Bgp {
                 Health::Down(fault)
             }
         };
-        (self.told.replace(health.clone()).as_ref() != Some(&health)).then_some(health)
+        (self.reported.replace(health.clone()).as_ref() != Some(&health)).then_some(health)
     }
 
     fn settle(&mut self, now: Duration, received: u64) -> Option<Health> {
         if std::mem::replace(&mut self.received, received) != received {
-            self.note_news(now);
+            self.record_activity(now);
         }
         match self.phase {
             Phase::Down => {
                 self.phase = Phase::Settling { since: now };
-                self.note_news(now);
-                // A restart of the adapter beside a healthy FRR must move no VLAN.
-                self.told
+                self.record_activity(now);
+                // Report nothing on the first probe: restarting the adapter while FRR is healthy must not move any
+                // VLAN.
+                self.reported
                     .as_ref()
                     .map(|_| Health::Down("BGP is up, and routes are still arriving".into()))
             }
             Phase::Settling { since }
-                if now >= (self.last_news + QUIET).min(since + MAX_SETTLING) =>
+                if now >= (self.last_activity + QUIET).min(since + MAX_SETTLING) =>
             {
                 let is_recovery = std::mem::replace(&mut self.has_been_up, true);
                 self.phase =

@@ -1,7 +1,8 @@
-//! From the host to the kernel: the mirrors' devices, local MACs and the anycast address.
+//! Exports host state to the kernel: the mirror devices, local MACs and the anycast address.
 //!
-//! While bgpd is away, zebra keeps its local MACs and VNIs but ignores the kernel. It would advertise for good what was removed
-//! meanwhile, and draw the traffic of a VLAN that has moved. So MACs and removals wait until FRR follows the mirror again.
+//! While bgpd is down, zebra keeps its local MACs and VNIs but ignores the kernel. It would keep advertising entries
+//! removed in the meantime, and attract the traffic of a VLAN that has moved. So MACs and removals wait until FRR
+//! follows the mirror again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,23 +15,23 @@ use super::mirror::Side;
 use super::{Adapter, Probe};
 use crate::kernel::{Device, Endpoint, IfIndex, Request, Role};
 
-/// A device takes the kernel milliseconds, during which MACs and BGP's health have to wait.
-const DEVICE_REQUESTS_PER_TURN: usize = 12;
-const MACS_PER_TURN: usize = 4096;
+/// Maximum device requests per iteration. Each takes the kernel milliseconds, and delays MACs and BGP health checks.
+const DEVICE_BATCH: usize = 12;
+const MAC_BATCH: usize = 4096;
 pub(super) const RETRY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     local: BTreeMap<Vni, BTreeSet<IndividualMac>>,
-    /// Until `local` is complete, the MACs of an earlier run stay advertised.
+    /// Whether `local` is complete. Until then, the MACs of an earlier run stay advertised.
     is_complete: bool,
     /// Local MACs that are newer than any route. Only these displace a remote entry, or two VTEPs would outbid each other forever.
     fresh: BTreeSet<(Vni, IndividualMac)>,
     pending: BTreeSet<(Vni, IndividualMac)>,
     is_followed: bool,
-    /// Withdrawn since the last probe, and since the one before. FRR may have missed these.
+    /// MACs withdrawn since the last probe, and between the two probes before. FRR may have missed these.
     unconfirmed: [Vec<(Vni, IndividualMac)>; 2],
-    /// What is left alone until `retry_at`: VNIs, and `None` for the anycast address.
+    /// VNIs whose requests failed and are skipped until `retry_at`. `None` stands for the anycast address.
     refused: BTreeSet<Option<Vni>>,
     retry_at: Duration,
 }
@@ -55,7 +56,7 @@ impl State {
         self.pending.extend(advertised);
     }
 
-    /// The mirror's entry for a MAC has changed.
+    /// Queues a MAC for export if its changed mirror entry disagrees with the host.
     pub(super) fn review(&mut self, vni: Vni, mac: IndividualMac, side: Option<Side>) {
         if self.is_local(vni, mac) != (side == Some(Side::Local)) {
             self.pending.insert((vni, mac));
@@ -68,12 +69,12 @@ impl State {
 }
 
 impl Adapter {
-    /// Whether [`Self::requests`] has more to look at.
+    /// Whether [`Self::requests`] has pending work.
     pub(crate) fn has_work(&self) -> bool {
         self.site.is_some() && !(self.changed.devices.is_empty() && self.export.pending.is_empty())
     }
 
-    pub(super) fn note_probe(&mut self, probe: &Probe) {
+    pub(super) fn record_probe(&mut self, probe: &Probe) {
         let export = &mut self.export;
         if probe.is_ok() {
             export.unconfirmed = [Vec::new(), std::mem::take(&mut export.unconfirmed[0])];
@@ -85,7 +86,7 @@ impl Adapter {
         export.is_followed = probe.is_ok();
     }
 
-    /// Puts back the MACs whose withdrawal FRR may have missed, so that it can be repeated.
+    /// Re-adds the MACs whose withdrawal FRR may have missed, so that the withdrawal can be repeated.
     fn restore_unconfirmed(&mut self) -> Vec<Request> {
         let macs = std::mem::take(&mut self.export.unconfirmed).into_iter().flatten();
         macs.filter_map(|(vni, mac)| Some(Request::Advertise(vni, self.port(vni)?, mac))).collect()
@@ -96,7 +97,7 @@ impl Adapter {
         Some(self.mirror.link(port).filter(|_| self.is_enabled(port))?.index)
     }
 
-    /// The next steps. The notifications that they cause lead to further ones.
+    /// Returns the next kernel requests. The notifications that they cause trigger further ones.
     pub(crate) fn requests(&mut self, now: Duration) -> Vec<Request> {
         if self.site.is_none() {
             return Vec::new();
@@ -107,7 +108,7 @@ impl Adapter {
             requests.extend(self.restore_unconfirmed());
         }
         let mut devices = Vec::new();
-        while devices.len() < DEVICE_REQUESTS_PER_TURN
+        while devices.len() < DEVICE_BATCH
             && let Some(vni) = self.changed.devices.pop_first()
         {
             if !self.export.refused.contains(&Some(vni)) {
@@ -121,12 +122,12 @@ impl Adapter {
                 );
             }
         }
-        for _ in 0..MACS_PER_TURN {
+        for _ in 0..MAC_BATCH {
             let Some((vni, mac)) = self.export.pending.pop_first() else { break };
             requests.extend(self.mac_request(vni, mac));
         }
         if !devices.is_empty() {
-            self.bgp.note_news(now);
+            self.bgp.record_activity(now);
         }
         requests.extend(devices);
         requests
@@ -176,7 +177,8 @@ impl Adapter {
         Some(Endpoint { address, udp_port: site.udp_port })
     }
 
-    /// FRR advertises the anycast address while a device has it. A tap takes it along when the daemon dies.
+    /// Adds or removes the anycast address on the taps. FRR advertises it while a device has it, and a tap disappears
+    /// with the daemon.
     fn anycast_requests(&self) -> Vec<Request> {
         if self.export.refused.contains(&None) {
             return Vec::new();

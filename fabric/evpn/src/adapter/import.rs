@@ -1,7 +1,7 @@
-//! From the kernel to the host: peers, remote MACs and routes.
+//! Imports peers, remote MACs and routes from the kernel to the host.
 //!
-//! What appears or moves is told at once. But FRR also empties the mirror when it stops or loses its sessions, so what disappears
-//! is told only after FRR has proved to be well.
+//! New and moved entries are reported at once. FRR also empties the mirror when it stops or loses its sessions, so
+//! removals are reported only after FRR has proved healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
@@ -16,8 +16,8 @@ use super::mirror::Side;
 use super::{Adapter, Probe};
 use crate::kernel::Route;
 
-/// The rest after a dump of the routing table, for each route in it. It keeps a large, busy table from taking the thread.
-const REST_PER_ROUTE: Duration = Duration::from_micros(20);
+/// Pause after a dump of the routing table, per route, so that a large, busy table cannot monopolise the thread.
+const PAUSE_PER_ROUTE: Duration = Duration::from_micros(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fact {
@@ -40,9 +40,10 @@ impl Fact {
 pub(super) struct State {
     routes: BTreeMap<IpNet, Vec<NextHop>>,
     next_dump: Duration,
-    /// What has disappeared since the last good probe. The next one may have been answered before that.
+    /// Entries that disappeared since the last good probe. The next probe may have been answered before they did, so
+    /// they wait for two.
     missing: BTreeSet<Fact>,
-    /// What had disappeared by the last good probe, and goes with the next.
+    /// Entries that had disappeared by the last good probe, and are withdrawn at the next.
     expiring: BTreeSet<Fact>,
     is_synced: bool,
 }
@@ -52,11 +53,12 @@ impl Adapter {
         self.changed.routes && self.site.is_some() && now >= self.import.next_dump
     }
 
-    /// Takes the whole routing table. Of the routes over taps, those with the lowest metric count.
+    /// Processes a dump of the routing table. Of the routes over taps, the one with the lowest metric per prefix is
+    /// used.
     pub(crate) fn set_routes(&mut self, now: Duration, mut table: Vec<Route>) {
         self.changed.routes = false;
         self.import.next_dump =
-            now + REST_PER_ROUTE * u32::try_from(table.len()).unwrap_or(u32::MAX);
+            now + PAUSE_PER_ROUTE * u32::try_from(table.len()).unwrap_or(u32::MAX);
         table.sort_by_key(|route| route.metric);
         let taps: BTreeMap<_, _> = self.taps().collect();
         let next_hop =
@@ -72,7 +74,7 @@ impl Adapter {
         let mut former = take(&mut self.import.routes);
         for (to, via) in &routes {
             if former.remove(to).as_ref() != Some(via) {
-                self.tell(Fact::Route(*to), Some(Update::Route(*to, via.clone())));
+                self.report(Fact::Route(*to), Some(Update::Route(*to, via.clone())));
             }
         }
         self.import.missing.extend(former.into_keys().map(Fact::Route));
@@ -81,7 +83,7 @@ impl Adapter {
 
     pub(crate) fn probe(&mut self, now: Duration, probe: Probe) {
         self.follow_mirror(now);
-        self.note_probe(&probe);
+        self.record_probe(&probe);
         let Some(site) = &self.site else { return };
         self.outbox.extend(self.bgp.probe(now, site, probe).map(Update::Health));
         if self.bgp.is_trusted(now) {
@@ -112,8 +114,8 @@ impl Adapter {
             } else {
                 Some(fact.withdrawal())
             };
-            self.tell(fact, update);
-            self.bgp.note_news(now);
+            self.report(fact, update);
+            self.bgp.record_activity(now);
         }
         for (vni, mac) in take(&mut self.changed.unadvertised) {
             self.export.review(vni, mac, self.mirror.side(vni, mac));
@@ -122,9 +124,9 @@ impl Adapter {
             self.export.review(vni, mac, self.mirror.side(vni, mac));
             let update = self.mac_update(vni, mac);
             if matches!(update, Some(Update::Mac(..))) {
-                self.bgp.note_news(now);
+                self.bgp.record_activity(now);
             }
-            self.tell(Fact::Mac(vni, mac), update);
+            self.report(Fact::Mac(vni, mac), update);
         }
     }
 
@@ -135,8 +137,8 @@ impl Adapter {
         self.mirror.remote(vni, mac).map(|remote| Update::Mac(vni, mac, remote))
     }
 
-    /// Without an update, the fact has disappeared.
-    fn tell(&mut self, fact: Fact, update: Option<Update>) {
+    /// Reports `update` to the host. `None` means that the entry has disappeared, and defers its withdrawal.
+    fn report(&mut self, fact: Fact, update: Option<Update>) {
         self.import.expiring.remove(&fact);
         if let Some(update) = update {
             self.import.missing.remove(&fact);

@@ -1,4 +1,4 @@
-//! Our copy of what the kernel holds.
+//! The adapter's cache of the mirror's kernel state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,13 +17,13 @@ pub(super) enum Side {
     Sticky,
 }
 
-/// What has to be looked at again.
+/// The entries that have changed and need processing.
 #[derive(Debug, Default)]
 pub(super) struct Changed {
     pub devices: BTreeSet<Vni>,
     pub peers: BTreeSet<(Vni, IpAddr)>,
     pub macs: BTreeSet<(Vni, IndividualMac)>,
-    /// MACs that have left the local side, of which the host need not hear.
+    /// MACs removed from the local side, which need not be reported to the host.
     pub unadvertised: Vec<(Vni, IndividualMac)>,
     pub next_hops: bool,
     pub routes: bool,
@@ -36,7 +36,7 @@ struct Tables {
     sides: BTreeMap<IndividualMac, Side>,
     targets: BTreeMap<IndividualMac, Target>,
     owners: BTreeMap<IpAddr, IndividualMac>,
-    /// `owners`, by MAC.
+    /// Reverse index of `owners`, by MAC.
     addresses: BTreeSet<(IndividualMac, IpAddr)>,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Mirror {
     others: BTreeMap<IfIndex, String>,
     tables: BTreeMap<Vni, Tables>,
     next_hops: BTreeMap<u32, FdbNextHop>,
-    /// The MACs whose target is a group.
+    /// The MACs whose target is a next-hop group.
     pub multihomed: BTreeSet<(Vni, IndividualMac)>,
     pub anycast: BTreeSet<(IfIndex, Ipv4Addr)>,
 }
@@ -157,7 +157,7 @@ impl Mirror {
         let Some(device @ Device(vni, role)) = self.by_index.remove(&index) else { return };
         self.devices.remove(&device);
         changed.devices.insert(vni);
-        // Not every entry that goes with a device gets a notification of its own.
+        // The kernel does not send a notification for every entry that is deleted with a device.
         let Some(tables) = self.tables.get_mut(&vni) else { return };
         tables.touch(vni, changed);
         match role {
@@ -250,7 +250,7 @@ enum Presence {
     Absent,
 }
 
-/// Returns the former value.
+/// Inserts or removes a key, and returns its previous value.
 fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) -> Option<V> {
     match value {
         Some(value) => map.insert(key, value),

@@ -49,7 +49,7 @@ impl Adapter {
         }
     }
 
-    /// A dump follows. What it lacks counts as deleted.
+    /// Clears the cached kernel state before a dump. Anything missing from the dump counts as deleted.
     pub(crate) fn forget_kernel(&mut self) {
         std::mem::take(&mut self.mirror).touch(&mut self.changed);
         self.changed.devices.extend(&self.vnis);

@@ -1,4 +1,4 @@
-//! Orders of events that the lab cannot bring about at will. It tries the rest on the real kernel and FRR.
+//! Tests of event orderings that the lab cannot force. The lab tests the rest against the real kernel and FRR.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -91,7 +91,7 @@ struct Rig {
 }
 
 impl Rig {
-    /// Beside the devices of an earlier run.
+    /// Returns an adapter that starts with the devices of an earlier run in place.
     fn restarted() -> Self {
         let mut rig = Self::default();
         rig.add(links());
@@ -103,8 +103,8 @@ impl Rig {
     fn up() -> Self {
         let mut rig = Self::restarted();
         rig.event(Event::Synced);
-        assert_eq!(rig.well_for(QUIET), []);
-        assert_eq!(rig.well_for(STEP), [Update::Health(Health::Up), Update::Synced]);
+        assert_eq!(rig.healthy_for(QUIET), []);
+        assert_eq!(rig.healthy_for(STEP), [Update::Health(Health::Up), Update::Synced]);
         rig
     }
 
@@ -137,7 +137,7 @@ impl Rig {
         self.updates()
     }
 
-    fn well_for(&mut self, time: Duration) -> Vec<Update> {
+    fn healthy_for(&mut self, time: Duration) -> Vec<Update> {
         (0..time.as_millis() / STEP.as_millis())
             .flat_map(|_| self.probe(Ok(vec![leaf()])))
             .collect()
@@ -145,31 +145,31 @@ impl Rig {
 }
 
 #[test]
-fn a_withdrawal_is_told_after_two_good_probes() {
+fn withdrawal_is_reported_after_two_good_probes() {
     let mut rig = Rig::up();
     assert_eq!(rig.add([peer(9)]), [Update::Peer(vni(), ip(9))]);
     assert_eq!(rig.delete([peer(9)]), []);
-    assert_eq!(rig.well_for(STEP), []);
-    assert_eq!(rig.well_for(STEP), [Update::PeerGone(vni(), ip(9))]);
+    assert_eq!(rig.healthy_for(STEP), []);
+    assert_eq!(rig.healthy_for(STEP), [Update::PeerGone(vni(), ip(9))]);
 }
 
 #[test]
-fn a_restart_of_frr_removes_only_what_does_not_return() {
+fn frr_restart_removes_only_peers_that_do_not_return() {
     let mut rig = Rig::up();
     rig.add([peer(8), peer(9)]);
     rig.delete([peer(8), peer(9)]);
-    rig.well_for(STEP);
+    rig.healthy_for(STEP);
     assert_eq!(rig.probe(Err("gone".into())), [Update::Health(Health::Down("gone".into()))]);
     assert!(matches!(
-        rig.well_for(QUIET + STALE_TIME)[..],
+        rig.healthy_for(QUIET + STALE_TIME)[..],
         [Update::Health(Health::Down(_)), Update::Health(Health::Up)]
     ));
     rig.add([peer(8)]);
-    assert_eq!(rig.well_for(2 * STEP), [Update::PeerGone(vni(), ip(9))]);
+    assert_eq!(rig.healthy_for(2 * STEP), [Update::PeerGone(vni(), ip(9))]);
 }
 
 #[test]
-fn a_session_counts_only_if_it_tells_the_fabric_of_this_host() {
+fn bgp_session_counts_only_if_it_advertises_this_host_to_the_fabric() {
     for useless in
         [Neighbor { address: Some(ip(SIBLING)), ..leaf() }, Neighbor { sent: 0, ..leaf() }]
     {
@@ -182,7 +182,7 @@ fn a_session_counts_only_if_it_tells_the_fabric_of_this_host() {
 }
 
 #[test]
-fn a_fabric_that_is_never_quiet_is_synced_in_the_end() {
+fn continuously_changing_fabric_syncs_after_the_settling_limit() {
     let mut rig = Rig::restarted();
     (0..1000).find(|&received| {
         rig.probe(Ok(vec![Neighbor { received, ..leaf() }])).contains(&Update::Synced)
@@ -191,7 +191,7 @@ fn a_fabric_that_is_never_quiet_is_synced_in_the_end() {
 }
 
 #[test]
-fn a_mac_that_moves_away_is_taken_back_only_when_it_is_seen_again() {
+fn moved_mac_is_readvertised_only_when_learned_locally_again() {
     let mut rig = Rig::up();
     let advertise = [Request::Advertise(vni(), PORT, mac())];
     assert_eq!(rig.event(Event::Mac(vni(), mac())), advertise);
@@ -203,7 +203,7 @@ fn a_mac_that_moves_away_is_taken_back_only_when_it_is_seen_again() {
 }
 
 #[test]
-fn a_local_mac_is_advertised_again_when_a_stale_route_of_another_host_goes() {
+fn local_mac_is_readvertised_when_a_stale_remote_route_is_withdrawn() {
     let mut rig = Rig::up();
     rig.event(Event::Mac(vni(), mac()));
     rig.add(behind(SIBLING));
@@ -213,17 +213,17 @@ fn a_local_mac_is_advertised_again_when_a_stale_route_of_another_host_goes() {
 }
 
 #[test]
-fn a_local_mac_that_somebody_deletes_is_put_back_and_leaves_no_withdrawal_waiting() {
+fn externally_deleted_local_mac_is_restored_without_a_withdrawal() {
     let mut rig = Rig::up();
     let advertise = rig.event(Event::Mac(vni(), mac()));
     rig.add([bridged(PORT)]);
     rig.delete([bridged(PORT)]);
     assert_eq!(rig.requests(), advertise);
-    assert_eq!(rig.well_for(2 * STEP), []);
+    assert_eq!(rig.healthy_for(2 * STEP), []);
 }
 
 #[test]
-fn a_withdrawal_that_zebra_may_have_missed_is_repeated_when_bgpd_is_back() {
+fn withdrawal_zebra_may_have_missed_is_repeated_when_bgpd_returns() {
     let mut rig = Rig::up();
     let advertise = rig.event(Event::Mac(vni(), mac()));
     let withdraw = [Request::Withdraw(vni(), PORT, mac())];
@@ -239,23 +239,23 @@ fn a_withdrawal_that_zebra_may_have_missed_is_repeated_when_bgpd_is_back() {
 }
 
 #[test]
-fn a_sticky_mac_stays_where_it_is() {
+fn sticky_remote_mac_is_not_advertised_locally() {
     let mut rig = Rig::up();
     rig.add([Object::Entry(VXLAN, Entry::Bridged { mac: mac(), is_sticky: true })]);
     assert_eq!(rig.event(Event::Mac(vni(), mac())), []);
 }
 
 #[test]
-fn the_macs_of_an_earlier_run_stay_until_the_host_has_told_all() {
+fn macs_of_an_earlier_run_stay_advertised_until_the_host_is_synced() {
     let mut rig = Rig::restarted();
-    rig.well_for(STEP);
+    rig.healthy_for(STEP);
     rig.add([bridged(PORT)]);
     assert_eq!(rig.requests(), []);
     assert_eq!(rig.event(Event::Synced), [Request::Withdraw(vni(), PORT, mac())]);
 }
 
 #[test]
-fn a_mac_follows_its_group_and_its_addresses() {
+fn remote_mac_tracks_its_next_hop_group_and_ip_addresses() {
     let mut rig = Rig::up();
     let member = |last: u8| Object::NextHop(last.into(), FdbNextHop::Vtep(ip(last)));
     let address = |owner| Object::Entry(BRIDGE, Entry::Neighbor(ip(77), owner));
@@ -273,21 +273,21 @@ fn a_mac_follows_its_group_and_its_addresses() {
 }
 
 #[test]
-fn a_dump_makes_up_for_lost_notifications() {
+fn kernel_dump_recovers_from_lost_notifications() {
     let mut rig = Rig::up();
     rig.event(Event::Mac(vni(), mac()));
     rig.add([peer(8), bridged(PORT)]);
     rig.adapter.forget_kernel();
     assert_eq!(rig.add(links().into_iter().chain([peer(9)])), [Update::Peer(vni(), ip(9))]);
     assert_eq!(rig.requests(), [Request::Advertise(vni(), PORT, mac())]);
-    assert!(rig.well_for(2 * STEP).contains(&Update::PeerGone(vni(), ip(8))));
+    assert!(rig.healthy_for(2 * STEP).contains(&Update::PeerGone(vni(), ip(8))));
 }
 
 #[test]
-fn a_foreign_device_with_a_mirrors_name_is_reported_and_left_alone() {
+fn unrelated_device_with_a_mirror_name_is_reported_and_not_modified() {
     let mut rig = Rig::default();
-    let foreign = || [Object::Link(Link { index: 5, name: "slbr100".into(), ..Link::default() })];
-    rig.add(links().into_iter().skip(1).chain(foreign()));
+    let unrelated = || [Object::Link(Link { index: 5, name: "slbr100".into(), ..Link::default() })];
+    rig.add(links().into_iter().skip(1).chain(unrelated()));
     let create = Request::Create(Device(vni(), Role::Bridge), ENDPOINT);
     assert_eq!(rig.event(Event::Site(site())), [create]);
     rig.adapter.refused(rig.now, create, Errno::EEXIST);
@@ -298,7 +298,7 @@ fn a_foreign_device_with_a_mirrors_name_is_reported_and_left_alone() {
     assert_eq!(rig.requests(), []);
     rig.now += RETRY;
     assert_eq!(rig.requests(), [create]);
-    rig.well_for(STEP);
+    rig.healthy_for(STEP);
     let without = Site { bridges: [].into(), ..site() };
     assert_eq!(
         rig.event(Event::Site(without)),
@@ -307,7 +307,7 @@ fn a_foreign_device_with_a_mirrors_name_is_reported_and_left_alone() {
 }
 
 #[test]
-fn the_tap_has_the_anycast_address_while_the_host_attracts() {
+fn tap_has_the_anycast_address_only_while_the_host_attracts_traffic() {
     let mut rig = Rig::up();
     let shared = |attracts| Event::Site(Site { own_vtep: ip(3), attracts, ..site() });
     assert_eq!(rig.event(shared(true)), [Request::AddAnycast(TAP, ENDPOINT.address)]);
@@ -316,7 +316,7 @@ fn the_tap_has_the_anycast_address_while_the_host_attracts() {
 }
 
 #[test]
-fn the_best_route_over_a_tap_is_told_once() {
+fn lowest_metric_route_over_a_tap_is_reported_once() {
     let mut rig = Rig::up();
     let to = "0.0.0.0/0".parse().unwrap();
     let table = [(30, TAP), (10, 99), (20, TAP)].map(|(metric, index): (u8, _)| Route {
@@ -331,5 +331,5 @@ fn the_best_route_over_a_tap_is_told_once() {
         rig.updates(),
         [Update::Route(to, vec![NextHop { link: "up0".into(), address: ip(20) }])]
     );
-    assert_eq!(rig.well_for(2 * STEP), [Update::Route(to, Vec::new())]);
+    assert_eq!(rig.healthy_for(2 * STEP), [Update::Route(to, Vec::new())]);
 }

@@ -1,4 +1,4 @@
-//! Reads rtnetlink messages. What is malformed or of no concern to us yields `None`.
+//! Parses rtnetlink messages. Malformed or irrelevant ones yield `None`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -40,8 +40,8 @@ pub(crate) fn notice(kind: u16, payload: &[u8]) -> Option<Notice> {
 struct Attributes<'a>(&'a [u8]);
 
 impl<'a> Attributes<'a> {
-    /// A header of `N` bytes, and the attributes behind it.
-    fn behind<const N: usize>(payload: &'a [u8]) -> Option<([u8; N], Self)> {
+    /// Splits a payload into its header of `N` bytes and the attributes that follow.
+    fn after_header<const N: usize>(payload: &'a [u8]) -> Option<([u8; N], Self)> {
         payload.split_first_chunk().map(|(header, rest)| (*header, Self(rest)))
     }
 
@@ -75,8 +75,8 @@ fn number_at(bytes: &[u8], offset: usize) -> Option<u32> {
 
 fn link(payload: &[u8]) -> Option<Object> {
     let (header @ [family, ..], attributes) =
-        Attributes::behind::<{ uapi::IFINFOMSG_LEN }>(payload)?;
-    // With `AF_BRIDGE` it is about a bridge port, whose device outlives it.
+        Attributes::after_header::<{ uapi::IFINFOMSG_LEN }>(payload)?;
+    // An `AF_BRIDGE` message describes a bridge port, whose removal does not delete the device.
     if family != uapi::AF_UNSPEC {
         return None;
     }
@@ -101,9 +101,9 @@ fn endpoint(info: Attributes<'_>) -> Option<Endpoint> {
 
 fn entry(payload: &[u8]) -> Option<Object> {
     let (header @ [family, .., state_0, state_1, flags, _], attributes) =
-        Attributes::behind::<{ uapi::NDMSG_LEN }>(payload)?;
-    let octets = attributes.array(libc::NDA_LLADDR);
-    let mac = octets.and_then(|octets| MacAddr::new(octets).try_into().ok());
+        Attributes::after_header::<{ uapi::NDMSG_LEN }>(payload)?;
+    let lladdr = attributes.array(libc::NDA_LLADDR);
+    let mac = lladdr.and_then(|lladdr| MacAddr::new(lladdr).try_into().ok());
     let destination = attributes.address(libc::NDA_DST);
     let entry = if family != uapi::AF_BRIDGE {
         Entry::Neighbor(destination?, mac.filter(|_| flags & uapi::NTF_EXT_LEARNED != 0))
@@ -114,7 +114,7 @@ fn entry(payload: &[u8]) -> Option<Object> {
             return None;
         }
         Entry::Bridged { mac: mac?, is_sticky: flags & uapi::NTF_STICKY != 0 }
-    } else if octets == Some([0; 6]) {
+    } else if lladdr == Some([0; 6]) {
         Entry::Flood(destination?)
     } else {
         let group = attributes.number(uapi::NDA_NH_ID).map(Target::Group);
@@ -124,13 +124,13 @@ fn entry(payload: &[u8]) -> Option<Object> {
 }
 
 fn anycast(payload: &[u8]) -> Option<Object> {
-    let (header, attributes) = Attributes::behind::<{ uapi::IFADDRMSG_LEN }>(payload)?;
+    let (header, attributes) = Attributes::after_header::<{ uapi::IFADDRMSG_LEN }>(payload)?;
     attributes.text(libc::IFA_LABEL).filter(|label| *label == ANYCAST_LABEL)?;
     Some(Object::Anycast(number_at(&header, 4)?, attributes.array::<4>(libc::IFA_LOCAL)?.into()))
 }
 
 fn next_hop(payload: &[u8]) -> Option<Object> {
-    let (_, attributes) = Attributes::behind::<{ uapi::NHMSG_LEN }>(payload)?;
+    let (_, attributes) = Attributes::after_header::<{ uapi::NHMSG_LEN }>(payload)?;
     attributes.get(uapi::NHA_FDB)?;
     let next_hop = if let Some(vtep) = attributes.address(uapi::NHA_GATEWAY) {
         FdbNextHop::Vtep(vtep)
@@ -143,7 +143,7 @@ fn next_hop(payload: &[u8]) -> Option<Object> {
 
 pub(crate) fn route(payload: &[u8]) -> Option<Route> {
     let (header @ [family, prefix_len, source_len, _, table, protocol, ..], attributes) =
-        Attributes::behind::<{ uapi::RTMSG_LEN }>(payload)?;
+        Attributes::after_header::<{ uapi::RTMSG_LEN }>(payload)?;
     let is_learned =
         protocol > libc::RTPROT_STATIC && !matches!(protocol, uapi::RTPROT_RA | uapi::RTPROT_DHCP);
     let is_cached = number_at(&header, 8)? & uapi::RTM_F_CLONED != 0;
@@ -170,7 +170,7 @@ fn multipath(mut paths: &[u8]) -> Option<Vec<(IfIndex, IpAddr)>> {
     while let Some(len) = paths.first_chunk() {
         let (path, rest) = paths.split_at_checked(u16::from_ne_bytes(*len).into())?;
         let (header @ [_, _, flags, ..], attributes) =
-            Attributes::behind::<{ uapi::RTNEXTHOP_LEN }>(path)?;
+            Attributes::after_header::<{ uapi::RTNEXTHOP_LEN }>(path)?;
         if flags & uapi::RTNH_F_DEAD == 0 {
             via.extend(number_at(&header, 4).zip(router(attributes)));
         }
@@ -180,7 +180,7 @@ fn multipath(mut paths: &[u8]) -> Option<Vec<(IfIndex, IpAddr)>> {
 }
 
 fn router(attributes: Attributes<'_>) -> Option<IpAddr> {
-    // A router of the other IP version follows two bytes with its address family.
+    // `RTA_VIA` holds a router of the other IP version, after two bytes of address family.
     let other_version = || parse_ip(attributes.get(uapi::RTA_VIA)?.get(2..)?).ok();
     attributes.address(libc::RTA_GATEWAY).or_else(other_version)
 }

@@ -11,7 +11,7 @@ use netlink_packet_core::{
 use super::uapi;
 use crate::kernel::{ANYCAST_LABEL, Device, Endpoint, GROUP, IfIndex, Request, Role};
 
-/// The messages of a request. An error will bear `sequence`.
+/// Encodes a request as netlink messages. An error reply carries `sequence`.
 pub(super) fn request(request: Request, sequence: u32) -> Vec<u8> {
     let one = |kind, flags, payload: Vec<u8>| message(kind, flags, sequence, &payload);
     let upsert = NLM_F_CREATE | NLM_F_REPLACE;
@@ -36,7 +36,7 @@ pub(super) fn request(request: Request, sequence: u32) -> Vec<u8> {
     }
 }
 
-/// Asks for a whole table.
+/// Encodes a dump request for a whole table.
 pub(super) fn dump(kind: u16, family: u8, header_len: usize) -> Vec<u8> {
     let mut header = vec![family];
     header.resize(header_len, 0);
@@ -53,7 +53,7 @@ fn message(kind: u16, flags: u16, sequence: u32, payload: &[u8]) -> Vec<u8> {
 }
 
 fn create(device @ Device(vni, role): Device, endpoint: Endpoint) -> Vec<u8> {
-    // One queue in place of one for each CPU.
+    // Use one queue instead of one per CPU.
     let common = [
         number(libc::IFLA_GROUP, GROUP),
         number(libc::IFLA_NUM_TX_QUEUES, 1),
@@ -62,12 +62,13 @@ fn create(device @ Device(vni, role): Device, endpoint: Endpoint) -> Vec<u8> {
     let mut attributes = common.to_vec();
     let (kind, data) = match role {
         Role::Bridge => {
-            // Otherwise it would follow the ports' addresses, and each change flushes the neighbour table.
+            // Set a fixed MAC. Otherwise the bridge follows its ports' addresses, and each change flushes the neighbour
+            // table.
             let [_, a, b, c] = vni.get().to_be_bytes();
             attributes.push(bytes(libc::IFLA_ADDRESS, &[2, b'S', b'L', a, b, c]));
             ("bridge", vec![bytes(uapi::IFLA_BR_MCAST_SNOOPING, &[0])])
         }
-        // More kernels have veth than dummy. The far end stays down.
+        // Use veth, which more kernels have than dummy. The peer end stays down.
         Role::Port => {
             let peer = [&common[..], &[text(libc::IFLA_IFNAME, &format!("{device}p"))]].concat();
             ("veth", vec![bytes(uapi::VETH_INFO_PEER, &link(0, &peer))])
@@ -87,9 +88,11 @@ fn create(device @ Device(vni, role): Device, endpoint: Endpoint) -> Vec<u8> {
     link(0, &attributes)
 }
 
-/// Within one message, the kernel would take these steps in the wrong order.
+/// Encodes the steps that enable a device as separate messages. Within one message, the kernel would apply them in the
+/// wrong order.
 fn enable(device: Device, bridge: IfIndex) -> Vec<Vec<u8>> {
-    // Without a link-local address, IPv6 has nothing to say. The sysctl that disables it is read-only in the packaged unit.
+    // Without a link-local address, IPv6 sends nothing. The sysctl that disables IPv6 is read-only in the packaged
+    // systemd unit.
     let mode = bytes(uapi::IFLA_INET6_ADDR_GEN_MODE, &[uapi::IN6_ADDR_GEN_MODE_NONE]);
     let silent = nested(libc::IFLA_AF_SPEC, &[nested(uapi::AF_INET6.into(), &[mode])]);
     let mut steps = vec![link(0, &[name(device), silent])];

@@ -1,4 +1,5 @@
-//! The rtnetlink sockets. The kernel does its work within our system calls, so only notifications are waited for.
+//! The rtnetlink sockets. The kernel handles requests synchronously within the system call, so only notifications need
+//! waiting for.
 //!
 //! `netlink-packet-core` does the framing. `netlink-packet-route` has no next-hop objects, and one attribute that it cannot
 //! parse fails a whole message, so `decode` picks the few attributes that matter.
@@ -18,13 +19,13 @@ use nix::sys::socket::{
 
 use crate::kernel::{Notice, Request, Route};
 
-/// Twice the kernel's longest datagram of a dump.
+/// Receive buffer size: twice the kernel's longest dump datagram.
 const DATAGRAM_LEN: usize = 64 << 10;
-/// Kernel memory for notifications that wait; it is taken only while they do.
+/// Socket buffer for pending notifications. The kernel allocates it only while they are queued.
 const BACKLOG_LEN: usize = 32 << 20;
-/// So few that their errors fit the default receive buffer.
+/// Requests per datagram, few enough that their errors fit the default receive buffer.
 const REQUESTS_PER_DATAGRAM: usize = 32;
-const NOTICES_PER_TURN: usize = 16_384;
+const NOTICE_BATCH: usize = 16_384;
 
 struct Socket {
     fd: OwnedFd,
@@ -55,10 +56,10 @@ impl Socket {
     }
 }
 
-/// Notifications, from the moment of opening.
+/// A socket that receives the notifications sent after it was opened.
 pub(crate) struct Monitor(Socket);
 
-/// What is left after a turn of reading.
+/// The state of the notification queue after one batch of reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Backlog {
     Empty,
@@ -77,14 +78,14 @@ impl Monitor {
             libc::RTNLGRP_IPV6_ROUTE,
             uapi::RTNLGRP_NEXTHOP,
         ])?;
-        // A user namespace may not exceed the system's limit.
+        // Forcing the size fails in a user namespace, so fall back to the system's limit.
         socket::setsockopt(&socket.fd, sockopt::RcvBufForce, &BACKLOG_LEN)
             .or_else(|_| socket::setsockopt(&socket.fd, sockopt::RcvBuf, &BACKLOG_LEN))?;
         Ok(Self(socket))
     }
 
     pub(crate) fn read(&mut self, mut each: impl FnMut(Notice)) -> io::Result<Backlog> {
-        for _ in 0..NOTICES_PER_TURN {
+        for _ in 0..NOTICE_BATCH {
             match self.0.receive() {
                 Ok(datagram) => decode::messages(datagram)
                     .filter_map(|message| decode::notice(message.message_type(), message.payload()))
@@ -104,7 +105,7 @@ impl AsRawFd for Monitor {
     }
 }
 
-/// Requests and dumps.
+/// A socket for requests and dumps.
 pub(crate) struct Client(Socket);
 
 impl Client {
@@ -112,7 +113,7 @@ impl Client {
         Socket::open(&[]).map(Self)
     }
 
-    /// Returns the requests that the kernel has refused.
+    /// Executes the requests, and returns those that the kernel refused.
     pub(crate) fn execute(&mut self, requests: &[Request]) -> io::Result<Vec<(Request, Errno)>> {
         let mut refused = Vec::new();
         for batch in requests.chunks(REQUESTS_PER_DATAGRAM) {
@@ -134,7 +135,7 @@ impl Client {
         Ok(refused)
     }
 
-    /// Reads everything but routes, devices first.
+    /// Dumps all objects except routes, devices first.
     pub(crate) fn objects(&mut self, mut each: impl FnMut(Notice)) -> io::Result<()> {
         for (table, family, header_len) in [
             (libc::RTM_GETLINK, uapi::AF_UNSPEC, uapi::IFINFOMSG_LEN),
@@ -170,7 +171,7 @@ impl Client {
     }
 }
 
-/// The code that `NLMSG_DONE` and `NLMSG_ERROR` begin with.
+/// Parses the error code at the start of an `NLMSG_DONE` or `NLMSG_ERROR` payload.
 fn outcome(payload: &[u8]) -> nix::Result<()> {
     match payload.first_chunk().copied().map(i32::from_ne_bytes) {
         Some(code @ ..0) => Err(Errno::from_raw(code.saturating_neg())),
@@ -181,7 +182,7 @@ fn outcome(payload: &[u8]) -> nix::Result<()> {
 fn is_harmless(request: Request, errno: Errno) -> bool {
     match errno {
         Errno::ENOENT | Errno::ENODEV | Errno::EADDRNOTAVAIL => request.is_removal(),
-        // A kernel without IPv6 needs no silencing.
+        // A kernel without IPv6 rejects the IPv6 setting, which is then unnecessary.
         Errno::EAFNOSUPPORT => matches!(request, Request::Enable(..)),
         _ => false,
     }

@@ -1,4 +1,4 @@
-//! What a frame that arrives meets first: its class, or the fate of its reserved destination.
+//! Encodes the ingress tables of interfaces: classes, and actions for reserved destinations.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use bridge_model::compile::{
 };
 use bridge_model::types::{InterfaceId, Name, PortId};
 
-use super::{Builder, PortFacts};
+use super::{Builder, PortInfo};
 use crate::counters::{CounterSlots, Owner, PortSlot};
 use crate::image::class::uniform;
 use crate::image::error::{ImageError, dangling, too_many};
 use crate::image::{
-    ClassEntry, ClassKind, ClassTable, ClassWord, InterfaceImage, MemberImage, NO_TPID, OtherTags,
-    Push, RelayImage, ReservedImage,
+    BridgePortImage, ClassEntry, ClassKind, ClassTable, ClassWord, InterfaceImage, NO_TPID,
+    OtherTags, Push, RelayImage, ReservedImage,
 };
 
 /// The classes of an interface in the previous image, as compiled and as encoded.
@@ -54,7 +54,7 @@ impl<'a> Builder<'a> {
         } else {
             PortSlot::UNATTRIBUTED
         };
-        let slot = |facts: Option<PortFacts>| facts.map_or(unbound, |facts| facts.slot);
+        let slot = |facts: Option<PortInfo>| facts.map_or(unbound, |facts| facts.slot);
         let (tpid, classes, other_tags) = match &interface.tagged {
             TaggedClasses::All(class) => {
                 (NO_TPID, Arc::clone(&self.no_classes), OtherTags::All(self.class(class, None)?))
@@ -64,16 +64,16 @@ impl<'a> Builder<'a> {
                 let bad = OtherTags::All(ClassWord::drop(DropReason::BadTpid));
                 (u32::from(tpid.ether_type()), classes, bad)
             }
-            TaggedClasses::Transparent { base, member } => {
-                let tags = OtherTags::Transparent { base: base.0, member: member.0 };
+            TaggedClasses::Transparent { base, bridge_port } => {
+                let tags = OtherTags::Transparent { base: base.0, bridge_port: bridge_port.0 };
                 (NO_TPID, Arc::clone(&self.no_classes), tags)
             }
             TaggedClasses::Payload => (NO_TPID, Arc::clone(&self.no_classes), OtherTags::Payload),
         };
         let untagged = self.entry(&interface.untagged, None)?;
-        let has_underlay = untagged.word.is_of_underlay()
-            || matches!(other_tags, OtherTags::All(word) if word.is_of_underlay())
-            || tpid != NO_TPID && classes.iter().any(|class| class.word.is_of_underlay());
+        let has_underlay = untagged.word.is_underlay()
+            || matches!(other_tags, OtherTags::All(word) if word.is_underlay())
+            || tpid != NO_TPID && classes.iter().any(|class| class.word.is_underlay());
         Ok(InterfaceImage {
             untagged,
             tpid,
@@ -93,8 +93,8 @@ impl<'a> Builder<'a> {
         })
     }
 
-    /// What trunks look like whose data passes on while another host has the right to forward, and their
-    /// numbers among `interfaces`.
+    /// Encodes the transit variant of each trunk, which forwards trunk to trunk while another host is the DF, and
+    /// stores its index in `interfaces`.
     pub(super) fn transits(
         &mut self,
         interfaces: &mut [InterfaceImage],
@@ -108,11 +108,11 @@ impl<'a> Builder<'a> {
             let lag_member = open.lag_member;
             let before = self.previous.and_then(|image| {
                 let table = image.source.tables.interfaces.get(at)?.transit.as_ref()?;
-                let face = usize::from(image.interfaces.get(at)?.transit).checked_sub(1)?;
-                classes_of(&table.tagged, image.transits.get(face)?)
+                let variant = usize::from(image.interfaces.get(at)?.transit).checked_sub(1)?;
+                classes_of(&table.tagged, image.transits.get(variant)?)
             });
-            let face = self.interface(&table, before, slots)?;
-            transits.push(InterfaceImage { lag_member, is_in_transit: true, ..face });
+            let variant = self.interface(&table, before, slots)?;
+            transits.push(InterfaceImage { lag_member, is_in_transit: true, ..variant });
             // There are fewer than 0x8000 interfaces.
             open.transit = u16::try_from(transits.len()).unwrap_or(u16::MAX);
         }
@@ -123,7 +123,7 @@ impl<'a> Builder<'a> {
         let unbound = ClassWord::drop(DropReason::PortUnbound);
         let action = bridge_model::compile::ReservedAction::Drop(DropReason::PortUnbound);
         InterfaceImage {
-            untagged: ClassEntry::without(unbound),
+            untagged: ClassEntry::without_domain(unbound),
             tpid: NO_TPID,
             classes: Arc::clone(&self.no_classes),
             other_tags: OtherTags::All(unbound),
@@ -148,23 +148,30 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// `inner` are the classes of inner tags that stood here before.
+    /// Encodes one class. `inner` is the previous image's table of inner tags for this VID.
     fn entry(&mut self, class: &Class, inner: ClassesBefore<'a>) -> Result<ClassEntry, ImageError> {
         let word = self.class(class, inner)?;
-        let Class::Forward { fid, member } = *class else { return Ok(ClassEntry::without(word)) };
-        let range = self.domains.fids[fid.index()].members;
-        let segment = self.tables.fids[fid.index()].members[member.index()].segment;
-        Ok(ClassEntry::of_port(word, range, &self.domains.members[range.index(member)], segment))
+        let Class::Forward { fid, bridge_port } = *class else {
+            return Ok(ClassEntry::without_domain(word));
+        };
+        let range = self.domains.fids[fid.index()].bridge_ports;
+        let segment = self.tables.fids[fid.index()].bridge_ports[bridge_port.index()].segment;
+        Ok(ClassEntry::for_bridge_port(
+            word,
+            range,
+            &self.domains.bridge_ports[range.index(bridge_port)],
+            segment,
+        ))
     }
 
     fn class(&mut self, class: &Class, inner: ClassesBefore<'a>) -> Result<ClassWord, ImageError> {
         Ok(match class {
-            Class::Forward { fid, member } => {
+            Class::Forward { fid, bridge_port } => {
                 let known = self.tables.fids.get(fid.index());
-                if known.is_none_or(|fid| fid.members.len() <= member.index()) {
-                    return Err(dangling(format!("a class of fid {fid}"), "member", member));
+                if known.is_none_or(|fid| fid.bridge_ports.len() <= bridge_port.index()) {
+                    return Err(dangling(format!("a class of fid {fid}"), "member", bridge_port));
                 }
-                ClassWord::forward(*fid, *member)
+                ClassWord::forward(*fid, *bridge_port)
             }
             Class::Drop(reason) => ClassWord::drop(*reason),
             Class::Underlay(link) => ClassWord::underlay(*link),
@@ -187,7 +194,7 @@ impl<'a> Builder<'a> {
         let (mut table, mut vids): (_, Vec<usize>) = match before {
             None => (uniform(DropReason::VlanUnknown), (0..classes.0.len()).collect()),
             Some((compiled, table)) => {
-                // An entry says where its domain's members or its inner classes lie.
+                // An entry holds the offset of its domain's bridge ports or of its inner classes, which may have moved.
                 let is_stale = |word: ClassWord| {
                     word.is_stacked()
                         || word.is_forward()
@@ -199,7 +206,7 @@ impl<'a> Builder<'a> {
         };
         vids.sort_unstable();
         vids.dedup();
-        // VID 0 and 4095 mean the same whatever the tables say.
+        // VIDs 0 and 4095 have fixed meanings.
         for vid in vids.into_iter().filter(|vid| (1..4095).contains(vid)) {
             let inner = before.zip(self.previous).and_then(|((compiled, table), image)| {
                 let (Class::Stacked(inner), ClassKind::Stacked(stack)) =
@@ -237,7 +244,7 @@ impl<'a> Builder<'a> {
         }
         let mtu = self.tables.interfaces[relay.interface.index()].mtu;
         let count_for = (facts.slot, facts.vid_base);
-        let to = MemberImage::new((relay.interface, mtu), count_for, Push::NONE, 0);
+        let to = BridgePortImage::new((relay.interface, mtu), count_for, Push::NONE, 0);
         Ok(RelayImage { to, lag: self.lags.of(relay.interface).cloned(), vids })
     }
 

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use bridge_model::compile::{UnderlayTable, VniTable};
 use bridge_model::types::Vni;
 
-use super::{DOT1Q_TUNNEL, TRANSPARENT, UP, UnderlayImage, VNI, VniImage, place, places};
+use super::{DOT1Q_TUNNEL, TRANSPARENT, UP, UnderlayImage, VNI, VniImage, first_slot, slot_count};
 use crate::image::rows::{self, Rows};
 use crate::image::{Image, ImageError};
 
-/// New rows have room for half as many again, and so many more.
+/// New row storage has 50 % spare capacity plus this many rows.
 const SPARE_ROWS: usize = 16;
 
-/// As the fields of [`UnderlayImage`]. The entries lack what they take from their learning domains.
+/// The VNI table and rows of an [`UnderlayImage`]. The entries still lack the fields from their learning domains.
 pub(super) struct Bridges {
     pub(super) vnis: Box<[VniImage]>,
     pub(super) rows: Rows,
@@ -26,7 +26,7 @@ impl Bridges {
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let different = all.iter().map(|row| rows::hash(row)).collect::<BTreeSet<_>>().len();
         let count = (different + different / 2 + SPARE_ROWS) * peers * (usize::from(segments) + 1);
-        let vnis = vec![VniImage::EMPTY; places(all.len())].into();
+        let vnis = vec![VniImage::EMPTY; slot_count(all.len())].into();
         let mut bridges = Self { vnis, rows: Rows::with_capacity(count), segments };
         for ((vni, bridge), row) in table.vnis.iter().zip(&all) {
             let (what, limit) = ("pairs of bridge and peer", u32::MAX as usize);
@@ -36,7 +36,7 @@ impl Bridges {
         Ok(bridges)
     }
 
-    /// Those of `previous` with what has changed; `None` if rows need another width or more room.
+    /// Applies the changes since `previous`. Returns `None` if the rows need a different width or more room.
     pub(super) fn updated(
         previous: &Image,
         table: &UnderlayTable,
@@ -53,8 +53,8 @@ impl Bridges {
         let mut bridges = Self { vnis: vnis.clone(), rows: rows.clone(), segments: *width };
         let gone = changes.iter().filter(|(_, _, bridge)| bridge.is_none());
         let gone: BTreeSet<u32> = gone.map(|(vni, ..)| vni.get()).collect();
-        if !gone.is_empty() || vnis.len() != places(table.vnis.len()) {
-            bridges.vnis = vec![VniImage::EMPTY; places(table.vnis.len())].into();
+        if !gone.is_empty() || vnis.len() != slot_count(table.vnis.len()) {
+            bridges.vnis = vec![VniImage::EMPTY; slot_count(table.vnis.len())].into();
             for kept in vnis.iter().filter(|one| one.key != 0 && !gone.contains(&(one.key & VNI))) {
                 bridges.put(*kept);
             }
@@ -69,7 +69,7 @@ impl Bridges {
     }
 
     fn put(&mut self, entry: VniImage) {
-        let mut at = place(u64::from(entry.key & VNI), self.vnis.len());
+        let mut at = first_slot(u64::from(entry.key & VNI), self.vnis.len());
         while self.vnis[at].key != 0 && (self.vnis[at].key ^ entry.key) & VNI != 0 {
             at = (at + 1) & (self.vnis.len() - 1);
         }
@@ -77,13 +77,13 @@ impl Bridges {
     }
 }
 
-/// How many segments the rows of these bridges need.
+/// Returns the number of segments that the rows of these bridges need.
 pub(super) fn segments<'a>(
     table: &UnderlayTable,
     bridges: impl Iterator<Item = &'a VniTable>,
 ) -> u8 {
     let last = bridges.filter_map(|bridge| bridge.segments.keys().last()).max();
-    // A column has 16 bits. Beyond it stations of a segment are those of the host that names it.
+    // A column index has 16 bits. MACs of segments beyond that are learned on the sending host's bridge port.
     let rows = usize::from(u16::MAX) / table.peers.len().max(1);
     last.map_or(0, |last| last.0).min(u8::try_from(rows.saturating_sub(1)).unwrap_or(u8::MAX))
 }

@@ -2,13 +2,13 @@ use std::collections::BTreeMap;
 
 use super::*;
 
-type Number = (Fid, MemberId);
+type Number = (Fid, BridgePortId);
 
 fn number(index: u16) -> Number {
-    (Fid(7), MemberId(index))
+    (Fid(7), BridgePortId(index))
 }
 
-/// What a numbering and the workers know, in half seconds.
+/// A model of the numbering and the workers. Times are in half seconds.
 #[derive(Default)]
 struct History {
     retired: Vec<Number>,
@@ -34,28 +34,30 @@ impl History {
 
     fn sweep_completed(&mut self, subject: &mut Retired, now: u32) {
         let released = subject.sweep_completed().unwrap_or_default();
-        for member in released.members {
-            let quiesced = self.quiesced_at.get(&member);
+        for bridge_port in released.bridge_ports {
+            let quiesced = self.quiesced_at.get(&bridge_port);
             assert!(
                 quiesced.is_some_and(|at| *at <= self.sweep_began),
-                "{member:?} quiesced {quiesced:?}, the sweep began {}",
+                "{bridge_port:?} quiesced {quiesced:?}, the sweep began {}",
                 self.sweep_began
             );
-            assert!(self.released_at.insert(member, now).is_none(), "{member:?} released twice");
-            self.retired.retain(|number| *number != member);
+            assert!(
+                self.released_at.insert(bridge_port, now).is_none(),
+                "{bridge_port:?} released twice"
+            );
+            self.retired.retain(|number| *number != bridge_port);
         }
         self.sweep_began = now;
     }
 }
 
 #[test]
-fn numbers_come_back_in_time_although_something_is_retired_every_half_second() {
-    // How long workers take to quiesce, in half seconds; at 3 they never do between publications
-    // that follow each other, so only every third publication is quiesced on.
+fn numbers_are_released_in_time_under_continuous_retirement() {
+    // Workers quiesce after every first, second or third publication.
     for publications_between in 1..=3 {
         let (mut subject, mut history) = (Retired::default(), History::default());
         for now in 0..200_u32 {
-            // The order within the half second differs from one to the next.
+            // Alternate the order of sweep and publication.
             let sweeps_first = now % 4 == 0;
             if now % 2 == 0 && sweeps_first {
                 history.sweep_completed(&mut subject, now);
@@ -67,7 +69,7 @@ fn numbers_come_back_in_time_although_something_is_retired_every_half_second() {
             if now % publications_between == 0 {
                 history.quiesce(&mut subject, now);
             }
-            // Two sweeps of a second, the wait for the first to begin, and for quiescence.
+            // Allow two one-second sweeps, the wait for the first to begin, and the wait for quiescence.
             let bound = 6 + publications_between;
             for waiting in &history.retired {
                 let since = now - history.retired_at[waiting];
@@ -80,7 +82,7 @@ fn numbers_come_back_in_time_although_something_is_retired_every_half_second() {
 }
 
 #[test]
-fn nothing_is_released_without_quiescence_however_many_sweeps_pass() {
+fn nothing_is_released_before_workers_quiesce() {
     let mut subject = Retired::default();
     subject.retire(vec![number(1)], vec![Fid(3)]);
     for _ in 0..5 {
@@ -88,31 +90,31 @@ fn nothing_is_released_without_quiescence_however_many_sweeps_pass() {
     }
     subject.quiesced();
     assert_eq!(subject.sweep_completed(), None, "this sweep began before");
-    // A later publication neither holds the first ones up nor goes along with them.
+    // A later publication does not delay the first numbers, and its own are not released with them.
     subject.retire(vec![number(1), number(2)], vec![Fid(3)]);
-    let released = Released { members: vec![number(1)], fids: vec![Fid(3)] };
+    let released = Released { bridge_ports: vec![number(1)], fids: vec![Fid(3)] };
     assert_eq!(subject.sweep_completed(), Some(released));
     assert_eq!(subject.sweep_completed(), None);
     subject.quiesced();
     assert_eq!(subject.sweep_completed(), None);
-    let released = Released { members: vec![number(2)], fids: vec![] };
+    let released = Released { bridge_ports: vec![number(2)], fids: vec![] };
     assert_eq!(subject.sweep_completed(), Some(released));
     assert!(!subject.is_waiting());
 }
 
 #[test]
-fn a_member_that_is_no_longer_named_is_forgotten_and_starts_anew_when_it_is_named_again() {
+fn bridge_port_retired_again_restarts_its_grace_period() {
     let mut subject = Retired::default();
     subject.retire(vec![number(1)], vec![]);
     subject.quiesced();
     assert_eq!(subject.sweep_completed(), None);
-    // Its whole domain is retired instead.
+    // The bridge port's whole domain is retired instead.
     subject.retire(vec![], vec![Fid(7)]);
     assert_eq!(subject.sweep_completed(), None, "the domain has not been quiesced on");
     subject.quiesced();
     subject.retire(vec![number(1)], vec![Fid(7)]);
     assert_eq!(subject.sweep_completed(), None);
-    let released = Released { members: vec![], fids: vec![Fid(7)] };
+    let released = Released { bridge_ports: vec![], fids: vec![Fid(7)] };
     assert_eq!(subject.sweep_completed(), Some(released));
     assert!(subject.is_waiting(), "the member is still in use");
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn every_key_comes_back() {
+fn restore_inverts_permute() {
     for number in 0..100 {
         let seed = Seed::predictable(number);
         for key in [0, 1, u64::MAX, 0x0001_5254_0012_3456, number << 48 | 0x02ff_0000_0000 | number]
@@ -12,12 +12,12 @@ fn every_key_comes_back() {
 }
 
 #[test]
-fn a_seed_does_not_print_itself() {
+fn debug_output_hides_the_seed() {
     assert_eq!(format!("{:?}", Seed::predictable(7)), "Seed(..)");
 }
 
 #[test]
-fn a_seed_uses_every_octet_that_reaches_the_high_half() {
+fn each_significant_seed_byte_changes_the_permutation() {
     let images = |bytes| {
         let seed = Seed::from_bytes(bytes);
         (0..64)
@@ -25,17 +25,17 @@ fn a_seed_uses_every_octet_that_reaches_the_high_half() {
             .collect::<Vec<_>>()
     };
     let bytes: [u8; 64] = std::array::from_fn(|i| u8::try_from(i * 3 + 1).unwrap());
-    // The low half of each addend (the last four octets of sixteen) acts by its carry only.
-    for octet in (0..64).filter(|octet| octet % 16 < 12) {
+    // The low half of each addend (the last four bytes of sixteen) acts only through its carry.
+    for byte in (0..64).filter(|byte| byte % 16 < 12) {
         let mut other = bytes;
-        other[octet] ^= 0x80;
-        assert_ne!(images(other), images(bytes), "octet {octet}");
+        other[byte] ^= 0x80;
+        assert_ne!(images(other), images(bytes), "octet {byte}");
     }
 }
 
 const KEYS: u64 = 1 << 14;
 
-/// A set of keys as stations and attackers make them: its name, and the n-th of its 2^14 keys.
+/// A set of keys typical of end hosts or attackers: its name, and a function for the n-th of its 2^14 keys.
 type Set = (&'static str, fn(u64) -> u64);
 
 const SETS: [Set; 8] = [
@@ -53,9 +53,9 @@ const SETS: [Set; 8] = [
     }),
 ];
 
-/// How far the number of pairs of keys that share a bucket is from what chance gives, in standard
-/// deviations. `shift` selects the bits that the bucket is taken from.
-fn lumpiness(seed: &Seed, set: fn(u64) -> u64, shift: u32) -> f64 {
+/// Returns the deviation of the bucket collision count from chance, in standard deviations. `shift` selects the bits
+/// that number the bucket.
+fn clustering(seed: &Seed, set: fn(u64) -> u64, shift: u32) -> f64 {
     const BUCKETS: usize = 1 << 12;
     let mut loads = vec![0_u32; BUCKETS];
     for n in 0..KEYS {
@@ -69,11 +69,11 @@ fn lumpiness(seed: &Seed, set: fn(u64) -> u64, shift: u32) -> f64 {
 }
 
 #[test]
-fn bucket_loads_of_structured_addresses_look_random_whatever_the_seed() {
+fn structured_macs_spread_uniformly_for_every_seed() {
     for (name, set) in SETS {
         for shift in [0, 5] {
             for number in 0..60 {
-                let lumps = lumpiness(&Seed::predictable(number), set, shift);
+                let lumps = clustering(&Seed::predictable(number), set, shift);
                 assert!(lumps < 5.0, "{name}, bits from {shift}, seed {number}: {lumps:.1} sigma");
             }
         }
@@ -81,7 +81,7 @@ fn bucket_loads_of_structured_addresses_look_random_whatever_the_seed() {
 }
 
 #[test]
-fn addresses_chosen_with_knowledge_of_the_seed_do_meet() {
+fn macs_crafted_with_the_seed_collide() {
     let (_, set) = SETS[SETS.len() - 1];
-    assert!(lumpiness(&Seed::predictable(u64::MAX), set, 0) > 1000.0);
+    assert!(clustering(&Seed::predictable(u64::MAX), set, 0) > 1000.0);
 }

@@ -1,17 +1,17 @@
-//! Entries go after the ageing time, and not much later.
+//! Entries expire after the ageing time, and not much later.
 
 use std::time::Duration;
 
 use bridge_model::types::Fid;
 use proptest::prelude::*;
 
-use super::crafted::{Bench, bench, event};
+use super::collisions::{Bench, bench, event};
 use crate::mac::{AgeClock, Scalar, Verdict};
 
 const FID: Fid = Fid(3);
 
 /// Publishes the time and sweeps, as the control thread does.
-fn turn(bench: &mut Bench, now: Duration) -> u64 {
+fn advance_and_sweep(bench: &mut Bench, now: Duration) -> u64 {
     bench.clock.advance(now);
     let mut removed = 0;
     loop {
@@ -29,7 +29,7 @@ fn turn(bench: &mut Bench, now: Duration) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
     #[test]
-    fn an_idle_entry_goes_after_the_ageing_time_and_at_most_a_fifth_later(
+    fn idle_entry_expires_within_a_fifth_after_the_ageing_time(
         ageing in 10_u64..100,
         start in 0_u64..1_000_000,
         mac in 1_u64..0xff_ffff,
@@ -38,14 +38,14 @@ proptest! {
     ) {
         let mut bench = bench(17);
         let ageing = Duration::from_secs(ageing);
-        // The clock is published irregularly, at the slowest as often as it must be.
+        // Publish the clock irregularly, but at least as often as required.
         let mut pauses = pauses.iter().cycle().map(|percent| ageing / 64 * *percent / 100);
         let mut now = Duration::from_millis(start);
         bench.clock.set_ageing(FID, Some(ageing), now);
         bench.clock.advance(now);
         bench.writer.learn(&event(FID, mac, 1));
         let key = bench.table.hash(FID, mac);
-        let (mut heard, mut next) = (now, now);
+        let (mut last_frame, mut next) = (now, now);
         let mut rounds = 0;
         loop {
             now = next;
@@ -56,10 +56,10 @@ proptest! {
                 break;
             }
             rounds += 1;
-            prop_assert!(now < heard + ageing * 2, "never expired");
+            prop_assert!(now < last_frame + ageing * 2, "never expired");
             if rounds < silent_after {
                 // Frames arrive just before the clock is published again.
-                heard = next.saturating_sub(Duration::from_nanos(1));
+                last_frame = next.saturating_sub(Duration::from_nanos(1));
                 let epoch = bench.clock.table().epoch(FID, key);
                 let hit = bench.table.find(Scalar, key).unwrap();
                 if hit.is_stale(epoch) {
@@ -68,14 +68,14 @@ proptest! {
             }
         }
         prop_assert!(rounds >= silent_after, "expired while it was heard");
-        let idle = now.saturating_sub(heard);
+        let idle = now.saturating_sub(last_frame);
         prop_assert!(idle > ageing, "too early: {idle:?} of {ageing:?}");
         prop_assert!(idle <= ageing * 65 * 7 / (64 * 6) + ageing / 32, "too late: {idle:?} of {ageing:?}");
     }
 }
 
 #[test]
-fn without_a_sweep_the_clock_stands_still_and_nothing_looks_fresh_again() {
+fn age_clock_stalls_until_a_sweep_completes() {
     let mut clock = AgeClock::new(8);
     let table = clock.table();
     clock.set_ageing(FID, Some(Duration::from_secs(10)), Duration::ZERO);
@@ -86,17 +86,17 @@ fn without_a_sweep_the_clock_stands_still_and_nothing_looks_fresh_again() {
         clock.advance(Duration::from_secs(second));
         assert!(table.epoch(FID, key).steps_since(stamped) <= 1);
     }
-    // Each complete sweep lets it go on, and time that stood still is not made up for.
-    for turn in 0..3_u64 {
+    // Each complete sweep lets the clock advance, and stalled time is not made up.
+    for iteration in 0..3_u64 {
         clock.sweep_completed();
         let before = table.epoch(FID, key);
-        clock.advance(Duration::from_secs(100 + turn));
+        clock.advance(Duration::from_secs(100 + iteration));
         assert!(table.epoch(FID, key).steps_since(before) <= 1);
     }
 }
 
 #[test]
-fn a_control_thread_that_was_stopped_for_an_hour_lets_the_clock_go_on_by_one_step() {
+fn age_clock_advances_one_step_after_an_hour_long_stall() {
     let mut clock = AgeClock::new(8);
     let table = clock.table();
     clock.set_ageing(FID, Some(Duration::from_secs(10)), Duration::ZERO);
@@ -111,7 +111,7 @@ fn a_control_thread_that_was_stopped_for_an_hour_lets_the_clock_go_on_by_one_ste
 }
 
 #[test]
-fn stations_come_due_spread_over_the_whole_step() {
+fn refreshes_are_spread_over_the_whole_age_step() {
     let bench = bench(17);
     let mut clock = bench.clock;
     clock.set_ageing(FID, Some(Duration::from_secs(300)), Duration::ZERO);
@@ -119,25 +119,25 @@ fn stations_come_due_spread_over_the_whole_step() {
     let table = clock.table();
     let keys: Vec<_> = (0..5000).map(|n| bench.table.hash(FID, 0x5254_0000_0000 | n)).collect();
     let mut epochs: Vec<_> = keys.iter().map(|key| table.epoch(FID, *key)).collect();
-    // A hundred turns in one step of 50.8 s.
-    for turn in 1..=100 {
+    // A hundred iterations within one step of 50.8 s.
+    for iteration in 1..=100 {
         clock.sweep_completed();
-        clock.advance(Duration::from_millis(turn * 508));
+        clock.advance(Duration::from_millis(iteration * 508));
         let mut due = 0;
         for (key, before) in keys.iter().zip(&mut epochs) {
             let now = table.epoch(FID, *key);
             due += u32::from(now != *before);
             *before = now;
         }
-        assert!((20..100).contains(&due), "{due} of 5000 in turn {turn}");
+        assert!((20..100).contains(&due), "{due} of 5000 in turn {iteration}");
     }
 }
 
 #[test]
-fn a_domain_without_ageing_time_keeps_its_entries() {
+fn domain_without_ageing_time_keeps_its_entries() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, 0x5254_0012_3456, 1));
     for second in 0..50 {
-        assert_eq!(turn(&mut bench, Duration::from_secs(second * 1000)), 0);
+        assert_eq!(advance_and_sweep(&mut bench, Duration::from_secs(second * 1000)), 0);
     }
 }

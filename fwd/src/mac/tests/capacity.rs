@@ -1,11 +1,11 @@
-//! How much goes in, for whom, and what it costs.
+//! Tests of capacity, fair sharing between ports, and memory per entry.
 
-use bridge_model::types::{Fid, MemberId, PortId};
+use bridge_model::types::{BridgePortId, Fid, PortId};
 
-use super::crafted::{bench, event};
+use super::collisions::{bench, event};
 use crate::mac::{Learned, MacTable, MacWriter, Refusal, Scalar, Seed, TableError};
 
-/// A name, and the domain and address of the n-th station.
+/// A name, and a function for the fid and address of the n-th MAC.
 type Set = (&'static str, fn(u64) -> (u16, u64));
 
 const SETS: [Set; 4] = [
@@ -20,12 +20,12 @@ const SETS: [Set; 4] = [
 ];
 
 #[test]
-fn every_station_fits_up_to_the_documented_load_whatever_the_addresses() {
+fn table_reaches_documented_load_for_any_mac_pattern() {
     for (name, set) in SETS {
         let mut bench = bench(17);
         let capacity = bench.writer.capacity();
         assert_eq!(capacity, (1 << 17) * 7 * 9 / 10);
-        // Spread over members so that no port has more than its share.
+        // Fill the table to 99 % of its capacity, or until a domain reaches its share.
         let mut n = 0;
         while bench.writer.statistics().entries < capacity * 99 / 100 {
             let (fid, mac) = set(n);
@@ -39,7 +39,7 @@ fn every_station_fits_up_to_the_documented_load_whatever_the_addresses() {
         }
         let statistics = bench.writer.statistics();
         assert!(statistics.entries > capacity * 94 / 100, "{name}: {statistics:?}");
-        assert!(statistics.octets_per_entry().unwrap() < 11.0, "{name}: {statistics:?}");
+        assert!(statistics.bytes_per_entry().unwrap() < 11.0, "{name}: {statistics:?}");
         assert!(statistics.alternates * 5 < statistics.entries, "{name}: {statistics:?}");
         assert_eq!(statistics.refused_full, 0, "{name}");
         for n in (0..n).step_by(7) {
@@ -51,10 +51,10 @@ fn every_station_fits_up_to_the_documented_load_whatever_the_addresses() {
 }
 
 #[test]
-fn when_the_table_fills_up_the_greediest_port_stops_first_and_nobody_loses_an_entry() {
+fn full_table_refuses_the_largest_port_first_and_evicts_nothing() {
     let mut bench = bench(17);
-    let (greedy, modest) = (MemberId(1), MemberId(2));
-    // Domains of their own, so that shares are those of the ports.
+    let (greedy, modest) = (BridgePortId(1), BridgePortId(2));
+    // Use separate domains, so that the shares are those of the ports.
     bench.writer.assign_port(Fid(1), greedy, PortId(1));
     bench.writer.assign_port(Fid(2), modest, PortId(2));
     for n in 0..1000 {
@@ -77,7 +77,7 @@ fn when_the_table_fills_up_the_greediest_port_stops_first_and_nobody_loses_an_en
 }
 
 #[test]
-fn a_size_that_cannot_be_is_refused_with_the_limits() {
+fn invalid_table_size_error_names_the_limits() {
     let error = MacTable::new(16, Seed::predictable(1)).unwrap_err();
     assert_eq!(error, TableError::Size { log2: 16 });
     assert_eq!(
@@ -86,11 +86,11 @@ fn a_size_that_cannot_be_is_refused_with_the_limits() {
     );
     assert!(MacTable::new(29, Seed::predictable(1)).is_err());
     let table = MacTable::new(17, Seed::predictable(1)).unwrap();
-    assert_eq!((table.slots(), table.octets()), (917_504, 8 << 20));
+    assert_eq!((table.slots(), table.size_bytes()), (917_504, 8 << 20));
 }
 
 #[test]
-fn the_size_for_so_many_stations_is_the_least_in_which_one_port_learns_them() {
+fn log2_for_returns_the_smallest_table_that_fits_one_port() {
     let mut bench = bench(17);
     let is_new =
         |n: &u64| bench.writer.learn(&event(Fid(1), 0x5254_0000_0000 | n, 1)) == Learned::New;

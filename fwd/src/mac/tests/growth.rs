@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 
-use super::crafted::{bench, crowded, event};
+use super::collisions::{bench, colliding_keys, event};
 use crate::mac::{AgeEpoch, GrowthStage, LearnEvent, Learned, Scalar, TableError};
 
 const FID: Fid = Fid(1);
@@ -12,12 +12,12 @@ const FID: Fid = Fid(1);
 #[test]
 fn entries_learned_and_displaced_while_copying_reach_the_new_table() {
     let mut bench = bench(17);
-    let keys = crowded(28);
+    let keys = colliding_keys(28);
     for (fid, mac) in &keys[..20] {
         assert_eq!(bench.writer.learn(&event(*fid, *mac, 1)), Learned::New);
     }
     bench.writer.grow(18).unwrap();
-    // One of the four buckets is copied; then entries are displaced to and fro across it.
+    // Copy one of the four buckets, then displace entries across the cursor.
     assert_eq!(bench.writer.growth_step(1), Some(GrowthStage::Copying));
     for (fid, mac) in &keys[20..] {
         assert_eq!(bench.writer.learn(&event(*fid, *mac, 1)), Learned::New);
@@ -43,7 +43,9 @@ fn ages_and_moves_in_the_old_table_reach_the_new_one() {
     while bench.writer.growth_step(1 << 12) == Some(GrowthStage::Copying) {}
     let new = Arc::clone(bench.writer.table());
     let find = |table: &crate::mac::MacTable, mac| {
-        table.find(Scalar, table.hash(FID, mac)).map(|hit| (hit.member().0, hit.age().number()))
+        table
+            .find(Scalar, table.hash(FID, mac))
+            .map(|hit| (hit.bridge_port().0, hit.age().number()))
     };
     // A worker that has not seen the new image yet.
     let key = old.hash(FID, 1);
@@ -52,10 +54,10 @@ fn ages_and_moves_in_the_old_table_reach_the_new_one() {
     new.find(Scalar, key).unwrap().refresh(earlier);
     old.find(Scalar, key).unwrap().refresh(now);
     let hit = old.find(Scalar, old.hash(FID, 2)).unwrap();
-    assert!(hit.move_to(MemberId(7), now));
-    let report = LearnEvent { moved_from: Some(MemberId(1)), ..event(FID, 2, 7) };
+    assert!(hit.move_to(BridgePortId(7), now));
+    let report = LearnEvent { moved_from: Some(BridgePortId(1)), ..event(FID, 2, 7) };
     bench.writer.learn(&report);
-    assert_eq!(find(&new, 2).map(|(member, _)| member), Some(7));
+    assert_eq!(find(&new, 2).map(|(bridge_port, _)| bridge_port), Some(7));
 
     bench.writer.growth_published();
     while bench.writer.growth_step(1 << 12).is_some() {}
@@ -66,7 +68,7 @@ fn ages_and_moves_in_the_old_table_reach_the_new_one() {
 }
 
 #[test]
-fn a_crowded_table_grows_and_then_learns_on() {
+fn crowded_table_keeps_learning_while_it_grows() {
     let mut bench = bench(17);
     let mut n = 0;
     while !bench.writer.is_crowded() {
@@ -84,7 +86,7 @@ fn a_crowded_table_grows_and_then_learns_on() {
     bench.writer.growth_published();
     while bench.writer.growth_step(1 << 12).is_some() {}
     let after = bench.writer.statistics();
-    assert_eq!((after.octets, after.entries), (2 * before.octets, n));
+    assert_eq!((after.size_bytes, after.entries), (2 * before.size_bytes, n));
     assert!(after.alternates < before.alternates);
     let table = bench.writer.table();
     for mac in 1..=n {
@@ -94,7 +96,7 @@ fn a_crowded_table_grows_and_then_learns_on() {
 }
 
 #[test]
-fn a_second_growth_and_a_smaller_table_are_refused() {
+fn concurrent_growth_and_shrinking_are_refused() {
     let mut bench = bench(18);
     assert_eq!(bench.writer.grow(17), Err(TableError::Size { log2: 17 }));
     bench.writer.grow(18).unwrap();

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::crafted::{bench, crowded, event};
+use super::collisions::{bench, colliding_keys, event};
 use crate::mac::bucket::Bucket;
 use crate::mac::kernel::{BucketRef, Burst, Isa, Kernel};
 use crate::mac::word::{ALTERNATE, IDENTITY};
@@ -29,7 +29,7 @@ impl Burst for Holds<'_> {
     }
 }
 
-/// The member and word of each key, as found by one kernel.
+/// Looks up each key with one kernel, and returns its bridge port, static flag and age.
 struct FindAll<'a>(&'a MacTable, &'a [Hashed]);
 
 impl Burst for FindAll<'_> {
@@ -38,14 +38,14 @@ impl Burst for FindAll<'_> {
     fn run<K: Kernel>(self, kernel: K) -> Self::Output {
         let hit = |key: &Hashed| {
             let hit = self.0.find(kernel, *key)?;
-            Some((hit.member().0, hit.is_static(), hit.age().number()))
+            Some((hit.bridge_port().0, hit.is_static(), hit.age().number()))
         };
         self.1.iter().map(hit).collect()
     }
 }
 
 #[test]
-fn at_least_the_scalar_kernel_is_there_and_the_best_is_chosen() {
+fn scalar_kernel_is_always_available_and_detect_picks_the_fastest() {
     let names: Vec<_> = Isa::available().map(Isa::name).collect();
     assert_eq!(names[0], "scalar");
     let flags = std::fs::read_to_string("/proc/cpuinfo").unwrap();
@@ -72,7 +72,7 @@ fn bucket() -> impl Strategy<Value = (u64, Vec<u64>)> {
 
 proptest! {
     #[test]
-    fn every_kernel_suggests_the_same_lanes((identity, words) in bucket()) {
+    fn every_simd_kernel_matches_the_same_lanes((identity, words) in bucket()) {
         let bench = bench(17);
         let bucket = bench.table.bucket(3);
         for (lane, word) in words.iter().enumerate() {
@@ -93,10 +93,10 @@ proptest! {
 #[test]
 fn every_kernel_finds_the_same_entries_in_a_crowded_table() {
     let mut bench = bench(17);
-    let keys = crowded(200);
+    let keys = colliding_keys(200);
     for (n, (fid, mac)) in keys.iter().enumerate().take(28) {
-        let member = u16::try_from(n).unwrap() + 1;
-        bench.writer.learn(&event(*fid, *mac, member));
+        let bridge_port = u16::try_from(n).unwrap() + 1;
+        bench.writer.learn(&event(*fid, *mac, bridge_port));
     }
     let hashed: Vec<_> = keys.iter().map(|(fid, mac)| bench.table.hash(*fid, *mac)).collect();
     let expected = Isa::available().next().unwrap().run(FindAll(&bench.table, &hashed));
@@ -107,7 +107,7 @@ fn every_kernel_finds_the_same_entries_in_a_crowded_table() {
 }
 
 #[test]
-fn an_entry_whose_identity_is_zero_is_told_from_an_empty_slot() {
+fn entry_with_zero_identity_differs_from_an_empty_slot() {
     let bench = bench(17);
     // The permuted key is its bucket number alone.
     let key = crate::mac::permute::restore(&bench.table.seed, 11);

@@ -1,15 +1,14 @@
-//! The table against a map, through every operation in any order, with workers that act between
-//! the writer's steps. The keys meet in four buckets, so that chains, refusals and alternates are
-//! the rule.
+//! Checks the table against a map under random operations, with workers acting between the writer's steps. The keys
+//! collide in four buckets, so displacement chains, refusals and alternates are common.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 use proptest::prelude::*;
 
-use super::crafted::{Bench, bench, crowded, event};
+use super::collisions::{Bench, bench, colliding_keys, event};
 use crate::mac::{
     AgeEpoch, AgeTable, GrowthStage, LearnEvent, Learned, MacTable, Refusal, Scalar, Verdict,
 };
@@ -19,16 +18,16 @@ const AGEING: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// A worker sees a station: it looks it up and does what a worker does. The flag chooses the
-    /// table while some workers use the old one and some the new one.
+    /// A worker sees a frame, and learns, refreshes or moves its MAC. `old_table` selects the table while both are in
+    /// use during growth.
     Frame {
         key: usize,
-        member: u16,
+        bridge_port: u16,
         old_table: bool,
     },
     Static {
         key: usize,
-        member: u16,
+        bridge_port: u16,
     },
     Remove {
         key: usize,
@@ -49,11 +48,11 @@ enum Op {
 
 fn op() -> impl Strategy<Value = Op> {
     let key = 0..KEYS;
-    let member = 1..=4_u16;
+    let bridge_port = 1..=4_u16;
     prop_oneof![
-        30 => (key.clone(), member.clone(), any::<bool>())
-            .prop_map(|(key, member, old_table)| Op::Frame { key, member, old_table }),
-        2 => (key.clone(), member).prop_map(|(key, member)| Op::Static { key, member }),
+        30 => (key.clone(), bridge_port.clone(), any::<bool>())
+            .prop_map(|(key, bridge_port, old_table)| Op::Frame { key, bridge_port, old_table }),
+        2 => (key.clone(), bridge_port).prop_map(|(key, bridge_port)| Op::Static { key, bridge_port }),
         6 => key.prop_map(|key| Op::Remove { key }),
         4 => (1..15_000_u64).prop_map(|milliseconds| Op::Advance { milliseconds }),
         3 => (prop_oneof![Just(2), Just(1 << 18)], 0..=4_u16)
@@ -67,7 +66,7 @@ fn op() -> impl Strategy<Value = Op> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
-    member: u16,
+    bridge_port: u16,
     /// `None` if static.
     age: Option<AgeEpoch>,
 }
@@ -88,7 +87,7 @@ struct Model {
 impl Model {
     fn new() -> Self {
         let mut bench = bench(17);
-        let keys = crowded(KEYS);
+        let keys = colliding_keys(KEYS);
         for (fid, _) in &keys {
             bench.clock.set_ageing(*fid, Some(AGEING), Duration::ZERO);
         }
@@ -109,22 +108,22 @@ impl Model {
 
     fn apply(&mut self, op: &Op) {
         match *op {
-            Op::Frame { key, member, old_table } => self.frame(key, member, old_table),
-            Op::Static { key, member } => self.set_static(key, member),
+            Op::Frame { key, bridge_port, old_table } => self.frame(key, bridge_port, old_table),
+            Op::Static { key, bridge_port } => self.set_static(key, bridge_port),
             Op::Remove { key } => {
                 let (fid, mac) = self.keys[key];
                 let removed = self.bench.writer.remove(fid, mac);
                 let expected = self.entries.remove(&key);
                 assert_eq!(
-                    removed.map(|view| (view.member.0, view.is_static)),
-                    expected.map(|entry| (entry.member, entry.age.is_none()))
+                    removed.map(|view| (view.bridge_port.0, view.is_static)),
+                    expected.map(|entry| (entry.bridge_port, entry.age.is_none()))
                 );
             }
             Op::Advance { milliseconds } => {
                 self.now += Duration::from_millis(milliseconds);
                 self.bench.clock.advance(self.now);
             }
-            Op::Sweep { buckets, retired } => self.sweep(buckets, MemberId(retired)),
+            Op::Sweep { buckets, retired } => self.sweep(buckets, BridgePortId(retired)),
             Op::Grow => {
                 let log2 = self.old.log2() + u32::from(self.grown.is_multiple_of(2));
                 if self.stage.is_none() && self.grown < 3 {
@@ -159,20 +158,20 @@ impl Model {
         }
     }
 
-    fn frame(&mut self, key: usize, member: u16, old_table: bool) {
+    fn frame(&mut self, key: usize, bridge_port: u16, old_table: bool) {
         let (fid, mac) = self.keys[key];
         let table = self.table(old_table);
         let hashed = table.hash(fid, mac);
         let epoch = self.ages.epoch(fid, hashed);
-        let stamped = Entry { member, age: Some(epoch) };
+        let stamped = Entry { bridge_port, age: Some(epoch) };
         let Some(hit) = table.find(Scalar, hashed) else {
-            let learned = self.bench.writer.learn(&event(fid, mac, member));
+            let learned = self.bench.writer.learn(&event(fid, mac, bridge_port));
             match (learned, self.entries.get(&key)) {
                 (Learned::New, None) => assert_eq!(self.entries.insert(key, stamped), None),
                 (Learned::Refused(Refusal::Full), None) => {
                     assert!(self.entries.len() >= 14, "full with {} entries", self.entries.len());
                 }
-                // The old table had no room for it: known, though this worker cannot see it.
+                // The old table had no room for the MAC: it is known, but this worker cannot see it.
                 (_, Some(_)) if self.stage == Some(GrowthStage::Ready) && old_table => {
                     if let Learned::Moved { .. } = learned {
                         self.entries.insert(key, stamped);
@@ -183,43 +182,49 @@ impl Model {
             return;
         };
         let known = self.entries[&key];
-        assert_eq!((hit.member().0, hit.is_static()), (known.member, known.age.is_none()));
+        assert_eq!(
+            (hit.bridge_port().0, hit.is_static()),
+            (known.bridge_port, known.age.is_none())
+        );
         if hit.is_static() {
             return;
         }
-        if hit.member().0 == member {
+        if hit.bridge_port().0 == bridge_port {
             if hit.is_stale(epoch) {
                 hit.refresh(epoch);
             }
         } else {
-            let from = hit.member();
-            assert!(hit.move_to(MemberId(member), epoch));
-            let report = LearnEvent { moved_from: Some(from), ..event(fid, mac, member) };
+            let from = hit.bridge_port();
+            assert!(hit.move_to(BridgePortId(bridge_port), epoch));
+            let report = LearnEvent { moved_from: Some(from), ..event(fid, mac, bridge_port) };
             assert_eq!(self.bench.writer.learn(&report), Learned::Moved { from });
         }
         self.entries.insert(key, stamped);
     }
 
-    fn set_static(&mut self, key: usize, member: u16) {
+    fn set_static(&mut self, key: usize, bridge_port: u16) {
         let (fid, mac) = self.keys[key];
-        match self.bench.writer.set_static(fid, mac, MemberId(member)) {
-            Ok(()) => drop(self.entries.insert(key, Entry { member, age: None })),
+        match self.bench.writer.set_static(fid, mac, BridgePortId(bridge_port)) {
+            Ok(()) => drop(self.entries.insert(key, Entry { bridge_port, age: None })),
             Err(Refusal::Full) => assert!(!self.entries.contains_key(&key)),
             Err(other) => panic!("{other}"),
         }
     }
 
-    fn sweep(&mut self, buckets: u64, retired: MemberId) {
+    fn sweep(&mut self, buckets: u64, retired: BridgePortId) {
         let keys = &self.keys;
         let (entries, ages, table) = (&mut self.entries, &self.ages, &self.old);
         let progress = self.bench.writer.sweep(buckets, |view| {
             let key = keys.iter().position(|key| *key == (view.fid, view.mac)).unwrap();
             let entry = entries[&key];
-            assert_eq!((view.member.0, view.is_static), (entry.member, entry.age.is_none()));
+            assert_eq!(
+                (view.bridge_port.0, view.is_static),
+                (entry.bridge_port, entry.age.is_none())
+            );
             let epoch = ages.epoch(view.fid, table.hash(view.fid, view.mac));
             let expired = entry.age.is_some_and(|age| epoch.steps_since(age) == 7);
             assert_eq!(view.is_expired(), expired);
-            if expired || view.member == retired {
+            if expired || view.bridge_port == retired {
                 entries.remove(&key);
                 return Verdict::Remove;
             }
@@ -229,23 +234,26 @@ impl Model {
             self.bench.clock.sweep_completed();
         }
         if self.stage.is_none() && self.sweep_at_start && progress.completed {
-            assert!(self.entries.values().all(|entry| entry.member != retired.0), "one was missed");
+            assert!(
+                self.entries.values().all(|entry| entry.bridge_port != retired.0),
+                "one was missed"
+            );
         }
         self.sweep_at_start = self.stage.is_some() || progress.completed;
     }
 
-    /// The table says what the map says, to workers and to the writer.
+    /// Asserts that the table matches the map, for both workers and the writer.
     fn check(&self) {
         let tables = [self.table(true), self.table(false)];
         for (n, (fid, mac)) in self.keys.iter().enumerate() {
             let expected = self.entries.get(&n).copied();
             for (old, table) in [(true, &tables[0]), (false, &tables[1])] {
                 let found = table.find(Scalar, table.hash(*fid, *mac));
-                let member = found.map(|hit| (hit.member().0, hit.is_static()));
-                let known = expected.map(|entry| (entry.member, entry.age.is_none()));
+                let bridge_port = found.map(|hit| (hit.bridge_port().0, hit.is_static()));
+                let known = expected.map(|entry| (entry.bridge_port, entry.age.is_none()));
                 // An entry that the old table had no room for is in the new one only.
                 let fading = old && self.stage == Some(GrowthStage::Ready) && found.is_none();
-                assert!(member == known || fading, "key {n}: {member:?}, not {known:?}");
+                assert!(bridge_port == known || fading, "key {n}: {bridge_port:?}, not {known:?}");
                 if self.stage.is_none() {
                     let age = found.filter(|hit| !hit.is_static()).map(|hit| hit.age());
                     assert_eq!(age, expected.and_then(|entry| entry.age), "key {n}");
@@ -255,10 +263,11 @@ impl Model {
                 self.bench.writer.learned_in_fid(*fid),
                 u64::from(expected.is_some_and(|entry| entry.age.is_some()))
             );
-            for member in 1..=4 {
-                let learned = expected.is_some_and(|e| e.age.is_some() && e.member == member);
+            for bridge_port in 1..=4 {
+                let learned =
+                    expected.is_some_and(|e| e.age.is_some() && e.bridge_port == bridge_port);
                 assert_eq!(
-                    self.bench.writer.learned_by_member(*fid, MemberId(member)),
+                    self.bench.writer.learned_by_bridge_port(*fid, BridgePortId(bridge_port)),
                     u64::from(learned)
                 );
             }
@@ -273,7 +282,7 @@ impl Model {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
     #[test]
-    fn the_table_is_a_map(ops in proptest::collection::vec(op(), 1..250)) {
+    fn mac_table_matches_a_reference_map(ops in proptest::collection::vec(op(), 1..250)) {
         let mut model = Model::new();
         for op in &ops {
             model.apply(op);

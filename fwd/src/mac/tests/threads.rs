@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 
-use super::crafted::{Bench, bench, crowded, event};
+use super::collisions::{Bench, bench, colliding_keys, event};
 use crate::mac::kernel::{Burst, Isa, Kernel};
 use crate::mac::{AgeEpoch, GrowthStage, Hashed, LearnEvent, Learned, MacTable, MacWriter, Scalar};
 
-/// Displacements that the writer makes under the readers' eyes.
+/// Number of displacements that the writer makes while the readers run.
 const DISPLACEMENTS: u64 = if cfg!(debug_assertions) { 50_000 } else { 500_000 };
 
-/// Members that churned keys are behind, so that nobody takes their entries for others.
+/// The bridge port of churned keys, which distinguishes their entries from the others.
 const CHURNED: u16 = 4000;
 
-/// Keeps the crowded buckets all but full while keys come and go, which pushes entries to and fro.
-/// Ends after [`DISPLACEMENTS`], or when `stop` says so.
+/// Keeps the colliding buckets nearly full by inserting and removing keys, which forces displacements. Ends after
+/// [`DISPLACEMENTS`], or when `stop` is set.
 fn churn(writer: &mut MacWriter, keys: &[(Fid, u64)], slots: usize, stop: &AtomicBool) {
     let mut waiting: VecDeque<_> = keys.iter().collect();
     let mut inside = VecDeque::new();
@@ -36,7 +36,7 @@ fn churn(writer: &mut MacWriter, keys: &[(Fid, u64)], slots: usize, stop: &Atomi
             inside.push_back(key);
         } else {
             waiting.push_back(key);
-            // Full: a key leaves, so that the next one may fit.
+            // The buckets are full: remove a key so that the next may fit.
             if let Some(key) = inside.pop_front() {
                 assert!(writer.remove(key.0, key.1).is_some(), "the writer lost an entry");
                 waiting.push_back(key);
@@ -46,7 +46,7 @@ fn churn(writer: &mut MacWriter, keys: &[(Fid, u64)], slots: usize, stop: &Atomi
     stop.store(true, Ordering::Relaxed);
 }
 
-/// Looks up all keys until told to stop, refreshing and moving as workers do; panics on a miss.
+/// Looks up all keys until `stop` is set, refreshing and moving as workers do. Panics on a miss.
 struct Reader<'a> {
     table: &'a MacTable,
     present: &'a [Hashed],
@@ -67,13 +67,17 @@ impl Burst for Reader<'_> {
                 let Some(hit) = self.table.find(kernel, *key) else {
                     panic!("{}: key {n} missed in pass {pass}", K::NAME);
                 };
-                assert!(!self.table.homes().lack(kernel, *key), "{}: key {n} denied", K::NAME);
+                assert!(
+                    !self.table.homes().is_definite_miss(kernel, *key),
+                    "{}: key {n} denied",
+                    K::NAME
+                );
                 let own = u16::try_from(n).unwrap() * 2 + 1;
-                assert!((own..=own + 1).contains(&hit.member().0), "another key's entry");
+                assert!((own..=own + 1).contains(&hit.bridge_port().0), "another key's entry");
                 if pass % 3 == n as u64 % 3 {
                     hit.refresh(epoch);
                 } else if pass % 5 == n as u64 % 5 {
-                    let other = MemberId(2 * own + 1 - hit.member().0);
+                    let other = BridgePortId(2 * own + 1 - hit.bridge_port().0);
                     let moved = hit.move_to(other, epoch);
                     self.moves.fetch_add(usize::from(moved), Ordering::Relaxed);
                 }
@@ -85,7 +89,7 @@ impl Burst for Reader<'_> {
     }
 }
 
-/// Tells the others to stop when its thread ends, also by a panic.
+/// Stops the other threads when its thread ends or panics.
 struct StopOnDrop<'a>(&'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -97,12 +101,12 @@ impl Drop for StopOnDrop<'_> {
 #[test]
 fn readers_never_miss_an_entry_while_others_are_displaced_around_it() {
     let Bench { table, mut writer, .. } = bench(17);
-    let keys = crowded(120);
+    let keys = colliding_keys(120);
     let (present, rest) = keys.split_at(16);
     let (churned, absent) = rest.split_at(64);
     for (n, (fid, mac)) in present.iter().enumerate() {
-        let member = u16::try_from(n).unwrap() * 2 + 1;
-        assert_eq!(writer.learn(&event(*fid, *mac, member)), Learned::New);
+        let bridge_port = u16::try_from(n).unwrap() * 2 + 1;
+        assert_eq!(writer.learn(&event(*fid, *mac, bridge_port)), Learned::New);
     }
     let hash = |keys: &[(Fid, u64)]| -> Vec<Hashed> {
         keys.iter().map(|(fid, mac)| table.hash(*fid, *mac)).collect()
@@ -125,9 +129,9 @@ fn readers_never_miss_an_entry_while_others_are_displaced_around_it() {
 }
 
 #[test]
-fn a_move_by_one_worker_survives_every_displacement() {
+fn mac_moves_survive_continuous_displacement() {
     let Bench { table, mut writer, .. } = bench(17);
-    let keys = crowded(90);
+    let keys = colliding_keys(90);
     let (fid, mac) = keys[0];
     assert_eq!(writer.learn(&event(fid, mac, 1)), Learned::New);
     let key = table.hash(fid, mac);
@@ -138,11 +142,13 @@ fn a_move_by_one_worker_survives_every_displacement() {
             let (mut expected, mut moves) = (1, 0_usize);
             while !stop.load(Ordering::Relaxed) {
                 let hit = table.find(Scalar, key).expect("never removed");
-                // Nobody else moves this entry. A displacement may show the previous place for as
-                // long as it takes, never an older one.
+                // Only this thread moves the entry. During a displacement a lookup may show the previous bridge port,
+                // but never an older one.
                 let previous = if expected == 1 { 2 } else { 1 };
-                assert!([expected, previous].contains(&hit.member().0));
-                if hit.member().0 == expected && hit.move_to(MemberId(previous), AgeEpoch::new(0)) {
+                assert!([expected, previous].contains(&hit.bridge_port().0));
+                if hit.bridge_port().0 == expected
+                    && hit.move_to(BridgePortId(previous), AgeEpoch::new(0))
+                {
                     expected = previous;
                     moves += 1;
                 }
@@ -154,18 +160,22 @@ fn a_move_by_one_worker_survives_every_displacement() {
         drop(guard);
         let (expected, moves) = worker.join().unwrap();
         assert!(moves > 1000, "{moves} moves");
-        assert_eq!(writer.get(fid, mac).unwrap().member, MemberId(expected), "a move was lost");
+        assert_eq!(
+            writer.get(fid, mac).unwrap().bridge_port,
+            BridgePortId(expected),
+            "a move was lost"
+        );
     });
     assert!(writer.statistics().displacements >= DISPLACEMENTS);
 }
 
 #[test]
-fn workers_that_change_over_to_a_larger_table_miss_nothing() {
-    const STATIONS: u64 = 20_000;
+fn workers_miss_no_entry_while_switching_to_a_larger_table() {
+    const MACS: u64 = 20_000;
     const WORKERS: usize = 2;
     let fid = Fid(1);
     let Bench { table: old, mut writer, .. } = bench(17);
-    for mac in 1..=STATIONS {
+    for mac in 1..=MACS {
         assert_eq!(writer.learn(&event(fid, mac, 1)), Learned::New);
     }
     let new: OnceLock<Arc<MacTable>> = OnceLock::new();
@@ -187,16 +197,16 @@ fn workers_that_change_over_to_a_larger_table_miss_nothing() {
                         changed.fetch_add(1, Ordering::Release);
                     }
                     pass += 1;
-                    let stations = (1..=STATIONS).filter(|mac| mac % WORKERS as u64 == worker);
-                    for mac in stations {
+                    let macs = (1..=MACS).filter(|mac| mac % WORKERS as u64 == worker);
+                    for mac in macs {
                         let hit = table.find(Scalar, table.hash(fid, mac)).expect("present");
-                        let member = MemberId(1 + (pass + (mac % 3) as u16) % 3);
+                        let bridge_port = BridgePortId(1 + (pass + (mac % 3) as u16) % 3);
                         if mac % 7 == 0
-                            && hit.member() != member
-                            && hit.move_to(member, AgeEpoch::new(0))
+                            && hit.bridge_port() != bridge_port
+                            && hit.move_to(bridge_port, AgeEpoch::new(0))
                         {
-                            let moved_from = Some(hit.member());
-                            let report = LearnEvent { mac, fid, member, moved_from };
+                            let moved_from = Some(hit.bridge_port());
+                            let report = LearnEvent { mac, fid, bridge_port, moved_from };
                             reports.send(report).unwrap();
                         }
                     }
@@ -227,11 +237,11 @@ fn workers_that_change_over_to_a_larger_table_miss_nothing() {
     for report in reported.try_iter() {
         writer.learn(&report);
     }
-    for mac in 1..=STATIONS {
-        assert!((1..=3).contains(&writer.get(fid, mac).unwrap().member.0));
+    for mac in 1..=MACS {
+        assert!((1..=3).contains(&writer.get(fid, mac).unwrap().bridge_port.0));
     }
-    assert_eq!(writer.learned_in_fid(fid), STATIONS);
-    // A move in the old table that a move in the new one overtook is counted though it is void.
-    let counted: u64 = (1..=3).map(|m| writer.learned_by_member(fid, MemberId(m))).sum();
-    assert_eq!(counted, STATIONS);
+    assert_eq!(writer.learned_in_fid(fid), MACS);
+    // A move in the old table stays counted even if a move in the new table superseded it.
+    let counted: u64 = (1..=3).map(|m| writer.learned_by_bridge_port(fid, BridgePortId(m))).sum();
+    assert_eq!(counted, MACS);
 }

@@ -1,68 +1,69 @@
-//! The writer's rules, one by one.
+//! Unit tests of [`MacWriter`].
 
-use bridge_model::types::{Fid, MemberId, PortId};
+use bridge_model::types::{BridgePortId, Fid, PortId};
 
-use super::crafted::{Bench, bench, crowded, event};
+use super::collisions::{Bench, bench, colliding_keys, event};
 use crate::mac::{AgeEpoch, LearnEvent, Learned, Refusal, Scalar, Verdict};
 
 const FID: Fid = Fid(1);
 const MAC: u64 = 0x5254_0012_3456;
 
-fn member(bench: &Bench, fid: Fid, mac: u64) -> Option<u16> {
+fn bridge_port(bench: &Bench, fid: Fid, mac: u64) -> Option<u16> {
     let key = bench.table.hash(fid, mac);
-    bench.table.find(Scalar, key).map(|hit| hit.member().0)
+    bench.table.find(Scalar, key).map(|hit| hit.bridge_port().0)
 }
 
 #[test]
-fn a_station_is_found_where_it_was_learned_and_only_in_its_domain() {
+fn learned_mac_is_found_only_in_its_domain() {
     let mut bench = bench(17);
     assert_eq!(bench.writer.learn(&event(FID, MAC, 3)), Learned::New);
     assert_eq!(bench.writer.learn(&event(FID, MAC, 3)), Learned::Same);
-    assert_eq!(member(&bench, FID, MAC), Some(3));
-    assert_eq!(member(&bench, Fid(2), MAC), None);
+    assert_eq!(bridge_port(&bench, FID, MAC), Some(3));
+    assert_eq!(bridge_port(&bench, Fid(2), MAC), None);
     assert_eq!(bench.writer.learned_in_fid(FID), 1);
 }
 
 #[test]
-fn a_later_sighting_elsewhere_moves_the_station() {
+fn learning_on_another_bridge_port_moves_the_mac() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, MAC, 3));
     let moved = bench.writer.learn(&event(FID, MAC, 4));
-    assert_eq!(moved, Learned::Moved { from: MemberId(3) });
-    assert_eq!(member(&bench, FID, MAC), Some(4));
-    assert_eq!(bench.writer.learned_by_member(FID, MemberId(3)), 0);
-    assert_eq!(bench.writer.learned_by_member(FID, MemberId(4)), 1);
+    assert_eq!(moved, Learned::Moved { from: BridgePortId(3) });
+    assert_eq!(bridge_port(&bench, FID, MAC), Some(4));
+    assert_eq!(bench.writer.learned_by_bridge_port(FID, BridgePortId(3)), 0);
+    assert_eq!(bench.writer.learned_by_bridge_port(FID, BridgePortId(4)), 1);
 }
 
 #[test]
-fn a_move_by_a_worker_holds_at_once_and_is_counted_when_reported() {
+fn worker_move_applies_at_once_and_is_counted_when_reported() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, MAC, 3));
     let key = bench.table.hash(FID, MAC);
     let hit = bench.table.find(Scalar, key).unwrap();
-    assert!(hit.move_to(MemberId(5), AgeEpoch::new(1)));
-    assert!(!hit.move_to(MemberId(6), AgeEpoch::new(1)), "the entry is not what was found");
-    assert_eq!(member(&bench, FID, MAC), Some(5));
-    let report = LearnEvent { moved_from: Some(MemberId(3)), ..event(FID, MAC, 5) };
-    assert_eq!(bench.writer.learn(&report), Learned::Moved { from: MemberId(3) });
-    assert_eq!(bench.writer.learned_by_member(FID, MemberId(3)), 0);
-    assert_eq!(bench.writer.learned_by_member(FID, MemberId(5)), 1);
+    assert!(hit.move_to(BridgePortId(5), AgeEpoch::new(1)));
+    assert!(!hit.move_to(BridgePortId(6), AgeEpoch::new(1)), "the entry is not what was found");
+    assert_eq!(bridge_port(&bench, FID, MAC), Some(5));
+    let report = LearnEvent { moved_from: Some(BridgePortId(3)), ..event(FID, MAC, 5) };
+    assert_eq!(bench.writer.learn(&report), Learned::Moved { from: BridgePortId(3) });
+    assert_eq!(bench.writer.learned_by_bridge_port(FID, BridgePortId(3)), 0);
+    assert_eq!(bench.writer.learned_by_bridge_port(FID, BridgePortId(5)), 1);
 }
 
 #[test]
-fn reports_of_two_workers_in_the_wrong_order_still_add_up() {
+fn reordered_move_events_give_correct_counts() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, MAC, 3));
-    let report = |from, to| LearnEvent { moved_from: Some(MemberId(from)), ..event(FID, MAC, to) };
+    let report =
+        |from, to| LearnEvent { moved_from: Some(BridgePortId(from)), ..event(FID, MAC, to) };
     bench.writer.learn(&report(5, 7));
     bench.writer.learn(&report(3, 5));
-    for (member, learned) in [(3, 0), (5, 0), (7, 1)] {
-        assert_eq!(bench.writer.learned_by_member(FID, MemberId(member)), learned);
+    for (bridge_port, learned) in [(3, 0), (5, 0), (7, 1)] {
+        assert_eq!(bench.writer.learned_by_bridge_port(FID, BridgePortId(bridge_port)), learned);
     }
 }
 
 #[test]
-fn a_refresh_that_comes_too_late_changes_nothing() {
+fn refresh_after_removal_does_not_restore_the_entry() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, MAC, 3));
     let hit = bench.table.find(Scalar, bench.table.hash(FID, MAC)).unwrap();
@@ -70,21 +71,21 @@ fn a_refresh_that_comes_too_late_changes_nothing() {
     assert!(!hit.is_stale(hit.age()));
     bench.writer.remove(FID, MAC).unwrap();
     hit.refresh(AgeEpoch::new(2));
-    assert_eq!(member(&bench, FID, MAC), None);
+    assert_eq!(bridge_port(&bench, FID, MAC), None);
 }
 
 #[test]
-fn a_static_entry_wins_over_learned_ones_and_neither_moves_nor_ages() {
+fn static_entry_overrides_learning_and_never_moves_or_ages() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, MAC, 3));
-    bench.writer.set_static(FID, MAC, MemberId(9)).unwrap();
-    assert_eq!(member(&bench, FID, MAC), Some(9));
+    bench.writer.set_static(FID, MAC, BridgePortId(9)).unwrap();
+    assert_eq!(bridge_port(&bench, FID, MAC), Some(9));
     let refused = Learned::Refused(Refusal::Static);
     assert_eq!(bench.writer.learn(&event(FID, MAC, 3)), refused);
     assert_eq!(bench.writer.learn(&event(FID, MAC, 9)), Learned::Same);
     let hit = bench.table.find(Scalar, bench.table.hash(FID, MAC)).unwrap();
     assert!(hit.is_static());
-    assert!(!hit.move_to(MemberId(3), AgeEpoch::new(1)));
+    assert!(!hit.move_to(BridgePortId(3), AgeEpoch::new(1)));
     for epoch in 0..8 {
         assert!(!hit.is_stale(AgeEpoch::new(epoch)));
         hit.refresh(AgeEpoch::new(epoch));
@@ -98,23 +99,23 @@ fn a_static_entry_wins_over_learned_ones_and_neither_moves_nor_ages() {
 }
 
 #[test]
-fn what_names_no_station_or_no_member_is_refused() {
+fn invalid_mac_or_bridge_port_is_refused() {
     let mut bench = bench(17);
-    let nobody = Learned::Refused(Refusal::Nobody);
+    let invalid = Learned::Refused(Refusal::Invalid);
     for mac in [0, 0xffff_ffff_ffff, 0x0100_5e00_0001, 1 << 48 | MAC] {
-        assert_eq!(bench.writer.learn(&event(FID, mac, 3)), nobody, "{mac:x}");
-        assert_eq!(bench.writer.set_static(FID, mac, MemberId(3)), Err(Refusal::Nobody));
+        assert_eq!(bench.writer.learn(&event(FID, mac, 3)), invalid, "{mac:x}");
+        assert_eq!(bench.writer.set_static(FID, mac, BridgePortId(3)), Err(Refusal::Invalid));
     }
-    for member in [0, 4096, u16::MAX] {
-        assert_eq!(bench.writer.learn(&event(FID, MAC, member)), nobody, "{member}");
+    for bridge_port in [0, 4096, u16::MAX] {
+        assert_eq!(bench.writer.learn(&event(FID, MAC, bridge_port)), invalid, "{bridge_port}");
     }
     assert_eq!(bench.writer.learn(&event(FID, MAC, 4095)), Learned::New);
 }
 
 #[test]
-fn a_sweep_visits_every_entry_and_removes_what_it_is_told() {
+fn sweep_visits_every_entry_and_removes_the_selected_ones() {
     let mut bench = bench(17);
-    let keys = crowded(24);
+    let keys = colliding_keys(24);
     for (n, (fid, mac)) in keys.iter().enumerate() {
         bench.writer.learn(&event(*fid, *mac, u16::try_from(n % 2).unwrap() + 1));
     }
@@ -123,7 +124,7 @@ fn a_sweep_visits_every_entry_and_removes_what_it_is_told() {
     let completed = loop {
         let progress = bench.writer.sweep(1000, |entry| {
             seen.push((entry.fid, entry.mac));
-            if entry.member == MemberId(1) { Verdict::Remove } else { Verdict::Keep }
+            if entry.bridge_port == BridgePortId(1) { Verdict::Remove } else { Verdict::Keep }
         });
         removed += progress.removed;
         if progress.completed {
@@ -138,15 +139,15 @@ fn a_sweep_visits_every_entry_and_removes_what_it_is_told() {
     expected.sort_unstable();
     assert_eq!(seen, expected);
     for (n, (fid, mac)) in keys.iter().enumerate() {
-        assert_eq!(member(&bench, *fid, *mac), (n % 2 == 1).then_some(2));
+        assert_eq!(bridge_port(&bench, *fid, *mac), (n % 2 == 1).then_some(2));
     }
     assert_eq!(bench.writer.entries().count(), 12);
 }
 
 #[test]
-fn a_sweep_brings_entries_home_when_there_is_room_again() {
+fn sweep_moves_entries_back_to_their_home_bucket() {
     let mut bench = bench(17);
-    let keys = crowded(26);
+    let keys = colliding_keys(26);
     for (fid, mac) in &keys {
         assert_eq!(bench.writer.learn(&event(*fid, *mac, 1)), Learned::New);
     }
@@ -161,26 +162,26 @@ fn a_sweep_brings_entries_home_when_there_is_room_again() {
     let statistics = bench.writer.statistics();
     assert_eq!((statistics.entries, statistics.alternates), (8, 0));
     for (fid, mac) in &keys[..8] {
-        assert_eq!(member(&bench, *fid, *mac), Some(1));
+        assert_eq!(bridge_port(&bench, *fid, *mac), Some(1));
     }
 }
 
 #[test]
-fn entries_of_a_member_move_along_when_its_port_changes() {
+fn mac_count_follows_a_bridge_port_to_its_new_port() {
     let mut bench = bench(17);
-    bench.writer.assign_port(FID, MemberId(3), PortId(1));
+    bench.writer.assign_port(FID, BridgePortId(3), PortId(1));
     bench.writer.learn(&event(FID, MAC, 3));
     assert_eq!(bench.writer.learned_by_port(PortId(1)), 1);
-    bench.writer.assign_port(FID, MemberId(3), PortId(2));
+    bench.writer.assign_port(FID, BridgePortId(3), PortId(2));
     assert_eq!(bench.writer.learned_by_port(PortId(1)), 0);
     assert_eq!(bench.writer.learned_by_port(PortId(2)), 1);
 }
 
 #[test]
-fn two_buckets_full_of_stations_hold_fourteen_and_the_next_is_refused_without_harm() {
+fn full_buckets_refuse_new_macs_and_keep_existing_ones() {
     let mut bench = bench(17);
-    // All slots that these keys can live in, and a few more keys.
-    let keys = crowded(60);
+    // More keys than the slots that they can occupy.
+    let keys = colliding_keys(60);
     let mut present = Vec::new();
     let mut refused = 0;
     for (fid, mac) in &keys {
@@ -194,6 +195,6 @@ fn two_buckets_full_of_stations_hold_fourteen_and_the_next_is_refused_without_ha
     assert_eq!(refused, 32);
     assert_eq!(bench.writer.statistics().refused_full, 32);
     for (fid, mac) in present {
-        assert_eq!(member(&bench, fid, mac), Some(1));
+        assert_eq!(bridge_port(&bench, fid, mac), Some(1));
     }
 }

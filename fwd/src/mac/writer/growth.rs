@@ -1,12 +1,12 @@
-//! A larger table while workers go on with the old one.
+//! Grows the MAC table while workers keep using the old one.
 //!
 //! 1. *Copying*: workers use the old table only. The old entries are copied bucket by bucket; every
 //!    insert, removal and static entry is made in both tables, every reported move is replayed in
 //!    the new one.
 //! 2. *Ready*: the new table goes into an image. For a moment some workers use the old table and some
 //!    the new one; changes are made in both.
-//! 3. *Merging*: all workers use the new table, the old one stands still. What is missing in the new
-//!    one are ages that workers refreshed in the old one: the fresher age of each pair is kept.
+//! 3. *Merging*: all workers use the new table, and the old one no longer changes. The new table lacks only the ages
+//!    that workers refreshed in the old one, so the fresher age of each pair is kept.
 //!
 //! No entry is lost: call an old bucket *done* when it has been copied. Every old entry is in a
 //! bucket that is not done (then it will be copied), or in the new table. Copying a bucket keeps this
@@ -14,9 +14,9 @@
 //! one that is notes the key, and noted keys are copied before the stage ends. Removal takes both.
 //! Workers never insert or remove.
 //!
-//! A move that a worker made in the old table reaches the new one with the copy or with its event,
-//! whichever is later. If the station is moved in the new table before, that move stands and the
-//! earlier one stays in the counts of its members (see `counts`).
+//! A move that a worker made in the old table reaches the new one with the copy or with its event, whichever is later.
+//! If the MAC is moved in the new table first, that move wins, and the earlier one stays in the bridge port counts (see
+//! `counts`).
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::mac::store::{Full, Store};
 use crate::mac::table::{Hashed, MacTable, TableError};
 use crate::mac::word::{ALTERNATE, IDENTITY, Word};
 
-/// How far growth has come.
+/// The stage of a growth in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GrowthStage {
     /// Entries are being copied; workers must not see the new table yet.
@@ -59,7 +59,7 @@ impl MacWriter {
         self.growth =
             Some(Growth { store: Store::new(Arc::new(table)), stage: GrowthStage::Copying });
         self.live.cursor = 0;
-        self.live.slipped.clear();
+        self.live.skipped.clear();
         Ok(())
     }
 
@@ -75,7 +75,7 @@ impl MacWriter {
         Some(self.growth.as_ref()?.stage)
     }
 
-    /// Says that every worker has quiesced on an image with the new table: none reads the old one.
+    /// Records that every worker has quiesced on an image with the new table, so none reads the old one.
     pub fn growth_published(&mut self) {
         if let Some(growth) = &mut self.growth
             && growth.stage == GrowthStage::Ready
@@ -96,7 +96,7 @@ impl MacWriter {
                 let key = self.live.table.key_of(bucket, word);
                 copied = copied.and_then(|()| growth.copy(key, word));
             }
-        } else if let Some(key) = self.live.slipped.pop() {
+        } else if let Some(key) = self.live.skipped.pop() {
             if let Some((_, word)) = self.live.get(key) {
                 copied = growth.copy(key, word);
             }
@@ -108,12 +108,12 @@ impl MacWriter {
         }
     }
 
-    /// The new table refused an entry, which its size makes all but impossible. Nobody has seen it:
-    /// stay with the old one.
+    /// Keeps the old table after the new one refused an entry, which its size makes very unlikely. No worker has seen
+    /// the new table yet.
     pub(super) fn abandon_growth(&mut self) {
         self.growth = None;
         self.live.cursor = 0;
-        self.live.slipped.clear();
+        self.live.skipped.clear();
     }
 
     fn merge_bucket(&mut self) {
@@ -145,12 +145,12 @@ impl Growth {
     }
 
     fn merge_age(&mut self, key: Hashed, old: Word, now: AgeEpoch) {
-        let Some((place, mut new)) = self.store.get(key) else { return };
+        let Some((location, mut new)) = self.store.get(key) else { return };
         while !old.is_static()
             && !new.is_static()
             && now.steps_since(old.age()) < now.steps_since(new.age())
         {
-            match self.store.replace(place, new, new.with_age(old.age())) {
+            match self.store.replace(location, new, new.with_age(old.age())) {
                 Err(Some(word)) => new = word,
                 Ok(()) | Err(None) => return,
             }

@@ -1,61 +1,58 @@
-//! Visiting every entry, a few buckets at a time: ageing, flushes, retired members.
+//! The incremental sweep over all entries, for ageing, flushes and retired bridge ports.
 
 use super::{EntryView, MacWriter};
 use crate::mac::bucket::LANES;
-use crate::mac::store::Place;
+use crate::mac::store::Location;
 use crate::mac::table::Hashed;
 use crate::mac::word::Word;
 
-/// What a sweep does with an entry.
+/// The action that a sweep takes on an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It stays.
     Keep,
-    /// It stays, as if its station had been heard now. Not for static entries.
+    /// Keep the entry and reset its age. Not for static entries.
     Refresh,
-    /// It goes.
     Remove,
 }
 
-/// How far a call of [`MacWriter::sweep`] came.
+/// The progress of one call of [`MacWriter::sweep`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepProgress {
-    /// Entries judged.
+    /// Entries visited.
     pub visited: u64,
     /// Entries removed.
     pub removed: u64,
-    /// Every entry that was in the table when the sweep began at its first bucket has been judged;
-    /// the next call begins another. Tell
+    /// Every entry that existed when the sweep began has been visited, and the next call begins a new sweep. Call
     /// [`AgeClock::sweep_completed`](crate::mac::AgeClock::sweep_completed).
     pub completed: bool,
 }
 
 impl MacWriter {
-    /// Visits the next `buckets` buckets and asks `judge` about each entry. If a worker changes an
-    /// entry before it can be removed, `judge` is asked again about what it is now.
+    /// Visits the next `buckets` buckets and calls `decide` for each entry. If a worker changes an entry before it can
+    /// be removed, `decide` is called again with the new value.
     ///
-    /// Stands still while the table grows (the [`AgeClock`](crate::mac::AgeClock) waits for it).
+    /// Does nothing while the table grows; the [`AgeClock`](crate::mac::AgeClock) waits for the sweep.
     pub fn sweep(
         &mut self,
         buckets: u64,
-        judge: impl FnMut(&EntryView) -> Verdict,
+        decide: impl FnMut(&EntryView) -> Verdict,
     ) -> SweepProgress {
-        self.sweep_telling(buckets, judge, |_| {})
+        self.sweep_with_callback(buckets, decide, |_| {})
     }
 
-    /// The same; `removed` is told each entry that went, as it was when it went.
-    pub fn sweep_telling(
+    /// Like [`sweep`](Self::sweep), and calls `removed` with the last value of each removed entry.
+    pub fn sweep_with_callback(
         &mut self,
         buckets: u64,
-        mut judge: impl FnMut(&EntryView) -> Verdict,
+        mut decide: impl FnMut(&EntryView) -> Verdict,
         mut removed: impl FnMut(&EntryView),
     ) -> SweepProgress {
-        let mut judge = |view: &EntryView, is_gone: bool| {
+        let mut decide = |view: &EntryView, is_gone: bool| {
             if is_gone {
                 removed(view);
                 return Verdict::Remove;
             }
-            judge(view)
+            decide(view)
         };
         let mut progress = SweepProgress::default();
         if self.growth.is_some() {
@@ -68,11 +65,11 @@ impl MacWriter {
                 for lane in 1..LANES {
                     let Some(word) = self.live.table.bucket(bucket).word(lane) else { continue };
                     let key = self.live.table.key_of(bucket, word);
-                    self.visit(key, Place { bucket, lane }, word, &mut judge, &mut progress);
+                    self.visit(key, Location { bucket, lane }, word, &mut decide, &mut progress);
                 }
-            } else if let Some(key) = self.live.slipped.pop() {
-                if let Some((place, word)) = self.live.get(key) {
-                    self.visit(key, place, word, &mut judge, &mut progress);
+            } else if let Some(key) = self.live.skipped.pop() {
+                if let Some((location, word)) = self.live.get(key) {
+                    self.visit(key, location, word, &mut decide, &mut progress);
                 }
             } else {
                 self.live.cursor = 0;
@@ -80,40 +77,40 @@ impl MacWriter {
                 break;
             }
         }
-        self.take_back_lost_moves();
+        self.uncount_lost_moves();
         progress
     }
 
     fn visit(
         &mut self,
         key: Hashed,
-        place: Place,
+        location: Location,
         mut word: Word,
-        judge: &mut impl FnMut(&EntryView, bool) -> Verdict,
+        decide: &mut impl FnMut(&EntryView, bool) -> Verdict,
         progress: &mut SweepProgress,
     ) {
         progress.visited += 1;
         loop {
             let view = self.view(key, word);
-            match judge(&view, false) {
+            match decide(&view, false) {
                 Verdict::Keep => {
                     if word.is_alternate() {
-                        self.live.bring_home(key, place);
+                        self.live.move_home(key, location);
                     }
                     return;
                 }
                 Verdict::Refresh => {
                     let fresh = word.with_age(self.ages.epoch(view.fid, key));
-                    match self.live.replace(place, word, fresh) {
+                    match self.live.replace(location, word, fresh) {
                         Ok(()) | Err(None) => return,
                         Err(Some(now)) => word = now,
                     }
                 }
-                Verdict::Remove => match self.live.remove(key, place, word) {
+                Verdict::Remove => match self.live.remove(key, location, word) {
                     Ok(()) => {
                         self.uncount(&view);
                         progress.removed += 1;
-                        judge(&view, true);
+                        decide(&view, true);
                         return;
                     }
                     Err(now) => word = now,

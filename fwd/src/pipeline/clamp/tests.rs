@@ -12,7 +12,7 @@ use super::*;
 const SYN: u8 = 2;
 const ACK: u8 = 16;
 
-/// A TCP segment with these options in a frame, its checksum right.
+/// Builds a frame with a TCP segment that has these options and a valid checksum.
 fn frame(version: u8, flags: u8, options: &[u8], tags: &[u8]) -> Vec<u8> {
     let (from, to): (IpAddr, IpAddr) = if version == 4 {
         ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap())
@@ -25,8 +25,8 @@ fn frame(version: u8, flags: u8, options: &[u8], tags: &[u8]) -> Vec<u8> {
     segment.extend(options);
     segment.resize(usize::from(words) * 4, 0);
     segment.extend(b"data");
-    let octets = u32::try_from(segment.len()).unwrap();
-    let sum = Sum::default().pseudo(from, to, PROTOCOL_TCP, octets).octets(&segment).checksum();
+    let len = u32::try_from(segment.len()).unwrap();
+    let sum = Sum::default().pseudo(from, to, PROTOCOL_TCP, len).bytes(&segment).checksum();
     segment[16..18].copy_from_slice(&sum.to_be_bytes());
     let header = Header::new(from, to, PROTOCOL_TCP, 64);
     let mut frame = vec![2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1];
@@ -48,9 +48,9 @@ fn checksum_is_right(frame: &[u8]) -> bool {
     };
     let (from, to) = if ip.version == 4 { (12, 16) } else { (8, 24) };
     let segment = &packet[ip.header_len..];
-    let octets = u32::try_from(segment.len()).unwrap();
-    let sum = Sum::default().pseudo(address(from), address(to), PROTOCOL_TCP, octets);
-    sum.octets(segment).is_correct()
+    let len = u32::try_from(segment.len()).unwrap();
+    let sum = Sum::default().pseudo(address(from), address(to), PROTOCOL_TCP, len);
+    sum.bytes(segment).is_correct()
 }
 
 fn mss(frame: &[u8]) -> Option<u16> {
@@ -63,7 +63,7 @@ fn option(mss: u16) -> [u8; 4] {
 }
 
 #[test]
-fn what_a_syn_announces_is_lowered_to_what_fits_and_never_raised() {
+fn mss_is_lowered_to_fit_and_never_raised() {
     for (version, fits) in [(4, 1410), (6, 1390)] {
         for (announced, after) in [(1460, fits), (fits + 1, fits), (fits, fits), (536, 536)] {
             for flags in [SYN, SYN | ACK] {
@@ -77,7 +77,7 @@ fn what_a_syn_announces_is_lowered_to_what_fits_and_never_raised() {
 }
 
 #[test]
-fn an_option_behind_others_at_an_odd_place_and_behind_tags_is_found() {
+fn mss_option_is_found_at_odd_offsets_and_behind_vlan_tags() {
     let odd = [&[1], &option(1460)[..], &[3, 3, 7]].concat();
     let tags = [0x81, 0, 0, 10, 0x81, 0, 0, 20];
     for tags in [&tags[..], &tags[..4], &[]] {
@@ -92,7 +92,7 @@ fn an_option_behind_others_at_an_odd_place_and_behind_tags_is_found() {
 }
 
 #[test]
-fn what_is_no_syn_or_has_no_such_option_stays_as_it_is() {
+fn segment_without_syn_or_mss_option_is_unchanged() {
     for (flags, options) in [(ACK, &option(1460)[..]), (SYN, &[1, 1, 3, 3, 7]), (SYN, &[])] {
         let mut frame = frame(4, flags, options, &[]);
         let before = frame.clone();
@@ -103,7 +103,7 @@ fn what_is_no_syn_or_has_no_such_option_stays_as_it_is() {
 
 proptest! {
     #[test]
-    fn the_checksum_stays_right_whatever_is_announced(
+    fn tcp_checksum_stays_valid_for_any_mss(
         version in prop::sample::select(vec![4_u8, 6]),
         announced in any::<u16>(),
         mtu in any::<u16>(),
@@ -118,7 +118,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_octets_are_survived(mut bytes in prop::collection::vec(any::<u8>(), 0..120), mtu in any::<u16>()) {
+    fn clamping_arbitrary_bytes_does_not_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..120), mtu in any::<u16>()) {
         let before = bytes.len();
         clamp_mss(&mut bytes, mtu);
         prop_assert_eq!(bytes.len(), before);

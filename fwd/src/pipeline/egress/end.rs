@@ -1,22 +1,22 @@
-//! Where frames end: a device takes them, or they are dropped. Either is counted.
+//! Transmits or drops frames, and counts both.
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use rtrb::Producer;
 use wire::ethernet::Header;
 
-use super::{Bin, Egress, Origin, Queue};
+use super::{Egress, Origin, Queue, TxBuffer};
 use crate::capture::{Event, Record};
-use crate::counters::{CounterWriter, Note, PortSlot};
+use crate::counters::{CounterWriter, PortSlot, TxMeta};
 use crate::events::{self, DropSample};
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::Image;
 
-/// How often a device is asked again that took some of the frames but not all.
+/// Maximum TX retries after a device accepts only part of a burst.
 const RETRIES: usize = 3;
 
 impl<F: Frame> Egress<F> {
-    /// Counts a drop, samples the frame if wanted, and gives the buffer back with the next ones.
+    /// Counts a drop, samples the frame if requested, and queues its buffer for bulk free.
     #[inline(never)]
     pub(in crate::pipeline) fn drop<I: Io<Frame = F>>(
         &mut self,
@@ -35,8 +35,8 @@ impl<F: Frame> Egress<F> {
         reason: DropReason,
         origin: Origin,
     ) {
-        self.taps.ended(Event::Dropped(reason), frame, origin);
-        if self.counters.dropped(origin.port, reason) {
+        self.taps.capture(Event::Dropped(reason), frame, origin);
+        if self.counters.count_drop(origin.port, reason) {
             sample(&mut self.counters, &mut self.samples, frame, reason, origin);
         }
     }
@@ -48,39 +48,42 @@ impl<F: Frame> Egress<F> {
         if let Some((_, base)) = image.vid_bases.iter().find(|(trunk, _)| *trunk == port)
             && let Ok(Header { outer: Some(tag), .. }) = Header::parse(frame.bytes())
         {
-            self.counters.unknown_vid(base | u32::from(tag.vid_raw()));
+            self.counters.count_unknown_vid(base | u32::from(tag.vid_raw()));
         }
     }
 
-    /// Counts a packet whose fragments did not all arrive. Those that did were consumed, so it is a copy.
-    pub(in crate::pipeline) fn count_given_up(&mut self, sample: DropSample) {
-        self.counters.copied(1);
-        let DropSample { reason, port, ticks, octets: len, .. } = sample;
+    /// Counts a packet whose reassembly failed. Its fragments were counted as consumed, so the packet counts as a
+    /// dropped copy.
+    pub(in crate::pipeline) fn count_reassembly_failure(&mut self, sample: DropSample) {
+        self.counters.count_copies(1);
+        let DropSample { reason, port, ticks, len, .. } = sample;
         let record = Record { event: Event::Dropped(reason), port, ticks, len };
         self.taps.offer(record, sample.interface, &sample.head);
-        if self.counters.dropped(sample.port, sample.reason) && self.samples.push(sample).is_err() {
+        if self.counters.count_drop(sample.port, sample.reason)
+            && self.samples.push(sample).is_err()
+        {
             self.counters.lost().samples += 1;
         }
     }
 
-    /// Counts frames that another worker left to this one: a device took them.
-    pub(in crate::pipeline) fn sent_for_others(&mut self, notes: &[Note]) {
-        self.counters.taken_over(notes.len() as u64);
-        count_sent(&mut self.counters, notes);
+    /// Counts frames handed over by another worker that a device accepted.
+    pub(in crate::pipeline) fn count_handover_sent(&mut self, tx_metas: &[TxMeta]) {
+        self.counters.count_taken_over(tx_metas.len() as u64);
+        count_sent(&mut self.counters, tx_metas);
     }
 
-    /// Counts a frame that another worker left to this one and that could not be sent.
-    pub(in crate::pipeline) fn dropped_for_others(
+    /// Counts a frame handed over by another worker that could not be sent.
+    pub(in crate::pipeline) fn count_handover_drop(
         &mut self,
-        (frame, note): (&F, Note),
+        (frame, tx_meta): (&F, TxMeta),
         reason: DropReason,
         (interface, now): (InterfaceId, u64),
     ) {
-        self.counters.taken_over(1);
-        self.count_drop(frame, reason, Origin { interface, port: note.port(), now });
+        self.counters.count_taken_over(1);
+        self.count_drop(frame, reason, Origin { interface, port: tx_meta.port(), now });
     }
 
-    /// Gives a buffer back, later and together with others.
+    /// Queues a buffer for bulk free.
     pub(in crate::pipeline) fn discard<I: Io<Frame = F>>(&mut self, io: &mut I, frame: F) {
         if self.discard.is_full() {
             io.release(&mut self.discard);
@@ -88,34 +91,34 @@ impl<F: Frame> Egress<F> {
         let _ = self.discard.try_push(frame);
     }
 
-    /// Sends everything that waits and gives back what is to be given back.
+    /// Sends all queued frames and frees all discarded buffers.
     #[inline]
     pub(in crate::pipeline) fn flush<I: Io<Frame = F>>(&mut self, io: &mut I, now: u64) {
-        self.empty_bins(io, now);
-        self.gate.end_turn();
+        self.send_all(io, now);
+        self.deadline.reset();
     }
 
-    /// A second try at a copy. A burst that is flooded to a thousand VMs makes more copies than the pool has buffers;
-    /// sending those that wait in bins gives theirs back.
+    /// Retries a failed copy after sending the TX buffers. Flooding a burst to a thousand VMs needs more copies than
+    /// the pool has buffers, and sending frees them.
     #[cold]
     #[inline(never)]
-    pub(in crate::pipeline) fn copy_after_sending<I: Io<Frame = F>>(
+    pub(in crate::pipeline) fn flush_and_copy<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: &F,
         now: u64,
     ) -> Option<F> {
-        self.empty_bins(io, now);
+        self.send_all(io, now);
         io.copy(frame)
     }
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the end of every turn")]
-    fn empty_bins<I: Io<Frame = F>>(&mut self, io: &mut I, now: u64) {
-        while let Some(interface) = self.filled.pop() {
+    fn send_all<I: Io<Frame = F>>(&mut self, io: &mut I, now: u64) {
+        while let Some(interface) = self.pending.pop() {
             self.send(io, interface, now);
-            if let Some(bin) = self.bins.get_mut(interface.index()) {
-                bin.listed = false;
+            if let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) {
+                tx_buffer.is_listed = false;
             }
         }
         if !self.discard.is_empty() {
@@ -123,18 +126,24 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Sends what waits for one device. Both queues are empty afterwards.
+    /// Sends the TX buffer of one device. Both of its queues are empty afterwards.
     #[inline(never)]
     pub(super) fn send<I: Io<Frame = F>>(&mut self, io: &mut I, interface: InterfaceId, now: u64) {
-        if self.taps.are_on() {
+        if self.taps.is_active() {
             std::hint::cold_path();
             self.tap_sent(io, interface, now);
         }
-        self.send_queue(io, interface, |bin| &mut bin.ahead, I::transmit_ahead, now);
-        if self.gate.is_closed(interface, || io.now(now)) {
-            self.withhold(io, interface, now);
+        self.send_queue(
+            io,
+            interface,
+            |tx_buffer| &mut tx_buffer.priority,
+            I::transmit_priority,
+            now,
+        );
+        if self.deadline.is_expired(interface, || io.now(now)) {
+            self.drop_expired(io, interface, now);
         }
-        self.send_queue(io, interface, |bin| &mut bin.data, I::transmit, now);
+        self.send_queue(io, interface, |tx_buffer| &mut tx_buffer.data, I::transmit, now);
     }
 
     #[inline]
@@ -142,29 +151,29 @@ impl<F: Frame> Egress<F> {
         &mut self,
         io: &mut I,
         interface: InterfaceId,
-        which: impl FnOnce(&mut Bin<F>) -> &mut Queue<F>,
-        by: impl Fn(&mut I, InterfaceId, &mut FrameBurst<F>),
+        select: impl FnOnce(&mut TxBuffer<F>) -> &mut Queue<F>,
+        tx_burst: impl Fn(&mut I, InterfaceId, &mut FrameBurst<F>),
         now: u64,
     ) {
-        let queue = self.bins.get_mut(interface.index()).map(which);
+        let queue = self.tx_buffers.get_mut(interface.index()).map(select);
         let Some(queue) = queue.filter(|queue| !queue.frames.is_empty()) else { return };
         let waiting = queue.frames.len().min(BURST);
-        let notes = &queue.notes[..waiting];
-        let handed = io.hand_over(interface, &mut queue.frames, notes).min(waiting);
+        let tx_metas = &queue.tx_metas[..waiting];
+        let handed = io.hand_over(interface, &mut queue.frames, tx_metas).min(waiting);
         if handed > 0 {
-            self.counters.handed_over(handed as u64);
+            self.counters.count_handed_over(handed as u64);
         }
-        let notes = &notes[handed..];
-        let unsent = transmit(&mut queue.frames, |frames| by(io, interface, frames));
-        let (sent, left) = notes.split_at(notes.len().saturating_sub(unsent));
+        let tx_metas = &tx_metas[handed..];
+        let unsent = transmit(&mut queue.frames, |frames| tx_burst(io, interface, frames));
+        let (sent, left) = tx_metas.split_at(tx_metas.len().saturating_sub(unsent));
         count_sent(&mut self.counters, sent);
         if unsent > 0 {
             let up = io.link_up(interface);
             let reason = if up { DropReason::TxFull } else { DropReason::TxLinkDown };
-            for (frame, note) in queue.frames.iter().zip(left) {
-                let origin = Origin { interface, port: note.port(), now };
-                self.taps.ended(Event::Dropped(reason), frame, origin);
-                if self.counters.dropped(origin.port, reason) {
+            for (frame, tx_meta) in queue.frames.iter().zip(left) {
+                let origin = Origin { interface, port: tx_meta.port(), now };
+                self.taps.capture(Event::Dropped(reason), frame, origin);
+                if self.counters.count_drop(origin.port, reason) {
                     sample(&mut self.counters, &mut self.samples, frame, reason, origin);
                 }
             }
@@ -173,9 +182,9 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Whether nothing waits.
+    /// Whether no frame is queued for sending or freeing.
     pub(in crate::pipeline) fn is_empty(&self) -> bool {
-        self.filled.is_empty() && self.discard.is_empty()
+        self.pending.is_empty() && self.discard.is_empty()
     }
 }
 
@@ -191,7 +200,7 @@ fn sample<F: Frame>(
         reason,
         port: origin.port,
         interface: origin.interface,
-        octets: u32::try_from(frame.octets()).unwrap_or(u32::MAX),
+        len: u32::try_from(frame.pkt_len()).unwrap_or(u32::MAX),
         ticks: origin.now,
         head: events::head(frame.bytes()),
     };
@@ -200,7 +209,7 @@ fn sample<F: Frame>(
     }
 }
 
-/// How many frames the device did not take.
+/// Offers frames to a device with retries. Returns how many it did not accept.
 fn transmit<F>(frames: &mut FrameBurst<F>, mut offer: impl FnMut(&mut FrameBurst<F>)) -> usize {
     for _ in 0..=RETRIES {
         let before = frames.len();
@@ -212,26 +221,26 @@ fn transmit<F>(frames: &mut FrameBurst<F>, mut offer: impl FnMut(&mut FrameBurst
     frames.len()
 }
 
-/// Counts frames for the same counters at once, and those for one port even if their VIDs differ.
+/// Counts sent frames, in bulk if they share their counters or at least their port.
 #[inline]
-fn count_sent(counters: &mut CounterWriter, notes: &[Note]) {
-    let Some(first) = notes.first() else { return };
-    // Mostly it is one port, and often one VID, which vector code sees sooner.
-    let (differ, octets) = first.compare(notes);
-    let frames = notes.len() as u64;
+fn count_sent(counters: &mut CounterWriter, tx_metas: &[TxMeta]) {
+    let Some(first) = tx_metas.first() else { return };
+    // A burst usually has one port and often one VID, which vector code detects quickly.
+    let (differ, len) = first.compare(tx_metas);
+    let frames = tx_metas.len() as u64;
     if differ == 0 {
-        counters.sent(first.port(), frames, octets);
-        counters.vids().sent(first.vid_counter(), frames, octets);
+        counters.count_tx(first.port(), frames, len);
+        counters.vids().count_tx(first.vid_counter(), frames, len);
     } else if differ >> 32 == 0 {
-        counters.sent(first.port(), frames, octets);
+        counters.count_tx(first.port(), frames, len);
         let vids = counters.vids();
-        for note in notes {
-            vids.sent(note.vid_counter(), 1, note.octets());
+        for tx_meta in tx_metas {
+            vids.count_tx(tx_meta.vid_counter(), 1, tx_meta.frame_len());
         }
     } else {
-        for note in notes {
-            counters.sent(note.port(), 1, note.octets());
-            counters.vids().sent(note.vid_counter(), 1, note.octets());
+        for tx_meta in tx_metas {
+            counters.count_tx(tx_meta.port(), 1, tx_meta.frame_len());
+            counters.vids().count_tx(tx_meta.vid_counter(), 1, tx_meta.frame_len());
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The right to forward, at the two instants that count (redundancy rule L2): when data is taken from a
-//! trunk, and when a device gets what waits for it.
+//! Checks the lease at the two instants that matter (redundancy rule L2): when data is received from a trunk, and when
+//! queued data is handed to a device.
 //!
-//! Only data between trunks and bridges needs the right. Control frames, tunnels, access ports, and what
-//! passes from trunk to trunk go on without.
+//! Only data between trunks and bridges needs the lease. Control frames, tunnels, access ports and trunk-to-trunk
+//! transit do not.
 
 use std::sync::Arc;
 
@@ -10,95 +10,97 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 
 use super::{Egress, Origin};
-use crate::counters::Note;
+use crate::counters::TxMeta;
 use crate::frame::{Frame, Io};
-use crate::live::{Lease, Live, NO_LEASE};
+use crate::live::{Lease, LiveState, NO_LEASE};
 
-/// Until when this host may forward.
+/// The deadline until which this worker may send its queued frames.
 #[derive(Debug)]
-pub(in crate::pipeline) struct Gate {
-    live: Arc<Live>,
-    /// The least end of the leases under which frames were taken or flooded since the last flush. From then on
+pub(in crate::pipeline) struct ForwardingDeadline {
+    live: Arc<LiveState>,
+    /// The earliest deadline of the leases that frames were received or flooded under since the last flush. After it,
     /// another host may have forwarded the same frames, unless the leases were extended.
-    taken_until: u64,
+    earliest: u64,
 }
 
-impl Gate {
-    pub(in crate::pipeline) const fn new(live: Arc<Live>) -> Self {
-        Self { live, taken_until: NO_LEASE }
+impl ForwardingDeadline {
+    pub(in crate::pipeline) const fn new(live: Arc<LiveState>) -> Self {
+        Self { live, earliest: NO_LEASE }
     }
 
-    /// Whether a burst from `interface` may bring data of its trunk to bridges.
+    /// Checks whether trunk data received on `interface` may enter bridges.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-    pub(in crate::pipeline) fn take(&mut self, interface: InterfaceId, now: u64) -> Lease {
+    pub(in crate::pipeline) fn check_ingress(&mut self, interface: InterfaceId, now: u64) -> Lease {
         self.rely_on(self.live.lease(interface), now)
     }
 
-    /// Whether a lease that ends at `until` holds. If so, nothing of this turn leaves later than that.
+    /// Checks a lease that ends at `until`. If it is valid, no frame of this iteration is sent after `until`.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(in crate::pipeline) fn rely_on(&mut self, until: u64, now: u64) -> Lease {
         if now >= until {
-            return Lease::Over;
+            return Lease::Expired;
         }
-        self.taken_until = self.taken_until.min(until);
+        self.earliest = self.earliest.min(until);
         Lease::Valid
     }
 
-    /// Whether some of the data that waits for `interface` must not leave any more. The clock is read only where there
-    /// is a lease, and last.
+    /// Whether the deadline has passed for some data queued for `interface`. The clock is read last, and only if there
+    /// is a lease.
     #[inline]
-    pub(in crate::pipeline) fn is_closed(
+    pub(in crate::pipeline) fn is_expired(
         &self,
         interface: InterfaceId,
         now: impl FnOnce() -> u64,
     ) -> bool {
-        let until = self.live.lease(interface).min(self.taken_until);
+        let until = self.live.lease(interface).min(self.earliest);
         until != NO_LEASE && now() >= until
     }
 
-    /// Whether this is among it, if there is any. Of data that has waited for too long nobody knows where
-    /// it came from, so all of it is.
-    const fn holds_back(&self, note: Note, now: u64) -> bool {
-        note.needs_lease() || now >= self.taken_until
+    /// Whether a queued frame must be dropped once a deadline has passed. If an ingress lease expired, all data is
+    /// dropped, because the ingress of queued frames is not recorded.
+    const fn must_drop(&self, tx_meta: TxMeta, now: u64) -> bool {
+        tx_meta.needs_lease() || now >= self.earliest
     }
 
-    /// Takes note that leases were extended since they were relied on. Then no other host has forwarded in between:
-    /// a lease that was lost comes back only with other tables, and those a worker takes between two turns.
+    /// Picks up lease extensions made since the leases were checked. No other host can have forwarded in between: a
+    /// lost lease returns only with new tables, which a worker installs between iterations.
     fn renew(&mut self) {
-        self.taken_until = self.taken_until.max(self.live.first_end());
+        self.earliest = self.earliest.max(self.live.earliest_deadline());
     }
 
-    /// Nothing waits any more.
+    /// Clears the deadline once no frame is queued.
     #[inline]
-    pub(super) const fn end_turn(&mut self) {
-        self.taken_until = NO_LEASE;
+    pub(super) const fn reset(&mut self) {
+        self.earliest = NO_LEASE;
     }
 }
 
 impl<F: Frame> Egress<F> {
-    /// Drops the data for one device that must not leave any more, unless the worker was only held up.
+    /// Drops a device's queued data whose lease has expired, unless the worker merely stalled and the lease was
+    /// extended.
     #[cold]
-    pub(super) fn withhold<I: Io<Frame = F>>(
+    pub(super) fn drop_expired<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         interface: InterfaceId,
         now: u64,
     ) {
-        self.gate.renew();
-        if !self.gate.is_closed(interface, || io.now(now)) {
+        self.deadline.renew();
+        if !self.deadline.is_expired(interface, || io.now(now)) {
             return;
         }
         let now = io.now(now);
-        let Some(bin) = self.bins.get_mut(interface.index()) else { return };
-        let (frames, notes) = (std::mem::take(&mut bin.data.frames), bin.data.notes);
-        for (frame, note) in frames.into_iter().zip(notes) {
-            if self.gate.holds_back(note, now) {
-                let origin = Origin { interface, port: note.port(), now };
+        let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) else { return };
+        let (frames, tx_metas) =
+            (std::mem::take(&mut tx_buffer.data.frames), tx_buffer.data.tx_metas);
+        for (frame, tx_meta) in frames.into_iter().zip(tx_metas) {
+            if self.deadline.must_drop(tx_meta, now) {
+                let origin = Origin { interface, port: tx_meta.port(), now };
                 self.drop(io, frame, DropReason::TrunkStandby, origin);
-            } else if let Some(bin) = self.bins.get_mut(interface.index()) {
-                Self::put(&mut bin.data, frame, note);
+            } else if let Some(tx_buffer) = self.tx_buffers.get_mut(interface.index()) {
+                Self::put(&mut tx_buffer.data, frame, tx_meta);
             }
         }
     }

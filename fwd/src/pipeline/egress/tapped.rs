@@ -1,14 +1,14 @@
-//! What happens to a burst on its way in or out while there is a capture or a mirror.
+//! Captures and mirrors bursts on receive and transmit.
 //!
-//! It is done at the two ends of the pipeline, where frames are as on the wire, so the stages between them
-//! know nothing of it and are compiled once.
+//! This runs at the two ends of the pipeline, where frames are as on the wire, so the stages in between are unaware of
+//! it and are compiled once.
 
 use bridge_model::types::InterfaceId;
 
-use super::{Bin, Egress, Origin, Queue};
+use super::{Egress, Origin, Queue, TxBuffer};
 use crate::capture::Event;
 use crate::frame::{Frame, Io};
-use crate::image::MemberImage;
+use crate::image::BridgePortImage;
 
 impl<F: Frame> Egress<F> {
     /// Captures and mirrors a burst that has arrived.
@@ -20,8 +20,8 @@ impl<F: Frame> Egress<F> {
         frames: &[F],
         now: u64,
     ) {
-        self.taps.received(interface, frames, io.now(now));
-        if !self.taps.mirror_arrivals(interface) {
+        self.taps.capture_received(interface, frames, io.now(now));
+        if !self.taps.mirrors_ingress(interface) {
             return;
         }
         for frame in frames {
@@ -31,7 +31,7 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Captures and mirrors what is about to leave by `interface`. It takes time, so the caller checks the lease
+    /// Captures and mirrors the frames queued for `interface`. This takes time, so the caller checks the lease
     /// afterwards.
     #[inline(never)]
     pub(super) fn tap_sent<I: Io<Frame = F>>(
@@ -40,30 +40,30 @@ impl<F: Frame> Egress<F> {
         interface: InterfaceId,
         now: u64,
     ) {
-        // Frames that will not leave are not shown as sent.
+        // Frames that will be dropped are not shown as sent.
         if !io.link_up(interface) {
             return;
         }
-        if self.gate.is_closed(interface, || io.now(now)) {
-            self.withhold(io, interface, now);
+        if self.deadline.is_expired(interface, || io.now(now)) {
+            self.drop_expired(io, interface, now);
         }
-        self.tap_queue(io, interface, |bin| &mut bin.ahead, now);
-        self.tap_queue(io, interface, |bin| &mut bin.data, now);
+        self.tap_queue(io, interface, |tx_buffer| &mut tx_buffer.priority, now);
+        self.tap_queue(io, interface, |tx_buffer| &mut tx_buffer.data, now);
     }
 
     fn tap_queue<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         interface: InterfaceId,
-        which: impl Fn(&mut Bin<F>) -> &mut Queue<F>,
+        select: impl Fn(&mut TxBuffer<F>) -> &mut Queue<F>,
         now: u64,
     ) {
-        let queue = self.bins.get_mut(interface.index()).map(&which);
+        let queue = self.tx_buffers.get_mut(interface.index()).map(&select);
         let Some(queue) = queue.filter(|queue| !queue.frames.is_empty()) else { return };
-        let (frames, notes, ticks) = (queue.frames.take(), queue.notes, io.now(now));
-        for (frame, note) in frames.iter().zip(notes) {
-            let port = note.port();
-            self.taps.ended(Event::Sent, frame, Origin { interface, port, now: ticks });
+        let (frames, tx_metas, ticks) = (queue.frames.take(), queue.tx_metas, io.now(now));
+        for (frame, tx_meta) in frames.iter().zip(tx_metas) {
+            let port = tx_meta.port();
+            self.taps.capture(Event::Sent, frame, Origin { interface, port, now: ticks });
             // The control plane may still send by an interface that has just become the port's mirror.
             if let Some(to) = self.taps.mirror_of_sent(port)
                 && to.interface() != interface
@@ -71,17 +71,17 @@ impl<F: Frame> Egress<F> {
                 self.mirror(io, frame, &to, interface, now);
             }
         }
-        if let Some(queue) = self.bins.get_mut(interface.index()).map(which) {
+        if let Some(queue) = self.tx_buffers.get_mut(interface.index()).map(select) {
             queue.frames = frames;
         }
     }
 
-    /// Queues a copy of a frame of `interface`. Whatever becomes of the copy counts for the mirror alone.
+    /// Queues a mirror copy of a frame of `interface`. The copy is counted only for the mirror.
     fn mirror<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         frame: &F,
-        to: &MemberImage,
+        to: &BridgePortImage,
         interface: InterfaceId,
         now: u64,
     ) {

@@ -13,7 +13,7 @@ use wire::{ethernet, tunnel};
 use super::*;
 use crate::counters::PortSlot;
 use crate::heap::HeapFrame;
-use crate::underlay::UnderlayCells;
+use crate::underlay::UnderlayRegistry;
 
 const LINK_MAC: MacAddr = MacAddr::from_u64(0x0200_0000_00fe);
 const ROUTER: u64 = 0x0200_0000_0100;
@@ -67,7 +67,7 @@ fn peer(
 const V4: (&str, &str) = ("192.0.2.1", "198.51.100.200");
 const V6: (&str, &str) = ("2001:db8::1", "2001:db8:ffff:f00::9");
 
-/// Every kind, IP version, checksum mode and way to choose DSCP, ECN and TTL.
+/// Returns peers for every tunnel kind, IP version, checksum mode, and DSCP, ECN and TTL setting.
 fn peers() -> Vec<PeerTable> {
     let kinds = [vxlan(false), vxlan(true), Encapsulation::Gre];
     let dscps = [TunnelDscp::Fixed(0), TunnelDscp::Fixed(46), TunnelDscp::Copy];
@@ -81,37 +81,37 @@ struct Bench {
     table: PeerTable,
     image: PeerImage,
     link: UnderlayLinkTable,
-    cells: UnderlayCells,
+    registry: UnderlayRegistry,
 }
 
 impl Bench {
     fn new(table: PeerTable, vlan: Option<u16>) -> Self {
-        let (cells, link) = (UnderlayCells::default(), link(vlan));
-        let image = PeerImage::build(&table, PortSlot(7), &cells, |_| Some(&link)).unwrap();
+        let (registry, link) = (UnderlayRegistry::default(), link(vlan));
+        let image = PeerImage::build(&table, PortSlot(7), &registry, |_| Some(&link)).unwrap();
         for (number, path) in table.paths.iter().enumerate() {
-            let cell = cells.next_hop((link.interface, link.vlan, path.next_hop));
-            cell.set(Some(MacAddr::from_u64(ROUTER + number as u64)));
+            let next_hop = registry.next_hop((link.interface, link.vlan, path.next_hop));
+            next_hop.set(Some(MacAddr::from_u64(ROUTER + number as u64)));
         }
-        Self { table, image, link, cells }
+        Self { table, image, link, registry }
     }
 
     fn resolve(&self, path: usize, address: Option<MacAddr>) {
         let next_hop = self.table.paths[path].next_hop;
-        self.cells.next_hop((self.link.interface, self.link.vlan, next_hop)).set(address);
+        self.registry.next_hop((self.link.interface, self.link.vlan, next_hop)).set(address);
     }
 
-    /// What leaves.
+    /// Encapsulates a frame and returns the packet.
     fn send(&self, frame: &[u8], pop: usize, vni: u32) -> Result<Vec<u8>, DropReason> {
         let flow = Flow::of(frame, pop);
-        let way = Way::find(&self.image, flow, padded(frame.len(), pop))?;
+        let route = ResolvedPath::find(&self.image, flow, padded_len(frame.len(), pop))?;
         let mut frame = HeapFrame::new(frame);
-        assert!(frame.pad_to(padded(frame.octets(), pop) + pop));
-        assert!(encapsulate(&mut frame, pop, (&self.image, vni), &way, None, || false));
+        assert!(frame.pad_to(padded_len(frame.pkt_len(), pop) + pop));
+        assert!(encapsulate(&mut frame, pop, (&self.image, vni), &route, None, || false));
         Ok(frame.bytes().to_vec())
     }
 }
 
-/// The frame as its bridge sees it.
+/// Returns the frame after popping `pop` bytes of tags and padding.
 fn inner(frame: &[u8], pop: usize) -> Vec<u8> {
     let mut inner = frame[..12].to_vec();
     inner.extend(&frame[12 + pop..]);
@@ -121,7 +121,7 @@ fn inner(frame: &[u8], pop: usize) -> Vec<u8> {
     inner
 }
 
-/// The definition, from the builders of `wire`.
+/// Builds the expected packet with the builders of `wire`.
 fn reference(inner: &[u8], peer: &PeerTable, link: &UnderlayLinkTable, key: u32) -> Vec<u8> {
     let (hash, vni) = (inner::flow_hash(inner), Vni::new(key & 0xff_ffff).unwrap());
     let mark = tunnel::Mark(key.to_be_bytes()[0]);
@@ -148,11 +148,11 @@ fn reference(inner: &[u8], peer: &PeerTable, link: &UnderlayLinkTable, key: u32)
     ethernet::build(router, link.mac, tag.as_slice(), header.ether_type(), &packet)
 }
 
-/// A frame of 60 octets or more: addresses, what stands behind them, then a pattern.
-fn frame_with(behind: &[u8], octets: usize) -> Vec<u8> {
+/// Builds a frame of `len` bytes: MAC addresses, then `behind`, then a filler pattern.
+fn frame_with(behind: &[u8], len: usize) -> Vec<u8> {
     let mut frame = vec![2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1];
     frame.extend(behind);
-    frame.extend((frame.len()..octets).map(|at| (at * 7) as u8));
+    frame.extend((frame.len()..len).map(|at| (at * 7) as u8));
     frame
 }
 
@@ -162,14 +162,14 @@ const IPV4_UDP: [u8; 30] = [
 ];
 
 #[test]
-fn every_kind_ip_version_vlan_and_dscp_gives_the_octets_of_the_wire_builders() {
+fn encap_matches_wire_builders_for_every_tunnel_format() {
     for table in peers() {
         for vlan in [None, Some(40)] {
             let bench = Bench::new(table.clone(), vlan);
             let tagged = [&[0x81, 0, 0xe0, 10], &IPV4_UDP[..]].concat();
             for (behind, pop) in [(&IPV4_UDP[..], 0), (&tagged[..], 4)] {
-                for octets in [60, 61, 64, 1500, 9000] {
-                    let frame = frame_with(behind, octets);
+                for len in [60, 61, 64, 1500, 9000] {
+                    let frame = frame_with(behind, len);
                     let expected = reference(&inner(&frame, pop), &table, &bench.link, 0x12_3456);
                     assert_eq!(bench.send(&frame, pop, 0x12_3456), Ok(expected), "{table:?}");
                 }
@@ -179,24 +179,24 @@ fn every_kind_ip_version_vlan_and_dscp_gives_the_octets_of_the_wire_builders() {
 }
 
 #[test]
-fn a_vxlan_packet_over_ipv4_is_the_one_that_was_written_down_by_hand() {
+fn vxlan_over_ipv4_matches_a_known_packet() {
     let bench = Bench::new(peer(V4, vxlan(false), TunnelDscp::Fixed(0)), Some(40));
     let frame = frame_with(&[0x08, 0x06], 60);
     let sent = bench.send(&frame, 0, 5001).unwrap();
     let port = inner::source_port(inner::flow_hash(&frame)).to_be_bytes();
     let mut head = vec![2, 0, 0, 0, 1, 0, 2, 0, 0, 0, 0, 0xfe, 0x81, 0, 0, 40, 8, 0];
     head.extend([0x45, 0, 0, 96, 0, 0, 0x40, 0, 64, 17]);
-    // By hand: the words are 4500 0060 0000 4000 4011 c000 0201 c633 64c8, their sum 2 b26d,
-    // folded b26f, inverted 4d90.
+    // Checksum: the words are 4500 0060 0000 4000 4011 c000 0201 c633 64c8, their sum 2 b26d, folded b26f, inverted
+    // 4d90.
     head.extend([0x4d, 0x90, 192, 0, 2, 1, 198, 51, 100, 200]);
     head.extend([port[0], port[1], 0x12, 0xb5, 0, 76, 0, 0]);
     head.extend([8, 0, 0, 0, 0, 0x13, 0x89, 0]);
     assert_eq!(sent, [&head[..], &frame].concat());
-    assert!(Sum::default().octets(&head[18..38]).is_correct());
+    assert!(Sum::default().bytes(&head[18..38]).is_correct());
 }
 
 #[test]
-fn a_frame_that_became_short_is_padded_before_it_is_wrapped_and_one_that_was_short_is_not() {
+fn short_frame_is_padded_before_encap_only_if_a_tag_was_popped() {
     let bench = Bench::new(peer(V4, Encapsulation::Gre, TunnelDscp::Copy), None);
     let tagged = frame_with(&[0x81, 0, 0, 10, 0x08, 0x06], 40);
     assert_eq!(bench.send(&tagged, 4, 9).unwrap().len(), 42 + 60);
@@ -205,7 +205,7 @@ fn a_frame_that_became_short_is_padded_before_it_is_wrapped_and_one_that_was_sho
 }
 
 #[test]
-fn a_frame_of_the_greatest_length_leaves_and_one_octet_more_does_not() {
+fn frame_at_tunnel_mtu_is_sent_and_one_byte_more_is_dropped() {
     for table in peers() {
         let bench = Bench::new(PeerTable { mtu: 1500, ..table }, None);
         let limit = usize::from(1500 - bench.table.overhead());
@@ -213,14 +213,14 @@ fn a_frame_of_the_greatest_length_leaves_and_one_octet_more_does_not() {
         assert_eq!(bench.send(&frame, 0, 1).unwrap().len(), 14 + 1500);
         let longer = frame_with(&IPV4_UDP, limit + 1);
         assert_eq!(bench.send(&longer, 0, 1), Err(DropReason::MtuExceeded));
-        // The tag that is taken off does not count.
+        // The popped tag does not count towards the MTU.
         let tagged = frame_with(&[&[0x81, 0, 0, 10], &IPV4_UDP[..]].concat(), limit + 4);
         assert_eq!(bench.send(&tagged, 4, 1).unwrap().len(), 14 + 1500);
     }
 }
 
 #[test]
-fn flows_are_spread_over_the_ways_and_pass_by_those_whose_next_hop_is_unknown() {
+fn ecmp_spreads_flows_and_skips_unresolved_next_hops() {
     let mut table = peer(V4, vxlan(false), TunnelDscp::Fixed(0));
     let next_hops = ["192.0.2.251", "192.0.2.252", "192.0.2.253"];
     let path =
@@ -228,12 +228,12 @@ fn flows_are_spread_over_the_ways_and_pass_by_those_whose_next_hop_is_unknown() 
     table.paths = next_hops.into_iter().map(path).collect();
     let bench = Bench::new(table, None);
     let find = |hash| {
-        let way = Way::find(&bench.image, Flow { hash, class: 0 }, 60)?;
-        Ok(way.next_hop - ROUTER)
+        let route = ResolvedPath::find(&bench.image, Flow { hash, class: 0 }, 60)?;
+        Ok(route.next_hop - ROUTER)
     };
-    // Both sides of each border: 65536 / 3 = 21845.3
-    for (hash, way) in [(0, 0), (21845, 0), (21846, 1), (43690, 1), (43691, 2), (65535, 2)] {
-        assert_eq!(find(hash), Ok(way), "{hash}");
+    // Test both sides of each boundary: 65536 / 3 = 21845.3
+    for (hash, route) in [(0, 0), (21845, 0), (21846, 1), (43690, 1), (43691, 2), (65535, 2)] {
+        assert_eq!(find(hash), Ok(route), "{hash}");
     }
     bench.resolve(1, None);
     assert_eq!([find(0), find(30000), find(65535)], [Ok(0), Ok(2), Ok(2)]);
@@ -247,7 +247,7 @@ fn flows_are_spread_over_the_ways_and_pass_by_those_whose_next_hop_is_unknown() 
 }
 
 #[test]
-fn without_a_way_no_length_is_looked_at() {
+fn missing_route_is_reported_before_the_mtu_check() {
     let mut table = peer(V4, vxlan(false), TunnelDscp::Fixed(0));
     (table.paths, table.mtu) = (Vec::new(), 0);
     let bench = Bench::new(table, None);
@@ -256,7 +256,7 @@ fn without_a_way_no_length_is_looked_at() {
 }
 
 #[test]
-fn a_next_hop_that_moves_is_used_by_the_next_frame() {
+fn new_next_hop_mac_applies_to_the_next_frame() {
     let bench = Bench::new(peer(V6, vxlan(true), TunnelDscp::Copy), Some(7));
     let frame = frame_with(&IPV4_UDP, 70);
     assert_eq!(bench.send(&frame, 0, 1).unwrap()[..6], [2, 0, 0, 0, 1, 0]);
@@ -265,14 +265,14 @@ fn a_next_hop_that_moves_is_used_by_the_next_frame() {
 }
 
 #[test]
-fn a_checksum_that_comes_out_as_0_is_sent_as_all_ones() {
+fn zero_udp_checksum_is_sent_as_all_ones() {
     let bench = Bench::new(peer(V4, vxlan(true), TunnelDscp::Fixed(0)), None);
     let mut frame = frame_with(&IPV4_UDP, 60);
     let checksum = |frame: &[u8]| {
         let sent = bench.send(frame, 0, 1).unwrap();
         u16::from_be_bytes([sent[40], sent[41]])
     };
-    // The last word is in the sum, not in the hash: what it lacks to 0xffff makes the checksum 0.
+    // The last word affects the checksum but not the flow hash. Set it so that the checksum becomes 0.
     frame[58..].fill(0);
     let sum = checksum(&frame);
     frame[58..].copy_from_slice(&sum.to_be_bytes());
@@ -280,7 +280,7 @@ fn a_checksum_that_comes_out_as_0_is_sent_as_all_ones() {
 }
 
 #[test]
-fn the_mtu_told_to_a_sender_leaves_room_for_the_tags_that_its_frames_keep() {
+fn reported_mtu_accounts_for_inner_vlan_tags() {
     let untagged = frame_with(&IPV4_UDP, 60);
     let one = frame_with(&[0x81, 0, 0, 10, 0x08, 0], 60);
     let two = frame_with(&[0x88, 0xa8, 0, 10, 0x81, 0, 0, 20, 0x08, 0], 60);
@@ -292,19 +292,19 @@ fn the_mtu_told_to_a_sender_leaves_room_for_the_tags_that_its_frames_keep() {
 }
 
 #[test]
-fn without_headroom_a_frame_is_left_alone() {
+fn encap_without_headroom_leaves_the_frame_unchanged() {
     let bench = Bench::new(peer(V6, vxlan(true), TunnelDscp::Copy), Some(7));
     let content = frame_with(&IPV4_UDP, 70);
     let mut frame = HeapFrame::new(&content);
     assert!(frame.prepend(64));
     let before = frame.bytes().to_vec();
-    let way = Way::find(&bench.image, Flow::of(&before, 0), before.len()).unwrap();
-    assert!(!encapsulate(&mut frame, 0, (&bench.image, 1), &way, None, || false));
+    let route = ResolvedPath::find(&bench.image, Flow::of(&before, 0), before.len()).unwrap();
+    assert!(!encapsulate(&mut frame, 0, (&bench.image, 1), &route, None, || false));
     assert_eq!(frame.bytes(), before);
 }
 
 prop_compose! {
-    /// What stands behind the addresses: tags, a type, the beginning of a packet or of none.
+    /// Generates the bytes after the MAC addresses: tags, an `EtherType`, and a valid or invalid packet header.
     fn headers()(
         tags in prop::collection::vec((prop::sample::select(vec![0x8100_u16, 0x88a8]), any::<u16>()), 0..4),
         ether_type in prop::sample::select(vec![0x0800_u16, 0x0800, 0x86dd, 0x86dd, 0x0806, 0x8847, 0x8848, 0x9000, 46, 0x8100]),
@@ -337,21 +337,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn any_frame_to_any_peer_gives_the_octets_of_the_wire_builders(
+    fn encap_of_random_frames_matches_wire_builders(
         addresses in any::<[u8; 12]>(),
         headers in headers(),
-        octets in prop_oneof![4 => 14..140_usize, 1 => 140..1600_usize],
+        len in prop_oneof![4 => 14..140_usize, 1 => 140..1600_usize],
         peer in prop::sample::select(peers()),
         vlan in prop::option::of(1..=4094_u16),
         vni in 1..0x100_0000_u32,
     ) {
         let mut frame = [&addresses[..], &headers].concat();
-        frame.resize(octets, 0xa5);
-        // As many tags as there are may be popped.
+        frame.resize(len, 0xa5);
+        // Try popping every possible number of tags.
         let tags = (0..2).take_while(|tag| {
             matches!(frame.get(12 + tag * 4..14 + tag * 4), Some([0x81, 0] | [0x88, 0xa8]))
         });
-        let tags = tags.count().min((octets - 14) / 4);
+        let tags = tags.count().min((len - 14) / 4);
         let bench = Bench::new(peer, vlan);
         for pop in (0..=tags).map(|tags| tags * 4) {
             let expected = reference(&inner(&frame, pop), &bench.table, &bench.link, vni);
@@ -360,24 +360,24 @@ proptest! {
     }
 
     #[test]
-    fn the_fast_flow_hash_is_the_one_of_the_definition(
+    fn fast_flow_hash_matches_the_reference(
         addresses in any::<[u8; 12]>(),
         headers in headers(),
-        octets in 12..100_usize,
+        len in 12..100_usize,
     ) {
         let mut frame = [&addresses[..], &headers].concat();
-        frame.truncate(octets);
+        frame.truncate(len);
         let class = InnerIp::of(&frame).map_or(0, |ip| ip.dscp << 2 | ip.ecn);
         prop_assert_eq!(Flow::of(&frame, 0), Flow { hash: inner::flow_hash(&frame), class });
     }
 
     #[test]
-    fn the_sum_of_octets_is_that_of_the_definition(
+    fn native_sum_matches_the_reference_checksum(
         bytes in prop::collection::vec(any::<u8>(), 0..2000),
     ) {
-        let expected = !Sum::default().octets(&bytes).checksum();
+        let expected = !Sum::default().bytes(&bytes).checksum();
         let sum = fold(native_sum(&bytes)).swap_bytes();
-        // 0 and 0xffff are the same number.
+        // In one's complement, 0 and 0xffff are equal.
         prop_assert_eq!(sum % 0xffff, expected % 0xffff);
     }
 }

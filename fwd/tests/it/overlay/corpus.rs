@@ -1,7 +1,7 @@
-//! Captures of real and malformed frames, as frames of stations, inside tunnels, and as packets of the
-//! underlay: the pipeline says of each what the oracle says, and never panics.
+//! Replays captures of real and malformed frames as plain frames, inside tunnels, and as underlay packets. The pipeline
+//! must match the oracle and never panic.
 //!
-//! The captures are found by `SLUICE_CORPUS`; a few frames of our own are always replayed.
+//! `SLUICE_CORPUS` names the folder of captures. A few built-in frames are always replayed.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -19,8 +19,8 @@ use super::Pair;
 use crate::differential::expected;
 use crate::generate;
 
-/// One card for everything: the underlay untagged on eth0 beside a trunk, and on a VLAN of eth1 with
-/// the kernel behind it; bridges that answer for neighbours and one that is transparent.
+/// A site that covers most features: an untagged underlay beside a trunk on eth0, a tagged underlay with a kernel
+/// interface on eth1, a bridge with ARP/ND suppression, and a transparent bridge.
 const SITE: &str = "
 hosts:
 - name: gw
@@ -49,7 +49,8 @@ tunnelZones:
 tunnels: [{name: f0, zone: v, remote: 10.1.0.9, bridges: [b0, b1]}]
 ";
 
-/// A tagged ping's beginning, double tags, cut ones, a question in a tunnel.
+/// Built-in frames: the start of a tagged IPv4 packet, a bare broadcast header, two truncated frames, and the start of
+/// an ICMPv6 packet.
 const SEEDS: [&[u8]; 5] = [
     &[0x52, 0x54, 0, 0, 0, 2, 0x52, 0x54, 0, 0, 0, 1, 0x81, 0, 0, 10, 8, 0, 0x45, 0, 0, 0x54],
     &[0xff; 14],
@@ -69,10 +70,10 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-fn world() -> Pair {
+fn new_pair() -> Pair {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut pair = Pair::of(topology, generate::view(), Isa::detect());
-    // Each frame arrives by every port in turn, and the oracle has no flap damping.
+    // Each frame arrives on every port in turn, and the oracle has no flap damping.
     pair.bench.learner.set_max_moves(u32::MAX);
     for next_hop in ["192.0.2.2", "10.1.0.9", "2001:db8::2"] {
         pair.resolve(next_hop, Some(MacAddr::from_u64(0x0800_0000_0001)));
@@ -80,8 +81,8 @@ fn world() -> Pair {
     pair
 }
 
-/// The frame in a tunnel of every peer, for one bridge.
-fn wrapped(pair: &Pair, inner: &[u8], vni: u32) -> Vec<(InterfaceId, Vec<u8>)> {
+/// Encapsulates the frame for one bridge, once for each peer.
+fn encapsulated(pair: &Pair, inner: &[u8], vni: u32) -> Vec<(InterfaceId, Vec<u8>)> {
     let vni = Vni::new(vni).unwrap();
     let underlay = &pair.bench.underlay;
     let wrap = |peer: &bridge_model::compile::PeerTable| {
@@ -100,15 +101,14 @@ fn wrapped(pair: &Pair, inner: &[u8], vni: u32) -> Vec<(InterfaceId, Vec<u8>)> {
     packets.map(|(ether_type, packet)| arriving(pair, ether_type, &packet)).collect()
 }
 
-/// On the untagged link, from a neighbour.
+/// Builds a frame from a neighbour on the untagged underlay link.
 fn arriving(pair: &Pair, ether_type: u16, packet: &[u8]) -> (InterfaceId, Vec<u8>) {
     let link = &pair.bench.underlay.links[0];
     let from = MacAddr::from_u64(0x0800_0000_0001);
     (link.interface, ethernet::build(link.mac, from, &[], ether_type, packet))
 }
 
-/// The packet of a captured frame as one of the underlay: to our station, and between the addresses
-/// of a peer and of ours.
+/// Turns a captured packet into an underlay packet: to the link's MAC, and from a peer's address to the local one.
 fn as_outer(pair: &Pair, frame: &[u8]) -> Option<(InterfaceId, Vec<u8>)> {
     let header = ethernet::Header::parse(frame).ok()?;
     let mut packet = frame.get(header.payload_offset()..)?.to_vec();
@@ -121,9 +121,9 @@ fn as_outer(pair: &Pair, frame: &[u8]) -> Option<(InterfaceId, Vec<u8>)> {
             };
             packet.get_mut(12..16)?.copy_from_slice(&remote.octets());
             packet.get_mut(16..20)?.copy_from_slice(&local.octets());
-            let octets = usize::from(packet[0] & 15) * 4;
+            let len = usize::from(packet[0] & 15) * 4;
             packet.get_mut(10..12)?.fill(0);
-            let sum = internet(packet.get(..octets)?).to_be_bytes();
+            let sum = internet(packet.get(..len)?).to_be_bytes();
             packet.get_mut(10..12)?.copy_from_slice(&sum);
         }
         0x86dd => {
@@ -139,14 +139,14 @@ fn as_outer(pair: &Pair, frame: &[u8]) -> Option<(InterfaceId, Vec<u8>)> {
     Some(arriving(pair, header.type_or_length, &packet))
 }
 
-/// All ways in which a frame can arrive.
+/// Returns every variant in which the frame can arrive: on each interface, encapsulated, and as an underlay packet.
 fn arrivals(pair: &Pair, frame: &[u8]) -> Vec<(InterfaceId, Vec<u8>)> {
     let mut arrivals: Vec<(InterfaceId, Vec<u8>)> =
         (0..generate::INTERFACES).map(|id| (InterfaceId(id), frame.to_vec())).collect();
-    arrivals.extend(wrapped(pair, frame, 123));
-    arrivals.extend(wrapped(pair, frame, 5001));
+    arrivals.extend(encapsulated(pair, frame, 123));
+    arrivals.extend(encapsulated(pair, frame, 5001));
     arrivals.extend(as_outer(pair, frame));
-    // The same for the link with a tag, whatever the frame was.
+    // Also send the raw frame to the tagged underlay link.
     let link = &pair.bench.underlay.links[1];
     let mut tagged = link.mac.octets().to_vec();
     tagged.extend(frame.get(6..12).unwrap_or_default());
@@ -174,20 +174,20 @@ fn replay(pair: &mut Pair, frame: &[u8]) -> u64 {
 }
 
 #[test]
-fn frames_of_our_own_end_as_the_oracle_says_in_tunnels_and_outside() {
-    let mut pair = world();
+fn seed_frames_match_the_oracle_plain_and_encapsulated() {
+    let mut pair = new_pair();
     let decapsulated: u64 = SEEDS.iter().map(|frame| replay(&mut pair, frame)).sum();
     assert!(decapsulated >= 3, "{decapsulated}");
 }
 
 #[test]
 #[ignore = "needs captures: SLUICE_CORPUS=FOLDER ./scripts/test --rust"]
-fn captured_frames_end_as_the_oracle_says_in_tunnels_and_outside() {
+fn captured_frames_match_the_oracle_plain_and_encapsulated() {
     let folder = std::env::var_os("SLUICE_CORPUS").expect("SLUICE_CORPUS names a folder");
     let mut paths = Vec::new();
     files(Path::new(&folder), &mut paths);
     let (mut total, mut decapsulated) = (0, 0);
-    let mut pair = world();
+    let mut pair = new_pair();
     for path in paths {
         let frames = oracle::captured_frames(&std::fs::read(&path).unwrap());
         total += frames.len();
@@ -195,8 +195,8 @@ fn captured_frames_end_as_the_oracle_says_in_tunnels_and_outside() {
             decapsulated += replay(&mut pair, frame);
         }
         if !frames.is_empty() {
-            // What was learned from one capture is not part of the next.
-            pair = world();
+            // Start afresh, so that MACs learned from one capture do not affect the next.
+            pair = new_pair();
         }
     }
     println!("{total} frames, {decapsulated} forwarded out of a tunnel");

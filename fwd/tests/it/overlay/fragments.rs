@@ -1,4 +1,4 @@
-//! Rules F10 and U14: tunnel packets in fragments, between two hosts that the oracle watches.
+//! Rules F10 and U14: fragmented tunnel packets between two hosts, checked against the oracle.
 
 use std::time::Duration;
 
@@ -8,23 +8,23 @@ use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag};
 use fwd::BURST;
 use fwd::capture::Selection;
 use fwd::mac::Isa;
-use fwd::trace::what_if;
+use fwd::trace::trace_frame;
 use wire::fragment::{self, Fragment, Part};
 use wire::{checksum, ethernet, ip};
 
 use super::Pair;
-use super::traces::told;
-use crate::bench::Seen;
+use super::traces::predicted;
+use crate::bench::Observed;
 use crate::differential::{check_burst, expected};
 use crate::generate::name;
-use crate::leases::turn;
+use crate::leases::run_iteration;
 use crate::random::Random;
 
 const UP: InterfaceId = InterfaceId(0);
 const VM: InterfaceId = InterfaceId(1);
 const TRUNK: InterfaceId = InterfaceId(2);
 const TAP: InterfaceId = InterfaceId(3);
-/// Of every interface, so that what one host sends is addressed to the other.
+/// The MAC of every interface, so that one host's packets are addressed to the other.
 const LINK_MAC: MacAddr = MacAddr::from_u64(0x0200_0000_ff00);
 const ANN: MacAddr = MacAddr::from_u64(0x0200_0000_000a);
 const BOB: MacAddr = MacAddr::from_u64(0x0200_0000_000b);
@@ -85,26 +85,26 @@ tunnelZones: [{{name: z, hosts: [a, b], bfd: off, {zone}}}]
 }
 
 impl Pair {
-    /// What the pipeline does with a frame, which is what the oracle says.
-    fn pass(&mut self, interface: InterfaceId, frame: &[u8]) -> Seen {
+    /// Runs a frame through the pipeline, and asserts that the result matches the oracle.
+    fn receive(&mut self, interface: InterfaceId, frame: &[u8]) -> Observed {
         let wanted = expected(&self.oracle.frame(self.now, interface, frame));
         let mut seen = self.bench.frame(self.now, interface, frame);
         let in_order = seen.sent.clone();
         seen.sent.sort();
         let mut dropped = wanted.dropped;
         dropped.extend(vec![REFUSED; self.oracle.take_given_up()]);
-        assert_eq!(seen, Seen { dropped, ..wanted }, "{:02x?}", &frame[..60]);
-        Seen { sent: in_order, ..seen }
+        assert_eq!(seen, Observed { dropped, ..wanted }, "{:02x?}", &frame[..60]);
+        Observed { sent: in_order, ..seen }
     }
 
-    /// What leaves for a frame of the VM.
-    fn wrap(&mut self, frame: &[u8]) -> Vec<Vec<u8>> {
-        self.pass(VM, frame).sent.into_iter().map(|(_, frame)| frame).collect()
+    /// Returns the packets sent for a frame from the VM.
+    fn encapsulate(&mut self, frame: &[u8]) -> Vec<Vec<u8>> {
+        self.receive(VM, frame).sent.into_iter().map(|(_, frame)| frame).collect()
     }
 
-    /// What reaches the VM of these frames from the underlay.
+    /// Receives these frames on the underlay, and returns those delivered to the VM.
     fn deliver(&mut self, frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
-        let sent = frames.iter().flat_map(|frame| self.pass(UP, frame).sent);
+        let sent = frames.iter().flat_map(|frame| self.receive(UP, frame).sent);
         sent.filter(|(to, _)| *to == VM).map(|(_, frame)| frame).collect()
     }
 }
@@ -129,17 +129,17 @@ fn atomic(ends: [&str; 2], len: usize) -> Vec<u8> {
 
 const V4: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
 
-/// The same of IPv4 without DF.
+/// Builds a frame with an IPv4 packet of `len` bytes without DF.
 pub(super) fn packet(len: usize) -> Vec<u8> {
     changed(&atomic(V4, len), |header| header[6] = 0)
 }
 
-fn consumed() -> Seen {
-    Seen { consumed: vec![PuntReason::Fragment], ..Seen::default() }
+fn consumed() -> Observed {
+    Observed { consumed: vec![PuntReason::Fragment], ..Observed::default() }
 }
 
-fn dropped(reason: DropReason) -> Seen {
-    Seen { dropped: vec![reason], ..Seen::default() }
+fn dropped(reason: DropReason) -> Observed {
+    Observed { dropped: vec![reason], ..Observed::default() }
 }
 
 #[test]
@@ -156,14 +156,14 @@ fn f10_u14_a_packet_without_df_arrives_unchanged_over_every_tunnel_in_any_order(
         let (mut a, mut b) = (site.host("a"), site.host("b"));
         for (len, count) in [(fits, 1), (fits + 1, 2), (1500, 2), (9600, 7)] {
             let frame = packet(len);
-            let traced = told(&what_if(&a.bench.image, VM, &[&frame], 0));
-            let mut fragments = a.wrap(&frame);
+            let traced = predicted(&trace_frame(&a.bench.image, VM, &[&frame], 0));
+            let mut fragments = a.encapsulate(&frame);
             assert_eq!(fragments.len(), count, "{zone}: {len}");
             let most = if link.is_empty() { 1514 } else { 1518 };
             assert!(fragments.iter().all(|fragment| (60..=most).contains(&fragment.len())));
             for _ in 0..count {
                 let parts: Vec<&[u8]> = fragments.iter().map(Vec::as_slice).collect();
-                let arrives = told(&what_if(&b.bench.image, UP, &parts, 0)).sent;
+                let arrives = predicted(&trace_frame(&b.bench.image, UP, &parts, 0)).sent;
                 assert_eq!(arrives, [(VM, frame.clone())], "{zone}: {len}");
                 assert_eq!(b.deliver(&fragments), std::slice::from_ref(&frame), "{zone}: {len}");
                 fragments.rotate_left(1);
@@ -175,7 +175,7 @@ fn f10_u14_a_packet_without_df_arrives_unchanged_over_every_tunnel_in_any_order(
 }
 
 #[test]
-fn f10_the_zone_says_which_frames_are_fragmented() {
+fn f10_zone_setting_selects_which_frames_are_fragmented() {
     let to_group = |frame: Vec<u8>| [&[0xff; 6], &frame[6..]].concat();
     let frames = [
         packet(1500),
@@ -192,7 +192,7 @@ fn f10_the_zone_says_which_frames_are_fragmented() {
     ] {
         let mut a = Site { zone, ..PLAIN }.host("a");
         for (index, frame) in frames.iter().enumerate() {
-            let seen = a.pass(VM, frame);
+            let seen = a.receive(VM, frame);
             if index < fragmented {
                 assert_eq!(seen.sent.len(), 2, "{zone}: frame {index}");
             } else {
@@ -203,7 +203,7 @@ fn f10_the_zone_says_which_frames_are_fragmented() {
 }
 
 #[test]
-fn f10_without_a_buffer_for_every_fragment_none_leaves() {
+fn f10_no_fragment_is_sent_without_buffers_for_all() {
     let mut a = PLAIN.host("a");
     a.bench.io.copies_left = Some(3);
     assert_eq!(a.bench.frame(a.now, VM, &packet(9000)), dropped(DropReason::NoBuffer));
@@ -211,7 +211,7 @@ fn f10_without_a_buffer_for_every_fragment_none_leaves() {
 }
 
 #[test]
-fn l2_fragments_leave_and_complete_a_packet_only_under_the_lease() {
+fn l2_fragments_are_sent_and_reassembled_only_under_the_lease() {
     const END: u64 = 500_000_000;
     let mut a = Site { has_trunk: true, ..PLAIN }.host("a");
     a.bench.learner.live().set_lease(TRUNK, END);
@@ -219,59 +219,62 @@ fn l2_fragments_leave_and_complete_a_packet_only_under_the_lease() {
     let tagged = [ethernet::build(BOB, ANN, &[tag], 0x0800, &packet(1500)[14..])];
     let mut b = PLAIN.host("b");
     let back = [&ANN.octets()[..], &BOB.octets(), &packet(1500)[12..]].concat();
-    let (early, late) = (b.wrap(&back), b.wrap(&back));
+    let (early, late) = (b.encapsulate(&back), b.encapsulate(&back));
     let within = (END - 1, END - 1);
 
-    assert_eq!(turn(&mut a.bench, within, TRUNK, &tagged).sent.len(), 2);
-    assert_eq!(turn(&mut a.bench, within, UP, &early).sent.len(), 1);
-    assert_eq!(turn(&mut a.bench, within, UP, &late[..1]), consumed());
+    assert_eq!(run_iteration(&mut a.bench, within, TRUNK, &tagged).sent.len(), 2);
+    assert_eq!(run_iteration(&mut a.bench, within, UP, &early).sent.len(), 1);
+    assert_eq!(run_iteration(&mut a.bench, within, UP, &late[..1]), consumed());
 
-    let held_up = turn(&mut a.bench, (END - 1, END), TRUNK, &tagged);
-    assert_eq!((held_up.sent, held_up.dropped), (vec![], vec![DropReason::TrunkStandby; 2]));
-    assert_eq!(turn(&mut a.bench, (END, END), UP, &late[1..]), dropped(DropReason::TrunkStandby));
+    let stalled = run_iteration(&mut a.bench, (END - 1, END), TRUNK, &tagged);
+    assert_eq!((stalled.sent, stalled.dropped), (vec![], vec![DropReason::TrunkStandby; 2]));
+    assert_eq!(
+        run_iteration(&mut a.bench, (END, END), UP, &late[1..]),
+        dropped(DropReason::TrunkStandby)
+    );
 }
 
 #[test]
-fn u14_a_packet_waits_for_one_second_and_for_63_others() {
+fn u14_reassembly_expires_after_one_second_or_64_newer_packets() {
     let (mut a, mut b) = (PLAIN.host("a"), PLAIN.host("b"));
     for (wait, given_up) in [(999_999_999, 0), (1_000_000_000, 1)] {
-        let fragments = a.wrap(&packet(1500));
-        assert_eq!(b.pass(UP, &fragments[0]), consumed());
+        let fragments = a.encapsulate(&packet(1500));
+        assert_eq!(b.receive(UP, &fragments[0]), consumed());
         b.now += Duration::from_nanos(wait);
         assert_eq!(b.expire(), given_up);
         assert_eq!(b.deliver(&fragments[1..]).len(), 1 - given_up);
     }
     for (others, delivered) in [(63, 1), (64, 0)] {
-        let fragments = a.wrap(&packet(1500));
+        let fragments = a.encapsulate(&packet(1500));
         b.deliver(&fragments[..1]);
         for _ in 0..others {
-            assert_eq!(b.deliver(&a.wrap(&packet(1500))).len(), 1);
+            assert_eq!(b.deliver(&a.encapsulate(&packet(1500))).len(), 1);
         }
         assert_eq!(b.deliver(&fragments[1..]).len(), delivered, "after {others}");
     }
 }
 
 #[test]
-fn u14_a_repeated_fragment_is_ignored_and_an_overlap_ends_the_packet() {
+fn u14_duplicate_fragment_is_ignored_and_overlap_drops_the_packet() {
     let (mut a, mut b) = (PLAIN.host("a"), PLAIN.host("b"));
-    let fragments = a.wrap(&packet(1500));
-    assert_eq!(b.pass(UP, &fragments[0]), consumed());
-    assert_eq!(b.pass(UP, &fragments[0]), dropped(REFUSED));
+    let fragments = a.encapsulate(&packet(1500));
+    assert_eq!(b.receive(UP, &fragments[0]), consumed());
+    assert_eq!(b.receive(UP, &fragments[0]), dropped(REFUSED));
     assert_eq!(b.deliver(&[fragments[1].clone(), fragments[1].clone()]), [packet(1500)], "once");
 
-    let fragments = a.wrap(&packet(1500));
-    assert_eq!(b.pass(UP, &fragments[0]), consumed());
-    assert_eq!(b.pass(UP, &changed(&fragments[1], |header| header[7] -= 1)), dropped(REFUSED));
-    assert_eq!(b.pass(UP, &fragments[1]), consumed());
+    let fragments = a.encapsulate(&packet(1500));
+    assert_eq!(b.receive(UP, &fragments[0]), consumed());
+    assert_eq!(b.receive(UP, &changed(&fragments[1], |header| header[7] -= 1)), dropped(REFUSED));
+    assert_eq!(b.receive(UP, &fragments[1]), consumed());
 }
 
 #[test]
-fn u14_congestion_of_one_fragment_is_that_of_the_packet() {
+fn u14_ecn_mark_of_one_fragment_applies_to_the_packet() {
     let site = Site { zone: "kind: vxlan, ecn: true", ..PLAIN };
     let (mut a, mut b) = (site.host("a"), site.host("b"));
     let with_ecn = |frame: &[u8], ecn| changed(frame, |header| header[1] = ecn);
     for (marked, ecn) in [(0, 3), (1, 3), (0, 1), (1, 2), (1, 0)] {
-        let mut fragments = a.wrap(&with_ecn(&packet(1500), 2));
+        let mut fragments = a.encapsulate(&with_ecn(&packet(1500), 2));
         fragments[marked] = with_ecn(&fragments[marked], ecn);
         let wanted = (ecn != 0).then(|| with_ecn(&packet(1500), ecn));
         assert_eq!(b.deliver(&fragments), wanted.as_slice(), "{ecn} on fragment {marked}");
@@ -279,26 +282,26 @@ fn u14_congestion_of_one_fragment_is_that_of_the_packet() {
 }
 
 #[test]
-fn u14_fragments_of_strangers_and_of_other_protocols_are_the_kernels() {
+fn u14_non_tunnel_fragments_go_to_the_kernel() {
     let mut a = PLAIN.host("a");
     let (mut alone, mut shared) =
         (PLAIN.host("b"), Site { link: "kernel: tap", ..PLAIN }.host("b"));
-    let fragments = a.wrap(&packet(1500));
+    let fragments = a.encapsulate(&packet(1500));
     let mut other_port = fragments[0].clone();
     other_port[37] ^= 1;
-    let stranger = changed(&fragments[0], |header| header[15] = 9);
+    let unknown_source = changed(&fragments[0], |header| header[15] = 9);
     let icmp = changed(&fragments[0], |header| header[9] = 1);
     let too_far = changed(&fragments[1], |header| header[6] = 0x1f);
-    for frame in [other_port, stranger, icmp, too_far] {
-        assert_eq!(alone.pass(UP, &frame), dropped(REFUSED));
-        assert_eq!(shared.pass(UP, &frame).sent, [(TAP, frame)]);
+    for frame in [other_port, unknown_source, icmp, too_far] {
+        assert_eq!(alone.receive(UP, &frame), dropped(REFUSED));
+        assert_eq!(shared.receive(UP, &frame).sent, [(TAP, frame)]);
     }
-    assert_eq!(shared.pass(UP, &fragments[1]).sent, [(TAP, fragments[1].clone())]);
+    assert_eq!(shared.receive(UP, &fragments[1]).sent, [(TAP, fragments[1].clone())]);
     assert_eq!(shared.deliver(&fragments), [packet(1500)]);
 }
 
 #[test]
-fn f10_u14_a_worker_takes_50000_packets_a_second_each_way() {
+fn f10_u14_fragmentation_and_reassembly_are_limited_to_50000_pps() {
     let (mut a, mut b) = (PLAIN.host("a").bench, PLAIN.host("b").bench);
     let (now, frames) = (1_000_000, vec![packet(1451); BURST]);
     let mut last = Vec::new();
@@ -313,7 +316,7 @@ fn f10_u14_a_worker_takes_50000_packets_a_second_each_way() {
         assert_eq!(b.io.take().len(), count);
     }
     for (bench, interface, frame) in [(&mut a, VM, &frames[..1]), (&mut b, UP, &last[..1])] {
-        // A token takes 20 µs.
+        // One token is refilled every 20 µs.
         for now in [now + 19_999, now + 20_000] {
             bench.worker.burst(&mut bench.io, interface, &mut burst(frame), now);
             bench.worker.flush(&mut bench.io, now);
@@ -329,8 +332,8 @@ fn burst(frames: &[Vec<u8>]) -> fwd::FrameBurst<fwd::heap::HeapFrame> {
     fwd::heap::burst(frames.iter().map(Vec::as_slice))
 }
 
-/// A part of an untagged fragment as a fragment of its own, as a router cuts it.
-fn cut_again(random: &mut Random, frame: &[u8]) -> Vec<u8> {
+/// Cuts part of an untagged fragment into a fragment of its own, as a router would.
+fn refragment(random: &mut Random, frame: &[u8]) -> Vec<u8> {
     let header = ethernet::Header::parse(frame).unwrap();
     let old = Fragment::parse(header.type_or_length, &frame[14..]).unwrap();
     let len = old.packet.payload.len();
@@ -346,7 +349,7 @@ fn cut_again(random: &mut Random, frame: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn u14_fragments_that_are_lost_repeated_cut_and_mixed_fare_as_the_oracle_says() {
+fn u14_lost_duplicated_and_reordered_fragments_match_the_oracle() {
     let mut random = Random::new(14);
     for zone in ["kind: vxlan", "kind: gre, ipVersion: ipv6"] {
         let site = Site { zone, ..PLAIN };
@@ -354,14 +357,15 @@ fn u14_fragments_that_are_lost_repeated_cut_and_mixed_fare_as_the_oracle_says() 
         let (mut delivered, mut given_up) = (0, 0);
         for round in 0..60 {
             let lens = [(); 4].map(|()| random.pick(&[1500, 1500, 4000]));
-            let mut frames: Vec<_> = lens.iter().flat_map(|len| a.wrap(&packet(*len))).collect();
+            let mut frames: Vec<_> =
+                lens.iter().flat_map(|len| a.encapsulate(&packet(*len))).collect();
             for _ in 0..4 {
                 let (at, other) = (random.below(frames.len()), random.below(frames.len()));
                 match random.below(5) {
                     0 => drop(frames.remove(at)),
                     1 => frames.insert(other, frames[at].clone()),
                     2 if frames[at].len() > 80 => {
-                        frames.insert(other, cut_again(&mut random, &frames[at]));
+                        frames.insert(other, refragment(&mut random, &frames[at]));
                     }
                     _ => frames.swap(at, other),
                 }
@@ -381,7 +385,7 @@ fn u14_fragments_that_are_lost_repeated_cut_and_mixed_fare_as_the_oracle_says() 
 }
 
 #[test]
-fn a_device_computes_the_checksums_of_whole_packets_that_no_capture_sees() {
+fn udp_checksum_is_offloaded_unless_fragmented_or_captured() {
     let zones = [
         ("kind: vxlan", 0),
         ("kind: gre, ipVersion: ipv6", 0),
@@ -389,7 +393,7 @@ fn a_device_computes_the_checksums_of_whole_packets_that_no_capture_sees() {
         ("kind: vxlan, ipVersion: ipv6", 1),
     ];
     let offloaded = |host: &mut Pair, len| {
-        assert!(!host.wrap(&packet(len)).is_empty());
+        assert!(!host.encapsulate(&packet(len)).is_empty());
         std::mem::take(&mut host.bench.io.offloaded)
     };
     for (zone, checksums) in zones {
@@ -402,10 +406,10 @@ fn a_device_computes_the_checksums_of_whole_packets_that_no_capture_sees() {
             assert_eq!(offloaded(&mut a, 101), checksums, "{zone}: flooded");
             let mut answer = packet(100);
             answer[..12].rotate_left(6);
-            assert_eq!(a.deliver(&b.wrap(&answer)), [answer]);
+            assert_eq!(a.deliver(&b.encapsulate(&answer)), [answer]);
             assert_eq!(offloaded(&mut a, 1400), checksums, "{zone}: to a known MAC");
             assert_eq!(offloaded(&mut a, 1500), 0, "{zone}: in fragments");
-            let _reader = crate::taps::start(&mut a.bench, Selection::default(), 1 << 20);
+            let _reader = crate::capture_mirror::start(&mut a.bench, Selection::default(), 1 << 20);
             assert_eq!(offloaded(&mut a, 1400), 0, "{zone}: captured");
         }
     }

@@ -1,4 +1,4 @@
-//! Frames of stations that speak IP: questions and announcements, TCP, what is hashed and copied.
+//! Generates end host frames with IP traffic: ARP and ND, TCP, and the fields that encapsulation hashes or copies.
 
 use std::net::IpAddr;
 
@@ -8,15 +8,15 @@ use wire::ethernet;
 use wire::ip;
 use wire::neighbor::{Arp, Discovery, multicast_mac, solicited_node};
 
-use crate::generate::{self, station};
+use crate::generate::{self, end_host};
 use crate::random::Random;
 
-/// Addresses of stations: four of IPv4, four of IPv6.
+/// End host addresses: four IPv4 and four IPv6.
 pub(super) const ADDRESSES: [&str; 8] =
     ["10.9.0.1", "10.9.0.2", "10.9.0.3", "0.0.0.0", "fd09::1", "fd09::2", "fd09::3", "::"];
 
 fn mac(random: &mut Random) -> MacAddr {
-    station(random.below(8) as u64).get()
+    end_host(random.below(8) as u64).get()
 }
 
 fn tags(random: &mut Random, count: usize) -> Vec<VlanTag> {
@@ -27,22 +27,22 @@ fn tags(random: &mut Random, count: usize) -> Vec<VlanTag> {
     (0..count).map(tag).collect()
 }
 
-/// As one arrives on a port.
+/// Returns a random frame as received on a port.
 pub(super) fn frame(random: &mut Random) -> Vec<u8> {
     if random.one_in(3) {
         return generate::frame(random);
     }
     let count = random.pick(&[0, 0, 1, 1, 1, 2]);
-    speaking(random, count)
+    ip_traffic(random, count)
 }
 
-/// As one arrives in a tunnel: mostly without tags.
-pub(super) fn inside(random: &mut Random) -> Vec<u8> {
+/// Returns a random inner frame of a tunnel packet, usually untagged.
+pub(super) fn tunnel_payload(random: &mut Random) -> Vec<u8> {
     if random.one_in(4) {
         return generate::frame(random);
     }
     let count = random.pick(&[0, 0, 0, 0, 0, 0, 1, 2]);
-    let mut frame = speaking(random, count);
+    let mut frame = ip_traffic(random, count);
     if random.one_in(30) {
         frame.truncate(random.below(40));
     }
@@ -50,11 +50,11 @@ pub(super) fn inside(random: &mut Random) -> Vec<u8> {
 }
 
 /// Untagged ARP or neighbour discovery.
-pub(super) fn resolution(random: &mut Random) -> Vec<u8> {
+pub(super) fn arp_or_nd(random: &mut Random) -> Vec<u8> {
     if random.one_in(2) { arp(random, &[]) } else { discovery(random, &[]) }
 }
 
-fn speaking(random: &mut Random, tag_count: usize) -> Vec<u8> {
+fn ip_traffic(random: &mut Random, tag_count: usize) -> Vec<u8> {
     let tags = tags(random, tag_count);
     match random.below(4) {
         0 => arp(random, &tags),
@@ -129,14 +129,14 @@ pub(super) fn set_ecn(packet: &mut [u8], ecn: u8) {
     packet[10..12].copy_from_slice(&sum.to_be_bytes());
 }
 
-/// A packet between two stations: TCP with options, UDP, something else; whole or a fragment.
+/// Builds a packet between two end hosts: TCP with options, UDP or another protocol, whole or as a fragment.
 fn packet(random: &mut Random, tags: &[VlanTag]) -> Vec<u8> {
     let first = random.pick(&[0, 4]);
     let pair: [IpAddr; 2] = [0, 1].map(|at| ADDRESSES[first + at].parse().unwrap());
     let protocol = random.pick(&[6, 6, 6, 17, 47, 1]);
     let mut payload = if protocol == 6 { tcp(random, pair) } else { vec![7; 8] };
     let more = match random.below(12) {
-        // About the MTU of tunnels.
+        // Lengths near the tunnel MTUs.
         0 => 1400 - 120 + random.below(80),
         1 => 1500 - 120 + random.below(80),
         2 => 9000 - 120 + random.below(80),
@@ -148,7 +148,7 @@ fn packet(random: &mut Random, tags: &[VlanTag]) -> Vec<u8> {
     let mut packet = header.packet(&payload).unwrap();
     set_ecn(&mut packet, random.below(4) as u8);
     if first == 0 && random.one_in(6) {
-        // Fragments, packets that may be fragmented; the checksum is nobody's business here.
+        // Make it a fragment or clear DF. The inner checksum is not checked, so it is left stale.
         let word: u16 = random.pick(&[0x2000, 0x00b9, 0x0000]);
         packet[6..8].copy_from_slice(&word.to_be_bytes());
     }
@@ -161,7 +161,7 @@ fn packet(random: &mut Random, tags: &[VlanTag]) -> Vec<u8> {
     ethernet::build(to, from, tags, header.ether_type(), &packet)
 }
 
-/// A segment, mostly a SYN with a segment size at an even or an odd octet.
+/// Builds a TCP segment, usually a SYN, with an MSS option at an even or odd offset.
 fn tcp(random: &mut Random, pair: [IpAddr; 2]) -> Vec<u8> {
     let [high, low] = (1000 + random.below(9000) as u16).to_be_bytes();
     let mut options = vec![1; random.below(4)];
@@ -172,8 +172,8 @@ fn tcp(random: &mut Random, pair: [IpAddr; 2]) -> Vec<u8> {
     let mut tcp = port.to_be_bytes().to_vec();
     tcp.extend([0, 80, 0, 0, 0, 1, 0, 0, 0, 0, 8 << 4, flags, 0xff, 0xff, 0, 0, 0, 0]);
     tcp.extend(options);
-    let octets = u32::try_from(tcp.len()).unwrap();
-    let sum = Sum::default().pseudo(pair[0], pair[1], 6, octets).octets(&tcp).checksum();
+    let len = u32::try_from(tcp.len()).unwrap();
+    let sum = Sum::default().pseudo(pair[0], pair[1], 6, len).bytes(&tcp).checksum();
     tcp[16..18].copy_from_slice(&sum.to_be_bytes());
     tcp
 }

@@ -1,4 +1,4 @@
-//! Sites whose bridges span hosts.
+//! Generates sites whose bridges span hosts.
 
 use std::net::IpAddr;
 
@@ -9,10 +9,10 @@ use bridge_model::topology::{
 };
 use bridge_model::types::{Name, Vni};
 
-use crate::generate::{self, INTERFACES, interface, name, station, vid};
+use crate::generate::{self, INTERFACES, end_host, interface, name, vid};
 use crate::random::Random;
 
-/// Where peers may be: the first four on a link, the others behind routers.
+/// Candidate peer addresses, some on a link and some behind routers.
 pub(super) const REMOTES: [&str; 12] = [
     "192.0.2.2",
     "192.0.2.3",
@@ -27,10 +27,10 @@ pub(super) const REMOTES: [&str; 12] = [
     "2001:db8:ff::4",
     "2001:db8:ff::9",
 ];
-/// Routers, all on links.
+/// Router addresses, all on a link.
 pub(super) const ROUTERS: [&str; 6] =
     ["192.0.2.250", "192.0.2.251", "10.1.0.250", "10.1.0.251", "2001:db8::fe", "2001:db8:1::fe"];
-/// What the host `gw` may be called on the underlay.
+/// Candidate underlay addresses of the host `gw`.
 pub(super) const OWN: [&str; 7] = [
     "192.0.2.1",
     "192.0.2.11",
@@ -40,13 +40,13 @@ pub(super) const OWN: [&str; 7] = [
     "2001:db8:1::1",
     "2001:db8:ee::1",
 ];
-/// Who may be at the other end of a tunnel.
+/// Names of the possible tunnel peers.
 pub(super) const PEERS: [&str; 6] = ["h1", "h2", "h3", "f0", "f1", "f2"];
 pub(super) const GROUPS: [&str; 3] = ["239.1.1.1", "239.1.1.2", "ff05::100"];
 pub(super) const FIRST_VNI: u32 = 5000;
 
-/// Changes the site, if it then still keeps the limits.
-fn attempt(topology: &mut Topology, change: impl FnOnce(&mut Topology)) {
+/// Applies a change only if the site remains valid.
+fn try_change(topology: &mut Topology, change: impl FnOnce(&mut Topology)) {
     let mut changed = topology.clone();
     change(&mut changed);
     if changed.check().is_ok() {
@@ -54,7 +54,7 @@ fn attempt(topology: &mut Topology, change: impl FnOnce(&mut Topology)) {
     }
 }
 
-/// A topology that passes its own check, mostly with tunnels.
+/// Returns a random valid topology, usually with tunnels.
 pub(crate) fn topology(random: &mut Random, seed: u64) -> Topology {
     let mut topology = generate::topology(random, seed);
     bridges(random, &mut topology);
@@ -63,11 +63,11 @@ pub(crate) fn topology(random: &mut Random, seed: u64) -> Topology {
     routes(random, &mut topology);
     for index in 0..2 {
         let zone = zone(random, index);
-        attempt(&mut topology, |site| drop(site.tunnel_zones.insert(zone.name.clone(), zone)));
+        try_change(&mut topology, |site| drop(site.tunnel_zones.insert(zone.name.clone(), zone)));
     }
     for index in 0..3 {
         let tunnel = tunnel(random, index);
-        attempt(&mut topology, |site| drop(site.tunnels.insert(tunnel.name.clone(), tunnel)));
+        try_change(&mut topology, |site| drop(site.tunnels.insert(tunnel.name.clone(), tunnel)));
     }
     ports(random, &mut topology);
     statics(random, &mut topology);
@@ -78,7 +78,7 @@ pub(crate) fn topology(random: &mut Random, seed: u64) -> Topology {
 fn groups(random: &mut Random, topology: &mut Topology) {
     for bridge in topology.bridges.keys().cloned().collect::<Vec<_>>() {
         let group = random.one_in(2).then(|| random.pick(&GROUPS).parse().unwrap());
-        attempt(topology, |site| site.bridges.get_mut(&bridge).unwrap().flood_group = group);
+        try_change(topology, |site| site.bridges.get_mut(&bridge).unwrap().flood_group = group);
     }
 }
 
@@ -105,7 +105,7 @@ fn vtep(random: &mut Random, v4: &[&str], v6: &[&str]) -> Vtep {
 
 fn hosts(random: &mut Random, topology: &mut Topology) {
     let here = vtep(random, &["192.0.2.1", "203.0.113.1"], &["2001:db8::1", "2001:db8:ee::1"]);
-    attempt(topology, |site| site.hosts.get_mut(&generate::host()).unwrap().vtep = here);
+    try_change(topology, |site| site.hosts.get_mut(&generate::host()).unwrap().vtep = here);
     let others: [(&str, &[&str], &[&str]); 3] = [
         ("h1", &["192.0.2.2", "198.51.100.2"], &["2001:db8::2"]),
         ("h2", &["192.0.2.3", "198.51.100.3"], &["2001:db8::3"]),
@@ -113,11 +113,11 @@ fn hosts(random: &mut Random, topology: &mut Topology) {
     ];
     for (id, v4, v6) in others {
         let host = Host { vtep: vtep(random, v4, v6), ..Host::new(name(id)) };
-        attempt(topology, |site| drop(site.hosts.insert(host.name.clone(), host)));
+        try_change(topology, |site| drop(site.hosts.insert(host.name.clone(), host)));
     }
 }
 
-/// Up to two links. Where there is a port already, the check refuses some of them.
+/// Adds up to two underlay links. Validation rejects some that collide with an existing port.
 fn links(random: &mut Random, topology: &mut Topology) {
     let both: [&[&str]; 2] = [
         &["192.0.2.1/24", "2001:db8::1/64", "192.0.2.11/24"],
@@ -133,7 +133,7 @@ fn links(random: &mut Random, topology: &mut Topology) {
                     .one_in(3)
                     .then(|| interface(random.below(usize::from(INTERFACES)) as u16)),
             };
-            attempt(topology, |site| {
+            try_change(topology, |site| {
                 site.hosts.get_mut(&generate::host()).unwrap().underlay.push(link);
             });
             if topology.hosts[&generate::host()].underlay.len() > number {
@@ -157,7 +157,7 @@ fn routes(random: &mut Random, topology: &mut Topology) {
         }
         let via = via.iter().map(|via| via.parse::<IpAddr>().unwrap()).collect();
         let route = Route { to: to.parse().unwrap(), via };
-        attempt(topology, |site| {
+        try_change(topology, |site| {
             site.hosts.get_mut(&generate::host()).unwrap().routes.push(route);
         });
     }
@@ -191,13 +191,13 @@ fn zone(random: &mut Random, index: usize) -> TunnelZone {
 }
 
 fn tunnel(random: &mut Random, index: usize) -> Tunnel {
-    let foreign: Vec<&str> = REMOTES.iter().copied().filter(|at| at.ends_with('9')).collect();
+    let external: Vec<&str> = REMOTES.iter().copied().filter(|at| at.ends_with('9')).collect();
     let mut bridges: Vec<Name> = ["b0", "b1", "b2"].map(name).to_vec();
     bridges.retain(|_| !random.one_in(3));
     Tunnel {
         name: name(&format!("f{index}")),
         zone: name(random.pick(&["z0", "z1"])),
-        remote: random.pick(&foreign).parse().unwrap(),
+        remote: random.pick(&external).parse().unwrap(),
         bridges,
         bfd: bfd(random),
         ingress_replication: index == 2,
@@ -205,7 +205,7 @@ fn tunnel(random: &mut Random, index: usize) -> Tunnel {
     }
 }
 
-/// Ports on other hosts: what makes them members of bridges.
+/// Adds ports on other hosts, which makes those hosts peers of the bridges.
 fn ports(random: &mut Random, topology: &mut Topology) {
     let bridges: Vec<Name> = topology.bridges.keys().cloned().collect();
     let gateways: Vec<Name> = topology.gateway_bridges.keys().cloned().collect();
@@ -216,25 +216,25 @@ fn ports(random: &mut Random, topology: &mut Topology) {
         });
         if random.one_in(4) {
             let trunk = TrunkPort::new(name(&format!("y{index}")), random.pick(&gateways), binding);
-            attempt(topology, |site| drop(site.trunks.insert(trunk.name.clone(), trunk)));
+            try_change(topology, |site| drop(site.trunks.insert(trunk.name.clone(), trunk)));
         } else {
             let port = AccessPort::new(name(&format!("x{index}")), random.pick(&bridges), binding);
-            attempt(topology, |site| drop(site.access_ports.insert(port.name.clone(), port)));
+            try_change(topology, |site| drop(site.access_ports.insert(port.name.clone(), port)));
         }
     }
 }
 
-/// Stations that are behind tunnels whatever anybody says.
+/// Adds static MACs behind tunnels.
 fn statics(random: &mut Random, topology: &mut Topology) {
     for _ in 0..random.below(3) {
         let bridges: Vec<Name> = topology.bridges.keys().cloned().collect();
         let key = StaticKey {
             bridge: random.pick(&bridges),
-            mac: station(random.below(8) as u64),
+            mac: end_host(random.below(8) as u64),
             payload_vid: None,
         };
         let port = name(random.pick(&["f0", "f1", "x0", "x1", "x2"]));
         let entry = StaticMac { key, port, vid: None, seed: Seed::default() };
-        attempt(topology, |site| drop(site.static_macs.insert(entry.key.clone(), entry)));
+        try_change(topology, |site| drop(site.static_macs.insert(entry.key.clone(), entry)));
     }
 }

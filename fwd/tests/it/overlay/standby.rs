@@ -1,26 +1,26 @@
-//! With its standby entries in force, an image forwards as the oracle does after the fail-over, and a trace agrees.
+//! With its standby entries applied, an image forwards as the oracle does after the fail-over, and traces agree.
 
 use std::sync::Arc;
 
-use bridge_model::assignment::{Assignment, Assignments, Line, Table};
+use bridge_model::assignment::{Assignment, Assignments, DfPair, DfTable};
 use bridge_model::compile::{FailedOver, HostView, Leases};
 use bridge_model::lacp::Distribution;
 use bridge_model::replicated::NodeId;
 use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::mac::Isa;
-use fwd::trace::what_if;
+use fwd::trace::trace_frame;
 use wire::tunnel::Mark;
 
-use super::traces::told;
-use super::{Pair, increments};
+use super::traces::predicted;
+use super::{Pair, incremental_build};
 use crate::differential::expected;
 use crate::generate::{self, name, vid};
 use crate::leases::frame;
 use crate::transit::{A2, ANN, BROADCAST, T0, UP};
 use crate::underlay::marked;
 
-/// A station in VLAN 10.
+/// The MAC of an end host in VLAN 10.
 const SERVER: u64 = 0x0200_0000_0099;
 const SITE: &str = "
 hosts:
@@ -57,14 +57,14 @@ const MODES: [(&str, &str); 4] = [
 ];
 const HERE: NodeId = NodeId(1);
 const H3: NodeId = NodeId(3);
-/// The VIDs of h2. VID 12 is that of h3, with this host as its backup.
+/// The VIDs whose DF is h2. The DF of VID 12 is h3, with this host as its backup.
 const MOVING: [u16; 4] = [10, 11, 20, 21];
 
 fn pair((mode, trunks): (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pair {
     let text = format!("{SITE}gatewayBridges: [{{name: g, mode: {mode}}}]{trunks}");
-    let line = |designated, backup| Line { designated, backup: Some(backup) };
+    let line = |designated, backup| DfPair { designated, backup: Some(backup) };
     let lines = MOVING.map(|raw| (vid(raw), line(NodeId(2), backup)));
-    let table = Table::new(lines.into_iter().chain([(vid(12), line(H3, HERE))])).unwrap();
+    let table = DfTable::new(lines.into_iter().chain([(vid(12), line(H3, HERE))])).unwrap();
     let assignment = Assignment { segments: [(name("g"), table)].into(), ..Assignment::default() };
     let leases = Leases {
         assignments: Arc::new(Assignments::new(assignment, None)),
@@ -75,7 +75,7 @@ fn pair((mode, trunks): (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pa
         ([name("bond")].into(), peers_down.iter().copied().map(name).collect());
     let view = HostView { leases: Some(leases), lags_up, peers_down, ..generate::view() };
     let mut pair = Pair::of(site::parse("site.yaml", &text).unwrap(), view, Isa::detect());
-    pair.set_cells();
+    pair.set_peer_states();
     for peer in ["192.0.2.2", "192.0.2.3"] {
         pair.resolve(peer, Some(MacAddr::from_u64(0x0800_0000_0001)));
     }
@@ -83,7 +83,7 @@ fn pair((mode, trunks): (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pa
     distribution.set(&[T0]);
     lags.lag(&name("bond")).distribute(&distribution);
     lags.lag(&name("bond")).set_lease(u64::MAX);
-    lags.member(&name("bond"), T0).collect(true);
+    lags.member(&name("bond"), T0).set_collecting(true);
     pair
 }
 
@@ -97,57 +97,57 @@ fn moved_to(backup: NodeId) -> FailedOver {
     }
 }
 
-/// The oracle gets the leases after the failure of h2, and the pipeline only its standby entries.
+/// Fails h2: the oracle gets the new leases, and the pipeline only applies its standby entries.
 fn fail_over(pair: &mut Pair, failed_over: &FailedOver, at: &str) {
     let Pair { oracle, bench, .. } = pair;
     let mut view = bench.view.clone();
     let leases = view.leases.as_mut().unwrap();
-    (leases.open, leases.fallen) = (failed_over.taken.clone(), [name("h2")].into());
+    (leases.open, leases.fenced) = (failed_over.taken.clone(), [name("h2")].into());
     oracle.reconfigure(bench.topology.clone(), view);
     bench.image = Arc::new(bench.image.failed_over(failed_over).unwrap());
     bench.publisher.publish(&bench.image);
     assert!(!bench.publisher.is_current() && bench.worker.poll_image());
     bench.publisher.poll();
     assert!(bench.publisher.is_current());
-    increments::check(bench, &bench.tables.failed_over(failed_over), at);
+    incremental_build::check(bench, &bench.tables.failed_over(failed_over), at);
 }
 
-/// Returns the frames that have left.
-fn agree(
+/// Asserts that pipeline, oracle and trace agree on a frame. Returns the sent frames.
+fn check_frame(
     pair: &mut Pair,
     from: InterfaceId,
     frame: &[u8],
     at: &str,
 ) -> Vec<(InterfaceId, Vec<u8>)> {
-    let trace = what_if(&pair.bench.image, from, &[frame], 0);
+    let trace = trace_frame(&pair.bench.image, from, &[frame], 0);
     let mut seen = pair.bench.frame(pair.now, from, frame);
     seen.sent.sort();
     let at = format!("{at}: {frame:02x?} on interface {from}");
     assert_eq!(seen, expected(&pair.oracle.frame(pair.now, from, frame)), "{at}");
-    assert_eq!(seen, told(&trace), "{at}");
+    assert_eq!(seen, predicted(&trace), "{at}");
     seen.sent
 }
 
-/// Frames of new stations by every way in, to all, to a known VM, to the server and to nobody.
-fn agree_everywhere(pair: &mut Pair, at: &str) {
+/// Checks frames from new MACs on every ingress, to broadcast, a known VM, the server and an unknown MAC.
+fn check_all_ports(pair: &mut Pair, at: &str) {
     let mut sources = 0x0200_0001_0000..;
     for to in [BROADCAST, ANN, SERVER, SERVER + 1] {
         let mut next = |tag| frame(to, sources.next().unwrap(), tag);
         for from in (0..5).map(InterfaceId) {
             for tag in [None, Some(10), Some(11), Some(12), Some(21)] {
-                agree(pair, from, &next(tag), at);
+                check_frame(pair, from, &next(tag), at);
             }
             let inner = next(Some(30));
-            agree(pair, from, &[&inner[..12], &[0x81, 0, 0, 20], &inner[12..]].concat(), at);
+            check_frame(pair, from, &[&inner[..12], &[0x81, 0, 0, 20], &inner[12..]].concat(), at);
         }
         for mark in [Mark::NONE, Mark::NONE.flooded(), Mark(3).flooded()] {
             let sent = marked(&pair.bench, "192.0.2.3", (5001, mark), &next(None));
-            agree(pair, UP, &sent, at);
+            check_frame(pair, UP, &sent, at);
         }
     }
 }
 
-/// Standby entries do nothing before a fail-over, and then what the oracle says.
+/// Checks that standby entries have no effect before a fail-over, and match the oracle after it.
 fn check(mode: (&str, &str)) {
     for (backup, peers_down) in [(HERE, &[][..]), (HERE, &["h2"]), (H3, &[])] {
         let at = format!("{}, backup {backup}, {peers_down:?} down", mode.0);
@@ -158,17 +158,19 @@ fn check(mode: (&str, &str)) {
             (5001, Mark(1).flooded()),
             &frame(BROADCAST, SERVER, None),
         );
-        agree(&mut pair, UP, &hello, &at);
+        check_frame(&mut pair, UP, &hello, &at);
         let floods_to_a_trunk = |pair: &mut Pair| {
-            agree(pair, A2, &frame(BROADCAST, ANN, None), &at).iter().any(|(to, _)| to.0 < A2.0)
+            check_frame(pair, A2, &frame(BROADCAST, ANN, None), &at)
+                .iter()
+                .any(|(to, _)| to.0 < A2.0)
         };
         assert!(!floods_to_a_trunk(&mut pair), "{at}");
-        agree_everywhere(&mut pair, &at);
+        check_all_ports(&mut pair, &at);
 
         fail_over(&mut pair, &moved_to(backup), &at);
 
         assert_eq!(floods_to_a_trunk(&mut pair), backup == HERE, "{at}");
-        agree_everywhere(&mut pair, &format!("{at}, failed over"));
+        check_all_ports(&mut pair, &format!("{at}, failed over"));
     }
 }
 
@@ -183,17 +185,17 @@ fn case_63_standby_entries_fail_over_a_shared_lag() {
 }
 
 #[test]
-fn case_63_standby_entries_fail_over_a_tree_with_transit() {
+fn case_63_standby_entries_fail_over_stp_with_transit() {
     check(MODES[2]);
 }
 
 #[test]
-fn case_63_standby_entries_fail_over_a_tree_without_transit() {
+fn case_63_standby_entries_fail_over_stp_without_transit() {
     check(MODES[3]);
 }
 
 #[test]
-fn news_of_a_failure_opens_no_trunk() {
+fn failover_to_another_host_leaves_the_local_image_unchanged() {
     for mode in MODES {
         let image = pair(mode, HERE, &[]).bench.image;
         assert!(

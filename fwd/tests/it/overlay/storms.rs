@@ -1,5 +1,5 @@
-//! Storms, whose frames are refused and counted together: each frame still fares as the oracle says, new sources are
-//! learned, and a station that moves in the middle of a burst is found by the next frame.
+//! Storms, whose frames are dropped and counted in bulk. Each frame still matches the oracle, new sources are learned,
+//! and a MAC that moves mid-burst is found by the next frame.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use fwd::BURST;
 use fwd::counters::Owner;
 use fwd::mac::Isa;
 
-use super::steady::{PLACES, Place, STATIONS, VIDS, World};
+use super::known_unicast::{LOCATIONS, Location, MACS, VIDS, World};
 use crate::generate::{name, vid};
 use crate::random::Random;
 
@@ -18,12 +18,12 @@ const LIMITS: &str = "broadcast: {framesPerSecond: 1000, burst: 3}, \
 const REASONS: [DropReason; 3] =
     [DropReason::StormBroadcast, DropReason::StormMulticast, DropReason::StormUnknown];
 
-/// What a frame's address is.
+/// The kind of a source or destination MAC.
 #[derive(Clone, Copy, Debug)]
 enum Address {
     Known,
     Unknown,
-    /// Of a source: one that is known at another place. Of a destination: the source.
+    /// As a source: a MAC learned on another port. As a destination: the frame's own source.
     Misplaced,
     Broadcast,
     Multicast,
@@ -32,9 +32,10 @@ enum Address {
 const ADDRESSES: [Address; 5] =
     [Address::Known, Address::Unknown, Address::Misplaced, Address::Broadcast, Address::Multicast];
 
-/// A frame from the trunk. No unknown address comes twice, since it is learned only after its burst.
+/// Builds a frame from the trunk. Unknown MACs never repeat, since they are learned only after their burst.
 fn frame(world: &World, random: &mut Random, vid: u16, (from, to): (Address, Address)) -> Vec<u8> {
-    let mut frame = world.frame((Place::Trunk, random.pick(&PLACES)), vid, random.below(STATIONS));
+    let mut frame =
+        world.frame((Location::Trunk, random.pick(&LOCATIONS)), vid, random.below(MACS));
     let mut unknown = || (0x0a00_0000_0000 | random.below(1 << 40)).to_be_bytes();
     match from {
         Address::Unknown => frame[6..12].copy_from_slice(&unknown()[2..]),
@@ -51,13 +52,13 @@ fn frame(world: &World, random: &mut Random, vid: u16, (from, to): (Address, Add
     frame
 }
 
-fn walk(keys: &str, isa: Isa) {
+fn run_storm(keys: &str, isa: Isa) {
     let trunk = format!("interface: trunk, {keys}");
     let mut world = World::new(None, &[("interface: trunk", &trunk)], isa);
     let mut random = Random::new(2);
     for round in 0..120 {
         let at = format!("{keys}, round {round}, {}", isa.name());
-        // Whoever has moved comes back.
+        // Move all MACs back to their original ports.
         world.learn();
         world.pair.now += Duration::from_millis(random.pick(&[0, 0, 2]));
         let any = |random: &mut Random| {
@@ -70,7 +71,7 @@ fn walk(keys: &str, isa: Isa) {
                 frame(&world, &mut random, vid, ends)
             })
             .collect();
-        world.check((Place::Trunk, VIDS[0]), &frames, &at);
+        world.check((Location::Trunk, VIDS[0]), &frames, &at);
     }
     let bench = &world.pair.bench;
     assert_eq!(bench.learned(), world.pair.oracle.learned(), "{keys}, {}", isa.name());
@@ -86,44 +87,44 @@ fn walk(keys: &str, isa: Isa) {
 }
 
 #[test]
-fn a_storm_fares_as_its_frames_would_one_by_one() {
+fn storm_burst_matches_frame_by_frame_processing() {
     for isa in Isa::available() {
-        walk(&format!("stormControl: {{{LIMITS}}}"), isa);
+        run_storm(&format!("stormControl: {{{LIMITS}}}"), isa);
     }
 }
 
 #[test]
-fn a_storm_in_one_vlan_spends_nothing_of_another() {
-    walk(&format!("stormControl: {{perVlan: {{{LIMITS}}}}}"), Isa::detect());
+fn storm_in_one_vlan_uses_no_tokens_of_another() {
+    run_storm(&format!("stormControl: {{perVlan: {{{LIMITS}}}}}"), Isa::detect());
 }
 
 #[test]
-fn the_sources_of_a_storm_meet_the_policy_of_their_port() {
-    // The known stations just fill the limit.
+fn storm_sources_obey_the_ports_learning_policy() {
+    // The known MACs exactly fill the limit.
     for policy in ["learning: false", "macLimit: 8", "macLimit: 8, macLimitPolicy: drop"] {
-        walk(&format!("{policy}, stormControl: {{{LIMITS}}}"), Isa::detect());
+        run_storm(&format!("{policy}, stormControl: {{{LIMITS}}}"), Isa::detect());
     }
 }
 
 #[test]
-fn only_an_access_port_pauses_and_only_after_a_long_burst_of_nothing_but_storm() {
+fn only_access_ports_pause_after_a_long_fully_dropped_burst() {
     let [trunk, access] =
         ["trunk", "vm10"].map(|name| format!("interface: {name}, stormControl: {{{LIMITS}}}"));
     let edits = [("interface: trunk", &*trunk), ("interface: vm10", &*access)];
     let mut world = World::new(None, &edits, Isa::detect());
     world.learn();
-    let mut turns = |(from, interface), broadcasts: usize, good: usize| {
-        let mut frames = vec![world.frame((from, Place::Host), VIDS[0], 1); broadcasts + good];
+    let mut skipped_polls = |(from, interface), broadcasts: usize, good: usize| {
+        let mut frames = vec![world.frame((from, Location::Host), VIDS[0], 1); broadcasts + good];
         frames[..broadcasts].iter_mut().for_each(|frame| frame[..6].fill(0xff));
         let (bench, now) = (&mut world.pair.bench, 1_000_000);
         let mut burst = fwd::heap::burst(frames.iter().map(Vec::as_slice));
         let mut pause = bench.worker.burst(&mut bench.io, InterfaceId(interface), &mut burst, now);
         bench.worker.flush(&mut bench.io, now);
-        (0..100).take_while(|_| pause.skips_turn()).count()
+        (0..100).take_while(|_| pause.skip_poll()).count()
     };
-    let (trunk, access) = ((Place::Trunk, 0), (Place::Access, 2));
-    assert_eq!(turns(access, BURST, 0), 0, "the first frames have tokens");
-    assert_eq!([32, 31].map(|broadcasts| turns(access, broadcasts, 0)), [3, 0]);
-    assert_eq!(turns(access, BURST - 1, 1), 0);
-    assert_eq!([turns(trunk, BURST, 0), turns(trunk, BURST, 0)], [0, 0]);
+    let (trunk, access) = ((Location::Trunk, 0), (Location::Access, 2));
+    assert_eq!(skipped_polls(access, BURST, 0), 0, "the first frames have tokens");
+    assert_eq!([32, 31].map(|broadcasts| skipped_polls(access, broadcasts, 0)), [3, 0]);
+    assert_eq!(skipped_polls(access, BURST - 1, 1), 0);
+    assert_eq!([skipped_polls(trunk, BURST, 0), skipped_polls(trunk, BURST, 0)], [0, 0]);
 }

@@ -1,5 +1,5 @@
-//! A trace tells what the pipeline then does, byte by byte and port by port, while leases end and LAG members come
-//! and go.
+//! A trace predicts the pipeline's result, byte by byte and port by port, while leases expire and LAG members come and
+//! go.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use bridge_model::topology::{Binding, StormControl, Topology};
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag};
 use fwd::counters::PortSlot;
 use fwd::mac::Isa;
-use fwd::trace::{Copy, Learning, Step, Trace, Verdict, Way, what_if};
+use fwd::trace::{Copy, Learning, Route, Step, Trace, Verdict, trace_frame};
 use wire::ethernet::{self, Header};
 
 use super::{ADDRESSES, Pair, REMOTES, fragments, inner, outer};
-use crate::bench::{Bench, Seen};
+use crate::bench::{Bench, Observed};
 use crate::differential::cases;
-use crate::generate::{self, INTERFACES, name, station};
+use crate::generate::{self, INTERFACES, end_host, name};
 use crate::random::Random;
 use crate::transit;
 
-/// What generated sites have seldom or never.
+/// A site with the features that generated sites rarely or never have.
 const SITE: &str = "
 hosts:
 - {name: gw, vtep: 192.0.2.1, underlay: [{interface: eth6, addresses: [192.0.2.1/24]}]}
@@ -65,26 +65,26 @@ fn drops(trace: &Trace) -> Vec<(PortSlot, DropReason)> {
     copies(trace).iter().filter_map(lost).collect()
 }
 
-/// What is seen if the trace is right.
-pub(super) fn told(trace: &Trace) -> Seen {
-    let mut told = Seen::default();
+/// Returns the observation that the trace predicts.
+pub(super) fn predicted(trace: &Trace) -> Observed {
+    let mut reported = Observed::default();
     for copy in copies(trace) {
         let frames = copy.frames.iter().flatten();
-        told.sent.extend(frames.map(|frame| (copy.interface.unwrap(), frame.clone())));
+        reported.sent.extend(frames.map(|frame| (copy.interface.unwrap(), frame.clone())));
     }
-    told.dropped = drops(trace).into_iter().map(|(_, reason)| reason).collect();
-    told.consumed = match trace.verdict {
+    reported.dropped = drops(trace).into_iter().map(|(_, reason)| reason).collect();
+    reported.consumed = match trace.verdict {
         Verdict::Punt(reason) => vec![reason],
         Verdict::Answered(_) => vec![PuntReason::NeighborSuppressed],
         Verdict::Send(_) | Verdict::Drop(_) => Vec::new(),
     };
-    told.sent.sort();
-    told.dropped.sort_unstable();
-    told
+    reported.sent.sort();
+    reported.dropped.sort_unstable();
+    reported
 }
 
 /// A frame for one of the site's ports, with the tags of one of its VLAN links.
-fn aimed(random: &mut Random, bench: &Bench) -> Option<(InterfaceId, Vec<u8>)> {
+fn frame_for_port(random: &mut Random, bench: &Bench) -> Option<(InterfaceId, Vec<u8>)> {
     let index = random.below(usize::from(INTERFACES)) as u16;
     let binding = Binding { host: generate::host(), interface: generate::interface(index) };
     let mut tags = Vec::new();
@@ -96,7 +96,7 @@ fn aimed(random: &mut Random, bench: &Bench) -> Option<(InterfaceId, Vec<u8>)> {
     }
     let frame = match random.below(4) {
         0 => fragments::packet(1500),
-        1 => inner::resolution(random),
+        1 => inner::arp_or_nd(random),
         _ => inner::frame(random),
     };
     let header = Header::parse(&frame).ok()?;
@@ -109,15 +109,15 @@ fn arrival(random: &mut Random, bench: &Bench) -> (InterfaceId, Vec<u8>) {
     let found = match random.below(4) {
         0 => Some(outer::frame(random, &bench.underlay, &bench.view)),
         1 => None,
-        _ => aimed(random, bench),
+        _ => frame_for_port(random, bench),
     };
     found.unwrap_or_else(|| {
         (InterfaceId(random.below(usize::from(INTERFACES) + 1) as u16), generate::frame(random))
     })
 }
 
-/// Leases end now, a tick later or never, and LACP changes its mind.
-fn shake(random: &mut Random, bench: &Bench, now: u64) {
+/// Randomly sets leases to expire now, one tick later or never, and changes the active LAG members.
+fn perturb(random: &mut Random, bench: &Bench, now: u64) {
     let (live, lag) = (bench.learner.live(), name("bond0"));
     let ends = [now, now + 1, u64::MAX, u64::MAX, u64::MAX, u64::MAX];
     for interface in (0..INTERFACES).map(InterfaceId) {
@@ -128,56 +128,56 @@ fn shake(random: &mut Random, bench: &Bench, now: u64) {
     distribution.set(&open);
     live.lags().lag(&lag).distribute(&distribution);
     live.lags().lag(&lag).set_lease(random.pick(&ends));
-    for member in MEMBERS {
-        live.lags().member(&lag, member).collect(open.contains(&member));
+    for lag_member in MEMBERS {
+        live.lags().member(&lag, lag_member).set_collecting(open.contains(&lag_member));
     }
 }
 
-/// Names what a trace has met, so that a walk can show that it has met everything.
-fn note(trace: &Trace, bench: &Bench, met: &mut BTreeSet<&'static str>) {
-    met.extend(drops(trace).into_iter().map(|(_, reason)| reason.name()));
-    met.extend(trace.steps.iter().filter_map(|step| match step {
+/// Records the cases that a trace covers, so that a test can assert full coverage.
+fn record_coverage(trace: &Trace, bench: &Bench, coverage: &mut BTreeSet<&'static str>) {
+    coverage.extend(drops(trace).into_iter().map(|(_, reason)| reason.name()));
+    coverage.extend(trace.steps.iter().filter_map(|step| match step {
         Step::Tunnelled { .. } => Some("out of a tunnel"),
         Step::Classified { popped: 2, .. } => Some("two tags popped"),
-        Step::LeaseOver => Some("no lease on the way in"),
+        Step::LeaseExpired => Some("no lease on the way in"),
         Step::Source { learning: Learning::Off, .. } => Some("learning off"),
         Step::Answered { .. } => Some("answered"),
         _ => None,
     }));
-    met.extend(copies(trace).iter().filter_map(|copy| match (copy.way, &copy.frames) {
+    coverage.extend(copies(trace).iter().filter_map(|copy| match (copy.route, &copy.frames) {
         (_, Err(DropReason::TrunkStandby)) => Some("no lease on the way out"),
         (_, Err(_)) => None,
         (_, Ok(frames)) if frames.len() > 1 => Some("fragments"),
-        (Way::Local { pushed: 2, .. }, _) => Some("two tags pushed"),
-        (Way::Local { pushed: 0, .. }, _) => {
+        (Route::Local { pushed: 2, .. }, _) => Some("two tags pushed"),
+        (Route::Local { pushed: 0, .. }, _) => {
             let is_native =
                 bench.topology.lags.len() == 1 && copy.interface == Some(InterfaceId(2));
             is_native.then_some("native egress")
         }
-        (Way::Local { .. }, _) => None,
-        (Way::Tunnel { peer, .. }, _) => {
+        (Route::Local { .. }, _) => None,
+        (Route::Tunnel { peer, .. }, _) => {
             (peer.index() >= bench.underlay.peers.len()).then_some("flood group")
         }
     }));
 }
 
-fn walk(bench: &mut Bench, seed: u64, steps: u64, met: &mut BTreeSet<&'static str>) {
+fn compare_traces(bench: &mut Bench, seed: u64, steps: u64, coverage: &mut BTreeSet<&'static str>) {
     let mut random = Random::new(0x7ace ^ seed);
     let mut before = bench.counters.snapshot();
     for step in 0..steps {
         let now = Duration::from_millis(10 * (step + 1));
         let ticks = u64::try_from(now.as_nanos()).unwrap();
         if step % 4 == 0 {
-            shake(&mut random, bench, ticks);
+            perturb(&mut random, bench, ticks);
         }
         let (interface, frame) = arrival(&mut random, bench);
         let at = format!("seed {seed}, step {step}, interface {interface}");
 
         let learned = (step % 200 == 199).then(|| bench.learned());
-        let trace = what_if(&bench.image, interface, &[&frame], ticks);
+        let trace = trace_frame(&bench.image, interface, &[&frame], ticks);
         assert_eq!(
             trace,
-            what_if(&bench.image, interface, &[&frame], ticks),
+            trace_frame(&bench.image, interface, &[&frame], ticks),
             "{at}: a side effect"
         );
         assert!(learned.is_none_or(|learned| bench.learned() == learned), "{at}");
@@ -188,11 +188,11 @@ fn walk(bench: &mut Bench, seed: u64, steps: u64, met: &mut BTreeSet<&'static st
         let is_fragment = |step: &Step| matches!(step, Step::Fragment | Step::Reassembled { .. });
         // A trace does not know the fragments that came before.
         if !trace.steps.iter().any(is_fragment) {
-            assert_eq!(seen, told(&trace), "{at}: {frame:02x?} {:?}", trace.steps);
+            assert_eq!(seen, predicted(&trace), "{at}: {frame:02x?} {:?}", trace.steps);
             for (port, reason) in drops(&trace) {
                 assert!(after.drops(port, reason) > before.drops(port, reason), "{at}: {trace:?}");
             }
-            note(&trace, bench, met);
+            record_coverage(&trace, bench, coverage);
         }
         before = after;
         while bench.punts.pop().is_ok() {}
@@ -200,14 +200,14 @@ fn walk(bench: &mut Bench, seed: u64, steps: u64, met: &mut BTreeSet<&'static st
     }
 }
 
-/// A trace asks no token bucket.
+/// Turns storm control off, since a trace does not consult token buckets.
 fn without_storm_control(mut topology: Topology) -> Topology {
     topology.trunks.update_all(|trunk| trunk.storm_control = StormControl::OFF);
     topology.access_ports.update_all(|port| port.storm_control = StormControl::OFF);
     topology
 }
 
-/// Every next hop is resolved, and every address known.
+/// Returns a bench with every next hop resolved and every neighbour known.
 fn bench(topology: Topology, view: HostView) -> Bench {
     let mut pair = Pair::of(without_storm_control(topology), view, Isa::detect());
     for next_hop in REMOTES {
@@ -215,28 +215,41 @@ fn bench(topology: Topology, view: HostView) -> Bench {
     }
     for (number, address) in (0_u64..).zip(ADDRESSES) {
         for bridge in ["b0", "b1", "b2"] {
-            pair.set_known(bridge, address, Some((station(number % 8).get(), number % 2 == 0)));
+            pair.set_known(bridge, address, Some((end_host(number % 8).get(), number % 2 == 0)));
         }
     }
     pair.bench
 }
 
 #[test]
-fn a_trace_tells_what_the_pipeline_then_does_on_generated_sites() {
-    let mut met = BTreeSet::new();
+fn trace_predicts_the_pipeline_on_generated_sites() {
+    let mut coverage = BTreeSet::new();
     for seed in 0..cases() {
         let mut random = Random::new(0x7ace_0b0e ^ seed);
         let topology = super::topology(&mut random, seed);
-        walk(&mut bench(topology, generate::random_view(&mut random)), seed, 300, &mut met);
+        compare_traces(
+            &mut bench(topology, generate::random_view(&mut random)),
+            seed,
+            300,
+            &mut coverage,
+        );
     }
-    assert!(met.contains("out of a tunnel") && met.contains("no lease on the way in"), "{met:?}");
+    assert!(
+        coverage.contains("out of a tunnel") && coverage.contains("no lease on the way in"),
+        "{coverage:?}"
+    );
 }
 
 #[test]
-fn a_trace_tells_what_the_pipeline_then_does_with_lags_leases_policies_and_groups() {
-    let mut met = BTreeSet::new();
+fn trace_predicts_the_pipeline_with_lags_leases_policies_and_groups() {
+    let mut coverage = BTreeSet::new();
     let view = HostView { lags_up: [name("bond0")].into(), ..generate::view() };
-    walk(&mut bench(site::parse("site.yaml", SITE).unwrap(), view), 0, 3000, &mut met);
+    compare_traces(
+        &mut bench(site::parse("site.yaml", SITE).unwrap(), view),
+        0,
+        3000,
+        &mut coverage,
+    );
 
     let wanted = [
         "two tags popped",
@@ -253,13 +266,13 @@ fn a_trace_tells_what_the_pipeline_then_does_with_lags_leases_policies_and_group
         "lag_inactive",
         "tx_link_down",
     ];
-    let missing: Vec<_> = wanted.into_iter().filter(|what| !met.contains(what)).collect();
-    assert!(missing.is_empty(), "never met {missing:?} but {met:?}");
+    let missing: Vec<_> = wanted.into_iter().filter(|what| !coverage.contains(what)).collect();
+    assert!(missing.is_empty(), "never met {missing:?} but {coverage:?}");
 }
 
 #[test]
-fn a_trace_tells_what_passes_between_trunks_without_a_lease() {
-    let mut met = BTreeSet::new();
-    walk(&mut transit::bench(), 0, 500, &mut met);
-    assert!(met.contains("no lease on the way out"), "{met:?}");
+fn trace_predicts_transit_without_a_lease() {
+    let mut coverage = BTreeSet::new();
+    compare_traces(&mut transit::bench(), 0, 500, &mut coverage);
+    assert!(coverage.contains("no lease on the way out"), "{coverage:?}");
 }

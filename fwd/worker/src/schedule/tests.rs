@@ -5,20 +5,20 @@ const INTERVAL: u64 = 32;
 const LINGERS: u64 = 1000;
 const NIC: usize = 9999;
 
-/// A NIC and idle VMs with the numbers below `vms`.
+/// Returns a schedule with one NIC and `vms` idle VMs.
 fn host(vms: usize) -> Schedule<usize> {
     let mut schedule = Schedule::new(0);
-    schedule.add(NIC, Polling::EveryTurn);
+    schedule.add(NIC, Polling::Always);
     (0..vms).for_each(|vm| schedule.add(vm, Polling::Paced));
     schedule
 }
 
-/// The queues that a turn polls, when those in `full` have frames.
+/// Returns the queues polled in one iteration, when those in `full` have frames.
 #[track_caller]
 fn polled(schedule: &mut Schedule<usize>, now: u64, sweep: Sweep, full: &[usize]) -> Vec<usize> {
     let mut polled = Vec::new();
-    let turn = Turn { now, pace: Pace::new(1_000_000), sweep };
-    let busy = schedule.poll(&turn, |queue| {
+    let iteration = Iteration { now, pace: Pace::new(1_000_000), sweep };
+    let busy = schedule.poll(&iteration, |queue| {
         polled.push(*queue);
         full.contains(queue)
     });
@@ -27,7 +27,7 @@ fn polled(schedule: &mut Schedule<usize>, now: u64, sweep: Sweep, full: &[usize]
 }
 
 #[test]
-fn a_nic_is_polled_first_in_every_turn_however_long_it_is_silent() {
+fn idle_nic_is_polled_first_in_every_iteration() {
     let mut schedule = host(100);
     for now in [0, 1, 2, 10 * LINGERS, 10 * LINGERS] {
         assert_eq!(polled(&mut schedule, now, Sweep::Due, &[])[0], NIC);
@@ -38,28 +38,28 @@ fn a_nic_is_polled_first_in_every_turn_however_long_it_is_silent() {
 fn a_thousand_idle_vms_cost_a_busy_worker_as_many_polls_as_one() {
     for vms in [1, 1000] {
         let mut schedule = host(vms);
-        let turns = (1..=10_000).map(|now| polled(&mut schedule, now, Sweep::Due, &[NIC]));
-        let idle_polls: usize = turns.map(|polled| polled.len() - 1).sum();
+        let iterations = (1..=10_000).map(|now| polled(&mut schedule, now, Sweep::Due, &[NIC]));
+        let idle_polls: usize = iterations.map(|polled| polled.len() - 1).sum();
         assert_eq!(idle_polls as u64, 10_000 / INTERVAL, "{vms}");
     }
 }
 
 #[test]
-fn no_vm_waits_longer_than_an_interval_for_each_and_one_turn() {
+fn vm_poll_delay_is_at_most_one_interval_per_vm_plus_one_iteration() {
     const VMS: usize = 1000;
-    let busy = [1, 3, 7, BATCH as u64 * INTERVAL].map(|turn_takes| (Sweep::Due, turn_takes));
-    let sleeping = [160, 2000, 50_000].map(|turn_takes| (Sweep::Spare, turn_takes));
-    for (sweep, turn_takes) in busy.into_iter().chain(sleeping) {
+    let busy = [1, 3, 7, BATCH as u64 * INTERVAL].map(|duration| (Sweep::Due, duration));
+    let sleeping = [160, 2000, 50_000].map(|duration| (Sweep::Spare, duration));
+    for (sweep, duration) in busy.into_iter().chain(sleeping) {
         let mut schedule = host(VMS);
         let mut last_polled = vec![0; VMS];
-        let bound = VMS as u64 * INTERVAL + turn_takes;
+        let bound = VMS as u64 * INTERVAL + duration;
         let mut now = 0;
         while now < 4 * bound {
-            now += turn_takes;
-            // Others become active and idle again all the time.
+            now += duration;
+            // Other VMs keep becoming active and idle.
             let full = [NIC, usize::try_from(now / 50 * 37).unwrap() % VMS];
             for vm in polled(&mut schedule, now, sweep, &full).into_iter().skip(1) {
-                assert!(now - last_polled[vm] <= bound, "{vm} at {now}, turns of {turn_takes}");
+                assert!(now - last_polled[vm] <= bound, "{vm} at {now}, turns of {duration}");
                 assert_ne!(last_polled[vm], now, "{vm} twice in a turn");
                 last_polled[vm] = now;
             }
@@ -69,14 +69,14 @@ fn no_vm_waits_longer_than_an_interval_for_each_and_one_turn() {
 }
 
 #[test]
-fn a_busy_worker_that_had_lost_its_cpu_polls_one_batch_and_goes_on_at_its_pace() {
+fn descheduled_busy_worker_polls_one_batch_and_does_not_catch_up() {
     let mut schedule = host(1000);
     assert_eq!(polled(&mut schedule, 50_000, Sweep::Due, &[NIC]).len(), 1 + BATCH);
     assert_eq!(polled(&mut schedule, 50_000 + INTERVAL, Sweep::Due, &[NIC]), [NIC, BATCH]);
 }
 
 #[test]
-fn a_vm_is_polled_in_every_turn_from_a_frame_until_it_has_lingered() {
+fn active_vm_is_polled_every_iteration_for_the_linger_time() {
     let mut schedule = host(1000);
     polled(&mut schedule, 0, Sweep::All, &[7]);
     for now in 1..=LINGERS + 1 {
@@ -86,7 +86,7 @@ fn a_vm_is_polled_in_every_turn_from_a_frame_until_it_has_lingered() {
 }
 
 #[test]
-fn a_worker_with_nothing_to_do_polls_more_and_one_that_is_asked_polls_all() {
+fn idle_worker_polls_a_batch_and_a_full_sweep_polls_all() {
     let mut schedule = host(40);
     assert_eq!(polled(&mut schedule, 0, Sweep::Due, &[]), [NIC]);
     assert_eq!(polled(&mut schedule, 0, Sweep::Spare, &[3])[1..], (0..BATCH).collect::<Vec<_>>());
@@ -96,13 +96,13 @@ fn a_worker_with_nothing_to_do_polls_more_and_one_that_is_asked_polls_all() {
 }
 
 #[test]
-fn cheaper_queues_are_polled_as_much_more_often() {
+fn cheaper_queues_are_polled_proportionally_more_often() {
     let mut schedule = host(40).cheaper_by(8);
     assert_eq!(polled(&mut schedule, INTERVAL, Sweep::Due, &[]).len(), 1 + 8);
 }
 
 #[test]
-fn a_queue_can_be_taken_away_whether_it_is_active_or_idle() {
+fn active_and_idle_queues_can_be_removed() {
     let mut schedule = host(3);
     polled(&mut schedule, 0, Sweep::All, &[1]);
     for gone in [NIC, 1, 2] {

@@ -1,15 +1,15 @@
-//! Frames through whole workers.
+//! Forwarding tests through complete DPDK workers.
 
-use crate::support::{Far, Gateway, Ground, UP0, VM1, VM2, frame};
+use crate::support::{FarEnd, Gateway, TestEnv, UP0, VM1, VM2, frame};
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{Fid, MemberId};
+use bridge_model::types::{BridgePortId, Fid};
 use fwd::counters::PortSlot;
 use fwd_worker::Sharing;
 use rte_rs::LinkState;
 
-/// Makes both stations known, and the trunk's station behind VID 10.
+/// Sends frames so that both MACs are learned, the trunk's in VID 10.
 #[track_caller]
-fn introduce(gateway: &mut Gateway, [up0, vm1, vm2]: &mut [Far; 3]) {
+fn learn_macs(gateway: &mut Gateway, [up0, vm1, vm2]: &mut [FarEnd; 3]) {
     up0.send(&frame(0xff, 1, Some(10), 0));
     vm1.expect(&frame(0xff, 1, None, 0));
     vm2.expect(&frame(0xff, 1, None, 0));
@@ -20,11 +20,11 @@ fn introduce(gateway: &mut Gateway, [up0, vm1, vm2]: &mut [Far; 3]) {
 }
 
 #[track_caller]
-fn both_ways(workers: usize) {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, workers, Sharing::Shared);
-    let before = ground.pool.available();
-    introduce(&mut gateway, &mut far);
+fn check_both_directions(workers: usize) {
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, workers, Sharing::Shared);
+    let before = env.pool.available();
+    learn_macs(&mut gateway, &mut far);
     let [up0, vm1, vm2] = &mut far;
 
     for serial in 1..200 {
@@ -41,30 +41,30 @@ fn both_ways(workers: usize) {
     let accounting = gateway.counters().accounting();
     assert_eq!((accounting.difference(), accounting.received), (0, 400));
     assert_eq!(accounting.sent, 400 + 1, "the broadcast went to two ports");
-    assert!(ground.pool.available() >= before, "no buffer is lost");
+    assert!(env.pool.available() >= before, "no buffer is lost");
     drop(stopped);
 }
 
 #[test]
 fn frames_cross_between_a_trunk_and_an_access_port_with_their_tag_changed() {
-    both_ways(1);
+    check_both_directions(1);
 }
 
 #[test]
-fn workers_that_share_single_queue_devices_hand_frames_to_the_queues_owner() {
-    both_ways(2);
+fn workers_hand_frames_to_the_owner_of_a_single_tx_queue() {
+    check_both_directions(2);
 }
 
 #[test]
 fn three_workers_share_three_devices() {
-    both_ways(3);
+    check_both_directions(3);
 }
 
 #[test]
-fn frames_for_a_dead_link_are_counted_as_such() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 1, Sharing::Shared);
-    introduce(&mut gateway, &mut far);
+fn frames_for_a_down_link_count_as_tx_link_down() {
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);
+    learn_macs(&mut gateway, &mut far);
     let [mut up0, vm1, _vm2] = far;
 
     drop(vm1);
@@ -78,13 +78,13 @@ fn frames_for_a_dead_link_are_counted_as_such() {
 }
 
 #[test]
-fn a_full_device_costs_frames_and_never_the_worker() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 1, Sharing::Shared);
-    introduce(&mut gateway, &mut far);
+fn full_device_drops_frames_without_blocking_the_worker() {
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);
+    learn_macs(&mut gateway, &mut far);
     let [up0, vm1, _] = &mut far;
 
-    // Nobody collects at vm1, whose ring holds 512.
+    // The test does not receive on vm1, whose ring holds 512 frames.
     for serial in 0..3000 {
         up0.send(&frame(2, 1, Some(10), serial));
     }
@@ -99,8 +99,8 @@ fn a_full_device_costs_frames_and_never_the_worker() {
 
 #[test]
 fn frames_of_the_control_plane_leave_unchanged_and_are_accounted_for() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 2, Sharing::Shared);
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 2, Sharing::Shared);
     let lldp = [&[0x01, 0x80, 0xc2, 0, 0, 0x0e][..], &[0x5a; 80]].concat();
 
     for worker in &mut gateway.workers {
@@ -121,15 +121,15 @@ fn frames_of_the_control_plane_leave_unchanged_and_are_accounted_for() {
 }
 
 #[test]
-fn a_frame_for_one_place_of_a_bridge_leaves_as_that_place_wants_it() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 1, Sharing::Shared);
+fn injected_frame_gets_the_tags_of_its_bridge_port() {
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);
     let mut originator = gateway.workers[0].take_originator().unwrap();
-    // The only bridge is the first domain, and its three places are its first members.
-    for member in 1..=3 {
-        originator.inject(Fid(1), MemberId(member), &frame(2, 1, None, 7)).unwrap();
+    // The only bridge has fid 1, and its bridge ports are numbered 1 to 3.
+    for bridge_port in 1..=3 {
+        originator.inject(Fid(1), BridgePortId(bridge_port), &frame(2, 1, None, 7)).unwrap();
     }
-    originator.inject(Fid(1), MemberId(9), &frame(2, 1, None, 8)).unwrap();
+    originator.inject(Fid(1), BridgePortId(9), &frame(2, 1, None, 8)).unwrap();
 
     let [up0, vm1, vm2] = &mut far;
     up0.expect(&frame(2, 1, Some(10), 7));
@@ -143,8 +143,8 @@ fn a_frame_for_one_place_of_a_bridge_leaves_as_that_place_wants_it() {
 
 #[test]
 fn control_frames_reach_the_control_plane() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 1, Sharing::Shared);
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);
     let lldp =
         [&[0x01, 0x80, 0xc2, 0, 0, 0x0e, 2, 0, 0, 0, 0, 1, 0x88, 0xcc][..], &[0; 50]].concat();
 
@@ -157,16 +157,16 @@ fn control_frames_reach_the_control_plane() {
 
 #[test]
 fn no_frame_is_lost_while_images_change() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 1, Sharing::Shared);
-    introduce(&mut gateway, &mut far);
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);
+    learn_macs(&mut gateway, &mut far);
     let [up0, vm1, _] = &mut far;
 
     for serial in 1..500 {
         gateway.republish();
         up0.send(&frame(2, 1, Some(10), serial));
         vm1.expect(&frame(2, 1, None, serial));
-        gateway.turn();
+        gateway.poll();
     }
 
     gateway.wait(|gateway| gateway.publisher.is_quiescent());

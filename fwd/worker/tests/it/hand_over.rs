@@ -1,18 +1,18 @@
-//! Frames on their way from one worker to another that has the only transmit queue.
+//! Tests of frames handed over to the worker that owns a device's only TX queue.
 
-use crate::support::{Far, Gateway, Ground, UP0, VM1, frame};
+use crate::support::{FarEnd, Gateway, TestEnv, UP0, VM1, frame};
 use bridge_model::catalog::reason::DropReason;
 use fwd::counters::{Owner, PortSnapshot};
 use fwd_worker::Sharing;
 use rte_rs::LinkState;
 
-/// What fills a hand-over ring.
+/// Capacity of a hand-over ring.
 const RING: u64 = 512;
-/// What fills a memif device.
+/// Capacity of a memif device's ring.
 const DEVICE: u64 = 512;
 
 impl Gateway {
-    /// Frames between two workers. (These are read one after the other.)
+    /// Returns the number of frames in hand-over rings. The workers' counters are not read at one instant.
     fn waiting(&self) -> u64 {
         let sum = self.counters().accounting();
         sum.handed_over.saturating_sub(sum.taken_over)
@@ -24,39 +24,39 @@ impl Gateway {
         self.counters().port(slot)
     }
 
-    /// As [`wait`](Gateway::wait), without a look at the links.
+    /// Like [`wait`](Gateway::wait), without polling link state.
     #[track_caller]
-    fn wait_blind(&self, done: impl Fn(&Self) -> bool) {
-        let deadline = std::time::Instant::now() + crate::support::PATIENCE;
+    fn wait_without_polling(&self, done: impl Fn(&Self) -> bool) {
+        let deadline = std::time::Instant::now() + crate::support::TIMEOUT;
         while !done(self) {
             assert!(std::time::Instant::now() < deadline, "waited in vain");
             std::thread::yield_now();
         }
     }
 
-    /// Every frame has one end, and those counted as sent have arrived: `arrived` at VM1, `others`
+    /// Asserts that every frame is accounted for once, and that the sent frames are `arrived` on VM1 plus `others`
     /// elsewhere.
     #[track_caller]
-    fn assert_every_frame_has_one_end(&self, arrived: u64, others: u64) {
+    fn assert_balanced(&self, arrived: u64, others: u64) {
         let sum = self.counters().accounting();
         assert_eq!(sum.difference(), 0);
         assert_eq!(sum.handed_over, sum.taken_over, "no frame waits");
         let ends = sum.sent + sum.consumed + sum.dropped;
         assert_eq!(sum.received + sum.originated + sum.copied, ends, "{sum:?}");
-        assert_eq!((self.p1().tx.frames, self.p1().tx.octets), (arrived, arrived * 96));
+        assert_eq!((self.p1().tx.frames, self.p1().tx.bytes), (arrived, arrived * 96));
         assert_eq!(sum.sent, arrived + others);
     }
 }
 
-/// Two workers and a full link of VM1, whose frames come from the worker that does not send there.
+/// Returns two workers with VM1's link full. Its frames come from the worker that does not own its TX queue.
 #[track_caller]
-fn congested(ground: &Ground) -> (Gateway, [Far; 3]) {
-    let (mut gateway, mut far) = Gateway::with_links(ground, 2, Sharing::Shared);
+fn congested(env: &TestEnv) -> (Gateway, [FarEnd; 3]) {
+    let (mut gateway, mut far) = Gateway::with_links(env, 2, Sharing::Shared);
     let [up0, vm1, _] = &mut far;
     vm1.send(&frame(0xff, 2, None, 0));
     up0.expect(&frame(0xff, 2, Some(10), 0));
     gateway.wait(|gateway| gateway.learner.statistics().entries >= 1);
-    // Nobody collects at vm1.
+    // The test does not receive on vm1, so its ring fills.
     let mut offered = 1;
     gateway.wait(|gateway| {
         offered += 1;
@@ -68,9 +68,9 @@ fn congested(ground: &Ground) -> (Gateway, [Far; 3]) {
     (gateway, far)
 }
 
-/// Sends more and waits until all that was sent has been received.
+/// Sends `frames` more frames and waits until the gateway has received them.
 #[track_caller]
-fn offer(gateway: &mut Gateway, up0: &mut Far, frames: u64) {
+fn offer(gateway: &mut Gateway, up0: &mut FarEnd, frames: u64) {
     let before = gateway.counters().accounting().received;
     for _ in 0..frames {
         up0.send(&frame(2, 1, Some(10), 0));
@@ -78,8 +78,8 @@ fn offer(gateway: &mut Gateway, up0: &mut Far, frames: u64) {
     gateway.wait(|gateway| gateway.counters().accounting().received == before + frames);
 }
 
-/// Everything that has come and still comes.
-fn collect(far: &mut Far) -> u64 {
+/// Receives until the link is empty, and returns the frame count.
+fn collect(far: &mut FarEnd) -> u64 {
     let mut arrived = 0;
     loop {
         match far.receive().len() as u64 {
@@ -90,25 +90,25 @@ fn collect(far: &mut Far) -> u64 {
 }
 
 #[test]
-fn frames_handed_over_for_a_link_that_goes_down_end_as_dropped() {
-    let ground = Ground::new();
-    let (mut gateway, [_up0, mut vm1, _vm2]) = congested(&ground);
+fn handed_over_frames_are_dropped_when_the_link_goes_down() {
+    let env = TestEnv::new();
+    let (mut gateway, [_up0, mut vm1, _vm2]) = congested(&env);
     let (waiting, sent) = (gateway.waiting(), gateway.p1().tx.frames);
 
-    gateway.monitor.note(VM1, LinkState::Down);
-    gateway.wait_blind(|gateway| gateway.waiting() == 0);
+    gateway.monitor.record(VM1, LinkState::Down);
+    gateway.wait_without_polling(|gateway| gateway.waiting() == 0);
 
     assert_eq!(gateway.dropped(DropReason::TxLinkDown), waiting);
     assert_eq!(gateway.p1().drops[DropReason::TxLinkDown.index()], waiting, "of the egress port");
     assert_eq!(gateway.p1().tx.frames, sent);
-    gateway.assert_every_frame_has_one_end(collect(&mut vm1), 2);
+    gateway.assert_balanced(collect(&mut vm1), 2);
 }
 
 #[test]
-fn frames_handed_over_to_a_worker_that_stops_end_as_dropped() {
-    let ground = Ground::new();
-    let (mut gateway, [_up0, mut vm1, _vm2]) = congested(&ground);
-    let before = ground.pool.available();
+fn handed_over_frames_are_dropped_when_workers_stop() {
+    let env = TestEnv::new();
+    let (mut gateway, [_up0, mut vm1, _vm2]) = congested(&env);
+    let before = env.pool.available();
     let waiting = gateway.waiting();
 
     let stopped = gateway.stop();
@@ -116,18 +116,18 @@ fn frames_handed_over_to_a_worker_that_stops_end_as_dropped() {
     assert_eq!(gateway.p1().drops[DropReason::Shutdown.index()], waiting);
     let lost: u64 = stopped.iter().map(|worker| worker.observation.hand_over_lost).sum();
     assert_eq!(lost, waiting);
-    gateway.assert_every_frame_has_one_end(collect(&mut vm1), 2);
-    assert!(ground.pool.available() >= before + u32::try_from(waiting).unwrap());
+    gateway.assert_balanced(collect(&mut vm1), 2);
+    assert!(env.pool.available() >= before + u32::try_from(waiting).unwrap());
 }
 
 #[test]
 fn l2_frames_handed_over_for_a_trunk_whose_lease_ends_meanwhile_are_dropped() {
-    let ground = Ground::new();
-    let (mut gateway, [mut up0, mut vm1, _vm2]) = Gateway::with_links(&ground, 2, Sharing::Shared);
+    let env = TestEnv::new();
+    let (mut gateway, [mut up0, mut vm1, _vm2]) = Gateway::with_links(&env, 2, Sharing::Shared);
     up0.send(&frame(0xff, 2, Some(10), 0));
     vm1.expect(&frame(0xff, 2, None, 0));
     gateway.wait(|gateway| gateway.learner.statistics().entries >= 1);
-    // Nobody collects at up0.
+    // The test does not receive on up0, so its ring fills.
     gateway.wait(|gateway| {
         vm1.send(&frame(2, 1, None, 0));
         gateway.waiting() >= RING
@@ -136,16 +136,16 @@ fn l2_frames_handed_over_for_a_trunk_whose_lease_ends_meanwhile_are_dropped() {
 
     gateway.learner.live().set_lease(UP0, rte_rs::ticks());
 
-    gateway.wait_blind(|gateway| gateway.waiting() == 0);
+    gateway.wait_without_polling(|gateway| gateway.waiting() == 0);
     assert!(gateway.dropped(DropReason::TrunkStandby) >= RING);
     gateway.wait(|gateway| gateway.counters().accounting().difference() == 0);
 }
 
-/// VM1's queue is the second worker's.
+/// Detaches VM1 from the workers in this order. The second worker owns its TX queue.
 #[track_caller]
-fn check_taken_away(order: [usize; 2]) {
-    let ground = Ground::new();
-    let (mut gateway, [mut up0, mut vm1, _vm2]) = congested(&ground);
+fn check_detach(order: [usize; 2]) {
+    let env = TestEnv::new();
+    let (mut gateway, [mut up0, mut vm1, _vm2]) = congested(&env);
 
     for worker in order {
         assert!(gateway.workers[worker].detach(VM1));
@@ -155,30 +155,30 @@ fn check_taken_away(order: [usize; 2]) {
     gateway.wait(|gateway| gateway.waiting() == 0);
 
     assert!(gateway.dropped(DropReason::TxLinkDown) >= RING);
-    gateway.assert_every_frame_has_one_end(collect(&mut vm1), 2);
+    gateway.assert_balanced(collect(&mut vm1), 2);
     assert_eq!(gateway.monitor.state(UP0), LinkState::Up);
 }
 
 #[test]
-fn frames_handed_over_for_a_device_that_its_owner_gives_up_first_end_as_dropped() {
-    check_taken_away([1, 0]);
+fn handed_over_frames_are_dropped_when_the_queue_owner_detaches_first() {
+    check_detach([1, 0]);
 }
 
 #[test]
-fn frames_handed_over_for_a_device_that_its_owner_gives_up_last_end_as_dropped() {
-    check_taken_away([0, 1]);
+fn handed_over_frames_are_dropped_when_the_queue_owner_detaches_last() {
+    check_detach([0, 1]);
 }
 
 #[test]
-fn frames_handed_over_to_a_worker_that_has_ended_alone_end_as_dropped() {
-    let ground = Ground::new();
-    let (mut gateway, [mut up0, mut vm1, _vm2]) = congested(&ground);
+fn handed_over_frames_are_dropped_when_only_the_queue_owner_stops() {
+    let env = TestEnv::new();
+    let (mut gateway, [mut up0, mut vm1, _vm2]) = congested(&env);
 
     let alone = gateway.workers.remove(1).stop().expect("the worker ended well");
     offer(&mut gateway, &mut up0, 100);
     let stopped = gateway.stop();
 
     assert!(gateway.dropped(DropReason::Shutdown) >= RING);
-    gateway.assert_every_frame_has_one_end(collect(&mut vm1), 2);
+    gateway.assert_balanced(collect(&mut vm1), 2);
     drop((alone, stopped));
 }

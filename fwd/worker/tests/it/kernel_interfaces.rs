@@ -1,6 +1,6 @@
 //! Workers on kernel interfaces that come and go.
 
-use crate::support::{Gateway, Ground, UP0, VM1, frame};
+use crate::support::{Gateway, TestEnv, UP0, VM1, frame};
 use fwd_worker::Sharing;
 use nix::sched::{CloneFlags, unshare};
 use rte_rs::{DeviceSpec, LinkState};
@@ -13,15 +13,15 @@ fn ip(words: &str) {
 }
 
 #[test]
-fn an_interface_removed_under_a_worker_is_reported_and_the_others_go_on() {
+fn removed_kernel_interface_is_reported_and_others_keep_forwarding() {
     unshare(CloneFlags::CLONE_NEWNET).expect("tests of kernel interfaces run as root");
     ip("link add up0 type veth peer name far0");
-    let ground = Ground::new();
+    let env = TestEnv::new();
     let veth = |name| DeviceSpec::af_packet(name).unwrap();
-    let near = vec![ground.start(&veth("up0")), ground.near("vm1"), ground.near("vm2")];
-    let (_far_up0, _queues) = ground.start(&veth("far0"));
-    let (mut vm1, mut vm2) = (ground.far("vm1"), ground.far("vm2"));
-    let mut gateway = Gateway::start(&ground, 1, Sharing::Shared, near);
+    let near = vec![env.start(&veth("up0")), env.near("vm1"), env.near("vm2")];
+    let (_far_up0, _queues) = env.start(&veth("far0"));
+    let (mut vm1, mut vm2) = (env.far("vm1"), env.far("vm2"));
+    let mut gateway = Gateway::start(&env, 1, Sharing::Shared, near);
     gateway.wait_for_link(UP0, LinkState::Up);
     gateway.wait_for_link(VM1, LinkState::Up);
     gateway.wait(|_| vm1.is_ready());

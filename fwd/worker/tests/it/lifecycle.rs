@@ -1,19 +1,19 @@
 //! Starting, watching, changing and stopping workers.
 
-use crate::support::{Gateway, Ground, UP0, VM1, frame};
+use crate::support::{Gateway, TestEnv, UP0, VM1, frame};
 use fwd_worker::{PortPlan, Sharing, distribute};
 use rte_rs::LinkState;
 use std::time::{Duration, Instant};
 
 #[track_caller]
 fn check_sleep(sharing: Sharing, sleeps: bool) {
-    let ground = Ground::new();
-    let (mut gateway, _far) = Gateway::with_links(&ground, 1, sharing);
+    let env = TestEnv::new();
+    let (mut gateway, _far) = Gateway::with_links(&env, 1, sharing);
 
-    gateway.wait(|gateway| gateway.workers[0].observe().turns > 5000);
+    gateway.wait(|gateway| gateway.workers[0].observe().iterations > 5000);
 
     let seen = gateway.workers[0].observe();
-    assert_eq!((seen.naps > 0, seen.slept_ticks > 0), (sleeps, sleeps), "{seen:?}");
+    assert_eq!((seen.sleeps > 0, seen.slept_ticks > 0), (sleeps, sleeps), "{seen:?}");
     assert!(seen.idle_ticks > 0);
 }
 
@@ -23,14 +23,14 @@ fn a_dedicated_worker_never_sleeps() {
 }
 
 #[test]
-fn a_sharing_worker_sleeps_when_nothing_comes() {
+fn worker_on_a_shared_core_sleeps_when_idle() {
     check_sleep(Sharing::Shared, true);
 }
 
 #[test]
-fn a_worker_shows_that_it_lives_and_what_its_time_went_into() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 1, Sharing::Dedicated);
+fn worker_reports_liveness_and_busy_time() {
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Dedicated);
     let first = gateway.workers[0].observe();
 
     far[0].send(&frame(0xff, 1, Some(10), 1));
@@ -38,15 +38,15 @@ fn a_worker_shows_that_it_lives_and_what_its_time_went_into() {
     gateway.wait(|gateway| gateway.workers[0].observe().busy_ticks > first.busy_ticks);
 
     let later = gateway.workers[0].observe();
-    assert!(later.alive_at > first.alive_at && later.turns > first.turns);
-    assert!(!gateway.workers[0].nudge(rte_rs::ticks_per_second(&ground.eal)));
+    assert!(later.alive_at > first.alive_at && later.iterations > first.iterations);
+    assert!(!gateway.workers[0].interrupt_if_stuck(rte_rs::ticks_per_second(&env.eal)));
     assert!(!gateway.workers[0].is_finished());
 }
 
 #[test]
 fn workers_stop_under_load_with_every_frame_accounted_for() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 2, Sharing::Shared);
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 2, Sharing::Shared);
     for serial in 0..2000 {
         far[0].send(&frame(0xff, 1, Some(10), serial));
         if serial % 16 == 0 {
@@ -66,13 +66,13 @@ fn workers_stop_under_load_with_every_frame_accounted_for() {
 }
 
 #[test]
-fn a_device_can_be_taken_from_running_workers_and_another_given() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 2, Sharing::Shared);
+fn device_can_be_detached_and_attached_while_workers_run() {
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 2, Sharing::Shared);
     far[0].send(&frame(0xff, 1, Some(10), 1));
     far[1].expect(&frame(0xff, 1, None, 1));
 
-    // Take vm1 from every worker; its device stops once all shares are back.
+    // Detach vm1 from every worker. Its device can stop once all queues are back.
     for worker in 0..gateway.workers.len() {
         assert!(gateway.workers[worker].detach(VM1));
         gateway.wait(|gateway| gateway.workers[worker].reclaim().is_some());
@@ -80,11 +80,11 @@ fn a_device_can_be_taken_from_running_workers_and_another_given() {
     gateway.devices[1].take().unwrap().stop().unwrap();
     let [mut up0, old, _vm2] = far;
     drop(old);
-    gateway.monitor.note(VM1, LinkState::Removed);
+    gateway.monitor.record(VM1, LinkState::Removed);
 
-    // Plug it again and hand it out anew.
-    let (device, queues) = ground.near("vm1");
-    let mut vm1 = ground.far("vm1");
+    // Plug the device in again and redistribute it.
+    let (device, queues) = env.near("vm1");
+    let mut vm1 = env.far("vm1");
     gateway.devices[1] = Some(device);
     let shares = distribute(2, vec![PortPlan { interface: VM1, queues }]);
     for (worker, share) in gateway.workers.iter_mut().zip(shares) {
@@ -105,8 +105,8 @@ fn a_device_can_be_taken_from_running_workers_and_another_given() {
 #[test]
 #[ignore = "needs a quiet machine: cargo nextest run --release -p fwd-worker --run-ignored only"]
 fn a_frame_that_wakes_a_sleeping_worker_waits_less_than_100_us() {
-    let ground = Ground::new();
-    let (mut gateway, mut far) = Gateway::with_links(&ground, 1, Sharing::Shared);
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);
     let [up0, vm1, _] = &mut far;
     let mut took: Vec<Duration> = (0..2000)
         .map(|serial| {
@@ -122,7 +122,7 @@ fn a_frame_that_wakes_a_sleeping_worker_waits_less_than_100_us() {
 
     let percentile = |share: usize| took[took.len() * share / 100];
     println!("median {:?}, 90 % {:?}, 99 % {:?}", percentile(50), percentile(90), percentile(99));
-    assert!(gateway.workers[0].observe().naps > 1000);
+    assert!(gateway.workers[0].observe().sleeps > 1000);
     assert!(percentile(50) < Duration::from_micros(100), "median {:?}", percentile(50));
     gateway.stop();
 }

@@ -1,5 +1,5 @@
-//! Whole workers on software devices. Each test starts an EAL, so each needs a process of its own:
-//! run with `cargo nextest run` as root.
+//! Tests of complete workers on software devices. Each test starts an EAL, so each needs its own process: run with
+//! `cargo nextest run` as root.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Longer than any of these tests waits for anything on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for every wait, long enough for a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One trunk and two access ports on one bridge.
 pub(crate) const SITE: &str = "
@@ -42,13 +42,13 @@ pub(crate) const VM1: InterfaceId = InterfaceId(1);
 pub(crate) const VM2: InterfaceId = InterfaceId(2);
 
 /// DPDK, a pool, and a folder for sockets.
-pub(crate) struct Ground {
+pub(crate) struct TestEnv {
     pub(crate) eal: Eal,
     pub(crate) pool: Mempool,
     folder: TempDir,
 }
 
-impl Ground {
+impl TestEnv {
     pub(crate) fn new() -> Self {
         let eal = Eal::start(&EalOptions::ordinary(128)).unwrap();
         let options = PoolOptions {
@@ -80,25 +80,25 @@ impl Ground {
     }
 
     /// The test's end of a link.
-    pub(crate) fn far(&self, name: &str) -> Far {
+    pub(crate) fn far(&self, name: &str) -> FarEnd {
         let (device, queues) = self.start(&self.memif(name, Role::Client));
-        Far { device, queues, pool: self.pool.clone(), arrived: VecDeque::new() }
+        FarEnd { device, queues, pool: self.pool.clone(), arrived: VecDeque::new() }
     }
 }
 
 /// The other end of a link of the gateway.
-pub(crate) struct Far {
+pub(crate) struct FarEnd {
     device: Device,
     queues: Queues,
     pool: Mempool,
     arrived: VecDeque<Vec<u8>>,
 }
 
-impl Far {
+impl FarEnd {
     /// Sends a frame, waiting for room.
     #[track_caller]
     pub(crate) fn send(&mut self, frame: &[u8]) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
         burst.push(self.pool.frame(frame).unwrap());
         while self.queues.transmit[0].transmit(&mut burst) == 0 {
@@ -107,8 +107,8 @@ impl Far {
         }
     }
 
-    /// Whether the link is up and has buffers for what the gateway sends, which a memif client
-    /// provides when it receives for the first time.
+    /// Whether the link is up and has buffers for the gateway's frames. A memif client provides them on its first
+    /// receive.
     pub(crate) fn is_ready(&mut self) -> bool {
         let up = self.device.link() == LinkState::Up;
         if up {
@@ -117,7 +117,7 @@ impl Far {
         up
     }
 
-    /// What has arrived and was not asked for yet.
+    /// Returns the frames received since the last call.
     pub(crate) fn receive(&mut self) -> Vec<Vec<u8>> {
         self.collect();
         self.arrived.drain(..).collect()
@@ -132,7 +132,7 @@ impl Far {
     /// Waits for a frame, which must be this one.
     #[track_caller]
     pub(crate) fn expect(&mut self, frame: &[u8]) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             self.collect();
             if let Some(one) = self.arrived.pop_front() {
@@ -161,9 +161,9 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// With the site and interfaces above.
+    /// Starts a gateway with [`SITE`] and [`INTERFACES`].
     pub(crate) fn start(
-        ground: &Ground,
+        env: &TestEnv,
         workers: usize,
         sharing: Sharing,
         devices: Vec<(Device, Queues)>,
@@ -177,7 +177,7 @@ impl Gateway {
             layout,
         };
         let mut learner = Learner::new(&options).unwrap();
-        let ticks_per_second = rte_rs::ticks_per_second(&ground.eal);
+        let ticks_per_second = rte_rs::ticks_per_second(&env.eal);
         let epoch = Epoch(1);
         let image = build(&mut learner, &mut slots, epoch, ticks_per_second);
         let (publisher, receivers) = publication(workers, &image);
@@ -214,7 +214,7 @@ impl Gateway {
                 sharing,
                 ports,
                 links: links.clone(),
-                pool: ground.pool.clone(),
+                pool: env.pool.clone(),
                 parts: WorkerParts {
                     receiver,
                     learn,
@@ -227,17 +227,17 @@ impl Gateway {
                     ticks_per_second,
                 },
             };
-            gateway.workers.push(spawn(&ground.eal, plan).unwrap());
+            gateway.workers.push(spawn(&env.eal, plan).unwrap());
         }
         gateway
     }
 
-    /// Looks after links and learning once.
-    pub(crate) fn turn(&mut self) {
+    /// Polls link state, the learner and the publisher once.
+    pub(crate) fn poll(&mut self) {
         let devices = (0..).map(InterfaceId).zip(&self.devices);
         let present = devices.filter_map(|(id, device)| Some((id, device.as_ref()?)));
-        drop(self.monitor.turn(present));
-        self.learner.turn(self.started.elapsed());
+        drop(self.monitor.poll(present));
+        self.learner.poll(self.started.elapsed());
         self.publisher.poll();
     }
 
@@ -246,26 +246,26 @@ impl Gateway {
         self.wait(|gateway| gateway.monitor.state(interface) == state);
     }
 
-    /// Takes turns until `done`.
+    /// Polls until `done` returns true.
     #[track_caller]
     pub(crate) fn wait(&mut self, mut done: impl FnMut(&mut Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !done(self) {
             assert!(Instant::now() < deadline, "waited in vain");
-            self.turn();
+            self.poll();
             std::thread::yield_now();
         }
     }
 
     /// A gateway whose three links are up, and their other ends.
     pub(crate) fn with_links(
-        ground: &Ground,
+        env: &TestEnv,
         workers: usize,
         sharing: Sharing,
-    ) -> (Self, [Far; 3]) {
-        let near = INTERFACES.map(|name| ground.near(name));
-        let mut far = INTERFACES.map(|name| ground.far(name));
-        let mut gateway = Self::start(ground, workers, sharing, near.into());
+    ) -> (Self, [FarEnd; 3]) {
+        let near = INTERFACES.map(|name| env.near(name));
+        let mut far = INTERFACES.map(|name| env.far(name));
+        let mut gateway = Self::start(env, workers, sharing, near.into());
         for interface in [UP0, VM1, VM2] {
             gateway.wait_for_link(interface, LinkState::Up);
         }
@@ -305,8 +305,8 @@ impl Gateway {
 }
 
 impl Drop for Gateway {
-    /// `net_memif` of DPDK 22.11 may crash when both ends of a link are closed at once: one thread
-    /// closes the device while another sees the peer leave. The end of the process closes ours.
+    /// `net_memif` of DPDK 22.11 may crash when both ends of a link are closed at once: one thread closes the device
+    /// while another sees the peer leave. So leave the gateway's ends to process exit.
     fn drop(&mut self) {
         self.workers.clear();
         self.devices.drain(..).flatten().for_each(std::mem::forget);
@@ -334,7 +334,7 @@ fn build(
     image
 }
 
-/// A frame from one station to another (the last octet of their addresses), perhaps tagged.
+/// Builds an optionally tagged frame. `to` and `from` are the last bytes of the MACs.
 pub(crate) fn frame(to: u8, from: u8, tag: Option<u16>, serial: u32) -> Vec<u8> {
     let mut frame = vec![2, 0, 0, 0, 0, to, 2, 0, 0, 0, 0, from];
     if to == 0xff {

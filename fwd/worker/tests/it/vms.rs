@@ -1,6 +1,6 @@
-//! Workers and VMs, with DPDK's virtio-user driver in the place of a VM.
+//! Tests of workers with VMs, simulated by DPDK's virtio-user driver.
 
-use crate::support::{Gateway, Ground, UP0, VM1, VM2, frame};
+use crate::support::{Gateway, TestEnv, UP0, VM1, VM2, frame};
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::DropReason;
 use fwd::counters::PortSlot;
@@ -16,38 +16,38 @@ use std::{env, fs};
 
 type Burst = ArrayVec<Mbuf, BURST>;
 
-fn vm_port(ground: &Ground, folder: &Path, number: u16, role: Role) -> (Device, Queues) {
+fn vm_port(env: &TestEnv, folder: &Path, number: u16, role: Role) -> (Device, Queues) {
     let socket = folder.join(number.to_string());
     let spec = VhostSpec { number, socket, role, access: SocketAccess::default(), tso: false };
-    ground.start(&DeviceSpec::vhost_user(spec).unwrap())
+    env.start(&DeviceSpec::vhost_user(spec).unwrap())
 }
 
-fn burst_of(ground: &Ground, frame: &[u8]) -> Burst {
-    ground.pool.frame(frame).into_iter().collect()
+fn burst_of(env: &TestEnv, frame: &[u8]) -> Burst {
+    env.pool.frame(frame).into_iter().collect()
 }
 
-/// The trunk's worker hands its frames over to the VM's when there are two.
+/// Checks a VM with four queues. With two workers, the trunk's worker hands its frames to the VM's worker.
 fn serves_four_queues(workers: usize) {
-    let (ground, folder) = (Ground::new(), tempfile::tempdir().unwrap());
-    let port = vm_port(&ground, folder.path(), 0, Role::Server);
-    let devices = vec![ground.near("up0"), port, ground.start(&DeviceSpec::null("vm2").unwrap())];
-    let mut up0 = ground.far("up0");
+    let (env, folder) = (TestEnv::new(), tempfile::tempdir().unwrap());
+    let port = vm_port(&env, folder.path(), 0, Role::Server);
+    let devices = vec![env.near("up0"), port, env.start(&DeviceSpec::null("vm2").unwrap())];
+    let mut up0 = env.far("up0");
     let spec = DeviceSpec::virtio_user("vm", &folder.path().join("0"), Role::Client, 4).unwrap();
-    let mut vm = Device::plug(&ground.eal, &spec).unwrap();
+    let mut vm = Device::plug(&env.eal, &spec).unwrap();
     let config = DeviceConfig { queues: 4, ..DeviceConfig::bridge(1500) };
-    let mut rings = vm.start(&config, &ground.pool).unwrap();
-    let mut gateway = Gateway::start(&ground, workers, Sharing::Shared, devices);
+    let mut rings = vm.start(&config, &env.pool).unwrap();
+    let mut gateway = Gateway::start(&env, workers, Sharing::Shared, devices);
     gateway.wait_for_link(UP0, LinkState::Up);
     gateway.wait_for_link(VM1, LinkState::Up);
     gateway.wait(|_| up0.is_ready());
 
     for (serial, ring) in (0..).zip(&mut rings.transmit) {
-        assert_eq!(ring.transmit(&mut burst_of(&ground, &frame(0xff, 200, None, serial))), 1);
+        assert_eq!(ring.transmit(&mut burst_of(&env, &frame(0xff, 200, None, serial))), 1);
         up0.expect(&frame(0xff, 200, Some(10), serial));
     }
 
     for serial in 0..3 {
-        (1..=64).for_each(|station| up0.send(&frame(0xff, station, Some(10), serial)));
+        (1..=64).for_each(|host| up0.send(&frame(0xff, host, Some(10), serial)));
     }
     let mut arrived = vec![Vec::new(); 4];
     gateway.wait(|_| {
@@ -59,13 +59,13 @@ fn serves_four_queues(workers: usize) {
         arrived.iter().map(Vec::len).sum::<usize>() == 3 * 64
     });
     for frames in arrived {
-        let stations: BTreeSet<u8> = frames.iter().map(|frame| frame[11]).collect();
-        let round = |serial| stations.iter().map(move |from| frame(0xff, *from, None, serial));
+        let hosts: BTreeSet<u8> = frames.iter().map(|frame| frame[11]).collect();
+        let round = |serial| hosts.iter().map(move |from| frame(0xff, *from, None, serial));
         assert!(!frames.is_empty(), "a ring is left out");
         assert_eq!(frames, (0..3).flat_map(round).collect::<Vec<_>>());
     }
 
-    // The VM hangs: what its ring of 256 does not hold is counted, and waits nowhere.
+    // The VM stops receiving: frames beyond its ring of 256 are counted as dropped, not queued.
     let device = gateway.devices[VM1.index()].take().unwrap();
     let sent = || device.statistics().unwrap().sent_frames - 3 * 64;
     (0..400).for_each(|serial| up0.send(&frame(0xff, 1, Some(10), serial)));
@@ -84,58 +84,59 @@ fn two_workers_serve_all_four_queues_of_a_vm() {
     serves_four_queues(2);
 }
 
-/// Set for a process that plays VMs: the number of the first, and the folder of the sockets.
-const PLAYS: &str = "SLUICE_TEST_VMS";
-/// VMs in one process, each of which is one of its 32 ethdevs and takes 256 of its buffers.
+/// Set in a process that simulates VMs: the first VM's number, and the socket folder.
+const VM_PROCESS_VAR: &str = "SLUICE_TEST_VMS";
+/// VMs per process. Each takes one of the process's 32 ethdevs and 256 of its mbufs.
 const PER_PROCESS: u16 = 25;
-/// A client connects once a second, and the VMs of a process wait for that one after another.
-const CROWD_PATIENCE: Duration = Duration::from_secs(180);
+/// A client retries its connection once a second, and the VMs of a process connect one after another.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Ports with a VM each, in other processes.
-struct Crowd {
-    ground: Ground,
+/// vhost-user ports, each with a simulated VM in a child process.
+struct VmFleet {
+    ground: TestEnv,
     ports: Vec<(Device, Queues)>,
     processes: Vec<Child>,
     _folder: tempfile::TempDir,
 }
 
-impl Crowd {
-    /// Returns once a frame has gone to each VM and come back. `test` is run again to play the VMs.
-    fn gather(test: &str, vms: u16, role: Role) -> Self {
-        if let Ok(plays) = env::var(PLAYS) {
+impl VmFleet {
+    /// Starts the VMs by running `test` again in child processes. Returns once each VM has echoed a frame.
+    fn start(test: &str, vms: u16, role: Role) -> Self {
+        if let Ok(plays) = env::var(VM_PROCESS_VAR) {
             let (first, folder) = plays.split_once(' ').unwrap();
             let role = if role == Role::Server { Role::Client } else { Role::Server };
-            play(first.parse().unwrap(), Path::new(folder), role);
+            run_vms(first.parse().unwrap(), Path::new(folder), role);
         }
-        let (ground, folder) = (Ground::new(), tempfile::tempdir().unwrap());
-        let ports = (0..vms).map(|number| vm_port(&ground, folder.path(), number, role)).collect();
+        let (env, folder) = (TestEnv::new(), tempfile::tempdir().unwrap());
+        let ports = (0..vms).map(|number| vm_port(&env, folder.path(), number, role)).collect();
         let processes = (0..vms).step_by(PER_PROCESS.into()).map(|first| {
             Command::new(env::current_exe().unwrap())
                 .args(["--exact", test, "--include-ignored"])
-                .env(PLAYS, format!("{first} {}", folder.path().display()))
+                .env(VM_PROCESS_VAR, format!("{first} {}", folder.path().display()))
                 .stdin(Stdio::piped())
                 .stdout(Stdio::null())
                 .spawn()
                 .unwrap()
         });
-        let mut crowd = Self { ground, ports, processes: processes.collect(), _folder: folder };
-        let deadline = Instant::now() + CROWD_PATIENCE;
-        for (number, (_, queues)) in (0..).zip(&mut crowd.ports) {
+        let mut fleet =
+            Self { ground: env, ports, processes: processes.collect(), _folder: folder };
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        for (number, (_, queues)) in (0..).zip(&mut fleet.ports) {
             let sent = frame(1, 2, None, number);
             let mut back = Burst::new();
             while queues.receive[0].receive(&mut back) == 0 {
-                // A driver that starts throws away what is in its ring.
-                queues.transmit[0].transmit(&mut burst_of(&crowd.ground, &sent));
+                // Resend, because a starting driver discards the contents of its ring.
+                queues.transmit[0].transmit(&mut burst_of(&fleet.ground, &sent));
                 assert!(Instant::now() < deadline, "VM {number} does not answer");
                 std::thread::sleep(Duration::from_millis(1));
             }
             assert_eq!(back[0].bytes(), sent);
         }
-        crowd
+        fleet
     }
 }
 
-impl Drop for Crowd {
+impl Drop for VmFleet {
     fn drop(&mut self) {
         for process in &mut self.processes {
             drop(process.kill().and_then(|()| process.wait()));
@@ -143,12 +144,12 @@ impl Drop for Crowd {
     }
 }
 
-/// Each VM sends one frame back, and is silent from then on.
-fn play(first: u16, folder: &Path, role: Role) -> ! {
-    let ground = Ground::new();
+/// Runs simulated VMs that each echo one frame and then stay silent.
+fn run_vms(first: u16, folder: &Path, role: Role) -> ! {
+    let env = TestEnv::new();
     let vm = |number: u16| {
         let name = number.to_string();
-        ground.start(&DeviceSpec::virtio_user(&name, &folder.join(&name), role, 1).unwrap())
+        env.start(&DeviceSpec::virtio_user(&name, &folder.join(&name), role, 1).unwrap())
     };
     let mut vms: Vec<_> = (first..first + PER_PROCESS).map(vm).collect();
     for (_, queues) in &mut vms {
@@ -166,16 +167,16 @@ fn play(first: u16, folder: &Path, role: Role) -> ! {
 
 #[test]
 fn a_host_has_more_vms_than_dpdk_has_ethdevs() {
-    let crowd = Crowd::gather("vms::a_host_has_more_vms_than_dpdk_has_ethdevs", 50, Role::Server);
-    assert_eq!(crowd.ports.iter().filter(|(port, _)| port.link() == LinkState::Up).count(), 50);
+    let fleet = VmFleet::start("vms::a_host_has_more_vms_than_dpdk_has_ethdevs", 50, Role::Server);
+    assert_eq!(fleet.ports.iter().filter(|(port, _)| port.link() == LinkState::Up).count(), 50);
 }
 
 /// A gateway whose worker never runs out of frames: they circle between two loopback devices.
-fn busy_gateway(ground: &Ground, name: &str, idle: Vec<(Device, Queues)>) -> Gateway {
-    let ring = |end: &str| ground.start(&DeviceSpec::ring(&format!("{name}{end}")).unwrap());
-    let mut devices = vec![ground.start(&DeviceSpec::null(name).unwrap()), ring("1"), ring("2")];
+fn busy_gateway(env: &TestEnv, name: &str, idle: Vec<(Device, Queues)>) -> Gateway {
+    let ring = |end: &str| env.start(&DeviceSpec::ring(&format!("{name}{end}")).unwrap());
+    let mut devices = vec![env.start(&DeviceSpec::null(name).unwrap()), ring("1"), ring("2")];
     devices.extend(idle);
-    let mut gateway = Gateway::start(ground, 1, Sharing::Dedicated, devices);
+    let mut gateway = Gateway::start(env, 1, Sharing::Dedicated, devices);
     for interface in [UP0, VM1, VM2] {
         gateway.wait_for_link(interface, LinkState::Up);
     }
@@ -186,7 +187,7 @@ fn busy_gateway(ground: &Ground, name: &str, idle: Vec<(Device, Queues)>) -> Gat
     gateway
 }
 
-/// Where the kernel tells about the threads of workers.
+/// Returns the `/proc` folders of the worker threads.
 fn worker_threads() -> BTreeSet<PathBuf> {
     let threads = fs::read_dir("/proc/self/task").unwrap().map(|entry| entry.unwrap().path());
     let name = |thread: &PathBuf| fs::read_to_string(thread.join("comm")).unwrap_or_default();
@@ -204,10 +205,10 @@ fn work_done(gateway: &Gateway, thread: &Path) -> [u64; 2] {
 #[ignore = "takes a minute: cargo nextest run --release -p fwd-worker --run-ignored only --no-capture thousand"]
 fn a_thousand_idle_vms_take_less_than_a_fifth_from_a_busy_worker() {
     const TEST: &str = "vms::a_thousand_idle_vms_take_less_than_a_fifth_from_a_busy_worker";
-    let mut crowd = Crowd::gather(TEST, 1000, Role::Client);
-    let alone = busy_gateway(&crowd.ground, "alone", Vec::new());
+    let mut fleet = VmFleet::start(TEST, 1000, Role::Client);
+    let alone = busy_gateway(&fleet.ground, "alone", Vec::new());
     let first = worker_threads().pop_first().unwrap();
-    let crowded = busy_gateway(&crowd.ground, "crowded", std::mem::take(&mut crowd.ports));
+    let crowded = busy_gateway(&fleet.ground, "crowded", std::mem::take(&mut fleet.ports));
     let second = worker_threads().into_iter().find(|thread| *thread != first).unwrap();
     let done = || [work_done(&alone, &first), work_done(&crowded, &second)];
     let mut percents = [(); 7].map(|()| {

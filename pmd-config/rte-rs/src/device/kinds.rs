@@ -11,8 +11,8 @@ use crate::packet::PacketDevice;
 use crate::stats::{ExtendedStatistic, Statistics};
 use crate::vhost::VhostDevice;
 
-/// A plugged device: the handle of the thread that controls it. It is stopped, closed and unplugged
-/// when this and its queues are dropped.
+/// The control thread's handle to a plugged device. The device is stopped, closed and unplugged when the handle and its
+/// queues are dropped.
 #[derive(Debug)]
 pub struct Device(Kind);
 
@@ -25,7 +25,7 @@ enum Kind {
 }
 
 impl Device {
-    /// Plugs a device, at any time.
+    /// Hot-plugs a device.
     pub fn plug(eal: &Eal, spec: &DeviceSpec) -> Result<Self, DeviceError> {
         if let Some(vhost) = spec.vhost() {
             return Ok(Self(Kind::Vhost(Box::new(VhostDevice::new(spec.name(), vhost.clone())))));
@@ -39,8 +39,8 @@ impl Device {
         Ok(Self(Kind::Ethdev(Ethdev::plug(eal, spec)?)))
     }
 
-    /// Configures and starts the device, whose frames arrive in buffers of `pool`. A kernel
-    /// interface behind it is set up and to the MTU.
+    /// Configures and starts the device, which receives into buffers of `pool`. A backing kernel interface is brought
+    /// up and given the MTU.
     pub fn start(&mut self, config: &DeviceConfig, pool: &Mempool) -> Result<Queues, DeviceError> {
         match &mut self.0 {
             Kind::Ethdev(device) => device.start(config, pool),
@@ -50,7 +50,7 @@ impl Device {
         }
     }
 
-    /// Stops the device, once every queue has been dropped. It can be started anew.
+    /// Stops the device, which can be restarted. Fails unless every queue has been dropped.
     pub fn stop(&mut self) -> Result<(), DeviceError> {
         match &mut self.0 {
             Kind::Ethdev(device) => device.stop(),
@@ -60,7 +60,7 @@ impl Device {
         }
     }
 
-    /// What the device is.
+    /// Returns the device's identity and capabilities.
     pub fn info(&self) -> DeviceInfo {
         match &self.0 {
             Kind::Ethdev(device) => device.info(),
@@ -79,12 +79,12 @@ impl Device {
         }
     }
 
-    /// How the device runs, if it is a NIC. Does not ask the driver.
+    /// The NIC's operating state, or `None` if the device is not a NIC. Does not call the driver.
     pub fn nic(&self) -> Option<NicReport> {
         if let Kind::Ethdev(device) = &self.0 { device.nic() } else { None }
     }
 
-    /// Whether frames can cross the device now. May ask the driver or the kernel: for a control thread.
+    /// Returns the link state. May query the driver or the kernel, so call it from a control thread.
     pub fn link(&self) -> LinkState {
         match &self.0 {
             Kind::Ethdev(device) => device.link(),
@@ -94,28 +94,28 @@ impl Device {
         }
     }
 
-    /// Takes the carrier from whoever is at the other end.
+    /// Sets the link down, so that the peer loses carrier.
     ///
     /// # Errors
-    /// Not every driver can.
+    /// Fails if the driver does not support this.
     pub fn set_link_down(&self) -> Result<(), DeviceError> {
         match &self.0 {
             Kind::Ethdev(device) => device.set_link_down(),
-            Kind::Vhost(device) => Err(device.cannot("take down the link of")),
-            Kind::Memif(device) => Err(device.cannot("take down the link of")),
+            Kind::Vhost(device) => Err(device.unsupported("take down the link of")),
+            Kind::Memif(device) => Err(device.unsupported("take down the link of")),
             Kind::Packet(device) => device.set_link_down(),
         }
     }
 
-    /// Gives it back.
+    /// Sets the link up.
     ///
     /// # Errors
     /// As for [`set_link_down`](Self::set_link_down).
     pub fn set_link_up(&self) -> Result<(), DeviceError> {
         match &self.0 {
             Kind::Ethdev(device) => device.set_link_up(),
-            Kind::Vhost(device) => Err(device.cannot("bring up the link of")),
-            Kind::Memif(device) => Err(device.cannot("bring up the link of")),
+            Kind::Vhost(device) => Err(device.unsupported("bring up the link of")),
+            Kind::Memif(device) => Err(device.unsupported("bring up the link of")),
             Kind::Packet(device) => device.set_link_up(),
         }
     }
@@ -130,7 +130,7 @@ impl Device {
         }
     }
 
-    /// The counters that the driver names itself.
+    /// Returns the driver-specific counters (xstats).
     pub fn extended_statistics(&self) -> Result<Vec<ExtendedStatistic>, DeviceError> {
         match &self.0 {
             Kind::Ethdev(device) => device.extended_statistics(),
@@ -140,17 +140,17 @@ impl Device {
         }
     }
 
-    /// Gives the device another address; a kernel interface that it made gets the same.
+    /// Sets the MAC address of the device, and of the kernel interface if the device created one.
     pub fn set_mac(&self, mac: [u8; 6]) -> Result<(), DeviceError> {
         match &self.0 {
             Kind::Ethdev(device) => device.set_mac(mac),
-            Kind::Vhost(device) => Err(device.cannot("set the address of")),
-            Kind::Memif(device) => Err(device.cannot("set the address of")),
+            Kind::Vhost(device) => Err(device.unsupported("set the address of")),
+            Kind::Memif(device) => Err(device.unsupported("set the address of")),
             Kind::Packet(device) => device.set_mac(mac),
         }
     }
 
-    /// Receive frames for every address, or only for the device's own. A software link has no filter.
+    /// Enables or disables promiscuous mode. Has no effect on software links, which have no address filter.
     pub fn set_promiscuous(&self, promiscuous: bool) -> Result<(), DeviceError> {
         match &self.0 {
             Kind::Ethdev(device) => device.set_promiscuous(promiscuous),

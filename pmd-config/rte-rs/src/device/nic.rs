@@ -1,4 +1,4 @@
-//! Carries out on a NIC what [`crate::nic`] decides.
+//! Applies the settings and driver policy of [`crate::nic`] to a NIC.
 
 use super::DeviceError;
 use super::open::Core;
@@ -16,14 +16,14 @@ use dpdk_sys::{
 use std::mem::MaybeUninit;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// What a device has beside its [`Core`] if it is a NIC.
+/// State that a NIC has in addition to its [`Core`].
 #[derive(Debug)]
 pub(crate) struct Nic {
     pub(crate) driver: Driver,
     pub(crate) settings: NicSettings,
-    /// Its interface in the kernel, if it shares its driver with the kernel.
+    /// Index of the NIC's kernel interface, if its driver is shared with the kernel.
     pub(crate) kernel_index: Option<u32>,
-    /// Never held during a call of the driver.
+    /// This lock is never held during a driver call.
     state: Mutex<State>,
 }
 
@@ -63,19 +63,20 @@ impl Nic {
         }
     }
 
-    /// The link. While another thread is in the driver, which can take seconds, the last one known.
+    /// Returns the carrier state, or the last known one while another thread is in a driver call, which can take
+    /// seconds.
     pub(crate) fn carrier(&self, core: &Core) -> Carrier {
         let now = crate::clock::ticks();
         let is_due = self.state().link.is_due(now);
         if is_due && let Some(control) = core.try_control() {
             let carrier = core.carrier(&control);
-            let rest = crate::clock::ticks_in(self.driver.rest_while_down());
-            self.state().link.note(carrier, now, rest);
+            let down_interval = crate::clock::duration_to_ticks(self.driver.down_poll_interval());
+            self.state().link.record(carrier, now, down_interval);
         }
         self.state().link.carrier()
     }
 
-    /// The driver has taken the link down for us.
+    /// Records that the driver has set the link down on our request.
     pub(crate) fn hold_link_down(&self) {
         self.state().link.hold_down();
     }
@@ -91,10 +92,10 @@ impl Nic {
             transmit_queues: info.max_tx_queues,
             rss_entries: if has_rss { info.reta_size } else { 0 },
         };
-        Layout::of_nic(workers, capacity, self.driver, &self.settings)
+        Layout::for_nic(workers, capacity, self.driver, &self.settings)
     }
 
-    /// Writes speed, offloads and events into a configuration. `flags` are the device's.
+    /// Writes speed, offloads and interrupt settings into `conf`. `flags` are the device's `dev_flags`.
     pub(crate) fn configure(
         &self,
         core: &Core,
@@ -114,18 +115,18 @@ impl Nic {
         })?;
         if let Some(speed) = self.settings.speed {
             const FULL_DUPLEX: i32 = 1;
-            // SAFETY: a function of two integers.
+            // SAFETY: a pure function that takes two integers and no pointer.
             let flag = unsafe { dpdk_sys::rte_eth_speed_bitflag(speed, FULL_DUPLEX) };
-            // Some drivers would ignore it in silence.
+            // Some drivers would silently ignore an unsupported speed.
             if flag & info.speed_capa == 0 {
-                setting(core, "speed", -libc::ENOTSUP, log::mark())?;
+                check_setting(core, "speed", -libc::ENOTSUP, log::mark())?;
             }
             conf.link_speeds = flag | if self.settings.autoneg { 0 } else { SLUICE_SPEED_FIXED };
         }
         Ok(())
     }
 
-    /// The error is the key of an offload that the NIC lacks.
+    /// Enables the requested offloads. On error, returns the key of an offload that the NIC lacks.
     fn configure_offloads(
         &self,
         info: &rte_eth_dev_info,
@@ -133,7 +134,7 @@ impl Nic {
     ) -> Result<(), &'static str> {
         if self.settings.rx_checksum {
             let offloads = info.rx_offload_capa & dpdk_sys::SLUICE_RX_UDP_CHECKSUMS;
-            if offloads == 0 || self.driver.leaves_checksums() {
+            if offloads == 0 || self.driver.has_partial_checksums() {
                 return Err("rx_checksum");
             }
             conf.rxmode.offloads |= offloads;
@@ -149,7 +150,7 @@ impl Nic {
             if info.flow_type_rss_offloads & SLUICE_RSS_INNER == 0 {
                 return Err("inner_rss");
             }
-            // With one queue nothing is hashed.
+            // RSS is off with a single queue.
             if conf.rx_adv_conf.rss_conf.rss_hf != 0 {
                 conf.rx_adv_conf.rss_conf.rss_hf |= SLUICE_RSS_INNER;
             }
@@ -157,8 +158,8 @@ impl Nic {
         Ok(())
     }
 
-    /// Everything that a start resets. `info` is from before the configuration, which may shrink the
-    /// RSS table that the driver reports.
+    /// Applies the settings that a device start resets. `info` must be read before configuring, which may shrink the
+    /// RSS table size that the driver reports.
     pub(crate) fn after_start(
         &self,
         core: &Core,
@@ -184,12 +185,13 @@ impl Nic {
         Ok(())
     }
 
-    /// A NIC that refuses still serves an underlay link, so that is reported and is no error.
-    pub(crate) fn note_promiscuous(&self, is_granted: bool) {
+    /// Records whether promiscuous mode is on. A NIC without it can still serve an underlay link, so a refusal is
+    /// reported but is not an error.
+    pub(crate) fn record_promiscuous(&self, is_granted: bool) {
         self.state().is_promiscuous = is_granted && self.driver.can_be_promiscuous();
     }
 
-    /// The caller holds the control lock.
+    /// Removes the flow rules. The caller holds the control lock.
     pub(crate) fn before_stop(&self, core: &Core) {
         if std::mem::take(&mut self.state().has_rules) {
             // SAFETY: the device is plugged while `core` exists.
@@ -197,17 +199,22 @@ impl Nic {
         }
     }
 
-    /// The caller holds the control lock.
+    /// Sets the link down if the driver leaves it up after a stop. The caller holds the control lock.
     pub(crate) fn after_stop(&self, core: &Core) {
         if self.driver.keeps_link_up() {
-            // SAFETY: the device is plugged while `core` exists. A refusal leaves nothing to do.
+            // SAFETY: the device is plugged while `core` exists. A failure cannot be handled and is ignored.
             unsafe { dpdk_sys::rte_eth_dev_set_link_down(core.id().0) };
         }
     }
 }
 
-/// The error of a function that was to carry out the setting `key`, if `code` is one.
-fn setting(core: &Core, key: &'static str, code: i32, mark: log::Mark) -> Result<(), DeviceError> {
+/// Converts a negative `code` from applying the setting `key` into an error.
+fn check_setting(
+    core: &Core,
+    key: &'static str,
+    code: i32,
+    mark: log::Mark,
+) -> Result<(), DeviceError> {
     Errno::check(code).map(drop).map_err(|errno| DeviceError::Setting {
         device: core.name().to_owned(),
         key,
@@ -221,22 +228,22 @@ fn setting(core: &Core, key: &'static str, code: i32, mark: log::Mark) -> Result
 
 fn set_flow_control(core: &Core, flow_control: FlowControl) -> Result<(), DeviceError> {
     let conf = MaybeUninit::<rte_eth_fc_conf>::zeroed();
-    // SAFETY: zeroes are valid: integers, and a mode that has a zero.
+    // SAFETY: all-zero is valid: the fields are integers and a mode that has a zero variant.
     let mut conf = unsafe { conf.assume_init() };
     let _control = core.control();
     let mark = log::mark();
-    // SAFETY: the device is plugged while `core` exists, and `conf` is ours to fill in.
+    // SAFETY: the device is plugged while `core` exists, and `conf` is valid for writes.
     let code = unsafe { dpdk_sys::rte_eth_dev_flow_ctrl_get(core.id().0, &raw mut conf) };
-    setting(core, "flow_control", code, mark)?;
+    check_setting(core, "flow_control", code, mark)?;
     conf.mode = match flow_control {
         FlowControl::Off => rte_eth_fc_mode::RTE_ETH_FC_NONE,
         FlowControl::Receive => rte_eth_fc_mode::RTE_ETH_FC_RX_PAUSE,
         FlowControl::Transmit => rte_eth_fc_mode::RTE_ETH_FC_TX_PAUSE,
         FlowControl::Both => rte_eth_fc_mode::RTE_ETH_FC_FULL,
     };
-    // SAFETY: as above; DPDK copies `conf`.
+    // SAFETY: the device is plugged while `core` exists, and DPDK copies `conf`.
     let code = unsafe { dpdk_sys::rte_eth_dev_flow_ctrl_set(core.id().0, &raw mut conf) };
-    setting(core, "flow_control", code, mark)
+    check_setting(core, "flow_control", code, mark)
 }
 
 fn set_fec(core: &Core, fec: Fec) -> Result<(), DeviceError> {
@@ -249,10 +256,10 @@ fn set_fec(core: &Core, fec: Fec) -> Result<(), DeviceError> {
     let mark = log::mark();
     // SAFETY: the device is plugged while `core` exists.
     let code = unsafe { dpdk_sys::rte_eth_fec_set(core.id().0, mode) };
-    setting(core, "fec", code, mark)
+    check_setting(core, "fec", code, mark)
 }
 
-/// Confines RSS to the queues for data. False if the driver refuses: then it spreads over all.
+/// Restricts RSS to the data queues. Returns `false` if the driver refuses; RSS then uses all queues.
 fn set_rss_table(core: &Core, layout: &Layout, entries: u16) -> bool {
     let mut queues = layout.rss_table();
     let mut groups: Vec<_> = (0..entries.div_ceil(64))
@@ -266,7 +273,7 @@ fn set_rss_table(core: &Core, layout: &Layout, entries: u16) -> bool {
     unsafe { dpdk_sys::rte_eth_dev_rss_reta_update(core.id().0, groups.as_mut_ptr(), entries) == 0 }
 }
 
-/// False if the driver refuses.
+/// Adds a flow rule that steers matching frames to `queue`. Returns `false` if the driver refuses.
 fn add_rule(core: &Core, rule: Rule, queue: u16) -> bool {
     let any = sluice_match {
         destination: [0; 6],

@@ -1,4 +1,4 @@
-//! A plugged device: its number, and what undoes the plugging.
+//! A plugged ethdev: hot-plugging, basic control calls, and unplugging on drop.
 
 use super::nic::Nic;
 use super::{Backing, DeviceError, DeviceInfo, DeviceSpec, EthDevId};
@@ -15,7 +15,7 @@ use std::ffi::{CStr, c_int};
 use std::mem::MaybeUninit;
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
-/// What the control lock protects.
+/// State protected by the control lock.
 #[derive(Debug, Default)]
 pub(crate) struct Control {
     pub(crate) started: bool,
@@ -28,8 +28,8 @@ pub(crate) struct Core {
     spec: DeviceSpec,
     kernel: Option<KernelInterface>,
     nic: Option<Nic>,
-    /// What a tap had dropped before it was ours.
-    earlier_drops: u64,
+    /// The tap's drop count at the time it was plugged.
+    initial_drops: u64,
     /// DPDK's control functions of one device must not run at the same time.
     control: Mutex<Control>,
 }
@@ -45,10 +45,10 @@ impl Core {
             errno,
             diagnosis: Diagnosis::of(log::since(mark)),
         };
-        let (bus, name, arguments) = spec.words();
+        let (bus, name, arguments) = spec.hotplug_args();
         let exclusive = HOT_PLUG.lock().unwrap_or_else(PoisonError::into_inner);
-        // DPDK answers "done" when it is asked to plug what is plugged.
-        if number_of(&name).is_ok() || first_port_of(spec, &name).is_some() {
+        // DPDK reports success when asked to plug a device that is already plugged.
+        if port_by_name(&name).is_ok() || first_port_of(spec, &name).is_some() {
             return Err(DeviceError::Plugged { device: spec.name().to_owned() });
         }
         // SAFETY: the EAL runs, and the three are C strings that DPDK copies.
@@ -56,30 +56,32 @@ impl Core {
             dpdk_sys::rte_eal_hotplug_add(bus.as_ptr(), name.as_ptr(), arguments.as_ptr())
         };
         Errno::check(code).map_err(refused)?;
-        let id = match number_of(&name).or_else(|errno| first_port_of(spec, &name).ok_or(errno)) {
+        let id = match port_by_name(&name).or_else(|errno| first_port_of(spec, &name).ok_or(errno))
+        {
             Ok(id) => id,
             Err(errno) => {
                 let error = refused(errno);
-                // SAFETY: as for plugging; this takes back what was done above.
+                // SAFETY: the EAL is running, and `bus` and `name` are the C strings of the device that was just
+                // plugged.
                 unsafe { dpdk_sys::rte_eal_hotplug_remove(bus.as_ptr(), name.as_ptr()) };
                 return Err(error);
             }
         };
-        // Dropping `core` unplugs, and takes the lock for that.
+        // Dropping `core` unplugs the device, which takes this lock.
         drop(exclusive);
         let mut core = Self {
             id,
             spec: spec.clone(),
             kernel: None,
-            earlier_drops: 0,
+            initial_drops: 0,
             nic: None,
             control: Mutex::default(),
         };
         event::listen(core.id, spec.name());
         core.nic = spec.nic().map(|settings| Nic::new(&core, settings));
-        if *spec.backing() == Backing::Made {
+        if *spec.backing() == Backing::Created {
             core.kernel = Some(KernelInterface::open(core.raw_info().if_index).map_err(refused)?);
-            core.earlier_drops = core.tap_drops();
+            core.initial_drops = core.tap_drops();
         }
         Ok(core)
     }
@@ -100,12 +102,12 @@ impl Core {
         self.kernel.as_ref()
     }
 
-    /// Frames that did not fit into a tap, which its driver does not count.
+    /// Number of frames dropped because a tap was full. The tap driver does not count them.
     pub(crate) fn tap_drops(&self) -> u64 {
-        let tap = self.kernel().filter(|_| *self.spec.backing() == Backing::Made);
+        let tap = self.kernel().filter(|_| *self.spec.backing() == Backing::Created);
         tap.and_then(KernelInterface::transmit_drops)
             .unwrap_or(0)
-            .saturating_sub(self.earlier_drops)
+            .saturating_sub(self.initial_drops)
     }
 
     pub(crate) fn control(&self) -> MutexGuard<'_, Control> {
@@ -126,7 +128,7 @@ impl Core {
     }
 
     #[cfg(test)]
-    pub(crate) fn pretend_driver(&mut self, driver: crate::nic::Driver) {
+    pub(crate) fn override_driver(&mut self, driver: crate::nic::Driver) {
         self.nic.as_mut().unwrap().driver = driver;
     }
 
@@ -142,10 +144,10 @@ impl Core {
         if carrier == Carrier::Down { LinkState::Down } else { LinkState::Up }
     }
 
-    /// Asks the driver.
+    /// Queries the driver for the carrier state.
     pub(crate) fn carrier(&self, _locked: &Control) -> Carrier {
         let mut speed = 0;
-        // SAFETY: the device is plugged while `self` exists, and `speed` is ours to fill in.
+        // SAFETY: the device is plugged while `self` exists, and `speed` is valid for writes.
         if unsafe { dpdk_sys::sluice_link_is_up(self.id.0, &raw mut speed) } {
             Carrier::Up { speed_mbps: Some(speed).filter(|speed| *speed != 0) }
         } else {
@@ -153,33 +155,33 @@ impl Core {
         }
     }
 
-    /// The error of a control function that returned `code`, if it is one.
-    pub(crate) fn step(&self, step: &'static str, code: i32) -> Result<i32, DeviceError> {
-        self.step_since(step, code, log::mark())
+    /// Converts a negative return `code` of the control operation `step` into an error.
+    pub(crate) fn check(&self, step: &'static str, code: i32) -> Result<i32, DeviceError> {
+        self.check_since(step, code, log::mark())
     }
 
-    /// As [`step`](Self::step), with what DPDK logged since `mark`.
-    pub(crate) fn step_since(
+    /// Like [`check`](Self::check), but the error includes DPDK's log since `mark`.
+    pub(crate) fn check_since(
         &self,
         step: &'static str,
         code: i32,
         mark: log::Mark,
     ) -> Result<i32, DeviceError> {
-        Errno::check(code).map_err(|errno| self.failed(step, errno, mark))
+        Errno::check(code).map_err(|errno| self.step_error(step, errno, mark))
     }
 
-    fn failed(&self, step: &'static str, errno: Errno, mark: log::Mark) -> DeviceError {
+    fn step_error(&self, step: &'static str, errno: Errno, mark: log::Mark) -> DeviceError {
         let diagnosis = Diagnosis::of(log::since(mark));
         DeviceError::Step { step, device: self.name().to_owned(), errno, diagnosis }
     }
 
-    /// What the driver says it can do; all zero if it says nothing.
+    /// Returns the driver's capabilities, or all zeros if the query fails.
     pub(crate) fn raw_info(&self) -> rte_eth_dev_info {
         let info = MaybeUninit::<rte_eth_dev_info>::zeroed();
         // SAFETY: zeroes are valid: integers, null pointers and enumerations that have a zero.
         let mut info = unsafe { info.assume_init() };
         let _control = self.control();
-        // SAFETY: the device is plugged while `self` exists, and `info` is ours to fill in.
+        // SAFETY: the device is plugged while `self` exists, and `info` is valid for writes.
         unsafe { dpdk_sys::rte_eth_dev_info_get(self.id.0, &raw mut info) };
         info
     }
@@ -189,11 +191,11 @@ impl Core {
         let driver = if raw.driver_name.is_null() {
             String::new()
         } else {
-            // SAFETY: not null, so it is the driver's static name.
+            // SAFETY: the pointer is not null, so it points to the driver's static name.
             unsafe { CStr::from_ptr(raw.driver_name) }.to_string_lossy().into_owned()
         };
         let mut mac = rte_ether_addr { addr_bytes: [0; 6] };
-        // SAFETY: the device is plugged while `self` exists, and `mac` is ours to fill in.
+        // SAFETY: the device is plugged while `self` exists, and `mac` is valid for writes.
         unsafe { dpdk_sys::rte_eth_macaddr_get(self.id.0, &raw mut mac) };
         // SAFETY: the device is plugged while `self` exists.
         let node = unsafe { dpdk_sys::rte_eth_dev_socket_id(self.id.0) };
@@ -214,21 +216,22 @@ impl Core {
             // SAFETY: the device is plugged while `self` exists.
             unsafe { dpdk_sys::rte_eth_promiscuous_enable(self.id.0) }
         } else {
-            // SAFETY: as above.
+            // SAFETY: the device is plugged while `self` exists.
             unsafe { dpdk_sys::rte_eth_promiscuous_disable(self.id.0) }
         };
         if let Some(nic) = self.nic() {
-            nic.note_promiscuous(promiscuous && code == 0);
+            nic.record_promiscuous(promiscuous && code == 0);
             return Ok(());
         }
-        match self.step_since("set promiscuous mode of", code, mark) {
+        match self.check_since("set promiscuous mode of", code, mark) {
             // Software links have no filter to switch off.
             Err(DeviceError::Step { errno, .. }) if errno.get() == libc::ENOTSUP => Ok(()),
             other => other.map(drop),
         }
     }
 
-    /// By the kernel, where the device has an interface there.
+    /// Changes the link state through the kernel if the device has a kernel interface, and otherwise through the
+    /// driver.
     pub(crate) fn set_link(
         &self,
         step: &'static str,
@@ -241,7 +244,7 @@ impl Core {
             Some(kernel) => by_kernel(kernel),
             None => Errno::check(by_driver(self.id.0)).map(drop),
         };
-        done.map_err(|errno| self.failed(step, errno, mark))
+        done.map_err(|errno| self.step_error(step, errno, mark))
     }
 
     pub(crate) fn set_mac(&self, mac: [u8; 6]) -> Result<(), DeviceError> {
@@ -250,7 +253,7 @@ impl Core {
         let mut mac = rte_ether_addr { addr_bytes: mac };
         // SAFETY: the device is plugged while `self` exists, and DPDK copies `mac`.
         let code = unsafe { dpdk_sys::rte_eth_dev_default_mac_addr_set(self.id.0, &raw mut mac) };
-        self.step_since("set the address of", code, mark).map(drop)
+        self.check_since("set the address of", code, mark).map(drop)
     }
 
     pub(crate) fn stop(&self) -> Result<(), DeviceError> {
@@ -270,24 +273,25 @@ impl Core {
         if let Some(nic) = self.nic() {
             nic.after_stop(self);
         }
-        self.step_since("stop", code, mark).map(drop)
+        self.check_since("stop", code, mark).map(drop)
     }
 
-    /// Makes a call that frees the driver's memory where the driver cannot free it at the same time.
+    /// Runs a call that frees driver memory. If the driver also frees it on the interrupt thread, the call runs there
+    /// to avoid a race.
     fn tear_down(&self, call: impl FnOnce() -> c_int + Send + 'static) -> c_int {
-        if self.spec.disconnects_by_itself() { alarm::on_interrupt_thread(call) } else { call() }
+        if self.spec.disconnects_async() { alarm::on_interrupt_thread(call) } else { call() }
     }
 }
 
-/// DPDK's number of the device with this name.
-fn number_of(name: &CStr) -> Result<EthDevId, Errno> {
+/// Returns the DPDK port ID of the device with this name.
+fn port_by_name(name: &CStr) -> Result<EthDevId, Errno> {
     let mut id = 0;
-    // SAFETY: `name` is a C string and `id` is ours to fill in.
+    // SAFETY: `name` is a C string and `id` is valid for writes.
     let code = unsafe { dpdk_sys::rte_eth_dev_get_port_by_name(name.as_ptr(), &raw mut id) };
     Errno::check(code).map(|_| EthDevId(id))
 }
 
-/// Some drivers do not name a NIC's port after its address.
+/// Finds a NIC's first port by PCI address, for drivers that do not name the port after the address.
 fn first_port_of(spec: &DeviceSpec, address: &CStr) -> Option<EthDevId> {
     spec.nic()?;
     // SAFETY: `address` is a C string.
@@ -297,14 +301,14 @@ fn first_port_of(spec: &DeviceSpec, address: &CStr) -> Option<EthDevId> {
 
 impl Drop for Core {
     fn drop(&mut self) {
-        // No queue exists: each holds a share of this. Errors leave nothing to be done.
+        // No queue exists, because each holds a reference to this `Core`. Errors cannot be handled here.
         drop(self.stop());
         let _all = HOT_PLUG.lock().unwrap_or_else(PoisonError::into_inner);
-        let (id, (bus, name, _)) = (self.id.0, self.spec.words());
+        let (id, (bus, name, _)) = (self.id.0, self.spec.hotplug_args());
         self.tear_down(move || {
             // SAFETY: the device is stopped, and nothing refers to it after this.
             unsafe { dpdk_sys::rte_eth_dev_close(id) };
-            // SAFETY: the two are C strings; DPDK looks the device up by name.
+            // SAFETY: `bus` and `name` are C strings; DPDK looks the device up by name.
             unsafe { dpdk_sys::rte_eal_hotplug_remove(bus.as_ptr(), name.as_ptr()) }
         });
     }

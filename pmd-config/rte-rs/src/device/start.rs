@@ -13,19 +13,19 @@ use dpdk_sys::{
 };
 use std::mem::MaybeUninit;
 
-/// Octets that two tags add to a frame.
+/// Bytes that two VLAN tags add to a frame.
 const TAGS: u16 = 8;
-/// What drivers add to an MTU to make a frame length: header and FCS.
+/// Bytes that drivers add to an MTU to get the frame length: Ethernet header and FCS.
 const HEADER_AND_FCS: u32 = 18;
-/// The MTU that every driver takes.
+/// The MTU that every driver supports.
 const ETHERNET_MTU: u16 = 1500;
 
-/// A device that runs.
+/// Queue layout and frame limit of a started device.
 #[derive(Debug)]
 pub(crate) struct Started {
     pub(crate) layout: Layout,
-    /// Octets of the longest frame that can be sent.
-    pub(crate) frame_octets_max: u32,
+    /// Length in bytes of the longest frame that can be sent.
+    pub(crate) max_frame_len: u32,
 }
 
 /// The lengths of a receive and a transmit ring.
@@ -36,7 +36,7 @@ struct Descriptors {
 }
 
 impl Core {
-    /// Configures and starts.
+    /// Configures and starts the device. If that fails with control queues, retries without them.
     pub(crate) fn start(
         &self,
         config: &DeviceConfig,
@@ -75,48 +75,48 @@ impl Core {
         if let Some(kernel) = self.kernel() {
             self.set_kernel_mtu(kernel, config.mtu)?;
         }
-        let frame_octets_max = u32::from(config.mtu) + u32::from(FRAME_OVERHEAD);
+        let max_frame_len = u32::from(config.mtu) + u32::from(FRAME_OVERHEAD);
         self.set_up_queues(config, &layout, info, pool)?;
         {
             let mut control = self.control();
             let mark = log::mark();
             // SAFETY: the device is plugged, configured, its queues are set up, and it is stopped.
             let code = unsafe { dpdk_sys::rte_eth_dev_start(self.id().0) };
-            self.step_since("start", code, mark)?;
+            self.check_since("start", code, mark)?;
             control.started = true;
         }
         let finished = self
             .after_start(config)
             .and_then(|()| self.nic().map_or(Ok(()), |nic| nic.after_start(self, &layout, info)));
         if finished.is_err() {
-            // No queue object exists yet.
+            // Stopping is safe: no queue object exists yet.
             drop(self.stop());
         }
-        finished.map(|()| Started { layout, frame_octets_max })
+        finished.map(|()| Started { layout, max_frame_len })
     }
 
-    /// Everything that a started device is still asked for.
+    /// Brings up the kernel interface and sets the receive filters of a started device.
     fn after_start(&self, config: &DeviceConfig) -> Result<(), DeviceError> {
         if let Some(kernel) = self.kernel() {
             let up = kernel.set_up();
-            up.map_err(|errno| self.refusal("set up the kernel interface of", errno))?;
+            up.map_err(|errno| self.errno_error("set up the kernel interface of", errno))?;
         }
         self.set_promiscuous(config.promiscuous)?;
         if config.promiscuous {
             let _control = self.control();
-            // SAFETY: the device is plugged while `self` exists. Promiscuous mode includes groups
-            // with most drivers; those that tell the two apart support this.
+            // SAFETY: the device is plugged while `self` exists. With most drivers promiscuous mode includes multicast;
+            // those that separate the two support this call.
             unsafe { dpdk_sys::rte_eth_allmulticast_enable(self.id().0) };
         }
         Ok(())
     }
 
-    fn refusal(&self, step: &'static str, errno: Errno) -> DeviceError {
+    fn errno_error(&self, step: &'static str, errno: Errno) -> DeviceError {
         let diagnosis = crate::remedy::Diagnosis { lines: Vec::new(), remedy: None };
         DeviceError::Step { step, device: self.name().to_owned(), errno, diagnosis }
     }
 
-    /// Frames must fit into one buffer.
+    /// Checks that a frame of this MTU fits into one buffer of `pool`.
     fn check_room(&self, mtu: u16, pool: &Mempool) -> Result<(), DeviceError> {
         let (needed, room) = (mtu.saturating_add(FRAME_OVERHEAD), pool.data_room());
         if room < needed {
@@ -135,11 +135,11 @@ impl Core {
         kernel.set_mtu(mtu.into()).map_err(refused)
     }
 
-    /// The MTU to tell the driver.
+    /// Returns the MTU to configure in the driver, with room for VLAN tags where possible.
     fn driver_mtu(&self, mtu: u16, info: &rte_eth_dev_info) -> Result<u32, DeviceError> {
         let most = u32::from(info.max_mtu).min(info.max_rx_pktlen.saturating_sub(HEADER_AND_FCS));
-        // From DPDK 23.11 on a tap claims jumbo frames, for which it was never tried.
-        let is_tap = *self.spec().backing() == Backing::Made;
+        // Since DPDK 23.11 the tap driver advertises jumbo frames, which are untested.
+        let is_tap = *self.spec().backing() == Backing::Created;
         let most = if is_tap { most.min(u32::from(ETHERNET_MTU + TAGS / 2)) } else { most };
         let fitted = if let Some(nic) = self.nic() {
             nic.driver.mtu_with_tags(mtu, most)
@@ -158,7 +158,7 @@ impl Core {
         info: &rte_eth_dev_info,
     ) -> Result<(), DeviceError> {
         let conf = MaybeUninit::<rte_eth_conf>::zeroed();
-        // SAFETY: zeroes are a valid configuration: no offload, no feature, automatic speed.
+        // SAFETY: all-zero is a valid `rte_eth_conf`: no offload, no feature, automatic speed.
         let mut conf = unsafe { conf.assume_init() };
         conf.rxmode.mtu = self.driver_mtu(config.mtu, info)?;
         let hashed = info.flow_type_rss_offloads & SLUICE_RSS_FLOWS;
@@ -169,7 +169,7 @@ impl Core {
         if config.transmit_free == TransmitFree::OnePool {
             conf.txmode.offloads = info.tx_offload_capa & SLUICE_TX_FAST_FREE;
         }
-        // SAFETY: null, or it points to the device's flags, which live as long as it does.
+        // SAFETY: `dev_flags` is null or points to the device's flags, which live as long as the device.
         let flags = unsafe { info.dev_flags.as_ref() }.copied().unwrap_or_default();
         conf.intr_conf.set_lsc(u32::from(flags & SLUICE_DEV_INTR_LSC != 0));
         if let Some(nic) = self.nic() {
@@ -182,25 +182,25 @@ impl Core {
         // SAFETY: the device is plugged and stopped, and DPDK copies `conf`.
         let code =
             unsafe { dpdk_sys::rte_eth_dev_configure(id, receive, transmit, &raw const conf) };
-        self.step_since("configure", code, mark)?;
-        if self.nic().is_some_and(|nic| nic.driver.sets_mtu_apart()) {
+        self.check_since("configure", code, mark)?;
+        if self.nic().is_some_and(|nic| nic.driver.needs_set_mtu()) {
             let mtu = u16::try_from(conf.rxmode.mtu).unwrap_or(u16::MAX);
             // SAFETY: the device is plugged and configured.
             let code = unsafe { dpdk_sys::rte_eth_dev_set_mtu(id, mtu) };
-            self.step_since("set the MTU of", code, mark)?;
+            self.check_since("set the MTU of", code, mark)?;
         }
         Ok(())
     }
 
-    /// What the driver can have of `wanted`. The caller holds the control lock.
-    fn adjust(&self, wanted: Descriptors) -> Result<Descriptors, DeviceError> {
+    /// Rounds the `wanted` ring sizes to values that the driver supports. The caller holds the control lock.
+    fn adjust_descriptors(&self, wanted: Descriptors) -> Result<Descriptors, DeviceError> {
         let Descriptors { mut receive, mut transmit } = wanted;
         let (id, mark) = (self.id().0, log::mark());
-        // SAFETY: the device is plugged, and the two numbers are ours to change.
+        // SAFETY: the device is plugged, and `receive` and `transmit` are valid for writes.
         let code = unsafe {
             dpdk_sys::rte_eth_dev_adjust_nb_rx_tx_desc(id, &raw mut receive, &raw mut transmit)
         };
-        self.step_since("set the descriptors of", code, mark)?;
+        self.check_since("set the descriptors of", code, mark)?;
         Ok(Descriptors { receive, transmit })
     }
 
@@ -215,13 +215,15 @@ impl Core {
         let _control = self.control();
         let mark = log::mark();
         let (receive, transmit) = (config.receive_descriptors, config.transmit_descriptors);
-        let data = self.adjust(Descriptors { receive, transmit })?;
-        let control = self
-            .adjust(Descriptors { receive: CONTROL_DESCRIPTORS, transmit: CONTROL_DESCRIPTORS })?;
-        // SAFETY: the device is plugged.
+        let data = self.adjust_descriptors(Descriptors { receive, transmit })?;
+        let control = self.adjust_descriptors(Descriptors {
+            receive: CONTROL_DESCRIPTORS,
+            transmit: CONTROL_DESCRIPTORS,
+        })?;
+        // SAFETY: the device is plugged while `self` exists.
         let node = unsafe { dpdk_sys::rte_eth_dev_socket_id(id) }.cast_unsigned();
         let mut receive_config = info.default_rxconf;
-        // Or one full queue holds up all others.
+        // Drop when a receive queue is full, so that it does not block the other queues.
         if layout.receive_queues() > 1 && self.nic().is_some_and(|nic| !nic.settings.sends_pause())
         {
             receive_config.rx_drop_en = 1;
@@ -229,12 +231,12 @@ impl Core {
         for queue in 0..layout.receive_queues() {
             let ring = if layout.control() == Some(queue) { control } else { data };
             let (conf, pool) = (&raw const receive_config, pool.as_raw());
-            // SAFETY: the device is configured with this queue, DPDK copies the configuration, and
-            // the pool lives for good.
+            // SAFETY: the device is configured with this queue, DPDK copies the configuration, and pools are never
+            // freed.
             let code = unsafe {
                 dpdk_sys::rte_eth_rx_queue_setup(id, queue, ring.receive, node, conf, pool)
             };
-            self.step_since("set up a receive queue of", code, mark)?;
+            self.check_since("set up a receive queue of", code, mark)?;
         }
         let mut transmit_config = info.default_txconf;
         transmit_config.offloads = 0;
@@ -244,7 +246,7 @@ impl Core {
             // SAFETY: the device is configured with this queue, and DPDK copies the configuration.
             let code =
                 unsafe { dpdk_sys::rte_eth_tx_queue_setup(id, queue, ring.transmit, node, conf) };
-            self.step_since("set up a transmit queue of", code, mark)?;
+            self.check_since("set up a transmit queue of", code, mark)?;
         }
         Ok(())
     }

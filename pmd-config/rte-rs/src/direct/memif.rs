@@ -9,14 +9,14 @@ use super::{Access, BATCH, Batch, Port, Reader, Writer, prefetch, prefetch_to_wr
 use crate::SharedMemory;
 use crate::memif::{Descriptor, Link, Ring};
 
-/// Sends by the first ring to the client, and receives from all rings of the other direction.
+/// A memif server that sends on the first server-to-client ring and receives on all client-to-server rings.
 #[derive(Debug)]
 pub struct MemifServer {
     regions: Regions,
     receive: Vec<Cursor>,
     transmit: Option<Cursor>,
-    /// For a frame that takes several buffers.
-    whole: Box<[u8]>,
+    /// Scratch buffer for a frame that spans several ring buffers.
+    scratch: Box<[u8]>,
 }
 
 #[derive(Debug)]
@@ -33,13 +33,13 @@ impl Regions {
 #[derive(Debug)]
 struct Cursor {
     ring: Ring,
-    /// As last read. Each reading takes its cache line from the client.
+    /// Cached copy of the ring's head. Reading the real one takes its cache line from the client.
     head: u16,
     tail: u16,
 }
 
 impl Cursor {
-    /// How many slots are ours, up to `most`.
+    /// Returns the number of slots that the server owns, up to `most`.
     #[inline]
     fn ready(&mut self, most: usize) -> usize {
         if usize::from(self.head.wrapping_sub(self.tail)) < most {
@@ -72,9 +72,9 @@ impl Cursor {
         self.ring.tail().store(self.tail, Release);
     }
 
-    /// Asks for all lines of so many slots at once: read in turn, each would be waited for.
+    /// Prefetches the descriptors of the next `count` slots, so that their cache misses overlap.
     #[inline]
-    fn fetch(&self, count: usize, prefetch: impl Fn(*const u8)) {
+    fn prefetch_slots(&self, count: usize, prefetch: impl Fn(*const u8)) {
         const SLOTS_PER_LINE: usize = 4;
         for line in 0..count.div_ceil(SLOTS_PER_LINE) {
             prefetch(self.ring.address(self.position(line * SLOTS_PER_LINE)).as_ptr());
@@ -82,13 +82,13 @@ impl Cursor {
     }
 
     fn send(&mut self, regions: &Regions, ready: usize, room: u16, write: Writer<'_>) -> usize {
-        self.fetch(ready, prefetch_to_write);
+        self.prefetch_slots(ready, prefetch_to_write);
         let mut batch = Batch::EMPTY;
         let buffers = batch.gather(ready, |index| {
             let descriptor = self.get(index);
             let start = regions.at(descriptor, room.into());
             let start = start.filter(|_| descriptor.len >= room.into())?.as_ptr();
-            // SAFETY: inside a region, and ours until `release`.
+            // SAFETY: `Regions::at` checked that the buffer is inside a region, and the server owns it until `release`.
             Some(unsafe { slice::from_raw_parts_mut(start, room.into()) })
         });
         Access::Write.begin(buffers);
@@ -100,18 +100,18 @@ impl Cursor {
         buffers.len()
     }
 
-    /// Sends one frame, if the buffers on offer hold the longest that it can be.
+    /// Sends one frame across several buffers, if the available buffers can hold a frame of maximum length.
     #[cold]
-    fn send_in_parts(&mut self, regions: &Regions, whole: &mut [u8], write: Writer<'_>) -> usize {
+    fn send_chained(&mut self, regions: &Regions, scratch: &mut [u8], write: Writer<'_>) -> usize {
         let (ready, mut room) = (self.ready(usize::MAX), 0);
         let fits = (0..ready).any(|index| {
             room += self.get(index).len as usize;
-            room >= whole.len()
+            room >= scratch.len()
         });
         if !fits {
             return 0;
         }
-        let mut frames = [whole];
+        let mut frames = [scratch];
         write(&mut frames);
         let (mut rest, mut count) = (&*frames[0], 0);
         while !rest.is_empty() && count < ready {
@@ -119,7 +119,8 @@ impl Cursor {
             let part;
             (part, rest) = rest.split_at(rest.len().min(descriptor.len as usize));
             if let Some(start) = regions.at(descriptor, descriptor.len) {
-                // SAFETY: inside a region, ours until `release`, and no shorter than `part`.
+                // SAFETY: the buffer is inside a region, is owned by the server until `release`, and is at least as
+                // long as `part`.
                 unsafe { start.as_ptr().copy_from(part.as_ptr(), part.len()) };
             }
             self.fill(count, part.len(), if rest.is_empty() { 0 } else { Descriptor::NEXT });
@@ -130,13 +131,13 @@ impl Cursor {
     }
 
     fn receive(&mut self, regions: &Regions, ready: usize, read: Reader<'_>) -> usize {
-        self.fetch(ready, prefetch);
+        self.prefetch_slots(ready, prefetch);
         let mut batch = Batch::EMPTY;
         let frames = batch.gather(ready, |index| {
             let descriptor = self.get(index);
             let is_whole = descriptor.flags & Descriptor::NEXT == 0;
             let start = regions.at(descriptor, descriptor.len).filter(|_| is_whole)?.as_ptr();
-            // SAFETY: inside a region, and ours until `release`.
+            // SAFETY: `Regions::at` checked that the buffer is inside a region, and the server owns it until `release`.
             Some(unsafe { slice::from_raw_parts(start, descriptor.len as usize) })
         });
         Access::Read.begin(frames);
@@ -145,21 +146,28 @@ impl Cursor {
         frames.len()
     }
 
-    /// Receives one frame. A part that is in no region, or beyond the longest frame, is left out.
+    /// Receives one frame that spans several buffers. Skips a buffer that is outside the regions or would exceed the
+    /// maximum frame length.
     #[cold]
-    fn receive_in_parts(&mut self, regions: &Regions, whole: &mut [u8], read: Reader<'_>) -> usize {
+    fn receive_chained(
+        &mut self,
+        regions: &Regions,
+        scratch: &mut [u8],
+        read: Reader<'_>,
+    ) -> usize {
         let mut len = 0;
         for index in 0..self.ready(usize::MAX) {
             let descriptor = self.get(index);
             if let Some(start) = regions.at(descriptor, descriptor.len)
-                && let Some(part) = whole.get_mut(len..len + descriptor.len as usize)
+                && let Some(part) = scratch.get_mut(len..len + descriptor.len as usize)
             {
-                // SAFETY: inside a region, ours until `release`, and as long as `part`.
+                // SAFETY: the buffer is inside a region, is owned by the server until `release`, and is as long as
+                // `part`.
                 unsafe { part.as_mut_ptr().copy_from(start.as_ptr(), part.len()) };
                 len += part.len();
             }
             if descriptor.flags & Descriptor::NEXT == 0 {
-                read(&[&whole[..len]]);
+                read(&[&scratch[..len]]);
                 self.release(index + 1);
                 return 1;
             }
@@ -175,7 +183,7 @@ impl From<Link> for MemifServer {
             regions: Regions(link.regions),
             receive: link.receive.into_iter().map(cursor).collect(),
             transmit: link.transmit.into_iter().next().map(cursor),
-            whole: vec![0; u16::MAX.into()].into(),
+            scratch: vec![0; u16::MAX.into()].into(),
         }
     }
 }
@@ -189,8 +197,8 @@ impl Port for MemifServer {
         }
         let mut count = cursor.send(&self.regions, ready, room, write);
         if count == 0 {
-            let whole = &mut self.whole[..room.into()];
-            count = (0..ready).map(|_| cursor.send_in_parts(&self.regions, whole, write)).sum();
+            let scratch = &mut self.scratch[..room.into()];
+            count = (0..ready).map(|_| cursor.send_chained(&self.regions, scratch, write)).sum();
         }
         cursor.ring.notify();
         count
@@ -204,7 +212,7 @@ impl Port for MemifServer {
                 continue;
             }
             let count = cursor.receive(&self.regions, ready, read);
-            let in_parts = |_| cursor.receive_in_parts(&self.regions, &mut self.whole, read);
+            let in_parts = |_| cursor.receive_chained(&self.regions, &mut self.scratch, read);
             total += count + (count..ready).map(in_parts).sum::<usize>();
         }
         total

@@ -1,8 +1,8 @@
-//! Links whose frames are written and read where they lie, in shared memory: no mbufs, no pool and
-//! no EAL. For a generator, which has to be faster than any driver.
+//! Links whose frames are read and written in place in shared memory, without mbufs, pool or EAL. They serve the load
+//! generator, which has to be faster than any driver.
 //!
-//! Every descriptor is checked against its memory. The peer is trusted to leave a buffer alone
-//! while it is this side's, and not to offer one twice.
+//! Every descriptor is bounds-checked. The peer is trusted not to touch a buffer that this side owns, and not to offer
+//! one twice.
 
 mod memif;
 #[cfg(test)]
@@ -24,26 +24,26 @@ const CACHE_LINE: usize = 64;
 
 /// Writes a frame into each buffer, and shortens the buffer to it.
 pub type Writer<'a> = &'a mut dyn FnMut(&mut [&mut [u8]]);
-/// Looks at frames.
+/// Callback that inspects a batch of received frames.
 pub type Reader<'a> = &'a mut dyn FnMut(&[&[u8]]);
 
 /// One end of a link.
 pub trait Port: Send + std::fmt::Debug {
-    /// Sends as many frames as there is room for, up to `most`, and returns their number. Each
-    /// buffer has `room` bytes, with whatever was in them before.
+    /// Sends as many frames as fit, up to `most`, and returns their number. Each buffer has `room` bytes and is not
+    /// cleared.
     fn send(&mut self, most: usize, room: u16, write: Writer<'_>) -> usize;
 
     /// Receives up to a batch from each queue, and returns the number of frames.
     fn receive(&mut self, read: Reader<'_>) -> usize;
 }
 
-/// Room for a batch of slices, which costs nothing until it is filled.
+/// Uninitialized storage for a batch of slices.
 struct Batch<T>([MaybeUninit<T>; BATCH]);
 
 impl<T> Batch<T> {
     const EMPTY: Self = Self([const { MaybeUninit::uninit() }; BATCH]);
 
-    /// The items from index 0 on, up to `most` or the first that is missing.
+    /// Collects `item(0)`, `item(1)` and so on, up to `most` items or the first `None`.
     #[inline]
     fn gather(&mut self, most: usize, mut item: impl FnMut(usize) -> Option<T>) -> &mut [T] {
         let mut count = 0;
@@ -53,29 +53,30 @@ impl<T> Batch<T> {
             self.0[count].write(item);
             count += 1;
         }
-        // SAFETY: so many were just written.
+        // SAFETY: the loop above initialized the first `count` items.
         unsafe { self.0[..count].assume_init_mut() }
     }
 }
 
-/// What is about to be done with bytes that another core has touched last.
+/// The kind of access to prefetch for, on bytes that another core touched last.
 #[derive(Clone, Copy, Debug)]
 pub enum Access {
-    /// By a [`Reader`].
+    /// Access by a [`Reader`].
     Read,
-    /// By a [`Writer`].
+    /// Access by a [`Writer`].
     Write,
 }
 
 #[expect(clippy::inline_always, reason = "once for each frame")]
 impl Access {
-    /// About as many as a core can wait for at once. Asking for a whole batch is slower.
+    /// Prefetch distance in frames: about the number of cache misses that a core can have outstanding. Prefetching a
+    /// whole batch is slower.
     const AHEAD: usize = 24;
-    /// A processor may drop a prefetch, so each is repeated.
+    /// Distance in frames of a second prefetch, because a processor may drop the first.
     const AGAIN: usize = 10;
 
-    /// Fetches the headers of a later frame. A port fetches only those of the first few; readers and
-    /// writers call this as they come to each `index`, so that their work overlaps the wait.
+    /// Prefetches the headers of a later frame. A port prefetches only the first few frames; readers and writers call
+    /// this at each `index`, so that their work overlaps the memory latency.
     #[inline(always)]
     pub fn look_ahead(self, batch: &[impl Deref<Target = [u8]>], index: usize) {
         if let Some(bytes) = batch.get(index + Self::AGAIN) {
@@ -113,14 +114,14 @@ impl Access {
 
 #[inline]
 fn prefetch(address: *const u8) {
-    // SAFETY: a prefetch never faults, and every x86-64 has this one.
+    // SAFETY: a prefetch never faults, and every x86-64 CPU has `prefetcht0`.
     unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
 }
 
-/// Takes the line from the other core at once; a plain prefetch would only share it.
+/// Prefetches a cache line for exclusive ownership; a plain prefetch would only share it with the other core.
 #[inline]
 fn prefetch_to_write(address: *const u8) {
-    // SAFETY: a prefetch never faults, and processors with SSE 4.2 that lack this one ignore it.
+    // SAFETY: a prefetch never faults, and SSE 4.2 processors that lack `prefetchw` ignore it.
     unsafe {
         asm!("prefetchw [{}]", in(reg) address.addr(), options(nomem, nostack, preserves_flags));
     }

@@ -37,7 +37,7 @@ fn received(server: &mut MemifServer) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn frames_of_one_buffer_or_several_come_back_whole_while_positions_wrap() {
+fn single_and_chained_frames_round_trip_across_ring_wraparound() {
     let (mut server, client) = link();
     let mut bytes = (0..=250).cycle();
     let cases = [(60, 100, 8), (100, 100, 8), (101, 101, 4), (60, 250, 6), (250, 250, 2)];
@@ -57,7 +57,7 @@ fn frames_of_one_buffer_or_several_come_back_whole_while_positions_wrap() {
 }
 
 #[test]
-fn a_buffer_outside_the_regions_is_an_empty_frame() {
+fn out_of_bounds_descriptor_yields_empty_frame() {
     let (mut server, client) = link();
     let ring = &client.transmit[0];
     ring.set(0, Descriptor { region: 1, ..ring.get(0) });

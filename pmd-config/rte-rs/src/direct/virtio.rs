@@ -12,11 +12,11 @@ use super::{Access, BATCH, Batch, CACHE_LINE, Port, Reader, Writer};
 use crate::SharedMemory;
 
 const SLOTS: usize = VirtioLayout::SLOTS as usize;
-/// `virtio_net_hdr`. It stays all zeros in what is sent.
+/// Length of `virtio_net_hdr`, which is all zeros in transmitted frames.
 const HEADER_LEN: u32 = 12;
 const DESCRIPTOR_WRITE: u16 = 2;
-/// In the flags of either ring: its writer polls the other one.
-const POLLS: u16 = 1;
+/// Flag of the available and used rings: the ring's writer polls the other ring and needs no notification.
+const NO_NOTIFY: u16 = 1;
 
 #[repr(C)]
 struct Descriptor {
@@ -54,12 +54,13 @@ struct Rings {
     used: Ring<Used>,
 }
 
-/// Where a virtqueue is. Addresses are those of this process, and serve as the guest's physical ones too.
+/// Location of a virtqueue. The addresses are virtual addresses of this process, and also serve as guest physical
+/// addresses.
 #[derive(Debug)]
 pub struct VirtqueueAddresses {
     /// The memory of the rings and buffers.
     pub file: File,
-    /// Its length in bytes.
+    /// Length of `file` in bytes.
     pub len: u64,
     /// The descriptor table, which is at the start of that memory.
     pub descriptors: u64,
@@ -69,7 +70,7 @@ pub struct VirtqueueAddresses {
     pub used: u64,
 }
 
-/// What the device has to be told: the receive queue, then the transmit queue.
+/// The virtqueue addresses to send to the device: the receive queue, then the transmit queue.
 #[derive(Debug)]
 pub struct VirtioLayout(pub [VirtqueueAddresses; 2]);
 
@@ -91,9 +92,9 @@ impl fmt::Debug for Kick {
 struct Queue {
     memory: SharedMemory,
     kick: Kick,
-    /// The longest frame.
+    /// Maximum frame length in bytes.
     room: u16,
-    /// Bytes from buffer to buffer.
+    /// Distance between consecutive buffers in bytes.
     stride: usize,
     next_available: u16,
     next_used: u16,
@@ -101,13 +102,14 @@ struct Queue {
 
 impl Queue {
     fn new(room: u16, flags: u16, kick: Kick) -> io::Result<(Self, VirtqueueAddresses)> {
-        // The header has a line before the frame's. An odd number of lines spreads buffers over the cache's sets.
+        // The virtio header gets its own cache line before the frame. An odd number of lines spreads the buffers over
+        // the cache sets.
         let stride = ((1 + usize::from(room).div_ceil(CACHE_LINE)) | 1) * CACHE_LINE;
         let len = (size_of::<Rings>() + SLOTS * stride).next_multiple_of(4096);
         let (memory, file) = SharedMemory::create(c"virtio", len)?;
         let queue = Self { memory, kick, room, stride, next_available: 0, next_used: 0 };
         let rings = queue.rings();
-        rings.available.flags.store(POLLS, Relaxed);
+        rings.available.flags.store(NO_NOTIFY, Relaxed);
         for (id, descriptor) in (0..).zip(&rings.descriptors) {
             let header = queue.frame(id).addr().get() as u64 - u64::from(HEADER_LEN);
             descriptor.address.store(header, Relaxed);
@@ -128,11 +130,12 @@ impl Queue {
 
     #[inline]
     fn rings(&self) -> &Rings {
-        // SAFETY: `new` made room for them at the start of a page, and they have only atomics.
+        // SAFETY: `new` allocated a `Rings` at the page-aligned start of the memory, and `Rings` consists of atomics
+        // only.
         unsafe { self.memory.base().cast().as_ref() }
     }
 
-    /// The start of `room` bytes.
+    /// Returns the start of the frame area of buffer `id`, which is `room` bytes long.
     #[inline]
     fn frame(&self, id: u16) -> NonNull<u8> {
         let offset = size_of::<Rings>() + usize::from(id) % SLOTS * self.stride + CACHE_LINE;
@@ -140,13 +143,13 @@ impl Queue {
         unsafe { self.memory.base().add(offset) }
     }
 
-    /// How many buffers the device has given back, up to a batch.
+    /// Returns the number of buffers that the device has returned, up to a batch.
     #[inline]
     fn ready(&self) -> usize {
         usize::from(self.rings().used.index.load(Acquire).wrapping_sub(self.next_used)).min(BATCH)
     }
 
-    /// One of those buffers, and the bytes that the device wrote.
+    /// Returns the ID of the returned buffer at `index`, and the number of bytes that the device wrote.
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "below the number of slots")]
     fn used(&self, index: usize) -> (u16, u32) {
@@ -154,7 +157,7 @@ impl Queue {
         (id.load(Relaxed) as u16 % VirtioLayout::SLOTS, len.load(Relaxed))
     }
 
-    /// Offers the first `count` of them again.
+    /// Moves the first `count` used buffers back to the available ring.
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "at most a batch")]
     fn offer(&mut self, count: usize) {
@@ -170,9 +173,9 @@ impl Queue {
     fn publish(&mut self, count: u16) {
         self.next_available = self.next_available.wrapping_add(count);
         self.rings().available.index.store(self.next_available, Release);
-        // A device that goes to sleep either sees the index or is seen here (2.7.13.4).
+        // With this fence, a device that stops polling either sees the new index or gets a kick (Virtio 1.2, 2.7.13.4).
         fence(SeqCst);
-        if self.rings().used.flags.load(Relaxed) & POLLS == 0 {
+        if self.rings().used.flags.load(Relaxed) & NO_NOTIFY == 0 {
             (self.kick.0)();
         }
     }
@@ -186,7 +189,8 @@ pub struct VirtioDriver {
 }
 
 impl VirtioDriver {
-    /// With buffers for frames of `room` bytes. The kicks are in the order of the layout.
+    /// Creates a driver with buffers for frames of `room` bytes. The kicks are for the receive queue and the transmit
+    /// queue, in that order.
     pub fn new(
         room: u16,
         [to_receive, to_transmit]: [Kick; 2],
@@ -194,7 +198,7 @@ impl VirtioDriver {
         let (mut receive, first) = Queue::new(room, DESCRIPTOR_WRITE, to_receive)?;
         let (mut transmit, second) = Queue::new(room, 0, to_transmit)?;
         receive.publish(VirtioLayout::SLOTS);
-        // The used ring is the list of free buffers: it starts as if a whole round had been sent.
+        // The used ring serves as the free list, so it starts as if all buffers had been sent and returned.
         transmit.next_used = VirtioLayout::SLOTS.wrapping_neg();
         Ok((Self { receive, transmit }, VirtioLayout([first, second])))
     }
@@ -211,7 +215,7 @@ impl Port for VirtioDriver {
         let mut batch = Batch::EMPTY;
         let buffers = batch.gather(count, |index| {
             let start = queue.frame(queue.used(index).0).as_ptr();
-            // SAFETY: within the buffer's room, and ours until `offer`.
+            // SAFETY: the length is at most the buffer's `room`, and the driver owns the buffer until `offer`.
             Some(unsafe { slice::from_raw_parts_mut(start, room.into()) })
         });
         Access::Write.begin(buffers);
@@ -235,7 +239,7 @@ impl Port for VirtioDriver {
             let (id, len) = queue.used(index);
             let start = queue.frame(id).as_ptr();
             let len = len.saturating_sub(HEADER_LEN).min(queue.room.into()) as usize;
-            // SAFETY: within the buffer's room, and ours until `offer`.
+            // SAFETY: the length is at most the buffer's `room`, and the driver owns the buffer until `offer`.
             Some(unsafe { slice::from_raw_parts(start, len) })
         });
         Access::Read.begin(frames);

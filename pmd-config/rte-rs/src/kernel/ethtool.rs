@@ -1,4 +1,4 @@
-//! What the kernel's driver of an interface is asked through `SIOCETHTOOL` (`linux/ethtool.h`).
+//! `SIOCETHTOOL` requests to an interface's kernel driver (`linux/ethtool.h`).
 
 use super::KernelInterface;
 use crate::errno::Errno;
@@ -8,17 +8,17 @@ const GFEATURES: u32 = 0x3a;
 const SFEATURES: u32 = 0x3b;
 const GCHANNELS: u32 = 0x3c;
 const FEATURE_NAMES: u32 = 4;
-/// Words of a feature's name.
+/// Length of a feature name in 32-bit words.
 const NAME_WORDS: usize = 8;
 
 /// The features that take the outer tag off a received frame: an 802.1Q tag, and an 802.1ad tag.
 const STRIPPING: [&str; 2] = ["rx-vlan-hw-parse", "rx-vlan-stag-hw-parse"];
 
 impl KernelInterface {
-    /// Sends a command that begins with `head`, and returns the `rest` words behind that.
+    /// Sends an ethtool command that starts with the words `head`, and returns the `rest` words that follow.
     ///
     /// # Safety
-    /// The command's structure is no longer than both together.
+    /// The command's structure must fit into `head.len() + rest` 32-bit words.
     unsafe fn ethtool(&self, head: &[u32], rest: usize) -> Result<Vec<u32>, Errno> {
         let mut words = [head, &vec![0; rest]].concat();
         let mut request = self.request()?;
@@ -27,7 +27,8 @@ impl KernelInterface {
         Ok(words.split_off(head.len()))
     }
 
-    /// Its receive queues, and how many of them can also transmit. One if the driver does not say.
+    /// Returns the number of receive queues, and how many of them can also transmit. Both are 1 if the driver does not
+    /// report channels.
     pub(crate) fn channels(&self) -> (u32, u32) {
         // SAFETY: `ethtool_channels` has nine words.
         match unsafe { self.ethtool(&[GCHANNELS], 8) }.as_deref() {
@@ -38,7 +39,7 @@ impl KernelInterface {
         }
     }
 
-    /// How many blocks of 32 features the kernel has, and the numbers of [`STRIPPING`] among them.
+    /// Returns the number of 32-feature blocks, and the feature indexes of [`STRIPPING`].
     fn stripping_features(&self) -> Result<(u32, [Option<usize>; 2]), Errno> {
         // SAFETY: `ethtool_gfeatures` with room for no block has two words.
         let blocks = unsafe { self.ethtool(&[GFEATURES], 1) }?[0];
@@ -54,7 +55,7 @@ impl KernelInterface {
         Ok((blocks, STRIPPING.map(number)))
     }
 
-    /// Which of [`STRIPPING`] are on.
+    /// Returns whether each feature of [`STRIPPING`] is on.
     pub(crate) fn tag_stripping(&self) -> Result<[bool; 2], Errno> {
         let (blocks, features) = self.stripping_features()?;
         // SAFETY: a block has four words: available, requested, active, never changed.
@@ -63,7 +64,7 @@ impl KernelInterface {
             .map(|number| number.is_some_and(|at| words[at / 32 * 4 + 2] >> (at % 32) & 1 != 0)))
     }
 
-    /// Sets both at once, as some drivers demand.
+    /// Sets both tag-stripping features in one request, as some drivers require.
     pub(crate) fn set_tag_stripping(&self, wanted: [bool; 2]) -> Result<(), Errno> {
         if self.tag_stripping()? == wanted {
             return Ok(());
@@ -77,7 +78,7 @@ impl KernelInterface {
         }
         // SAFETY: a block of `ethtool_sfeatures` has two words: valid, requested.
         unsafe { self.ethtool(&[&[SFEATURES, blocks], &words[..]].concat(), 0) }?;
-        // A feature that is fixed is no error to the kernel.
+        // The kernel reports no error for a fixed feature, so read the state back.
         if self.tag_stripping()? == wanted { Ok(()) } else { Err(Errno::NOT_SUPPORTED) }
     }
 }

@@ -1,4 +1,5 @@
-//! From a connected socket to rings. Both roles block; the socket's owner sets its time-outs.
+//! The memif handshake, which turns a connected socket into rings. Both roles block; the socket's owner sets the
+//! timeouts.
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -9,11 +10,11 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 
-use super::message::{Direction, ETHERNET, Limits, Message, RingPlace, VERSION};
+use super::message::{Direction, ETHERNET, Limits, Message, RingInfo, VERSION};
 use super::ring::{Descriptor, Ring};
 use crate::SharedMemory;
 
-/// A server greets before it knows which link is meant, so these are the same for all.
+/// A server sends its limits before it knows the link ID, so they are the same for all links.
 const LIMITS: Limits = Limits {
     versions: [VERSION; 2],
     last_region: 255,
@@ -22,26 +23,27 @@ const LIMITS: Limits = Limits {
     log2_slots: Ring::LOG2_SLOTS_MAX,
 };
 
-/// The most files that Linux passes with a message. With room for fewer, some would stay open unseen.
+/// Maximum number of file descriptors that Linux passes with one message. With a smaller control buffer, some would
+/// leak.
 const FILES_MAX: usize = 253;
 const CACHE_LINE: u32 = 64;
 
-/// Why there is no link.
+/// Reasons for a failed handshake.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
-    /// The socket or the memory.
+    /// A socket or memory operation failed.
     #[error("{0}")]
     System(#[from] io::Error),
-    /// The socket's time-out has passed.
+    /// The socket timed out.
     #[error("the peer does not answer")]
-    Silent,
-    /// The peer went without a word.
+    Timeout,
+    /// The peer closed the socket without a disconnect message.
     #[error("the peer closed the connection")]
     Closed,
-    /// The peer refuses, for this reason.
+    /// The peer refused the link, with this reason.
     #[error("the peer refuses the link: {0}")]
     Disconnected(String),
-    /// This side refuses, for this reason.
+    /// This side refused the link, with this reason.
     #[error("{0}")]
     Refused(String),
 }
@@ -49,39 +51,40 @@ pub enum HandshakeError {
 impl From<Errno> for HandshakeError {
     fn from(errno: Errno) -> Self {
         match errno {
-            Errno::EAGAIN => Self::Silent,
+            Errno::EAGAIN => Self::Timeout,
             Errno::EPIPE | Errno::ECONNRESET => Self::Closed,
             other => Self::System(other.into()),
         }
     }
 }
 
-/// The memory of a link. Every ring starts at position 0, and this side is known to poll.
+/// The shared memory of a link. Every ring starts at position 0, and the receive rings are marked as polled.
 #[derive(Debug)]
 pub struct Link {
-    /// Which link of its socket it is.
+    /// The link's ID on its socket.
     pub id: u32,
-    /// By index. A client has only region 0 here.
+    /// Memory regions by index. For a client, only region 0.
     pub regions: Vec<Arc<SharedMemory>>,
-    /// The rings to this side; at least one.
+    /// Receive rings; at least one.
     pub receive: Vec<Ring>,
-    /// The rings to the peer; at least one.
+    /// Transmit rings; at least one.
     pub transmit: Vec<Ring>,
 }
 
-/// What a client puts into region 0. It makes fewer or smaller rings if the server's greeting says so.
+/// The rings and buffers that a client creates in region 0. The server's limits may reduce the number and size of the
+/// rings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
-    /// Rings in each direction.
+    /// Number of rings in each direction.
     pub pairs: u16,
-    /// Slots of each, as a power of two.
+    /// Log2 of the number of slots per ring.
     pub log2_slots: u8,
-    /// Bytes of the buffer that each slot gets; 0 for none.
+    /// Size of each slot's buffer in bytes; 0 for no buffers.
     pub buffer_len: u32,
 }
 
-/// The server's part. `accept` is given the client's id, and returns how many rings it may have in
-/// each direction, or why it is refused. The client is told of any failure.
+/// Runs the server side of the handshake. `accept` maps the client's ID to the maximum number of rings per direction,
+/// or to a reason for refusal. Any failure is reported to the client.
 pub fn serve(
     socket: BorrowedFd<'_>,
     accept: impl FnOnce(u32) -> Result<u16, String>,
@@ -98,13 +101,13 @@ pub fn negotiate(
     as_server(socket, accept).inspect_err(|error| disconnect(socket, &error.to_string()))
 }
 
-/// Tells the client that the link is up.
+/// Notifies the client that the link is up.
 pub fn confirm(socket: BorrowedFd<'_>) -> Result<(), HandshakeError> {
     send(socket, &Message::Connected, None)
 }
 
-/// The client's part. `buffers` is a file and its length, which becomes region 1. The server is told of any
-/// failure. It can send once the caller has moved `head` of the rings in [`Link::receive`].
+/// Runs the client side of the handshake. `buffers` is a file and its length, which becomes region 1. Any failure is
+/// reported to the server. The server can send once the caller has advanced `head` of the rings in [`Link::receive`].
 pub fn connect(
     socket: BorrowedFd<'_>,
     id: u32,
@@ -115,7 +118,7 @@ pub fn connect(
         .inspect_err(|error| disconnect(socket, &error.to_string()))
 }
 
-/// Tells the peer why the link ends, if it still listens.
+/// Sends the peer a disconnect message with `reason`, ignoring errors.
 pub fn disconnect(socket: BorrowedFd<'_>, reason: &str) {
     let _ = send(socket, &Message::Disconnect(reason.to_owned()), None);
 }
@@ -139,7 +142,7 @@ fn as_server(
             (Message::AddRegion { index, len }, Some(file)) => {
                 link.add_region(index, len, &file)?;
             }
-            (Message::AddRing(place), Some(event)) => link.add_ring(place, event, pairs)?,
+            (Message::AddRing(location), Some(event)) => link.add_ring(location, event, pairs)?,
             (Message::Connect, _) => break,
             _ => return Err(unexpected()),
         }
@@ -167,11 +170,11 @@ impl Link {
 
     fn add_ring(
         &mut self,
-        place: RingPlace,
+        location: RingInfo,
         event: File,
         pairs: u16,
     ) -> Result<(), HandshakeError> {
-        let RingPlace { direction, index, region, offset, log2_slots, private_len } = place;
+        let RingInfo { direction, index, region, offset, log2_slots, private_len } = location;
         let rings = match direction {
             Direction::ToServer => &mut self.receive,
             Direction::ToClient => &mut self.transmit,
@@ -185,7 +188,7 @@ impl Link {
             )));
         }
         if direction == Direction::ToClient {
-            // Waking the client must never hold up a sender.
+            // Waking the client must never block a sender.
             fcntl(&event, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         }
         let memory = self.regions.get(usize::from(region));
@@ -216,7 +219,7 @@ fn as_client(
     let pairs = limits.last_to_client.min(limits.last_to_server).saturating_add(1);
     let pairs = layout.pairs.clamp(1, pairs);
     let log2_slots = layout.log2_slots.min(limits.log2_slots).min(Ring::LOG2_SLOTS_MAX);
-    // All rings come first and follow each other, those to the server in front, as in DPDK.
+    // As in DPDK, the rings are contiguous at the start of the region, with the client-to-server rings first.
     let (ring_count, ring_len) = (2 * u32::from(pairs), Ring::len_of(log2_slots));
     let too_large = || refused("rings and buffers exceed 4 GiB; use fewer queues");
     let rings_len = ring_count.checked_mul(ring_len).ok_or_else(too_large)?;
@@ -238,9 +241,9 @@ fn as_client(
             ring.set(position, Descriptor { flags: 0, region: 0, len, offset: next_buffer });
             next_buffer += len;
         }
-        let place = RingPlace { direction, index, region: 0, offset, log2_slots, private_len: 0 };
+        let location = RingInfo { direction, index, region: 0, offset, log2_slots, private_len: 0 };
         offset += ring_len;
-        ask(Message::AddRing(place), Some(ring.event().as_fd()), Message::Ack).map(|()| ring)
+        ask(Message::AddRing(location), Some(ring.event().as_fd()), Message::Ack).map(|()| ring)
     };
     let mut add_rings = |direction| -> Result<Vec<Ring>, HandshakeError> {
         (0..pairs).map(|index| add_ring(direction, index)).collect()
@@ -264,27 +267,27 @@ fn wrong_version() -> HandshakeError {
 }
 
 pub(super) fn event() -> io::Result<File> {
-    // SAFETY: takes no pointer.
+    // SAFETY: `eventfd` takes only integers, no pointers.
     let fd = Errno::result(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) })?;
-    // SAFETY: just opened, so nobody else owns it.
+    // SAFETY: `fd` was just opened and has no other owner.
     Ok(unsafe { File::from_raw_fd(fd) })
 }
 
-/// Never waits: a peer that follows the protocol has at most two messages to read.
+/// Sends a message without blocking: a peer that follows the protocol has at most two unread messages.
 pub(super) fn send(
     socket: BorrowedFd<'_>,
     message: &Message,
     file: Option<BorrowedFd<'_>>,
 ) -> Result<(), HandshakeError> {
     let (bytes, files) = (message.to_bytes(), file.map(|file| [file.as_raw_fd()]));
-    let rights = files.as_ref().map(|files| ControlMessage::ScmRights(files));
+    let control = files.as_ref().map(|files| ControlMessage::ScmRights(files));
     let flags = MsgFlags::MSG_NOSIGNAL | MsgFlags::MSG_DONTWAIT;
-    sendmsg::<()>(socket.as_raw_fd(), &[IoSlice::new(&bytes)], rights.as_slice(), flags, None)?;
+    sendmsg::<()>(socket.as_raw_fd(), &[IoSlice::new(&bytes)], control.as_slice(), flags, None)?;
     Ok(())
 }
 
 fn receive(socket: BorrowedFd<'_>) -> Result<(Message, Option<File>), HandshakeError> {
-    // One byte more shows a message that is too long.
+    // One extra byte detects a message that is too long.
     let mut bytes = [0; Message::LEN + 1];
     let mut control = nix::cmsg_space!([RawFd; FILES_MAX], libc::ucred);
     let mut files = Vec::new();
@@ -297,7 +300,7 @@ fn receive(socket: BorrowedFd<'_>) -> Result<(Message, Option<File>), HandshakeE
             };
         for part in received.cmsgs()? {
             if let ControlMessageOwned::ScmRights(fds) = part {
-                // SAFETY: the kernel has just opened them for this call.
+                // SAFETY: the kernel created these descriptors for this `recvmsg` call, so they have no other owner.
                 files.extend(fds.into_iter().map(|fd| unsafe { File::from_raw_fd(fd) }));
             }
         }

@@ -1,11 +1,11 @@
 //! The messages on the socket: 128 bytes each, packed, in the host's byte order.
 
-/// The only version there is: major 2, minor 0.
+/// The only protocol version: major 2, minor 0.
 pub(super) const VERSION: u16 = 0x0200;
-/// The mode of a link that carries whole frames.
+/// The interface mode for Ethernet frames.
 pub(super) const ETHERNET: u8 = 0;
 
-/// What peers show as the name of this end.
+/// The name of this end, which peers display.
 const NAME: &str = "sluice";
 const NAME_LEN: usize = 32;
 const SECRET_LEN: usize = 24;
@@ -20,19 +20,19 @@ const CONNECT: u16 = 6;
 const CONNECTED: u16 = 7;
 const DISCONNECT: u16 = 8;
 
-/// Which way a ring carries frames.
+/// The direction in which a ring carries frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// From the server.
+    /// From server to client.
     ToClient,
-    /// From the client.
+    /// From client to server.
     ToServer,
 }
 
-/// What a server accepts.
+/// The limits that a server announces in its `Hello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The oldest and the newest version.
+    /// The oldest and the newest supported version.
     pub versions: [u16; 2],
     /// The highest index of a region.
     pub last_region: u16,
@@ -40,65 +40,64 @@ pub struct Limits {
     pub last_to_client: u16,
     /// The highest index of a ring to the server.
     pub last_to_server: u16,
-    /// The most slots of a ring, as a power of two.
+    /// Log2 of the maximum number of slots per ring.
     pub log2_slots: u8,
 }
 
-/// Where a ring is.
+/// Identity, location and size of a ring, as sent in `AddRing`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RingPlace {
-    /// Which way it carries frames.
+pub struct RingInfo {
     pub direction: Direction,
-    /// Its number among the rings of that direction.
+    /// Index among the rings of the same direction.
     pub index: u16,
-    /// The region.
+    /// Index of the region that holds the ring.
     pub region: u16,
-    /// Bytes from the start of the region.
+    /// Offset in bytes from the start of the region.
     pub offset: u32,
-    /// Its slots, as a power of two.
+    /// Log2 of the number of slots.
     pub log2_slots: u8,
-    /// Bytes of an extension that no known peer uses.
+    /// Length of the private header, an extension that no known peer uses.
     pub private_len: u16,
 }
 
-/// A message, without the names and the secret, which nothing here depends on.
+/// A control message. The name and secret fields are omitted, because this implementation ignores them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// The server has accepted the last message.
     Ack,
     /// The server's greeting.
     Hello(Limits),
-    /// The client names the link.
+    /// The client selects a link.
     Init {
-        /// The version that it speaks.
+        /// The client's protocol version.
         version: u16,
-        /// Which link of the socket.
+        /// The link's ID on the socket.
         id: u32,
-        /// What the link carries; 0 is Ethernet.
+        /// Interface mode; 0 is Ethernet.
         mode: u8,
     },
-    /// The client shares memory. Comes with the file.
+    /// The client shares a memory region, whose file descriptor accompanies the message.
     AddRegion {
-        /// Counts from 0.
+        /// Region index, starting at 0.
         index: u16,
-        /// Bytes.
+        /// Region length in bytes.
         len: u64,
     },
     /// The client adds a ring. Comes with the `eventfd` that wakes its receiver.
-    AddRing(RingPlace),
-    /// The client has no more to add.
+    AddRing(RingInfo),
+    /// The client has added all its regions and rings.
     Connect,
-    /// The server uses the rings.
+    /// The server confirms that the link is up.
     Connected,
     /// Either side ends the link, for this reason. A parsed reason is printable ASCII.
     Disconnect(String),
 }
 
 impl Message {
-    /// Bytes of every message.
+    /// Length of every message in bytes.
     pub const LEN: usize = 128;
 
-    /// `None` if the length or the type is wrong.
+    /// Parses a message. Returns `None` if the length or the type is wrong.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields((bytes.len() == Self::LEN).then_some(bytes)?);
         Some(match fields.u16()? {
@@ -117,7 +116,7 @@ impl Message {
             ADD_REGION => {
                 Self::AddRegion { index: fields.u16()?, len: u64::from_ne_bytes(fields.take()?) }
             }
-            ADD_RING => Self::AddRing(RingPlace {
+            ADD_RING => Self::AddRing(RingInfo {
                 direction: match fields.u16()? & 1 {
                     0 => Direction::ToClient,
                     _ => Direction::ToServer,
@@ -140,7 +139,7 @@ impl Message {
         })
     }
 
-    /// The bytes to send. A long reason is cut.
+    /// Serializes the message. A long disconnect reason is truncated.
     pub fn to_bytes(&self) -> [u8; Self::LEN] {
         let name = text::<NAME_LEN>(NAME);
         match self {
@@ -158,12 +157,11 @@ impl Message {
             Self::AddRegion { index, len } => {
                 join(ADD_REGION, &[&index.to_ne_bytes(), &len.to_ne_bytes()])
             }
-            Self::AddRing(place) => {
-                let flags = u16::from(place.direction == Direction::ToServer);
-                let words = [flags, place.index, place.region].map(u16::to_ne_bytes);
-                let (offset, private) =
-                    (place.offset.to_ne_bytes(), place.private_len.to_ne_bytes());
-                join(ADD_RING, &[words.as_flattened(), &offset, &[place.log2_slots], &private])
+            Self::AddRing(ring) => {
+                let flags = u16::from(ring.direction == Direction::ToServer);
+                let words = [flags, ring.index, ring.region].map(u16::to_ne_bytes);
+                let (offset, private) = (ring.offset.to_ne_bytes(), ring.private_len.to_ne_bytes());
+                join(ADD_RING, &[words.as_flattened(), &offset, &[ring.log2_slots], &private])
             }
             Self::Connect => join(CONNECT, &[&name]),
             Self::Connected => join(CONNECTED, &[&name]),
@@ -172,7 +170,7 @@ impl Message {
     }
 }
 
-/// What is left to read.
+/// A reader over the remaining bytes of a message.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {

@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64};
 use crate::SharedMemory;
 
 const COOKIE: u32 = 0x03e3_1f20;
-/// In a ring's flags: its receiver polls, and needs no waking.
+/// Ring flag: the receiver polls and needs no interrupt.
 const POLLED: u16 = 1;
 const HEADER_LEN: u32 = 128;
 const SLOT_LEN: u32 = 16;
 
-/// A cache line for each side to write.
+/// The ring header. `head` and `tail` are on separate cache lines, because different sides write them.
 #[repr(C)]
 struct Header {
     cookie: AtomicU32,
@@ -31,7 +31,7 @@ struct Header {
 
 #[repr(C)]
 pub(super) struct Slot {
-    /// Flags, region and length, from the lowest bit on.
+    /// Flags, region and length, starting at the lowest bit.
     word: AtomicU64,
     offset: AtomicU32,
     _metadata: AtomicU32,
@@ -55,21 +55,21 @@ impl Slot {
 const _: () = assert!(std::mem::offset_of!(Header, tail) == 64);
 const _: () = assert!(size_of::<Slot>() == SLOT_LEN as usize && cfg!(target_endian = "little"));
 
-/// A copy of a slot. The peer may have written anything.
+/// A copy of a slot. Untrusted: the peer may have written any values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Descriptor {
     /// [`Descriptor::NEXT`] or 0.
     pub flags: u16,
     /// The region of the buffer.
     pub region: u16,
-    /// Bytes in the buffer; of an empty one, how many fit.
+    /// Data length in bytes, or the capacity of an empty buffer.
     pub len: u32,
-    /// Bytes from the start of the region.
+    /// Offset in bytes from the start of the region.
     pub offset: u32,
 }
 
 impl Descriptor {
-    /// The frame goes on in the next slot.
+    /// Flag: the frame continues in the next slot.
     pub const NEXT: u16 = 1;
 }
 
@@ -82,21 +82,21 @@ pub struct Ring {
     _region: Arc<SharedMemory>,
 }
 
-// SAFETY: the pointer is into `_region`, which belongs to no thread.
+// SAFETY: the pointer is into `_region`, which is not tied to a thread.
 unsafe impl Send for Ring {}
-// SAFETY: every access is atomic.
+// SAFETY: every access to the ring's memory is atomic.
 unsafe impl Sync for Ring {}
 
 impl Ring {
-    /// The most slots, as a power of two: as in VPP and DPDK.
+    /// Log2 of the maximum number of slots, as in VPP and DPDK.
     pub const LOG2_SLOTS_MAX: u8 = 14;
 
-    /// Bytes of a ring of at most that size.
+    /// Returns the size of a ring in bytes. `log2_slots` must be at most `LOG2_SLOTS_MAX`.
     pub(super) const fn len_of(log2_slots: u8) -> u32 {
         HEADER_LEN + (SLOT_LEN << log2_slots)
     }
 
-    /// `None` if the ring is too large, not aligned, or not inside the region.
+    /// Returns `None` if the ring is too large, misaligned, or not inside the region.
     pub(super) fn new(
         region: &Arc<SharedMemory>,
         offset: u32,
@@ -130,14 +130,14 @@ impl Ring {
         unsafe { self.address(position).cast().as_ref() }
     }
 
-    /// Every slot, for loops that need no mask.
+    /// Returns all slots, for loops that need no index mask.
     #[inline]
     pub(super) fn all(&self) -> &[Slot] {
-        // SAFETY: as for one slot.
+        // SAFETY: `new` checked bounds and alignment of all slots, and a slot has only atomics.
         unsafe { std::slice::from_raw_parts(self.address(0).cast().as_ptr(), self.slots().into()) }
     }
 
-    /// How many slots it has: a power of two.
+    /// Returns the number of slots, a power of two.
     #[inline]
     pub const fn slots(&self) -> u16 {
         self.mask + 1
@@ -175,17 +175,17 @@ impl Ring {
         self.slot(position).set(descriptor);
     }
 
-    /// Writes a slot whose buffer stays where it is.
+    /// Writes a slot's flags, region and length, but not its offset.
     #[inline]
     pub fn set_keeping_offset(&self, position: u16, descriptor: Descriptor) {
         self.slot(position).word.store(word(descriptor), Relaxed);
     }
 
-    /// Wakes the receiver by a system call, unless it polls. For the sender, after it has moved its position.
+    /// Wakes the receiver with a system call, unless it polls. The sender calls this after advancing its position.
     #[inline]
     pub fn notify(&self) {
         if self.header().flags.load(Relaxed) & POLLED == 0 {
-            // It fails when the counter is full, and then the receiver has been woken.
+            // The write fails only if the `eventfd` counter is full, and then the receiver is already signalled.
             let _ = (&self.event).write(&1_u64.to_ne_bytes());
         }
     }

@@ -14,8 +14,8 @@ fn sockets() -> (OwnedFd, OwnedFd) {
     socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC).unwrap()
 }
 
-/// The server's end and the client's.
-fn shake(accepted: Result<u16, String>) -> [Result<Link, HandshakeError>; 2] {
+/// Runs a handshake, and returns the server's result and the client's.
+fn run_handshake(accepted: Result<u16, String>) -> [Result<Link, HandshakeError>; 2] {
     let (ours, theirs) = sockets();
     let (_, file) = SharedMemory::create(c"buffers", 5000).unwrap();
     thread::scope(|scope| {
@@ -26,8 +26,8 @@ fn shake(accepted: Result<u16, String>) -> [Result<Link, HandshakeError>; 2] {
 }
 
 #[test]
-fn both_ends_see_the_same_rings_and_every_slot_has_a_buffer_of_its_own() {
-    let [server, client] = shake(Ok(2)).map(Result::unwrap);
+fn handshake_shares_rings_with_one_buffer_per_slot() {
+    let [server, client] = run_handshake(Ok(2)).map(Result::unwrap);
     assert_eq!((server.id, server.regions[1].size()), (7, 5000));
     let rings = server.receive.iter().chain(&server.transmit);
     let slots: Vec<_> = rings.flat_map(|ring| (0..ring.slots()).map(|at| ring.get(at))).collect();
@@ -42,15 +42,15 @@ fn both_ends_see_the_same_rings_and_every_slot_has_a_buffer_of_its_own() {
 }
 
 #[test]
-fn a_client_hears_why_it_is_refused() {
+fn refused_client_receives_the_reason() {
     for (accepted, expected) in [(Err("no\nid 7".to_owned()), "no?id 7"), (Ok(1), "at most 1")] {
-        let [_, client] = shake(accepted).map(|end| end.unwrap_err().to_string());
+        let [_, client] = run_handshake(accepted).map(|end| end.unwrap_err().to_string());
         assert!(client.starts_with("the peer refuses") && client.ends_with(expected), "{client}");
     }
 }
 
 #[test]
-fn memory_that_is_not_there_is_refused() {
+fn out_of_bounds_regions_and_rings_are_rejected() {
     let cases = [
         (4097, 0, 4, "region 0: 4097 bytes were announced, and the file has 4096"),
         (4096, 3712, 4, "a link needs a ring in each direction"),
@@ -62,12 +62,11 @@ fn memory_that_is_not_there_is_refused() {
         let (ours, theirs) = sockets();
         let ((_, file), event) = (SharedMemory::create(c"rings", 4096).unwrap(), event().unwrap());
         let direction = Direction::ToServer;
-        let place =
-            RingPlace { direction, index: 0, region: 0, offset, log2_slots, private_len: 0 };
+        let ring = RingInfo { direction, index: 0, region: 0, offset, log2_slots, private_len: 0 };
         for (message, file) in [
             (Message::Init { version: VERSION, id: 0, mode: ETHERNET }, None),
             (Message::AddRegion { index: 0, len }, Some(file.as_fd())),
-            (Message::AddRing(place), Some(event.as_fd())),
+            (Message::AddRing(ring), Some(event.as_fd())),
             (Message::Connect, None),
         ] {
             send(theirs.as_fd(), &message, file).unwrap();

@@ -1,9 +1,9 @@
-//! What DPDK's drivers do and do not tell. `docs/ops/nics.md` has the same table for operators.
+//! Capabilities and quirks of DPDK's NIC drivers. `docs/ops/nics.md` has the same table for operators.
 
 use super::LinkDetection;
 use std::time::Duration;
 
-/// Octets that two tags add to a frame.
+/// Bytes that two VLAN tags add to a frame.
 const TAGS: u16 = 8;
 const ETHERNET_MTU: u16 = 1500;
 
@@ -21,7 +21,7 @@ const SUM_OUTER_UDP: &[&str] = &[
     "mlx5_pci",
 ];
 
-/// How many queues work, of those that a driver offers.
+/// The queue counts that actually work with a driver, within the maximum that it reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueCounts {
     Any,
@@ -29,60 +29,60 @@ pub(crate) enum QueueCounts {
     One,
 }
 
-/// What the flow rules of a NIC can match.
+/// The header fields that a NIC's flow rules can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Matching {
-    /// Nothing that is relied on.
+    /// No flow rule is relied on.
     Nothing,
-    /// The type of a frame, and UDP ports over IPv4.
+    /// The Ethernet type, and UDP ports over IPv4.
     TypeAndUdp4,
-    /// The type of a frame, and UDP ports.
+    /// The Ethernet type, and UDP ports over IPv4 and IPv6.
     TypeAndUdp,
-    /// Those, and the destination MAC.
+    /// The Ethernet type, UDP ports and the destination MAC.
     Anything,
 }
 
-/// Something that a driver needs done for it.
+/// A driver behaviour that needs a workaround.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Quirk {
-    /// It uses only a power of two of each buffer, and chains a frame that would have fitted.
+    /// The driver rounds the buffer size down to a power of two, and so chains frames that would fit into one buffer.
     ChainsFrames,
-    /// It takes its MTU from `rte_eth_dev_set_mtu` alone.
-    SetsMtuApart,
-    /// Any MTU above 1500 counts as jumbo, which its physical function may refuse.
+    /// The driver takes its MTU only from `rte_eth_dev_set_mtu`.
+    NeedsSetMtu,
+    /// Any MTU above 1500 counts as jumbo, which the physical function may refuse.
     NoRoomForTags,
-    /// It reports success for promiscuous mode, which it does not get.
+    /// The driver reports success for promiscuous mode without enabling it.
     NeverPromiscuous,
-    /// It leaves the link up when it stops.
+    /// The driver leaves the link up when the device stops.
     KeepsLinkUp,
-    /// Each look at a fibre link that is down starts the link's set-up anew.
-    RestartsLinkWhenAsked,
-    /// With checksum offload its hypervisor may deliver frames whose checksums nobody has computed.
-    LeavesChecksums,
+    /// Polling a fibre link that is down restarts link negotiation.
+    RestartsLinkOnPoll,
+    /// With checksum offload, the hypervisor may deliver frames whose checksums were never computed.
+    PartialChecksums,
 }
 
-/// The traits of a driver.
+/// Capabilities and quirks of one driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Driver {
-    /// Polled where that is a read of a register: interrupts get lost in VMs, and ixgbe masks its
-    /// own for seconds after each change. Elsewhere a poll is a command to firmware or kernel.
+    /// Polling is the default if it is only a register read: interrupts get lost in VMs, and ixgbe masks them for
+    /// seconds after each change. With other drivers a poll is a firmware or kernel command.
     pub(crate) link_detection: LinkDetection,
     pub(crate) queue_counts: QueueCounts,
     pub(crate) matching: Matching,
-    /// Asked for a plain UDP checksum, it writes the outer one of VXLAN over either IP version, and needs no
-    /// preparation but the sum of the pseudo header. DPDK's capability does not say so: bnxt may write the inner
-    /// one, and ena may lack IPv6.
+    /// Whether plain UDP checksum offload writes the outer checksum of VXLAN over IPv4 and IPv6, given only the
+    /// pseudo-header sum. DPDK's capability flag does not guarantee this: bnxt may write the inner checksum, and ena
+    /// may lack IPv6.
     pub(crate) sums_outer_udp: bool,
     quirks: &'static [Quirk],
 }
 
 impl Driver {
-    /// By DPDK's name of the driver. Nothing is assumed of one that is not listed.
+    /// Looks up a driver by its DPDK name. An unknown driver gets conservative defaults.
     pub(crate) fn named(name: &str) -> Self {
         use Matching::{Anything, TypeAndUdp, TypeAndUdp4};
         use Quirk::{
-            ChainsFrames, KeepsLinkUp, LeavesChecksums, NeverPromiscuous, NoRoomForTags,
-            RestartsLinkWhenAsked, SetsMtuApart,
+            ChainsFrames, KeepsLinkUp, NeedsSetMtu, NeverPromiscuous, NoRoomForTags,
+            PartialChecksums, RestartsLinkOnPoll,
         };
         let plain = Self {
             link_detection: LinkDetection::Interrupt,
@@ -93,23 +93,23 @@ impl Driver {
         };
         let polled = Self { link_detection: LinkDetection::Poll, ..plain };
         match name {
-            "net_virtio" => Self { quirks: &[LeavesChecksums], ..polled },
-            "net_vmxnet3" => {
-                Self { queue_counts: QueueCounts::PowerOfTwo, quirks: &[LeavesChecksums], ..polled }
-            }
+            "net_virtio" => Self { quirks: &[PartialChecksums], ..polled },
+            "net_vmxnet3" => Self {
+                queue_counts: QueueCounts::PowerOfTwo,
+                quirks: &[PartialChecksums],
+                ..polled
+            },
             "net_e1000_em" => {
                 Self { queue_counts: QueueCounts::One, quirks: &[ChainsFrames], ..polled }
             }
             "net_e1000_igb" | "net_igc" => Self { matching: TypeAndUdp4, ..polled },
             "net_e1000_igb_vf" => Self { quirks: &[NeverPromiscuous], ..polled },
-            "net_ixgbe" => {
-                Self { matching: TypeAndUdp4, quirks: &[RestartsLinkWhenAsked], ..polled }
-            }
+            "net_ixgbe" => Self { matching: TypeAndUdp4, quirks: &[RestartsLinkOnPoll], ..polled },
             "net_ixgbe_vf" => Self { quirks: &[NoRoomForTags], ..polled },
             "net_i40e" => Self { matching: TypeAndUdp, ..plain },
             "net_ice" => Self { matching: Anything, quirks: &[KeepsLinkUp], ..plain },
-            "mlx5_pci" => Self { matching: Anything, quirks: &[SetsMtuApart], ..plain },
-            "net_ena" => Self { quirks: &[SetsMtuApart], ..plain },
+            "mlx5_pci" => Self { matching: Anything, quirks: &[NeedsSetMtu], ..plain },
+            "net_ena" => Self { quirks: &[NeedsSetMtu], ..plain },
             _ => plain,
         }
     }
@@ -122,29 +122,29 @@ impl Driver {
         self.has(Quirk::ChainsFrames)
     }
 
-    pub(crate) fn sets_mtu_apart(self) -> bool {
-        self.has(Quirk::SetsMtuApart)
+    pub(crate) fn needs_set_mtu(self) -> bool {
+        self.has(Quirk::NeedsSetMtu)
     }
 
     pub(crate) fn can_be_promiscuous(self) -> bool {
         !self.has(Quirk::NeverPromiscuous)
     }
 
-    pub(crate) fn leaves_checksums(self) -> bool {
-        self.has(Quirk::LeavesChecksums)
+    pub(crate) fn has_partial_checksums(self) -> bool {
+        self.has(Quirk::PartialChecksums)
     }
 
     pub(crate) fn keeps_link_up(self) -> bool {
         self.has(Quirk::KeepsLinkUp)
     }
 
-    /// How long a link that was found down is left alone.
-    pub(crate) fn rest_while_down(self) -> Duration {
-        if self.has(Quirk::RestartsLinkWhenAsked) { Duration::from_secs(1) } else { Duration::ZERO }
+    /// Minimum time between polls of a link that is down.
+    pub(crate) fn down_poll_interval(self) -> Duration {
+        if self.has(Quirk::RestartsLinkOnPoll) { Duration::from_secs(1) } else { Duration::ZERO }
     }
 
-    /// The MTU to give the driver: room for two tags, as far as the NIC has it. `None` if `mtu`
-    /// itself is more than `most`.
+    /// Returns the MTU for the driver: `mtu` plus room for two tags, up to the NIC's limit `most`. `None` if `mtu`
+    /// itself exceeds the limit.
     pub(crate) fn mtu_with_tags(self, mtu: u16, most: u32) -> Option<u32> {
         let is_tight = self.has(Quirk::NoRoomForTags) && mtu <= ETHERNET_MTU;
         let most = if is_tight { most.min(u32::from(ETHERNET_MTU)) } else { most };
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mtu_leaves_room_for_two_tags_where_the_nic_has_it() {
+    fn driver_mtu_adds_two_tags_up_to_nic_limit() {
         for (driver, mtu, most, given) in [
             ("net_i40e", 1500, 9702, Some(1508)),
             ("net_virtio", 1442, 1450, Some(1450)),

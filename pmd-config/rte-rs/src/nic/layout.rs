@@ -1,47 +1,46 @@
-//! Which queues a NIC gets, and what each is for.
+//! The number and purpose of a NIC's queues.
 //!
 //! ```text
 //!   receive:   [not IP]  data ... data  [control]
 //!   transmit:  data ... data  [control ... control]
 //! ```
 //!
-//! Every receive queue is polled alike, so a frame that the NIC puts into another one than planned
-//! is forwarded all the same.
+//! All receive queues are polled alike, so a frame that the NIC steers to an unexpected queue is still forwarded.
 
 use super::driver::{Driver, Matching, QueueCounts};
 use super::settings::NicSettings;
 use std::ops::Range;
 
-/// What a NIC says that it has.
+/// The queue and RSS limits that a NIC reports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Capacity {
     pub(crate) receive_queues: u16,
     pub(crate) transmit_queues: u16,
-    /// Entries of the table by which RSS picks a queue; 0 without RSS.
+    /// Size of the RSS redirection table; 0 without RSS.
     pub(crate) rss_entries: u16,
 }
 
 /// The queues of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
-    /// The receive queues that RSS spreads over. A queue before them gets what has no hash because
-    /// it is not IP, which keeps BPDUs apart on a NIC that cannot match their address.
+    /// The receive queues that RSS spreads over. A queue before them gets non-IP frames, which have no hash; this
+    /// separates BPDUs on a NIC that cannot match their address.
     data: Range<u16>,
-    /// The receive queue behind them is for control frames.
+    /// Whether a control receive queue follows the data queues.
     has_control: bool,
-    /// Each transmit queue has a second one for control frames.
+    /// Whether each data transmit queue has a companion queue for control frames.
     has_express: bool,
 }
 
 impl Layout {
-    /// So many queue pairs, all for data.
+    /// A layout with `pairs` queue pairs, all for data.
     pub(crate) const fn plain(pairs: u16) -> Self {
         Self { data: 0..pairs, has_control: false, has_express: false }
     }
 
-    /// A queue pair for each of `workers` as far as the NIC has them. The control queue comes first:
-    /// NICs with few queues are slow enough for fewer workers.
-    pub(crate) fn of_nic(
+    /// A layout with one queue pair per worker, up to the NIC's limit. The control queue has priority: NICs with few
+    /// queues are slow enough for fewer workers.
+    pub(crate) fn for_nic(
         workers: u16,
         capacity: Capacity,
         driver: Driver,
@@ -64,7 +63,7 @@ impl Layout {
         Self { data: first..first + pairs, has_control, has_express }
     }
 
-    /// Queue pairs for data.
+    /// Number of data queue pairs.
     pub(crate) const fn pairs(&self) -> u16 {
         self.data.end - self.data.start
     }
@@ -82,17 +81,17 @@ impl Layout {
         self.has_control.then_some(self.data.end)
     }
 
-    /// Whether frames that are not IP have a receive queue to themselves.
-    pub(crate) const fn parts_ip(&self) -> bool {
+    /// Whether non-IP frames have their own receive queue.
+    pub(crate) const fn has_non_ip_queue(&self) -> bool {
         self.data.start > 0
     }
 
-    /// The transmit queue for the control frames of whoever sends data by queue `index`.
+    /// The control transmit queue that is paired with data queue `index`.
     pub(crate) fn express(&self, index: u16) -> Option<u16> {
         self.has_express.then(|| self.pairs() + index)
     }
 
-    /// The queue for each entry of the RSS table, without end.
+    /// An endless iterator over the queue of each RSS table entry.
     pub(crate) fn rss_table(&self) -> impl Iterator<Item = u16> + use<> {
         self.data.clone().cycle()
     }
@@ -105,11 +104,12 @@ mod tests {
     fn layout(driver: &str, workers: u16, queues: u16, settings: &NicSettings) -> Layout {
         let capacity =
             Capacity { receive_queues: queues, transmit_queues: queues, rss_entries: 128 };
-        Layout::of_nic(workers, capacity, Driver::named(driver), settings)
+        Layout::for_nic(workers, capacity, Driver::named(driver), settings)
     }
 
-    /// A letter for each receive queue, then one for each transmit queue.
-    fn drawn(layout: &Layout) -> String {
+    /// Renders a layout as one letter per receive queue, then one per transmit queue: `d` for data, `c` for control,
+    /// `n` for non-IP.
+    fn render(layout: &Layout) -> String {
         let receive = (0..layout.receive_queues()).map(|queue| match queue {
             _ if layout.control() == Some(queue) => 'c',
             _ if layout.rss_table().take(128).any(|entry| entry == queue) => 'd',
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nic_gets_the_queues_that_it_has_and_that_work() {
+    fn queue_layout_respects_nic_capacity_and_driver_limits() {
         for (driver, workers, queues, expected) in [
             ("net_virtio", 3, 1, "d d"),
             ("net_virtio", 3, 8, "ddd ddd"),
@@ -138,22 +138,22 @@ mod tests {
             ("net_unheard_of", 2, 64, "dd dd"),
         ] {
             let layout = layout(driver, workers, queues, &NicSettings::default());
-            assert_eq!(drawn(&layout), expected, "{driver}, {workers} workers, {queues} queues");
+            assert_eq!(render(&layout), expected, "{driver}, {workers} workers, {queues} queues");
         }
     }
 
     #[test]
-    fn there_is_no_control_queue_when_it_is_turned_off_or_rss_cannot_be_kept_out_of_it() {
+    fn no_control_queue_when_disabled_or_without_rss_table() {
         let off = NicSettings { control_queue: false, ..NicSettings::default() };
         assert_eq!(layout("net_ice", 2, 64, &off), Layout::plain(2));
         let capacity = Capacity { receive_queues: 64, transmit_queues: 64, rss_entries: 0 };
         let without_rss =
-            Layout::of_nic(2, capacity, Driver::named("net_ice"), &NicSettings::default());
+            Layout::for_nic(2, capacity, Driver::named("net_ice"), &NicSettings::default());
         assert_eq!(without_rss, Layout::plain(2));
     }
 
     #[test]
-    fn no_layout_asks_for_more_queues_than_there_are() {
+    fn layout_never_exceeds_nic_queue_count() {
         for driver in ["net_vmxnet3", "net_ixgbe", "net_ice"] {
             for (workers, queues) in (1..12).flat_map(|a| (1..12).map(move |b| (a, b))) {
                 let layout = layout(driver, workers, queues, &NicSettings::default());

@@ -1,6 +1,6 @@
-//! What is known of a NIC's link, and when the NIC is asked again.
+//! Cached link state of a NIC, and the schedule for polling it.
 
-/// A link as the driver reports it.
+/// Link state as reported by the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Carrier {
     #[default]
@@ -10,12 +10,12 @@ pub(crate) enum Carrier {
     },
 }
 
-/// Times are in ticks.
+/// The last known carrier state and the time of the next poll, in TSC ticks.
 #[derive(Debug, Default)]
 pub(crate) struct LinkWatch {
     carrier: Carrier,
-    rests_until: u64,
-    /// We took it down. Asking may bring it up again, and a cached answer may still be "up".
+    next_poll: u64,
+    /// Whether we set the link down. It is then not polled: a poll may bring it up again, or return a cached "up".
     is_held_down: bool,
 }
 
@@ -25,19 +25,20 @@ impl LinkWatch {
     }
 
     pub(crate) const fn is_due(&self, now: u64) -> bool {
-        !self.is_held_down && now >= self.rests_until
+        !self.is_held_down && now >= self.next_poll
     }
 
-    /// Takes the driver's answer. A link that is down is left alone for `rest`.
-    pub(crate) fn note(&mut self, carrier: Carrier, now: u64, rest: u64) {
+    /// Records a poll result. A link that is down is not polled again for `down_interval` ticks.
+    pub(crate) fn record(&mut self, carrier: Carrier, now: u64, down_interval: u64) {
         if !self.is_held_down {
             self.carrier = carrier;
-            self.rests_until = if carrier == Carrier::Down { now.saturating_add(rest) } else { 0 };
+            self.next_poll =
+                if carrier == Carrier::Down { now.saturating_add(down_interval) } else { 0 };
         }
     }
 
     pub(crate) const fn hold_down(&mut self) {
-        *self = Self { carrier: Carrier::Down, rests_until: 0, is_held_down: true };
+        *self = Self { carrier: Carrier::Down, next_poll: 0, is_held_down: true };
     }
 
     pub(crate) const fn release(&mut self) {
@@ -52,21 +53,21 @@ mod tests {
     const UP: Carrier = Carrier::Up { speed_mbps: Some(10_000) };
 
     #[test]
-    fn a_link_rests_only_while_it_is_down() {
+    fn link_polls_are_delayed_only_while_down() {
         let mut watch = LinkWatch::default();
-        watch.note(Carrier::Down, 100, 50);
+        watch.record(Carrier::Down, 100, 50);
         assert_eq!([149, 150].map(|now| watch.is_due(now)), [false, true]);
-        watch.note(UP, 150, 50);
+        watch.record(UP, 150, 50);
         assert!(watch.is_due(150));
         assert_eq!(watch.carrier(), UP);
     }
 
     #[test]
-    fn a_link_that_we_took_down_is_down_until_the_driver_says_otherwise_after_its_release() {
+    fn held_down_link_stays_down_until_released_and_polled() {
         let mut watch = LinkWatch::default();
-        watch.note(UP, 0, 0);
+        watch.record(UP, 0, 0);
         watch.hold_down();
-        watch.note(UP, 1, 0);
+        watch.record(UP, 1, 0);
         assert_eq!((watch.carrier(), watch.is_due(u64::MAX)), (Carrier::Down, false));
         watch.release();
         assert_eq!((watch.carrier(), watch.is_due(2)), (Carrier::Down, true));

@@ -1,6 +1,6 @@
-//! What an operator can set on a NIC. The fields have the names of the node file's keys.
+//! Operator settings of a NIC. The fields are named after the node file's keys.
 
-/// The settings of a NIC. What is `None` is left to the driver.
+/// The settings of a NIC. `None` selects the driver's default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent keys of the node file")]
 pub struct NicSettings {
@@ -10,19 +10,19 @@ pub struct NicSettings {
     pub tx_descriptors: Option<u16>,
     /// The only speed that the link may have, in Mbit/s.
     pub speed: Option<u32>,
-    /// Whether the link is negotiated. Without that it needs a `speed`.
+    /// Whether to autonegotiate the link. If off, `speed` is required.
     pub autoneg: bool,
     /// Forward error correction.
     pub fec: Option<Fec>,
-    /// PAUSE frames.
+    /// Handling of PAUSE frames.
     pub flow_control: Option<FlowControl>,
-    /// How a change of the link is noticed.
+    /// How link changes are detected.
     pub link_detection: Option<LinkDetection>,
-    /// Whether control frames get queues of their own, where the NIC has them.
+    /// Whether control frames get their own queues, if the NIC has enough.
     pub control_queue: bool,
-    /// Whether the NIC verifies the UDP checksums of tunnels in the workers' place.
+    /// Whether the NIC, instead of the workers, verifies the UDP checksums of tunnel packets.
     pub rx_checksum: bool,
-    /// Whether the NIC computes them.
+    /// Whether the NIC computes the UDP checksums of tunnel packets.
     pub tx_checksum: bool,
     /// Whether RSS hashes the headers inside a tunnel packet.
     pub inner_rss: bool,
@@ -52,7 +52,7 @@ impl Default for NicSettings {
 /// Forward error correction on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fec {
-    /// None.
+    /// No forward error correction.
     Off,
     /// BASE-R, the Fire code (IEEE 802.3 clause 74).
     BaseR,
@@ -60,30 +60,30 @@ pub enum Fec {
     Rs,
 }
 
-/// What a NIC does about PAUSE frames (IEEE 802.3 annex 31B).
+/// How a NIC handles PAUSE frames (IEEE 802.3 annex 31B).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlowControl {
-    /// It neither sends nor obeys them.
+    /// Neither sends nor obeys PAUSE frames.
     Off,
-    /// It obeys them.
+    /// Obeys received PAUSE frames.
     Receive,
-    /// It sends them.
+    /// Sends PAUSE frames.
     Transmit,
-    /// It does both.
+    /// Sends and obeys PAUSE frames.
     Both,
 }
 
-/// How a change of a NIC's link is noticed.
+/// How changes of a NIC's link are detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkDetection {
-    /// The NIC is asked at every look.
+    /// The NIC is polled whenever the link state is read.
     Poll,
-    /// The NIC interrupts. One that cannot is polled.
+    /// The NIC raises an interrupt. A NIC without link interrupts is polled.
     Interrupt,
 }
 
 impl NicSettings {
-    /// Whether a full receive queue is to hold up the link, instead of losing its own frames.
+    /// Whether a full receive queue pauses the link instead of dropping frames.
     pub(crate) const fn sends_pause(&self) -> bool {
         matches!(self.flow_control, Some(FlowControl::Transmit | FlowControl::Both))
     }

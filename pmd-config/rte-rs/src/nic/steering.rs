@@ -4,12 +4,12 @@ use super::Layout;
 use super::driver::{Driver, Matching};
 use std::fmt;
 
-/// Frames whose loss takes a link or a peer out of use.
+/// Control frames whose loss would take a link or a peer out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlTraffic {
     /// LACPDUs.
     Lacp,
-    /// The frames of spanning tree, PVST among them.
+    /// Spanning tree BPDUs, including PVST.
     Bpdus,
     /// BFD over IPv4.
     Bfd4,
@@ -32,12 +32,12 @@ impl fmt::Display for ControlTraffic {
     }
 }
 
-/// What a flow rule matches.
+/// The match pattern of a flow rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     EtherType(u16),
     Destination([u8; 6]),
-    /// igb and ixgbe have to be told the IP protocol, and i40e refuses a rule that names it.
+    /// igb and ixgbe require the IP protocol in the rule, and i40e rejects a rule that has it.
     Udp4 {
         port: u16,
         names_protocol: bool,
@@ -49,36 +49,38 @@ pub(crate) enum Rule {
 
 /// Slow protocols (IEEE 802.3 annex 57A).
 const SLOW_PROTOCOLS: u16 = 0x8809;
-/// Customer bridges, provider bridges (IEEE 802.1Q table 8-1) and PVST.
+/// BPDU destination MACs of customer bridges, provider bridges (IEEE 802.1Q table 8-1) and PVST.
 const BPDU_DESTINATIONS: [[u8; 6]; 3] = [
     [0x01, 0x80, 0xc2, 0x00, 0x00, 0x00],
     [0x01, 0x80, 0xc2, 0x00, 0x00, 0x08],
     [0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcd],
 ];
-/// Single hop (RFC 5881) and multihop (RFC 5883).
+/// UDP ports of single-hop (RFC 5881) and multihop (RFC 5883) BFD.
 const BFD_PORTS: [u16; 2] = [3784, 4784];
 
-/// Offers the NIC its rules through `accepts`, and returns what still shares queues with IP data.
+/// Installs the flow rules through `accepts`, and returns the control traffic that still shares queues with IP data.
 pub(crate) fn steer(
     driver: Driver,
     layout: &Layout,
     mut accepts: impl FnMut(Rule) -> bool,
 ) -> Vec<ControlTraffic> {
     let matching = if layout.control().is_some() { driver.matching } else { Matching::Nothing };
-    let mut is_apart = |traffic| match (traffic, matching) {
+    let mut is_separated = |traffic| match (traffic, matching) {
         (_, Matching::Nothing) | (ControlTraffic::Bfd6, Matching::TypeAndUdp4) => false,
-        (ControlTraffic::Lacp, _) => accepts(Rule::EtherType(SLOW_PROTOCOLS)) || layout.parts_ip(),
+        (ControlTraffic::Lacp, _) => {
+            accepts(Rule::EtherType(SLOW_PROTOCOLS)) || layout.has_non_ip_queue()
+        }
         (ControlTraffic::Bpdus, Matching::Anything) => {
             BPDU_DESTINATIONS.into_iter().all(|mac| accepts(Rule::Destination(mac)))
         }
-        (ControlTraffic::Bpdus, _) => layout.parts_ip(),
+        (ControlTraffic::Bpdus, _) => layout.has_non_ip_queue(),
         (ControlTraffic::Bfd4, _) => BFD_PORTS.into_iter().all(|port| {
             accepts(Rule::Udp4 { port, names_protocol: true })
                 || accepts(Rule::Udp4 { port, names_protocol: false })
         }),
         (ControlTraffic::Bfd6, _) => BFD_PORTS.into_iter().all(|port| accepts(Rule::Udp6 { port })),
     };
-    ControlTraffic::ALL.into_iter().filter(|traffic| !is_apart(*traffic)).collect()
+    ControlTraffic::ALL.into_iter().filter(|traffic| !is_separated(*traffic)).collect()
 }
 
 #[cfg(test)]
@@ -95,11 +97,11 @@ mod tests {
         let driver = Driver::named(driver);
         let capacity =
             Capacity { receive_queues: queues, transmit_queues: queues, rss_entries: 128 };
-        steer(driver, &Layout::of_nic(2, capacity, driver, &NicSettings::default()), accepts)
+        steer(driver, &Layout::for_nic(2, capacity, driver, &NicSettings::default()), accepts)
     }
 
     #[test]
-    fn a_nic_is_offered_only_rules_that_it_is_known_to_take() {
+    fn only_flow_rules_known_to_work_with_the_driver_are_tried() {
         assert_eq!(unprotected("net_virtio", 8, |rule| panic!("{rule:?}")), ControlTraffic::ALL);
         assert_eq!(unprotected("net_ice", 1, |rule| panic!("{rule:?}")), ControlTraffic::ALL);
         let ixgbe = |rule| match rule {
@@ -111,20 +113,20 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_for_bfd_is_tried_again_without_the_ip_protocol() {
+    fn bfd_rule_is_retried_without_ip_protocol() {
         let i40e = |rule| !matches!(rule, Rule::Udp4 { names_protocol: true, .. });
         assert_eq!(unprotected("net_i40e", 64, i40e), []);
     }
 
     #[test]
-    fn what_a_nic_refuses_is_reported() {
+    fn rejected_flow_rules_are_reported_as_unprotected_traffic() {
         assert_eq!(unprotected("net_ice", 64, |_| false), [Lacp, Bpdus, Bfd4, Bfd6]);
         let one_refused = |rule| rule != Rule::Udp6 { port: 4784 };
         assert_eq!(unprotected("net_ice", 64, one_refused), [Bfd6]);
     }
 
     #[test]
-    fn a_queue_for_what_is_not_ip_keeps_bpdus_apart_without_a_rule() {
+    fn non_ip_queue_protects_bpdus_without_flow_rule() {
         assert_eq!(unprotected("net_e1000_igb", 4, |_| false), [Bfd4, Bfd6]);
         assert_eq!(unprotected("net_e1000_igb", 2, |_| true), [Bpdus, Bfd6]);
     }

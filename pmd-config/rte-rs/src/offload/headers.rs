@@ -1,4 +1,4 @@
-//! The headers of a super-frame, and how they differ from segment to segment.
+//! Locates the headers of a super-frame (GSO frame), and rewrites them for each segment.
 
 use super::{Malformed, TCP_CHECKSUM, UDP_CHECKSUM, checksum_of, for_udp, get, put};
 use wire::checksum::{self, Sum};
@@ -9,29 +9,31 @@ const UDP: u8 = 17;
 const IPV6_IN_IP: u8 = 41;
 const GRE: u8 = 47;
 
-/// The most bytes between a tunnel's IP header and the inner transport header. It bounds the search.
+/// Maximum number of bytes between a tunnel's IP header and the inner transport header. Bounds the search for the inner
+/// IP header.
 const TUNNEL_MAX: usize = 512;
 
-/// What is segmented.
+/// The transport protocol to segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Transport {
-    /// With classic ECN (RFC 3168) CWR is a signal, sent once; otherwise it is part of a counter.
+    /// With classic ECN (RFC 3168), CWR is set only in the first segment; otherwise it is part of a counter and is
+    /// repeated.
     Tcp {
         has_classic_ecn: bool,
     },
     Udp,
 }
 
-/// Which segment of its super-frame one is.
+/// Position of a segment within its super-frame.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct SegmentPosition {
     pub(super) number: usize,
-    /// Bytes of payload in the segments before it.
+    /// Payload bytes in all earlier segments.
     pub(super) offset: usize,
     pub(super) is_last: bool,
 }
 
-/// Where the headers are.
+/// Offsets of the headers in a super-frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Headers {
     /// The outer header, if the sender has put its packet into a tunnel.
@@ -42,15 +44,15 @@ pub(super) struct Headers {
 }
 
 impl Headers {
-    /// `transport_at` is where the sender says that the transport header is. A NIC that merged the
-    /// frames itself does not say. `frame` may be only the first of its `frame_len` bytes.
+    /// Locates the headers. `transport_at` is the transport header's offset as given by the sender; it is `None` if a
+    /// NIC merged the frames. `frame` may be only a prefix of the `frame_len` bytes.
     pub(super) fn find(
         frame: &[u8],
         frame_len: usize,
         transport: Transport,
         transport_at: Option<usize>,
     ) -> Option<Self> {
-        let first = Ip::at(frame, frame_len, behind_tags(frame)?)?;
+        let first = Ip::at(frame, frame_len, ip_offset(frame)?)?;
         let (tunnel, ip) = match transport_at {
             Some(at) if at != first.end => (Some(first), first.inner(frame, frame_len, at)?),
             Some(_) | None => (None, first),
@@ -66,27 +68,31 @@ impl Headers {
         (end <= frame.len()).then_some(Self { tunnel, ip, transport, end })
     }
 
-    /// Where the payload begins.
+    /// Offset of the payload.
     pub(super) const fn end(&self) -> usize {
         self.end
     }
 
-    /// From the inside out, since a tunnel's checksum covers the inner headers.
-    pub(super) fn rewrite(&self, segment: &mut [u8], place: Place) -> Result<(), Malformed> {
-        self.ip.rewrite(segment, place)?;
+    /// Rewrites a segment's headers from the inside out, because a tunnel's checksum covers the inner headers.
+    pub(super) fn rewrite(
+        &self,
+        segment: &mut [u8],
+        position: SegmentPosition,
+    ) -> Result<(), Malformed> {
+        self.ip.rewrite(segment, position)?;
         match self.transport {
             Transport::Tcp { has_classic_ecn } => {
-                let repeats_cwr = place.number == 0 || !has_classic_ecn;
-                let cleared = if place.is_last { 0 } else { FIN | PSH };
+                let repeats_cwr = position.number == 0 || !has_classic_ecn;
+                let cleared = if position.is_last { 0 } else { FIN | PSH };
                 let cleared = cleared | if repeats_cwr { 0 } else { CWR };
-                self.ip.rewrite_tcp(segment, place.offset, cleared)?;
+                self.ip.rewrite_tcp(segment, position.offset, cleared)?;
             }
             Transport::Udp => {
                 self.ip.rewrite_udp_length(segment)?;
                 self.ip.rewrite_udp_checksum(segment)?;
             }
         }
-        self.tunnel.map_or(Ok(()), |outer| outer.rewrite_tunnel(segment, place))
+        self.tunnel.map_or(Ok(()), |outer| outer.rewrite_tunnel(segment, position))
     }
 }
 
@@ -99,8 +105,8 @@ pub(crate) fn has_cwr(frame: &[u8], start: usize) -> bool {
     frame.get(start + 13).is_some_and(|flags| flags & CWR != 0)
 }
 
-/// Where the IP header of an Ethernet frame is.
-fn behind_tags(frame: &[u8]) -> Option<usize> {
+/// Returns the offset of the IP header in an Ethernet frame, after any VLAN tags.
+fn ip_offset(frame: &[u8]) -> Option<usize> {
     let mut at = 12;
     loop {
         match word(frame, at).ok()? {
@@ -114,7 +120,7 @@ fn behind_tags(frame: &[u8]) -> Option<usize> {
 #[derive(Clone, Copy, Debug)]
 enum Version {
     V4,
-    /// With the place of the final destination, which a routing header moves.
+    /// `destination_at` is the offset of the final destination address, which may be in a routing header.
     V6 {
         destination_at: usize,
     },
@@ -162,8 +168,8 @@ impl Ip {
         Some(Self { version: Version::V6 { destination_at }, start, end, protocol })
     }
 
-    /// The header inside this tunnel that ends at `end`. The virtio header does not say where it
-    /// begins, and the tunnel's own header may be of any kind, so it is known by its lengths.
+    /// Finds the inner IP header that ends at `end`. The virtio header does not give its start, and the tunnel header
+    /// may be of any kind, so it is recognized by its length fields.
     fn inner(&self, frame: &[u8], frame_len: usize, end: usize) -> Option<Self> {
         let is_tunnel = matches!(self.protocol, UDP | GRE | IP_IN_IP | IPV6_IN_IP);
         if !is_tunnel || end > self.end + TUNNEL_MAX {
@@ -174,12 +180,12 @@ impl Ip {
             .find_map(|start| Self::at(frame, frame_len, start).filter(|ip| ip.end == end))
     }
 
-    fn rewrite(&self, segment: &mut [u8], place: Place) -> Result<(), Malformed> {
+    fn rewrite(&self, segment: &mut [u8], position: SegmentPosition) -> Result<(), Malformed> {
         match self.version {
             Version::V4 => {
                 let len = len_from(segment, self.start)?;
                 let header = segment.get_mut(self.start..self.end).ok_or(Malformed)?;
-                let number = u16::try_from(place.number).map_err(|_| Malformed)?;
+                let number = u16::try_from(position.number).map_err(|_| Malformed)?;
                 put(header, 2, len.to_be_bytes())?;
                 put(header, 4, word(header, 4)?.wrapping_add(number).to_be_bytes())?;
                 put(header, 10, [0; 2])?;
@@ -209,9 +215,13 @@ impl Ip {
         put(segment, self.end + UDP_CHECKSUM, for_udp(self.payload_checksum(segment)?))
     }
 
-    fn rewrite_tunnel(&self, segment: &mut [u8], place: Place) -> Result<(), Malformed> {
+    fn rewrite_tunnel(
+        &self,
+        segment: &mut [u8],
+        position: SegmentPosition,
+    ) -> Result<(), Malformed> {
         const GRE_HAS_CHECKSUM: u16 = 0x8000;
-        self.rewrite(segment, place)?;
+        self.rewrite(segment, position)?;
         if self.protocol == UDP {
             self.rewrite_udp_length(segment)?;
             if word(segment, self.end + UDP_CHECKSUM)? != 0 {
@@ -225,13 +235,13 @@ impl Ip {
         Ok(())
     }
 
-    /// The checksum of what this header carries, with the pseudo header.
+    /// Computes the transport checksum of this header's payload, including the pseudo header.
     fn payload_checksum(&self, segment: &[u8]) -> Result<u16, Malformed> {
         let addresses = match self.version {
-            Version::V4 => Sum::default().octets(&get::<8>(segment, self.start + 12)?),
+            Version::V4 => Sum::default().bytes(&get::<8>(segment, self.start + 12)?),
             Version::V6 { destination_at } => Sum::default()
-                .octets(&get::<16>(segment, self.start + 8)?)
-                .octets(&get::<16>(segment, destination_at)?),
+                .bytes(&get::<16>(segment, self.start + 8)?)
+                .bytes(&get::<16>(segment, destination_at)?),
         };
         let pseudo = addresses.word(u16::from(self.protocol)).word(len_from(segment, self.end)?);
         Ok(checksum_of(pseudo, segment.get(self.end..).ok_or(Malformed)?))
@@ -242,7 +252,7 @@ fn word(bytes: &[u8], at: usize) -> Result<u16, Malformed> {
     get(bytes, at).map(u16::from_be_bytes)
 }
 
-/// How many bytes there are from `at` on, for a length field.
+/// Returns the number of bytes from `at` to the end, for a 16-bit length field.
 fn len_from(bytes: &[u8], at: usize) -> Result<u16, Malformed> {
     bytes.len().checked_sub(at).and_then(|len| u16::try_from(len).ok()).ok_or(Malformed)
 }

@@ -1,8 +1,8 @@
-//! Finishes in software what a sender left to its NIC: checksums, and cutting a super-frame (TSO,
-//! UDP segmentation, GRO) into the frames of the wire.
+//! Software implementation of the offloads that a sender requests: checksums, and segmentation of super-frames (TSO,
+//! UDP segmentation, GRO) into wire frames.
 //!
-//! The work is described by a `virtio_net_hdr` (virtio 1.2, section 5.1.6). Neither it nor the frame
-//! is trusted: a container or a VM can write both. Nothing here knows of devices or buffers.
+//! A `virtio_net_hdr` (virtio 1.2, section 5.1.6) describes the work. Neither it nor the frame is trusted: a container
+//! or a VM can write both. This module is independent of devices and buffers.
 #![forbid(unsafe_code)]
 
 mod headers;
@@ -10,10 +10,10 @@ mod headers;
 mod tests;
 
 pub(crate) use headers::has_cwr;
-use headers::{Headers, Place, Transport};
+use headers::{Headers, SegmentPosition, Transport};
 use wire::checksum::Sum;
 
-/// Bytes of a `virtio_net_hdr`.
+/// Length of a `virtio_net_hdr` in bytes.
 pub const VIRTIO_HEADER_LEN: usize = 10;
 
 const NEEDS_CHECKSUM: u8 = 1;
@@ -23,13 +23,13 @@ const GSO_TCP_V6: u8 = 4;
 const GSO_UDP_L4: u8 = 5;
 const GSO_ECN: u8 = 0x80;
 
-/// Where UDP and SCTP have their checksums. The virtio header names no protocol, but no other one
-/// has its checksum at these offsets.
+/// Offsets of the UDP and SCTP checksum fields. The virtio header names no protocol, but no other protocol has its
+/// checksum at these offsets.
 pub(crate) const UDP_CHECKSUM: usize = 6;
 const SCTP_CHECKSUM: usize = 8;
 pub(crate) const TCP_CHECKSUM: usize = 16;
 
-/// The frame is not what its virtio header says, or asks for an offload that is not known here.
+/// The frame does not match its virtio header, or requests an unknown offload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the frame does not fit the offloads that its sender asks for")]
 pub struct Malformed;
@@ -37,9 +37,9 @@ pub struct Malformed;
 /// A checksum that covers the frame from `start` on. Its field holds the sum of the pseudo header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartialChecksum {
-    /// Where the transport header begins in the frame.
+    /// Offset of the transport header in the frame.
     pub start: usize,
-    /// Where the field is in that header.
+    /// Offset of the checksum field in the transport header.
     pub offset: usize,
 }
 
@@ -56,20 +56,19 @@ pub fn complete_checksum(frame: &mut [u8], partial: PartialChecksum) -> Result<(
     }
 }
 
-/// The frames that a received frame stands for: itself, or the segments of a super-frame.
+/// The wire frames that a received frame yields: the frame itself, or the segments of a super-frame.
 #[derive(Clone, Copy, Debug)]
 pub struct Segments {
-    /// `None`: there is nothing to cut.
+    /// `None` if the frame needs no segmentation.
     headers: Option<Headers>,
     head_len: usize,
-    /// Bytes behind the headers in every segment but the last.
+    /// Payload bytes in every segment but the last.
     payload_len: usize,
     count: usize,
 }
 
 impl Segments {
-    /// Reads a virtio header in the host's byte order. If `frame` is no super-frame, its checksum is
-    /// completed in place.
+    /// Parses a virtio header in host byte order. If `frame` is not a super-frame, completes its checksum in place.
     pub fn of(header: [u8; VIRTIO_HEADER_LEN], frame: &mut [u8]) -> Result<Self, Malformed> {
         let [flags, gso_type, ..] = header;
         let field = |at: usize| usize::from(u16::from_ne_bytes([header[at], header[at + 1]]));
@@ -85,53 +84,63 @@ impl Segments {
             _ => return Err(Malformed),
         };
         let start = partial.map(|partial| partial.start);
-        Self::behind(Headers::find(frame, frame.len(), transport, start), frame.len(), payload_len)
+        Self::with_headers(
+            Headers::find(frame, frame.len(), transport, start),
+            frame.len(),
+            payload_len,
+        )
     }
 
-    /// Of a super-frame of `len` bytes that begins with `first`, and has its TCP header at `start`.
-    pub fn of_tcp(first: &[u8], len: usize, start: usize, mss: usize) -> Result<Self, Malformed> {
+    /// Describes the segments of a TCP super-frame of `len` bytes that begins with `first` and has its TCP header at
+    /// `start`.
+    pub fn for_tcp(first: &[u8], len: usize, start: usize, mss: usize) -> Result<Self, Malformed> {
         let transport = Transport::Tcp { has_classic_ecn: true };
-        Self::behind(Headers::find(first, len, transport, Some(start)), len, mss)
+        Self::with_headers(Headers::find(first, len, transport, Some(start)), len, mss)
     }
 
-    fn behind(headers: Option<Headers>, len: usize, payload_len: usize) -> Result<Self, Malformed> {
+    fn with_headers(
+        headers: Option<Headers>,
+        len: usize,
+        payload_len: usize,
+    ) -> Result<Self, Malformed> {
         let headers = headers.filter(|_| payload_len > 0).ok_or(Malformed)?;
         let head_len = headers.end();
         let count = len.saturating_sub(head_len).div_ceil(payload_len).max(1);
         Ok(Self { headers: Some(headers), head_len, payload_len, count })
     }
 
-    /// How many frames there are, at least 1.
+    /// Number of segments, at least 1.
     pub const fn count(&self) -> usize {
         self.count
     }
 
-    /// Bytes at the front that every segment repeats.
+    /// Length of the headers that every segment repeats.
     pub const fn head_len(&self) -> usize {
         self.head_len
     }
 
-    /// The two parts of `frame` that segment `number` is made of, counted from 0.
+    /// Returns the headers and the payload of segment `number` of `frame`, counted from 0.
     pub fn parts<'f>(&self, frame: &'f [u8], number: usize) -> [&'f [u8]; 2] {
         let (head, payload) = frame.split_at(self.head_len.min(frame.len()));
         let rest = payload.get(number.saturating_mul(self.payload_len)..).unwrap_or_default();
         [head, &rest[..self.payload_len.min(rest.len())]]
     }
 
-    /// Corrects lengths, numbers and checksums in a copy of the [`parts`](Self::parts).
+    /// Fixes lengths, IP IDs, sequence numbers and checksums in a copy of the [`parts`](Self::parts).
     pub fn finish(&self, segment: &mut [u8], number: usize) -> Result<(), Malformed> {
         let Some(headers) = &self.headers else { return Ok(()) };
         let offset = number.saturating_mul(self.payload_len);
-        headers.rewrite(segment, Place { number, offset, is_last: number + 1 == self.count })
+        headers
+            .rewrite(segment, SegmentPosition { number, offset, is_last: number + 1 == self.count })
     }
 }
 
-/// The checksum of `before` and a payload. Words are added as they lie in memory, which becomes vector
-/// code on any processor and gives the same sum (RFC 1071, section 2).
+/// Returns the checksum of `before` plus a payload. Words are added in native byte order, which vectorizes on any
+/// processor and gives the same sum (RFC 1071, section 2).
 fn checksum_of(before: Sum, payload: &[u8]) -> u16 {
     let (words, rest) = payload.as_chunks();
     let sum: u64 = words.iter().map(|word| u64::from(u32::from_ne_bytes(*word))).sum();
-    before.octets(&sum.to_ne_bytes()).octets(rest).checksum()
+    before.bytes(&sum.to_ne_bytes()).bytes(rest).checksum()
 }
 
 /// In UDP, 0 means that there is no checksum (RFC 768).

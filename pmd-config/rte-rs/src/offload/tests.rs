@@ -1,4 +1,5 @@
-//! The expected frames are built by `etherparse`, which shares no code with what is tested.
+//! Tests of software offloads. The expected frames are built by `etherparse`, which shares no code with the
+//! implementation.
 
 use super::*;
 use etherparse::{PacketBuilder, PacketBuilderStep, VlanId};
@@ -28,7 +29,7 @@ fn ip(family: Family, id: u16) -> etherparse::IpHeaders {
     }
 }
 
-/// With a tag, as a frame has that had two before the kernel took one off.
+/// Starts a single-tagged frame, like a double-tagged one after the kernel has stripped the outer tag.
 fn packet(family: Family, id: u16) -> PacketBuilderStep<etherparse::IpHeaders> {
     PacketBuilder::ethernet2([2; 6], [4; 6]).single_vlan(VlanId::ZERO).ip(ip(family, id))
 }
@@ -46,7 +47,7 @@ fn udp(family: Family, id: u16, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Of `flags`, CWR (0x80), PSH (8) and FIN (1) count.
+/// Builds a TCP frame. Only the CWR (0x80), PSH (8) and FIN (1) bits of `flags` are used.
 fn tcp(family: Family, id: u16, sequence: u32, flags: u8, payload: &[u8]) -> Vec<u8> {
     let mut header = etherparse::TcpHeader::new(1, 2, sequence, 100);
     (header.cwr, header.psh, header.fin) = (flags & 0x80 != 0, flags & 8 != 0, flags & 1 != 0);
@@ -61,7 +62,7 @@ fn header(gso_type: u8, size: u16, start: u16, offset: u16) -> [u8; VIRTIO_HEADE
     [&[NEEDS_CHECKSUM, gso_type], &fields[..]].concat().try_into().unwrap()
 }
 
-fn cut(header: [u8; VIRTIO_HEADER_LEN], frame: &[u8]) -> Result<Vec<Vec<u8>>, Malformed> {
+fn segment_all(header: [u8; VIRTIO_HEADER_LEN], frame: &[u8]) -> Result<Vec<Vec<u8>>, Malformed> {
     let mut frame = frame.to_vec();
     let segments = Segments::of(header, &mut frame)?;
     let segment = |number| {
@@ -76,7 +77,7 @@ fn payload(len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn tcp_segments_count_on_and_only_the_first_and_the_last_keep_their_flags() {
+fn tcp_segmentation_updates_sequence_ip_id_and_flags() {
     let data = payload(2001);
     for (family, gso_type) in [(V4, GSO_TCP_V4), (V6, GSO_TCP_V6)] {
         let whole = tcp(family, 0xffff, u32::MAX, 0x89, &data);
@@ -88,19 +89,19 @@ fn tcp_segments_count_on_and_only_the_first_and_the_last_keep_their_flags() {
             ])
         };
         let mut header = header(gso_type | GSO_ECN, 1000, transport_at(family), 16);
-        assert_eq!(cut(header, &whole), expected(0));
-        // Accurate ECN, and merged by a NIC that names no checksum.
+        assert_eq!(segment_all(header, &whole), expected(0));
+        // Accurate ECN, in a frame merged by a NIC, which sets no checksum offsets.
         header[..2].copy_from_slice(&[0, gso_type]);
-        assert_eq!(cut(header, &whole), expected(0x80));
+        assert_eq!(segment_all(header, &whole), expected(0x80));
     }
 }
 
 #[test]
-fn a_super_frame_is_known_by_its_headers_and_its_length() {
+fn tcp_segment_count_needs_only_headers_and_total_length() {
     for family in [V4, V6] {
         let (whole, start) = (tcp(family, 0, 0, 0, &payload(3001)), transport_at(family).into());
         let count = |first: usize, len, mss| {
-            Segments::of_tcp(&whole[..first], len, start, mss).map(|segments| segments.count())
+            Segments::for_tcp(&whole[..first], len, start, mss).map(|segments| segments.count())
         };
         assert_eq!(count(start + 32, whole.len(), 1000), Ok(4));
         assert_eq!(count(start + 31, whole.len(), 1000), Err(Malformed));
@@ -110,17 +111,17 @@ fn a_super_frame_is_known_by_its_headers_and_its_length() {
 }
 
 #[test]
-fn udp_segments_are_datagrams_of_their_own() {
+fn udp_segmentation_yields_complete_datagrams() {
     for (family, len) in [(V4, 300), (V4, 301), (V6, 299), (V6, 1)] {
         let data = payload(len);
         let each = data.chunks(100).zip(7..).map(|(part, id)| udp(family, id, part));
         let header = header(GSO_UDP_L4, 100, transport_at(family), 6);
-        assert_eq!(cut(header, &udp(family, 7, &data)), Ok(each.collect()));
+        assert_eq!(segment_all(header, &udp(family, 7, &data)), Ok(each.collect()));
     }
 }
 
 #[test]
-fn every_segment_of_a_tunnelled_super_frame_gets_the_tunnels_headers() {
+fn segmentation_rewrites_outer_vxlan_headers() {
     let data = payload(1500);
     for (outer, inner) in [(V4, V4), (V4, V6), (V6, V4)] {
         let vxlan =
@@ -131,12 +132,12 @@ fn every_segment_of_a_tunnelled_super_frame_gets_the_tunnels_headers() {
             vxlan(3, tcp(inner, 9, 0, 0, &data[..1000])),
             vxlan(4, tcp(inner, 10, 1000, 0, &data[1000..])),
         ];
-        assert_eq!(cut(header, &whole), Ok(expected));
+        assert_eq!(segment_all(header, &whole), Ok(expected));
     }
 }
 
 #[test]
-fn the_checksum_of_gre_covers_each_segment() {
+fn gre_checksum_is_recomputed_per_segment() {
     let gre = |id, frame: Vec<u8>| {
         let mut body = [&[0x80, 0, 0x65, 0x58, 0, 0, 0, 0], &frame[..]].concat();
         let sum = etherparse::checksum::Sum16BitWords::new().add_slice(&body).ones_complement();
@@ -148,23 +149,23 @@ fn the_checksum_of_gre_covers_each_segment() {
     let data = payload(20);
     let header = header(GSO_UDP_L4, 11, 2 * transport_at(V4) + 8, 6);
     let expected = vec![gre(1, udp(V4, 5, &data[..11])), gre(2, udp(V4, 6, &data[11..]))];
-    assert_eq!(cut(header, &gre(1, udp(V4, 5, &data))), Ok(expected));
+    assert_eq!(segment_all(header, &gre(1, udp(V4, 5, &data))), Ok(expected));
 }
 
 #[test]
-fn a_udp_checksum_is_completed_and_is_never_zero() {
-    // Some payload makes every checksum.
+fn partial_udp_checksum_is_completed_and_never_zero() {
+    // Trying every 16-bit payload produces every checksum value.
     for word in 0..=u16::MAX {
         let expected = udp(V4, 0, &word.to_be_bytes());
         let mut partial = expected.clone();
         let pseudo_header: u16 = 0x0a01 + 0x0a02 + 17 + 10;
         partial[44..46].copy_from_slice(&pseudo_header.to_be_bytes());
-        assert_eq!(cut(header(GSO_NONE, 0, 38, 6), &partial), Ok(vec![expected]));
+        assert_eq!(segment_all(header(GSO_NONE, 0, 38, 6), &partial), Ok(vec![expected]));
     }
 }
 
 #[test]
-fn sctp_gets_its_crc() {
+fn sctp_checksum_is_completed_as_crc32c() {
     // RFC 3720, appendix B.4: 32 bytes of zeroes.
     let mut frame = [0; 34];
     complete_checksum(&mut frame, PartialChecksum { start: 2, offset: 8 }).unwrap();
@@ -172,7 +173,7 @@ fn sctp_gets_its_crc() {
 }
 
 #[test]
-fn a_header_that_does_not_fit_its_frame_is_refused() {
+fn virtio_header_inconsistent_with_frame_is_rejected() {
     let frame = udp(V4, 0, &payload(100));
     for (why, header) in [
         ("the field ends behind the frame", header(GSO_NONE, 0, 38, 107)),
@@ -182,10 +183,14 @@ fn a_header_that_does_not_fit_its_frame_is_refused() {
         ("no header begins there", header(GSO_UDP_L4, 10, 60, 6)),
         ("fragmentation offload", header(3, 10, 38, 6)),
     ] {
-        assert_eq!(cut(header, &frame), Err(Malformed), "{why}");
+        assert_eq!(segment_all(header, &frame), Err(Malformed), "{why}");
     }
-    assert!(cut(header(GSO_NONE, 0, 38, 106), &frame).is_ok());
+    assert!(segment_all(header(GSO_NONE, 0, 38, 106), &frame).is_ok());
     for len in 0..frame.len() {
-        assert_eq!(cut(header(GSO_UDP_L4, 10, 38, 6), &frame[..len]), Err(Malformed), "{len}");
+        assert_eq!(
+            segment_all(header(GSO_UDP_L4, 10, 38, 6), &frame[..len]),
+            Err(Malformed),
+            "{len}"
+        );
     }
 }

@@ -1,9 +1,9 @@
-//! A ring that tells, without a system call, that frames wait in a packet socket.
+//! A ring that signals, without a system call, that frames are waiting in a packet socket.
 //!
-//! It is a `PACKET_RX_RING` whose slots are too short for any frame. With `PACKET_COPY_THRESH` the
-//! kernel then queues each frame on the socket, whole and in order, and notes only its length in a
-//! slot. Slots that hold frames would need 64 KiB each for super-frames. And Linux 6.1, among others,
-//! stops filling such a ring for good after one frame that no virtio header can describe.
+//! The ring is a `PACKET_RX_RING` whose slots are too short for any frame. With `PACKET_COPY_THRESH` the kernel then
+//! queues each frame on the socket, whole and in order, and records only its length in a slot. Slots that hold frames
+//! would need 64 KiB each for super-frames. Also, Linux 6.1 and other versions permanently stop filling such a ring
+//! after one frame that no virtio header can describe.
 
 use super::socket::Socket;
 use crate::errno::Errno;
@@ -11,14 +11,14 @@ use libc::{SOL_PACKET, tpacket2_hdr};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Frames that can wait.
+/// Maximum number of pending frames.
 const SLOTS: u32 = 1024;
-/// The shortest slot that the kernel takes. A frame would begin at byte 76.
+/// The shortest slot that the kernel accepts. Frame data would begin at byte 76.
 const SLOT_LEN: u32 = 64;
-/// One block, and a multiple of every page size.
+/// Ring size in bytes: one block, and a multiple of every page size.
 const RING_LEN: u32 = SLOTS * SLOT_LEN;
 
-/// What a slot tells.
+/// The content of a ring slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Arrival {
     /// A frame of this length waits in the socket.
@@ -34,11 +34,11 @@ pub(super) struct Doorbell {
     next: u32,
 }
 
-// SAFETY: the mapping belongs to this value and to no thread.
+// SAFETY: this value owns the mapping, which is not tied to a thread.
 unsafe impl Send for Doorbell {}
 
 impl Doorbell {
-    /// Gives a socket that is not bound yet its ring.
+    /// Creates and maps the ring of a socket that is not bound yet.
     pub(super) fn attach(socket: &Socket) -> Result<Self, Errno> {
         let version = libc::tpacket_versions::TPACKET_V2 as libc::c_int;
         socket.set(SOL_PACKET, libc::PACKET_VERSION, &version)?;
@@ -51,7 +51,7 @@ impl Doorbell {
         };
         socket.set(SOL_PACKET, libc::PACKET_RX_RING, &shape)?;
         let (anywhere, access) = (std::ptr::null_mut(), libc::PROT_READ | libc::PROT_WRITE);
-        // SAFETY: makes a new mapping, where the kernel finds room.
+        // SAFETY: creates a new mapping at an address chosen by the kernel, so no existing memory is affected.
         let map = unsafe {
             libc::mmap(anywhere, RING_LEN as usize, access, libc::MAP_SHARED, socket.as_raw(), 0)
         };
@@ -71,15 +71,15 @@ impl Doorbell {
         unsafe { AtomicU32::from_ptr(self.slot().cast()) }
     }
 
-    /// Whether anything has arrived.
+    /// Whether an arrival is pending.
     #[inline]
-    pub(super) fn is_rung(&self) -> bool {
+    pub(super) fn has_pending(&self) -> bool {
         self.status().load(Ordering::Acquire) & libc::TP_STATUS_USER != 0
     }
 
-    /// The oldest arrival. Its slot is the kernel's again.
+    /// Returns the oldest arrival and hands its slot back to the kernel.
     pub(super) fn take(&mut self) -> Option<Arrival> {
-        if !self.is_rung() {
+        if !self.has_pending() {
             return None;
         }
         // SAFETY: the slot is mapped, and the kernel leaves it alone until its status is reset.

@@ -1,11 +1,11 @@
 //! An existing kernel interface, through a packet socket or through [XDP sockets](xdp).
 //!
-//! DPDK's `net_af_packet` is not used. It passes on unfinished checksums, cuts super-frames off,
-//! gives every outer tag the TPID 0x8100 and has the kernel join IP fragments. This device is no
-//! ethdev, and has one queue each way.
+//! DPDK's `net_af_packet` is not used: it passes on partial checksums, truncates super-frames, gives every outer tag
+//! the TPID 0x8100 and makes the kernel reassemble IP fragments. This device is not an ethdev, and has one queue in
+//! each direction.
 //!
-//! Of the interface it changes the MTU, upwards only, and sets it up. Promiscuous mode belongs to
-//! the socket, and ends with it however the process does.
+//! The device only raises the interface's MTU and sets it up. Promiscuous mode belongs to the socket, so it ends with
+//! the socket however the process exits.
 
 mod doorbell;
 mod receive;
@@ -29,36 +29,36 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use xdp::Xdp;
 
-/// Bytes of a tag.
+/// Length of a VLAN tag in bytes.
 const TAG: u32 = 4;
-/// What the kernel lets a frame have beside the MTU: its header, and one tag if that is 802.1Q's.
+/// Bytes that the kernel allows beyond the MTU: the Ethernet header and one 802.1Q tag.
 const HEADER_AND_TAG: u32 = 14 + TAG;
 
-/// How frames get to and from the interface.
+/// The socket family that carries frames to and from the interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
     Packet,
     Xdp,
 }
 
-/// The device, for the thread that controls it.
+/// The control thread's handle to a packet-socket or XDP device.
 #[derive(Debug)]
 pub(crate) struct PacketDevice {
     name: String,
     kernel: KernelInterface,
     family: Family,
-    /// While it is started.
+    /// Present while the device is started.
     open: Option<Arc<Open>>,
-    /// The link is down at our wish.
+    /// Whether we set the link down.
     is_held_down: AtomicBool,
 }
 
-/// What a started device shares with its queues.
+/// State that a started device shares with its queues.
 #[derive(Debug)]
 struct Open {
     socket: Socket,
     xdp: Option<Xdp>,
-    frame_octets_max: u32,
+    max_frame_len: u32,
     is_promiscuous: AtomicBool,
     counters: Counters,
 }
@@ -66,11 +66,11 @@ struct Open {
 #[derive(Debug, Default)]
 struct Counters {
     received_frames: AtomicU64,
-    received_octets: AtomicU64,
+    received_bytes: AtomicU64,
     missed_frames: AtomicU64,
     receive_errors: AtomicU64,
     sent_frames: AtomicU64,
-    sent_octets: AtomicU64,
+    sent_bytes: AtomicU64,
     transmit_errors: AtomicU64,
 }
 
@@ -79,7 +79,7 @@ fn add(counter: &AtomicU64, amount: usize) {
 }
 
 impl PacketDevice {
-    /// Finds the kernel interface, and changes nothing yet.
+    /// Looks up the kernel interface without changing it.
     pub(crate) fn plug(interface: &str, family: Family) -> Result<Self, DeviceError> {
         let kernel = KernelInterface::named(interface)?;
         let is_held_down = AtomicBool::new(false);
@@ -99,32 +99,32 @@ impl PacketDevice {
         if room < needed {
             return Err(DeviceError::DataRoom { device, mtu, needed, room });
         }
-        let socket = Socket::open().map_err(self.refusal("open a packet socket for"))?;
+        let socket = Socket::open().map_err(self.kernel_error("open a packet socket for"))?;
         let kernel_mtu = self.raise_mtu(mtu.into()).map_err(|errno| match errno.get() {
-            libc::EPERM => self.refusal("raise the MTU of")(errno),
+            libc::EPERM => self.kernel_error("raise the MTU of")(errno),
             _ => DeviceError::Mtu { device, mtu, errno },
         })?;
-        let frame_octets_max = kernel_mtu + HEADER_AND_TAG;
+        let max_frame_len = kernel_mtu + HEADER_AND_TAG;
         let (doorbell, xdp, protocol) = match self.family {
             Family::Packet => {
                 let doorbell =
-                    Doorbell::attach(&socket).map_err(self.refusal("map the ring of"))?;
+                    Doorbell::attach(&socket).map_err(self.kernel_error("map the ring of"))?;
                 (Some(doorbell), None, libc::ETH_P_ALL)
             }
-            Family::Xdp => (None, Some(Xdp::attach(self, frame_octets_max)?), 0),
+            Family::Xdp => (None, Some(Xdp::attach(self, max_frame_len)?), 0),
         };
         socket
             .bind(self.kernel.index(), protocol)
-            .map_err(self.refusal("bind a packet socket to"))?;
+            .map_err(self.kernel_error("bind a packet socket to"))?;
         let open = Arc::new(Open {
             socket,
             xdp,
-            frame_octets_max,
+            max_frame_len,
             is_promiscuous: AtomicBool::new(false),
             counters: Counters::default(),
         });
         self.set_membership(&open, config.promiscuous)?;
-        // Last, since the far end sends as soon as it has a carrier.
+        // Bring the link up last, because the peer starts sending as soon as it has carrier.
         self.set_link_up()?;
         self.open = Some(Arc::clone(&open));
         if let Some(xdp) = &open.xdp {
@@ -132,12 +132,12 @@ impl PacketDevice {
         }
         let receiver = doorbell.map(|bell| Receiver::new(bell, Arc::clone(&open), pool.clone()));
         Ok(Queues {
-            receive: receiver.into_iter().map(RxQueue::of_socket).collect(),
-            transmit: vec![TxQueue::of_socket(Sender(open))],
+            receive: receiver.into_iter().map(RxQueue::from_socket).collect(),
+            transmit: vec![TxQueue::from_socket(Sender(open))],
         })
     }
 
-    /// Makes room for two tags if the interface can, and for fewer if not. Returns its MTU.
+    /// Raises the interface's MTU to fit `mtu` plus two tags, or fewer tags if that fails. Returns the resulting MTU.
     fn raise_mtu(&self, mtu: u32) -> Result<u32, Errno> {
         let found = self.kernel.mtu()?;
         let at_least = |wanted| {
@@ -182,14 +182,14 @@ impl PacketDevice {
     }
 
     pub(crate) fn set_link_down(&self) -> Result<(), DeviceError> {
-        self.kernel.set_down().map_err(self.refusal("take down the link of"))?;
+        self.kernel.set_down().map_err(self.kernel_error("take down the link of"))?;
         self.is_held_down.store(true, Relaxed);
         Ok(())
     }
 
     pub(crate) fn set_link_up(&self) -> Result<(), DeviceError> {
         self.is_held_down.store(false, Relaxed);
-        self.kernel.set_up().map_err(self.refusal("bring up the link of"))
+        self.kernel.set_up().map_err(self.kernel_error("bring up the link of"))
     }
 
     pub(crate) fn statistics(&self) -> Statistics {
@@ -199,27 +199,27 @@ impl PacketDevice {
         counters.missed_frames.fetch_add(socket.take_drops().into(), Relaxed);
         Statistics {
             received_frames: counters.received_frames.load(Relaxed),
-            received_octets: counters.received_octets.load(Relaxed),
+            received_bytes: counters.received_bytes.load(Relaxed),
             missed_frames: counters.missed_frames.load(Relaxed)
                 + xdp.as_ref().map_or(0, Xdp::drops),
             receive_errors: counters.receive_errors.load(Relaxed),
-            // Frames wait for buffers, and are missed when the socket overflows.
+            // Without buffers, frames stay in the socket, and count as missed when it overflows.
             no_buffer: 0,
             sent_frames: counters.sent_frames.load(Relaxed),
-            sent_octets: counters.sent_octets.load(Relaxed),
+            sent_bytes: counters.sent_bytes.load(Relaxed),
             transmit_errors: counters.transmit_errors.load(Relaxed),
         }
     }
 
-    /// Under the names that an ethdev of one queue has.
+    /// Returns the extended counters, under the names that a single-queue ethdev uses.
     pub(crate) fn extended_statistics(&self) -> Vec<ExtendedStatistic> {
         let counted = self.statistics();
         let of_queue = [
             ("rx_q0_packets", counted.received_frames),
-            ("rx_q0_bytes", counted.received_octets),
+            ("rx_q0_bytes", counted.received_bytes),
             ("rx_q0_errors", counted.receive_errors),
             ("tx_q0_packets", counted.sent_frames),
-            ("tx_q0_bytes", counted.sent_octets),
+            ("tx_q0_bytes", counted.sent_bytes),
         ];
         let mut all = counted.extended();
         all.extend(
@@ -229,7 +229,7 @@ impl PacketDevice {
     }
 
     pub(crate) fn set_mac(&self, mac: [u8; 6]) -> Result<(), DeviceError> {
-        self.kernel.set_mac(mac).map_err(self.refusal("set the address of"))
+        self.kernel.set_mac(mac).map_err(self.kernel_error("set the address of"))
     }
 
     pub(crate) fn set_promiscuous(&self, promiscuous: bool) -> Result<(), DeviceError> {
@@ -237,7 +237,7 @@ impl PacketDevice {
     }
 
     fn set_membership(&self, open: &Open, promiscuous: bool) -> Result<(), DeviceError> {
-        // The kernel counts how often a socket has asked.
+        // The kernel reference-counts a socket's memberships, so do not repeat a request.
         if open.is_promiscuous.load(Relaxed) == promiscuous {
             return Ok(());
         }
@@ -251,12 +251,12 @@ impl PacketDevice {
         let option =
             if promiscuous { libc::PACKET_ADD_MEMBERSHIP } else { libc::PACKET_DROP_MEMBERSHIP };
         let done = open.socket.set(libc::SOL_PACKET, option, &request);
-        done.map_err(self.refusal("set promiscuous mode of"))?;
+        done.map_err(self.kernel_error("set promiscuous mode of"))?;
         open.is_promiscuous.store(promiscuous, Relaxed);
         Ok(())
     }
 
-    fn refusal(&self, step: &'static str) -> impl FnOnce(Errno) -> DeviceError {
+    fn kernel_error(&self, step: &'static str) -> impl FnOnce(Errno) -> DeviceError {
         move |errno| {
             let remedy = match errno.get() {
                 libc::EPERM => "run as root, or grant CAP_NET_RAW and CAP_NET_ADMIN",
@@ -272,7 +272,7 @@ impl PacketDevice {
 impl Drop for PacketDevice {
     fn drop(&mut self) {
         if self.is_held_down.load(Relaxed) {
-            // An interface that is gone needs nothing.
+            // Ignore errors: the interface may no longer exist.
             let _ = self.kernel.set_up();
         }
     }

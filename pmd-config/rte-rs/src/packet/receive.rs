@@ -1,4 +1,4 @@
-//! The receive queue: from the socket's messages to frames as a wire would carry them.
+//! The receive queue of a packet socket: converts socket messages into wire frames.
 
 use super::doorbell::{Arrival, Doorbell};
 use super::socket::Message;
@@ -15,18 +15,18 @@ use std::sync::Arc;
 
 /// Room for one super-frame of 64 KiB, or for a burst of ordinary frames.
 const STAGING_LEN: usize = 72 << 10;
-/// Bytes of the two addresses, behind which a tag belongs.
+/// Length of the two MAC addresses, after which a VLAN tag is inserted.
 const ADDRESSES_LEN: usize = 12;
 
-/// Receives from one socket. It holds no buffer of the pool between two calls.
+/// Receives from one socket. Holds no pool buffer between calls.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     doorbell: Doorbell,
-    /// Frames that the doorbell has announced and that are still in the socket.
+    /// Number of frames that the doorbell has announced and that are still in the socket.
     announced: usize,
-    /// The length of the longest of them.
+    /// Length of the longest announced frame.
     longest: usize,
-    /// What the last system call brought, newest first, and the bytes of it.
+    /// Messages from the last system call, newest first. Their bytes are in `staging`.
     staged: ArrayVec<Message, BURST>,
     staging: Box<[u8]>,
     /// The frame that is being delivered, which may take several bursts.
@@ -49,11 +49,11 @@ impl Receiver {
         Self { doorbell, announced: 0, longest: 0, staged, staging, current: None, open, pool }
     }
 
-    /// Fills `places` from the front with buffers that are the caller's then, and says how many.
+    /// Fills `slots` from the front with buffers that the caller then owns, and returns their number.
     #[inline]
-    pub(crate) fn receive(&mut self, places: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
-        let is_idle = !self.is_staged() && self.announced == 0 && !self.doorbell.is_rung();
-        if is_idle { 0 } else { self.fill(places) }
+    pub(crate) fn receive(&mut self, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
+        let is_idle = !self.is_staged() && self.announced == 0 && !self.doorbell.has_pending();
+        if is_idle { 0 } else { self.fill(slots) }
     }
 
     #[inline]
@@ -61,9 +61,9 @@ impl Receiver {
         self.current.is_some() || !self.staged.is_empty()
     }
 
-    fn fill(&mut self, places: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
-        let (mut frames, room) = (ArrayVec::new(), places.len().min(BURST));
-        // A round may bring nothing that can be delivered, and other queues wait for their turn.
+    fn fill(&mut self, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
+        let (mut frames, room) = (ArrayVec::new(), slots.len().min(BURST));
+        // A round may yield no deliverable frame; limit the retries so that other queues are not starved.
         for _ in 0..4 {
             if !self.is_staged() {
                 self.stage();
@@ -75,15 +75,15 @@ impl Receiver {
         }
         let counters = &self.open.counters;
         add(&counters.received_frames, frames.len());
-        add(&counters.received_octets, frames.iter().map(|frame| frame.bytes().len()).sum());
+        add(&counters.received_bytes, frames.iter().map(|frame| frame.bytes().len()).sum());
         let count = frames.len();
-        for (place, frame) in places.iter_mut().zip(frames) {
-            place.write(frame.into_raw());
+        for (slot, frame) in slots.iter_mut().zip(frames) {
+            slot.write(frame.into_raw());
         }
         count
     }
 
-    fn answer_doorbell(&mut self) {
+    fn poll_doorbell(&mut self) {
         self.longest = 0;
         for _ in 0..BURST {
             match self.doorbell.take() {
@@ -97,10 +97,10 @@ impl Receiver {
         }
     }
 
-    /// Fetches as many of the announced frames as there is room for.
+    /// Reads as many announced frames as fit into the staging buffer.
     fn stage(&mut self) {
         if self.announced == 0 {
-            self.answer_doorbell();
+            self.poll_doorbell();
         }
         let stride = (VIRTIO_HEADER_LEN + self.longest).next_multiple_of(64).min(STAGING_LEN);
         let asked = self.announced.min(STAGING_LEN / stride);
@@ -113,7 +113,8 @@ impl Receiver {
                 self.announced -= messages.len();
                 self.staged = messages;
                 self.staged.reverse();
-                // The kernel keeps the error that ended a batch for the next call, maybe a send.
+                // The kernel saves the error that ended a batch for the next call, which may be a send, so fetch it
+                // here.
                 if self.staged.len() < asked { socket.take_error() } else { 0 }
             }
             Err(errno) => errno.get(),
@@ -125,12 +126,12 @@ impl Receiver {
                 add(&self.open.counters.receive_errors, 1);
             }
             libc::EAGAIN => self.announced = 0,
-            // That the interface has been down is reported once, and costs no frame.
+            // `ENETDOWN` is reported once after the interface was down, and loses no frame.
             _ => {}
         }
     }
 
-    /// When the pool is dry, the rest waits.
+    /// Copies staged frames into pool buffers. If the pool is exhausted, the rest stays staged.
     fn deliver(&mut self, frames: &mut ArrayVec<Mbuf, BURST>, room: usize) {
         while frames.len() < room {
             let Some(delivery) = &mut self.current else {
@@ -163,7 +164,7 @@ impl Delivery {
         Ok(Self { frame: bytes.start + VIRTIO_HEADER_LEN..bytes.end, tag, segments, next: 0 })
     }
 
-    /// Fails if the segment is longer than the buffer.
+    /// Writes the next segment into `mbuf`. Fails if it is longer than the buffer.
     fn write_next(&mut self, staging: &[u8], mbuf: &mut Mbuf) -> Result<(), Malformed> {
         let frame = staging.get(self.frame.clone()).ok_or(Malformed)?;
         let [head, payload] = self.segments.parts(frame, self.next);

@@ -1,4 +1,4 @@
-//! The transmit queue.
+//! The transmit queue of a packet socket.
 
 use super::{Open, add};
 use crate::mbuf::Mbuf;
@@ -6,33 +6,33 @@ use crate::queue::BURST;
 use dpdk_sys::rte_mbuf;
 use std::sync::Arc;
 
-/// Sends by one socket, and never waits.
+/// Sends on one socket without blocking.
 #[derive(Debug)]
 pub(crate) struct Sender(pub(super) Arc<Open>);
 
 impl Sender {
-    /// As [`TxQueue::frame_octets_max`](crate::TxQueue::frame_octets_max).
-    pub(crate) fn frame_octets_max(&self) -> u32 {
-        self.0.frame_octets_max
+    /// See [`TxQueue::max_frame_len`](crate::TxQueue::max_frame_len).
+    pub(crate) fn max_frame_len(&self) -> u32 {
+        self.0.max_frame_len
     }
 
-    /// Takes at most [`BURST`] buffers from the front, and says how many.
+    /// Takes at most [`BURST`] buffers from the front of `raw`, and returns their number.
     ///
     /// # Safety
-    /// The buffers are the caller's to give away.
+    /// The caller owns the buffers, and does not use those that this call takes.
     pub(crate) unsafe fn transmit(&mut self, raw: &mut [*mut rte_mbuf]) -> usize {
-        // SAFETY: an `Mbuf` is a pointer to a buffer of ours, and these are only borrowed.
+        // SAFETY: `Mbuf` is a transparent wrapper of a buffer pointer, and the buffers are only borrowed here.
         let frames =
             unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), raw.len().min(BURST)) };
         let taken = self.send(frames);
         let count = u32::try_from(taken).unwrap_or(0);
-        // SAFETY: so many buffers at the front are given to us, and nothing refers to them any more.
+        // SAFETY: the caller gives up the first `count` buffers, and nothing refers to them any more.
         unsafe { dpdk_sys::rte_pktmbuf_free_bulk(raw.as_mut_ptr(), count) };
         taken
     }
 
-    /// How many frames are done with. One that the kernel refuses is counted and holds up no other:
-    /// a veth refuses whatever is too long for its peer.
+    /// Returns the number of frames sent or dropped. A frame that the kernel rejects is counted and skipped: a veth
+    /// rejects any frame that is too long for its peer.
     fn send(&self, frames: &[Mbuf]) -> usize {
         let Open { socket, counters, .. } = &*self.0;
         let (mut rest, mut may_be_stale) = (frames, true);
@@ -42,10 +42,10 @@ impl Sender {
                 Ok(sent) => {
                     let lengths = rest.iter().take(sent).map(|frame| frame.bytes().len());
                     add(&counters.sent_frames, sent);
-                    add(&counters.sent_octets, lengths.sum());
+                    add(&counters.sent_bytes, lengths.sum());
                     sent
                 }
-                // The socket may have kept such an error from before, whatever this frame is.
+                // The error may be left over from an earlier call, so retry this frame once.
                 Err(libc::ENETDOWN | libc::EINVAL) if may_be_stale => {
                     may_be_stale = false;
                     0

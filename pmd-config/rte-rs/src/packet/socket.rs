@@ -10,7 +10,7 @@ use std::mem::MaybeUninit;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 
-/// Bytes that may wait in each direction. The kernel doubles this for its own bookkeeping.
+/// Socket buffer size in bytes for each direction. The kernel doubles it for its own bookkeeping.
 const BUFFER: c_int = 2 << 20;
 
 /// A raw socket. Every message on a packet socket is a virtio header and a frame.
@@ -20,13 +20,13 @@ pub(super) struct Socket(OwnedFd);
 /// A message that [`Socket::receive`] has put into a buffer.
 #[derive(Clone, Debug)]
 pub(super) struct Message {
-    /// Where it is; empty if it did not fit.
+    /// Byte range of the message in the buffer; empty if it was truncated.
     pub(super) bytes: Range<usize>,
-    /// The outer tag, which the kernel takes off every frame.
+    /// The outer VLAN tag, which the kernel strips from every frame.
     pub(super) tag: Option<[u8; 4]>,
 }
 
-/// The one control message that the socket is asked for.
+/// The `PACKET_AUXDATA` control message, the only one that the socket requests.
 #[derive(Clone, Copy)]
 #[repr(C)]
 struct Control {
@@ -46,27 +46,27 @@ impl Control {
 /// A C structure of integers and raw pointers.
 ///
 /// # Safety
-/// Zeroes, and whatever the kernel writes over them, are a valid value.
+/// All-zero bytes, and any bytes that the kernel writes, must be a valid value.
 pub(super) unsafe trait Plain: Sized {
     fn zeroed() -> Self {
-        // SAFETY: as the trait demands.
+        // SAFETY: implementors of `Plain` guarantee that all-zero is a valid value.
         unsafe { MaybeUninit::zeroed().assume_init() }
     }
 }
 
-// SAFETY: an integer.
+// SAFETY: every bit pattern is a valid integer.
 unsafe impl Plain for c_int {}
-// SAFETY: integers.
+// SAFETY: the structure consists of integers, so every bit pattern is valid.
 unsafe impl Plain for Control {}
-// SAFETY: integers and raw pointers.
+// SAFETY: the structure consists of integers and raw pointers, so every bit pattern is valid.
 unsafe impl Plain for mmsghdr {}
-// SAFETY: integers.
+// SAFETY: the structure consists of integers, so every bit pattern is valid.
 unsafe impl Plain for libc::sockaddr_ll {}
-// SAFETY: integers.
+// SAFETY: the structure consists of integers, so every bit pattern is valid.
 unsafe impl Plain for libc::tpacket_stats {}
-// SAFETY: integers.
+// SAFETY: the structure consists of integers, so every bit pattern is valid.
 unsafe impl Plain for libc::xdp_mmap_offsets {}
-// SAFETY: integers.
+// SAFETY: the structure consists of integers, so every bit pattern is valid.
 unsafe impl Plain for libc::xdp_statistics {}
 
 pub(super) fn check(code: c_int) -> Result<usize, Errno> {
@@ -78,18 +78,18 @@ pub(super) fn length_of<T>() -> socklen_t {
 }
 
 impl Socket {
-    pub(super) fn of_family(family: c_int) -> Result<Self, Errno> {
+    pub(super) fn with_family(family: c_int) -> Result<Self, Errno> {
         let kind = libc::SOCK_RAW | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
-        // SAFETY: takes integers.
+        // SAFETY: `socket` takes only integers, no pointers.
         let raw = unsafe { libc::socket(family, kind, 0) };
         check(raw)?;
-        // SAFETY: the socket was opened above and belongs to nobody else.
+        // SAFETY: the descriptor was just opened and has no other owner.
         Ok(Self(unsafe { OwnedFd::from_raw_fd(raw) }))
     }
 
-    /// A packet socket that hears nothing until it is [bound](Self::bind).
+    /// Opens a packet socket, which receives nothing until it is [bound](Self::bind).
     pub(super) fn open() -> Result<Self, Errno> {
-        let socket = Self::of_family(libc::AF_PACKET)?;
+        let socket = Self::with_family(libc::AF_PACKET)?;
         for option in [
             libc::PACKET_VNET_HDR,
             libc::PACKET_AUXDATA,
@@ -98,7 +98,7 @@ impl Socket {
         ] {
             socket.set(SOL_PACKET, option, &1)?;
         }
-        // In a user namespace the system's limit cannot be exceeded, and the size is cut to it.
+        // In a user namespace the system limit cannot be overridden, so fall back to a size capped at it.
         for (forced, limited) in
             [(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF), (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF)]
         {
@@ -121,13 +121,13 @@ impl Socket {
 
     pub(super) fn get<T: Plain>(&self, level: c_int, option: c_int) -> Result<T, Errno> {
         let (mut value, mut length) = (T::zeroed(), length_of::<T>());
-        let place = (&raw mut value).cast();
-        // SAFETY: the socket is open, and the kernel writes no more than one `T`, which is plain.
-        check(unsafe { libc::getsockopt(self.as_raw(), level, option, place, &raw mut length) })?;
+        let buffer = (&raw mut value).cast();
+        // SAFETY: the socket is open, and the kernel writes at most one `T`, for which any bytes are valid.
+        check(unsafe { libc::getsockopt(self.as_raw(), level, option, buffer, &raw mut length) })?;
         Ok(value)
     }
 
-    /// Receives the frames of `protocol` from the interface with this index; 0 is no frame.
+    /// Binds to the interface with this index, to receive frames of `protocol`; protocol 0 receives none.
     pub(super) fn bind(&self, index: u32, protocol: c_int) -> Result<(), Errno> {
         #[expect(clippy::cast_possible_truncation, reason = "both have 16 bits")]
         let address = libc::sockaddr_ll {
@@ -137,40 +137,42 @@ impl Socket {
             ..Plain::zeroed()
         };
         let length = length_of::<libc::sockaddr_ll>();
-        // SAFETY: the socket is open, and the address is as long as said.
+        // SAFETY: the socket is open, and `address` is `length` bytes long.
         check(unsafe { libc::bind(self.as_raw(), (&raw const address).cast(), length) }).map(drop)
     }
 
-    /// False for good once the interface has been deleted or has left the network namespace, even
-    /// if one of the same index is there again.
+    /// Whether the socket is still bound. Permanently false once the interface was deleted or left the network
+    /// namespace, even if its index is reused.
     pub(super) fn is_bound(&self) -> bool {
         let (mut address, mut length) =
             (libc::sockaddr_ll::zeroed(), length_of::<libc::sockaddr_ll>());
-        // SAFETY: the socket is open, and the address has as much room as said.
+        // SAFETY: the socket is open, and `address` is valid for writes of `length` bytes.
         unsafe { libc::getsockname(self.as_raw(), (&raw mut address).cast(), &raw mut length) };
         address.sll_ifindex >= 0
     }
 
-    /// Frames that found the ring full since this was last asked.
+    /// Returns the number of frames dropped on a full ring since the last call.
     pub(super) fn take_drops(&self) -> u32 {
         let counted = self.get::<libc::tpacket_stats>(SOL_PACKET, libc::PACKET_STATISTICS);
         counted.map_or(0, |counted| counted.tp_drops)
     }
 
-    /// The error that the next call would report in place of doing its work; 0 if there is none.
+    /// Returns and clears the socket's pending error (`SO_ERROR`); 0 if there is none.
     pub(super) fn take_error(&self) -> c_int {
         self.get(SOL_SOCKET, libc::SO_ERROR).unwrap_or(0)
     }
 
-    /// Receives one message into each of `places`, at most [`BURST`]. The ranges of the messages
-    /// count from the first place, as if the places lay side by side.
+    /// Receives one message into each of `buffers`, at most [`BURST`]. The returned ranges are relative to the first
+    /// buffer, as if the buffers were contiguous.
     pub(super) fn receive<'b>(
         &self,
-        places: impl Iterator<Item = &'b mut [u8]>,
+        buffers: impl Iterator<Item = &'b mut [u8]>,
     ) -> Result<ArrayVec<Message, BURST>, Errno> {
-        let vector =
-            |place: &mut [u8]| iovec { iov_len: place.len(), iov_base: place.as_mut_ptr().cast() };
-        let mut vectors: ArrayVec<iovec, BURST> = places.take(BURST).map(vector).collect();
+        let vector = |buffer: &mut [u8]| iovec {
+            iov_len: buffer.len(),
+            iov_base: buffer.as_mut_ptr().cast(),
+        };
+        let mut vectors: ArrayVec<iovec, BURST> = buffers.take(BURST).map(vector).collect();
         let mut controls = [Control::zeroed(); BURST];
         let mut headers = ArrayVec::<mmsghdr, BURST>::new();
         for (vector, control) in vectors.iter_mut().zip(&mut controls) {
@@ -181,8 +183,8 @@ impl Socket {
             headers.push(header);
         }
         let asked = u32::try_from(headers.len()).unwrap_or(0);
-        // SAFETY: the socket is open; each of `asked` headers points to a control block and to a
-        // place that are ours to write and outlive the call.
+        // SAFETY: the socket is open; each of the `asked` headers points to a control block and a buffer that are
+        // writable and outlive the call.
         let count = check(unsafe {
             libc::recvmmsg(self.as_raw(), headers.as_mut_ptr(), asked, 0, std::ptr::null_mut())
         })?;
@@ -197,15 +199,14 @@ impl Socket {
         Ok(messages.collect())
     }
 
-    /// Sends frames from the front, at most [`BURST`], and says how many. An error is that of the
-    /// first frame.
+    /// Sends at most [`BURST`] frames from the front, and returns their number. An error refers to the first frame.
     pub(super) fn send(&self, frames: &[Mbuf]) -> Result<usize, Errno> {
         static NO_OFFLOADS: [u8; VIRTIO_HEADER_LEN] = [0; VIRTIO_HEADER_LEN];
         let vector = |bytes: &[u8]| iovec {
             iov_base: bytes.as_ptr().cast_mut().cast(),
             iov_len: bytes.len(),
         };
-        // Of a frame in several parts nothing is offered, which the kernel refuses.
+        // A multi-segment frame is passed as an empty one, which the kernel rejects.
         let whole = |frame: &Mbuf| vector(if frame.segments() == 1 { frame.bytes() } else { &[] });
         let pairs = frames.iter().take(BURST).map(|frame| [vector(&NO_OFFLOADS), whole(frame)]);
         let mut pairs: ArrayVec<[iovec; 2], BURST> = pairs.collect();

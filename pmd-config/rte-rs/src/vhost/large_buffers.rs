@@ -1,6 +1,7 @@
-//! Buffers that hold a whole super-frame, which is then copied faster than in a chain of ordinary ones.
+//! Buffers that hold a whole super-frame, which copies faster than a chain of ordinary buffers.
 //!
-//! They are only for speed: without them, chains serve. No other frame stays in one, so no NIC sees them.
+//! Large buffers are only an optimization; without them, chains are used. Other frames never stay in a large buffer, so
+//! no NIC sees one.
 
 use crate::log::{self, LogLevel};
 use crate::mbuf::HEADROOM;
@@ -11,11 +12,11 @@ use std::sync::{Mutex, PoisonError};
 /// Bytes of packet memory for super-frames, on each NUMA node that has a VM with TSO.
 pub const SUPER_FRAME_MEMORY: u64 = 20 << 20;
 
-/// By NUMA node. `None` where there was no memory.
+/// The pool of each NUMA node; `None` if creating it failed.
 static POOLS: Mutex<BTreeMap<Option<u16>, Option<Mempool>>> = Mutex::new(BTreeMap::new());
 
-/// The pool of large buffers on the NUMA node of `ordinary`, which the first call makes.
-pub(super) fn beside(ordinary: &Mempool) -> Option<Mempool> {
+/// Returns the pool of large buffers on the NUMA node of `ordinary`, and creates it on first use.
+pub(super) fn pool_for(ordinary: &Mempool) -> Option<Mempool> {
     let mut pools = POOLS.lock().unwrap_or_else(PoisonError::into_inner);
     let (name, numa_node) = (format!("super-frames-{}", pools.len()), ordinary.numa_node());
     let options =

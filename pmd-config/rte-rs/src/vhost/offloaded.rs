@@ -1,4 +1,5 @@
-//! Frames in which a VM has left work to its NIC, and which VMs can take them as they are.
+//! Frames from VMs with pending checksum or segmentation offloads: passes them to VMs that accept them, or finishes
+//! them in software.
 
 use super::port::Port;
 use crate::mbuf::Mbuf;
@@ -9,15 +10,15 @@ use arrayvec::ArrayVec;
 use dpdk_sys::{SLUICE_TX_CHECKSUM, SLUICE_TX_IPV4, SLUICE_TX_TCP_SEG, SLUICE_TX_UDP};
 use std::sync::Arc;
 
-/// What a driver can receive (virtio 1.2, section 5.1.3).
+/// Feature bits for the offloads that a guest driver can receive (virtio 1.2, section 5.1.3).
 const GUEST_CSUM: u64 = 1 << 1;
 const GUEST_TSO4: u64 = 1 << 7;
 const GUEST_TSO6: u64 = 1 << 8;
 
-/// Bounds the work that one frame can ask for: 64 KiB in segments of 64 bytes.
+/// Limits the work that one frame can cause: 64 KiB in segments of 64 bytes.
 const SEGMENTS_MAX: usize = 1024;
 
-/// The virtio features without which a VM cannot receive the frame.
+/// Returns the virtio features that a VM needs to receive the frame as it is.
 #[inline]
 pub(super) const fn features_for(frame: &Mbuf) -> u64 {
     match frame.head().ol_flags {
@@ -28,36 +29,36 @@ pub(super) const fn features_for(frame: &Mbuf) -> u64 {
     }
 }
 
-/// Tells any worker what the VM of a device with offloads has negotiated.
+/// Handle through which any worker can check the offloads that a device's VM has negotiated.
 #[derive(Clone, Debug)]
 pub struct AcceptedOffloads(pub(super) Arc<Port>);
 
 impl AcceptedOffloads {
-    /// Whether the VM takes the frame with this work left undone.
+    /// Whether the VM accepts a frame with this pending offload.
     #[inline]
-    pub fn cover(&self, offload: &Offload) -> bool {
+    pub fn accepts(&self, offload: &Offload) -> bool {
         offload.features.is_some_and(|needed| self.0.has_features(needed))
     }
 }
 
-/// Why a frame, or the rest of it, cannot become frames of the wire.
+/// Errors from converting a frame with offloads, or the rest of it, into wire frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OffloadError {
-    /// The VM is at fault.
+    /// The VM sent a malformed frame.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// The VM's MTU is larger than any of this host.
+    /// The VM's MTU exceeds every MTU of this host.
     #[error("a segment is longer than a buffer")]
     TooLong,
-    /// The pool has run dry.
+    /// The pool is exhausted.
     #[error("there is no buffer for a segment")]
     NoBuffer,
 }
 
-/// The work that a VM has left undone in one frame: its checksum, and perhaps TCP segmentation.
+/// The pending offloads of a frame from a VM: its checksum, and possibly TCP segmentation.
 #[derive(Clone, Copy, Debug)]
 pub struct Offload {
-    /// What another VM needs to take the frame as it is. `None`: no VM can.
+    /// The virtio features that another VM needs to receive the frame as it is; `None` if no VM can.
     features: Option<u64>,
     work: Work,
     wire_len: usize,
@@ -71,13 +72,13 @@ enum Work {
 }
 
 impl Offload {
-    /// Whether there is any in a frame from a queue [with offloads](crate::RxQueue::has_offloads).
+    /// Whether a frame from a queue [with offloads](crate::RxQueue::has_offloads) has a pending offload.
     #[inline]
-    pub const fn is_in(frame: &Mbuf) -> bool {
+    pub const fn is_pending(frame: &Mbuf) -> bool {
         frame.head().ol_flags & SLUICE_TX_CHECKSUM != 0
     }
 
-    /// Checks the work that [is in](Self::is_in) a frame as it was received.
+    /// Parses and validates the [pending](Self::is_pending) offloads of a frame as it was received.
     pub fn of(frame: &Mbuf) -> Result<Self, OffloadError> {
         let (flags, lengths) = (frame.head().ol_flags, frame.head().tx_offload);
         // `tso_segsz:16 | l4_len:8 | l3_len:9 | l2_len:7`, as vhost.c asserts.
@@ -90,7 +91,7 @@ impl Offload {
             let work = Work::Checksum(PartialChecksum { start, offset });
             return Ok(Self { features, work, wire_len: len, is_chained: false });
         }
-        let segments = Segments::of_tcp(frame.bytes(), len, start, mss)?;
+        let segments = Segments::for_tcp(frame.bytes(), len, start, mss)?;
         let wire_len = len.min(segments.head_len() + mss);
         if segments.count() > SEGMENTS_MAX {
             return Err(Malformed.into());
@@ -98,7 +99,7 @@ impl Offload {
         if wire_len > frame.bytes().len() {
             return Err(OffloadError::TooLong);
         }
-        // The library cannot tell a VM that CWR belongs to the first segment alone.
+        // The library cannot signal to a VM that CWR applies only to the first segment.
         let features = features.filter(|_| !offload::has_cwr(frame.bytes(), start));
         Ok(Self {
             features,
@@ -108,18 +109,18 @@ impl Offload {
         })
     }
 
-    /// Bytes of the longest frame that a wire would carry for it. The first buffer has so many.
+    /// Length in bytes of the longest resulting wire frame. The first buffer holds at least this many.
     pub const fn wire_len(&self) -> usize {
         self.wire_len
     }
 
-    /// Whether the frame holds more than one buffer.
+    /// Whether the frame spans more than one buffer.
     pub const fn is_chained(&self) -> bool {
         self.is_chained
     }
 
-    /// Does the work, and gives `emit` the frames of the wire in order. If that fails, `frame`
-    /// comes back to stand for those that are missing.
+    /// Performs the offloads and passes the wire frames to `emit` in order. On failure, returns `frame` to represent
+    /// the frames that were not emitted.
     pub fn finish(
         &self,
         mut frame: Mbuf,
@@ -137,12 +138,12 @@ impl Offload {
                 Ok(())
             }
             Work::Segmentation(segments) => {
-                self.cut(&frame, segments, pool, emit).map_err(|error| (frame, error))
+                self.emit_segments(&frame, segments, pool, emit).map_err(|error| (frame, error))
             }
         }
     }
 
-    fn cut(
+    fn emit_segments(
         &self,
         frame: &Mbuf,
         segments: &Segments,

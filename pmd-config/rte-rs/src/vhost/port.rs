@@ -1,9 +1,9 @@
-//! What the library's thread, a device's queues and its control thread share.
+//! State shared by the library's thread, a device's queues and its control thread.
 //!
-//! The library frees a VM's device and unmaps its memory right after it has said that the VM stopped.
-//! So a burst marks that it is under way and then looks at the device's number, while
-//! [`Port::stop`] takes the number away and then waits for the marks: one of them sees the other.
-//! Changes to the rings of a running VM need no such care, since the library locks a ring for them.
+//! The library frees a VM's device and unmaps its memory right after reporting that the VM stopped. So a burst sets its
+//! in-progress flag and then reads the device ID, while [`Port::stop`] clears the ID and then waits for the flags: at
+//! least one of them sees the other. Ring changes of a running VM need no such protocol, because the library locks the
+//! ring.
 
 use super::rings::{Pairs, Rings};
 use crate::mbuf::Mbuf;
@@ -13,43 +13,43 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// In the place of a device's number: no VM runs.
+/// Device ID that means that no VM is running.
 const NO_VM: c_int = -1;
 
-/// One vhost-user device, over all of its connections.
+/// State of one vhost-user device, which outlives its connections.
 #[derive(Debug)]
 pub(super) struct Port {
     vm: Vm,
     pub(super) receiving: Side,
     pub(super) sending: Side,
-    /// Held by a thread that uses the library's device and is no worker.
-    asking: Mutex<()>,
+    /// Held by a non-worker thread while it uses the library's device.
+    control_lock: Mutex<()>,
 }
 
-/// A cache line that changes only with the VM, and all that a port without a VM costs a worker.
+/// State that changes only with the VM, in one cache line. For a port without a VM, a worker reads nothing else.
 #[derive(Debug)]
 #[repr(align(64))]
 struct Vm {
-    /// The library's number of the device that runs.
+    /// The library's ID of the running device.
     vid: AtomicI32,
-    /// The virtio features that it has negotiated.
+    /// The negotiated virtio features.
     features: AtomicU64,
     has_new_rings: AtomicBool,
     to_vm: SharedPairs,
     from_vm: SharedPairs,
 }
 
-/// A cache line that only the owner of one queue writes.
+/// Flag and counters of one direction, in a cache line that only the queue's owner writes.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub(super) struct Side {
     is_in_burst: AtomicBool,
     frames: AtomicU64,
-    octets: AtomicU64,
+    bytes: AtomicU64,
     no_buffer: AtomicU64,
 }
 
-/// Rings are enabled one at a time, so the halves need not change together.
+/// A `Pairs` bitmap as two atomics. Rings are enabled one at a time, so the halves need not change together.
 #[derive(Debug, Default)]
 struct SharedPairs([AtomicU64; 2]);
 
@@ -79,7 +79,7 @@ impl Side {
             counter.store(counter.load(Ordering::Relaxed).wrapping_add(amount), Ordering::Relaxed);
         };
         add(&self.frames, frames.len() as u64);
-        add(&self.octets, frames.iter().map(|frame| u64::from(frame.frame_len())).sum());
+        add(&self.bytes, frames.iter().map(|frame| u64::from(frame.frame_len())).sum());
     }
 }
 
@@ -92,7 +92,12 @@ impl Port {
             to_vm: SharedPairs::default(),
             from_vm: SharedPairs::default(),
         };
-        Self { vm, receiving: Side::default(), sending: Side::default(), asking: Mutex::new(()) }
+        Self {
+            vm,
+            receiving: Side::default(),
+            sending: Side::default(),
+            control_lock: Mutex::new(()),
+        }
     }
 
     #[inline]
@@ -100,34 +105,34 @@ impl Port {
         self.vm.vid.load(Ordering::Relaxed) != NO_VM
     }
 
-    /// Whether this is the library's device that the queues serve.
+    /// Whether `vid` is the device that the queues currently serve.
     pub(super) fn serves(&self, vid: c_int) -> bool {
         self.vm.vid.load(Ordering::Relaxed) == vid
     }
 
-    /// Whether the VM has negotiated all of these. Outside a burst it may be the last VM.
+    /// Whether the VM has negotiated all of `features`. Outside a burst, the result may refer to the previous VM.
     #[inline]
     pub(super) fn has_features(&self, features: u64) -> bool {
         self.vm.features.load(Ordering::Relaxed) & features == features
     }
 
-    /// Lets the queues use a device of the library.
+    /// Makes the library's device `vid` available to the queues.
     pub(super) fn run(&self, vid: c_int, rings: Rings, features: u64) {
         self.vm.features.store(features, Ordering::Relaxed);
         self.set_rings(rings);
         self.vm.vid.store(vid, Ordering::SeqCst);
     }
 
-    /// Returns once nobody uses the library's device any more.
+    /// Withdraws the library's device, and blocks until no thread uses it.
     pub(super) fn stop(&self) {
         self.vm.vid.store(NO_VM, Ordering::SeqCst);
         for side in [&self.receiving, &self.sending] {
-            // A burst takes microseconds, unless its worker has lost the CPU.
+            // A burst takes microseconds, unless its worker was preempted.
             while side.is_in_burst.load(Ordering::SeqCst) {
                 std::thread::sleep(Duration::from_micros(20));
             }
         }
-        drop(self.asking.lock().unwrap_or_else(PoisonError::into_inner));
+        drop(self.control_lock.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     pub(super) fn set_rings(&self, rings: Rings) {
@@ -141,15 +146,15 @@ impl Port {
         Rings { to_vm: self.vm.to_vm.get(), from_vm: self.vm.from_vm.get() }
     }
 
-    /// True once after each change of the rings.
+    /// Returns `true` once after each change of the rings.
     #[inline]
     pub(super) fn take_new_rings(&self) -> bool {
         let flag = &self.vm.has_new_rings;
         flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::AcqRel)
     }
 
-    /// Calls `burst` with the library's device, which lives until that returns; 0 without a VM. For
-    /// the one queue that `side` belongs to. Does not wait.
+    /// Calls `burst` with the library's device ID, which stays valid during the call; returns 0 without a VM. Only the
+    /// queue that owns `side` may call this. Does not block.
     #[inline]
     pub(super) fn burst(&self, side: &Side, burst: impl FnOnce(c_int) -> usize) -> usize {
         if !self.is_running() {
@@ -162,20 +167,21 @@ impl Port {
         frames
     }
 
-    /// As [`burst`](Self::burst), for any thread that may wait.
-    pub(super) fn ask<T>(&self, question: impl FnOnce(c_int) -> T) -> Option<T> {
-        let _asking = self.asking.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Like [`burst`](Self::burst), for any thread that may block.
+    pub(super) fn with_device<T>(&self, query: impl FnOnce(c_int) -> T) -> Option<T> {
+        let _guard = self.control_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let vid = self.vm.vid.load(Ordering::SeqCst);
-        (vid != NO_VM).then(|| question(vid))
+        (vid != NO_VM).then(|| query(vid))
     }
 
-    /// A frame that finds no buffer or no room stays where it is, unless it is in a large buffer.
+    /// Returns the counters. Without a buffer or ring space a frame stays queued; only a frame in a large buffer can be
+    /// lost.
     pub(super) fn statistics(&self) -> Statistics {
         Statistics {
             received_frames: self.receiving.frames.load(Ordering::Relaxed),
-            received_octets: self.receiving.octets.load(Ordering::Relaxed),
+            received_bytes: self.receiving.bytes.load(Ordering::Relaxed),
             sent_frames: self.sending.frames.load(Ordering::Relaxed),
-            sent_octets: self.sending.octets.load(Ordering::Relaxed),
+            sent_bytes: self.sending.bytes.load(Ordering::Relaxed),
             no_buffer: self.receiving.no_buffer.load(Ordering::Relaxed),
             ..Statistics::default()
         }
@@ -187,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stop_outlasts_the_burst_under_way_and_admits_no_other() {
+    fn stop_waits_for_current_burst_and_blocks_new_ones() {
         let port = Port::new();
         let has_stopped = AtomicBool::new(false);
         port.run(7, Rings::default(), 0);

@@ -1,4 +1,4 @@
-//! Bursts from and to all rings of a VM.
+//! Receive and transmit queues that serve all rings of a VM.
 
 use super::library::Socket;
 use super::offloaded::{AcceptedOffloads, features_for};
@@ -16,25 +16,25 @@ use std::ffi::c_int;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 
-/// The fewest frames to ask a ring for. After a migration the library puts a RARP frame first, and
-/// then reads a frame from a packed ring even if there is no place left for it.
-const FEWEST: usize = 2;
-/// The most frames that the library sends in one call (`MAX_PKT_BURST`).
+/// Minimum number of frames to request from a ring. After a migration the library inserts a RARP frame first, and then
+/// reads a frame from a packed ring even if no slot is left for it.
+const MIN_REQUEST: usize = 2;
+/// Maximum number of frames that the library sends in one call (`MAX_PKT_BURST`).
 const LIBRARY_BURST: usize = 32;
 
-/// Bytes that a burst of super-frames should have at most, so that they are still in the core's own
-/// cache when they are copied out.
+/// Target maximum size in bytes of a burst of super-frames, so that they are still in the core's cache when they are
+/// copied out.
 const CACHED_LEN: usize = 256 << 10;
 
-/// For how many bursts after a super-frame more of them are expected.
+/// Number of bursts after a super-frame during which large buffers are used.
 const EXPECTED_BURSTS: u8 = 8;
 
-/// The only two queues of a socket that has just been opened.
+/// Creates the only receiver and sender of a newly opened socket.
 pub(super) fn pair(
     socket: &Arc<Socket>,
     spec: &VhostSpec,
     pool: &Mempool,
-    frame_octets_max: u32,
+    max_frame_len: u32,
 ) -> (Receiver, Sender) {
     let share = || Share {
         port: Arc::clone(socket.port()),
@@ -44,15 +44,15 @@ pub(super) fn pair(
     let receiver = Receiver {
         share: share(),
         pool: pool.clone(),
-        large: spec.tso.then(|| large_buffers::beside(pool)).flatten(),
+        large: spec.tso.then(|| large_buffers::pool_for(pool)).flatten(),
         large_bursts: 0,
         first: 0,
-        per_ring: FEWEST,
+        per_ring: MIN_REQUEST,
     };
-    (receiver, Sender { share: share(), frame_octets_max })
+    (receiver, Sender { share: share(), max_frame_len })
 }
 
-/// What keeps a socket open, with the short way to its port.
+/// Keeps a socket open, and holds a direct reference to its port.
 #[derive(Debug)]
 struct Share {
     port: Arc<Port>,
@@ -60,18 +60,18 @@ struct Share {
     _socket: Arc<Socket>,
 }
 
-/// Takes what a VM sends.
+/// Receives the frames that a VM sends.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     share: Share,
     pool: Mempool,
     large: Option<Mempool>,
-    /// How many more bursts are received into large buffers.
+    /// Number of remaining bursts to receive into large buffers.
     large_bursts: u8,
-    /// Where the next round over the rings starts, so that a full ring does not starve the others.
+    /// The queue pair at which the next poll starts, so that a full ring does not starve the others.
     first: u16,
-    /// How many frames to ask a ring for. Few after an empty round: for a packed ring the library
-    /// takes as many buffers from the pool as it is asked for, before it looks.
+    /// Number of frames to request from each ring. Small after an empty poll: for a packed ring, the library allocates
+    /// that many buffers before it checks for frames.
     per_ring: usize,
 }
 
@@ -80,39 +80,40 @@ impl Receiver {
         self.share.has_offloads
     }
 
-    /// Fills `places` from the front with buffers that are the caller's then, and says how many.
+    /// Fills `slots` from the front with buffers that the caller then owns, and returns their number.
     #[inline(never)]
-    pub(crate) fn receive(&mut self, places: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
+    pub(crate) fn receive(&mut self, slots: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
         let port = &*self.share.port;
-        let most = std::mem::replace(&mut self.per_ring, FEWEST);
+        let most = std::mem::replace(&mut self.per_ring, MIN_REQUEST);
         let (pool, first) = (self.pool.as_raw(), &mut self.first);
         let large = self.large.as_ref().filter(|_| self.large_bursts > 0);
         let large = large.map_or(std::ptr::null_mut(), Mempool::as_raw);
         let mut buffers = sluice_vhost_buffers { ordinary: pool, large, lost: 0 };
         let count = port.burst(&port.receiving, |vid| {
             if port.take_new_rings() {
-                decline_kicks(vid, port.rings());
+                disable_kicks(vid, port.rings());
             }
             let mut count = 0;
-            for (turn, pair) in port.rings().from_vm.starting_at(*first).enumerate() {
-                let free = places.get_mut(count..).unwrap_or_default();
-                if free.len() < FEWEST {
+            for (index, pair) in port.rings().from_vm.starting_at(*first).enumerate() {
+                let free = slots.get_mut(count..).unwrap_or_default();
+                if free.len() < MIN_REQUEST {
                     break;
                 }
-                if turn == 0 {
+                if index == 0 {
                     *first = pair + 1;
                 }
                 #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
                 let room = free.len().min(most) as u16;
                 let (ring, free) = (rings::from_vm(pair), free.as_mut_ptr().cast());
                 let got = if self.share.has_offloads {
-                    // SAFETY: the device lives during a burst, only this queue reads its rings (`&mut
-                    // self`), pools are never freed, and `free` has `room` places.
+                    // SAFETY: the device exists during a burst, only this queue reads its rings (`&mut self`), pools
+                    // are never freed, and `free` has `room` slots.
                     unsafe {
                         sluice_vhost_receive_offloaded(vid, ring, &raw mut buffers, free, room)
                     }
                 } else {
-                    // SAFETY: as above.
+                    // SAFETY: the device exists during a burst, only this queue reads its rings (`&mut self`), the pool
+                    // is never freed, and `free` has `room` slots.
                     unsafe { sluice_vhost_receive(vid, ring, pool, free, room) }
                 };
                 count += usize::from(got.min(room));
@@ -123,21 +124,22 @@ impl Receiver {
             port.receiving.count_lost(buffers.lost);
         }
         if count > 0 {
-            // SAFETY: so many places hold a pointer to a buffer that is ours, which an `Mbuf` is.
-            let frames = unsafe { std::slice::from_raw_parts(places.as_ptr().cast(), count) };
+            // SAFETY: the first `count` slots hold buffers that we own, and `Mbuf` is a transparent wrapper of a buffer
+            // pointer.
+            let frames = unsafe { std::slice::from_raw_parts(slots.as_ptr().cast(), count) };
             port.receiving.count(frames);
             self.per_ring = BURST;
             if self.share.has_offloads {
-                self.expect_more_like(frames);
+                self.adapt_to_frame_size(frames);
             }
         }
         count
     }
 
-    fn expect_more_like(&mut self, frames: &[Mbuf]) {
+    fn adapt_to_frame_size(&mut self, frames: &[Mbuf]) {
         let longest = frames.iter().map(Mbuf::frame_len).fold(0, u32::max);
         if longest > self.pool.data_room().into() {
-            self.per_ring = (CACHED_LEN / longest as usize).clamp(FEWEST, BURST);
+            self.per_ring = (CACHED_LEN / longest as usize).clamp(MIN_REQUEST, BURST);
             self.large_bursts = EXPECTED_BURSTS;
         } else {
             self.large_bursts = self.large_bursts.saturating_sub(1);
@@ -145,13 +147,13 @@ impl Receiver {
     }
 }
 
-/// Tells the VM that its rings are polled, which saves it an exit to the host for every frame.
+/// Disables the VM's notifications for its rings, which are polled. This saves a VM exit per frame.
 ///
-/// The library announces a ring while it holds the lock that this takes, so its own thread cannot.
+/// The library's thread cannot do this: it reports a ring while holding the lock that this call takes.
 #[cold]
-fn decline_kicks(vid: c_int, rings: Rings) {
+fn disable_kicks(vid: c_int, rings: Rings) {
     for ring in rings.numbers() {
-        // SAFETY: takes integers, and the device lives during the caller's burst.
+        // SAFETY: the call takes only integers, and the device exists during the caller's burst.
         unsafe { dpdk_sys::rte_vhost_enable_guest_notification(vid, ring, 0) };
     }
 }
@@ -160,7 +162,7 @@ fn decline_kicks(vid: c_int, rings: Rings) {
 #[derive(Debug)]
 pub(crate) struct Sender {
     share: Share,
-    frame_octets_max: u32,
+    max_frame_len: u32,
 }
 
 impl Sender {
@@ -168,21 +170,21 @@ impl Sender {
         self.share.has_offloads.then(|| AcceptedOffloads(Arc::clone(&self.share.port)))
     }
 
-    pub(crate) const fn frame_octets_max(&self) -> u32 {
-        self.frame_octets_max
+    pub(crate) const fn max_frame_len(&self) -> u32 {
+        self.max_frame_len
     }
 
-    /// Sends at most [`BURST`] frames from the front, frees their buffers, and says how many.
+    /// Sends at most [`BURST`] frames from the front, frees their buffers, and returns their number.
     ///
     /// # Safety
-    /// The buffers are the caller's to give away.
+    /// The caller owns the buffers, and does not use those that this call takes.
     #[inline(never)]
     pub(crate) unsafe fn transmit(
         &mut self,
         raw: &mut [*mut rte_mbuf],
         flow_hash: impl Fn(&[u8]) -> u16,
     ) -> usize {
-        // SAFETY: each is a pointer to a buffer that is ours, which an `Mbuf` is.
+        // SAFETY: `Mbuf` is a transparent wrapper of a buffer pointer, and the caller owns these buffers.
         let frames: &[Mbuf] = unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), raw.len()) };
         let mut sent = 0;
         for part in frames[..raw.len().min(BURST)].chunks(LIBRARY_BURST) {
@@ -194,30 +196,31 @@ impl Sender {
         }
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = sent as u32;
-        // SAFETY: the VM has copies of these, and nothing refers to them any more.
+        // SAFETY: the first `count` frames were copied to the VM, and nothing refers to their buffers any more.
         unsafe { dpdk_sys::rte_pktmbuf_free_bulk(raw.as_mut_ptr(), count) };
         sent
     }
 
-    /// Copies each frame into the ring of its flow. It ends at the first whose ring is full, since
-    /// callers count frames by their position.
+    /// Copies each frame into the ring of its flow. Stops at the first frame whose ring is full, because callers
+    /// identify sent frames by position.
     #[inline]
     fn copy(&mut self, frames: &[Mbuf], flow_hash: impl Fn(&[u8]) -> u16) -> usize {
         let port = &*self.share.port;
         let count = port.burst(&port.sending, |vid| {
             let enabled = port.rings().to_vm;
-            let Some(first) = enabled.of_flow(0) else { return 0 };
+            let Some(first) = enabled.for_flow(0) else { return 0 };
             let frames = &frames[..frames.len().min(BURST)];
             if enabled.count() == 1 {
-                // SAFETY: the device lives during a burst, and only this queue fills its rings.
+                // SAFETY: the device exists during a burst, and only this queue fills its rings.
                 return unsafe { enqueue(&self.share, vid, first, frames) };
             }
-            let pair_of = |frame: &Mbuf| enabled.of_flow(flow_hash(frame.bytes())).unwrap_or(first);
+            let pair_of =
+                |frame: &Mbuf| enabled.for_flow(flow_hash(frame.bytes())).unwrap_or(first);
             let pairs: ArrayVec<u16, BURST> = frames.iter().map(pair_of).collect();
             let mut count = 0;
             for run in pairs.chunk_by(|a, b| a == b) {
                 let frames = &frames[count..count + run.len()];
-                // SAFETY: as above.
+                // SAFETY: the device exists during a burst, and only this queue fills its rings.
                 let taken = unsafe { enqueue(&self.share, vid, run[0], frames) };
                 count += taken;
                 if taken < run.len() {
@@ -231,14 +234,14 @@ impl Sender {
     }
 }
 
-/// Copies at most [`BURST`] frames into one ring, and says how many had room.
+/// Copies at most [`BURST`] frames into one ring, and returns how many fitted.
 ///
 /// # Safety
-/// The library's device `vid` lives, and no other thread fills its rings.
+/// The library's device `vid` exists, and no other thread fills its rings.
 #[inline]
 unsafe fn enqueue(share: &Share, vid: c_int, pair: u16, frames: &[Mbuf]) -> usize {
     let (send, count): (unsafe extern "C" fn(_, _, _, _) -> _, _) = if share.has_offloads {
-        // Another driver may have started since the frames were found to suit the VM.
+        // Recheck the features: another guest driver may have started since the caller checked the frames.
         let suits = |frame: &&Mbuf| share.port.has_features(features_for(frame));
         (dpdk_sys::sluice_vhost_send_offloaded, frames.iter().take_while(suits).count())
     } else {
@@ -247,7 +250,7 @@ unsafe fn enqueue(share: &Share, vid: c_int, pair: u16, frames: &[Mbuf]) -> usiz
     #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
     let count = count.min(BURST) as u16;
     let raw = frames.as_ptr().cast::<*mut rte_mbuf>().cast_mut();
-    // SAFETY: an `Mbuf` is a pointer to its buffer. The library reads the list and the frames, and
+    // SAFETY: `Mbuf` is a transparent wrapper of a buffer pointer. The library only reads the list and the frames, and
     // keeps neither.
     let taken = unsafe { send(vid, rings::to_vm(pair), raw, count) };
     usize::from(taken.min(count))

@@ -1,9 +1,9 @@
-//! Which rings of a VM are enabled.
+//! The set of a VM's enabled rings.
 
-/// Queue pairs that the library lets a VM have (`VHOST_MAX_QUEUE_PAIRS`).
+/// Maximum number of queue pairs per VM (the library's `VHOST_MAX_QUEUE_PAIRS`).
 const PAIRS: u16 = 128;
 
-/// A set of queue pairs by number.
+/// A bitmap of queue pair numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pairs(pub(super) u128);
 
@@ -13,7 +13,7 @@ impl Pairs {
         self.0.count_ones()
     }
 
-    /// Each pair once, from `first` upwards and then from 0.
+    /// Iterates over each pair once, starting at `first` and wrapping around.
     #[inline]
     pub(super) fn starting_at(self, first: u16) -> impl Iterator<Item = u16> {
         let mut left = self.0.rotate_right(u32::from(first));
@@ -24,19 +24,19 @@ impl Pairs {
         })
     }
 
-    /// The pair that carries the flow with this hash. Each has an equal share of the hashes.
+    /// Returns the pair for the flow with this hash. Each pair gets an equal share of the hashes.
     #[inline]
-    pub(super) fn of_flow(self, hash: u16) -> Option<u16> {
+    pub(super) fn for_flow(self, hash: u16) -> Option<u16> {
         self.starting_at(0).nth(((u32::from(hash) * self.count()) >> 16) as usize)
     }
 }
 
-/// The library's number of the ring by which a VM receives.
+/// The library's index of the ring on which a VM receives.
 pub(super) const fn to_vm(pair: u16) -> u16 {
     2 * pair
 }
 
-/// The library's number of the ring by which a VM sends.
+/// The library's index of the ring on which a VM sends.
 pub(super) const fn from_vm(pair: u16) -> u16 {
     2 * pair + 1
 }
@@ -61,7 +61,7 @@ impl Rings {
         if ring.is_multiple_of(2) { &mut self.to_vm.0 } else { &mut self.from_vm.0 }
     }
 
-    /// The library's numbers of all of them.
+    /// Iterates over the library's indexes of all enabled rings.
     pub(super) fn numbers(self) -> impl Iterator<Item = u16> {
         self.from_vm.starting_at(0).map(from_vm).chain(self.to_vm.starting_at(0).map(to_vm))
     }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_is_listed_from_being_enabled_until_it_is_disabled() {
+    fn only_enabled_rings_are_listed() {
         let mut rings = rings(&[0, 1, 3, 128, 255, 256]);
         assert_eq!(rings.numbers().collect::<Vec<_>>(), [1, 3, 255, 0, 128]);
         rings.disable(3);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn every_pair_comes_once_wherever_the_round_starts() {
+    fn iteration_visits_each_queue_pair_once_from_any_start() {
         let pairs = rings(&[0, 10, 128, 254]).to_vm;
         let round = |first| pairs.starting_at(first).collect::<Vec<_>>();
         assert_eq!(round(0), [0, 5, 64, 127]);
@@ -103,12 +103,12 @@ mod tests {
     }
 
     #[test]
-    fn flows_are_shared_equally_among_the_enabled_rings_alone() {
+    fn flows_spread_evenly_over_enabled_rings() {
         let pairs = rings(&[0, 4, 6, 200]).to_vm;
         for pair in [0, 2, 3, 100] {
-            let hashes = (0..=u16::MAX).filter(|hash| pairs.of_flow(*hash) == Some(pair));
+            let hashes = (0..=u16::MAX).filter(|hash| pairs.for_flow(*hash) == Some(pair));
             assert_eq!(hashes.count(), 16_384, "{pair}");
         }
-        assert_eq!(Pairs::default().of_flow(7), None);
+        assert_eq!(Pairs::default().for_flow(7), None);
     }
 }

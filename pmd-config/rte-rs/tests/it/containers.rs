@@ -1,6 +1,7 @@
-//! Containers on veths with the kernel's default offloads. Their own stacks check what arrives.
+//! Tests with containers on veths that have the kernel's default offloads. The containers' own stacks validate the
+//! frames.
 
-use crate::support::{PATIENCE, Port, World, enter_new_netns, ip};
+use crate::support::{Port, TIMEOUT, World, enter_new_netns, ip};
 use arrayvec::ArrayVec;
 use etherparse::{PacketBuilder, VlanId};
 use nix::sys::socket::{self, AddressFamily, MsgFlags, SockFlag, SockType, sockopt};
@@ -29,14 +30,14 @@ fn container<T: Send>(number: u8, inside: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(set_up).join().unwrap())
 }
 
-/// Joins the two containers as a cable would.
+/// Forwards frames between the two containers, like a cable.
 struct Cable {
     one: Port,
     two: Port,
 }
 
 impl Cable {
-    fn lay() -> Self {
+    fn new() -> Self {
         let world = World::new(1500);
         let [mut one, mut two] =
             ["v1", "v2"].map(|name| world.start(&DeviceSpec::af_packet(name).unwrap()));
@@ -45,8 +46,8 @@ impl Cable {
         Self { one, two }
     }
 
-    fn carry_until(&mut self, mut is_done: impl FnMut() -> bool) {
-        let deadline = Instant::now() + 3 * PATIENCE;
+    fn forward_until(&mut self, mut is_done: impl FnMut() -> bool) {
+        let deadline = Instant::now() + 3 * TIMEOUT;
         let Self { one, two } = self;
         while !is_done() {
             assert!(Instant::now() < deadline, "{:?}", one.device.statistics());
@@ -60,7 +61,7 @@ impl Cable {
         }
     }
 
-    /// How many more frames the first device has delivered than the kernel gave it.
+    /// Number of frames that the first device delivered beyond those that the kernel passed to it, due to segmentation.
     fn segments_made(&self) -> u64 {
         let table = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap();
         let row = table.lines().find_map(|line| line.trim_start().strip_prefix("v1:")).unwrap();
@@ -83,7 +84,7 @@ fn check_tcp(server: &'static str, family: AddressFamily) {
     let listener = container(2, || TcpListener::bind((server, 80)).unwrap());
     let unconnected = || socket::socket(family, SockType::Stream, SockFlag::empty(), None).unwrap();
     let client = container(1, unconnected);
-    let mut cable = Cable::lay();
+    let mut cable = Cable::new();
     let address = socket::SockaddrStorage::from(listener.local_addr().unwrap());
 
     let sender = std::thread::spawn(move || {
@@ -98,9 +99,9 @@ fn check_tcp(server: &'static str, family: AddressFamily) {
         listener.accept().unwrap().0.read_to_end(&mut received).unwrap();
         (received, listener)
     });
-    cable.carry_until(|| receiver.is_finished());
+    cable.forward_until(|| receiver.is_finished());
 
-    // Both ends hold their namespaces, and with them the veths.
+    // Keep both sockets: they hold their namespaces, and thereby the veths.
     let (_client, (received, _listener)) = (sender.join().unwrap(), receiver.join().unwrap());
     assert!(received == data(1 << 20), "{} bytes arrived", received.len());
     assert!(cable.segments_made() > 100, "the kernel sent no super-frames");
@@ -108,17 +109,17 @@ fn check_tcp(server: &'static str, family: AddressFamily) {
 }
 
 #[test]
-fn tcp_crosses_over_ipv4() {
+fn tcp_over_ipv4_passes_between_containers() {
     check_tcp("10.0.0.2", AddressFamily::Inet);
 }
 
 #[test]
-fn tcp_crosses_over_ipv6() {
+fn tcp_over_ipv6_passes_between_containers() {
     check_tcp("fd00::2", AddressFamily::Inet6);
 }
 
 #[test]
-fn tcp_crosses_inside_the_containers_own_vxlan() {
+fn tcp_in_container_vxlan_passes_between_containers() {
     check_tcp("10.1.0.2", AddressFamily::Inet);
 }
 
@@ -130,17 +131,17 @@ fn kernel_describes_udp_segmentation() -> bool {
 }
 
 #[test]
-fn udp_crosses_in_order_with_and_without_segmentation() {
+fn udp_arrives_in_order_with_and_without_segmentation() {
     enter_new_netns();
     let bind = |address| UdpSocket::bind(address).unwrap();
     let server = container(2, || bind("[::]:53"));
     let client = container(1, || bind("[::]:0"));
     server.set_nonblocking(true).unwrap();
-    let mut cable = Cable::lay();
+    let mut cable = Cable::new();
     let (mut buffer, mut refused) = ([0; 2000], 0);
 
     for to in ["[::ffff:10.0.0.2]:53", "[fd00::2]:53"] {
-        // The second is more than a burst, and the third shorter than a frame.
+        // The second case exceeds a burst, and the third is shorter than a frame.
         let mut expected = Vec::new();
         for (len, size) in [(5, 1400_u16), (40_001, 1000), (250, 100), (1400, 1400)] {
             socket::setsockopt(&client, sockopt::UdpGsoSegment, &i32::from(size)).unwrap();
@@ -153,7 +154,7 @@ fn udp_crosses_in_order_with_and_without_segmentation() {
             }
         }
         let mut received = Vec::new();
-        cable.carry_until(|| {
+        cable.forward_until(|| {
             while let Ok(len) = server.recv(&mut buffer) {
                 received.push(buffer[..len].to_vec());
             }
@@ -170,7 +171,7 @@ fn offloading_socket() -> std::os::fd::OwnedFd {
     let raw =
         socket::socket(AddressFamily::Packet, SockType::Raw, SockFlag::empty(), None).unwrap();
     let (fd, on) = (raw.as_raw_fd(), std::ptr::from_ref(&1_i32).cast());
-    // SAFETY: the socket is open, and the value is as long as said.
+    // SAFETY: the socket is open, and `on` points to 4 bytes.
     assert_eq!(unsafe { libc::setsockopt(fd, libc::SOL_PACKET, libc::PACKET_VNET_HDR, on, 4) }, 0);
     let mut eth0 = nix::ifaddrs::getifaddrs().unwrap().filter(|one| one.interface_name == "eth0");
     socket::bind(fd, &eth0.find_map(|one| one.address?.as_link_addr().copied()).unwrap()).unwrap();
@@ -178,10 +179,10 @@ fn offloading_socket() -> std::os::fd::OwnedFd {
 }
 
 #[test]
-fn every_segment_of_a_tagged_super_frame_has_its_tag() {
+fn segments_of_tagged_super_frame_keep_the_vlan_tag() {
     enter_new_netns();
     let (sender, _other) = (container(1, offloading_socket), container(2, offloading_socket));
-    let mut cable = Cable::lay();
+    let mut cable = Cable::new();
     let data = data(3000);
 
     for tpid in [0x8100_u16, 0x88a8] {
@@ -195,12 +196,12 @@ fn every_segment_of_a_tagged_super_frame_has_its_tag() {
             frame[12..14].copy_from_slice(&tpid.to_be_bytes());
             frame
         };
-        // Needs a checksum, TCP over IPv4; lengths of the headers and of a segment; where the checksum is.
+        // Virtio header: needs checksum, TCP over IPv4; header length, segment size, checksum start and offset.
         let header = [&[1, 1], &[58_u16, 1460, 38, 16].map(u16::to_ne_bytes).concat()[..]].concat();
         let message = [header, tagged(7, 0, &data)].concat();
         socket::send(sender.as_raw_fd(), &message, MsgFlags::empty()).unwrap();
 
-        let (mut received, deadline) = (Vec::new(), Instant::now() + PATIENCE);
+        let (mut received, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
         while received.len() < 3 && Instant::now() < deadline {
             let mut burst: ArrayVec<Mbuf, 2> = ArrayVec::new();
             cable.one.rx.receive(&mut burst);

@@ -1,4 +1,4 @@
-//! Starting DPDK, and being told why it did not start.
+//! Tests of starting DPDK and of its error reports.
 
 use crate::support::{World, enter_new_netns};
 use rte_rs::{
@@ -6,7 +6,7 @@ use rte_rs::{
 };
 
 #[test]
-fn a_second_start_in_one_process_is_refused_with_the_remedy() {
+fn second_eal_start_fails_with_remedy() {
     let _eal = Eal::start(&EalOptions::ordinary(16)).unwrap();
 
     let error = Eal::start(&EalOptions::ordinary(16)).unwrap_err();
@@ -16,7 +16,7 @@ fn a_second_start_in_one_process_is_refused_with_the_remedy() {
 }
 
 #[test]
-fn a_start_leaves_no_file_behind() {
+fn eal_start_leaves_no_runtime_directory() {
     let prefix = format!("sluice-test-{}", std::process::id());
     let options = EalOptions { file_prefix: Some(prefix.clone()), ..EalOptions::ordinary(16) };
 
@@ -26,7 +26,7 @@ fn a_start_leaves_no_file_behind() {
 }
 
 #[test]
-fn a_file_prefix_that_is_a_path_is_refused() {
+fn invalid_file_prefix_is_rejected() {
     for prefix in ["", "../x", "a/b", ".", "a b"] {
         let options =
             EalOptions { file_prefix: Some(prefix.to_owned()), ..EalOptions::ordinary(16) };
@@ -51,7 +51,7 @@ fn missing_hugepages_are_named_with_the_command_that_reserves_them() {
 }
 
 #[test]
-fn the_starting_thread_keeps_the_cpus_it_had() {
+fn eal_start_keeps_thread_affinity() {
     let cpus = || std::fs::read_to_string("/proc/thread-self/status").unwrap();
     let allowed = |status: String| {
         status.lines().find(|line| line.starts_with("Cpus_allowed:")).unwrap().to_owned()
@@ -64,7 +64,7 @@ fn the_starting_thread_keeps_the_cpus_it_had() {
 }
 
 #[test]
-fn each_worker_thread_gets_an_lcore_number_of_its_own_and_gives_it_back() {
+fn lcore_id_is_released_and_reused_after_thread_exit() {
     let eal = Eal::start(&EalOptions::ordinary(16)).unwrap();
     assert!(LcoreThread::register(&eal).is_err(), "the starting thread is lcore 0 already");
 
@@ -79,7 +79,7 @@ fn each_worker_thread_gets_an_lcore_number_of_its_own_and_gives_it_back() {
 }
 
 #[test]
-fn an_interface_that_does_not_exist_is_named_with_the_remedy() {
+fn missing_interface_error_has_name_and_remedy() {
     enter_new_netns();
     let world = World::new(1500);
 
@@ -92,7 +92,7 @@ fn an_interface_that_does_not_exist_is_named_with_the_remedy() {
 }
 
 #[test]
-fn words_that_would_become_other_arguments_are_refused() {
+fn malformed_device_arguments_are_rejected() {
     assert!(DeviceSpec::tap("a", "v0,persist", MacSource::Random).is_err());
     assert!(DeviceSpec::tap("a", "sixteen-letters-", MacSource::Random).is_err());
     assert!(DeviceSpec::ring("").is_err());
@@ -100,7 +100,7 @@ fn words_that_would_become_other_arguments_are_refused() {
 }
 
 #[test]
-fn dpdk_prints_nothing_and_its_lines_can_be_taken() {
+fn dpdk_log_is_captured_and_drained() {
     let world = World::new(1500);
     drop(world.eal.take_log());
 
@@ -115,10 +115,10 @@ fn dpdk_prints_nothing_and_its_lines_can_be_taken() {
 }
 
 #[test]
-fn a_thread_that_waits_in_a_system_call_can_be_called_out_of_it() {
+fn interrupt_unblocks_thread_in_system_call() {
     use std::io::{ErrorKind, Read as _, pipe};
     let (mut reader, _writer) = pipe().unwrap();
-    // `read` and not `read_exact`, which would go back into the call.
+    // Not `read_exact`, which would retry after the interrupt.
     let waiting = std::thread::spawn(move || reader.read(&mut [0]).unwrap_err().kind());
 
     while !waiting.is_finished() {

@@ -1,7 +1,7 @@
 //! Devices with a kernel interface behind them: a packet socket on a veth, and a tap.
 
 use crate::support::{
-    PATIENCE, Port, World, enter_new_netns, frame, frames, ip, ip_fragment, service_tagged,
+    Port, TIMEOUT, World, enter_new_netns, frame, frames, ip, ip_fragment, service_tagged,
 };
 use arrayvec::ArrayVec;
 use rte_rs::{BURST, Device, DeviceConfig, DeviceError, DeviceSpec, LinkState, MacSource, Mbuf};
@@ -9,7 +9,7 @@ use std::time::Instant;
 
 fn veth(world_mtu: u16) -> (World, DeviceSpec, DeviceSpec) {
     enter_new_netns();
-    // The kernel's own frames would be counted as well.
+    // Disable IPv6, or the kernel's own frames would be counted too.
     std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
     ip("link add v0 type veth peer name v1");
     let world = World::new(world_mtu);
@@ -18,7 +18,7 @@ fn veth(world_mtu: u16) -> (World, DeviceSpec, DeviceSpec) {
 }
 
 #[test]
-fn a_tagged_frame_crosses_a_veth_pair_unchanged() {
+fn tagged_frames_cross_veth_pair_unchanged() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
@@ -32,7 +32,7 @@ fn a_tagged_frame_crosses_a_veth_pair_unchanged() {
 }
 
 #[test]
-fn a_service_tag_keeps_its_tpid() {
+fn service_tag_keeps_its_tpid() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
@@ -40,7 +40,7 @@ fn a_service_tag_keeps_its_tpid() {
     world.cross(&mut v0, &mut v1, &service_tagged(1500));
 }
 
-/// Sends `frames` in one burst, which has to be taken whole.
+/// Sends `frames` in one burst, and asserts that all are accepted.
 #[track_caller]
 pub(crate) fn send(world: &World, by: &mut Port, frames: &[Vec<u8>]) {
     let mut burst: ArrayVec<Mbuf, BURST> =
@@ -51,7 +51,7 @@ pub(crate) fn send(world: &World, by: &mut Port, frames: &[Vec<u8>]) {
 /// Receives until `sent` frames are accounted for, and returns those that were not missed.
 #[track_caller]
 pub(crate) fn account_for(port: &mut Port, sent: u64) -> Vec<Vec<u8>> {
-    let (mut received, deadline) = (Vec::new(), Instant::now() + PATIENCE);
+    let (mut received, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
     loop {
         let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
         port.rx.receive(&mut burst);
@@ -65,15 +65,16 @@ pub(crate) fn account_for(port: &mut Port, sent: u64) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn frames_that_overflow_the_socket_are_counted_and_the_others_keep_their_order() {
+fn socket_overflow_is_counted_and_preserves_frame_order() {
     let (world, v0, v1) = veth(9000);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
     let mut sent = 0;
 
-    // Short frames fill the ring first, and long ones the socket's buffer.
-    for octets in [64, 9000] {
-        let numbered = |number: u16| [frame(octets, &[]), number.to_be_bytes().to_vec()].concat();
+    // Short frames fill the ring first; long frames fill the socket's buffer first.
+    for frame_len in [64, 9000] {
+        let numbered =
+            |number: u16| [frame(frame_len, &[]), number.to_be_bytes().to_vec()].concat();
         let frames: Vec<_> = (0..1500).map(numbered).collect();
         frames.chunks(BURST).for_each(|burst| send(&world, &mut v0, burst));
         sent += 1500;
@@ -100,12 +101,12 @@ fn frames_that_overflow_a_tap_are_counted() {
 }
 
 #[test]
-fn a_frame_that_the_far_end_refuses_is_counted_and_holds_up_no_other() {
+fn frame_rejected_by_veth_peer_is_counted_and_skipped() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     ip("link set v1 mtu 1000");
     v0.wait_for(LinkState::Up);
-    let [long, short] = [1514, 64].map(|octets| frame(octets, &[]));
+    let [long, short] = [1514, 64].map(|frame_len| frame(frame_len, &[]));
 
     send(&world, &mut v0, &[long.clone(), short.clone(), long, short.clone()]);
 
@@ -115,7 +116,7 @@ fn a_frame_that_the_far_end_refuses_is_counted_and_holds_up_no_other() {
 }
 
 #[test]
-fn a_frame_that_is_longer_than_a_buffer_is_counted_and_not_cut_off() {
+fn oversized_frame_is_counted_as_error_not_truncated() {
     let (world, v0, v1) = veth(1500);
     ip("link set v0 mtu 9000");
     ip("link set v1 mtu 9000");
@@ -135,7 +136,7 @@ fn a_frame_that_is_longer_than_a_buffer_is_counted_and_not_cut_off() {
 }
 
 #[test]
-fn what_the_hosts_own_stack_sends_is_not_taken_for_received() {
+fn outgoing_host_frames_are_not_received() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
@@ -149,7 +150,7 @@ fn what_the_hosts_own_stack_sends_is_not_taken_for_received() {
 }
 
 #[test]
-fn an_interface_that_is_made_again_with_its_index_is_reported_as_removed() {
+fn interface_recreated_with_same_index_is_reported_removed() {
     let (world, ..) = veth(1500);
     ip("link add a0 index 70 type veth peer name a1");
     let port = world.start(&DeviceSpec::af_packet("a0").unwrap());
@@ -170,7 +171,7 @@ fn jumbo_frames_cross_a_veth_pair_unchanged() {
 }
 
 #[test]
-fn fragments_of_an_ip_packet_cross_one_by_one_and_are_not_put_together() {
+fn ip_fragments_are_not_reassembled() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
@@ -180,7 +181,7 @@ fn fragments_of_an_ip_packet_cross_one_by_one_and_are_not_put_together() {
 }
 
 #[test]
-fn the_link_follows_the_kernel_interface() {
+fn link_state_follows_kernel_interface() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
@@ -195,7 +196,7 @@ fn the_link_follows_the_kernel_interface() {
 }
 
 #[test]
-fn the_other_end_loses_the_carrier_and_gets_it_back() {
+fn set_link_down_and_up_toggle_peer_carrier() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
@@ -209,7 +210,7 @@ fn the_other_end_loses_the_carrier_and_gets_it_back() {
 }
 
 #[test]
-fn an_interface_removed_while_it_is_polled_is_reported_and_nothing_crashes() {
+fn interface_removed_while_polled_is_reported_without_crash() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);
@@ -233,7 +234,7 @@ fn an_interface_removed_while_it_is_polled_is_reported_and_nothing_crashes() {
 }
 
 #[test]
-fn an_interface_that_came_back_can_be_plugged_again() {
+fn recreated_interface_can_be_plugged_again() {
     let (world, v0, v1) = veth(1500);
     let port = world.start(&v0);
     ip("link del v0");
@@ -253,7 +254,7 @@ fn a_tap_interface_exchanges_frames_with_the_kernel_unchanged() {
     let mut tap = world.start(&DeviceSpec::tap("t0", "t0", mac).unwrap());
     tap.wait_for(LinkState::Up);
     assert_eq!(tap.device.info().mac, [0x02, 0, 0, 0, 0, 0x77]);
-    // The kernel's end of the tap interface, opened like any other interface.
+    // Open the kernel's end of the tap like any other interface.
     let mut kernel = world.start(&DeviceSpec::af_packet("t0").unwrap());
 
     world.cross(&mut tap, &mut kernel, &frames(1500));
@@ -263,11 +264,11 @@ fn a_tap_interface_exchanges_frames_with_the_kernel_unchanged() {
 
     kernel.close();
     tap.close();
-    ip("tuntap add t0 mode tap"); // the name is free: the interface went with the device
+    ip("tuntap add t0 mode tap"); // succeeds only if closing the device removed the interface
 }
 
 #[test]
-fn a_tap_interface_has_the_address_that_its_device_is_given_while_it_runs() {
+fn set_mac_on_running_tap_updates_kernel_interface() {
     enter_new_netns();
     let world = World::new(1500);
     let mut tap = world.start(&DeviceSpec::tap("t0", "t0", MacSource::Random).unwrap());
@@ -284,7 +285,7 @@ fn a_tap_interface_has_the_address_that_its_device_is_given_while_it_runs() {
 }
 
 #[test]
-fn a_jumbo_tap_interface_is_refused_because_its_driver_would_block_on_long_frames() {
+fn tap_with_jumbo_mtu_is_rejected() {
     enter_new_netns();
     let world = World::new(9000);
     let spec = DeviceSpec::tap("t0", "t0", MacSource::Random).unwrap();
@@ -296,7 +297,7 @@ fn a_jumbo_tap_interface_is_refused_because_its_driver_would_block_on_long_frame
 }
 
 #[test]
-fn a_tap_interface_that_is_deleted_is_reported() {
+fn deleted_tap_is_reported_removed() {
     enter_new_netns();
     let world = World::new(1500);
     let mut tap = world.start(&DeviceSpec::tap("t0", "t0", MacSource::Random).unwrap());

@@ -1,7 +1,7 @@
-//! memif against peers that are no device of ours: DPDK's driver, and rings that the test writes.
+//! Tests of memif against other implementations: DPDK's driver, and rings that the test writes itself.
 
-use crate::shared_memory::{send_into_the_void, wait_until_full};
-use crate::support::{PATIENCE, Port, World, frames};
+use crate::shared_memory::{send_without_peer, wait_until_full};
+use crate::support::{Port, TIMEOUT, World, frames};
 use arrayvec::ArrayVec;
 use nix::sys::socket::{self, AddressFamily, Backlog, SockFlag, SockType, UnixAddr};
 use rte_rs::memif::{self, Descriptor, Layout, Link, Ring};
@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
 
-/// What our device is.
+/// The mode of the device under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Server,
@@ -32,7 +32,7 @@ fn start(world: &World, mode: Mode, path: &Path) -> Port {
     world.start(&spec.unwrap())
 }
 
-/// The other end of a device, moved by hand.
+/// A memif peer whose rings the test manipulates directly.
 struct Peer {
     mode: Mode,
     link: Link,
@@ -40,7 +40,7 @@ struct Peer {
 }
 
 impl Peer {
-    fn of_new_device(world: &World, mode: Mode) -> (Self, Port) {
+    fn with_device(world: &World, mode: Mode) -> (Self, Port) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("m");
         let address = UnixAddr::new(&path).unwrap();
@@ -66,12 +66,12 @@ impl Peer {
         (Self { mode, link: link.unwrap(), _socket: ours }, port)
     }
 
-    /// Moves its position, and returns the old one.
+    /// Advances the peer's ring position, and returns the old one.
     fn advance(&self, ring: &Ring, slots: u16) -> u16 {
         if self.mode == Mode::Server { ring.head() } else { ring.tail() }.fetch_add(slots, SeqCst)
     }
 
-    /// Sends a frame of 60 bytes whose descriptor is changed.
+    /// Sends a 60-byte frame after applying `change` to its descriptor.
     fn send(&self, change: fn(&mut Descriptor)) {
         let ring = &self.link.transmit[0];
         let position = self.advance(ring, 1);
@@ -88,7 +88,7 @@ fn lengths(port: &mut Port) -> Vec<usize> {
 }
 
 #[test]
-fn a_wrong_descriptor_costs_its_frame_and_no_other() {
+fn invalid_descriptor_drops_only_its_own_frame() {
     let world = World::new(1500);
     let wrong: [fn(&mut Descriptor); 5] = [
         |slot| slot.len = 2049,
@@ -98,7 +98,7 @@ fn a_wrong_descriptor_costs_its_frame_and_no_other() {
         |slot| slot.offset = u32::MAX,
     ];
     for mode in MODES {
-        let (peer, mut port) = Peer::of_new_device(&world, mode);
+        let (peer, mut port) = Peer::with_device(&world, mode);
         // With zero copy, region and offset are not read back.
         let errors = if mode == Mode::ZeroCopy { 3 } else { 5 };
         for (case, change) in (0..).zip(wrong) {
@@ -114,15 +114,15 @@ fn a_wrong_descriptor_costs_its_frame_and_no_other() {
 }
 
 #[test]
-fn an_impossible_position_ends_the_link_and_loses_no_buffer() {
+fn invalid_ring_position_disconnects_without_buffer_leak() {
     let world = World::new(1500);
     for (mode, direction) in MODES.into_iter().flat_map(|mode| [(mode, 0), (mode, 1)]) {
-        let (peer, mut port) = Peer::of_new_device(&world, mode);
+        let (peer, mut port) = Peer::with_device(&world, mode);
         let ring = [&peer.link.transmit[0], &peer.link.receive[0]][direction];
         peer.advance(ring, ring.slots() + 1);
 
         assert_eq!(lengths(&mut port), [0; 0]);
-        send_into_the_void(&world, &mut port);
+        send_without_peer(&world, &mut port);
         port.wait_for(LinkState::Down);
         port.close();
 
@@ -136,20 +136,20 @@ fn an_impossible_position_ends_the_link_and_loses_no_buffer() {
 #[test]
 fn a_client_that_offers_a_buffer_outside_its_memory_is_disconnected() {
     let world = World::new(1500);
-    let (peer, mut port) = Peer::of_new_device(&world, Mode::Server);
+    let (peer, mut port) = Peer::with_device(&world, Mode::Server);
     let (ring, end) = (&peer.link.receive[0], u32::try_from(peer.link.regions[0].size()).unwrap());
     ring.set(0, Descriptor { offset: end - 64, len: 64, ..ring.get(0) });
     ring.set(1, Descriptor { offset: end - 63, len: 64, ..ring.get(1) });
     peer.advance(ring, 3);
 
-    send_into_the_void(&world, &mut port);
+    send_without_peer(&world, &mut port);
 
     port.wait_for(LinkState::Down);
     assert_eq!(ring.tail().load(SeqCst), 1);
 }
 
 #[test]
-fn testpmd_returns_every_frame_and_its_death_loses_no_buffer() {
+fn testpmd_peer_echoes_frames_and_killing_it_leaks_no_buffer() {
     let world = World::new(1500);
     for mode in MODES {
         let folder = tempfile::tempdir().unwrap();
@@ -157,7 +157,7 @@ fn testpmd_returns_every_frame_and_its_death_loses_no_buffer() {
         let mut port = start(&world, mode, &path);
         let role = if mode == Mode::Server { "client" } else { "server" };
         let cpu = nix::sched::sched_getcpu().unwrap();
-        // It ends with its input, should the test fail.
+        // If the test fails, testpmd exits when its stdin closes.
         let mut testpmd = Command::new("dpdk-testpmd")
             .args(["--no-huge", "--no-shconf", "--no-pci", "--no-telemetry", "-m64"])
             .arg(format!("--lcores=(0,1)@{cpu}"))
@@ -170,10 +170,10 @@ fn testpmd_returns_every_frame_and_its_death_loses_no_buffer() {
             .stdin(Stdio::piped())
             .spawn()
             .expect("dpdk-testpmd is in the package dpdk-dev");
-        let deadline = Instant::now() + 3 * PATIENCE;
+        let deadline = Instant::now() + 3 * TIMEOUT;
         while port.device.link() != LinkState::Up {
             assert!(Instant::now() < deadline, "{mode:?}: no link");
-            std::thread::sleep(PATIENCE / 1000);
+            std::thread::sleep(TIMEOUT / 1000);
         }
 
         let frames: Vec<_> = frames(1500).into_iter().cycle().take(400).collect();

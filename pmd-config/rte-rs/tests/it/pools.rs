@@ -1,11 +1,11 @@
-//! Buffers: what they hold, and that they come back.
+//! Tests of buffer contents, allocation and freeing.
 
 use crate::support::World;
 use arrayvec::ArrayVec;
 use rte_rs::{HEADROOM, Mbuf, data_room_for_mtu, free_bulk};
 
 #[test]
-fn a_buffer_grows_at_both_ends_within_its_room_and_shrinks_at_the_front() {
+fn mbuf_prepend_append_and_trim_respect_bounds() {
     let world = World::new(1500);
     let mut mbuf = world.pool.frame(b"frame").unwrap();
     assert_eq!(mbuf.headroom(), HEADROOM);
@@ -32,7 +32,7 @@ fn a_buffer_grows_at_both_ends_within_its_room_and_shrinks_at_the_front() {
 }
 
 #[test]
-fn every_buffer_comes_back_however_it_is_freed() {
+fn drop_and_free_bulk_return_buffers_to_pool() {
     let world = World::new(1500);
     let pool = &world.pool;
     let all = pool.available();
@@ -52,7 +52,7 @@ fn every_buffer_comes_back_however_it_is_freed() {
 }
 
 #[test]
-fn a_pool_that_runs_dry_says_so_and_allocates_all_or_nothing() {
+fn bulk_allocation_from_exhausted_pool_is_all_or_nothing() {
     let world = World::new(1500);
     let mut held = Vec::new();
     while let Some(mbuf) = world.pool.allocate() {
@@ -69,7 +69,7 @@ fn a_pool_that_runs_dry_says_so_and_allocates_all_or_nothing() {
 }
 
 #[test]
-fn the_data_room_holds_the_frame_two_tags_and_what_drivers_add() {
+fn data_room_fits_frame_two_tags_and_driver_overhead() {
     assert_eq!(data_room_for_mtu(1500), 2048);
     assert_eq!(data_room_for_mtu(9600), 9728);
     for mtu in [68, 1500, 1946, 1947, 9600, 65000] {

@@ -1,7 +1,6 @@
-//! Devices whose other end is another process in production, and another device of this one here:
-//! memif.
+//! Tests of memif links with both ends in this process.
 
-use crate::support::{PATIENCE, Port, World, frame, frames, service_tagged};
+use crate::support::{Port, TIMEOUT, World, frame, frames, service_tagged};
 use arrayvec::ArrayVec;
 use rte_rs::{
     BURST, Device, DeviceConfig, DeviceSpec, LinkState, Mbuf, Mempool, PoolOptions, Role,
@@ -25,7 +24,7 @@ fn frames_up_to_jumbo_cross_a_memif_link_unchanged() {
 }
 
 #[test]
-fn a_frame_longer_than_the_buffers_of_a_ring_takes_several() {
+fn long_frame_spans_several_memif_buffers() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("memif.sock");
     let world = World::new(9600);
@@ -39,7 +38,7 @@ fn a_frame_longer_than_the_buffers_of_a_ring_takes_several() {
 }
 
 #[test]
-fn links_on_one_socket_keep_their_ids_and_their_queues_apart() {
+fn memif_links_on_one_socket_are_independent() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("memif.sock");
     let world = World::new(1500);
@@ -62,7 +61,7 @@ fn links_on_one_socket_keep_their_ids_and_their_queues_apart() {
 }
 
 #[test]
-fn a_zero_copy_client_finds_each_new_server_and_gets_all_its_buffers_back() {
+fn zero_copy_client_reconnects_without_leaking_buffers() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("memif.sock");
     let mut world = World::new(1500);
@@ -84,7 +83,7 @@ fn a_zero_copy_client_finds_each_new_server_and_gets_all_its_buffers_back() {
             world.start(&DeviceSpec::memif("s", &socket, 0, Role::Server, 1500).unwrap());
         world.cross(&mut server, &mut client, &many);
         world.cross(&mut client, &mut server, &many);
-        send_into_the_void(&world, &mut client);
+        send_without_peer(&world, &mut client);
         server.close();
         wait_until_full(&shared);
         wait_until_full(&other);
@@ -93,7 +92,7 @@ fn a_zero_copy_client_finds_each_new_server_and_gets_all_its_buffers_back() {
 
 #[track_caller]
 pub(crate) fn wait_until_full(pool: &Mempool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while pool.available() != pool.capacity() {
         assert!(Instant::now() < deadline, "{} of {} buffers", pool.available(), pool.capacity());
         std::thread::yield_now();
@@ -101,7 +100,7 @@ pub(crate) fn wait_until_full(pool: &Mempool) {
 }
 
 #[test]
-fn a_memif_link_heals_when_the_client_comes_back() {
+fn memif_link_recovers_when_client_reconnects() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("memif.sock");
     let world = World::new(1500);
@@ -115,12 +114,12 @@ fn a_memif_link_heals_when_the_client_comes_back() {
         world.cross(&mut server, &mut client, &frames(1500));
         client.close();
         server.wait_for(LinkState::Down);
-        send_into_the_void(&world, &mut server);
+        send_without_peer(&world, &mut server);
     }
 }
 
 #[test]
-fn a_memif_peer_that_leaves_under_load_does_no_harm() {
+fn memif_server_survives_disconnects_under_load() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("memif.sock");
     let world = World::new(1500);
@@ -154,7 +153,7 @@ fn a_memif_peer_that_leaves_under_load_does_no_harm() {
                 burst.clear();
             }
             client.close();
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             while device.link() == LinkState::Up {
                 assert!(Instant::now() < deadline, "the loss of the peer goes unnoticed");
                 std::thread::yield_now();
@@ -165,7 +164,7 @@ fn a_memif_peer_that_leaves_under_load_does_no_harm() {
 }
 
 /// Sends more than any ring holds: a driver must neither wait nor crash without a peer.
-pub(crate) fn send_into_the_void(world: &World, port: &mut Port) {
+pub(crate) fn send_without_peer(world: &World, port: &mut Port) {
     let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
     for _ in 0..200 {
         if burst.is_empty() {

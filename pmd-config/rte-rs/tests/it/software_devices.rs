@@ -1,6 +1,6 @@
-//! Devices that live in this process: ring, capture files, null.
+//! Tests of in-process devices: ring, capture files and null.
 
-use crate::support::{PATIENCE, World, frame, frames, service_tagged};
+use crate::support::{TIMEOUT, World, frame, frames, service_tagged};
 use arrayvec::ArrayVec;
 use pcap_file::pcap::{PcapPacket, PcapReader, PcapWriter};
 use rte_rs::{BURST, Device, DeviceConfig, DeviceError, DeviceSpec, LinkState, Mbuf};
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 #[test]
-fn a_ring_returns_frames_up_to_jumbo_and_every_buffer() {
+fn ring_device_loops_back_jumbo_frames_without_leak() {
     let world = World::new(9600);
     let mut port = world.start(&DeviceSpec::ring("r0").unwrap());
     assert_eq!(port.device.link(), LinkState::Up);
@@ -23,7 +23,7 @@ fn a_ring_returns_frames_up_to_jumbo_and_every_buffer() {
 }
 
 #[test]
-fn a_full_ring_leaves_the_rest_of_the_burst_with_its_owner() {
+fn full_ring_leaves_unsent_frames_in_burst() {
     let world = World::new(1500);
     let mut port = world.start(&DeviceSpec::ring("r0").unwrap());
     let mut sent = 0;
@@ -66,7 +66,7 @@ fn frames_of_one_capture_file_are_written_to_another_unchanged() {
     let world = World::new(9000);
     let mut port = world.start(&DeviceSpec::pcap("p0", Some(&from), Some(&to)).unwrap());
 
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut passed = 0;
     let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
     while passed < frames.len() {
@@ -80,7 +80,7 @@ fn frames_of_one_capture_file_are_written_to_another_unchanged() {
 }
 
 #[test]
-fn a_null_device_swallows_what_is_sent_and_receives_nothing() {
+fn null_device_discards_sent_frames_and_receives_none() {
     let world = World::new(1500);
     let mut port = world.start(&DeviceSpec::null("n0").unwrap());
     let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
@@ -94,7 +94,7 @@ fn a_null_device_swallows_what_is_sent_and_receives_nothing() {
 }
 
 #[test]
-fn a_device_stops_only_when_its_queues_are_back_and_can_start_again() {
+fn device_stops_only_after_queues_are_dropped_and_can_restart() {
     let world = World::new(1500);
     let mut device = Device::plug(&world.eal, &DeviceSpec::ring("r0").unwrap()).unwrap();
     let config = DeviceConfig::bridge(1500);

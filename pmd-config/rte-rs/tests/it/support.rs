@@ -1,4 +1,4 @@
-//! A world for one test: its network namespace, its EAL, its frames.
+//! Test fixtures: network namespace, EAL, pool and sample frames.
 
 use arrayvec::ArrayVec;
 use nix::sched::{CloneFlags, unshare};
@@ -9,8 +9,8 @@ use rte_rs::{
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Longer than any of these tests waits for anything on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+/// Timeout for any wait in these tests, generous enough for a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Moves the calling thread, and what it starts from now on, to a network namespace of its own. The
 /// kernel removes it when the test exits.
@@ -18,11 +18,11 @@ pub(crate) fn enter_new_netns() {
     unshare(CloneFlags::CLONE_NEWNET).expect("tests of kernel devices run as root");
 }
 
-/// Runs `ip` with these words in the namespace of the caller.
+/// Runs `ip` with these arguments in the caller's network namespace.
 #[track_caller]
-pub(crate) fn ip(words: &str) {
-    let output = Command::new("ip").args(words.split_whitespace()).output().unwrap();
-    assert!(output.status.success(), "ip {words}: {}", String::from_utf8_lossy(&output.stderr));
+pub(crate) fn ip(args: &str) {
+    let output = Command::new("ip").args(args.split_whitespace()).output().unwrap();
+    assert!(output.status.success(), "ip {args}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// An EAL and a pool with buffers for frames of an MTU.
@@ -56,8 +56,8 @@ impl World {
         Port { device, rx: queues.receive.remove(0), tx: queues.transmit.remove(0) }
     }
 
-    /// Sends `frames` one after another and waits until `to` has received them all, in order and
-    /// byte for byte. Other frames (the kernel's own) are ignored if `to` sees them.
+    /// Sends `frames` one by one, and waits until `to` has received all of them, in order and unchanged. Other frames,
+    /// such as the kernel's own, are ignored.
     #[track_caller]
     pub(crate) fn cross(&self, from: &mut Port, to: &mut Port, frames: &[Vec<u8>]) {
         let (from, to) = (&mut from.tx, &mut to.rx);
@@ -66,7 +66,7 @@ impl World {
 
     #[track_caller]
     pub(crate) fn cross_queues(&self, from: &mut TxQueue, to: &mut RxQueue, frames: &[Vec<u8>]) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut unsent = frames.iter();
         let mut expected = frames.iter();
         let mut next = expected.next();
@@ -81,7 +81,7 @@ impl World {
             to.receive(&mut got);
             for mbuf in got.drain(..) {
                 assert_eq!(mbuf.segments(), 1);
-                // Room for the headers of a tunnel, whatever the driver.
+                // Every driver must leave headroom for tunnel headers.
                 assert!(mbuf.headroom() >= 96, "{} octets in front", mbuf.headroom());
                 if next.is_some_and(|wanted| mbuf.bytes() == wanted) {
                     next = expected.next();
@@ -93,7 +93,7 @@ impl World {
     }
 }
 
-/// A started device with one queue each way.
+/// A started device with one queue in each direction.
 pub(crate) struct Port {
     pub(crate) device: Device,
     pub(crate) rx: RxQueue,
@@ -108,10 +108,10 @@ impl Port {
         device.stop().unwrap();
     }
 
-    /// Waits for the link to be as given, receiving meanwhile: some drivers connect in there.
+    /// Waits until the link has the given state.
     #[track_caller]
     pub(crate) fn wait_for(&mut self, link: LinkState) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while self.device.link() != link {
             assert!(Instant::now() < deadline, "the link stays {:?}", self.device.link());
             std::thread::yield_now();
@@ -126,8 +126,8 @@ fn is_ours(frame: &[u8]) -> bool {
     frame.get(6..12) == Some(&SOURCE[..])
 }
 
-/// A frame with these tags (TPID, TCI) and as many octets in all, header included, without FCS.
-pub(crate) fn frame(octets: usize, tags: &[(u16, u16)]) -> Vec<u8> {
+/// Builds a frame of `frame_len` bytes with these tags (TPID, TCI). The length includes the header but not the FCS.
+pub(crate) fn frame(frame_len: usize, tags: &[(u16, u16)]) -> Vec<u8> {
     let mut frame = vec![0x02, 0, 0, 0, 0, 0x01];
     frame.extend(SOURCE);
     for (tpid, tci) in tags {
@@ -136,23 +136,23 @@ pub(crate) fn frame(octets: usize, tags: &[(u16, u16)]) -> Vec<u8> {
     }
     frame.extend(0x88b5_u16.to_be_bytes()); // local experimental EtherType
     let header = frame.len();
-    frame.extend((header..octets).map(|at| u8::try_from(at * 7 % 251).unwrap()));
+    frame.extend((header..frame_len).map(|at| u8::try_from(at * 7 % 251).unwrap()));
     frame
 }
 
-/// Frames of every kind that a bridge meets, up to the MTU: untagged, priority-tagged, one tag, two.
+/// Sample frames of sizes up to the MTU: untagged, priority-tagged, single-tagged and double-tagged.
 pub(crate) fn frames(mtu: u16) -> Vec<Vec<u8>> {
     let mtu = usize::from(mtu);
     [60, 64, 65, 127, 128, 512, 1514, mtu / 2, mtu + 14]
         .into_iter()
-        .map(|octets| frame(octets, &[]))
-        .chain([60, 64, mtu + 18].map(|octets| frame(octets, &[(0x8100, 0xa00a)])))
+        .map(|frame_len| frame(frame_len, &[]))
+        .chain([60, 64, mtu + 18].map(|frame_len| frame(frame_len, &[(0x8100, 0xa00a)])))
         .chain([frame(64, &[(0x8100, 0xe000)]), frame(64, &[(0x8100, 4094)])])
-        .chain([64, mtu + 22].map(|octets| frame(octets, &[(0x8100, 100), (0x8100, 0x2007)])))
+        .chain([64, mtu + 22].map(|frame_len| frame(frame_len, &[(0x8100, 100), (0x8100, 0x2007)])))
         .collect()
 }
 
-/// As [`frames`], with an 802.1ad service tag outside.
+/// Like [`frames`], with an outer 802.1ad service tag.
 pub(crate) fn service_tagged(mtu: u16) -> Vec<Vec<u8>> {
     let mtu = usize::from(mtu);
     vec![
@@ -162,7 +162,7 @@ pub(crate) fn service_tagged(mtu: u16) -> Vec<Vec<u8>> {
     ]
 }
 
-/// A fragment of a UDP packet, 1480 octets from `offset` on.
+/// A 1480-byte fragment of a UDP packet, starting at `offset`.
 pub(crate) fn ip_fragment(offset: u16, more: bool) -> Vec<u8> {
     let mut ip =
         vec![0x45, 0, 0x05, 0xdc, 0x12, 0x34, 0, 0, 64, 17, 0, 0, 10, 0, 0, 1, 10, 0, 0, 2];

@@ -1,7 +1,7 @@
-//! vhost-user devices, with DPDK's virtio-user driver in the place of a VM.
+//! Tests of vhost-user devices, with DPDK's virtio-user driver acting as the VM.
 
-use crate::shared_memory::send_into_the_void;
-use crate::support::{PATIENCE, Port, World, frame, frames, service_tagged};
+use crate::shared_memory::send_without_peer;
+use crate::support::{Port, TIMEOUT, World, frame, frames, service_tagged};
 use arrayvec::ArrayVec;
 use rte_rs::{
     BURST, Device, DeviceConfig, DeviceError, DeviceSpec, LinkState, Mbuf, Queues, Role,
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 type Burst = ArrayVec<Mbuf, BURST>;
 
-/// A world with a folder for sockets, which are known by number.
+/// A test environment with a directory of numbered sockets.
 struct Host {
     world: World,
     folder: TempDir,
@@ -58,13 +58,13 @@ impl Host {
         self.world.start(&DeviceSpec::virtio_user("vm", &self.socket(0), role, 1).unwrap())
     }
 
-    /// Starts a VM's device with so many of its queue pairs.
+    /// Starts a VM's device with `pairs` queue pairs.
     fn enable(&self, vm: &mut Device, pairs: u16) -> Queues {
         let config = DeviceConfig { queues: pairs, ..DeviceConfig::bridge(self.world.mtu) };
         vm.start(&config, &self.world.pool).unwrap()
     }
 
-    fn both_ways(&self, host: &mut Port, vm: &mut Port) {
+    fn exchange_frames(&self, host: &mut Port, vm: &mut Port) {
         host.wait_for(LinkState::Up);
         vm.wait_for(LinkState::Up);
         self.world.cross(host, vm, &frames(self.world.mtu));
@@ -75,7 +75,7 @@ impl Host {
 
 #[track_caller]
 fn wait(mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "waited in vain");
         std::thread::yield_now();
@@ -88,64 +88,64 @@ fn counter(port: &Port, name: &str) -> Option<u64> {
 }
 
 #[test]
-fn a_vm_with_room_takes_a_whole_burst() {
+fn vm_with_free_ring_accepts_full_burst() {
     let host = Host::new(1500);
     let (mut port, mut vm) = (host.server(), host.vm(Role::Client));
-    host.both_ways(&mut port, &mut vm);
+    host.exchange_frames(&mut port, &mut vm);
     let mut burst: Burst =
         (0..BURST).filter_map(|_| host.world.pool.frame(&frame(64, &[]))).collect();
 
     assert_eq!(port.tx.transmit(&mut burst), BURST);
 }
 
-/// Frames cross, the VM goes and comes again, and they cross again.
-fn outlives_its_vm(mtu: u16, role: Role, vm_role: Role) {
+/// Checks that frames pass in both directions, before and after the VM is replaced.
+fn check_vm_restart(mtu: u16, role: Role, vm_role: Role) {
     let host = Host::new(mtu);
     let mut port = host.open(host.spec(0, role)).unwrap();
     let buffers = host.world.pool.available();
     for _ in 0..2 {
         assert_eq!(port.device.link(), LinkState::Down);
         let mut vm = host.vm(vm_role);
-        host.both_ways(&mut port, &mut vm);
+        host.exchange_frames(&mut port, &mut vm);
         vm.close();
         port.wait_for(LinkState::Down);
-        send_into_the_void(&host.world, &mut port);
+        send_without_peer(&host.world, &mut port);
     }
     let (counted, sent) = (port.device.statistics().unwrap(), frames(mtu));
     assert_eq!(counted.sent_frames, 2 * sent.len() as u64);
-    assert_eq!(counted.sent_octets, 2 * sent.concat().len() as u64);
+    assert_eq!(counted.sent_bytes, 2 * sent.concat().len() as u64);
     assert_eq!(counted.received_frames, counted.sent_frames + 2 * 3);
-    assert_eq!(counter(&port, "rx_good_bytes"), Some(counted.received_octets));
+    assert_eq!(counter(&port, "rx_good_bytes"), Some(counted.received_bytes));
     port.close();
     assert_eq!(host.world.pool.available(), buffers);
     assert!(!host.socket(0).exists());
 }
 
 #[test]
-fn a_server_carries_jumbo_frames_for_one_vm_after_another() {
-    outlives_its_vm(9000, Role::Server, Role::Client);
+fn vhost_server_carries_jumbo_frames_across_vm_restart() {
+    check_vm_restart(9000, Role::Server, Role::Client);
 }
 
 #[test]
-fn a_client_finds_one_vm_after_another() {
-    outlives_its_vm(1500, Role::Client, Role::Server);
+fn vhost_client_reconnects_after_vm_restart() {
+    check_vm_restart(1500, Role::Client, Role::Server);
 }
 
 #[test]
-fn a_vm_that_keeps_running_gets_its_link_back_from_a_new_device() {
+fn running_vm_regains_link_when_device_is_reopened() {
     let host = Host::new(1500);
     let mut port = host.open(host.spec(0, Role::Client)).unwrap();
     let mut vm = host.vm(Role::Server);
-    host.both_ways(&mut port, &mut vm);
+    host.exchange_frames(&mut port, &mut vm);
     port.close();
     vm.wait_for(LinkState::Down);
     let mut port = host.open(host.spec(0, Role::Client)).unwrap();
     vm.wait_for(LinkState::Up);
-    host.both_ways(&mut port, &mut vm);
+    host.exchange_frames(&mut port, &mut vm);
 }
 
 #[test]
-fn every_enabled_ring_is_read_and_each_flow_keeps_to_one_in_order() {
+fn all_enabled_rings_are_polled_and_flows_stay_ordered_on_one_ring() {
     const FLOWS: u8 = 8;
     const ROUNDS: u8 = 12;
     let host = Host::new(1500);
@@ -159,7 +159,7 @@ fn every_enabled_ring_is_read_and_each_flow_keeps_to_one_in_order() {
         for ring in &mut queues.transmit {
             host.world.cross_queues(ring, &mut port.rx, &frames(1500));
         }
-        // The last two octets are the flow and the frame's number in it.
+        // The last two bytes are the flow and the frame's sequence number in it.
         for rounds in (0..ROUNDS).collect::<Vec<_>>().chunks(3) {
             let marks = rounds.iter().flat_map(|round| (0..FLOWS).map(|flow| [flow, *round]));
             let marked = marks.map(|mark| [&frame(62, &[])[..], &mark].concat());
@@ -186,14 +186,14 @@ fn every_enabled_ring_is_read_and_each_flow_keeps_to_one_in_order() {
 }
 
 #[test]
-fn vms_that_change_their_rings_and_leave_under_load_do_no_harm() {
+fn device_survives_ring_changes_and_vm_exits_under_load() {
     let host = Host::new(1500);
     let Port { device, mut rx, mut tx } = host.server();
     let (done, received) = (AtomicBool::new(false), AtomicU64::new(0));
     let pool = &host.world.pool;
     let full = || (0..BURST).filter_map(|_| pool.frame(&frame(1514, &[]))).collect::<Burst>();
     let spec = DeviceSpec::virtio_user("vm", &host.socket(0), Role::Client, 4).unwrap();
-    let deadline = Instant::now() + 6 * PATIENCE;
+    let deadline = Instant::now() + 6 * TIMEOUT;
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let mut hash = 0_u16;
@@ -230,14 +230,14 @@ fn vms_that_change_their_rings_and_leave_under_load_do_no_harm() {
 fn transport_sum(frame: &[u8]) -> u32 {
     let segment = &frame[34..];
     let length = u16::try_from(segment.len()).unwrap().to_be_bytes();
-    let octets = [&frame[26..34], &[0, frame[23]], &length, segment, &[0]].concat();
-    let words = octets.chunks_exact(2).map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
+    let bytes = [&frame[26..34], &[0, frame[23]], &length, segment, &[0]].concat();
+    let words = bytes.chunks_exact(2).map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
     words.sum::<u32>() % 0xffff
 }
 
-/// testpmd is the VM: it sends every frame back, and leaves the checksum to its NIC.
+/// testpmd acts as the VM: it echoes every frame with checksum offload requested.
 #[test]
-fn checksums_that_a_vm_leaves_to_its_nic_are_finished() {
+fn checksums_offloaded_by_vm_are_completed() {
     const TCP: u8 = 6;
     const UDP: u8 = 17;
     let host = Host::new(1500);
@@ -254,11 +254,11 @@ fn checksums_that_a_vm_leaves_to_its_nic_are_finished() {
         .stdout(Stdio::null())
         .spawn()
         .expect("dpdk-testpmd is in the package dpdk-dev");
-    for (protocol, octets) in [(TCP, 1514_u16), (TCP, 101), (UDP, 1514), (UDP, 61)] {
-        let mut sent = frame(octets.into(), &[]);
-        let [high, low] = (octets - 14).to_be_bytes();
+    for (protocol, frame_len) in [(TCP, 1514_u16), (TCP, 101), (UDP, 1514), (UDP, 61)] {
+        let mut sent = frame(frame_len.into(), &[]);
+        let [high, low] = (frame_len - 14).to_be_bytes();
         sent[12..24].copy_from_slice(&[8, 0, 0x45, 0, high, low, 0, 0, 0, 0, 64, protocol]);
-        sent[38..40].copy_from_slice(&(octets - 34).to_be_bytes()); // UDP's length
+        sent[38..40].copy_from_slice(&(frame_len - 34).to_be_bytes()); // UDP's length
         sent[46] = 5 << 4; // TCP's data offset
         assert_ne!(transport_sum(&sent), 0);
         let mut back = Burst::new();
@@ -271,27 +271,27 @@ fn checksums_that_a_vm_leaves_to_its_nic_are_finished() {
             !back.is_empty()
         });
         assert_eq!(back[0].bytes()[54..], sent[54..]);
-        assert_eq!(transport_sum(back[0].bytes()), 0, "protocol {protocol}, {octets} octets");
+        assert_eq!(transport_sum(back[0].bytes()), 0, "protocol {protocol}, {frame_len} octets");
     }
     vm.kill().unwrap();
     vm.wait().unwrap();
 }
 
 #[test]
-fn a_second_vm_on_a_socket_does_not_take_it_from_the_first() {
+fn second_vm_on_socket_does_not_displace_first() {
     let host = Host::new(1500);
     let mut port = host.server();
     let mut first = host.vm(Role::Client);
     port.wait_for(LinkState::Up);
     let second = DeviceSpec::virtio_user("second", &host.socket(0), Role::Client, 1).unwrap();
     let second = host.world.start(&second);
-    host.both_ways(&mut port, &mut first);
+    host.exchange_frames(&mut port, &mut first);
     second.close();
-    host.both_ways(&mut port, &mut first);
+    host.exchange_frames(&mut port, &mut first);
 }
 
 #[test]
-fn a_socket_gets_the_owner_group_and_mode_that_are_asked_for() {
+fn socket_gets_requested_owner_group_and_mode() {
     let host = Host::new(1500);
     let name = |name: &str| Some(name.to_owned());
     let open = |access| host.open(VhostSpec { access, ..host.spec(0, Role::Server) });
@@ -311,7 +311,7 @@ fn a_socket_gets_the_owner_group_and_mode_that_are_asked_for() {
 }
 
 #[test]
-fn a_dead_socket_is_replaced_and_everything_else_is_left_alone() {
+fn stale_socket_is_replaced_but_live_socket_and_file_are_kept() {
     let host = Host::new(1500);
     let is_in_use = |number| {
         let in_use = VhostError::InUse { socket: host.socket(number) };
@@ -326,12 +326,12 @@ fn a_dead_socket_is_replaced_and_everything_else_is_left_alone() {
     assert!(is_in_use(0));
 
     let nowhere = VhostSpec { socket: host.socket(2).join("vm"), ..host.spec(2, Role::Server) };
-    let refusal = host.open(nowhere).err().unwrap().to_string();
-    assert!(refusal.contains("make its folder, and let sluiced write there"), "{refusal}");
+    let error = host.open(nowhere).err().unwrap().to_string();
+    assert!(error.contains("make its folder, and let sluiced write there"), "{error}");
 }
 
 #[test]
-fn the_device_that_the_library_has_no_room_for_is_refused_until_another_goes() {
+fn device_beyond_vhost_slot_limit_is_rejected_until_slot_is_freed() {
     let host = Host::new(1500);
     let most = u16::try_from(VHOST_SLOTS).unwrap();
     let client = |number| host.open(host.spec(number, Role::Client));
@@ -342,16 +342,16 @@ fn the_device_that_the_library_has_no_room_for_is_refused_until_another_goes() {
     ports.pop();
     assert_eq!(host.open(host.spec(0, Role::Server)).err(), Some(VhostError::Full.into()));
     ports.pop();
-    host.both_ways(&mut host.server(), &mut host.vm(Role::Client));
+    host.exchange_frames(&mut host.server(), &mut host.vm(Role::Client));
 }
 
 #[test]
-fn the_file_limit_is_raised_as_far_as_it_goes_and_then_named() {
+fn open_file_limit_is_raised_to_hard_limit_then_reported() {
     let host = Host::new(1500);
     let limit = [&format!("--pid={}", std::process::id()), "--nofile=100:300"];
     assert!(Command::new("prlimit").args(limit).status().unwrap().success());
     let client = |number| host.open(host.spec(number, Role::Client));
     let _two = [client(0).unwrap(), client(1).unwrap()];
-    let refusal = VhostError::FileLimit { devices: 3, needed: 304, limit: 300 };
-    assert_eq!(client(2).err(), Some(refusal.into()));
+    let error = VhostError::FileLimit { devices: 3, needed: 304, limit: 300 };
+    assert_eq!(client(2).err(), Some(error.into()));
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 fn veth(mtu: u16, queues: u16) -> World {
     enter_new_netns();
-    // The kernel's own frames would be counted as well.
+    // Disable IPv6, or the kernel's own frames would be counted too.
     std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
     let queues = format!("numrxqueues {queues} numtxqueues {queues}");
     ip(&format!("link add v0 {queues} type veth peer name v1 {queues}"));
@@ -28,31 +28,39 @@ fn ends(world: &World) -> (Port, Port) {
     (v0, v1)
 }
 
-fn shown() -> String {
+fn ip_link_show() -> String {
     let output = Command::new("ip").args(["-d", "link", "show", "v0"]).output().unwrap();
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]
-fn frames_cross_with_their_tags_and_closing_leaves_nothing_behind() {
+fn xdp_preserves_tags_and_close_restores_interface() {
     let world = veth(3000, 1);
     for _ in 0..2 {
         let (mut v0, mut v1) = ends(&world);
-        assert!(shown().contains("prog/xdp") && shown().contains("promiscuity 1"), "{}", shown());
-        // Every chunk is used more than once.
+        assert!(
+            ip_link_show().contains("prog/xdp") && ip_link_show().contains("promiscuity 1"),
+            "{}",
+            ip_link_show()
+        );
+        // Send enough frames to reuse every UMEM chunk.
         for frames in [frames(3000), service_tagged(3000)].iter().cycle().take(250) {
             world.cross(&mut v0, &mut v1, frames);
             world.cross(&mut v1, &mut v0, frames);
         }
         v0.close();
         v1.close();
-        assert!(!shown().contains("xdp") && shown().contains("promiscuity 0"), "{}", shown());
+        assert!(
+            !ip_link_show().contains("xdp") && ip_link_show().contains("promiscuity 0"),
+            "{}",
+            ip_link_show()
+        );
         assert_eq!(world.pool.available(), world.pool.capacity());
     }
 }
 
 #[test]
-fn one_worker_receives_from_all_queues_of_the_kernel() {
+fn one_worker_receives_from_all_kernel_queues() {
     let world = veth(1500, 3);
     let mut v0 = world.start(&xdp("v0"));
     let mut v1 = Device::plug(&world.eal, &xdp("v1")).unwrap();
@@ -78,7 +86,7 @@ fn frames_that_overflow_the_ring_are_counted() {
 }
 
 #[test]
-fn the_link_follows_the_kernel_and_no_frame_waits_for_it_to_come_back() {
+fn link_follows_kernel_and_no_frame_is_queued_while_down() {
     let world = veth(1500, 1);
     let (mut v0, mut v1) = ends(&world);
     v0.device.set_link_down().unwrap();
@@ -100,7 +108,7 @@ fn the_link_follows_the_kernel_and_no_frame_waits_for_it_to_come_back() {
 }
 
 #[test]
-fn an_interface_that_has_a_program_is_refused_with_the_remedy() {
+fn interface_with_existing_xdp_program_is_rejected_with_remedy() {
     let world = veth(1500, 1);
     let _first = world.start(&xdp("v0"));
     let mut second = Device::plug(&world.eal, &xdp("v0")).unwrap();
@@ -109,7 +117,7 @@ fn an_interface_that_has_a_program_is_refused_with_the_remedy() {
 }
 
 #[test]
-fn an_interface_with_jumbo_frames_is_refused_with_its_mtu_and_the_remedy() {
+fn xdp_on_jumbo_interface_is_rejected_with_mtu_and_remedy() {
     let world = veth(1500, 1);
     ip("link set v0 mtu 9000");
     ip("link set v1 mtu 9000");

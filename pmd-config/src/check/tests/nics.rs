@@ -1,6 +1,6 @@
-//! What the check says about PCI NICs.
+//! Tests of the host check for PCI NICs.
 
-use super::{check, complains, complaints, complaints_in, content, node};
+use super::{assert_ok, assert_problem, check, node, problems, problems_in};
 use crate::check::{Report, check_for_operator};
 use crate::probe::Environment;
 use crate::probe::tests::FakeHost;
@@ -14,18 +14,18 @@ fn report(fake: &FakeHost) -> Report {
 }
 
 #[test]
-fn a_nic_must_exist_and_be_one() {
+fn selector_must_match_an_existing_nic() {
     let mut fake = FakeHost::bare();
-    complains(
+    assert_problem(
         &fake,
         PCI,
         "FAIL there is no PCI device 0000:5e:00.1 => plug the NIC in, or remove the interface: this host has no other free NIC",
     );
-    fake.card("0000:3b:00.0", Some("ixgbe"), Some("ens1"), Some(1));
+    fake.nic("0000:3b:00.0", Some("ixgbe"), Some("ens1"), Some(1));
     fake.interface("veth0", "52:54:00:00:00:09");
-    // Another network namespace has the interface of this one: it may be the machine's uplink.
-    fake.card("0000:00:03.0", Some("virtio-pci"), None, None);
-    fake.card("0000:3b:00.1", Some("vfio-pci"), None, Some(2));
+    // This NIC's interface is in another network namespace, so it may be the machine's uplink.
+    fake.nic("0000:00:03.0", Some("virtio-pci"), None, None);
+    fake.nic("0000:3b:00.1", Some("vfio-pci"), None, Some(2));
     let instead = "set address = to one of: 0000:3b:00.0 (ens1), 0000:3b:00.1";
     let unseen = "and `sluice host setup` has not bound one";
     for (selector, text) in [
@@ -37,16 +37,16 @@ fn a_nic_must_exist_and_be_one() {
             format!("the kernel has no NIC with MAC 52:54:00:00:00:07, {unseen}"),
         ),
     ] {
-        complains(
+        assert_problem(
             &fake,
             &format!("kind = 'pci'\n{selector}"),
             &format!("FAIL {text} => {instead}"),
         );
     }
-    fake.card("0000:5e:00.1", None, None, None);
+    fake.nic("0000:5e:00.1", None, None, None);
     fake.write(&format!("{DEVICE}/class"), "0x010802");
-    // A NIC that the node file uses already is not offered.
-    complains(
+    // A NIC that the node file already uses is not suggested.
+    assert_problem(
         &fake,
         &format!("{PCI}\n[interfaces.b]\nkind = 'pci'\nkernel = 'ens1'"),
         "FAIL 0000:5e:00.1 (8086:1572) is not a NIC => set address = to one of: 0000:3b:00.1",
@@ -54,25 +54,33 @@ fn a_nic_must_exist_and_be_one() {
 }
 
 #[test]
-fn a_nic_on_a_kernel_driver_is_refused_with_the_command_that_binds_it() {
+fn nic_on_kernel_driver_fails_with_bind_command() {
     for (group, driver) in [(Some(23), "vfio-pci"), (None, "uio_pci_generic")] {
         let mut fake = FakeHost::bare();
-        fake.card("0000:5e:00.1", Some("ixgbe"), Some("ens1"), group);
+        fake.nic("0000:5e:00.1", Some("ixgbe"), Some("ens1"), group);
         let text = format!(
             "FAIL 0000:5e:00.1 (ens1) is on the kernel driver ixgbe: DPDK needs it on {driver}"
         );
-        complains(&fake, PCI, &format!("{text} => driverctl set-override 0000:5e:00.1 {driver}"));
+        assert_problem(
+            &fake,
+            PCI,
+            &format!("{text} => driverctl set-override 0000:5e:00.1 {driver}"),
+        );
         fake.systemd();
         for selector in ["address = '5e:00.1'", "kernel = 'ens1'", "mac = '52:54:00:00:00:01'"] {
-            complains(&fake, &format!("kind = 'pci'\n{selector}"), &format!("{text} => {SETUP}"));
+            assert_problem(
+                &fake,
+                &format!("kind = 'pci'\n{selector}"),
+                &format!("{text} => {SETUP}"),
+            );
         }
     }
 }
 
 #[test]
-fn driver_firmware_and_hugepages_show_in_one_run() {
+fn driver_firmware_and_hugepage_problems_are_reported_together() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("ice"), Some("ens1"), Some(23)).systemd();
+    fake.nic("0000:5e:00.1", Some("ice"), Some("ens1"), Some(23)).systemd();
     fake.write(&format!("{DEVICE}/device"), "0x159b");
     fake.write("lib/firmware/intel/ice/ddp/ice.pkg.zst", "");
     let problems = report(&fake).into_plan().unwrap_err().problems;
@@ -85,9 +93,9 @@ fn driver_firmware_and_hugepages_show_in_one_run() {
 }
 
 #[test]
-fn without_an_iommu_the_service_needs_a_further_capability() {
+fn service_needs_cap_sys_admin_without_iommu() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("uio_pci_generic"), None, None).systemd();
+    fake.nic("0000:5e:00.1", Some("uio_pci_generic"), None, None).systemd();
     fake.hugepages(0, 2048, 1024, 1024);
     fake.write("usr/lib/systemd/system/sluiced.service", "CapabilityBoundingSet=CAP_NET_RAW\n");
     let text = report(&fake).to_string();
@@ -98,14 +106,14 @@ fn without_an_iommu_the_service_needs_a_further_capability() {
         "CapabilityBoundingSet=CAP_SYS_ADMIN",
     );
     assert_eq!(report(&fake).problems(), 0);
-    fake.may("0000000000003000", "1000");
-    assert!(complaints(&fake, PCI)[1].contains("needs CAP_SYS_ADMIN, which this process lacks"));
+    fake.credentials("0000000000003000", "1000");
+    assert!(problems(&fake, PCI)[1].contains("needs CAP_SYS_ADMIN, which this process lacks"));
 }
 
 #[test]
-fn a_group_without_an_iommu_has_a_file_of_another_name() {
+fn no_iommu_group_uses_noiommu_device_file() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("vfio-pci"), None, Some(0)).hugepages(0, 2048, 1024, 1024);
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(0)).hugepages(0, 2048, 1024, 1024);
     fake.write("sys/kernel/iommu_groups/0/name", "vfio-noiommu\n");
     assert!(report(&fake).to_string().contains("/dev/vfio/noiommu-0 is out of reach"));
     std::fs::rename(fake.path("dev/vfio/0"), fake.path("dev/vfio/noiommu-0")).unwrap();
@@ -113,9 +121,9 @@ fn a_group_without_an_iommu_has_a_file_of_another_name() {
 }
 
 #[test]
-fn what_was_prepared_by_hand_is_said_not_to_last() {
+fn non_persistent_binding_and_hugepages_warn() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).systemd();
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).systemd();
     fake.hugepages(0, 2048, 1024, 1024);
     let lost = |fake: &FakeHost| report(fake).to_string().matches("after a reboot").count();
     assert_eq!(lost(&fake), 2);
@@ -127,9 +135,9 @@ fn what_was_prepared_by_hand_is_said_not_to_last() {
 }
 
 #[test]
-fn the_hugepages_of_the_running_daemon_are_there_for_its_successor() {
+fn hugepages_of_running_daemon_count_as_available() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).hugepages(0, 2048, 64, 0);
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).hugepages(0, 2048, 64, 0);
     fake.write("proc/1/numa_maps", "1 default file=/memfd:seg_0 huge N0=64 kernelpagesize_kB=2048");
     fake.write("state/lock", "1\n");
     let text = format!("state = '{}'\n[interfaces.a]\n{PCI}\n", fake.path("state").display());
@@ -140,17 +148,17 @@ fn the_hugepages_of_the_running_daemon_are_there_for_its_successor() {
 }
 
 #[test]
-fn a_virtual_function_is_supported_and_needs_the_trust_of_its_parent() {
+fn virtual_function_needs_trust_from_physical_function() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.0", Some("igb"), Some("ens0"), Some(22));
-    fake.card("0000:5e:00.1", Some("igbvf"), Some("ens1"), Some(23)).systemd();
+    fake.nic("0000:5e:00.0", Some("igb"), Some("ens0"), Some(22));
+    fake.nic("0000:5e:00.1", Some("igbvf"), Some("ens1"), Some(23)).systemd();
     fake.link("../0000:5e:00.0", &format!("{DEVICE}/physfn"));
     fake.link("../0000:5e:00.1", "sys/bus/pci/devices/0000:5e:00.0/virtfn3");
     fake.write("sys/bus/pci/devices/0000:5e:00.0/sriov_numvfs", "4");
-    let said = complaints(&fake, PCI);
-    assert!(said[0].contains("=> ip link set ens0 vf 3 trust on spoofchk off && echo 'ACTION"));
-    assert!(said[1].ends_with(SETUP), "{said:?}");
-    complains(
+    let found = problems(&fake, PCI);
+    assert!(found[0].contains("=> ip link set ens0 vf 3 trust on spoofchk off && echo 'ACTION"));
+    assert!(found[1].ends_with(SETUP), "{found:?}");
+    assert_problem(
         &fake,
         "kind = 'pci'\nkernel = 'ens0'",
         "FAIL 0000:5e:00.0 (ens0) has virtual functions, which would vanish with its driver => use another NIC, or one of the virtual functions",
@@ -158,31 +166,31 @@ fn a_virtual_function_is_supported_and_needs_the_trust_of_its_parent() {
 }
 
 #[test]
-fn a_nic_that_cannot_be_promiscuous_says_so() {
+fn nic_without_promiscuous_mode_warns() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("vfio-pci"), None, Some(23));
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23));
     fake.write(&format!("{DEVICE}/vendor"), "0x1d0f");
-    assert!(complaints(&fake, PCI)[0].starts_with("warn 0000:5e:00.1 cannot be promiscuous"));
+    assert!(problems(&fake, PCI)[0].starts_with("warn 0000:5e:00.1 cannot be promiscuous"));
 }
 
 #[test]
-fn a_nic_whose_group_is_in_use_names_what_must_follow() {
+fn other_devices_in_iommu_group_are_reported() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.0", Some("ixgbe"), Some("ens2"), Some(23));
-    fake.card("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).systemd();
-    // A bridge in the group is harmless.
-    fake.card("0000:5d:00.0", Some("pcieport"), None, Some(23));
+    fake.nic("0000:5e:00.0", Some("ixgbe"), Some("ens2"), Some(23));
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).systemd();
+    // A PCI bridge in the IOMMU group is harmless.
+    fake.nic("0000:5d:00.0", Some("pcieport"), None, Some(23));
     fake.write("sys/bus/pci/devices/0000:5d:00.0/class", "0x060400");
-    complains(
+    assert_problem(
         &fake,
         PCI,
         &format!(
             "FAIL 0000:5e:00.1: IOMMU group 23 also holds 0000:5e:00.0 (ens2) on ixgbe, which must be bound to vfio-pci too => {SETUP} --nic 0000:5e:00.0"
         ),
     );
-    fake.card("0000:5e:00.2", Some("nvme"), None, Some(23));
+    fake.nic("0000:5e:00.2", Some("nvme"), None, Some(23));
     fake.write("sys/bus/pci/devices/0000:5e:00.2/class", "0x010802");
-    complains(
+    assert_problem(
         &fake,
         PCI,
         "FAIL 0000:5e:00.1: IOMMU group 23 also holds 0000:5e:00.2 (nvme): refusing to take the group => use another NIC, or another slot",
@@ -190,10 +198,10 @@ fn a_nic_whose_group_is_in_use_names_what_must_follow() {
 }
 
 #[test]
-fn a_nic_that_dpdk_does_not_know_goes_through_the_kernel() {
+fn nic_without_dpdk_driver_suggests_af_packet() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("r8169"), Some("enp1s0"), Some(23));
-    complains(
+    fake.nic("0000:5e:00.1", Some("r8169"), Some("enp1s0"), Some(23));
+    assert_problem(
         &fake,
         PCI,
         "FAIL 0000:5e:00.1 (enp1s0) is on r8169, for which DPDK has no driver => set kind = \"af_packet\", interface = \"enp1s0\"",
@@ -201,16 +209,16 @@ fn a_nic_that_dpdk_does_not_know_goes_through_the_kernel() {
 }
 
 #[test]
-fn the_nic_that_carries_the_session_is_never_taken() {
+fn nic_carrying_ssh_session_is_rejected() {
     let environment = Environment {
         ssh_connection: Some("192.0.2.7 50000 192.0.2.2 22".to_owned()),
         ..Environment::default()
     };
     for driver in ["ixgbe", "mlx5_core"] {
         let mut fake = FakeHost::bare();
-        fake.card("0000:5e:00.1", Some(driver), Some("eth0"), Some(23)).default_route("eth0");
+        fake.nic("0000:5e:00.1", Some(driver), Some("eth0"), Some(23)).default_route("eth0");
         assert_eq!(
-            complaints_in(&fake, PCI, &environment),
+            problems_in(&fake, PCI, &environment),
             [
                 "FAIL 0000:5e:00.1 is eth0, which carries the default route and your SSH session: refusing to take it => use another NIC"
             ]
@@ -219,14 +227,14 @@ fn the_nic_that_carries_the_session_is_never_taken() {
 }
 
 #[test]
-fn a_nic_whose_group_holds_the_session_is_never_taken() {
+fn nic_sharing_iommu_group_with_management_nic_is_rejected() {
     for driver in [Some("ixgbe"), Some("vfio-pci"), None] {
         let mut fake = FakeHost::bare();
         fake.hugepages(0, 2048, 1024, 1024);
         let kernel = (driver == Some("ixgbe")).then_some("ens2");
-        fake.card("0000:5e:00.0", Some("ixgbe"), Some("eth0"), Some(23)).default_route("eth0");
-        fake.card("0000:5e:00.1", driver, kernel, Some(23));
-        complains(
+        fake.nic("0000:5e:00.0", Some("ixgbe"), Some("eth0"), Some(23)).default_route("eth0");
+        fake.nic("0000:5e:00.1", driver, kernel, Some(23));
+        assert_problem(
             &fake,
             PCI,
             "FAIL 0000:5e:00.1: IOMMU group 23 also holds 0000:5e:00.0 (eth0: the default route): refusing to take the group => use another NIC, or another slot",
@@ -235,10 +243,10 @@ fn a_nic_whose_group_holds_the_session_is_never_taken() {
 }
 
 #[test]
-fn a_nic_that_is_handed_over_needs_hugepages_and_locked_memory() {
+fn vfio_nic_needs_hugepages_and_locked_memory() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).hugepages(0, 2048, 1024, 1024);
-    content(&fake, PCI);
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).hugepages(0, 2048, 1024, 1024);
+    assert_ok(&fake, PCI);
     let report = check(&node(&format!("[interfaces.a]\n{PCI}\n")), &fake.probe());
     let text = report.to_string();
     assert!(
@@ -246,9 +254,9 @@ fn a_nic_that_is_handed_over_needs_hugepages_and_locked_memory() {
         "{text}"
     );
     assert!(report.plan().is_some());
-    fake.may("0", "1000");
+    fake.credentials("0", "1000");
     fake.write("proc/thread-self/limits", "Max locked memory  8388608  8388608  bytes\n");
-    complains(
+    assert_problem(
         &fake,
         PCI,
         "FAIL 0000:5e:00.1: only 8MiB may be locked, and the NIC needs all packet memory locked => run as root, or set LimitMEMLOCK=infinity in the service unit",
@@ -256,11 +264,11 @@ fn a_nic_that_is_handed_over_needs_hugepages_and_locked_memory() {
 }
 
 #[test]
-fn a_bifurcated_nic_stays_with_its_driver() {
+fn bifurcated_nic_needs_no_rebinding() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("mlx5_core"), Some("ens1"), None);
+    fake.nic("0000:5e:00.1", Some("mlx5_core"), Some("ens1"), None);
     fake.hugepages(0, 2048, 1024, 1024);
-    complains(
+    assert_problem(
         &fake,
         PCI,
         "FAIL 0000:5e:00.1 (ens1) on mlx5_core needs /dev/infiniband/uverbs*, which is missing => modprobe -a ib_uverbs mlx5_ib && printf '%s\\n' ib_uverbs mlx5_ib > /etc/modules-load.d/sluice-ib_uverbs-mlx5_ib.conf",
@@ -268,7 +276,7 @@ fn a_bifurcated_nic_stays_with_its_driver() {
     fake.write("dev/infiniband/uverbs0", "");
     for selector in ["address = \"5e:00.1\"", "kernel = \"ens1\"", "mac = \"52:54:00:00:00:01\""] {
         let section = format!("kind = \"pci\"\n{selector}");
-        content(&fake, &section);
+        assert_ok(&fake, &section);
         let report = check(&node(&format!("[interfaces.a]\n{section}\n")), &fake.probe());
         assert!(
             report
@@ -281,25 +289,25 @@ fn a_bifurcated_nic_stays_with_its_driver() {
 }
 
 #[test]
-fn a_narrow_slot_is_warned_about() {
+fn reduced_pcie_link_width_warns() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).hugepages(0, 2048, 1024, 1024);
+    fake.nic("0000:5e:00.1", Some("vfio-pci"), None, Some(23)).hugepages(0, 2048, 1024, 1024);
     fake.write("sys/bus/pci/devices/0000:5e:00.1/current_link_width", "8");
     fake.write("sys/bus/pci/devices/0000:5e:00.1/max_link_width", "16");
-    complains(
+    assert_problem(
         &fake,
         PCI,
         "warn 0000:5e:00.1 runs on 8 of its 16 PCIe lanes => move the NIC to a x16 slot",
     );
-    // "Unknown", as virtual machines have it.
+    // A width of 0 means "unknown", as in virtual machines.
     fake.write("sys/bus/pci/devices/0000:5e:00.1/current_link_width", "0");
-    content(&fake, PCI);
+    assert_ok(&fake, PCI);
 }
 
 #[test]
-fn one_nic_under_two_names_is_found_out() {
+fn same_nic_under_two_selectors_is_rejected() {
     let mut fake = FakeHost::bare();
-    fake.card("0000:5e:00.1", Some("mlx5_core"), Some("ens1"), None);
+    fake.nic("0000:5e:00.1", Some("mlx5_core"), Some("ens1"), None);
     fake.write("dev/infiniband/uverbs0", "");
     fake.hugepages(0, 2048, 2048, 2048);
     let report = check(

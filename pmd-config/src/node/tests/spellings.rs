@@ -1,4 +1,4 @@
-//! Node files as people type them, and what is said about large or hostile ones.
+//! Tests of alternative spellings in node files, and of the errors for large or hostile ones.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use bridge_model::text::needs_escape;
 use super::{NodeFile, errors, good};
 
 #[test]
-fn every_usual_spelling_gives_the_node_of_the_clean_one() {
+fn alternative_spellings_parse_like_canonical_ones() {
     let nic = |rest: &str| format!("[interfaces.a]\nkind = 'pci'\n{rest}");
     let socket = |rest: &str| format!("[interfaces.a]\nsocket = '/v'\n{rest}");
     for (clean, typed) in [
@@ -32,7 +32,7 @@ fn every_usual_spelling_gives_the_node_of_the_clean_one() {
 }
 
 #[test]
-fn an_interface_name_with_a_dot_is_told_to_take_quotes() {
+fn unquoted_dotted_interface_name_suggests_quotes() {
     let dotted = "[interfaces.eth1.100]\nkind = 'tap'\n";
     for text in [dotted.to_owned(), format!("[interfaces.eth1]\nkind = 'tap'\n{dotted}")] {
         let errors = errors(&text);

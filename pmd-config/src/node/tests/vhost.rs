@@ -17,7 +17,7 @@ fn access(keys: &str) -> SocketAccess {
 }
 
 #[test]
-fn an_owner_and_a_group_are_names_or_numbers() {
+fn socket_owner_and_group_accept_names_or_numbers() {
     let (owner, group) = (Some("libvirt-qemu".to_owned()), Some("64055".to_owned()));
     let expected = SocketAccess { owner, group, mode: None };
     assert_eq!(access("owner = 'libvirt-qemu'\ngroup = 64055"), expected);
@@ -28,7 +28,7 @@ fn an_owner_and_a_group_are_names_or_numbers() {
 }
 
 #[test]
-fn tso_is_off_unless_it_is_asked_for() {
+fn tso_is_off_by_default() {
     for (keys, expected) in [("", false), ("tso = true", true), ("tso = 'true'", true)] {
         assert!(matches!(kind(&server(keys)), Kind::VhostUser { tso, .. } if tso == expected));
     }
@@ -39,14 +39,14 @@ fn tso_is_off_unless_it_is_asked_for() {
 }
 
 #[test]
-fn a_mode_is_octal_however_it_is_written() {
+fn socket_mode_is_always_parsed_as_octal() {
     for typed in ["'0660'", "'660'", "'0o660'", "0o660", "660"] {
         assert_eq!(access(&format!("mode = {typed}")).mode, Some(0o660), "{typed}");
     }
 }
 
 #[test]
-fn a_mode_that_could_mean_something_else_is_refused() {
+fn ambiguous_socket_mode_is_rejected() {
     let expected = "4:8 interfaces.a.mode: expected three octal digits; \
                     write the mode in quotes, such as \"0660\"";
     for typed in ["432", "0x1b0", "'0680'", "'4660'", "'66'", "'+660'", "'g+w'", "true"] {
@@ -55,7 +55,7 @@ fn a_mode_that_could_mean_something_else_is_refused() {
 }
 
 #[test]
-fn a_client_has_no_socket_to_give_away() {
+fn socket_access_keys_are_rejected_for_client_role() {
     refused(
         &format!("[interfaces.a]\n{}", server("role = 'client'\ngroup = 'kvm'")),
         &["5:1 interfaces.a.group: a client does not make its socket; \
@@ -64,7 +64,7 @@ fn a_client_has_no_socket_to_give_away() {
 }
 
 #[test]
-fn a_host_has_1020_clients_or_510_servers_and_not_one_more() {
+fn vhost_limit_is_1020_clients_or_510_servers() {
     let file = |role: &str, count: usize| {
         (0..count).fold("[interfaces]\n".to_owned(), |mut text, n| {
             let _ = writeln!(text, "v{n} = {{kind='vhost-user', role='{role}', socket='/{n}'}}");

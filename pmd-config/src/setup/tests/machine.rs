@@ -1,4 +1,4 @@
-//! A made-up host with the programs that the setup runs, and the kernel's part in what they do.
+//! A fake host that simulates the programs that the setup runs, and their effects on the kernel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,18 +12,18 @@ use crate::setup::{self, Plan, Programs, Request, StepError, Survey};
 pub(super) const NIC_1: &str = "0000:3b:00.1";
 pub(super) const NIC_2: &str = "0000:3b:00.2";
 
-/// `eth0` carries the default route; `ens1` and `ens2` are free.
+/// A fake machine on which `eth0` carries the default route, and `ens1` and `ens2` are free.
 pub(super) struct Machine {
     pub(super) fake: FakeHost,
     pub(super) enabled: BTreeSet<String>,
     pub(super) is_running: bool,
-    /// What `ip address` prints.
+    /// Output of `ip address`.
     pub(super) addresses: &'static str,
-    /// What `ip route` prints.
+    /// Output of `ip route`.
     pub(super) routes: &'static str,
-    /// How many commands have tried to change something.
+    /// Number of mutating commands run so far.
     pub(super) changes: usize,
-    /// Which of those fails.
+    /// Index of the mutating command that fails.
     pub(super) fails_at: Option<usize>,
 }
 
@@ -38,9 +38,9 @@ impl Machine {
 
     fn new(group: fn(u32) -> Option<u32>) -> Self {
         let mut fake = FakeHost::bare();
-        fake.card("0000:3b:00.0", Some("i40e"), Some("eth0"), group(0));
-        fake.card(NIC_1, Some("i40e"), Some("ens1"), group(1));
-        fake.card(NIC_2, Some("i40e"), Some("ens2"), group(2));
+        fake.nic("0000:3b:00.0", Some("i40e"), Some("eth0"), group(0));
+        fake.nic(NIC_1, Some("i40e"), Some("ens1"), group(1));
+        fake.nic(NIC_2, Some("i40e"), Some("ens2"), group(2));
         fake.default_route("eth0").systemd().hugepages(0, 2048, 0, 0);
         for file in ["usr/sbin/driverctl", "usr/sbin/modprobe", "etc/systemd/system/.keep"] {
             fake.write(file, "");
@@ -107,7 +107,7 @@ impl Machine {
         self.apply(&plan).unwrap()
     }
 
-    /// Everything that the setup may change, but for the loaded modules.
+    /// A snapshot of everything that the setup may change, except the loaded modules.
     pub(super) fn state(&self) -> BTreeMap<String, String> {
         let (root, top) = (self.root(), self.fake.path(""));
         let mut state = BTreeMap::new();
@@ -125,7 +125,7 @@ impl Machine {
         state
     }
 
-    /// A NIC has a kernel name only on its kernel driver.
+    /// Moves a NIC to `driver`. It has a kernel interface only while on its kernel driver.
     fn rebind(&self, nic: &str, driver: Option<&str>) {
         let was_dpdks = self.driver(nic).is_some_and(|driver| driver != "i40e");
         assert!(!(was_dpdks && self.is_running), "the kernel would wait for the daemon");

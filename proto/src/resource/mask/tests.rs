@@ -65,7 +65,7 @@ fn a_field_that_the_mask_names_and_the_update_lacks_is_cleared() {
 }
 
 #[test]
-fn a_path_reaches_into_the_messages_of_a_spec() {
+fn mask_path_can_name_nested_fields() {
     let unknown_unicast = Some(v1::StormRate { frames_per_second: 9, burst: 9, unlimited: false });
     let storm = v1::StormControl { unknown_unicast, ..Default::default() };
     let update = v1::Trunk { storm_control: Some(storm), ..Default::default() };
@@ -83,7 +83,7 @@ fn a_path_reaches_into_the_messages_of_a_spec() {
 }
 
 #[test]
-fn an_unknown_path_is_refused_with_the_nearest_that_exists() {
+fn unknown_mask_path_is_refused_with_a_suggestion() {
     let check = |path: &str, expected: &str| {
         let resource = resource(&trunk());
         let bad = merge(&resource, &resource, &[path.to_owned()]).unwrap_err();
@@ -103,7 +103,7 @@ fn an_unknown_path_is_refused_with_the_nearest_that_exists() {
 }
 
 #[test]
-fn an_object_of_another_kind_is_no_update() {
+fn update_with_a_spec_of_another_kind_is_refused() {
     let bridge =
         v1::Resource { spec: Some(Spec::Bridge(v1::Bridge::default())), ..Default::default() };
     let bad = merge(&resource(&trunk()), &bridge, &["admin".to_owned()]).unwrap_err();
@@ -113,7 +113,7 @@ fn an_object_of_another_kind_is_no_update() {
     assert_eq!(merge(&resource(&trunk()), &none, &[]).unwrap_err().field, "resource");
 }
 
-/// The fields of a spec.
+/// Returns the names of all fields of a resource's spec.
 fn paths(resource: &v1::Resource) -> Vec<String> {
     let (_, root) = kind_of(resource.spec.as_ref().unwrap());
     let found =
@@ -123,12 +123,12 @@ fn paths(resource: &v1::Resource) -> Vec<String> {
 }
 
 proptest! {
-    // Of two objects one in ten pairs is of one kind.
+    // Use few cases, because only one in ten generated pairs has two objects of the same kind.
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// All fields of a kind at once are the whole spec; one of them leaves the others alone.
+    /// Masking all fields replaces the whole spec, and masking one leaves the others unchanged.
     #[test]
-    fn any_object_is_updated_by_its_fields(
+    fn mask_updates_exactly_the_named_fields_of_any_object(
         (a, b) in (testing::object(), testing::object()), pick in any::<prop::sample::Index>(),
     ) {
         let (a, b) = (v1::Resource::from(&a), v1::Resource::from(&b));
@@ -148,14 +148,14 @@ proptest! {
 }
 
 #[test]
-fn the_path_allowed_also_sets_that_none_is_allowed() {
+fn mask_path_allowed_also_sets_allowed_none() {
     let none = v1::Trunk { allowed_none: Some(true), ..Default::default() };
     let expected = v1::Trunk { allowed: Vec::new(), allowed_none: Some(true), ..trunk() };
     assert_eq!(merged(&none, &["allowed"]), expected);
 }
 
 #[test]
-fn a_list_of_vids_replaces_the_empty_list() {
+fn mask_path_allowed_with_vids_clears_allowed_none() {
     let nothing = v1::Trunk { allowed: Vec::new(), allowed_none: Some(true), ..trunk() };
 
     let merged = merge(&resource(&nothing), &resource(&trunk()), &["allowed".to_owned()]);

@@ -5,7 +5,7 @@ use bridge_model::types::Name;
 use super::*;
 use crate::v1;
 
-/// Every property at its default once and at another value once.
+/// A site that has every property once at its default and once at another value.
 const SITE: &str = r#"
 hosts:
 - name: gw-a
@@ -42,7 +42,7 @@ fn id() -> Name {
 }
 
 #[test]
-fn the_objects_of_the_overlay_survive_the_journey_there_and_back() {
+fn overlay_objects_round_trip_through_protobuf() {
     let site = parsed();
     for (name, object) in &site.hosts {
         assert_eq!(host("h", name.clone(), &v1::Host::from(object)).as_ref(), Ok(object));
@@ -61,7 +61,7 @@ fn the_objects_of_the_overlay_survive_the_journey_there_and_back() {
 }
 
 #[test]
-fn the_wire_says_addresses_and_times_as_people_write_them() {
+fn json_has_addresses_and_durations_in_readable_form() {
     let site = parsed();
     let json = serde_json::to_value(v1::Host::from(&site.hosts["gw-a"])).unwrap();
     assert_eq!(json["vtep"], serde_json::json!(["192.0.2.1", "2001:db8::1"]));
@@ -77,7 +77,7 @@ fn the_wire_says_addresses_and_times_as_people_write_them() {
 }
 
 #[test]
-fn what_a_request_leaves_out_is_at_the_default_of_the_site_file() {
+fn omitted_overlay_fields_take_the_site_file_defaults() {
     let zone = v1::TunnelZone { kind: v1::tunnel_zone::Kind::Gre.into(), ..Default::default() };
     let expected = TunnelZone { bfd: None, ..TunnelZone::new(id(), TunnelKind::Gre) };
     assert_eq!(tunnel_zone("z", id(), &zone), Ok(expected));

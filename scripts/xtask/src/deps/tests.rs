@@ -3,7 +3,7 @@ use super::*;
 fn check(from: &str, to: &str, inside: bool, expected: Option<&str>) {
     let members = BTreeSet::from([from.to_owned()]);
     let edges = BTreeSet::from([Edge { from: from.to_owned(), to: to.to_owned(), inside }]);
-    let found = judge(&members, &edges);
+    let found = violations(&members, &edges);
     match expected {
         None => assert_eq!(found, Vec::<String>::new()),
         Some(part) => assert!(found.iter().any(|text| text.contains(part)), "{found:?}"),
@@ -11,12 +11,12 @@ fn check(from: &str, to: &str, inside: bool, expected: Option<&str>) {
 }
 
 #[test]
-fn this_workspace_keeps_the_dependency_rule() {
+fn workspace_follows_the_dependency_rule() {
     assert_eq!(findings().unwrap(), Vec::<String>::new());
 }
 
 #[test]
-fn an_allowed_edge_is_silent_and_its_reverse_is_named() {
+fn allowed_dependency_passes_and_its_reverse_is_reported() {
     check("fwd", "bridge-model", true, None);
     check("bridge-model", "fwd", true, Some("bridge-model -> fwd: forbidden"));
     check("daemon", ORACLE, true, Some("forbidden"));
@@ -24,25 +24,25 @@ fn an_allowed_edge_is_silent_and_its_reverse_is_named() {
 }
 
 #[test]
-fn only_rte_rs_and_the_composition_root_see_the_raw_bindings() {
+fn only_rte_rs_and_daemon_may_depend_on_dpdk_sys() {
     check("rte-rs", "dpdk-sys", true, None);
     check("daemon", "dpdk-sys", true, None);
     check("fwd-worker", "dpdk-sys", true, Some("forbidden"));
 }
 
 #[test]
-fn an_executor_on_the_packet_path_is_refused_with_the_reason() {
+fn tokio_is_forbidden_on_the_packet_path() {
     check("fwd", "tokio", false, Some("packet path"));
     check("daemon", "tokio", false, None);
 }
 
 #[test]
-fn a_crate_without_a_row_is_refused() {
+fn crate_missing_from_the_dependency_rule_is_reported() {
     check("newcomer", "serde", false, Some("give it a row"));
 }
 
 #[test]
-fn the_rule_itself_has_no_cycle() {
+fn allowed_dependencies_are_acyclic() {
     // Repeatedly remove the crates that depend on nothing that is left.
     let mut left: Vec<_> = ALLOWED.to_vec();
     loop {

@@ -27,7 +27,7 @@ pub(super) fn debug_output(file: &File) -> Vec<String> {
     })
 }
 
-/// `{:?}`, `{name:#?}`, `{0:x?}`.
+/// Whether the line has a debug placeholder such as `{:?}`, `{name:#?}` or `{0:x?}`.
 fn has_placeholder(line: &str) -> bool {
     line.match_indices("?}").any(|(at, _)| {
         let inside = line[..at].rsplit_once('{').map_or("", |(_, inside)| inside);
@@ -35,7 +35,7 @@ fn has_placeholder(line: &str) -> bool {
     })
 }
 
-/// `?gap` and `gap = ?gap` among the fields of a log line, and the function that does the same.
+/// Whether the line has a debug-formatted `tracing` field: `?gap`, `gap = ?gap` or `field::debug`.
 fn has_field(line: &str) -> bool {
     let mut code = line.split('"').step_by(2);
     line.contains("field::debug")
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_debug_format_is_found_in_the_product_and_not_in_its_tests() {
+    fn debug_format_is_reported_outside_tests_only() {
         let cases = [
             ("daemon/src/a.rs", r#"format!("no answer in {limit:?}")"#, 1),
             ("cluster/raft/src/a.rs", r#"#[error("{0:#?} is bad")]"#, 1),

@@ -5,29 +5,29 @@ fn file(path: &str, text: &str) -> File {
 }
 
 #[test]
-fn the_tree_is_tidy() {
+fn repository_passes_tidy_checks() {
     assert_eq!(findings().unwrap(), Vec::<String>::new());
 }
 
 #[test]
-fn unsafe_is_found_outside_its_home_only() {
+fn unsafe_is_reported_only_outside_allowed_paths() {
     let code = "fn f() { unsafe { g() } }";
-    assert_eq!(unsafe_outside_its_home(&file("fwd/src/burst.rs", code)).len(), 1);
-    assert!(unsafe_outside_its_home(&file("fwd/src/mac/kernel/avx2.rs", code)).is_empty());
-    assert!(unsafe_outside_its_home(&file("pmd-config/rte-rs/src/mbuf.rs", code)).is_empty());
+    assert_eq!(misplaced_unsafe(&file("fwd/src/burst.rs", code)).len(), 1);
+    assert!(misplaced_unsafe(&file("fwd/src/mac/kernel/avx2.rs", code)).is_empty());
+    assert!(misplaced_unsafe(&file("pmd-config/rte-rs/src/mbuf.rs", code)).is_empty());
     let talk = "// unsafe\n#![forbid(unsafe_code)]\nlet s = \"unsafe\";";
-    assert!(unsafe_outside_its_home(&file("fwd/src/lib.rs", talk)).is_empty());
+    assert!(misplaced_unsafe(&file("fwd/src/lib.rs", talk)).is_empty());
 }
 
 #[test]
-fn a_file_of_600_lines_is_too_long_and_one_of_599_is_not() {
+fn source_files_are_limited_to_599_lines() {
     assert_eq!(too_long(&file("a.rs", &"x\n".repeat(600))).len(), 1);
     assert!(too_long(&file("a.rs", &"x\n".repeat(599))).is_empty());
     assert!(too_long(&file("Cargo.lock", &"x\n".repeat(600))).is_empty());
 }
 
 #[test]
-fn left_overs_and_machine_paths_are_named_with_their_line() {
+fn unfinished_work_markers_and_machine_paths_are_reported_by_line() {
     let bad = file("a.rs", &format!("ok\n// {}\n", LEFT_OVERS[0]));
     assert!(left_overs(&bad)[0].starts_with("a.rs:2: "));
     let bad = file("README.md", &format!("cd {}x\n", MACHINE_PATHS[0]));
@@ -35,7 +35,7 @@ fn left_overs_and_machine_paths_are_named_with_their_line() {
 }
 
 #[test]
-fn an_import_that_could_close_a_cycle_between_folders_of_the_daemon_is_found() {
+fn import_from_a_higher_daemon_layer_is_reported() {
     let cases = [
         ("control/mod.rs", "use crate::state::Shared;", 0),
         ("control/punts.rs", "use crate::control::errors;", 0),
@@ -56,7 +56,7 @@ fn an_import_that_could_close_a_cycle_between_folders_of_the_daemon_is_found() {
 }
 
 #[test]
-fn a_reason_that_the_page_does_not_name_is_found() {
+fn undocumented_drop_reason_is_reported() {
     let source = "    A = \"one\", Admission, Attack,\n    B = \"two\", Learn, Bug,\n";
     assert_eq!(declared_reasons(source).collect::<Vec<_>>(), ["one", "two"]);
     assert_eq!(undocumented_reasons(source, "### `one`\n").len(), 1);
@@ -64,7 +64,7 @@ fn a_reason_that_the_page_does_not_name_is_found() {
 }
 
 #[test]
-fn a_decision_without_link_is_found() {
+fn adr_missing_from_the_index_is_reported() {
     let files = [file("docs/adr/0001-x.md", ""), file("docs/adr/README.md", "")];
     assert_eq!(unlinked_decisions(&files, "").len(), 1);
     assert!(unlinked_decisions(&files, "[x](0001-x.md)").is_empty());

@@ -1,4 +1,4 @@
-//! Stations joined by links.
+//! LACP nodes joined by simulated links.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,37 +7,37 @@ use bridge_model::compile::Link;
 use bridge_model::lacp::GroupConfig;
 use protocols::lacp::{Event, Hold};
 
-use super::world::{MS, Station, id};
+use super::world::{MS, Node, id};
 
-/// One end of a link: a station and its member.
+/// One end of a link: the index of a node, and of its LAG member.
 pub(crate) type End = (usize, u16);
 
-/// What becomes of a frame on a link.
+/// Whether a frame on a link arrives, and after what delay.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fate {
     Arrives(Duration),
     Lost,
 }
 
-/// The fate of a frame that leaves by an end.
+/// Decides the fate of each frame sent from an end.
 pub(crate) type Fates = Box<dyn FnMut(End) -> Fate>;
 
 pub(crate) struct World {
     pub(crate) now: Duration,
-    pub(crate) stations: Vec<Station>,
+    pub(crate) nodes: Vec<Node>,
     cables: BTreeMap<End, End>,
     pub(crate) fate: Fates,
-    /// What is on its way, by when it arrives.
+    /// The frames in flight, by arrival time.
     flights: BTreeMap<(Duration, u64), (End, Vec<u8>)>,
     number: u64,
 }
 
 impl World {
-    /// Nothing is connected. Frames take a millisecond.
+    /// Creates unconnected nodes. Frames take a millisecond.
     pub(crate) fn new(configs: impl IntoIterator<Item = GroupConfig>) -> Self {
         Self {
             now: Duration::from_secs(1),
-            stations: configs.into_iter().map(Station::new).collect(),
+            nodes: configs.into_iter().map(Node::new).collect(),
             cables: BTreeMap::new(),
             fate: Box::new(|_| Fate::Arrives(MS)),
             flights: BTreeMap::new(),
@@ -45,7 +45,7 @@ impl World {
         }
     }
 
-    /// Two stations with these many links between them, which are up.
+    /// Creates two nodes with one link, which is up, per LAG member.
     pub(crate) fn pair(left: GroupConfig, right: GroupConfig) -> Self {
         let links = u16::try_from(left.members.len()).unwrap();
         let mut world = Self::new([left, right]);
@@ -55,7 +55,7 @@ impl World {
         world
     }
 
-    /// Plugs a link in; what was plugged in before at either end is unplugged.
+    /// Connects two ends, after unplugging any existing link at either.
     pub(crate) fn connect(&mut self, a: End, b: End) {
         self.unplug(a);
         self.unplug(b);
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// Leads the link of `a` to `b` with the carrier up all the time, as behind a media converter.
+    /// Reconnects `a` to `b` without loss of carrier, as behind a media converter.
     pub(crate) fn repoint(&mut self, a: End, b: End) {
         if let Some(other) = self.cables.remove(&a) {
             self.cables.remove(&other);
@@ -80,17 +80,17 @@ impl World {
         self.cables.extend([(a, b), (b, a)]);
     }
 
-    pub(crate) fn link(&mut self, (station, number): End, link: Link) {
-        self.event(station, Event::Link { member: id(number), link });
+    pub(crate) fn link(&mut self, (node, number): End, link: Link) {
+        self.event(node, Event::Link { member: id(number), link });
     }
 
-    pub(crate) fn hold(&mut self, station: usize, hold: Option<Hold>) {
-        self.event(station, Event::HoldHost(hold));
+    pub(crate) fn hold(&mut self, node: usize, hold: Option<Hold>) {
+        self.event(node, Event::HoldHost(hold));
     }
 
-    pub(crate) fn event(&mut self, station: usize, event: Event<'_>) {
-        for (member, frame) in self.stations[station].handle(self.now, event) {
-            let from = (station, member.0);
+    pub(crate) fn event(&mut self, node: usize, event: Event<'_>) {
+        for (member, frame) in self.nodes[node].handle(self.now, event) {
+            let from = (node, member.0);
             let Some(to) = self.cables.get(&from) else { continue };
             if let Fate::Arrives(delay) = (self.fate)(from) {
                 self.number += 1;
@@ -99,24 +99,24 @@ impl World {
         }
     }
 
-    /// Lets time pass until the next thing happens, up to `end`. False if nothing does.
+    /// Advances to the next event, up to `end`. Returns false if there is none.
     fn step(&mut self, end: Duration) -> bool {
         let arrival = self.flights.first_key_value().map(|(key, _)| *key);
-        let due = self.stations.iter().enumerate();
-        let due = due.filter_map(|(number, station)| Some((station.group.due()?, number))).min();
+        let due = self.nodes.iter().enumerate();
+        let due = due.filter_map(|(number, node)| Some((node.group.due()?, number))).min();
         match (arrival, due) {
             (Some(key), due)
                 if key.0 <= end && due.is_none_or(|(at, _)| key.0 <= at.max(self.now)) =>
             {
                 self.now = key.0.max(self.now);
-                if let Some(((station, number), bytes)) = self.flights.remove(&key) {
-                    self.event(station, Event::Frame { member: id(number), bytes: &bytes });
+                if let Some(((node, number), bytes)) = self.flights.remove(&key) {
+                    self.event(node, Event::Frame { member: id(number), bytes: &bytes });
                 }
                 true
             }
-            (_, Some((at, station))) if at <= end => {
+            (_, Some((at, node))) if at <= end => {
                 self.now = at.max(self.now);
-                self.event(station, Event::Tick);
+                self.event(node, Event::Tick);
                 true
             }
             _ => false,
@@ -129,7 +129,7 @@ impl World {
         self.now = end;
     }
 
-    /// How long it takes until something is so.
+    /// Runs until `holds` is true, and returns the time taken.
     pub(crate) fn until(&mut self, limit: Duration, holds: impl Fn(&Self) -> bool) -> Duration {
         let start = self.now;
         while !holds(self) {
@@ -139,7 +139,7 @@ impl World {
         self.now.checked_sub(start).unwrap()
     }
 
-    pub(crate) fn open(&self, station: usize) -> Vec<u16> {
-        self.stations[station].open()
+    pub(crate) fn open(&self, node: usize) -> Vec<u16> {
+        self.nodes[node].open()
     }
 }

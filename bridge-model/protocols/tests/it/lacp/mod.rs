@@ -1,5 +1,5 @@
-//! Link aggregation: one group with a partner that is a script, and groups with each other over links
-//! that lose, delay and reorder. Tests with a number are cases that other implementations' tests have.
+//! LACP tests: one LAG against a scripted partner, and LAGs against each other over links that lose, delay and reorder.
+//! Numbered tests are cases from other implementations' test suites.
 
 mod links;
 mod multi;

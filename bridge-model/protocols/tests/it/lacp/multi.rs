@@ -1,16 +1,16 @@
-//! One LAG over several hosts: they share a system and a key, and tell each other only whom they see.
+//! MLAG tests: the hosts share a system ID and key, and exchange only their partner and link count.
 
 use std::collections::BTreeMap;
 
 use bridge_model::compile::Link;
-use bridge_model::lacp::{Elsewhere, GroupConfig, MinLinks, SharedLag, port_number};
+use bridge_model::lacp::{GroupConfig, MinLinks, RemoteLagState, SharedLag, port_number};
 use bridge_model::replicated::NodeId;
 use protocols::lacp::{Event, Hold, WhyNot};
 
 use super::links::World;
 use super::world::{MS, S, config, member, system};
 
-/// The part of host `node` of a LAG of the system 1.
+/// Returns host `node`'s part of a LAG of system 1.
 fn part(node: u8, links: u16) -> GroupConfig {
     let members = (0..links).map(|number| {
         let mut member = member(node, number);
@@ -20,7 +20,7 @@ fn part(node: u8, links: u16) -> GroupConfig {
     GroupConfig { members: members.collect(), ..config(1, 0) }
 }
 
-/// Two hosts with one link each to one switch, which takes them for one system.
+/// Connects two hosts by one link each to one switch, which sees them as one system.
 fn fabric() -> World {
     let mut world = World::new([part(0, 1), part(1, 1), config(9, 2)]);
     world.connect((0, 0), (2, 0));
@@ -32,9 +32,9 @@ fn fabric() -> World {
 }
 
 #[test]
-fn case_32_a_switch_takes_two_hosts_for_one_partner() {
+fn case_32_switch_sees_two_mlag_hosts_as_one_partner() {
     let world = fabric();
-    let partner = |number| world.stations[2].member(number).partner.unwrap();
+    let partner = |number| world.nodes[2].member(number).partner.unwrap();
     let (first, second) = (partner(0), partner(1));
     assert_eq!((first.system, first.key), (second.system, second.key));
     assert_eq!(first.system, system(1));
@@ -42,14 +42,14 @@ fn case_32_a_switch_takes_two_hosts_for_one_partner() {
 }
 
 #[test]
-fn case_36_an_isolated_host_leaves_and_the_other_stays() {
+fn case_36_isolated_host_leaves_the_mlag_and_the_other_stays() {
     let mut world = fabric();
     world.hold(0, Some(Hold::UplinkLost));
     let took = world.until(S, |world| world.open(2) == [1]);
     assert!(took <= 2 * MS, "{took:?}");
     world.run(100 * S);
     assert_eq!(world.open(1), [0]);
-    let partner = world.stations[2].member(0).partner.unwrap();
+    let partner = world.nodes[2].member(0).partner.unwrap();
     assert_eq!(partner.system, system(1), "the identity never changes");
     world.hold(0, None);
     let took = world.until(S, |world| world.open(2) == [0, 1]);
@@ -67,24 +67,25 @@ fn case_41_the_link_of_one_host_goes_down_and_comes_back() {
     world.until(5 * S, |world| world.open(2) == [0, 1]);
 }
 
-/// What the hosts of the LAG learn from each other, as often as they compare.
+/// Exchanges the LAG state between the hosts, as their periodic comparison does.
 fn compare(world: &mut World, hosts: &[usize]) {
     let name = "bond0".parse().unwrap();
-    let said = |host: &usize| {
-        let lag = world.stations[*host].view().shared(&name)?;
+    let reported = |host: &usize| {
+        let lag = world.nodes[*host].view().shared(&name)?;
         Some((NodeId(*host as u64), lag))
     };
-    let said: BTreeMap<NodeId, SharedLag> = hosts.iter().filter_map(said).collect();
-    for (id, own) in &said {
-        let others = said.iter().filter(|(other, _)| *other != id);
-        let elsewhere = Elsewhere::of(*id, own, &others.map(|(id, lag)| (*id, *lag)).collect());
+    let reported: BTreeMap<NodeId, SharedLag> = hosts.iter().filter_map(reported).collect();
+    for (id, own) in &reported {
+        let others = reported.iter().filter(|(other, _)| *other != id);
+        let elsewhere =
+            RemoteLagState::of(*id, own, &others.map(|(id, lag)| (*id, *lag)).collect());
         world.event(usize::try_from(id.0).unwrap(), Event::Elsewhere(elsewhere));
     }
 }
 
 #[test]
-fn case_43_of_hosts_that_are_cabled_to_two_switches_the_majority_stays() {
-    // Hosts 1 and 2 lead to one switch, host 0 to another.
+fn case_43_hosts_with_the_majority_partner_stay_in_the_mlag() {
+    // Hosts 1 and 2 connect to one switch, host 0 to another.
     let hosts = [part(0, 1), part(1, 1), part(2, 1)];
     let mut world = World::new(hosts.into_iter().chain([config(8, 1), config(9, 2)]));
     world.connect((0, 0), (3, 0));
@@ -97,9 +98,9 @@ fn case_43_of_hosts_that_are_cabled_to_two_switches_the_majority_stays() {
         world.run(S);
         assert_eq!([0, 1, 2].map(|host| world.open(host).len()), [0, 1, 1]);
         assert_eq!(world.open(3), [], "the other switch is told");
-        assert_eq!(world.stations[0].why_not(0), Some(WhyNot::Held(Hold::PartnerElsewhere)));
+        assert_eq!(world.nodes[0].why_not(0), Some(WhyNot::Held(Hold::PartnerElsewhere)));
     }
-    // Cabled as it should be, the host is back.
+    // Once it is cabled correctly, host 0 rejoins.
     world.connect((0, 0), (4, 0));
     world.connect((1, 0), (3, 0));
     world.run(5 * S);
@@ -109,7 +110,7 @@ fn case_43_of_hosts_that_are_cabled_to_two_switches_the_majority_stays() {
 }
 
 #[test]
-fn case_43_of_two_hosts_with_two_partners_the_first_member_of_the_cluster_stays() {
+fn case_43_lowest_member_id_wins_a_partner_mismatch_between_two_hosts() {
     let mut world = World::new([part(0, 1), part(1, 1), config(8, 1), config(9, 1)]);
     world.connect((0, 0), (2, 0));
     world.connect((1, 0), (3, 0));
@@ -117,14 +118,14 @@ fn case_43_of_two_hosts_with_two_partners_the_first_member_of_the_cluster_stays(
     compare(&mut world, &[0, 1]);
     world.run(S);
     assert_eq!((world.open(0), world.open(1)), (vec![0], vec![]));
-    // Alone there is nobody to differ from.
+    // A host that compares with no other has no partner mismatch.
     compare(&mut world, &[1]);
     world.run(5 * S);
     assert_eq!(world.open(1), [0]);
 }
 
 #[test]
-fn case_50_the_links_of_all_hosts_count_for_the_least_number() {
+fn case_50_min_links_counts_the_links_of_all_hosts() {
     let limit = MinLinks { to_start: 2, to_stay: 2 };
     let hosts = [part(0, 1), part(1, 1)].map(|host| GroupConfig { min_links: limit, ..host });
     let mut world = World::new(hosts.into_iter().chain([config(9, 2)]));
@@ -132,28 +133,28 @@ fn case_50_the_links_of_all_hosts_count_for_the_least_number() {
     world.connect((1, 0), (2, 1));
     world.run(5 * S);
     let few = Some(WhyNot::TooFewLinks { have: 1, need: 2 });
-    assert_eq!((world.stations[0].why_not(0), world.stations[1].why_not(0)), (few, few));
+    assert_eq!((world.nodes[0].why_not(0), world.nodes[1].why_not(0)), (few, few));
     compare(&mut world, &[0, 1]);
     world.run(5 * S);
     assert_eq!((world.open(0), world.open(1), world.open(2)), (vec![0], vec![0], vec![0, 1]));
     world.unplug((0, 0));
     compare(&mut world, &[0, 1]);
     world.run(S);
-    assert_eq!((world.stations[1].why_not(0), world.open(2)), (few, vec![]));
+    assert_eq!((world.nodes[1].why_not(0), world.open(2)), (few, vec![]));
 }
 
 #[test]
-fn case_29_two_hosts_that_are_cabled_together_notice() {
+fn case_29_mlag_hosts_cabled_to_each_other_detect_their_own_system_id() {
     let mut world = World::new([part(0, 1), part(1, 1)]);
     world.connect((0, 0), (1, 0));
     world.run(10 * S);
     for host in 0..2 {
-        assert_eq!(world.stations[host].why_not(0), Some(WhyNot::OwnSystem));
+        assert_eq!(world.nodes[host].why_not(0), Some(WhyNot::OwnSystem));
     }
 }
 
 #[test]
-fn case_43_a_host_that_comes_back_to_another_switch_leaves_the_one_alone_that_works() {
+fn case_43_host_returning_on_another_switch_does_not_displace_the_working_host() {
     let mut world = World::new([part(0, 1), part(1, 1), config(8, 1), config(9, 1)]);
     world.event(0, Event::HoldHost(Some(Hold::Draining)));
     world.connect((0, 0), (2, 0));

@@ -1,4 +1,4 @@
-//! Two groups with links between them.
+//! Tests of two LAGs connected to each other.
 
 use bridge_model::compile::Link;
 use bridge_model::lacp::{MinLinks, Mode, Rate};
@@ -9,7 +9,7 @@ use super::links::{Fate, World};
 use super::world::{MS, S, config, id};
 
 fn all_open(world: &World) -> bool {
-    world.stations.iter().all(|station| station.open().len() == station.view().members.len())
+    world.nodes.iter().all(|node| node.open().len() == node.view().members.len())
 }
 
 #[test]
@@ -18,24 +18,24 @@ fn case_11_two_systems_negotiate_within_milliseconds_of_their_links() {
     let took = world.until(5 * S, all_open);
     assert!(took <= 10 * MS, "{took:?}");
     world.run(60 * S);
-    for station in &world.stations {
-        assert_eq!(station.last_actor(0).state, State(0x3f));
-        assert_eq!(station.distributions, 2, "one for each link");
+    for node in &world.nodes {
+        assert_eq!(node.last_actor(0).state, State(0x3f));
+        assert_eq!(node.distributions, 2, "one for each link");
     }
 }
 
 #[test]
-fn case_12_a_link_that_leads_elsewhere_expires_and_the_other_carries() {
+fn case_12_link_without_partner_expires_while_the_other_keeps_working() {
     let mut world = World::pair(config(1, 2), config(2, 2));
     world.until(5 * S, all_open);
-    // The carrier stays, but nobody is there any more.
+    // The carrier stays up, but the partner is gone.
     world.repoint((1, 1), (1, 1));
     world.fate = Box::new(|end| if end == (1, 1) { Fate::Lost } else { Fate::Arrives(MS) });
     world.run(4100 * MS);
     assert_eq!((world.open(0), world.open(1)), (vec![0], vec![0]));
-    assert_eq!(world.stations[0].member(1).receive, ReceiveState::Expired);
+    assert_eq!(world.nodes[0].member(1).receive, ReceiveState::Expired);
     world.run(4100 * MS);
-    assert_eq!(world.stations[0].why_not(1), Some(WhyNot::NoPartner));
+    assert_eq!(world.nodes[0].why_not(1), Some(WhyNot::NoPartner));
     world.fate = Box::new(|_| Fate::Arrives(MS));
     world.repoint((0, 1), (1, 1));
     world.until(33 * S, all_open);
@@ -51,17 +51,17 @@ fn case_14_and_15_pairs_of_every_rate_and_mode_work() {
             (a.rate, b.rate, b.mode) = (left, right, mode);
             let mut world = World::pair(a, b);
             world.until(5 * S, all_open);
-            let before = world.stations[0].distributions;
+            let before = world.nodes[0].distributions;
             world.run(300 * S);
             assert!(all_open(&world), "{left:?} {right:?} {mode:?}");
-            assert_eq!(world.stations[0].distributions, before, "it is not disturbed");
-            assert_eq!(world.stations[0].member(0).counters.expired, 0);
+            assert_eq!(world.nodes[0].distributions, before, "it is not disturbed");
+            assert_eq!(world.nodes[0].member(0).counters.expired, 0);
         }
     }
 }
 
 #[test]
-fn case_18_with_two_links_required_one_that_flaps_takes_both_down_and_both_back() {
+fn case_18_with_min_links_2_one_flapping_link_takes_both_down_and_up() {
     let two = |host| {
         let mut config = config(host, 2);
         config.min_links = MinLinks { to_start: 2, to_stay: 2 };
@@ -70,7 +70,7 @@ fn case_18_with_two_links_required_one_that_flaps_takes_both_down_and_both_back(
     let mut world = World::pair(two(1), two(2));
     world.until(5 * S, all_open);
     for _ in 0..3 {
-        // Three PDUs a second tell no more changes than that.
+        // Wait out the limit of three PDUs per second.
         world.run(S);
         world.unplug((0, 1));
         world.run(10 * MS);
@@ -86,8 +86,8 @@ fn case_18_with_two_links_required_one_that_flaps_takes_both_down_and_both_back(
 fn case_22_a_storm_of_changes_settles_in_the_last_state() {
     let mut world = World::pair(config(1, 1), config(2, 1));
     world.until(5 * S, all_open);
-    for turn in 0..25 {
-        world.hold(0, (turn % 2 == 0).then_some(Hold::Draining));
+    for step in 0..25 {
+        world.hold(0, (step % 2 == 0).then_some(Hold::Draining));
         world.run(4 * MS);
     }
     world.run(2 * S);
@@ -98,10 +98,10 @@ fn case_22_a_storm_of_changes_settles_in_the_last_state() {
 }
 
 #[test]
-fn case_31_a_restart_goes_through_a_time_out_of_sync() {
+fn case_31_restarted_lag_goes_out_of_sync_and_renegotiates() {
     let mut world = World::pair(config(1, 2), config(2, 2));
     world.until(5 * S, all_open);
-    world.stations[0] = super::world::Station::new(config(1, 2));
+    world.nodes[0] = super::world::Node::new(config(1, 2));
     world.link((0, 0), Link::Up);
     world.link((0, 1), Link::Up);
     world.until(S, |world| world.open(1).is_empty());
@@ -115,25 +115,25 @@ fn case_34_a_drain_takes_milliseconds_and_loses_no_frame() {
     world.until(5 * S, all_open);
     world.run(S);
     world.event(0, Event::HoldMember { member: id(1), hold: Some(Hold::Draining) });
-    // Until the partner has heard of it, it sends, and all that it sent is taken.
+    // The partner keeps sending until it learns of the drain, and all of those frames must be collected.
     let took = world.until(S, |world| {
-        assert_ne!(world.stations[0].data(1), Data::Closed, "frames are on their way");
+        assert_ne!(world.nodes[0].data(1), Data::Closed, "frames are on their way");
         world.open(1) == [0]
     });
     assert!(took <= 2 * MS, "{took:?}");
     world.run(S);
-    assert_eq!(world.stations[0].data(1), Data::Closed, "it has said that it sends no more");
+    assert_eq!(world.nodes[0].data(1), Data::Closed, "it has said that it sends no more");
     world.event(0, Event::HoldMember { member: id(1), hold: None });
     let took = world.until(S, all_open);
     assert!(took <= 10 * MS, "{took:?}");
 }
 
 #[test]
-fn a_link_that_is_heard_in_one_direction_only_carries_in_none() {
+fn unidirectional_link_is_closed_at_both_ends() {
     let mut world = World::pair(config(1, 2), config(2, 2));
     world.until(5 * S, all_open);
     world.fate = Box::new(|end| if end == (1, 1) { Fate::Lost } else { Fate::Arrives(MS) });
-    // The deaf side tells the other one, which could not know.
+    // The side that receives nothing clears Sync, so that the other side stops too.
     let took = world.until(10 * S, |world| world.open(0) == [0] && world.open(1) == [0]);
     assert!(took <= 4 * S, "{took:?}");
     world.run(60 * S);
@@ -141,12 +141,12 @@ fn a_link_that_is_heard_in_one_direction_only_carries_in_none() {
 }
 
 #[test]
-fn crossed_cables_to_one_partner_do_not_matter() {
+fn lag_forms_with_crossed_cables_to_one_partner() {
     let mut world = World::new([config(1, 2), config(2, 2)]);
     world.connect((0, 0), (1, 1));
     world.connect((0, 1), (1, 0));
     world.until(5 * S, all_open);
-    // And may be swapped while they run.
+    // The cables can also be swapped at run time.
     world.unplug((0, 0));
     world.unplug((0, 1));
     world.run(S);
@@ -162,6 +162,6 @@ fn case_29_a_cable_between_two_members_of_one_group_carries_nothing() {
     world.connect((0, 2), (1, 0));
     world.run(10 * S);
     assert_eq!(world.open(0), [2]);
-    assert_eq!(world.stations[0].why_not(0), Some(WhyNot::OwnSystem));
-    assert_eq!(world.stations[0].why_not(1), Some(WhyNot::OwnSystem));
+    assert_eq!(world.nodes[0].why_not(0), Some(WhyNot::OwnSystem));
+    assert_eq!(world.nodes[0].why_not(1), Some(WhyNot::OwnSystem));
 }

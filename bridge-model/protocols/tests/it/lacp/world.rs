@@ -1,4 +1,4 @@
-//! Groups, and the links between them, with explicit time.
+//! Fixtures for LACP tests: LAGs and a scripted partner, in simulated time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,23 +57,23 @@ pub(crate) fn pdu(frame: &[u8]) -> Option<Lacpdu> {
     }
 }
 
-/// A group, and what it had done.
-pub(crate) struct Station {
+/// A LAG together with the record of its actions.
+pub(crate) struct Node {
     pub(crate) group: Group,
-    /// By member, what the group last said.
+    /// The last reported data state of each member.
     pub(crate) data: BTreeMap<InterfaceId, Data>,
     pub(crate) sent: Vec<(Duration, InterfaceId, Vec<u8>)>,
-    /// How often the distribution changed.
+    /// The number of changes of the flow distribution.
     pub(crate) distributions: usize,
 }
 
-impl Station {
+impl Node {
     pub(crate) fn new(config: GroupConfig) -> Self {
         let group = Group::new(config);
         Self { group, data: BTreeMap::new(), sent: Vec::new(), distributions: 0 }
     }
 
-    /// Tells the group something and follows what it says. The frames that it sends.
+    /// Passes an event to the LAG and records its actions. Returns the frames that it sends.
     pub(crate) fn handle(
         &mut self,
         now: Duration,
@@ -98,17 +98,17 @@ impl Station {
         frames
     }
 
-    /// What the group tells is what it shows, and frames leave only by members that are open.
+    /// Checks that the LAG's actions match its view, and that only open members distribute.
     fn check(&self) {
         let view = self.group.view();
         let mut used: Vec<_> = self.group.distribution().buckets().iter().flatten().collect();
         used.sort_unstable();
         used.dedup();
         for member in &view.members {
-            let told = self.data.get(&member.interface).copied().unwrap_or_default();
-            assert_eq!(told, member.data);
-            assert_eq!(used.contains(&&member.interface), told == Data::Open);
-            assert_eq!(told == Data::Open, member.why_not.is_none(), "{member:?}");
+            let reported = self.data.get(&member.interface).copied().unwrap_or_default();
+            assert_eq!(reported, member.data);
+            assert_eq!(used.contains(&&member.interface), reported == Data::Open);
+            assert_eq!(reported == Data::Open, member.why_not.is_none(), "{member:?}");
         }
         assert_eq!(used.len(), view.distributing);
     }
@@ -130,7 +130,7 @@ impl Station {
         self.member(number).data
     }
 
-    /// Which members are open.
+    /// Returns the members that are open.
     pub(crate) fn open(&self) -> Vec<u16> {
         let members = self.view().members.into_iter();
         members
@@ -139,7 +139,7 @@ impl Station {
             .collect()
     }
 
-    /// The PDUs that it sent by a member, with their times.
+    /// Returns the PDUs sent on a member, with their times.
     pub(crate) fn pdus(&self, number: u16) -> Vec<(Duration, Lacpdu)> {
         let sent = self.sent.iter().filter(|(_, by, _)| *by == id(number));
         sent.filter_map(|(at, _, frame)| Some((*at, pdu(frame)?))).collect()
@@ -150,19 +150,19 @@ impl Station {
     }
 }
 
-/// One group, whose partner is written down PDU by PDU.
+/// One LAG whose partner is scripted PDU by PDU.
 pub(crate) struct Bench {
     pub(crate) now: Duration,
-    pub(crate) station: Station,
+    pub(crate) node: Node,
 }
 
 impl Bench {
-    /// All links are down.
+    /// Creates the LAG with all links down.
     pub(crate) fn new(config: GroupConfig) -> Self {
-        Self { now: S, station: Station::new(config) }
+        Self { now: S, node: Node::new(config) }
     }
 
-    /// All links are up.
+    /// Creates the LAG with all links up.
     pub(crate) fn up(config: GroupConfig) -> Self {
         let members: Vec<_> = config.members.iter().map(|member| member.interface.0).collect();
         let mut bench = Self::new(config);
@@ -173,26 +173,27 @@ impl Bench {
     }
 
     pub(crate) fn event(&mut self, event: Event<'_>) -> Vec<(InterfaceId, Vec<u8>)> {
-        self.station.handle(self.now, event)
+        self.node.handle(self.now, event)
     }
 
     pub(crate) fn link(&mut self, number: u16, link: Link) {
         self.event(Event::Link { member: id(number), link });
     }
 
-    /// Lets time pass, with ticks when they are due.
+    /// Advances the time, ticking whenever a timer is due.
     pub(crate) fn run(&mut self, time: Duration) {
         let end = self.now + time;
-        while let Some(due) = self.station.group.due().filter(|due| *due <= end) {
+        while let Some(due) = self.node.group.due().filter(|due| *due <= end) {
             self.now = due.max(self.now);
             self.event(Event::Tick);
         }
         self.now = end;
     }
 
-    /// A PDU comes in: from a partner in `state`, about us as we said last but for `about`.
-    pub(crate) fn hears(&mut self, number: u16, partner: Partner, state: u8) {
-        let mut actor = self.station.member(number).actor;
+    /// Delivers a PDU from a partner in `state`. It echoes our last actor information, unless `partner.about` overrides
+    /// the state.
+    pub(crate) fn receive(&mut self, number: u16, partner: Partner, state: u8) {
+        let mut actor = self.node.member(number).actor;
         if let Some(about) = partner.about {
             actor.state = lacpdu::State(about);
         }
@@ -201,23 +202,29 @@ impl Bench {
         self.event(Event::Frame { member: id(number), bytes: &frame });
     }
 
-    /// The partner speaks every second, on all these members.
-    pub(crate) fn hears_for(&mut self, seconds: u32, numbers: &[u16], partner: Partner, state: u8) {
+    /// Delivers a PDU from the partner every second on all these members.
+    pub(crate) fn receive_for(
+        &mut self,
+        seconds: u32,
+        numbers: &[u16],
+        partner: Partner,
+        state: u8,
+    ) {
         for _ in 0..seconds {
             for number in numbers {
-                self.hears(*number, partner, state);
+                self.receive(*number, partner, state);
             }
             self.run(S);
         }
     }
 }
 
-/// A partner that is a script.
+/// A scripted LACP partner.
 #[derive(Clone, Copy)]
 pub(crate) struct Partner {
     pub(crate) system: System,
     pub(crate) key: u16,
-    /// What it believes of our state; `None` is the truth.
+    /// The state that the partner believes us to have; `None` for the true state.
     pub(crate) about: Option<u8>,
 }
 

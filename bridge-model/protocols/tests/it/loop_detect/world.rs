@@ -1,9 +1,9 @@
-//! Hosts with their loop detectors, and networks between their interfaces that no spanning tree looks after.
+//! Hosts with their loop detectors, and networks without spanning tree between their interfaces.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bridge_model::compile::{HostView, Numbering, Shut, compile};
+use bridge_model::compile::{Blocked, HostView, Numbering, compile};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::Topology;
@@ -13,12 +13,11 @@ use protocols::loop_detect::{LoopDetector, Outgoing, entering};
 use crate::support::{name, topology, view};
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
-/// How often the control thread of a daemon looks.
+/// The polling interval of a daemon's control thread.
 const TICK: Duration = Duration::from_millis(10);
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-/// Where a network touches a host: its name, an interface, and the VID by which it knows the network there, 0 for
-/// untagged.
+/// An attachment of a network to a host: the host, the interface, and the network's VID there (0 for untagged).
 pub(crate) type End = (&'static str, &'static str, u16);
 
 struct Host {
@@ -32,8 +31,8 @@ pub(crate) struct World {
     pub(crate) now: Duration,
     site: Topology,
     hosts: BTreeMap<Name, Host>,
-    /// A frame from one end comes out by those behind it in the list, and by those before it unless the network
-    /// leads in one direction only.
+    /// The networks. A frame from one end reaches the later ends in the list, and also the earlier ones unless the
+    /// network is one-way.
     pub(crate) networks: Vec<(Vec<End>, Directions)>,
     /// Every probe that was delivered.
     pub(crate) heard: Vec<(Name, InterfaceId, Vec<u8>)>,
@@ -50,7 +49,7 @@ pub(crate) fn key() -> ClusterKey {
 }
 
 impl World {
-    /// All hosts of a site have the same interfaces.
+    /// Creates the hosts of a site, all with the same interfaces.
     pub(crate) fn new(site: &str, interfaces: &[&str]) -> Self {
         let site = topology(site);
         let hosts = site.hosts.keys().zip(1..).map(|(host, run)| {
@@ -84,10 +83,10 @@ impl World {
         &mut self.hosts.get_mut(&name(host)).unwrap().detector
     }
 
-    /// Whether data of a VLAN passes by a trunk.
+    /// Whether a VLAN's data passes on a trunk.
     pub(crate) fn passes(&self, host: &str, trunk: &str, vid: u16) -> bool {
-        let shut = self.hosts[&name(host)].view.shut.get(&name(trunk));
-        shut.is_none_or(|shut| shut.of_vid(VlanId::new(vid).unwrap()).is_none())
+        let blocked = self.hosts[&name(host)].view.blocked.get(&name(trunk));
+        blocked.is_none_or(|blocked| blocked.reason_for(VlanId::new(vid).unwrap()).is_none())
     }
 
     /// How many probes a host has sent.
@@ -95,7 +94,7 @@ impl World {
         self.hosts[&name(host)].sent
     }
 
-    /// What is blocked, as `gw-a t1 10`.
+    /// Returns the blocked bridge ports, formatted like `gw-a t1 10`.
     pub(crate) fn blocks(&self) -> Vec<String> {
         let blocks = self.hosts.iter().flat_map(|(name, host)| {
             host.detector.blocks().map(move |(port, block)| match block.origin.vid {
@@ -106,22 +105,22 @@ impl World {
         blocks.collect()
     }
 
-    /// Why, in words.
+    /// Returns a description of the other end of each blocked loop.
     pub(crate) fn reasons(&self) -> Vec<String> {
         let blocks = self.hosts.values().flat_map(|host| host.detector.blocks());
         blocks.map(|(_, block)| block.other_end.describe(&self.site).to_string()).collect()
     }
 
-    /// Lets time pass.
+    /// Advances the time by `span`.
     pub(crate) fn run(&mut self, span: Duration) {
         let end = self.now + span;
         while self.now < end {
             self.now += TICK;
-            self.turn();
+            self.step();
         }
     }
 
-    /// Lets time pass until something is blocked or nothing is any more; says how long that took.
+    /// Runs until exactly `blocks` bridge ports are blocked, and returns the time taken.
     #[track_caller]
     pub(crate) fn run_until(&mut self, blocks: usize, limit: Duration) -> Duration {
         let begin = self.now;
@@ -132,7 +131,7 @@ impl World {
         self.now.saturating_sub(begin)
     }
 
-    fn turn(&mut self) {
+    fn step(&mut self) {
         let mut sent: Vec<(Name, Outgoing)> = Vec::new();
         for (name, host) in &mut self.hosts {
             let probes = host.detector.tick(self.now);
@@ -147,24 +146,25 @@ impl World {
             }
         }
         for host in self.hosts.values_mut() {
-            if host.shut() != host.view.shut {
+            if host.blocked() != host.view.blocked {
                 host.install(self.now, &self.site);
             }
         }
     }
 
-    /// Where a probe comes in, and how.
+    /// Returns each host and interface that receives a probe, with the frame as tagged there.
     fn deliveries(&self, from: &Name, probe: &Outgoing) -> Vec<(Name, InterfaceId, Vec<u8>)> {
         let (vid, untagged) = untag(&probe.frame);
         let mut found = Vec::new();
-        for (ends, ways) in &self.networks {
+        for (ends, directions) in &self.networks {
             let is_it = |(host, interface, known): &End| {
                 name(host) == *from && self.id(host, interface) == probe.interface && *known == vid
             };
             let Some(at) = ends.iter().position(is_it) else { continue };
             for (to, (host, interface, known)) in ends.iter().enumerate() {
-                // A network of one end returns what it gets.
-                let reaches = ends.len() == 1 || to > at || (to < at && *ways == Directions::Both);
+                // A network with one end reflects its frames.
+                let reaches =
+                    ends.len() == 1 || to > at || (to < at && *directions == Directions::Both);
                 if reaches {
                     let frame = tag(&untagged, *known);
                     found.push((name(host), self.id(host, interface), frame));
@@ -180,8 +180,8 @@ impl World {
 }
 
 impl Host {
-    fn shut(&self) -> BTreeMap<Name, Shut> {
-        let mut all: BTreeMap<Name, Shut> = BTreeMap::new();
+    fn blocked(&self) -> BTreeMap<Name, Blocked> {
+        let mut all: BTreeMap<Name, Blocked> = BTreeMap::new();
         for (port, vid, reason) in self.detector.blocked() {
             all.entry(port.clone()).or_default().add(vid, reason);
         }
@@ -189,7 +189,7 @@ impl Host {
     }
 
     fn install(&mut self, now: Duration, site: &Topology) {
-        self.view.shut = self.shut();
+        self.view.blocked = self.blocked();
         let compiled = compile(site, &self.view, &mut self.numbering).unwrap();
         self.detector.configure(now, compiled.watched);
     }

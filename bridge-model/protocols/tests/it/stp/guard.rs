@@ -1,10 +1,10 @@
-//! Ports that are blocked because of spanning tree frames (redundancy rule 4).
+//! Tests of BPDU guard, root guard and PVID inconsistencies (redundancy rule 4).
 
 use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{
-    Class, HostView, Numbering, ReservedAction, Shut, TaggedClasses, compile,
+    Blocked, Class, HostView, Numbering, ReservedAction, TaggedClasses, compile,
 };
 use bridge_model::topology::Topology;
 use bridge_model::types::VlanId;
@@ -30,7 +30,7 @@ accessPorts:
 - {name: p2, bridge: web, host: h, interface: vm2}
 ";
 
-/// A configuration message (RSTP) of a bridge with this priority, which believes in a root with that one.
+/// Builds an RSTP BPDU with these root and bridge priorities.
 fn bpdu(root: u16, bridge: u16) -> Vec<u8> {
     hex(&format!(
         "0180c2000000 ee50c288918e 0027 424203 0000 02 02 3c {root:04x}025100000001 00000000 \
@@ -38,12 +38,12 @@ fn bpdu(root: u16, bridge: u16) -> Vec<u8> {
     ))
 }
 
-/// The same for the tree of one VLAN (PVST+), tagged.
+/// Builds a tagged PVST+ BPDU for one VLAN.
 fn pvst(vid: u16) -> Vec<u8> {
     pvst_from(vid, &format!("8100 {vid:04x}"))
 }
 
-/// One that was sent in the VLAN `sent` and has this tag now.
+/// Builds a PVST+ BPDU that was sent in the VLAN `sent` and arrives with `tag`.
 fn pvst_from(sent: u16, tag: &str) -> Vec<u8> {
     hex(&format!(
         "01000ccccccd ee50c288918e {tag} 0032 aaaa0300000c010b 0000 02 02 3c \
@@ -71,8 +71,8 @@ impl World {
         self.guards.tick(now, &self.site);
     }
 
-    /// What is blocked, as `t1`, `t1 10`.
-    fn shut(&self) -> Vec<String> {
+    /// Returns the blocked ports and VLANs, formatted like `t1` or `t1 10`.
+    fn blocked(&self) -> Vec<String> {
         let text = |violation: &Violation| match violation.vid {
             Some(vid) => format!("{} {vid}", violation.port),
             None => violation.port.to_string(),
@@ -87,7 +87,7 @@ fn a_bpdu_blocks_a_guarded_port_and_no_other() {
     for port in ["p1", "p2", "t1", "t2"] {
         w.frame(port, &bpdu(0x8000, 0x8000));
     }
-    assert_eq!(w.shut(), ["p1", "t1"]);
+    assert_eq!(w.blocked(), ["p1", "t1"]);
     let violation = w.guards.violations().next().unwrap();
     assert_eq!(violation.guard, Guard::Bpdu);
     assert_eq!(violation.tree.unwrap().bridge.to_string(), "32768.02:51:00:00:00:02");
@@ -95,50 +95,50 @@ fn a_bpdu_blocks_a_guarded_port_and_no_other() {
 }
 
 #[test]
-fn a_bpdu_of_one_vlan_blocks_that_vlan_of_a_trunk() {
+fn pvst_bpdu_blocks_only_its_vlan_on_a_trunk() {
     let mut w = World::new();
     w.frame("t1", &pvst(10));
-    assert_eq!(w.shut(), ["t1 10"]);
+    assert_eq!(w.blocked(), ["t1 10"]);
     w.frame("p1", &pvst(10));
-    assert_eq!(w.shut(), ["p1", "t1 10"], "an access port has no VLANs");
+    assert_eq!(w.blocked(), ["p1", "t1 10"], "an access port has no VLANs");
 }
 
 #[test]
 fn a_better_root_behind_a_guarded_trunk_blocks_it() {
     let mut w = World::new();
     w.frame("t3", &bpdu(0x1000, 0x8000));
-    assert_eq!(w.shut(), [""; 0], "there is nothing to compare with");
+    assert_eq!(w.blocked(), [""; 0], "there is nothing to compare with");
     w.frame("t2", &bpdu(0x2000, 0x8000));
     w.frame("t3", &bpdu(0x2000, 0x1000));
-    assert_eq!(w.shut(), [""; 0], "the root is where it was");
+    assert_eq!(w.blocked(), [""; 0], "the root is where it was");
     w.frame("t3", &bpdu(0x1000, 0x8000));
-    assert_eq!(w.shut(), ["t3"]);
+    assert_eq!(w.blocked(), ["t3"]);
     assert_eq!(w.guards.violations().next().unwrap().guard, Guard::Root);
     w.frame("t2", &bpdu(0x0000, 0x8000));
-    assert_eq!(w.shut(), ["t3"], "trunks without the guard may have any root");
+    assert_eq!(w.blocked(), ["t3"], "trunks without the guard may have any root");
 }
 
 #[test]
-fn a_port_opens_when_no_bpdu_came_for_a_while_and_later_each_time() {
+fn blocked_port_recovers_after_a_quiet_time_that_grows_with_each_block() {
     let mut w = World::new();
     let mut last = w.now;
     for _ in 0..20 {
         last = w.now;
         w.frame("p1", &bpdu(0x8000, 0x8000));
         w.tick(w.now + 2 * SECOND);
-        assert_eq!(w.shut(), ["p1"]);
+        assert_eq!(w.blocked(), ["p1"]);
     }
     w.tick((last + QUIET).saturating_sub(MS));
-    assert_eq!(w.shut(), ["p1"]);
+    assert_eq!(w.blocked(), ["p1"]);
     w.tick(last + QUIET);
-    assert_eq!(w.shut(), [""; 0]);
+    assert_eq!(w.blocked(), [""; 0]);
 
     w.frame("p1", &bpdu(0x8000, 0x8000));
     let again = w.now;
     w.tick((again + 60 * SECOND).saturating_sub(MS));
-    assert_eq!(w.shut(), ["p1"]);
+    assert_eq!(w.blocked(), ["p1"]);
     w.tick(again + 60 * SECOND);
-    assert_eq!(w.shut(), [""; 0]);
+    assert_eq!(w.blocked(), [""; 0]);
 }
 
 #[test]
@@ -148,22 +148,22 @@ fn a_port_opens_at_once_when_its_guard_or_the_port_itself_is_turned_off() {
         w.frame("p1", &bpdu(0x8000, 0x8000));
         w.site = topology(&SITE.replace("interface: vm1, bpduGuard: true}", change));
         w.tick(w.now);
-        assert_eq!(w.shut(), [""; 0], "{change}");
+        assert_eq!(w.blocked(), [""; 0], "{change}");
     }
 }
 
-/// The site compiled with some of it blocked.
-fn compiled(shut: &[(&str, Option<u16>)]) -> bridge_model::compile::Tables {
+/// Compiles the site with these ports and VLANs blocked.
+fn compiled(blocked: &[(&str, Option<u16>)]) -> bridge_model::compile::Tables {
     let mut view: HostView = view(&["eth1", "eth2", "eth3", "vm1", "vm2"]);
-    for (port, vid) in shut {
-        let shut: &mut Shut = view.shut.entry(name(port)).or_default();
-        shut.add(vid.map(|vid| VlanId::new(vid).unwrap()), DropReason::GuardShut);
+    for (port, vid) in blocked {
+        let blocked: &mut Blocked = view.blocked.entry(name(port)).or_default();
+        blocked.add(vid.map(|vid| VlanId::new(vid).unwrap()), DropReason::GuardShut);
     }
     compile(&topology(SITE), &view, &mut Numbering::default()).unwrap().tables
 }
 
 #[test]
-fn what_is_blocked_drops_its_frames_and_gets_none_and_everything_else_stays() {
+fn blocked_port_drops_ingress_and_gets_no_floods_while_others_forward() {
     let whole = compiled(&[]);
     let tables = compiled(&[("p1", None), ("t1", Some(10)), ("t2", None)]);
     let drop = Class::Drop(DropReason::GuardShut);
@@ -185,7 +185,7 @@ fn what_is_blocked_drops_its_frames_and_gets_none_and_everything_else_stays() {
     };
     assert_eq!([floods(&whole, "web"), floods(&whole, "db")], [5, 3]);
     assert_eq!([floods(&tables, "web"), floods(&tables, "db")], [2, 2]);
-    // Its spanning tree frames are heard, and not passed on.
+    // A blocked trunk still receives spanning tree frames, but does not relay them.
     assert_eq!(t2.reserved.link_local[0], ReservedAction::Consume(PuntReason::Bpdu));
     assert_eq!(t1.reserved.link_local[0], ReservedAction::Relay(Some(PuntReason::Bpdu)));
     assert_eq!(t1.reserved.relay.len(), 1);
@@ -196,26 +196,26 @@ fn case_81_a_pvst_frame_that_arrives_in_another_vlan_is_counted_for_a_while() {
     let site = topology(&SITE.replace("interface: eth2", "interface: eth2, native: 10"));
     let (trunk, native) = (&site.trunks[&name("t1")], &site.trunks[&name("t2")]);
     let mut seen = Inconsistencies::default();
-    let told = |seen: &Inconsistencies| {
-        let told = seen.iter().map(|(trunk, arrived, one)| {
+    let listed = |seen: &Inconsistencies| {
+        let listed = seen.iter().map(|(trunk, arrived, one)| {
             (trunk.to_string(), one.sent.get(), arrived.get(), one.frames)
         });
-        told.collect::<Vec<_>>()
+        listed.collect::<Vec<_>>()
     };
-    // As it should be, of no VLAN, and none of spanning tree at all.
+    // These are no inconsistencies: the right VLAN, a plain BPDU, a non-STP frame, and no known arrival VLAN.
     for frame in [pvst(10), bpdu(0x1000, 0x1000), vec![0; 60], pvst_from(1, "")] {
         seen.frame(SECOND, trunk, &frame);
-        assert_eq!(told(&seen), []);
+        assert_eq!(listed(&seen), []);
     }
     seen.frame(SECOND, native, &pvst_from(10, ""));
-    assert_eq!(told(&seen), []);
+    assert_eq!(listed(&seen), []);
     seen.frame(SECOND, trunk, &pvst_from(20, "8100 000a"));
     seen.frame(SECOND * 2, trunk, &pvst_from(20, "8100 000a"));
     seen.frame(SECOND * 2, native, &pvst_from(1, ""));
     let both = [("t1".to_owned(), 20, 10, 2), ("t2".to_owned(), 1, 10, 1)];
-    assert_eq!(told(&seen), both);
+    assert_eq!(listed(&seen), both);
     seen.tick(SECOND + pvid::QUIET);
-    assert_eq!(told(&seen), both);
+    assert_eq!(listed(&seen), both);
     seen.tick(SECOND * 2 + pvid::QUIET);
-    assert_eq!(told(&seen), []);
+    assert_eq!(listed(&seen), []);
 }

@@ -89,7 +89,7 @@ fn spanning_tree_frames_of_every_flavour_are_read() {
     assert!(!bpdu(&mst(0x7c, &[0x7c, 0x7c])).unwrap().topology_change);
     assert!(bpdu(&mst(0x7d, &[0x7c])).unwrap().topology_change);
     assert!(bpdu(&mst(0x7c, &[0x7c, 0x7d])).unwrap().topology_change, "of an instance");
-    // Padding behind the 802.3 length is no part of the message.
+    // Padding after the 802.3 length is not part of the BPDU.
     let mut padded = hex(TCN);
     padded.resize(60, 0xff);
     assert_eq!(bpdu(&padded), Ok(tcn));
@@ -99,7 +99,7 @@ fn spanning_tree_frames_of_every_flavour_are_read() {
 }
 
 #[test]
-fn what_only_looks_like_spanning_tree_is_told_apart() {
+fn frames_that_resemble_bpdus_are_rejected_with_distinct_errors() {
     let mut other_llc = hex(RST);
     other_llc[14] = 0xaa;
     assert_eq!(bpdu(&other_llc), Err(BpduError::Llc));
@@ -127,19 +127,19 @@ impl Bench {
         Self { snooper: Snooper::default(), site: topology(SITE), interface: name("eth1") }
     }
 
-    /// The VLANs (0 for all) that are flushed because of a frame.
+    /// Passes a frame to the snooper, and returns the VLANs that it flushes (0 for all).
     fn frame(&mut self, at_ms: u64, bytes: &[u8]) -> Vec<u16> {
         let now = Duration::from_millis(at_ms);
         let from = (&name("h"), &self.interface);
-        shown(self.snooper.frame(now, &self.site, from, bytes))
+        flushed_vids(self.snooper.frame(now, &self.site, from, bytes))
     }
 
     fn due(&mut self, at_ms: u64) -> Vec<u16> {
-        shown(self.snooper.due(Duration::from_millis(at_ms)))
+        flushed_vids(self.snooper.due(Duration::from_millis(at_ms)))
     }
 }
 
-fn shown(scopes: impl IntoIterator<Item = bridge_model::compile::Scope>) -> Vec<u16> {
+fn flushed_vids(scopes: impl IntoIterator<Item = bridge_model::compile::Scope>) -> Vec<u16> {
     let vid = |scope| match scope {
         bridge_model::compile::Scope::GatewayBridge { vid, .. } => vid.map_or(0, VlanId::get),
         other => panic!("{other:?}"),
@@ -173,7 +173,7 @@ fn section_5_two_changes_within_a_second_make_two_flushes_a_second_apart() {
 }
 
 #[test]
-fn section_5_a_flag_that_is_not_heard_of_any_more_is_down() {
+fn section_5_topology_change_flag_expires_when_not_repeated() {
     let mut b = Bench::new();
     assert_eq!(b.frame(0, &hex(TCN)), [0]);
     assert_eq!(b.frame(5_900, &hex(TCN)), []);
@@ -213,7 +213,7 @@ fn section_5_only_spanning_tree_from_a_trunk_can_flush() {
 
 proptest! {
     #[test]
-    fn arbitrary_octets_panic_in_no_parser(
+    fn no_parser_panics_on_arbitrary_bytes(
         start in prop::sample::select(vec![RST, CONFIG_TC, TCN, LACP, "", "0180c200000e02000000000188cc", "01000ccccccd"]),
         tail in prop::collection::vec(any::<u8>(), 0..200),
         cut in 0..220_usize,
@@ -223,8 +223,8 @@ proptest! {
         bytes.extend(tail);
         bytes.truncate(cut);
         for (at, value) in flips {
-            if let Some(octet) = bytes.get_mut(at) {
-                *octet = value;
+            if let Some(byte) = bytes.get_mut(at) {
+                *byte = value;
             }
         }
         let site = topology("");

@@ -1,4 +1,4 @@
-//! Our own addresses on a link: answers, announcements, conflicts, and links of the kernel.
+//! Tests of our own addresses on a link: replies, announcements, conflicts, and links shared with the kernel.
 
 use std::net::IpAddr;
 
@@ -8,11 +8,11 @@ use wire::checksum;
 use wire::ethernet::Header;
 use wire::neighbor::{Arp, Discovery, multicast_mac, solicited_node};
 
-use super::neighbor::{BOTH, alone, is_announcement, is_question, times};
+use super::neighbor::{BOTH, alone, is_announcement, is_solicitation, times};
 use super::world::{MS, S, World, arp, discovery, gap, link, mac, pair};
 
 #[test]
-fn rfc_4861_section_7_1_messages_that_are_to_be_discarded_are() {
+fn rfc_4861_section_7_1_invalid_messages_are_discarded() {
     let (mut world, table, next_hop) = alone(6);
     let (IpAddr::V6(us), IpAddr::V6(them)) = (table.peers[0].local, next_hop) else { panic!() };
     let all = "ff02::1".parse().unwrap();
@@ -36,7 +36,7 @@ fn rfc_4861_section_7_1_messages_that_are_to_be_discarded_are() {
     assert_eq!(world.neighbor(0).mac, None, "through a router");
     world.inject(0, 0, &good.frame(mac(0x10), mac(0x20)));
     assert_eq!(world.neighbor(0).mac, Some(mac(0x20)));
-    // Detection of a duplicate has to come without a MAC and to the group of the address.
+    // A duplicate address detection probe must have no link-layer address, and go to the solicited-node group.
     let probe = Discovery {
         is_advertisement: false,
         source: "::".parse().unwrap(),
@@ -60,7 +60,7 @@ fn rfc_4861_section_7_1_messages_that_are_to_be_discarded_are() {
 }
 
 #[test]
-fn questions_for_our_addresses_on_the_link_are_answered_and_no_others() {
+fn arp_requests_are_answered_only_for_our_addresses() {
     let (mut world, table, _) = alone(4);
     let ask = |target: &str, sender: &str| {
         let arp = Arp {
@@ -72,7 +72,7 @@ fn questions_for_our_addresses_on_the_link_are_answered_and_no_others() {
         };
         arp.frame(MacAddr::BROADCAST, mac(0x44))
     };
-    // A probe (RFC 5227) has no sender yet, and is answered too.
+    // An ARP probe (RFC 5227) has no sender address, and is answered too.
     for sender in ["192.0.2.77", "0.0.0.0"] {
         let sent = world.answers(0, |world| world.inject(0, 0, &ask("192.0.2.1", sender)));
         let answer = arp(&sent[0]).unwrap();
@@ -85,7 +85,7 @@ fn questions_for_our_addresses_on_the_link_are_answered_and_no_others() {
 }
 
 #[test]
-fn addresses_are_announced_when_they_or_their_link_are_new_and_not_again() {
+fn addresses_are_announced_only_when_they_or_their_link_are_new() {
     for (family, count, interval) in [(4, 2, 2 * S), (6, 3, S)] {
         let (mut world, mut table, _) = alone(family);
         world.run(20 * S);
@@ -93,7 +93,7 @@ fn addresses_are_announced_when_they_or_their_link_are_new_and_not_again() {
         assert_eq!(times(&world).len(), count);
         assert_eq!(gap(times(&world)[0], times(&world)[1]), interval);
         world.clear();
-        // A table with another number for the link is no news.
+        // Renumbering the link in the table causes no announcement.
         let own = table.links.clone();
         table.links.insert(0, link(7, &["203.0.113.1/24"]));
         table.peers[0].paths[0].link = UnderlayId(1);
@@ -109,7 +109,7 @@ fn addresses_are_announced_when_they_or_their_link_are_new_and_not_again() {
         world.configure(0, &table);
         world.run(20 * S);
         assert_eq!(times(&world).len(), count);
-        // Another card, and a link that was the kernel's, are news.
+        // A new MAC, or taking a link over from the kernel, causes announcements.
         table.links[0].mac = mac(0x1f);
         world.configure(0, &table);
         world.run(20 * S);
@@ -123,7 +123,7 @@ fn addresses_are_announced_when_they_or_their_link_are_new_and_not_again() {
     }
 }
 
-/// Whether a frame is a report of MLD.
+/// Whether a frame is an MLD report.
 fn is_report(frame: &[u8]) -> bool {
     frame.get(12..14) == Some(&[0x86, 0xdd]) && frame[20] == 0 && frame[62] == 143
 }
@@ -133,12 +133,12 @@ fn rfc_3810_the_group_of_each_ipv6_address_is_joined() {
     let (world, table, _) = alone(6);
     assert_eq!(table.peers[0].local, "2001:db8::1".parse::<IpAddr>().unwrap());
     let sent: Vec<_> = world.hosts[0].sent.iter().map(|(_, _, frame)| frame).collect();
-    // Before the address is announced, so that questions that this causes arrive.
+    // The group is joined before the address is announced, so that the resulting solicitations arrive.
     let at = sent.iter().position(|frame| is_report(frame)).unwrap();
     assert!(at < sent.iter().position(|frame| is_announcement(frame)).unwrap());
     let report = sent[at];
     assert_eq!(report[..14], [0x33, 0x33, 0, 0, 0, 0x16, 2, 0, 0, 0, 0, 0x10, 0x86, 0xdd]);
-    // 36 bytes behind the header, options first, hop limit 1.
+    // Payload length 36, hop-by-hop options first, hop limit 1.
     assert_eq!(report[14..22], [0x60, 0, 0, 0, 0, 36, 0, 1]);
     let address = |text: &str| text.parse::<std::net::Ipv6Addr>().unwrap().octets();
     assert_eq!(report[22..38], address("fe80::ff:fe00:10"));
@@ -148,7 +148,7 @@ fn rfc_3810_the_group_of_each_ipv6_address_is_joined() {
     assert_eq!(report[66..74], [0, 0, 0, 1, 4, 0, 0, 0], "one record that excludes nobody");
     assert_eq!(report[74..90], address("ff02::1:ff00:1"));
     assert_eq!(report.len(), 90);
-    // The sum over the pseudo header (RFC 8200 section 8.1) and the message.
+    // The checksum covers the pseudo header (RFC 8200 section 8.1) and the message.
     let mut summed = report[22..54].to_vec();
     summed.extend([0, 0, 0, 28, 0, 0, 0, 58]);
     summed.extend(&report[62..]);
@@ -166,7 +166,7 @@ fn groups_are_joined_again_within_a_minute_and_only_where_we_own_an_ipv6_address
     let gaps = joined[2..].windows(2).map(|pair| gap(pair[0], pair[1]));
     assert!(gaps.clone().all(|gap| (48 * S..=60 * S).contains(&gap)), "{:?}", gaps.max());
     assert!(gap(*joined.last().unwrap(), world.now) <= 60 * S);
-    // Not without carrier, and not on a link of the kernel.
+    // No reports without carrier, or on a link that the kernel owns.
     world.clear();
     world.configure_links(0, &table, &[false]);
     world.run(300 * S);
@@ -217,7 +217,7 @@ fn a_conflict_is_reported_and_our_address_defended_at_most_every_ten_seconds() {
 }
 
 #[test]
-fn on_a_link_of_the_kernel_we_only_ask() {
+fn kernel_owned_link_solicits_but_neither_replies_nor_announces() {
     for family in BOTH {
         let [mut a, b] = pair(family, None);
         a.links[0].kernel = Some(InterfaceId(9));
@@ -229,10 +229,10 @@ fn on_a_link_of_the_kernel_we_only_ask() {
         let sent = &world.hosts[0].sent;
         let others = sent.iter().filter(|(_, _, frame)| {
             let is_arp = frame[12..14] == [8, 6];
-            (is_arp || discovery(frame).is_some()) && !is_question(frame)
+            (is_arp || discovery(frame).is_some()) && !is_solicitation(frame)
         });
         assert_eq!(others.count(), 0);
-        // Host 2 asks, and nobody answers: here that would be the kernel's business.
-        assert!(world.hosts[1].sent.iter().any(|(_, _, frame)| is_question(frame)));
+        // Host 2's solicitations get no reply, because that is the kernel's job on this link.
+        assert!(world.hosts[1].sent.iter().any(|(_, _, frame)| is_solicitation(frame)));
     }
 }

@@ -1,5 +1,4 @@
-//! BFD with two machines and a lossy link between them. What a single machine does with single packets
-//! is in `underlay_bfd_packets`.
+//! BFD tests with two machines and a lossy link. The `bfd_packets` module tests one machine packet by packet.
 
 use std::time::Duration;
 
@@ -46,7 +45,7 @@ fn down(host: u8, diagnostic: Diagnostic) -> Action {
     Action::PeerDown { name: name(&format!("host-{host}")), diagnostic }
 }
 
-/// Ups and downs of a host's peer.
+/// Returns the peer up and down events of a host.
 fn changes(world: &World, host: usize) -> Vec<Action> {
     let wanted =
         |action: &Action| matches!(action, Action::PeerUp { .. } | Action::PeerDown { .. });
@@ -66,7 +65,7 @@ fn established(family: u8, timers: (u64, u8)) -> (World, [UnderlayTable; 2]) {
 }
 
 fn gaps(world: &World, host: usize) -> Vec<Duration> {
-    // Answers to a poll come when they are asked for.
+    // Leave out replies to polls, which are not periodic.
     let sent = controls(world, host).into_iter().filter(|(_, control)| !control.is_final);
     let times: Vec<_> = sent.map(|(at, _)| at).collect();
     times.windows(2).map(|pair| gap(pair[0], pair[1])).collect()
@@ -103,7 +102,7 @@ fn a_session_is_up_as_soon_as_both_have_sent_their_first_packet() {
         world.host(&tables[0], &[0]);
         world.host(&tables[1], &[0]);
         let took = world.until(S, both_up);
-        // The first packets are spread over 100 ms; each change of state is told at once.
+        // The first packets are spread over 100 ms; each state change is sent at once.
         assert!(took <= 106 * MS, "{took:?}");
         assert_eq!(changes(&world, 0), [up(2)]);
         assert_eq!(changes(&world, 1), [up(1)]);
@@ -139,7 +138,7 @@ fn section_6_8_3_a_session_that_is_not_up_sends_no_faster_than_once_a_second() {
     world.host(&tables[0], &[0]);
     world.host(&tables[1], &[0]);
     // ARP passes, BFD does not.
-    world.passes = Box::new(|passing| control(passing.frame).is_none());
+    world.passes = Box::new(|delivery| control(delivery.frame).is_none());
     world.run(100 * S);
     let gaps = gaps(&world, 0);
     assert!(gaps.iter().all(|gap| *gap >= 750 * MS && *gap <= S), "{gaps:?}");
@@ -163,7 +162,7 @@ fn silence_takes_a_session_down_exactly_at_its_detection_time() {
         assert_eq!((view.state, view.remote_discriminator), (State::Down, 0));
         assert!(!view.peer_is_up);
         assert_eq!(view.transmit_interval, S);
-        // It comes back with everything new.
+        // The peer restarts with a new session.
         world.run(10 * S);
         world.restart(1, &tables[1]);
         world.until(3 * S, both_up);
@@ -172,10 +171,11 @@ fn silence_takes_a_session_down_exactly_at_its_detection_time() {
 }
 
 #[test]
-fn loss_in_one_direction_takes_both_sides_down_and_its_end_both_up() {
+fn one_way_loss_takes_both_sides_down_until_it_ends() {
     let (mut world, _) = established(4, (100, 3));
-    world.passes = Box::new(|passing| passing.from != Some(0) || control(passing.frame).is_none());
-    // Host 2 hears nothing, and host 1 hears of that.
+    world.passes =
+        Box::new(|delivery| delivery.from != Some(0) || control(delivery.frame).is_none());
+    // Host 2 receives nothing, and signals Down to host 1.
     world.run(300 * MS + 2 * world.delay);
     assert_eq!(changes(&world, 1), [down(1, Diagnostic::TIME_EXPIRED)]);
     assert_eq!(changes(&world, 0), [down(2, Diagnostic::NEIGHBOR_DOWN)]);
@@ -193,11 +193,11 @@ fn loss_in_one_direction_takes_both_sides_down_and_its_end_both_up() {
 }
 
 #[test]
-fn a_longer_interval_is_only_used_when_the_peer_knows_of_it() {
+fn longer_tx_interval_takes_effect_only_after_the_poll_sequence() {
     let (mut world, [mut table, _]) = established(4, (100, 3));
     // The answers to the poll are lost at first.
-    world.passes = Box::new(|passing| {
-        passing.to != 0 || control(passing.frame).is_none_or(|control| !control.is_final)
+    world.passes = Box::new(|delivery| {
+        delivery.to != 0 || control(delivery.frame).is_none_or(|control| !control.is_final)
     });
     table.peers[0] = watched(table.peers[0].clone(), 400, 3);
     world.configure(0, &table);
@@ -208,7 +208,7 @@ fn a_longer_interval_is_only_used_when_the_peer_knows_of_it() {
             && control.desired_min_tx_us == 400_000
             && control.required_min_rx_us == 400_000
     }));
-    // What host 2 knows counts there at once: it sends less often, and waits longer.
+    // Host 2 applies the new intervals at once: it sends less often, and waits longer.
     assert_eq!(bfd(&world, 1).transmit_interval, 400 * MS);
     assert_eq!(bfd(&world, 1).detection_time, Some(1200 * MS));
     world.passes = Box::new(|_| true);
@@ -221,21 +221,21 @@ fn a_longer_interval_is_only_used_when_the_peer_knows_of_it() {
 }
 
 #[test]
-fn a_shorter_detection_time_only_counts_when_the_peer_knows_of_it() {
+fn shorter_detection_time_takes_effect_only_when_the_peer_agrees() {
     let (mut world, [mut table, _]) = established(4, (400, 3));
-    world.passes = Box::new(|passing| {
-        passing.to != 0 || control(passing.frame).is_none_or(|control| !control.is_final)
+    world.passes = Box::new(|delivery| {
+        delivery.to != 0 || control(delivery.frame).is_none_or(|control| !control.is_final)
     });
     table.peers[0] = watched(table.peers[0].clone(), 50, 3);
     world.configure(0, &table);
     world.run(2 * S);
-    // Host 2 takes no more than one in 400 ms and sends no more.
+    // Host 2 still sends and accepts at most one packet per 400 ms.
     assert_eq!(bfd(&world, 0).transmit_interval, 400 * MS);
     assert_eq!(bfd(&world, 0).detection_time, Some(1200 * MS));
     world.passes = Box::new(|_| true);
     world.run(2 * S);
     assert_eq!(bfd(&world, 0).detection_time, Some(1200 * MS), "the peer sends every 400 ms");
-    // Now both.
+    // Configure the shorter interval on host 2 too.
     let mut other = pair(4, Some((50, 3)))[1].clone();
     other.peers[0].bfd = table.peers[0].bfd;
     world.configure(1, &other);
@@ -248,24 +248,24 @@ fn a_shorter_detection_time_only_counts_when_the_peer_knows_of_it() {
 }
 
 #[test]
-fn a_session_that_is_given_up_says_so_until_the_peer_must_have_noticed() {
+fn removed_session_signals_admin_down_for_the_detection_time() {
     let (mut world, [mut table, _]) = established(4, (100, 3));
     table.peers[0].bfd = None;
     world.configure(0, &table);
     let start = world.now;
     world.run(2 * MS);
     assert_eq!(changes(&world, 1), [down(1, Diagnostic::NEIGHBOR_DOWN)]);
-    // Whoever is not watched is up, and was.
+    // A peer without BFD counts as up, so host 0 reports no change.
     assert_eq!(changes(&world, 0), []);
     assert_eq!(world.view(0).bfd, None);
     world.run(60 * S);
-    let said = controls(&world, 0);
-    assert!(said.iter().all(|(_, control)| {
+    let sent_packets = controls(&world, 0);
+    assert!(sent_packets.iter().all(|(_, control)| {
         (control.state, control.diagnostic) == (State::AdminDown, Diagnostic::ADMIN_DOWN)
     }));
-    let last = gap(start, said.last().unwrap().0);
+    let last = gap(start, sent_packets.last().unwrap().0);
     assert!(last > 2 * S && last <= 3 * S, "{last:?}");
-    // Watched again, it is another session.
+    // Enabling BFD again starts a new session.
     let again = watched(table.peers[0].clone(), 100, 3);
     table.peers[0] = again;
     world.configure(0, &table);
@@ -273,7 +273,7 @@ fn a_session_that_is_given_up_says_so_until_the_peer_must_have_noticed() {
 }
 
 #[test]
-fn a_peer_that_was_down_counts_as_up_when_it_is_watched_no_more_or_gone() {
+fn down_peer_is_reported_up_when_its_bfd_or_the_peer_is_removed() {
     for is_gone in [true, false] {
         let (mut world, [mut table, _]) = established(4, (100, 3));
         world.hosts[1].is_running = false;
@@ -290,16 +290,16 @@ fn a_peer_that_was_down_counts_as_up_when_it_is_watched_no_more_or_gone() {
 }
 
 #[test]
-fn hosts_that_become_idle_one_after_the_other_part_without_an_alarm() {
+fn idle_hosts_end_their_session_without_a_peer_down_event() {
     let (mut world, tables) = established(4, (100, 3));
     for (host, table) in tables.iter().enumerate() {
         world.hosts[host].machine.set_idle([table.peers[0].name.clone()].into());
         world.configure(host, table);
         world.run(4 * S);
     }
-    let said = controls(&world, 0).len();
+    let sent_packets = controls(&world, 0).len();
     world.run(60 * S);
-    assert_eq!(controls(&world, 0).len(), said);
+    assert_eq!(controls(&world, 0).len(), sent_packets);
     for (host, table) in tables.iter().enumerate() {
         assert_eq!((changes(&world, host), world.view(host).bfd), (vec![], None));
         world.hosts[host].machine.set_idle([].into());
@@ -320,11 +320,11 @@ fn a_peer_that_was_down_counts_as_up_when_it_becomes_idle() {
 }
 
 #[test]
-fn a_daemon_that_ends_takes_leave() {
+fn shutdown_signals_admin_down_to_peers() {
     let (mut world, _) = established(4, (1000, 10));
     let now = world.now;
     world.hosts[0].machine.shutdown(now);
-    // Handing in nothing lets the world fetch what was said.
+    // Injecting an empty frame makes the world collect the pending actions.
     world.inject(0, 0, &[]);
     world.hosts[0].is_running = false;
     world.run(2 * MS);
@@ -349,7 +349,7 @@ fn a_peer_that_never_answers_is_down_three_detection_times_after_the_first_packe
     let tables = pair(4, Some((100, 3)));
     let mut world = World::new();
     world.host(&tables[0], &[0]);
-    // It has an address, but no BFD.
+    // The peer has an address, but no BFD.
     let mut other = tables[1].clone();
     other.peers[0].bfd = None;
     world.host(&other, &[0]);
@@ -365,13 +365,13 @@ fn a_peer_that_never_answers_is_down_three_detection_times_after_the_first_packe
 }
 
 #[test]
-fn a_peer_to_which_no_packet_could_be_sent_yet_is_not_called_down() {
+fn peer_is_not_declared_down_before_the_first_packet_is_sent() {
     let tables = pair(4, Some((100, 3)));
     let mut world = World::new();
     world.host(&tables[0], &[0]);
     world.run(60 * S);
     assert_eq!(changes(&world, 0), []);
-    // When its next hop is found, the session does not wait for the next second.
+    // Once the next hop is resolved, the session sends at once.
     let start = world.now;
     world.host(&tables[1], &[0]);
     world.until(2 * S, both_up);
@@ -379,7 +379,7 @@ fn a_peer_to_which_no_packet_could_be_sent_yet_is_not_called_down() {
 }
 
 #[test]
-fn several_hops_away_the_session_is_a_multihop_one() {
+fn routed_peer_uses_a_multihop_session() {
     for family in [4, 6] {
         let (mut world, _) = routed(family, Some((100, 3)), 1500);
         let took = world.until(2 * S, both_up);
@@ -390,7 +390,7 @@ fn several_hops_away_the_session_is_a_multihop_one() {
     }
 }
 
-/// Two hosts on one segment, of which each tunnels from an address of the link or of its own.
+/// Returns two hosts on one segment. Each tunnels from its link address or, with `is_own`, from an off-link address.
 fn neighbours(family: u8, is_own: [bool; 2]) -> [UnderlayTable; 2] {
     let on_link = |host: u8| {
         if family == 4 { format!("192.0.2.{host}") } else { format!("2001:db8::{host}") }
@@ -439,7 +439,7 @@ fn packets_leave_by_the_first_path_whose_next_hop_is_known() {
         table(me, vec![link(0, &[&net(0)]), link(1, &[&net(1)])], vec![peer])
     };
     let mut world = World::new();
-    // Nobody has 10.0.0.99.
+    // No host has 10.0.0.99.
     world.host(&far(1, 99), &[0, 1]);
     world.host(&far(2, 1), &[0, 1]);
     world.until(2 * S, both_up);
@@ -449,7 +449,7 @@ fn packets_leave_by_the_first_path_whose_next_hop_is_known() {
     };
     assert_eq!(link_of(&world, 0), Some(1));
     assert_eq!(link_of(&world, 1), Some(0));
-    // When the first one dies, the second takes over and the session stays.
+    // When the first link goes down, the second takes over and the session stays up.
     world.clear();
     world.configure_links(1, &far(2, 1), &[false, true]);
     world.run(S);
@@ -458,7 +458,7 @@ fn packets_leave_by_the_first_path_whose_next_hop_is_known() {
 }
 
 #[test]
-fn tables_that_change_elsewhere_leave_a_session_alone() {
+fn unrelated_table_changes_keep_the_session_up() {
     let (mut world, [mut table, _]) = established(4, (100, 3));
     let before = bfd(&world, 0);
     table.links.insert(0, table_link());
@@ -478,7 +478,7 @@ fn table_link() -> bridge_model::compile::UnderlayLinkTable {
 }
 
 #[test]
-fn a_peer_that_goes_down_has_its_next_hop_looked_at() {
+fn peer_going_down_triggers_a_probe_of_its_next_hop() {
     let (mut world, [table, _]) = established(4, (100, 3));
     world.hosts[1].is_running = false;
     world.run(400 * MS);
@@ -493,7 +493,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn whatever_is_lost_and_however_timers_change_both_are_up_two_seconds_after_it_ends(
+    fn sessions_recover_after_any_loss_and_timer_changes(
         seed in any::<u64>(),
         percent in 1..60_u64,
         steps in proptest::collection::vec((0..2_usize, 10..500_u64, 1..6_u8, 1..3000_u64), 1..12),
@@ -520,13 +520,13 @@ proptest! {
             }
         }
         world.passes = Box::new(|_| true);
-        // A next hop that was given up may take half a minute to be asked for again.
+        // A failed next hop may take half a minute to be solicited again.
         world.run(34 * S);
         world.clear();
         world.run(20 * S);
         prop_assert!(both_up(&world), "{:?} {:?}", bfd(&world, 0), bfd(&world, 1));
         prop_assert_eq!(changes(&world, 0).len() + changes(&world, 1).len(), 0);
-        // What each uses is what both agreed on.
+        // Both sides must use the negotiated intervals.
         let timers = |host: usize| tables[host].peers[0].bfd.unwrap();
         let slower = timers(0).interval.max(timers(1).interval);
         for host in [0, 1] {

@@ -1,5 +1,5 @@
-//! BFD, packet by packet: the state table and the discard rules of RFC 5880 section 6.8.6, polls, and
-//! what RFC 5881 and RFC 5883 add. Host 1 is a machine; what host 2 says is written here.
+//! BFD tests, packet by packet: the state table and discard rules of RFC 5880 section 6.8.6, polls, and the additions
+//! of RFC 5881 and RFC 5883. Host 1 is a real machine; host 2's packets are scripted.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use wire::neighbor::Arp;
 use super::bfd::{bfd, control, controls};
 use super::world::{MS, S, World, before, ip, mac, pair, peer, table as tables, watched};
 
-/// Host 1, host 2's address, and what host 2 says unless a test changes it.
+/// Host 1, host 2's address, and the packet that host 2 sends unless a test changes it.
 struct Scene {
     world: World,
     table: UnderlayTable,
-    says: Control,
+    peer_packet: Control,
     port: u16,
     ttl: u8,
     source: IpAddr,
@@ -34,7 +34,7 @@ fn scene_of(table: UnderlayTable, timers: (u64, u8)) -> Scene {
     let mut world = World::new();
     world.host(&table, &[0]);
     let source = table.peers[0].remote;
-    let says = Control {
+    let peer_packet = Control {
         diagnostic: Diagnostic::NONE,
         state: State::Down,
         poll: false,
@@ -48,7 +48,8 @@ fn scene_of(table: UnderlayTable, timers: (u64, u8)) -> Scene {
         required_min_rx_us: 100_000,
         required_min_echo_rx_us: 0,
     };
-    let mut scene = Scene { world, table, says, port: 3784, ttl: 255, source, has_checksum: true };
+    let mut scene =
+        Scene { world, table, peer_packet, port: 3784, ttl: 255, source, has_checksum: true };
     scene.resolve();
     scene
 }
@@ -59,7 +60,7 @@ fn scene() -> Scene {
 }
 
 impl Scene {
-    /// The next hop answers.
+    /// Delivers an ARP reply from the next hop.
     fn resolve(&mut self) {
         let (IpAddr::V4(target), IpAddr::V4(sender)) =
             (self.table.peers[0].local, self.table.peers[0].paths[0].next_hop)
@@ -80,28 +81,28 @@ impl Scene {
         ethernet::build(self.table.links[0].mac, mac(0x20), &[], ether_type, &packet)
     }
 
-    /// Host 2 sends; what host 1 sends at once.
-    fn hear(&mut self) -> Vec<Control> {
-        let frame = self.frame(&self.says.build());
+    /// Delivers host 2's packet, and returns the packets that host 1 sends in response.
+    fn receive(&mut self) -> Vec<Control> {
+        let frame = self.frame(&self.peer_packet.build());
         let sent = self.world.answers(0, |world| world.inject(0, 0, &frame));
         sent.iter().filter_map(|frame| control(frame)).collect()
     }
 
-    /// Host 2 sends with this state.
-    fn hear_state(&mut self, state: State) -> Vec<Control> {
-        self.says.state = state;
+    /// Delivers a packet from host 2 with this state.
+    fn receive_state(&mut self, state: State) -> Vec<Control> {
+        self.peer_packet.state = state;
         if matches!(state, State::Init | State::Up) {
-            self.says.your_discriminator = self.view().local_discriminator;
+            self.peer_packet.your_discriminator = self.view().local_discriminator;
         }
-        self.hear()
+        self.receive()
     }
 
-    /// Host 2 sends every 50 ms, which keeps the session up, until host 1 has sent one of its packets.
+    /// Returns host 1's next periodic packet. Meanwhile host 2 sends every 50 ms to keep the session up.
     fn next(&mut self) -> Control {
         self.world.clear();
         for _ in 0..100 {
             self.world.run(50 * MS);
-            self.hear();
+            self.receive();
             let sent = controls(&self.world, 0);
             if let Some((_, control)) = sent.into_iter().find(|(_, control)| !control.is_final) {
                 return control;
@@ -122,11 +123,11 @@ impl Scene {
     fn enter(&mut self, state: State) {
         match state {
             State::Init => {
-                self.hear_state(State::Down);
+                self.receive_state(State::Down);
             }
             State::Up => {
-                self.hear_state(State::Init);
-                self.says.state = State::Up;
+                self.receive_state(State::Init);
+                self.peer_packet.state = State::Up;
             }
             State::Down | State::AdminDown => {}
         }
@@ -135,7 +136,7 @@ impl Scene {
 }
 
 #[test]
-fn section_6_8_6_every_state_and_every_received_state() {
+fn section_6_8_6_transitions_match_the_rfc_for_every_state_pair() {
     use State::{AdminDown, Down, Init, Up};
     let neighbor_down = Diagnostic::NEIGHBOR_DOWN;
     let none = Diagnostic::NONE;
@@ -156,11 +157,11 @@ fn section_6_8_6_every_state_and_every_received_state() {
     for (before, heard, after, diagnostic) in cases {
         let mut scene = scene();
         scene.enter(before);
-        let sent = scene.hear_state(heard);
+        let sent = scene.receive_state(heard);
         let view = scene.view();
         assert_eq!((view.state, view.diagnostic), (after, diagnostic), "{before:?} {heard:?}");
         assert_eq!((view.remote_state, view.remote_discriminator), (heard, THEIRS));
-        // A change is told at once (section 6.8.7), and nothing else is.
+        // A state change is sent at once (section 6.8.7); otherwise nothing is sent.
         assert_eq!(sent.len(), usize::from(before != after), "{before:?} {heard:?}");
         assert!(sent.iter().all(|control| control.state == after));
         assert!(sent.iter().all(|control| control.your_discriminator == THEIRS));
@@ -168,41 +169,41 @@ fn section_6_8_6_every_state_and_every_received_state() {
 }
 
 #[test]
-fn section_6_8_6_what_is_to_be_discarded_changes_nothing() {
+fn section_6_8_6_invalid_packets_are_discarded() {
     type Change = (&'static str, fn(&mut Scene));
     let cases: [Change; 8] = [
-        ("another session", |scene| scene.says.your_discriminator = 0x7777_7777),
-        ("no discriminator", |scene| scene.says.my_discriminator = 0),
-        ("no multiplier", |scene| scene.says.detect_multiplier = 0),
+        ("another session", |scene| scene.peer_packet.your_discriminator = 0x7777_7777),
+        ("no discriminator", |scene| scene.peer_packet.my_discriminator = 0),
+        ("no multiplier", |scene| scene.peer_packet.detect_multiplier = 0),
         ("through a router", |scene| scene.ttl = 254),
         ("multihop", |scene| scene.port = 4784),
         ("another port", |scene| scene.port = 3785),
         ("from another", |scene| scene.source = ip("192.0.2.3")),
         ("up without our discriminator", |scene| {
-            scene.says.state = State::Up;
-            scene.says.your_discriminator = 0;
+            scene.peer_packet.state = State::Up;
+            scene.peer_packet.your_discriminator = 0;
         }),
     ];
     for (what, change) in cases {
         let mut scene = scene();
         scene.enter(State::Up);
         scene.world.run(100 * MS);
-        scene.says.state = State::Down;
+        scene.peer_packet.state = State::Down;
         let was = scene.view();
         change(&mut scene);
-        assert!(scene.hear().is_empty(), "{what}");
+        assert!(scene.receive().is_empty(), "{what}");
         assert_eq!(scene.view(), was, "{what}");
-        // And it does not count as a sign of life.
+        // The discarded packet does not restart the detection timer either.
         scene.world.run(before(200 * MS));
         assert_eq!(scene.state(), State::Up, "{what}");
         scene.world.run(Duration::from_nanos(1));
         assert_eq!(scene.state(), State::Down, "{what}");
     }
-    // Bytes that make no packet: version, length, authentication, multipoint.
+    // Malformed packets: bad version, bad length, authentication bit, multipoint bit.
     let mut bent = scene();
     bent.enter(State::Up);
-    bent.says.state = State::Down;
-    let good = bent.says.build();
+    bent.peer_packet.state = State::Down;
+    let good = bent.peer_packet.build();
     let cases: [(usize, u8); 4] = [(0, 0x40), (3, 23), (1, good[1] | 4), (1, good[1] | 1)];
     for (at, value) in cases {
         let mut bytes = good.clone();
@@ -223,20 +224,20 @@ fn section_6_8_6_what_is_to_be_discarded_changes_nothing() {
 fn without_a_udp_checksum_a_packet_is_taken_over_ipv4_only() {
     let mut four = scene();
     four.has_checksum = false;
-    four.hear_state(State::Down);
+    four.receive_state(State::Down);
     assert_eq!(four.state(), State::Init);
     let [table, _] = pair(6, None);
     let mut six = scene_of(table, (100, 3));
     six.has_checksum = false;
-    six.hear_state(State::Down);
+    six.receive_state(State::Down);
     assert_eq!(six.state(), State::Down);
     six.has_checksum = true;
-    six.hear_state(State::Down);
+    six.receive_state(State::Down);
     assert_eq!(six.state(), State::Init);
 }
 
 #[test]
-fn rfc_5881_and_5883_ports_ttl_and_addresses_of_what_is_sent() {
+fn rfc_5881_and_5883_sent_packets_have_the_right_ports_ttl_and_addresses() {
     let near = peer("near", "192.0.2.1", "192.0.2.2", &[(0, "192.0.2.2")]);
     let far = peer("far", "192.0.2.1", "10.0.0.9", &[(0, "192.0.2.254")]);
     for (peer, port) in [(near, 3784), (far, 4784)] {
@@ -269,12 +270,12 @@ fn a_multihop_session_takes_packets_that_passed_routers() {
     let far = peer("far", "192.0.2.1", "10.0.0.9", &[(0, "192.0.2.254")]);
     let link = super::world::link(0, &["192.0.2.1/24"]);
     let table = tables(1, vec![link], vec![far]);
-    // Its own port with any TTL, that of single hop only from the link.
+    // The multihop port accepts any TTL; the single-hop port accepts only 255.
     for (port, ttl, taken) in [(4784, 200, true), (3784, 255, true), (3784, 254, false)] {
         let mut scene = scene_of(table.clone(), (100, 3));
         scene.port = port;
         scene.ttl = ttl;
-        scene.hear_state(State::Down);
+        scene.receive_state(State::Down);
         assert_eq!(scene.state() == State::Init, taken, "{port} {ttl}");
     }
 }
@@ -284,8 +285,8 @@ fn section_6_5_a_poll_is_answered_at_once_whatever_the_state() {
     for state in [State::Down, State::Init, State::Up] {
         let mut scene = scene();
         scene.enter(state);
-        scene.says.poll = true;
-        let sent = scene.hear();
+        scene.peer_packet.poll = true;
+        let sent = scene.receive();
         assert_eq!(sent.len(), 1, "{state:?}");
         assert!(sent[0].is_final && !sent[0].poll);
         assert_eq!(sent[0].state, scene.state());
@@ -296,14 +297,14 @@ fn section_6_5_a_poll_is_answered_at_once_whatever_the_state() {
 fn section_6_8_3_going_up_starts_a_poll_that_ends_with_its_answer() {
     let mut scene = scene();
     scene.enter(State::Init);
-    let sent = scene.hear_state(State::Up);
+    let sent = scene.receive_state(State::Up);
     assert_eq!(scene.state(), State::Up);
     assert!(sent[0].poll);
     assert_eq!(sent[0].desired_min_tx_us, 100_000);
     assert!(scene.next().poll);
-    scene.says.is_final = true;
-    scene.hear();
-    scene.says.is_final = false;
+    scene.peer_packet.is_final = true;
+    scene.receive();
+    scene.peer_packet.is_final = false;
     assert!(!scene.next().poll);
 }
 
@@ -311,90 +312,90 @@ fn section_6_8_3_going_up_starts_a_poll_that_ends_with_its_answer() {
 fn section_6_8_3_a_second_change_waits_for_the_end_of_the_first_poll() {
     let mut scene = scene();
     scene.enter(State::Up);
-    scene.says.is_final = true;
-    scene.hear();
-    scene.says.is_final = false;
-    scene.hear();
+    scene.peer_packet.is_final = true;
+    scene.receive();
+    scene.peer_packet.is_final = false;
+    scene.receive();
     assert!(!scene.next().poll);
     let set = |scene: &mut Scene, ms| {
         scene.table.peers[0] = watched(scene.table.peers[0].clone(), ms, 3);
         scene.world.configure(0, &scene.table.clone());
     };
     set(&mut scene, 200);
-    // An answer to a poll that nobody has sent yet is none.
-    scene.says.is_final = true;
-    scene.hear();
-    scene.says.is_final = false;
+    // A Final bit is ignored if no poll has been sent yet.
+    scene.peer_packet.is_final = true;
+    scene.receive();
+    scene.peer_packet.is_final = false;
     assert_eq!(scene.view().transmit_interval, 100 * MS);
     assert!(scene.next().poll);
     set(&mut scene, 300);
     let before = scene.next();
     assert_eq!((before.poll, before.desired_min_tx_us), (true, 300_000));
-    scene.says.is_final = true;
-    scene.hear();
-    // That may have answered the first one only: nothing longer is used yet, and the next sequence
-    // waits for a packet without F.
+    scene.peer_packet.is_final = true;
+    scene.receive();
+    // The Final may have answered only the first poll, so no longer interval is used yet, and the next sequence waits
+    // for a packet without Final.
     assert_eq!(scene.view().transmit_interval, 100 * MS);
     scene.world.clear();
     scene.world.run(100 * MS);
     assert!(controls(&scene.world, 0).iter().all(|(_, control)| !control.poll));
     assert!(!controls(&scene.world, 0).is_empty());
-    scene.says.is_final = false;
-    scene.hear();
+    scene.peer_packet.is_final = false;
+    scene.receive();
     assert!(scene.next().poll);
-    scene.says.is_final = true;
-    scene.hear();
+    scene.peer_packet.is_final = true;
+    scene.receive();
     assert_eq!(scene.view().transmit_interval, 300 * MS);
 }
 
 #[test]
-fn section_6_8_7_the_peer_says_how_often_it_can_be_sent_to() {
+fn section_6_8_7_peers_required_min_rx_limits_the_tx_rate() {
     let mut scene = scene();
     scene.enter(State::Up);
-    scene.says.required_min_rx_us = 700_000;
-    scene.hear();
+    scene.peer_packet.required_min_rx_us = 700_000;
+    scene.receive();
     assert_eq!(scene.view().transmit_interval, 700 * MS);
-    // Less from one moment to the next is honoured at once: the next packet is overdue.
+    // A shorter interval takes effect at once: the next packet is overdue.
     scene.world.run(50 * MS);
-    scene.hear();
+    scene.receive();
     scene.world.clear();
     scene.world.run(200 * MS);
     assert!(controls(&scene.world, 0).is_empty());
-    scene.says.required_min_rx_us = 10_000;
-    assert_eq!(scene.hear().len(), 1);
+    scene.peer_packet.required_min_rx_us = 10_000;
+    assert_eq!(scene.receive().len(), 1);
     assert_eq!(scene.view().transmit_interval, 100 * MS);
-    // 0 is not at all.
-    scene.says.required_min_rx_us = 0;
-    scene.hear();
+    // A required interval of 0 stops periodic packets.
+    scene.peer_packet.required_min_rx_us = 0;
+    scene.receive();
     scene.world.clear();
     for _ in 0..100 {
         scene.world.run(50 * MS);
-        scene.hear();
+        scene.receive();
     }
     assert!(controls(&scene.world, 0).is_empty());
     assert_eq!(scene.state(), State::Up);
-    scene.says.poll = true;
-    assert_eq!(scene.hear().len(), 1, "a poll is answered all the same");
+    scene.peer_packet.poll = true;
+    assert_eq!(scene.receive().len(), 1, "a poll is answered all the same");
 }
 
 #[test]
-fn section_6_8_7_a_peer_in_demand_mode_is_not_sent_to_but_polled() {
+fn section_6_8_7_peer_in_demand_mode_gets_polls_but_no_periodic_packets() {
     let mut scene = scene();
     scene.enter(State::Up);
-    scene.says.demand = true;
-    scene.hear();
+    scene.peer_packet.demand = true;
+    scene.receive();
     assert!(scene.next().poll, "the poll sequence of going up is not over");
-    scene.says.is_final = true;
-    scene.hear();
-    scene.says.is_final = false;
+    scene.peer_packet.is_final = true;
+    scene.receive();
+    scene.peer_packet.is_final = false;
     scene.world.clear();
     for _ in 0..100 {
         scene.world.run(50 * MS);
-        scene.hear();
+        scene.receive();
     }
     assert!(controls(&scene.world, 0).is_empty());
-    scene.says.demand = false;
-    scene.hear();
+    scene.peer_packet.demand = false;
+    scene.receive();
     assert!(!scene.next().poll);
 }
 
@@ -404,8 +405,8 @@ fn section_6_8_4_the_detection_time_is_the_peers_multiplier_of_the_slower_interv
         [(100_000, 3, 300), (400_000, 2, 800), (20_000, 5, 500), (100_000, 1, 100)]
     {
         let mut scene = scene();
-        scene.says.desired_min_tx_us = desired_us;
-        scene.says.detect_multiplier = multiplier;
+        scene.peer_packet.desired_min_tx_us = desired_us;
+        scene.peer_packet.detect_multiplier = multiplier;
         scene.enter(State::Up);
         let detection = Duration::from_millis(detection);
         assert_eq!(scene.view().detection_time, Some(detection));
@@ -417,10 +418,10 @@ fn section_6_8_4_the_detection_time_is_the_peers_multiplier_of_the_slower_interv
 }
 
 #[test]
-fn section_6_8_1_who_is_silent_for_a_detection_time_is_forgotten_also_when_down() {
+fn section_6_8_1_remote_discriminator_is_cleared_after_silence_even_when_down() {
     let mut scene = scene();
-    scene.says.state = State::AdminDown;
-    scene.hear();
+    scene.peer_packet.state = State::AdminDown;
+    scene.receive();
     assert_eq!(scene.view().remote_discriminator, THEIRS);
     scene.world.run(300 * MS);
     assert_eq!(scene.view().remote_discriminator, 0);
@@ -428,26 +429,26 @@ fn section_6_8_1_who_is_silent_for_a_detection_time_is_forgotten_also_when_down(
 }
 
 #[test]
-fn intervals_of_more_than_an_hour_and_of_nothing_do_no_harm() {
+fn huge_and_zero_intervals_keep_the_session_up() {
     for (desired, required) in [(u32::MAX, u32::MAX), (0, 1), (0, 0), (1, u32::MAX)] {
         let mut scene = scene();
-        scene.says.desired_min_tx_us = desired;
-        scene.says.required_min_rx_us = required;
-        scene.says.detect_multiplier = 255;
+        scene.peer_packet.desired_min_tx_us = desired;
+        scene.peer_packet.required_min_rx_us = required;
+        scene.peer_packet.detect_multiplier = 255;
         scene.enter(State::Init);
         scene.enter(State::Up);
         for _ in 0..100 {
             scene.world.run(50 * MS);
-            scene.hear();
+            scene.receive();
         }
         assert_eq!(scene.state(), State::Up, "{desired} {required}");
     }
 }
 
 #[test]
-fn frames_for_others_are_not_heard() {
+fn frames_with_wrong_destination_or_group_source_mac_are_ignored() {
     let mut scene = scene();
-    let mut frame = scene.frame(&scene.says.build());
+    let mut frame = scene.frame(&scene.peer_packet.build());
     frame[..6].copy_from_slice(&mac(0x77).octets());
     scene.world.inject(0, 0, &frame);
     assert_eq!(scene.state(), State::Down);
@@ -461,15 +462,15 @@ fn frames_for_others_are_not_heard() {
 }
 
 #[test]
-fn a_session_is_that_of_its_two_addresses() {
+fn session_matches_only_its_own_address_pair() {
     let link = super::world::link(0, &["192.0.2.1/24", "192.0.2.100/24"]);
     let near = peer("near", "192.0.2.1", "192.0.2.2", &[(0, "192.0.2.2")]);
     let mut scene = scene_of(tables(1, vec![link], vec![near]), (100, 3));
-    // To another address of ours.
+    // A packet to another of our addresses does not match the session.
     scene.table.peers[0].local = ip("192.0.2.100");
-    scene.hear_state(State::Down);
+    scene.receive_state(State::Down);
     assert_eq!(scene.state(), State::Down);
     scene.table.peers[0].local = ip("192.0.2.1");
-    scene.hear_state(State::Down);
+    scene.receive_state(State::Down);
     assert_eq!(scene.state(), State::Init);
 }

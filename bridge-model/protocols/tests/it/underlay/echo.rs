@@ -1,4 +1,4 @@
-//! Answers to pings.
+//! Tests of the replies to pings.
 
 use std::net::IpAddr;
 
@@ -23,12 +23,12 @@ fn request(from: IpAddr, to: IpAddr, ours: MacAddr, data: &[u8]) -> Vec<u8> {
     ethernet::build(ours, mac(0x44), &[], ether_type, &packet)
 }
 
-/// Data that are no zeros.
-fn pattern(octets: usize) -> Vec<u8> {
-    (1..=251).cycle().take(octets).collect()
+/// Returns `len` non-zero bytes.
+fn pattern(len: usize) -> Vec<u8> {
+    (1..=251).cycle().take(len).collect()
 }
 
-/// The data of the answers among frames.
+/// Returns the data of each echo reply among `frames`.
 fn answers(frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let answer = |frame: &Vec<u8>| {
         let ether_type = u16::from_be_bytes([frame[12], frame[13]]);
@@ -42,12 +42,12 @@ fn answers(frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_ping_is_answered_to_where_it_came_from_with_its_own_data() {
+fn echo_reply_goes_to_the_sender_with_the_same_data() {
     for (family, from) in [(4, "192.0.2.77"), (4, "8.8.8.8"), (6, "2001:db8::77"), (6, "fe80::1")] {
         let (mut world, table) = scene(family);
         let to = table.peers[0].local;
-        for octets in [0, 1, 56, 1400] {
-            let data = pattern(octets);
+        for len in [0, 1, 56, 1400] {
+            let data = pattern(len);
             let frame = request(ip(from), to, table.links[0].mac, &data);
             let sent = world.answers(0, |world| world.inject(0, 0, &frame));
             assert_eq!(answers(&sent), [data]);
@@ -57,7 +57,7 @@ fn a_ping_is_answered_to_where_it_came_from_with_its_own_data() {
 }
 
 #[test]
-fn what_nobody_should_answer_is_not() {
+fn invalid_or_misaddressed_pings_get_no_reply() {
     let (mut world, table) = scene(4);
     let (us, ours) = (table.peers[0].local, table.links[0].mac);
     let far = ip("192.0.2.77");
@@ -105,7 +105,7 @@ fn a_thousand_pings_a_second_are_answered_and_not_more() {
 }
 
 #[test]
-fn nobody_else_can_keep_a_peers_ping_from_being_answered() {
+fn ping_flood_from_others_does_not_starve_a_peer() {
     let (mut world, table) = scene(4);
     let (us, ours) = (table.peers[0].local, table.links[0].mac);
     let flood = request(ip("192.0.2.77"), us, ours, b"hello");
@@ -120,7 +120,7 @@ fn nobody_else_can_keep_a_peers_ping_from_being_answered() {
 }
 
 #[test]
-fn a_jumbo_ping_that_was_cut_on_its_way_here_is_answered_in_full_if_the_rest_is_zero() {
+fn truncated_jumbo_ping_is_answered_in_full_if_the_rest_is_zero() {
     for family in [4, 6] {
         let (mut world, mut table) = scene(family);
         table.links[0].mtu = 9000;
@@ -130,21 +130,21 @@ fn a_jumbo_ping_that_was_cut_on_its_way_here_is_answered_in_full_if_the_rest_is_
         let frame = request(far, us, table.links[0].mac, &zeros);
         let sent = world.answers(0, |world| world.inject(0, 0, &frame[..1600]));
         assert_eq!(answers(&sent), std::slice::from_ref(&zeros));
-        // What was there is not known, so nothing is made up.
+        // The truncated non-zero data is unknown, so there is no reply.
         let pattern = pattern(8952);
         let frame = request(far, us, table.links[0].mac, &pattern);
         let sent = world.answers(0, |world| world.inject(0, 0, &frame[..1600]));
         assert!(answers(&sent).is_empty());
-        // In full, it is.
+        // The complete request gets a reply.
         let sent = world.answers(0, |world| world.inject(0, 0, &frame));
         assert_eq!(answers(&sent), [pattern]);
-        // Nothing is sent that is longer than the link takes.
+        // No reply exceeds the link's MTU.
         let huge = request(far, us, table.links[0].mac, &vec![0; 20_000]);
         for frame in [&huge[..1600], &huge] {
             let sent = world.answers(0, |world| world.inject(0, 0, frame));
             assert!(sent.is_empty());
         }
-        // And a short one that says it is long is broken, not cut.
+        // A short packet with a large length field is malformed, not truncated.
         let frame = request(far, us, table.links[0].mac, &zeros);
         let sent = world.answers(0, |world| world.inject(0, 0, &frame[..600]));
         assert!(sent.is_empty());

@@ -1,4 +1,4 @@
-//! Flood groups are joined, kept and left: RFC 3376 and RFC 3810, with their older versions.
+//! Tests of joining, refreshing and leaving flood groups: RFC 3376 and RFC 3810, with their older versions.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,9 +15,9 @@ use wire::{checksum, ethernet};
 use super::neighbor::BOTH;
 use super::world::{MS, S, World, gap, ip, link, mac, table};
 
-/// What a report says of one group.
+/// The kind of record that a report has for one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Said {
+enum RecordKind {
     Member,
     Join,
     Leave,
@@ -40,7 +40,7 @@ fn group(family: u8, number: u16) -> IpAddr {
     if family == 4 { [239, 1, high, low].into() } else { [0xff05, 0, 0, 0, 0, 0, 1, number].into() }
 }
 
-/// The link belongs to the kernel, so that flood groups are all that is joined.
+/// Returns a table that joins `count` flood groups. The kernel owns the link, so no other group is joined.
 fn joining(family: u8, count: u16) -> UnderlayTable {
     let mut table = table(1, vec![link(0, &["192.0.2.1/24", "2001:db8::1/64"])], Vec::new());
     table.links[0].kernel = Some(InterfaceId(9));
@@ -48,7 +48,7 @@ fn joining(family: u8, count: u16) -> UnderlayTable {
     table
 }
 
-/// A host whose unsolicited reports are over.
+/// Returns a host that has finished sending its unsolicited reports.
 fn member(table: &UnderlayTable) -> World {
     let mut world = World::new();
     world.host(table, &[0]);
@@ -57,9 +57,9 @@ fn member(table: &UnderlayTable) -> World {
     world
 }
 
-/// A query that waits two seconds, or ten in IGMP version 1.
-fn ask(world: &mut World, family: u8, querier: Querier, about: Option<IpAddr>) {
-    let octets = |address: IpAddr| match address {
+/// Delivers a query with a response time of two seconds, or ten in IGMP version 1.
+fn send_query(world: &mut World, family: u8, querier: Querier, about: Option<IpAddr>) {
+    let raw = |address: IpAddr| match address {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),
     };
@@ -70,7 +70,7 @@ fn ask(world: &mut World, family: u8, querier: Querier, about: Option<IpAddr>) {
         ("fe80::fe", "ff02::1", "::", vec![130, 0, 0, 0, 0x07, 0xd0, 0, 0])
     };
     let (from, to) = (ip(from), about.unwrap_or(ip(all)));
-    message.extend(octets(about.unwrap_or(ip(any))));
+    message.extend(raw(about.unwrap_or(ip(any))));
     if querier == Querier::Newest {
         message.extend([5, 125, 0, 0]);
     }
@@ -89,7 +89,7 @@ fn ask(world: &mut World, family: u8, querier: Querier, about: Option<IpAddr>) {
     );
 }
 
-fn records(frame: &[u8]) -> Vec<(IpAddr, Said)> {
+fn records(frame: &[u8]) -> Vec<(IpAddr, RecordKind)> {
     let ether_type = u16::from_be_bytes([frame[12], frame[13]]);
     let Some(Ok(packet)) = Packet::parse(ether_type, &frame[14..]) else { return Vec::new() };
     let (message, len) = match packet.protocol {
@@ -98,28 +98,31 @@ fn records(frame: &[u8]) -> Vec<(IpAddr, Said)> {
         _ => return Vec::new(),
     };
     let last = |bytes: &[u8]| {
-        let octets = &bytes[bytes.len() - len..];
-        let v6 = |_| IpAddr::from(<[u8; 16]>::try_from(octets).unwrap());
-        <[u8; 4]>::try_from(octets).map_or_else(v6, IpAddr::from)
+        let raw = &bytes[bytes.len() - len..];
+        let v6 = |_| IpAddr::from(<[u8; 16]>::try_from(raw).unwrap());
+        <[u8; 4]>::try_from(raw).map_or_else(v6, IpAddr::from)
     };
     let record = |bytes: &[u8]| {
-        (last(bytes), [Said::Member, Said::Leave, Said::Join][usize::from(bytes[0]) - 2])
+        (
+            last(bytes),
+            [RecordKind::Member, RecordKind::Leave, RecordKind::Join][usize::from(bytes[0]) - 2],
+        )
     };
     match message[0] {
         0x22 | 143 => message[8..].chunks(4 + len).map(record).collect(),
-        0x16 | 131 => vec![(last(message), Said::OlderReport)],
-        0x17 | 132 => vec![(last(message), Said::OlderLeave)],
-        0x12 => vec![(last(message), Said::OldestReport)],
+        0x16 | 131 => vec![(last(message), RecordKind::OlderReport)],
+        0x17 | 132 => vec![(last(message), RecordKind::OlderLeave)],
+        0x12 => vec![(last(message), RecordKind::OldestReport)],
         other => panic!("a message of type {other}"),
     }
 }
 
-/// What the host reports in this time, and what it had reported before.
-fn heard(world: &mut World, time: Duration) -> Vec<(IpAddr, Said)> {
+/// Runs for `time`, and returns all records sent since the last clear.
+fn reports(world: &mut World, time: Duration) -> Vec<(IpAddr, RecordKind)> {
     world.run(time);
-    let said = world.hosts[0].sent.iter().flat_map(|(_, _, frame)| records(frame)).collect();
+    let reported = world.hosts[0].sent.iter().flat_map(|(_, _, frame)| records(frame)).collect();
     world.clear();
-    said
+    reported
 }
 
 #[test]
@@ -127,13 +130,13 @@ fn a_group_is_joined_three_times_kept_without_a_querier_and_left_three_times() {
     for family in BOTH {
         let (mut world, first) = (member(&joining(family, 0)), group(family, 0));
         world.configure(0, &joining(family, 1));
-        assert_eq!(heard(&mut world, MS), [(first, Said::Join)]);
-        assert_eq!(heard(&mut world, 40 * S), [(first, Said::Join); 2]);
+        assert_eq!(reports(&mut world, MS), [(first, RecordKind::Join)]);
+        assert_eq!(reports(&mut world, 40 * S), [(first, RecordKind::Join); 2]);
         world.configure(0, &joining(family, 1));
-        assert_eq!(heard(&mut world, 5 * S), [], "the same table is no news");
-        assert_eq!(heard(&mut world, 20 * S), [(first, Said::Join)]);
+        assert_eq!(reports(&mut world, 5 * S), [], "the same table is no news");
+        assert_eq!(reports(&mut world, 20 * S), [(first, RecordKind::Join)]);
         world.configure(0, &joining(family, 0));
-        assert_eq!(heard(&mut world, 600 * S), [(first, Said::Leave); 3]);
+        assert_eq!(reports(&mut world, 600 * S), [(first, RecordKind::Leave); 3]);
     }
 }
 
@@ -143,80 +146,81 @@ fn a_link_that_comes_back_joins_at_once_and_a_host_that_stops_leaves() {
         let (table, first) = (joining(family, 1), group(family, 0));
         let mut world = member(&table);
         world.configure_links(0, &table, &[false]);
-        assert_eq!(heard(&mut world, 100 * S), []);
+        assert_eq!(reports(&mut world, 100 * S), []);
         world.configure(0, &table);
-        assert_eq!(heard(&mut world, MS), [(first, Said::Join)]);
+        assert_eq!(reports(&mut world, MS), [(first, RecordKind::Join)]);
         let machine = &mut world.hosts[0].machine;
         machine.shutdown(world.now);
         let Some(Action::Send { frame, .. }) = machine.poll() else { panic!("no leave") };
-        assert_eq!(records(&frame), [(first, Said::Leave)]);
+        assert_eq!(records(&frame), [(first, RecordKind::Leave)]);
     }
 }
 
 #[test]
-fn a_query_is_answered_once_in_its_time_for_the_groups_that_it_asks_for() {
+fn query_is_answered_once_within_its_response_time_for_the_queried_groups() {
     for family in BOTH {
         let mut world = member(&joining(family, 2));
-        let [first, second] = [0, 1].map(|number| (group(family, number), Said::Member));
-        ask(&mut world, family, Querier::Newest, None);
-        ask(&mut world, family, Querier::Newest, None);
-        assert_eq!(heard(&mut world, 2 * S), [first, second]);
-        ask(&mut world, family, Querier::Newest, Some(second.0));
-        assert_eq!(heard(&mut world, 2 * S), [second]);
-        ask(&mut world, family, Querier::Newest, Some(group(family, 7)));
-        ask(&mut world, 10 - family, Querier::Newest, None);
-        assert_eq!(heard(&mut world, 10 * S), []);
-        // This querier wants to hear each change five times.
+        let [first, second] = [0, 1].map(|number| (group(family, number), RecordKind::Member));
+        send_query(&mut world, family, Querier::Newest, None);
+        send_query(&mut world, family, Querier::Newest, None);
+        assert_eq!(reports(&mut world, 2 * S), [first, second]);
+        send_query(&mut world, family, Querier::Newest, Some(second.0));
+        assert_eq!(reports(&mut world, 2 * S), [second]);
+        send_query(&mut world, family, Querier::Newest, Some(group(family, 7)));
+        send_query(&mut world, 10 - family, Querier::Newest, None);
+        assert_eq!(reports(&mut world, 10 * S), []);
+        // The querier's robustness variable makes the host report each change five times.
         world.configure(0, &joining(family, 1));
-        assert_eq!(heard(&mut world, 10 * S), [(second.0, Said::Leave); 5]);
+        assert_eq!(reports(&mut world, 10 * S), [(second.0, RecordKind::Leave); 5]);
     }
 }
 
 #[test]
-fn an_older_querier_is_spoken_to_in_its_version_until_it_has_been_silent_for_260_s() {
+fn reports_use_an_older_queriers_version_until_it_is_silent_for_260_s() {
     for family in BOTH {
         let mut world = member(&joining(family, 1));
         let (first, asked) = (group(family, 0), world.now);
-        ask(&mut world, family, Querier::Older, None);
-        assert_eq!(heard(&mut world, 2 * S), [(first, Said::OlderReport)]);
-        ask(&mut world, family, Querier::Newest, None);
-        assert_eq!(heard(&mut world, 2 * S), [(first, Said::OlderReport)]);
+        send_query(&mut world, family, Querier::Older, None);
+        assert_eq!(reports(&mut world, 2 * S), [(first, RecordKind::OlderReport)]);
+        send_query(&mut world, family, Querier::Newest, None);
+        assert_eq!(reports(&mut world, 2 * S), [(first, RecordKind::OlderReport)]);
         world.run_to(asked + 259 * S);
         world.clear();
         world.configure(0, &joining(family, 0));
-        let leaves = heard(&mut world, 1500 * MS);
-        assert_eq!(leaves, [(first, Said::OlderLeave), (first, Said::Leave)]);
+        let leaves = reports(&mut world, 1500 * MS);
+        assert_eq!(leaves, [(first, RecordKind::OlderLeave), (first, RecordKind::Leave)]);
     }
 }
 
 #[test]
-fn igmp_version_1_comes_before_version_2_and_has_no_leave() {
+fn igmp_v1_querier_takes_precedence_over_v2_and_gets_no_leave() {
     let mut world = member(&joining(4, 0));
-    ask(&mut world, 4, Querier::Oldest, None);
-    ask(&mut world, 4, Querier::Older, None);
+    send_query(&mut world, 4, Querier::Oldest, None);
+    send_query(&mut world, 4, Querier::Older, None);
     world.configure(0, &joining(4, 1));
-    assert_eq!(heard(&mut world, 10 * S), [(group(4, 0), Said::OldestReport); 3]);
+    assert_eq!(reports(&mut world, 10 * S), [(group(4, 0), RecordKind::OldestReport); 3]);
     world.configure(0, &joining(4, 0));
-    assert_eq!(heard(&mut world, 10 * S), []);
+    assert_eq!(reports(&mut world, 10 * S), []);
 }
 
 #[test]
 fn the_solicited_node_group_is_reported_to_an_older_querier_too() {
     let mut world = member(&table(1, vec![link(0, &["2001:db8::1/64"])], Vec::new()));
-    ask(&mut world, 6, Querier::Older, None);
-    assert_eq!(heard(&mut world, 2 * S), [(ip("ff02::1:ff00:1"), Said::OlderReport)]);
+    send_query(&mut world, 6, Querier::Older, None);
+    assert_eq!(reports(&mut world, 2 * S), [(ip("ff02::1:ff00:1"), RecordKind::OlderReport)]);
 }
 
 #[test]
-fn a_thousand_groups_are_all_reported_in_time_and_never_in_one_rush() {
+fn thousand_groups_are_reported_in_time_in_paced_bursts() {
     for (family, querier, frames) in [(4, Querier::Newest, 6), (6, Querier::Older, 1000)] {
         let mut world = member(&joining(family, 1000));
-        ask(&mut world, family, querier, None);
+        send_query(&mut world, family, querier, None);
         world.run(2 * S);
         let times: Vec<Duration> = world.hosts[0].sent.iter().map(|(at, ..)| *at).collect();
         assert_eq!(times.len(), frames);
         assert!(times.windows(17).all(|run| gap(run[0], run[16]) >= 10 * MS));
-        let groups: BTreeSet<IpAddr> = heard(&mut world, MS).iter().map(|said| said.0).collect();
+        let groups: BTreeSet<IpAddr> =
+            reports(&mut world, MS).iter().map(|reported| reported.0).collect();
         assert_eq!(groups.len(), 1000);
     }
 }

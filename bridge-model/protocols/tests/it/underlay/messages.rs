@@ -1,4 +1,4 @@
-//! Host messages.
+//! Tests of sending and receiving host messages over the underlay.
 
 use bridge_model::compile::{Encapsulation, UnderlayTable};
 use bridge_model::topology::Route;
@@ -31,7 +31,7 @@ fn arrives(world: &mut World, tables: &[UnderlayTable; 2], len: usize) -> bool {
 }
 
 #[test]
-fn a_message_reaches_a_peer_that_bfd_calls_down() {
+fn message_reaches_a_peer_whose_bfd_session_is_down() {
     for (family, is_gre) in [(4, false), (4, true), (6, false), (6, true)] {
         let mut tables = pair(family, Some((100, 3)));
         tables[1].peers[0].bfd = None;
@@ -47,7 +47,7 @@ fn a_message_reaches_a_peer_that_bfd_calls_down() {
 }
 
 #[test]
-fn the_first_message_reaches_a_host_that_is_no_peer() {
+fn first_message_reaches_a_host_that_is_not_a_tunnel_peer() {
     for family in [4, 6] {
         let tables = pair(family, None).map(without_peers);
         assert!(arrives(&mut world_of(&tables), &tables, 100), "on the link");

@@ -1,4 +1,4 @@
-//! Next hops: RFC 826, RFC 5227, RFC 4861.
+//! Tests of next-hop resolution: RFC 826, RFC 5227 and RFC 4861.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use super::world::{
 
 pub(crate) const BOTH: [u8; 2] = [4, 6];
 
-/// Whether a frame asks for an address other than its sender's.
-pub(crate) fn is_question(frame: &[u8]) -> bool {
+/// Whether a frame is an ARP request or neighbour solicitation for an address other than its sender's.
+pub(crate) fn is_solicitation(frame: &[u8]) -> bool {
     arp(frame).is_some_and(|arp| arp.operation == 1 && arp.sender != arp.target)
         || solicitation(frame).is_some()
 }
@@ -27,7 +27,7 @@ pub(crate) fn is_announcement(frame: &[u8]) -> bool {
             .is_some_and(|message| message.is_advertisement && message.flags == Discovery::OVERRIDE)
 }
 
-/// When host 0 sent frames for which `wanted` holds.
+/// Returns the times at which host 0 sent frames for which `wanted` holds.
 pub(crate) fn times(world: &World, wanted: fn(&[u8]) -> bool) -> Vec<Duration> {
     let sent = world.hosts[0].sent.iter().filter(|(_, _, frame)| wanted(frame));
     sent.map(|(at, _, _)| *at).collect()
@@ -50,47 +50,47 @@ pub(crate) fn alone(family: u8) -> (World, UnderlayTable, IpAddr) {
     (world, table, next_hop)
 }
 
-/// What a station at `from` with the next hop's address says.
-enum Says {
+/// A message from an end host that has the next hop's address.
+enum Incoming {
     Reply,
     Announcement,
     /// A solicitation for host 1, with its MAC.
-    Question,
-    /// An advertisement with these flags, to host 1 or to everybody.
+    Solicitation,
+    /// A neighbour advertisement to host 1 with these flags.
     Advertisement {
         flags: u8,
         mac: Option<MacAddr>,
     },
 }
 
-fn say(world: &mut World, table: &UnderlayTable, from: MacAddr, says: &Says) {
+fn deliver(world: &mut World, table: &UnderlayTable, from: MacAddr, incoming: &Incoming) {
     let (us, us_mac) = (table.peers[0].local, table.links[0].mac);
     let frame = match (us, table.peers[0].remote) {
         (IpAddr::V4(us), IpAddr::V4(sender)) => {
-            let (operation, target_mac, target, to) = match says {
-                Says::Announcement => (1, MacAddr::ZERO, sender, MacAddr::BROADCAST),
-                Says::Question => (1, MacAddr::ZERO, us, MacAddr::BROADCAST),
+            let (operation, target_mac, target, to) = match incoming {
+                Incoming::Announcement => (1, MacAddr::ZERO, sender, MacAddr::BROADCAST),
+                Incoming::Solicitation => (1, MacAddr::ZERO, us, MacAddr::BROADCAST),
                 _ => (2, us_mac, us, us_mac),
             };
             Arp { operation, sender_mac: from, sender, target_mac, target }.frame(to, from)
         }
         (IpAddr::V6(us), IpAddr::V6(them)) => {
             let all = "ff02::1".parse().unwrap();
-            let (flags, link_address, destination, to) = match says {
-                Says::Reply => (0x60, Some(from), us, us_mac),
-                Says::Announcement => (0x20, Some(from), all, multicast_mac(all)),
-                Says::Question => {
+            let (flags, link_address, destination, to) = match incoming {
+                Incoming::Reply => (0x60, Some(from), us, us_mac),
+                Incoming::Announcement => (0x20, Some(from), all, multicast_mac(all)),
+                Incoming::Solicitation => {
                     let group = solicited_node(us);
                     (0, Some(from), group, multicast_mac(group))
                 }
-                Says::Advertisement { flags, mac } => (*flags, *mac, us, us_mac),
+                Incoming::Advertisement { flags, mac } => (*flags, *mac, us, us_mac),
             };
-            let is_question = matches!(says, Says::Question);
+            let is_solicitation = matches!(incoming, Incoming::Solicitation);
             Discovery {
-                is_advertisement: !is_question,
+                is_advertisement: !is_solicitation,
                 source: them,
                 destination,
-                target: if is_question { us } else { them },
+                target: if is_solicitation { us } else { them },
                 flags,
                 link_address,
             }
@@ -102,33 +102,33 @@ fn say(world: &mut World, table: &UnderlayTable, from: MacAddr, says: &Says) {
 }
 
 #[test]
-fn a_next_hop_is_asked_for_at_once_and_then_for_ever_more_than_once_a_second() {
+fn unresolved_next_hop_is_solicited_at_once_and_then_at_least_every_second() {
     for family in BOTH {
         let (mut world, _, _) = alone(family);
         let start = world.now;
         world.run(600 * S);
-        let times = times(&world, is_question);
+        let times = times(&world, is_solicitation);
         assert_eq!(times[0], start);
         let gaps: Vec<_> = times.windows(2).map(|pair| gap(pair[0], pair[1])).collect();
         assert!(gaps[0] >= 75 * MS && gaps[0] <= 100 * MS, "{:?}", gaps[0]);
-        // The fourth is the first of a next hop that has failed.
+        // The fourth solicitation is the first in the state Failed.
         let late = &gaps[3..];
         assert!(late.iter().all(|gap| (600 * MS..=800 * MS).contains(gap)), "{gaps:?}");
-        // Not in step with others.
+        // The intervals are jittered.
         assert!(late.iter().max().unwrap() > &(*late.iter().min().unwrap() + 100 * MS), "{gaps:?}");
         assert!(times.last().unwrap() > &(start + 599 * S));
         assert_eq!(world.state(0), NeighborState::Failed);
-        // It never was known, so there is nothing to take back.
+        // The next hop was never resolved, so no `Unresolved` is reported.
         assert_eq!(world.events(0), []);
     }
 }
 
 #[test]
-fn a_next_hop_is_called_failed_after_three_questions_without_answer() {
+fn next_hop_fails_after_three_unanswered_solicitations() {
     let (mut world, _, _) = alone(4);
-    world.until(S, |world| times(world, is_question).len() == 3);
+    world.until(S, |world| times(world, is_solicitation).len() == 3);
     assert_eq!(world.state(0), NeighborState::Incomplete);
-    world.until(S, |world| times(world, is_question).len() == 4);
+    world.until(S, |world| times(world, is_solicitation).len() == 4);
     assert_eq!(world.state(0), NeighborState::Failed);
 }
 
@@ -141,26 +141,26 @@ fn given_up(family: u8) -> (World, UnderlayTable) {
 }
 
 #[test]
-fn a_failed_next_hop_that_says_anything_is_used_at_once() {
+fn any_arp_or_nd_message_resolves_a_failed_next_hop() {
     for family in BOTH {
-        for says in [Says::Announcement, Says::Question, Says::Reply] {
+        for incoming in [Incoming::Announcement, Incoming::Solicitation, Incoming::Reply] {
             let (mut world, table) = given_up(family);
-            say(&mut world, &table, mac(0x20), &says);
+            deliver(&mut world, &table, mac(0x20), &incoming);
             assert_eq!(world.events(0), [resolved(mac(0x20), table.peers[0].remote)]);
         }
     }
 }
 
 #[test]
-fn a_failed_next_hop_is_asked_for_at_once_when_its_link_is_back() {
+fn failed_next_hop_is_solicited_at_once_when_its_link_comes_up() {
     let (mut world, table) = given_up(4);
     world.configure_links(0, &table, &[false]);
     world.run(S);
     world.clear();
     world.configure(0, &table);
     world.run(S);
-    assert!(times(&world, is_question).len() >= 3);
-    assert_eq!(times(&world, is_question)[0], gap(S, world.now));
+    assert!(times(&world, is_solicitation).len() >= 3);
+    assert_eq!(times(&world, is_solicitation)[0], gap(S, world.now));
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn two_hosts_resolve_each_other_within_a_round_trip() {
 }
 
 #[test]
-fn a_next_hop_that_answers_never_lapses_and_is_only_asked_itself() {
+fn responsive_next_hop_stays_resolved_with_unicast_probes_only() {
     for family in BOTH {
         let [a, b] = pair(family, None);
         let mut world = World::new();
@@ -189,18 +189,18 @@ fn a_next_hop_that_answers_never_lapses_and_is_only_asked_itself() {
         world.clear();
         world.run(3600 * S);
         assert_eq!(world.events(0), []);
-        let questions: Vec<_> =
-            world.hosts[0].sent.iter().filter(|(_, _, frame)| is_question(frame)).collect();
+        let solicitations: Vec<_> =
+            world.hosts[0].sent.iter().filter(|(_, _, frame)| is_solicitation(frame)).collect();
         // A confirmation lasts 15 to 45 s, less the 4 s that probing may take.
-        assert!((3600 / 41..=3600 / 11).contains(&questions.len()), "{}", questions.len());
-        for (_, _, frame) in questions {
+        assert!((3600 / 41..=3600 / 11).contains(&solicitations.len()), "{}", solicitations.len());
+        for (_, _, frame) in solicitations {
             assert_eq!(Header::parse(frame).unwrap().destination, mac(0x20));
         }
     }
 }
 
 #[test]
-fn a_next_hop_that_goes_silent_is_given_up_after_four_questions_and_found_when_it_is_back() {
+fn silent_next_hop_fails_after_four_probes_and_is_resolved_on_return() {
     for family in BOTH {
         let [a, b] = pair(family, None);
         let mut world = World::new();
@@ -212,7 +212,7 @@ fn a_next_hop_that_goes_silent_is_given_up_after_four_questions_and_found_when_i
         world.until(45 * S, |world| !world.events(0).is_empty());
         assert_eq!(world.events(0), [unresolved(a.peers[0].remote)]);
         assert_eq!(world.state(0), NeighborState::Failed);
-        let asked = times(&world, is_question);
+        let asked = times(&world, is_solicitation);
         assert_eq!(asked.len(), 5, "four, and the first of the search");
         assert_eq!(gap(asked[0], asked[4]), 4 * S);
         world.clear();
@@ -224,17 +224,17 @@ fn a_next_hop_that_goes_silent_is_given_up_after_four_questions_and_found_when_i
 }
 
 #[test]
-fn three_lost_questions_are_no_reason_to_give_a_next_hop_up() {
+fn next_hop_survives_three_lost_probes() {
     let [a, b] = pair(4, None);
     let mut world = World::new();
     world.host(&a, &[0]);
     world.host(&b, &[0]);
     world.run(S);
     world.clear();
-    // Of each four questions in a row, only the last arrives.
+    // Only every fourth solicitation arrives.
     let mut count = 0;
-    world.passes = Box::new(move |passing| {
-        let counts = passing.from == Some(0) && is_question(passing.frame);
+    world.passes = Box::new(move |delivery| {
+        let counts = delivery.from == Some(0) && is_solicitation(delivery.frame);
         count += i32::from(counts);
         !counts || count % 4 == 0
     });
@@ -243,7 +243,7 @@ fn three_lost_questions_are_no_reason_to_give_a_next_hop_up() {
 }
 
 #[test]
-fn a_router_that_was_replaced_in_silence_is_found_without_a_gap() {
+fn silently_replaced_router_is_resolved_without_a_gap() {
     for family in BOTH {
         let [a, b] = pair(family, None);
         let mut world = World::new();
@@ -258,9 +258,9 @@ fn a_router_that_was_replaced_in_silence_is_found_without_a_gap() {
         let other = world.host(&other, &[0]);
         let silent = 10 * S;
         let until = world.now + silent;
-        world.passes = Box::new(move |passing| {
-            passing.from != Some(other)
-                || !is_announcement(passing.frame) && !is_question(passing.frame)
+        world.passes = Box::new(move |delivery| {
+            delivery.from != Some(other)
+                || !is_announcement(delivery.frame) && !is_solicitation(delivery.frame)
         });
         world.run_to(until);
         world.run(45 * S);
@@ -269,58 +269,58 @@ fn a_router_that_was_replaced_in_silence_is_found_without_a_gap() {
 }
 
 #[test]
-fn an_announcement_moves_a_next_hop_at_once_and_is_then_checked() {
+fn announcement_updates_the_next_hop_mac_at_once_and_is_then_verified() {
     for family in BOTH {
         let (mut world, table, next_hop) = alone(family);
-        say(&mut world, &table, mac(0x20), &Says::Reply);
+        deliver(&mut world, &table, mac(0x20), &Incoming::Reply);
         assert_eq!(world.state(0), NeighborState::Reachable);
         world.clear();
-        say(&mut world, &table, mac(0x33), &Says::Announcement);
+        deliver(&mut world, &table, mac(0x33), &Incoming::Announcement);
         assert_eq!(world.events(0), [resolved(mac(0x33), next_hop)]);
         assert_eq!(world.state(0), NeighborState::Stale);
         world.clear();
         world.run(4999 * MS);
-        assert_eq!(times(&world, is_question), []);
+        assert_eq!(times(&world, is_solicitation), []);
         world.run(MS);
-        assert_eq!(times(&world, is_question).len(), 1);
+        assert_eq!(times(&world, is_solicitation).len(), 1);
         assert_eq!(world.state(0), NeighborState::Probe);
-        say(&mut world, &table, mac(0x33), &Says::Reply);
+        deliver(&mut world, &table, mac(0x33), &Incoming::Reply);
         assert_eq!(world.state(0), NeighborState::Reachable);
     }
 }
 
 #[test]
-fn whoever_asks_for_us_is_known_by_that() {
+fn solicitation_from_a_next_hop_resolves_it_as_stale() {
     for family in BOTH {
         let (mut world, table, next_hop) = alone(family);
-        say(&mut world, &table, mac(0x20), &Says::Question);
+        deliver(&mut world, &table, mac(0x20), &Incoming::Solicitation);
         assert_eq!(world.events(0), [resolved(mac(0x20), next_hop)]);
         assert_eq!(world.state(0), NeighborState::Stale);
-        // That confirms nothing: it does not show that our frames arrive.
-        say(&mut world, &table, mac(0x20), &Says::Question);
+        // A solicitation does not confirm reachability: it does not show that our frames arrive.
+        deliver(&mut world, &table, mac(0x20), &Incoming::Solicitation);
         assert_eq!(world.state(0), NeighborState::Stale);
     }
 }
 
 #[test]
-fn an_answer_that_nobody_asked_for_confirms_nothing() {
+fn unsolicited_reply_does_not_confirm_reachability() {
     for family in BOTH {
         let (mut world, table, _) = alone(family);
-        say(&mut world, &table, mac(0x20), &Says::Reply);
+        deliver(&mut world, &table, mac(0x20), &Incoming::Reply);
         world.run(10 * S);
         let since = world.neighbor(0).since;
-        // Another MAC in a second answer to one question: taken, but doubted.
-        say(&mut world, &table, mac(0x33), &Says::Reply);
+        // A second reply to one solicitation, with another MAC: the MAC is used, but the entry becomes stale.
+        deliver(&mut world, &table, mac(0x33), &Incoming::Reply);
         assert_eq!(world.state(0), NeighborState::Stale);
         assert!(world.neighbor(0).since > since);
     }
 }
 
 #[test]
-fn rfc_4861_section_7_2_5_each_kind_of_advertisement() {
+fn rfc_4861_section_7_2_5_advertisement_flags_update_the_entry() {
     let old = mac(0x20);
     let new = mac(0x33);
-    // Flags, MAC, and what becomes of a reachable neighbour with MAC `old` that is not being asked.
+    // Columns: flags, MAC, and the result for a reachable neighbour with MAC `old` and no pending solicitation.
     let cases = [
         (0x00, Some(old), (old, NeighborState::Reachable)),
         (0x00, Some(new), (old, NeighborState::Stale)),
@@ -333,12 +333,12 @@ fn rfc_4861_section_7_2_5_each_kind_of_advertisement() {
     ];
     for (flags, mac, expected) in cases {
         let (mut world, table, _) = alone(6);
-        say(&mut world, &table, old, &Says::Reply);
-        say(&mut world, &table, old, &Says::Advertisement { flags, mac });
+        deliver(&mut world, &table, old, &Incoming::Reply);
+        deliver(&mut world, &table, old, &Incoming::Advertisement { flags, mac });
         let view = world.neighbor(0);
         assert_eq!((view.mac.unwrap(), view.state), expected, "{flags:#x} {mac:?}");
     }
-    // The same while it is asked for and unknown.
+    // The results for an unresolved neighbour with a pending solicitation.
     let cases = [
         (0x40, None, (None, NeighborState::Incomplete)),
         (0x00, Some(new), (Some(new), NeighborState::Stale)),
@@ -346,11 +346,11 @@ fn rfc_4861_section_7_2_5_each_kind_of_advertisement() {
     ];
     for (flags, mac, expected) in cases {
         let (mut world, table, _) = alone(6);
-        say(&mut world, &table, new, &Says::Advertisement { flags, mac });
+        deliver(&mut world, &table, new, &Incoming::Advertisement { flags, mac });
         let view = world.neighbor(0);
         assert_eq!((view.mac, view.state), expected, "{flags:#x} {mac:?}");
     }
-    // And while it is probed: only an answer ends that.
+    // The results for a neighbour that is being probed: only a solicited advertisement ends the probing.
     let cases = [
         (0x20, Some(old), (old, NeighborState::Probe)),
         (0x40, None, (old, NeighborState::Reachable)),
@@ -359,17 +359,17 @@ fn rfc_4861_section_7_2_5_each_kind_of_advertisement() {
     ];
     for (flags, mac, expected) in cases {
         let (mut world, table, _) = alone(6);
-        say(&mut world, &table, old, &Says::Question);
+        deliver(&mut world, &table, old, &Incoming::Solicitation);
         world.run(5 * S);
         assert_eq!(world.state(0), NeighborState::Probe);
-        say(&mut world, &table, old, &Says::Advertisement { flags, mac });
+        deliver(&mut world, &table, old, &Incoming::Advertisement { flags, mac });
         let view = world.neighbor(0);
         assert_eq!((view.mac.unwrap(), view.state), expected, "{flags:#x} {mac:?}");
     }
 }
 
 #[test]
-fn whatever_arrives_only_next_hops_are_remembered() {
+fn neighbor_table_holds_only_next_hops_under_an_arp_flood() {
     let (mut world, _, _) = alone(4);
     world.run(S);
     for number in 0..20_000_u32 {
@@ -392,7 +392,7 @@ fn whatever_arrives_only_next_hops_are_remembered() {
 }
 
 #[test]
-fn a_link_without_carrier_loses_its_neighbours_and_asks_again_when_it_is_back() {
+fn carrier_loss_clears_neighbours_and_recovery_resolves_them_again() {
     let [a, b] = pair(4, None);
     let mut world = World::new();
     world.host(&a, &[0]);
@@ -402,7 +402,7 @@ fn a_link_without_carrier_loses_its_neighbours_and_asks_again_when_it_is_back() 
     world.configure_links(0, &a, &[false]);
     assert_eq!(world.events(0), [unresolved(a.peers[0].remote)]);
     world.run(60 * S);
-    assert_eq!(times(&world, is_question), []);
+    assert_eq!(times(&world, is_solicitation), []);
     world.configure(0, &a);
     world.run(3 * MS);
     assert_eq!(world.events(0).last(), Some(&resolved(mac(0x20), a.peers[0].remote)));
@@ -423,7 +423,7 @@ fn neighbours_stay_known_when_links_get_other_numbers() {
     let next_hop = a.peers[0].remote;
     let again = Action::Resolved { link: UnderlayId(1), next_hop, mac: mac(0x20) };
     assert_eq!(world.events(0), [again]);
-    assert_eq!(times(&world, is_question), []);
+    assert_eq!(times(&world, is_solicitation), []);
     assert_eq!(world.state(0), NeighborState::Reachable);
 }
 
@@ -441,11 +441,12 @@ fn a_next_hop_that_no_path_uses_any_more_is_forgotten() {
 }
 
 #[test]
-fn a_question_comes_from_the_address_in_the_next_hops_prefix() {
+fn arp_request_uses_the_source_address_in_the_next_hops_prefix() {
     let links = vec![link(0, &["192.0.2.1/24", "198.51.100.1/24"])];
     let far = peer("far", "192.0.2.1", "203.0.113.1", &[(0, "198.51.100.254")]);
     let mut world = World::new();
     world.host(&table(1, links, vec![far]), &[0]);
-    let question = &world.hosts[0].sent.iter().find(|(_, _, frame)| is_question(frame)).unwrap().2;
-    assert_eq!(ip("198.51.100.1"), IpAddr::from(arp(question).unwrap().sender));
+    let request =
+        &world.hosts[0].sent.iter().find(|(_, _, frame)| is_solicitation(frame)).unwrap().2;
+    assert_eq!(ip("198.51.100.1"), IpAddr::from(arp(request).unwrap().sender));
 }

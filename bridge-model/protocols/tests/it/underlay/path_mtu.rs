@@ -1,5 +1,5 @@
-//! The search for the path MTU: two machines with a router between them that is a black hole, or says
-//! what fits.
+//! Tests of path MTU discovery between two machines, through a router that either drops large packets silently or
+//! reports its MTU.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use wire::ip::{Datagram, Header, Packet};
 use super::world::{MS, S, World, link, peer, routed, router_mac, table};
 use crate::support::name;
 
-/// Bytes of the IP packet, if the frame is a ping.
+/// Returns the size of the IP packet if the frame is a ping.
 fn ping(frame: &[u8]) -> Option<usize> {
     let ether_type = u16::from_be_bytes([frame[12], frame[13]]);
     let packet = Packet::parse(ether_type, &frame[14..])?.ok()?;
@@ -24,14 +24,14 @@ fn ping(frame: &[u8]) -> Option<usize> {
     Some(inner.header_len + 8 + data.len())
 }
 
-/// Sizes of the pings that host 0 sent, short ones left out.
+/// Returns the times and sizes of the pings that host 0 sent, except the short ones.
 fn pings(world: &World) -> Vec<(Duration, usize)> {
     let sent = world.hosts[0].sent.iter();
     let pings = sent.filter_map(|(at, _, frame)| Some((*at, ping(frame)?)));
-    pings.filter(|(_, octets)| *octets > 64).collect()
+    pings.filter(|(_, len)| *len > 64).collect()
 }
 
-/// What host 0 said about sizes, with the time.
+/// Returns the path MTUs that host 0 reported, with their times.
 fn mtus(world: &World) -> Vec<(Duration, u16)> {
     let events = world.hosts[0].events.iter();
     let mtu = |(at, action): &(Duration, Action)| match action {
@@ -41,14 +41,14 @@ fn mtus(world: &World) -> Vec<(Duration, u16)> {
     events.filter_map(mtu).collect()
 }
 
-/// A router whose far side takes `mtu`, on links that take `link_mtu`.
+/// Creates two hosts with links of `link_mtu`, and a router between them with `mtu`.
 fn narrow(family: u8, link_mtu: u16, mtu: usize) -> (World, UnderlayTable) {
     let (mut world, [table, _]) = routed(family, None, link_mtu);
     world.routers[0].mtu = mtu;
     (world, table)
 }
 
-/// Gives the link of each host another MTU, and the path between them one of 4000.
+/// Raises both hosts' link MTU to 9000, and the router's to 4000.
 fn widen(world: &mut World, tables: &mut [UnderlayTable; 2]) {
     world.routers[0].mtu = 4000;
     for (host, table) in tables.iter_mut().enumerate().rev() {
@@ -63,7 +63,7 @@ fn state(world: &World) -> (u16, PathMtuState) {
 }
 
 #[test]
-fn a_path_that_takes_what_its_link_takes_is_checked_every_ten_seconds() {
+fn path_with_full_link_mtu_is_checked_every_ten_seconds() {
     for family in [4, 6] {
         let (mut world, _) = narrow(family, 1500, 1500);
         world.run(2 * S);
@@ -71,13 +71,13 @@ fn a_path_that_takes_what_its_link_takes_is_checked_every_ten_seconds() {
         world.run(1000 * S);
         assert_eq!(mtus(&world), []);
         let pings = pings(&world);
-        assert!(pings.iter().all(|(_, octets)| *octets == 1500));
+        assert!(pings.iter().all(|(_, len)| *len == 1500));
         assert!((92..=112).contains(&pings.len()), "{}", pings.len());
     }
 }
 
 #[test]
-fn a_black_hole_is_found_to_the_octet_by_binary_search() {
+fn binary_search_finds_the_exact_mtu_of_a_black_hole() {
     for (family, link_mtu, mtu) in [
         (4, 1500, 1400),
         (4, 1500, 1499),
@@ -92,12 +92,12 @@ fn a_black_hole_is_found_to_the_octet_by_binary_search() {
         let (mut world, _) = narrow(family, link_mtu, mtu);
         let took = world.until(30 * S, |world| !mtus(world).is_empty());
         assert_eq!(usize::from(mtus(&world)[0].1), mtu, "{family} {link_mtu}");
-        // The first loss is noticed after a second each time, the others after 200 ms.
+        // The first lost probes time out after a second each, and the later ones after 200 ms.
         assert!(took < 13 * S, "{took:?}");
-        let mut sizes: Vec<_> = pings(&world).iter().map(|(_, octets)| *octets).collect();
+        let mut sizes: Vec<_> = pings(&world).iter().map(|(_, len)| *len).collect();
         assert!(sizes.len() <= 3 * 14, "{sizes:?}");
         sizes.dedup();
-        // One for the link's MTU, those that halve what is between, and the last once more.
+        // One size for the link's MTU, one per halving, and one retry of the last.
         let span = usize::from(link_mtu) - if family == 4 { 576 } else { 1280 };
         let halvings = usize::try_from(span.ilog2()).unwrap() + 1;
         assert!(sizes.len() <= 2 + halvings, "{sizes:?}");
@@ -108,8 +108,8 @@ fn a_black_hole_is_found_to_the_octet_by_binary_search() {
 }
 
 #[test]
-fn every_size_is_found() {
-    // Cheap enough to try all that differ in a way that could matter.
+fn search_finds_any_path_mtu_between_576_and_1500() {
+    // The test is cheap enough to cover the whole range and its boundary values.
     for mtu in (576..1500).step_by(7).chain([577, 1279, 1280, 1498]) {
         let (mut world, _) = narrow(4, 1500, mtu);
         world.until(30 * S, |world| !mtus(world).is_empty());
@@ -118,31 +118,31 @@ fn every_size_is_found() {
 }
 
 #[test]
-fn a_router_that_says_what_fits_saves_the_search() {
+fn icmp_too_big_for_a_probe_sets_the_mtu_without_a_search() {
     for family in [4, 6] {
         let (mut world, _) = narrow(family, 9000, 1400);
-        world.routers[0].explains = true;
+        world.routers[0].sends_too_big = true;
         world.until(2 * S, |world| !pings(world).is_empty());
         let took = world.until(S, |world| state(world) == (1400, PathMtuState::Confirmed));
         assert!(took <= 4 * world.delay + MS, "{took:?}");
         world.run(S);
         assert_eq!(mtus(&world).len(), 1);
-        let sizes: Vec<_> = pings(&world).iter().map(|(_, octets)| *octets).collect();
+        let sizes: Vec<_> = pings(&world).iter().map(|(_, len)| *len).collect();
         assert_eq!(sizes, [9000, 1400]);
     }
 }
 
 #[test]
-fn a_path_that_becomes_wider_is_noticed_after_ten_minutes_and_one_that_does_not_costs_six_pings() {
+fn mtu_increase_is_probed_every_ten_minutes_with_six_pings() {
     let (mut world, _) = narrow(4, 1500, 1400);
     world.until(30 * S, |world| !mtus(world).is_empty());
     world.clear();
     world.run(630 * S);
     assert_eq!(mtus(&world), []);
-    let larger = pings(&world).into_iter().filter(|(_, octets)| *octets > 1400);
-    let sizes: Vec<_> = larger.map(|(_, octets)| octets).collect();
+    let larger = pings(&world).into_iter().filter(|(_, len)| *len > 1400);
+    let sizes: Vec<_> = larger.map(|(_, len)| len).collect();
     assert_eq!(sizes, [1500, 1500, 1500, 1401, 1401, 1401]);
-    // Now something in between, then all of it.
+    // Widen the path partly, and then to the link's MTU.
     world.routers[0].mtu = 1450;
     world.clear();
     world.run(630 * S);
@@ -157,18 +157,18 @@ fn a_path_that_becomes_wider_is_noticed_after_ten_minutes_and_one_that_does_not_
 
 #[test]
 fn a_larger_mtu_of_the_link_is_tried_at_once() {
-    // Nothing was found to be in the way.
+    // First case: the path was not narrower than the link.
     let (mut world, mut tables) = routed(4, None, 1500);
     world.run(5 * S);
     widen(&mut world, &mut tables);
     world.until(15 * S, |world| mtus(world).last().is_some_and(|(_, mtu)| *mtu == 4000));
-    // Something was.
+    // Second case: the path was narrower than the link.
     let (mut world, mut tables) = routed(4, None, 1500);
     world.routers[0].mtu = 1400;
     world.until(15 * S, |world| !mtus(world).is_empty());
     widen(&mut world, &mut tables);
     world.until(15 * S, |world| mtus(world).last().is_some_and(|(_, mtu)| *mtu == 4000));
-    // A smaller one holds without a ping.
+    // A smaller link MTU applies at once, without a ping.
     tables[0].links[0].mtu = 1000;
     world.clear();
     world.configure(0, &tables[0]);
@@ -176,14 +176,14 @@ fn a_larger_mtu_of_the_link_is_tried_at_once() {
 }
 
 #[test]
-fn a_path_that_becomes_narrow_is_noticed_within_fifteen_seconds() {
+fn path_mtu_decrease_is_detected_within_twenty_seconds() {
     let (mut world, _) = narrow(4, 1500, 1500);
     world.run(20 * S);
     world.routers[0].mtu = 1300;
     let took = world.until(30 * S, |world| !mtus(world).is_empty());
     assert_eq!(mtus(&world)[0].1, 1300);
     assert!(took < 19 * S, "{took:?}");
-    // What is lost while it lasts is a few pings, and short ones only after the first loss.
+    // The search costs only a few pings; short ones are sent only after the first loss.
     let sent = world.hosts[0].sent.iter();
     let short = sent.filter(|(_, _, frame)| ping(frame) == Some(64)).count();
     assert!(short > 0 && short < pings(&world).len(), "{short}");
@@ -192,14 +192,14 @@ fn a_path_that_becomes_narrow_is_noticed_within_fifteen_seconds() {
 #[test]
 fn a_peer_that_answers_no_pings_is_left_at_the_links_mtu() {
     let (mut world, _) = narrow(4, 1500, 1500);
-    world.passes = Box::new(|passing| ping(passing.frame).is_none());
+    world.passes = Box::new(|delivery| ping(delivery.frame).is_none());
     world.run(600 * S);
     assert_eq!(mtus(&world), []);
     assert_eq!(state(&world), (1500, PathMtuState::Unknown));
 }
 
 #[test]
-fn a_peer_that_dies_during_the_search_leaves_things_as_they_were() {
+fn peer_failure_during_the_search_leaves_the_mtu_unchanged() {
     let (mut world, _) = narrow(4, 1500, 1400);
     world.until(15 * S, |world| state(world).1 == PathMtuState::Searching);
     world.hosts[1].is_running = false;
@@ -212,12 +212,12 @@ fn a_peer_that_dies_during_the_search_leaves_things_as_they_were() {
 }
 
 #[test]
-fn single_losses_change_nothing() {
+fn occasional_probe_loss_does_not_change_the_mtu() {
     let (mut world, _) = narrow(4, 1500, 1500);
     let mut count = 0;
-    // Of three in a row one arrives.
-    world.passes = Box::new(move |passing| {
-        let is_ping = passing.to == 1 && ping(passing.frame).is_some_and(|octets| octets > 64);
+    // Only every third long ping arrives.
+    world.passes = Box::new(move |delivery| {
+        let is_ping = delivery.to == 1 && ping(delivery.frame).is_some_and(|len| len > 64);
         count += i32::from(is_ping);
         !is_ping || count % 3 == 0
     });
@@ -227,7 +227,7 @@ fn single_losses_change_nothing() {
 }
 
 #[test]
-fn an_answer_of_another_length_or_from_another_is_none() {
+fn reply_with_wrong_length_source_or_id_is_ignored() {
     let answers: [fn(&UnderlayTable, u32) -> Vec<u8>; 3] = [
         |table, id| {
             let ends = (table.peers[0].remote, table.peers[0].local);
@@ -244,7 +244,7 @@ fn an_answer_of_another_length_or_from_another_is_none() {
     ];
     for answer in answers {
         let (mut world, table) = narrow(4, 1500, 1500);
-        world.passes = Box::new(|passing| ping(passing.frame).is_none());
+        world.passes = Box::new(|delivery| ping(delivery.frame).is_none());
         world.until(2 * S, |world| !pings(world).is_empty());
         let frame =
             &world.hosts[0].sent.iter().find(|(_, _, frame)| ping(frame).is_some()).unwrap().2;
@@ -258,27 +258,27 @@ fn an_answer_of_another_length_or_from_another_is_none() {
 }
 
 #[test]
-fn ten_minutes_pass_before_something_larger_is_tried_whenever_the_size_was_found() {
+fn raise_timer_restarts_when_a_new_mtu_is_found() {
     let (mut world, _) = narrow(4, 1500, 1500);
     world.run(500 * S);
     world.routers[0].mtu = 1400;
     world.until(30 * S, |world| !mtus(world).is_empty());
     world.clear();
     world.run(599 * S);
-    assert!(pings(&world).iter().all(|(_, octets)| *octets == 1400));
+    assert!(pings(&world).iter().all(|(_, len)| *len == 1400));
     world.run(20 * S);
-    assert!(pings(&world).iter().any(|(_, octets)| *octets == 1500));
+    assert!(pings(&world).iter().any(|(_, len)| *len == 1500));
 }
 
 #[test]
-fn losses_by_chance_cost_a_search_that_ends_where_it_began() {
-    // So many long pings are lost in a row, and the short ones are not.
+fn search_triggered_by_random_loss_ends_at_the_same_mtu() {
+    // `lost` long pings are lost in a row, while the short ones pass.
     for lost in [3, 4, 6, 9, 14] {
         let (mut world, _) = narrow(4, 1500, 1500);
         world.run(2 * S);
         let mut left = lost;
-        world.passes = Box::new(move |passing| {
-            let is_long = passing.to == 1 && ping(passing.frame).is_some_and(|octets| octets > 64);
+        world.passes = Box::new(move |delivery| {
+            let is_long = delivery.to == 1 && ping(delivery.frame).is_some_and(|len| len > 64);
             let is_lost = is_long && left > 0;
             left -= i32::from(is_lost);
             !is_lost
@@ -290,8 +290,8 @@ fn losses_by_chance_cost_a_search_that_ends_where_it_began() {
     }
 }
 
-/// What a router, or somebody who pretends to be one, says to host 0 about a packet.
-fn complain(world: &mut World, table: &UnderlayTable, packet: &[u8], mtu: u16) {
+/// Delivers to host 0 a real or forged "too big" message about `packet`.
+fn send_too_big(world: &mut World, table: &UnderlayTable, packet: &[u8], mtu: u16) {
     let ether_type = if packet[0] >> 4 == 4 { 0x0800 } else { 0x86dd };
     let (ours, theirs) = (table.links[0].mac, router_mac(0));
     let frame = ethernet::build(theirs, ours, &[], ether_type, packet);
@@ -299,37 +299,37 @@ fn complain(world: &mut World, table: &UnderlayTable, packet: &[u8], mtu: u16) {
     world.inject(0, 0, &complaint);
 }
 
-/// A VXLAN packet of host 0 to its peer, of so many bytes.
-fn traffic(table: &UnderlayTable, port: u16, octets: usize) -> Vec<u8> {
+/// Builds a VXLAN packet of `len` bytes from host 0 to its peer.
+fn traffic(table: &UnderlayTable, port: u16, len: usize) -> Vec<u8> {
     let ends = (table.peers[0].local, table.peers[0].remote);
-    let datagram = Datagram::build(ends, (50_000, port), &vec![0; octets - 28], true).unwrap();
+    let datagram = Datagram::build(ends, (50_000, port), &vec![0; len - 28], true).unwrap();
     Header::new(ends.0, ends.1, 17, 64).packet(&datagram).unwrap()
 }
 
 #[test]
-fn what_a_router_says_about_traffic_is_a_reason_to_ping_and_no_more() {
+fn icmp_too_big_for_tunnel_traffic_only_triggers_a_probe() {
     let (mut world, table) = narrow(4, 1500, 1500);
     world.run(3 * S);
     world.clear();
     let packet = traffic(&table, 4789, 1500);
     for _ in 0..100 {
-        complain(&mut world, &table, &packet, 1300);
+        send_too_big(&mut world, &table, &packet, 1300);
         world.run(10 * MS);
     }
     assert_eq!(mtus(&world), []);
     assert_eq!(state(&world), (1500, PathMtuState::Confirmed));
     assert_eq!(pings(&world).len(), 1, "at most one check a second");
-    // If it is true, the ping is answered alike.
+    // If the report is true, the ping gets a "too big" message too.
     world.routers[0].mtu = 1300;
-    world.routers[0].explains = true;
+    world.routers[0].sends_too_big = true;
     world.run(S);
-    complain(&mut world, &table, &packet, 1300);
+    send_too_big(&mut world, &table, &packet, 1300);
     world.run(5 * MS);
     assert_eq!(mtus(&world).iter().map(|(_, mtu)| *mtu).collect::<Vec<_>>(), [1300]);
 }
 
 #[test]
-fn what_quotes_a_packet_that_we_do_not_send_is_not_even_a_reason_to_ping() {
+fn icmp_too_big_quoting_a_packet_we_never_sent_is_ignored() {
     let (mut world, table) = narrow(4, 1500, 1500);
     world.run(3 * S);
     world.clear();
@@ -345,14 +345,14 @@ fn what_quotes_a_packet_that_we_do_not_send_is_not_even_a_reason_to_ping() {
     for (packet, mtu) in [
         (traffic(&stranger, 4789, 1500), 1300),
         (traffic(&table, 4788, 1500), 1300),
-        // It would have passed, and: longer than the link takes.
+        // A packet that fits the reported MTU, and one that exceeds the link's MTU.
         (traffic(&table, 4789, 1300), 1300),
         (traffic(&table, 4789, 1501), 1300),
         (guessed, 1300),
     ] {
-        complain(&mut world, &table, &packet, mtu);
+        send_too_big(&mut world, &table, &packet, mtu);
     }
-    // About a packet from somebody else, to us.
+    // An error that quotes a packet with another source address.
     let frame = ethernet::build(router_mac(0), table.links[0].mac, &[], 0x0800, &good);
     let mut complaint = icmp::too_big(&frame, 1300).unwrap();
     let message = &mut complaint[34..];
@@ -367,26 +367,26 @@ fn what_quotes_a_packet_that_we_do_not_send_is_not_even_a_reason_to_ping() {
 }
 
 #[test]
-fn a_router_that_says_nonsense_about_a_ping_starts_the_search() {
-    for said in [0, 67, 575, 1500, 1501] {
+fn icmp_too_big_with_an_invalid_mtu_starts_the_search() {
+    for reported in [0, 67, 575, 1500, 1501] {
         let (mut world, table) = narrow(4, 1500, 1400);
         world.until(2 * S, |world| !pings(world).is_empty());
         let frame =
             &world.hosts[0].sent.iter().find(|(_, _, frame)| ping(frame).is_some()).unwrap().2;
         let packet = frame[14..].to_vec();
-        complain(&mut world, &table, &packet, said);
+        send_too_big(&mut world, &table, &packet, reported);
         let took = world.until(30 * S, |world| !mtus(world).is_empty());
-        assert_eq!(mtus(&world)[0].1, 1400, "{said}");
+        assert_eq!(mtus(&world)[0].1, 1400, "{reported}");
         assert!(took < 15 * S, "{took:?}");
     }
 }
 
 #[test]
-fn no_path_is_believed_to_take_less_than_576_octets_or_1280_over_ipv6() {
+fn path_mtu_is_never_below_576_for_ipv4_or_1280_for_ipv6() {
     for (family, mtu, least) in [(4, 575, 576), (4, 68, 576), (6, 1279, 1280), (6, 1200, 1280)] {
-        for explains in [false, true] {
+        for sends_too_big in [false, true] {
             let (mut world, _) = narrow(family, 1500, mtu);
-            world.routers[0].explains = explains;
+            world.routers[0].sends_too_big = sends_too_big;
             world.run(60 * S);
             assert_eq!(mtus(&world).iter().map(|(_, mtu)| *mtu).collect::<Vec<_>>(), [least]);
         }
@@ -394,16 +394,16 @@ fn no_path_is_believed_to_take_less_than_576_octets_or_1280_over_ipv6() {
 }
 
 #[test]
-fn what_is_measured_to_a_foreign_endpoint_is_shown_and_changes_nothing() {
-    for explains in [false, true] {
+fn path_mtu_to_an_external_vtep_is_shown_but_not_applied() {
+    for sends_too_big in [false, true] {
         let (mut world, mut table) = narrow(4, 1500, 1400);
-        world.routers[0].explains = explains;
+        world.routers[0].sends_too_big = sends_too_big;
         table.peers[0].is_host = false;
         world.configure(0, &table);
         world.run(60 * S);
         assert_eq!(state(&world), (1400, PathMtuState::Confirmed));
         assert_eq!(mtus(&world), []);
-        // Nor does another MTU of the link, which its tables tell, or its end.
+        // Changing the link's MTU or removing the peer reports nothing either.
         table.links[0].mtu = 1600;
         world.configure(0, &table);
         world.run(60 * S);
@@ -415,7 +415,7 @@ fn what_is_measured_to_a_foreign_endpoint_is_shown_and_changes_nothing() {
 }
 
 #[test]
-fn a_host_that_becomes_a_foreign_endpoint_loses_its_restriction() {
+fn host_that_becomes_an_external_vtep_has_its_path_mtu_cleared() {
     let (mut world, mut table) = narrow(4, 1500, 1400);
     world.until(30 * S, |world| !mtus(world).is_empty());
     world.clear();
@@ -431,7 +431,7 @@ fn a_host_that_becomes_a_foreign_endpoint_loses_its_restriction() {
 }
 
 #[test]
-fn of_several_paths_the_narrowest_counts() {
+fn peer_mtu_is_the_smallest_of_its_paths() {
     let via = [(0, "10.0.0.254"), (1, "10.1.0.254")];
     let far = |me: u8| {
         let (local, remote) =
@@ -445,20 +445,20 @@ fn of_several_paths_the_narrowest_counts() {
         world.routers.push(super::world::Router {
             addresses: vec![(segment, next_hop.parse().unwrap())],
             // Host 2 is on the same two segments.
-            stations: [
+            end_hosts: [
                 ("10.9.0.2".parse().unwrap(), (segment, far(2).links[segment].mac)),
                 ("10.9.0.1".parse().unwrap(), (segment, far(1).links[segment].mac)),
             ]
             .into(),
             mtu: 1500 - 100 * segment,
-            explains: false,
+            sends_too_big: false,
         });
     }
     world.host(&far(1), &[0, 1]);
     world.host(&far(2), &[0, 1]);
     world.until(30 * S, |world| !mtus(world).is_empty());
     assert_eq!(mtus(&world)[0].1, 1400);
-    // Without the narrow one nothing is in the way.
+    // Without the narrow path, the link's MTU applies.
     let mut table = far(1);
     table.peers[0].paths.pop();
     world.clear();
@@ -467,7 +467,7 @@ fn of_several_paths_the_narrowest_counts() {
 }
 
 #[test]
-fn a_peer_that_goes_takes_its_restriction_along() {
+fn removing_a_peer_clears_its_path_mtu() {
     let (mut world, mut table) = narrow(4, 1500, 1400);
     world.until(30 * S, |world| !mtus(world).is_empty());
     world.clear();

@@ -1,5 +1,5 @@
-//! What holds for the underlay machine whatever it is given: it does not panic, does not grow, is never
-//! due at once, and does the same when it is given the same.
+//! Property tests of the underlay machine: for any input it does not panic, does not grow, is never due at once, and is
+//! deterministic.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ const ADDRESSES: [&str; 9] = [
     "fe80::7",
 ];
 
-/// Something that happens to the machine.
+/// An input to the machine.
 #[derive(Clone, Debug)]
 enum Event {
     Frame(u16, Vec<u8>),
@@ -50,14 +50,14 @@ enum Event {
         control: Control,
         knows_us: bool,
     },
-    /// The last ping is answered, or a router complains about it.
+    /// The last ping gets a reply, or a router's "too big" message.
     Answer {
         too_big: Option<u16>,
     },
-    /// The last frame that it sent comes back, with one byte changed.
+    /// The last frame that the machine sent comes back, with one byte changed.
     Echo(usize, u8),
     Wait(Duration),
-    /// As long as it wants to sleep.
+    /// Wait until the machine is next due.
     Sleep,
     Configure {
         links: [bool; 2],
@@ -70,7 +70,7 @@ fn address() -> impl Strategy<Value = std::net::IpAddr> {
     proptest::sample::select(&ADDRESSES[..]).prop_map(ip)
 }
 
-fn station() -> impl Strategy<Value = MacAddr> {
+fn any_mac() -> impl Strategy<Value = MacAddr> {
     prop_oneof![
         Just(mac(0x10)),
         Just(mac(0x11)),
@@ -83,15 +83,15 @@ fn station() -> impl Strategy<Value = MacAddr> {
 }
 
 fn neighbor_frame() -> impl Strategy<Value = Vec<u8>> {
-    (station(), station(), station(), address(), address(), 0..4_u16, any::<[u8; 3]>()).prop_map(
-        |(to, from, said, sender, target, operation, [flags, bits, octet])| {
+    (any_mac(), any_mac(), any_mac(), address(), address(), 0..4_u16, any::<[u8; 3]>()).prop_map(
+        |(to, from, claimed_mac, sender, target, operation, [flags, bits, byte])| {
             let source: Option<std::net::Ipv4Addr> = match sender {
                 std::net::IpAddr::V4(sender) => Some(sender),
                 std::net::IpAddr::V6(_) => None,
             };
             match (source, target) {
                 (Some(sender), std::net::IpAddr::V4(target)) => {
-                    Arp { operation, sender_mac: said, sender, target_mac: to, target }
+                    Arp { operation, sender_mac: claimed_mac, sender, target_mac: to, target }
                         .frame(to, from)
                 }
                 (_, target) => {
@@ -102,10 +102,10 @@ fn neighbor_frame() -> impl Strategy<Value = Vec<u8>> {
                     let message = Discovery {
                         is_advertisement: operation % 2 == 0,
                         source: v6(sender),
-                        destination: v6(ip(ADDRESSES[6 + usize::from(octet) % 3])),
+                        destination: v6(ip(ADDRESSES[6 + usize::from(byte) % 3])),
                         target: v6(target),
                         flags: flags & 0xe0,
-                        link_address: (bits % 2 == 0).then_some(said),
+                        link_address: (bits % 2 == 0).then_some(claimed_mac),
                     };
                     message.frame(to, from)
                 }
@@ -136,7 +136,7 @@ fn control() -> impl Strategy<Value = Control> {
     )
 }
 
-/// A packet to one of our addresses from one of the others: a ping, an ICMP error, or anything.
+/// Generates a packet to one of our addresses: a ping, an ICMP error, or random data.
 fn packet_frame() -> impl Strategy<Value = Vec<u8>> {
     let payload = proptest::collection::vec(any::<u8>(), 0..100);
     (address(), 0..3_u8, 250..=255_u8, payload, any::<[u32; 2]>()).prop_map(
@@ -159,10 +159,10 @@ fn packet_frame() -> impl Strategy<Value = Vec<u8>> {
 }
 
 fn event() -> impl Strategy<Value = Event> {
-    let octets = proptest::collection::vec(any::<u8>(), 0..200);
+    let bytes = proptest::collection::vec(any::<u8>(), 0..200);
     let wait = prop_oneof![0..1000_u64, 0..100_000_000_u64, 0..60_000_000_000_u64];
     prop_oneof![
-        1 => (0..3_u16, octets).prop_map(|(link, frame)| Event::Frame(link, frame)),
+        1 => (0..3_u16, bytes).prop_map(|(link, frame)| Event::Frame(link, frame)),
         6 => (0..2_u16, neighbor_frame()).prop_map(|(link, frame)| Event::Frame(link, frame)),
         6 => (0..2_u16, packet_frame()).prop_map(|(link, frame)| Event::Frame(link, frame)),
         8 => (0..3_usize, control(), prop::bool::weighted(0.9)).prop_map(
@@ -170,7 +170,7 @@ fn event() -> impl Strategy<Value = Event> {
         ),
         6 => proptest::option::weighted(0.3, any::<u16>())
             .prop_map(|too_big| Event::Answer { too_big }),
-        3 => (any::<usize>(), any::<u8>()).prop_map(|(at, octet)| Event::Echo(at, octet)),
+        3 => (any::<usize>(), any::<u8>()).prop_map(|(at, byte)| Event::Echo(at, byte)),
         4 => wait.prop_map(|nanos| Event::Wait(Duration::from_nanos(nanos))),
         8 => Just(Event::Sleep),
         1 => (any::<[bool; 2]>(), 0..16_u8, any::<bool>())
@@ -241,12 +241,12 @@ impl Run {
             Event::Frame(link, frame) => self.machine.frame(self.now, UnderlayId(*link), frame),
             Event::Control { peer, control, knows_us } => self.control(*peer, *control, *knows_us),
             Event::Answer { too_big } => self.answer(*too_big),
-            Event::Echo(at, octet) => {
+            Event::Echo(at, byte) => {
                 let (link, mut frame) = self.last.clone();
-                // From the other side.
+                // Swap the MACs, so that the frame appears to come from the other side.
                 if frame.len() > 12 {
                     let at = at % frame.len();
-                    frame[at] ^= octet;
+                    frame[at] ^= byte;
                     let (to, rest) = frame.split_at_mut(6);
                     to.swap_with_slice(&mut rest[..6]);
                 }
@@ -278,7 +278,7 @@ impl Run {
             self.log.push((self.now, action));
         }
         assert!(self.machine.due().is_none_or(|due| due > self.now), "{:?}", self.machine.due());
-        // Four next hops, three sessions, six pings, a few announcements: never more at once.
+        // Bound on the actions per step: four next hops, three sessions, six pings and a few announcements.
         assert!(self.log.len() - before < 60, "{:?}", &self.log[before..]);
         assert!(self.machine.neighbors().count() <= 4);
         assert!(self.machine.peers().count() <= 4);
@@ -294,7 +294,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_machine_survives_everything_and_does_the_same_again(
+    fn machine_is_deterministic_and_never_panics(
         seed in any::<u64>(),
         events in proptest::collection::vec(event(), 1..300),
     ) {
@@ -308,7 +308,7 @@ proptest! {
     }
 
     #[test]
-    fn a_machine_that_sleeps_until_it_is_due_is_not_woken_often(
+    fn idle_machine_has_a_bounded_wakeup_rate(
         seed in any::<u64>(),
         events in proptest::collection::vec(event(), 1..100),
     ) {
@@ -316,8 +316,8 @@ proptest! {
         for event in &events {
             run.step(event);
         }
-        // Nobody speaks any more. What is left is a session of 10 ms that may have come up with a peer
-        // that allows itself hours of silence, one of 100 ms, and some timers of a second.
+        // No more input arrives. The remaining timers are a 10 ms session, which may be up with a peer whose detection
+        // time is hours, a 100 ms session, and some one-second timers.
         let end = run.now + 20 * S;
         let mut wakes = 0;
         while run.machine.due().is_some_and(|due| due < end) {

@@ -1,10 +1,10 @@
-//! How soon tunnels are back after their next hop, and what the asking costs a link.
+//! Tests of how soon tunnels recover after their next hop returns, and of the solicitation load on a link.
 
 use bridge_model::compile::UnderlayTable;
 use protocols::underlay::{Action, NeighborState};
 use wire::{ethernet, icmp};
 
-use super::neighbor::{BOTH, is_question, times};
+use super::neighbor::{BOTH, is_solicitation, times};
 use super::world::{MS, S, World, arp, gap, ip, link, mac, pair, peer, routed, table};
 
 fn are_up(world: &World) -> bool {
@@ -13,7 +13,7 @@ fn are_up(world: &World) -> bool {
 }
 
 #[test]
-fn a_tunnel_with_bfd_is_up_within_a_second_of_a_path_that_returns_in_silence() {
+fn bfd_tunnel_is_up_within_a_second_of_an_unannounced_path_recovery() {
     for (family, outage) in BOTH.into_iter().flat_map(|family| (0..8).map(move |at| (family, at))) {
         let mut direct = World::new();
         for table in pair(family, Some((100, 3))) {
@@ -32,7 +32,7 @@ fn a_tunnel_with_bfd_is_up_within_a_second_of_a_path_that_returns_in_silence() {
 }
 
 /// Host 1 with peers on its link, from 10.0.1.0 on, and one behind the router 10.0.0.254.
-fn crowded(count: u16) -> UnderlayTable {
+fn with_many_peers(count: u16) -> UnderlayTable {
     let near = |number: u16| {
         let address = format!("10.0.{}.{}", 1 + number / 256, number % 256);
         peer(&format!("near-{number}"), "10.0.0.1", &address, &[(0, &address)])
@@ -41,49 +41,49 @@ fn crowded(count: u16) -> UnderlayTable {
     table(1, vec![link(0, &["10.0.0.1/16"])], (0..count).map(near).chain([far]).collect())
 }
 
-/// None of its next hops has answered for a while.
-fn deserted(count: u16) -> World {
+/// Returns a host whose next hops have all been silent for ten seconds.
+fn with_failed_next_hops(count: u16) -> World {
     let mut world = World::new();
-    world.host(&crowded(count), &[0]);
+    world.host(&with_many_peers(count), &[0]);
     world.run(10 * S);
     world.clear();
     world
 }
 
-fn questions_for(world: &World, address: &str) -> usize {
+fn solicitations_for(world: &World, address: &str) -> usize {
     let asked = world.hosts[0].sent.iter().filter_map(|(_, _, frame)| arp(frame));
     asked.filter(|arp| ip(address) == arp.target).count()
 }
 
 #[test]
-fn many_failed_next_hops_take_turns_but_a_router_does_not_wait() {
-    let mut world = deserted(31);
+fn solicitations_of_many_failed_next_hops_are_rate_limited_except_for_routers() {
+    let mut world = with_failed_next_hops(31);
     world.run(8 * S);
-    assert!(questions_for(&world, "10.0.1.0") >= 10);
-    let mut world = deserted(100);
+    assert!(solicitations_for(&world, "10.0.1.0") >= 10);
+    let mut world = with_failed_next_hops(100);
     world.run(8 * S);
-    let questions = times(&world, is_question).len();
-    assert!(questions <= 8 * 20, "{questions}");
-    assert!(questions_for(&world, "10.0.1.0") <= 2);
-    assert!(questions_for(&world, "10.0.0.254") >= 10);
+    let solicitations = times(&world, is_solicitation).len();
+    assert!(solicitations <= 8 * 20, "{solicitations}");
+    assert!(solicitations_for(&world, "10.0.1.0") <= 2);
+    assert!(solicitations_for(&world, "10.0.0.254") >= 10);
 }
 
 #[test]
-fn when_one_of_a_crowd_answers_again_the_others_are_asked_at_once() {
-    let mut world = deserted(100);
+fn reply_from_one_failed_next_hop_triggers_solicitation_of_all() {
+    let mut world = with_failed_next_hops(100);
     world.host(&table(2, vec![link(0, &["10.0.0.254/16"])], Vec::new()), &[0]);
-    world.passes = Box::new(|passing| arp(passing.frame).is_none_or(|a| a.sender != a.target));
+    world.passes = Box::new(|delivery| arp(delivery.frame).is_none_or(|a| a.sender != a.target));
     world.until(S, |world| !world.events(0).is_empty());
     world.run(800 * MS);
     for number in 0..100 {
-        assert!(questions_for(&world, &format!("10.0.1.{number}")) > 0, "{number}");
+        assert!(solicitations_for(&world, &format!("10.0.1.{number}")) > 0, "{number}");
     }
 }
 
 #[test]
-fn a_packet_from_one_of_a_crowd_makes_us_ask_but_not_as_often_as_it_comes() {
-    let mut world = deserted(100);
-    world.until(10 * S, |world| questions_for(world, "10.0.1.0") > 0);
+fn packets_from_a_failed_next_hop_trigger_rate_limited_solicitations() {
+    let mut world = with_failed_next_hops(100);
+    world.until(10 * S, |world| solicitations_for(world, "10.0.1.0") > 0);
     world.run(S);
     world.clear();
     let from = |source: &str| {
@@ -91,12 +91,12 @@ fn a_packet_from_one_of_a_crowd_makes_us_ask_but_not_as_often_as_it_comes() {
         ethernet::build(mac(0x10), mac(0x20), &[], 0x0800, &packet)
     };
     world.inject(0, 0, &from("10.0.77.77"));
-    assert_eq!(questions_for(&world, "10.0.1.0"), 0);
+    assert_eq!(solicitations_for(&world, "10.0.1.0"), 0);
     let start = world.now;
     while gap(start, world.now) < S {
         world.inject(0, 0, &from("10.0.1.0"));
-        assert!(questions_for(&world, "10.0.1.0") > 0);
+        assert!(solicitations_for(&world, "10.0.1.0") > 0);
         world.run(10 * MS);
     }
-    assert_eq!(questions_for(&world, "10.0.1.0"), 2);
+    assert_eq!(solicitations_for(&world, "10.0.1.0"), 2);
 }

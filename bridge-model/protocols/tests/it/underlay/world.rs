@@ -1,5 +1,5 @@
-//! Machines on simulated segments, with explicit time: frames take a time, may be lost, and pass
-//! routers that know an MTU. After every step each machine is checked not to be due already.
+//! Underlay machines on simulated segments, in simulated time: frames are delayed, may be lost, and pass routers with
+//! an MTU. After every step, no machine may be due already.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,12 +21,12 @@ use crate::support::name;
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const S: Duration = Duration::from_secs(1);
 
-/// From one moment to another.
+/// Returns the time from `from` to `to`.
 pub(crate) fn gap(from: Duration, to: Duration) -> Duration {
     to.checked_sub(from).unwrap()
 }
 
-/// One step before.
+/// Returns the time one nanosecond before `moment`.
 pub(crate) fn before(moment: Duration) -> Duration {
     gap(Duration::from_nanos(1), moment)
 }
@@ -77,7 +77,7 @@ pub(crate) fn peer(text: &str, local: &str, remote: &str, via: &[(u16, &str)]) -
     }
 }
 
-/// The same, watched.
+/// Enables BFD on a peer, with an interval of `ms` milliseconds.
 pub(crate) fn watched(mut peer: PeerTable, ms: u64, multiplier: u8) -> PeerTable {
     peer.bfd = Some(BfdTimers { interval: Duration::from_millis(ms), multiplier });
     peer
@@ -105,29 +105,29 @@ pub(crate) struct Host {
     /// The segment of each link.
     segments: Vec<usize>,
     pub(crate) is_running: bool,
-    /// Everything but frames.
+    /// All actions other than sent frames.
     pub(crate) events: Vec<(Duration, Action)>,
     pub(crate) sent: Vec<(Duration, UnderlayId, Vec<u8>)>,
 }
 
-/// Passes packets between segments for stations that it is told of. It has `mac(0xf0 + segment)`
-/// everywhere, and answers for the addresses that stations use as next hops.
+/// A router between segments for the end hosts in `end_hosts`. Its MAC on each segment is `mac(0xf0 + segment)`, and it
+/// answers ARP and ND for `addresses`.
 pub(crate) struct Router {
     pub(crate) addresses: Vec<(usize, IpAddr)>,
-    pub(crate) stations: BTreeMap<IpAddr, (usize, MacAddr)>,
+    pub(crate) end_hosts: BTreeMap<IpAddr, (usize, MacAddr)>,
     pub(crate) mtu: usize,
-    /// Says what does not fit; otherwise it is a black hole.
-    pub(crate) explains: bool,
+    /// Whether the router sends "too big" messages; otherwise it drops large packets silently.
+    pub(crate) sends_too_big: bool,
 }
 
-/// A frame on its way: when, from which host (none: a router), to which.
-pub(crate) struct Passing<'f> {
+/// A frame about to be delivered: its sending host (`None` for a router) and its receiving host.
+pub(crate) struct Delivery<'f> {
     pub(crate) from: Option<usize>,
     pub(crate) to: usize,
     pub(crate) frame: &'f [u8],
 }
 
-type Filter = Box<dyn FnMut(&Passing<'_>) -> bool>;
+type Filter = Box<dyn FnMut(&Delivery<'_>) -> bool>;
 
 #[derive(Clone)]
 struct Flight {
@@ -143,7 +143,7 @@ pub(crate) struct World {
     pub(crate) routers: Vec<Router>,
     /// Whether a frame arrives.
     pub(crate) passes: Filter,
-    /// Frames are handed to machines up to this length, as the data plane cuts them.
+    /// Frames are truncated to this length before a machine gets them, as in the data plane.
     pub(crate) cut: usize,
     flights: BTreeMap<(Duration, u64), Flight>,
     number: u64,
@@ -186,7 +186,7 @@ impl World {
         self.settle(host);
     }
 
-    /// The host starts again, with another seed.
+    /// Restarts a host with another seed.
     pub(crate) fn restart(&mut self, host: usize, table: &UnderlayTable) {
         self.hosts[host].machine = Machine::new(77_000 + self.number);
         self.hosts[host].is_running = true;
@@ -265,7 +265,7 @@ impl World {
         self.now = end;
     }
 
-    /// Runs until `done` or for `time` at most; how long it took.
+    /// Runs until `done`, for at most `time`, and returns the time taken.
     pub(crate) fn until(&mut self, time: Duration, done: impl Fn(&Self) -> bool) -> Duration {
         let start = self.now;
         while !done(self) {
@@ -282,8 +282,8 @@ impl World {
                 continue;
             }
             for link in 0..host.segments.len() {
-                let passing = Passing { from: flight.from, to: index, frame: &flight.frame };
-                if self.hosts[index].segments[link] == flight.segment && (self.passes)(&passing) {
+                let delivery = Delivery { from: flight.from, to: index, frame: &flight.frame };
+                if self.hosts[index].segments[link] == flight.segment && (self.passes)(&delivery) {
                     let frame = &flight.frame[..flight.frame.len().min(self.cut)];
                     let link = UnderlayId(u16::try_from(link).unwrap());
                     self.hosts[index].machine.frame(self.now, link, frame);
@@ -359,7 +359,7 @@ impl Router {
     fn pass(&self, flight: &Flight, header: &Header) -> Vec<(usize, Vec<u8>)> {
         let mut frame = flight.frame.clone();
         let is_v4 = header.type_or_length == ETHER_TYPE_IPV4;
-        let (to, octets) = match header.type_or_length {
+        let (to, len) = match header.type_or_length {
             ETHER_TYPE_IPV4 => {
                 let to: [u8; 4] = frame[30..34].try_into().unwrap();
                 (IpAddr::from(to), usize::from(u16::from_be_bytes([frame[16], frame[17]])))
@@ -370,15 +370,15 @@ impl Router {
             }
             _ => return Vec::new(),
         };
-        let Some((segment, mac)) = self.stations.get(&to) else { return Vec::new() };
-        if octets > self.mtu {
+        let Some((segment, mac)) = self.end_hosts.get(&to) else { return Vec::new() };
+        if len > self.mtu {
             let mtu = u16::try_from(self.mtu).unwrap();
-            let answer = icmp::too_big(&frame, mtu).filter(|_| self.explains);
+            let answer = icmp::too_big(&frame, mtu).filter(|_| self.sends_too_big);
             return answer.into_iter().map(|frame| (flight.segment, frame)).collect();
         }
         let payload = if is_v4 {
             frame[22] -= 1;
-            // RFC 1624: the checksum of the header grows by what the TTL loses.
+            // RFC 1624: update the header checksum incrementally for the lower TTL.
             let sum = u32::from(u16::from_be_bytes([frame[24], frame[25]])) + 0x100;
             let folded = u16::try_from((sum & 0xffff) + (sum >> 16)).unwrap();
             frame[24..26].copy_from_slice(&folded.to_be_bytes());
@@ -472,15 +472,15 @@ pub(crate) fn routed(family: u8, bfd: Option<(u64, u8)>, mtu: u16) -> (World, [U
     let tables = [host(1, 0), host(2, 1)];
     let mut world = World::new();
     let via = |table: &UnderlayTable| table.peers[0].paths[0].next_hop;
-    let station = |segment: usize| {
+    let end_host = |segment: usize| {
         let table = &tables[segment];
         (table.peers[0].local, (segment, table.links[0].mac))
     };
     world.routers.push(Router {
         addresses: vec![(0, via(&tables[0])), (1, via(&tables[1]))],
-        stations: [station(0), station(1)].into(),
+        end_hosts: [end_host(0), end_host(1)].into(),
         mtu: usize::from(mtu),
-        explains: false,
+        sends_too_big: false,
     });
     world.host(&tables[0], &[0]);
     world.host(&tables[1], &[1]);

@@ -28,7 +28,7 @@ fn compiles_on_b(site: &Topology, numbering: &mut Numbering) -> bool {
     compile(site, &view, numbering).is_ok()
 }
 
-/// The count and the compiler agree on both sides of a limit.
+/// Asserts that the lint and the compiler agree at a limit and just above it.
 #[track_caller]
 fn check(site_of: impl Fn(usize) -> Topology, max: usize, message: &str) {
     let (full, over) = (site_of(max), site_of(max + 1));
@@ -56,12 +56,12 @@ fn transparent_of(numbers: std::ops::Range<usize>) -> Topology {
 }
 
 #[test]
-fn transparent_bridges_are_counted_as_the_compiler_does() {
+fn transparent_bridge_limit_matches_compiler() {
     check(transparent, 7, "8 transparent bridges: a host carries at most 7");
 }
 
 #[test]
-fn transit_vlans_are_counted_as_the_compiler_does() {
+fn transit_vlan_limit_matches_compiler() {
     let site_of = |count: usize| {
         let (mut gateways, mut trunks) = (String::new(), String::new());
         for n in 0..count.div_ceil(4094) {
@@ -78,8 +78,8 @@ fn transit_vlans_are_counted_as_the_compiler_does() {
 }
 
 #[test]
-fn ports_links_and_peers_of_a_bridge_are_counted_as_the_compiler_does() {
-    // Besides the links of `a`, host `b` has two ports, the peer `a` and a foreign endpoint.
+fn bridge_port_limit_matches_compiler() {
+    // Besides the links of `a`, host `b` has two ports, the peer `a` and an external VTEP.
     let base = "
 hosts:
 - {name: a, vtep: 192.0.2.1, underlay: [{interface: e9, addresses: 192.0.2.1/24}]}
@@ -107,7 +107,7 @@ tunnels: [{name: far, zone: dc, remote: 192.0.2.9, bridges: [web]}]
 }
 
 #[test]
-fn every_access_port_that_can_have_an_interface_is_counted() {
+fn access_ports_count_towards_bridge_port_limit() {
     const PORTS: usize = 2000;
     let site_of = |count: usize| {
         let (mut ports, mut links) = (String::new(), String::new());
@@ -130,7 +130,7 @@ fn every_access_port_that_can_have_an_interface_is_counted() {
 }
 
 #[test]
-fn a_lag_counts_while_its_trunk_is_up() {
+fn lag_counts_towards_limit_only_while_trunk_is_up() {
     let site_with = |first: &str| {
         let (mut lags, mut trunks) = (String::new(), String::new());
         for n in 0..=HostView::LAGS_MAX {
@@ -153,7 +153,7 @@ fn a_lag_counts_while_its_trunk_is_up() {
 }
 
 #[test]
-fn peers_are_the_other_hosts_and_the_foreign_endpoints_of_a_hosts_zones() {
+fn peer_limit_counts_hosts_and_external_vteps() {
     let text = "
 hosts: [{name: a, vtep: 192.0.2.1}, {name: b, vtep: 192.0.2.2}]
 tunnelZones: [{name: dc, kind: vxlan, hosts: [a, b]}, {name: edge, kind: vxlan, hosts: [b]}]
@@ -172,7 +172,7 @@ tunnels: [{name: far, zone: edge, remote: 192.0.2.9}]
 }
 
 #[test]
-fn a_change_is_refused_only_if_it_takes_a_host_further_over_a_limit() {
+fn change_is_refused_only_if_it_worsens_host_excess() {
     for (before, after, is_refused) in [(7, 8, true), (8, 9, true), (9, 9, false), (9, 8, false)] {
         let [was, is] = [before, after].map(|count| Lint::of(&transparent(count)));
         assert_eq!(!is.worsened(&was).is_empty(), is_refused, "{before} to {after}");
@@ -180,7 +180,7 @@ fn a_change_is_refused_only_if_it_takes_a_host_further_over_a_limit() {
 }
 
 #[test]
-fn transparent_bridges_that_a_change_removes_still_count_as_they_do_for_the_compiler() {
+fn removed_transparent_bridges_count_during_change() {
     let before = transparent_of(0..4);
     for (after, fits) in [(transparent_of(4..7), true), (transparent_of(4..8), false)] {
         let mut numbering = Numbering::default();

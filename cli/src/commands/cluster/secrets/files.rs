@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn key_and_certificate_are_a_pair_wherever_a_run_was_interrupted() {
+    fn key_and_certificate_match_after_crash_at_any_step() {
         for (steps, expected) in [(1, "old"), (2, "old"), (3, "new")] {
             let directory = tempfile::tempdir().unwrap();
             let files = ClientFiles::lock(directory.path(), "robot").unwrap();
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_key_is_private_even_if_the_old_one_was_not() {
+    fn replaced_key_file_is_owner_only() {
         let directory = tempfile::tempdir().unwrap();
         let files = ClientFiles::lock(directory.path(), "robot").unwrap();
         fs::write(&files.key, "old").unwrap();

@@ -15,13 +15,13 @@ use crate::commands::top::state::{Scroll, State};
 /// Lines for the title and the headings.
 const OVERHEAD: usize = 2;
 const SPACING: u16 = 2;
-/// Numbers get at least this, so that columns stand still while rates change.
+/// Minimum width of a numeric column, so that columns do not shift as rates change.
 const NUMBER_WIDTH: usize = 9;
-/// No name takes more: enough for a UUID.
+/// Maximum width of a name column: enough for a UUID.
 const NAME_WIDTH_MAX: usize = 36;
 const NAME_WIDTH_MIN: usize = 6;
 
-/// The lines that a panel of so many rows needs.
+/// Returns the number of lines that a panel with `rows` rows needs.
 pub(super) fn height(rows: usize) -> usize {
     if rows == 0 { 1 } else { OVERHEAD + rows }
 }
@@ -59,7 +59,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State, panel: Panel, area:
     frame.render_widget(table.column_spacing(SPACING).block(block), area);
 }
 
-/// How many rows there are, and which of them are shown if not all.
+/// Formats the row count, with the visible range if the panel scrolls.
 fn extent(Scroll { first, page }: Scroll, rows: usize) -> String {
     match rows {
         0 => "none".to_owned(),
@@ -85,7 +85,7 @@ fn heading(column: &Column, order: Order) -> String {
 /// A column that is on the screen.
 #[derive(Debug)]
 struct Slot {
-    /// Its place among the panel's columns.
+    /// Index among the panel's columns.
     at: usize,
     width: usize,
     is_number: bool,
@@ -102,8 +102,8 @@ impl Slot {
     }
 }
 
-/// Fits columns into `width`: leaves out the least important ones, and then shortens names. What the rows are
-/// sorted by stays. Spare room goes between names and numbers, so that the numbers of all panels line up.
+/// Fits the columns into `width` by hiding the least important ones, then shortening names. The sort column is never
+/// hidden. Spare width goes between names and numbers, so that the numbers of all panels line up.
 fn slots(columns: &[Column], sort: Sort, width: u16, widest: impl Fn(usize) -> usize) -> Vec<Slot> {
     let width = usize::from(width);
     let name_max = (width / 3).clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX);

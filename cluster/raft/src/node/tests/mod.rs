@@ -311,7 +311,7 @@ async fn removed_leader_transfers_leadership_and_causes_no_election() {
 async fn new_leader_rolls_back_unconfirmed_change() {
     let (mut lab, _) = Lab::of_three().await;
     let Action::Change(mut change) = new_bridge("red") else { panic!() };
-    change.trial = Some(Duration::from_secs(30));
+    change.confirm_timeout = Some(Duration::from_secs(30));
     lab.write(Action::Change(change)).await.unwrap();
     let old = lab.leader().await;
     lab.kill(old).await;
@@ -320,7 +320,7 @@ async fn new_leader_rolls_back_unconfirmed_change() {
     assert!(has_bridge(&lab.nodes[&new], "red"), "its time is not over");
     lab.wait_until("it is undone", |lab| (!has_bridge(&lab.nodes[&new], "red")).then_some(()))
         .await;
-    assert_eq!(lab.nodes[&new].state().trial, None);
+    assert_eq!(lab.nodes[&new].state().pending_confirm, None);
     lab.stop().await;
 }
 
@@ -331,7 +331,7 @@ async fn unconfirmed_change_expires_after_leader_clock_was_ahead() {
     lab.write(new_bridge("blue")).await.unwrap();
     lab.ahead.store(0, Ordering::Relaxed);
     let Action::Change(mut change) = new_bridge("red") else { panic!() };
-    change.trial = Some(Duration::from_secs(30));
+    change.confirm_timeout = Some(Duration::from_secs(30));
     lab.write(Action::Change(change)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(25)).await;
     assert!(has_bridge(&lab.nodes[&1], "red"), "its time is not over");
@@ -346,7 +346,7 @@ async fn wall_clock_step_does_not_move_confirmation_deadline() {
         let lab = Lab::new().await;
         lab.ahead.store(before, Ordering::Relaxed);
         let Action::Change(mut change) = new_bridge("red") else { panic!() };
-        change.trial = Some(Duration::from_secs(30));
+        change.confirm_timeout = Some(Duration::from_secs(30));
         lab.write(Action::Change(change)).await.unwrap();
         tokio::time::sleep(Duration::from_secs(1)).await;
 

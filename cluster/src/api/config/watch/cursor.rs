@@ -1,26 +1,26 @@
-//! How far a watch is, and the events that come next.
+//! Tracks the position of a watch and produces its next events.
 //!
-//! A cursor refers to no state. Each batch is read from the newest one, so a consumer that stops reading
-//! keeps no old site alive.
+//! A cursor holds no reference to the state. Each batch is read from the newest state, so a consumer that stops reading
+//! does not keep an old site in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bridge_model::replicated::{ClusterId, Etag, Forgotten, Object, Record, Replicated};
+use bridge_model::replicated::{ClusterId, Etag, HistoryTruncated, Object, Record, Replicated};
 use bridge_model::topology::{Kind, ObjectRef};
 use bridge_model::types::Revision;
 use prost::Message as _;
 use proto::{resource, v1};
 
-/// The most events that are prepared ahead of the consumer ...
+/// Maximum number of events prepared ahead of the consumer.
 const BATCH_EVENTS: usize = 128;
-/// ... and the size after which a batch ends.
+/// Encoded size at which a batch of events is full.
 const BATCH_BYTES: usize = 32 << 10;
 
 #[derive(Debug)]
 pub(super) struct Cursor {
-    /// Empty: all.
+    /// The kinds of object to watch. Empty means all.
     kinds: BTreeSet<Kind>,
     cluster: ClusterId,
     position: Position,
@@ -30,7 +30,7 @@ pub(super) struct Cursor {
 enum Position {
     /// Listing the objects as they were at `revision`.
     Listing { revision: Revision, after: Option<ObjectRef> },
-    /// `sent` changes of the first record from revision `next` on are behind it.
+    /// Following the history: `sent` changes of the first record at or after revision `next` have been sent.
     Following { next: Revision, sent: usize },
 }
 
@@ -52,12 +52,12 @@ impl Batch {
 }
 
 impl Cursor {
-    /// Begins with revision `start`, or with a listing if that is 0.
+    /// Starts at revision `start`, or with a full listing if `start` is 0.
     pub(super) fn new(
         state: &Replicated,
         start: Revision,
         kinds: BTreeSet<Kind>,
-    ) -> Result<Self, Forgotten> {
+    ) -> Result<Self, HistoryTruncated> {
         let position = if start.0 == 0 {
             Position::Listing { revision: state.revision, after: None }
         } else {
@@ -67,7 +67,7 @@ impl Cursor {
         Ok(Self { kinds, cluster: state.cluster, position })
     }
 
-    /// The newest revision that was sent whole, once [`Self::advance`] has nothing more.
+    /// The newest completely sent revision. Valid once [`Self::advance`] returns no more events.
     pub(super) const fn revision(&self) -> Revision {
         match self.position {
             Position::Listing { revision, .. } => revision,
@@ -75,19 +75,23 @@ impl Cursor {
         }
     }
 
-    /// Whether neither a listing nor a revision is sent in part.
+    /// Whether the cursor is at a revision boundary, with no listing or revision partly sent.
     pub(super) const fn is_between_revisions(&self) -> bool {
         matches!(self.position, Position::Following { sent: 0, .. })
     }
 
-    /// The next events; none if the consumer is up to date.
+    /// Returns the next events, or none if the consumer is up to date.
     ///
     /// # Errors
-    /// A listing was begun and cannot be completed. Consumers could not tell a new one from its rest.
-    pub(super) fn advance(&mut self, state: &Replicated) -> Result<Vec<v1::WatchEvent>, Forgotten> {
-        // Revisions begin anew when this host joins another cluster.
+    /// Fails if a listing in progress cannot be completed. Restarting it is not safe, because consumers could not
+    /// distinguish a new listing from the rest of the old one.
+    pub(super) fn advance(
+        &mut self,
+        state: &Replicated,
+    ) -> Result<Vec<v1::WatchEvent>, HistoryTruncated> {
+        // Revision numbers restart when this host joins another cluster.
         let since = |revision| {
-            let other_cluster = Forgotten { oldest: state.history.oldest() };
+            let other_cluster = HistoryTruncated { oldest: state.history.oldest() };
             (state.cluster == self.cluster).then_some(()).ok_or(other_cluster)?;
             state.history.since(revision)
         };
@@ -98,7 +102,7 @@ impl Cursor {
                     self.position = self.list(state, *revision, after.as_ref(), &later, &mut batch);
                 }
                 Err(forgotten) if after.is_some() => return Err(forgotten),
-                Err(_) => self.list_anew(state, &mut batch),
+                Err(_) => self.restart_listing(state, &mut batch),
             },
             Position::Following { next, sent } => match since(*next) {
                 Ok(records) => {
@@ -107,13 +111,13 @@ impl Cursor {
                     self.position =
                         stop.unwrap_or(Position::Following { next: caught_up, sent: 0 });
                 }
-                Err(_) => self.list_anew(state, &mut batch),
+                Err(_) => self.restart_listing(state, &mut batch),
             },
         }
         Ok(batch.events)
     }
 
-    fn list_anew(&mut self, state: &Replicated, batch: &mut Batch) {
+    fn restart_listing(&mut self, state: &Replicated, batch: &mut Batch) {
         self.cluster = state.cluster;
         self.position = self.list(state, state.revision, None, &[], batch);
     }
@@ -122,7 +126,8 @@ impl Cursor {
         self.kinds.is_empty() || self.kinds.contains(&object.kind)
     }
 
-    /// Adds the changes of `records` after the first `sent`. Returns where the batch was full.
+    /// Adds the changes of `records`, skipping the first `sent`. Returns the position to resume from if the batch fills
+    /// up.
     fn follow(&self, records: &[Arc<Record>], sent: usize, batch: &mut Batch) -> Option<Position> {
         let mut skipped = sent;
         for record in records {
@@ -143,7 +148,7 @@ impl Cursor {
         None
     }
 
-    /// Adds the objects that follow `after` as they were at `revision`, before the `later` records.
+    /// Adds the objects that sort after `after`, as they were at `revision`. `later` holds the records since then.
     fn list(
         &self,
         state: &Replicated,
@@ -168,7 +173,7 @@ impl Cursor {
                     Version::Current(changed) => {
                         state.topology.object(name).map(|object| tagged(&object, changed))
                     }
-                    // Its etag is out of date either way.
+                    // The object has changed since the listed revision, so any etag for this version is stale.
                     Version::Replaced(object) => object.map(|object| tagged(object, revision)),
                 };
                 if resource.is_some() {
@@ -179,7 +184,7 @@ impl Cursor {
         }
     }
 
-    /// The next names after `after` that exist now or were changed by the `later` records.
+    /// Returns the next objects after `after` that exist now or were changed by the `later` records.
     fn versions<'a>(
         &self,
         state: &'a Replicated,
@@ -190,7 +195,7 @@ impl Cursor {
         let stamps = state.stamps.range(range).filter(|(name, _)| self.wants(name));
         let current = stamps.map(|(name, stamp)| (name, Version::Current(stamp.changed)));
         let mut versions: BTreeMap<_, _> = current.take(BATCH_EVENTS).collect();
-        // The oldest record has the last word.
+        // Go from newest to oldest, so that the oldest record's `before` value wins.
         for record in later.iter().rev() {
             let behind = record.objects.partition_point(|change| Some(&change.object) <= after);
             let changes = record.objects.iter().skip(behind);
@@ -205,11 +210,11 @@ impl Cursor {
     }
 }
 
-/// Where to find an object as it was at the revision of a listing.
+/// The source of an object's value at the revision of a listing.
 enum Version<'a> {
-    /// In the site, unchanged since this revision.
+    /// In the current site, unchanged since the given revision.
     Current(Revision),
-    /// In the history; `None` if it did not exist yet.
+    /// In the history. `None` if the object did not exist yet.
     Replaced(Option<&'a Object>),
 }
 
@@ -256,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_shows_one_revision_while_the_site_changes_and_the_changes_follow() {
+    fn listing_is_consistent_under_concurrent_changes_which_follow_it() {
         for seed in 0..8 {
             let (member, mut random) = (FakeMember::new(), StdRng::seed_from_u64(seed));
             shuffle(&member, &mut random);
@@ -285,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_whose_revision_is_forgotten_midway_fails() {
+    fn listing_fails_if_its_revision_is_compacted_midway() {
         let (member, mut random) = (FakeMember::new(), StdRng::seed_from_u64(1));
         shuffle(&member, &mut random);
         let mut cursor = Cursor::new(&member.state(), Revision(0), BTreeSet::new()).unwrap();
@@ -295,6 +300,6 @@ mod tests {
         member.replace(|state| state.history = History::new([], state.revision));
 
         let oldest = member.state().revision;
-        assert_eq!(cursor.advance(&member.state()), Err(Forgotten { oldest }));
+        assert_eq!(cursor.advance(&member.state()), Err(HistoryTruncated { oldest }));
     }
 }

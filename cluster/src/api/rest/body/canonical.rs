@@ -1,5 +1,5 @@
-//! Rewrites the site file's spellings of values as proto3 JSON, guided by the contract's descriptors.
-//! What is proto3 JSON already keeps its meaning.
+//! Rewrites values in the site file's notation as proto3 JSON, guided by the protobuf descriptors. Valid proto3 JSON
+//! keeps its meaning.
 
 use bridge_model::text::{
     AllowedVlans, BareNumber, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
@@ -18,13 +18,12 @@ const STORM_CONTROL: &str = "sluice.v1.StormControl";
 const STORM_RATE: &str = "sluice.v1.StormRate";
 
 pub(super) struct Canonical {
-    /// The objects of the body, with those that rewriting has added.
+    /// Number of JSON objects in the body, including those added by rewriting.
     pub(super) objects: usize,
 }
 
 impl Canonical {
-    /// Rewrites the message `name`, and refuses a field that it does not have: a misspelt `ageing` must
-    /// not be left out in silence.
+    /// Rewrites the message `name`. Unknown fields are refused, so that a misspelt `ageing` is not silently ignored.
     pub(super) fn message(
         &mut self,
         name: &str,
@@ -96,7 +95,7 @@ impl Canonical {
         if self.objects > OBJECTS_MAX {
             return Err(bad(&at, &too_many_objects()));
         }
-        // In proto3 an empty list means all, and none has a field of its own.
+        // In the proto3 form an empty list means all VLANs, and `allowedNone` expresses no VLANs.
         let given = trunk.remove("allowedNone").or_else(|| trunk.remove("allowed_none"));
         if given.is_some_and(|given| !given.is_null() && given != is_none) {
             return Err(bad(&at, &"it contradicts `allowedNone`: leave that out"));
@@ -109,7 +108,8 @@ impl Canonical {
     }
 }
 
-/// `"10,20-30"` or `[10, "20-30"]` as one text; `None` for proto3's list of ranges, which may be empty.
+/// Converts `"10,20-30"` or `[10, "20-30"]` to one string. Returns `None` for proto3's list of ranges, which may be
+/// empty.
 fn vlan_list(value: &Value) -> Option<String> {
     let Value::Array(items) = value else { return text_of(value) };
     let mut list = String::new();
@@ -120,7 +120,7 @@ fn vlan_list(value: &Value) -> Option<String> {
     (!items.is_empty()).then_some(list)
 }
 
-/// The message that a single value stands for.
+/// Expands a scalar shorthand to the message that it stands for.
 fn shorthand(message: &str, value: &Value) -> Option<Value> {
     let text = text_of(value)?;
     let unlimited = || json!({ "unlimited": true });
@@ -157,7 +157,7 @@ fn scalar(field: &Field, value: &Value) -> Result<Option<Value>, String> {
         FieldType::Enum(names) => enum_name(names, &text).map(Value::from).ok_or_else(|| {
             is_not(&format!("one of {}", names.get(1..).unwrap_or_default().join(", ")))
         }),
-        // The digits of `1.10` are lost by now, so only a whole number can stand for a text.
+        // Parsing has already turned `1.10` into `1.1`, so only an integer is accepted as a string.
         FieldType::Text if value.is_u64() => Ok(text.as_str().into()),
         FieldType::Text | FieldType::Other | FieldType::Map => {
             Err(is_not("a string: put it in quotes"))
@@ -166,9 +166,9 @@ fn scalar(field: &Field, value: &Value) -> Result<Option<Value>, String> {
     .map(Some)
 }
 
-/// A negative duration passes, for the service to judge.
+/// Converts a duration to proto3 JSON. A negative one is passed on for the service to validate.
 fn duration(text: &str, field: &Field) -> Result<Value, String> {
-    // As in the site file, the interval of a protocol needs its unit.
+    // As in the site file, a protocol interval must have a unit.
     let bare =
         if field.name.ends_with("interval") { BareNumber::Refused } else { BareNumber::Seconds };
     match parse_duration(text, bare) {
@@ -180,7 +180,7 @@ fn duration(text: &str, field: &Field) -> Result<Value, String> {
     }
 }
 
-/// The name that `text` means, with or without the prefix that all of `names` share.
+/// Returns the enum value that `text` names, with or without the prefix that all `names` share.
 fn enum_name<'a>(names: &'a [String], text: &str) -> Option<&'a str> {
     let prefix = names.first()?.strip_suffix("UNSPECIFIED").unwrap_or_default();
     let means = |name: &&str| {

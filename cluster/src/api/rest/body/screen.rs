@@ -1,4 +1,4 @@
-//! A pass over a body before it is held in memory: its size, its depth, and keys that repeat.
+//! Checks a JSON body for size, nesting depth and duplicate keys before it is parsed into memory.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,12 +8,13 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 
 use super::{OBJECTS_MAX, too_many_objects};
 
-/// As for a site document.
+/// Maximum nesting depth, the same as for a site document.
 const DEPTH_MAX: usize = 64;
-/// Values of any type. Each takes 32 bytes of memory or more, for as little as two bytes of text.
+/// Maximum number of JSON values of any type. Each takes at least 32 bytes of memory, for as little as two bytes of
+/// text.
 const VALUES_MAX: usize = 2_000_000;
 
-/// How many objects the JSON text has. A repeated key is an error, since only one of its values would count.
+/// Counts the objects in a JSON text. A duplicate key is an error, because only one of its values would take effect.
 pub(super) fn count_objects(text: &str) -> serde_json::Result<usize> {
     let (mut objects, mut values) = (0, 0);
     Screen { objects: &mut objects, values: &mut values, depth: 0 }
@@ -24,7 +25,7 @@ pub(super) fn count_objects(text: &str) -> serde_json::Result<usize> {
 struct Screen<'a> {
     objects: &'a mut usize,
     values: &'a mut usize,
-    /// The collections around this value.
+    /// Number of arrays and objects that enclose this value.
     depth: usize,
 }
 

@@ -13,7 +13,7 @@ fn refusal(written: &str) -> String {
 }
 
 #[test]
-fn the_site_file_s_spellings_give_the_message_of_proto3_json() {
+fn site_file_notation_parses_like_proto3_json() {
     let ranges = json!([{ "first": 10, "last": 10 }, { "first": 20, "last": 30 }]);
     let listed = json!({ "allowed": ranges, "allowedNone": false });
     let unlimited = json!({ "unlimited": true });
@@ -62,7 +62,7 @@ fn a_body_may_be_utf_16_with_a_byte_order_mark() {
 }
 
 #[test]
-fn a_refusal_names_field_and_cause_in_few_harmless_words() {
+fn body_errors_are_short_escaped_and_name_field_and_cause() {
     let huge = "x".repeat(100_000);
     let table = [
         (

@@ -1,4 +1,4 @@
-//! The contract's messages as JSON Schema, by the rules of proto3 JSON and with their comments.
+//! Converts the protobuf messages and their comments to JSON Schema, following the proto3 JSON mapping.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -19,10 +19,10 @@ const FILE_ENUMS: i32 = 5;
 const FILE_SERVICES: i32 = 6;
 const NESTED_MESSAGES: i32 = 3;
 const NESTED_ENUMS: i32 = 4;
-/// The fields of a message, the values of an enum, the methods of a service.
+/// The field number shared by a message's fields, an enum's values and a service's methods.
 const MEMBERS: i32 = 2;
 
-/// A method of a service; messages are named in full.
+/// A service method. Its messages are given by their fully qualified names.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Method {
     pub(super) comment: String,
@@ -31,18 +31,18 @@ pub(super) struct Method {
     pub(super) is_stream: bool,
 }
 
-/// Everything that the package declares, by full name, and which of it a description has referred to.
+/// All declarations of the package by full name, and the set of those referenced so far.
 #[derive(Debug, Default)]
 pub(super) struct Contract {
     messages: BTreeMap<String, DescriptorProto>,
     enums: BTreeMap<String, EnumDescriptorProto>,
-    /// By `Service/Method`.
+    /// The methods, keyed by `Service/Method`.
     methods: BTreeMap<String, Method>,
     comments: BTreeMap<String, String>,
     referred: BTreeSet<String>,
 }
 
-/// A declaration in a file.
+/// A declaration in a `.proto` file, with its source location path.
 struct Scope<'a> {
     file: &'a FileDescriptorProto,
     name: String,
@@ -65,7 +65,7 @@ impl Scope<'_> {
 
 impl Contract {
     pub(super) fn new() -> Self {
-        // The constant is what the compiler of the contract wrote.
+        // Decoding cannot fail: the protobuf compiler generated the constant.
         let set = FileDescriptorSet::decode(proto::DESCRIPTORS).unwrap_or_default();
         let mut contract = Self::default();
         for file in set.file.iter().filter(|file| file.package() == PACKAGE) {
@@ -121,12 +121,12 @@ impl Contract {
         self.comments.get(name).cloned().unwrap_or_default()
     }
 
-    /// The method `Service/Method`.
+    /// Looks up a method by `Service/Method`.
     pub(super) fn method(&self, name: &str) -> Method {
         self.methods.get(name).cloned().unwrap_or_default()
     }
 
-    /// The schema that stands for a message or enum; [`Contract::into_schemas`] will define it.
+    /// Returns a `$ref` to a message or enum, which [`Contract::into_schemas`] later defines.
     pub(super) fn reference(&mut self, name: &str) -> Value {
         self.referred.insert(name.to_owned());
         json!({ "$ref": format!("#/components/schemas/{}", short(name)) })
@@ -170,7 +170,7 @@ impl Contract {
                     "google.protobuf.Duration" => {
                         json!({ "type": "string", "pattern": r"^-?[0-9]+(\.[0-9]+)?s$" })
                     }
-                    // Our JSON library writes it as the message that it is.
+                    // `pbjson_types` serialises a field mask as a plain message, not as the usual string.
                     "google.protobuf.FieldMask" => json!({
                         "type": "object",
                         "properties": { "paths": { "type": "array", "items": { "type": "string" } } },
@@ -181,7 +181,7 @@ impl Contract {
         }
     }
 
-    /// The definitions of all that was referred to, and of all that those refer to.
+    /// Returns the schemas of all referenced types, including those referenced transitively.
     pub(super) fn into_schemas(mut self) -> Map<String, Value> {
         let mut schemas = Map::new();
         while let Some(name) = self.referred.pop_first() {
@@ -217,7 +217,7 @@ impl Contract {
     }
 }
 
-/// A name without its package.
+/// Strips the package from a full name.
 fn short(name: &str) -> &str {
     name.strip_prefix(PACKAGE).map_or(name, |rest| rest.trim_start_matches('.'))
 }

@@ -1,4 +1,4 @@
-//! Gossip among many members; `./scripts/sim --members` chooses how many.
+//! Simulation tests of gossip among many members. `./scripts/sim --members` sets their number.
 #![allow(clippy::print_stdout, reason = "the long run shows its figures")]
 
 mod world;
@@ -16,12 +16,12 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use self::world::{HUBS, World, id, name};
-use super::roster::DETAILED;
+use super::host_summary::DETAILED;
 use super::*;
 
 const HOSTS_PER_BRIDGE: usize = 5;
 const SECOND: Duration = Duration::from_secs(1);
-/// Two hosts of one bridge, and one of another.
+/// `HOST` and `NEIGHBOUR` share a bridge. `STRANGER` is on another bridge.
 const HOST: usize = HUBS;
 const NEIGHBOUR: usize = HOST + 1;
 const STRANGER: usize = HOST + HOSTS_PER_BRIDGE;
@@ -42,7 +42,7 @@ fn bridge_of(host: usize) -> Name {
     format!("b{}", (host - HUBS) / HOSTS_PER_BRIDGE).parse().unwrap()
 }
 
-/// Each host has one port, named after it. The gateways have every second bridge.
+/// Builds a site in which each host has one port, named after it, and the gateways link every second bridge.
 fn site() -> Topology {
     let bridges = || hosts().step_by(HOSTS_PER_BRIDGE).map(|host| bridge_of(host).to_string());
     let port = |at| {
@@ -63,7 +63,7 @@ fn site() -> Topology {
     site::parse("site", &document.to_string()).unwrap()
 }
 
-/// A cluster at rest, in which each host has learned the MAC with its own number.
+/// Returns a converged cluster in which each host has learned one MAC, equal to its own number.
 fn settled() -> World {
     let mut world = World::new(seed(), hosts().end, site());
     for host in hosts() {
@@ -73,17 +73,17 @@ fn settled() -> World {
     world
 }
 
-/// Every member but `absent` has exactly the MACs of its bridges, less that of `absent`.
+/// Asserts that every member except `absent` has exactly the MACs of its bridges, without the MAC of `absent`.
 #[track_caller]
 fn check_tables(world: &World, absent: Option<usize>) {
     let site = &world.state.topology;
     let mut bridges = vec![BTreeSet::new(); world.machines.len()];
-    let place = |host: &Name| host.as_str()[1..].parse::<usize>().unwrap();
+    let index_of = |host: &Name| host.as_str()[1..].parse::<usize>().unwrap();
     for port in site.access_ports.values() {
-        bridges[place(&port.binding.as_ref().unwrap().host)].insert(&port.bridge);
+        bridges[index_of(&port.binding.as_ref().unwrap().host)].insert(&port.bridge);
     }
     for trunk in site.trunks.keys() {
-        bridges[place(trunk)].extend(site.vlan_links.values().map(|link| &link.bridge));
+        bridges[index_of(trunk)].extend(site.vlan_links.values().map(|link| &link.bridge));
     }
     let mut owners: BTreeMap<Name, Vec<usize>> = BTreeMap::new();
     for host in hosts().filter(|host| Some(*host) != absent) {
@@ -97,12 +97,12 @@ fn check_tables(world: &World, absent: Option<usize>) {
 }
 
 fn silent(world: &World, to: usize) -> Vec<usize> {
-    let is_silent = |of: &usize| world.heard(to, *of).is_none_or(|heard| heard.age >= SILENCE);
+    let is_silent = |of: &usize| world.report_of(to, *of).is_none_or(|heard| heard.age >= SILENCE);
     (0..hosts().end).filter(|of| *of != to).filter(is_silent).collect()
 }
 
 #[test]
-fn at_rest_the_traffic_of_a_member_does_not_depend_on_how_many_there_are() {
+fn idle_gossip_traffic_per_member_is_independent_of_cluster_size() {
     let (mut world, members) = (settled(), hosts().end);
 
     let traffic = world.run(10 * SECOND);
@@ -122,13 +122,13 @@ fn at_rest_the_traffic_of_a_member_does_not_depend_on_how_many_there_are() {
 }
 
 #[test]
-fn a_host_sees_within_a_second_who_runs_a_revision_and_never_too_early() {
+fn revision_progress_spreads_within_a_second_and_is_never_overstated() {
     let (mut world, refuser) = (settled(), hosts().end - 1);
     world.machines[refuser].report.refused = Some((Revision(2), "too large".to_owned()));
 
     let revision = world.commit(|_| {});
 
-    let seen = |world: &World, host| world.heard(HOST, host).unwrap().report;
+    let seen = |world: &World, host| world.report_of(HOST, host).unwrap().report;
     for _ in 0..50 {
         world.run(SECOND / 50);
         for host in hosts().skip(1) {
@@ -142,7 +142,7 @@ fn a_host_sees_within_a_second_who_runs_a_revision_and_never_too_early() {
 }
 
 #[test]
-fn a_host_in_trouble_is_never_shown_as_healthy() {
+fn host_with_findings_is_never_reported_healthy() {
     let mut world = settled();
     let troubled = hosts().rev().take(DETAILED + 2);
     for host in troubled.clone() {
@@ -152,14 +152,14 @@ fn a_host_in_trouble_is_never_shown_as_healthy() {
     world.run(3 * SECOND);
 
     let shown = |by| {
-        let findings = troubled.clone().filter_map(|of| world.heard(by, of)?.report.findings);
+        let findings = troubled.clone().filter_map(|of| world.report_of(by, of)?.report.findings);
         findings.map(|findings| findings.len()).collect::<Vec<_>>()
     };
     assert_eq!((shown(HOST), shown(0)), (vec![1; DETAILED], vec![1; DETAILED + 2]));
 }
 
 #[test]
-fn news_of_a_failure_reaches_every_host_in_one_message() {
+fn failure_report_reaches_every_host_in_one_message() {
     let mut world = settled();
 
     world.machines[0].report.failed.0 = Generation(7);
@@ -174,7 +174,7 @@ fn news_of_a_failure_reaches_every_host_in_one_message() {
 }
 
 #[test]
-fn a_host_that_is_cut_off_is_silent_everywhere_until_it_is_back() {
+fn isolated_host_counts_as_silent_until_it_reconnects() {
     let mut world = settled();
 
     world.passes = Box::new(|from, to| from != HOST && to != HOST);
@@ -219,7 +219,7 @@ fn the_loss_of_the_whole_management_network_withdraws_no_mac() {
 }
 
 #[test]
-fn the_macs_of_a_host_that_only_the_hubs_reach_do_not_count() {
+fn macs_of_a_host_reachable_only_by_hubs_are_withdrawn() {
     let mut world = settled();
 
     world.passes = Box::new(|from, to| (from.min(to), from.max(to)) != (HOST, NEIGHBOUR));
@@ -231,7 +231,7 @@ fn the_macs_of_a_host_that_only_the_hubs_reach_do_not_count() {
 }
 
 #[test]
-fn a_host_that_has_stalled_does_not_take_the_others_for_silent() {
+fn stalled_host_does_not_mark_its_peers_silent() {
     let mut world = settled();
     let machine = &mut world.machines[HOST];
 
@@ -265,11 +265,11 @@ fn macs_follow_any_sequence_of_changes_to_ports_links_and_trunks() {
 }
 
 #[test]
-fn a_host_calls_everybody_for_as_long_as_it_hears_release_0_1_0() {
+fn host_calls_all_members_while_one_runs_release_0_1_0() {
     let mut world = settled();
     let mut hear = |log_version| {
         let report = Report { log_version, ..Report::default() };
-        world.machines[HOST].gossip.hear(world.now, id(STRANGER), report, None);
+        world.machines[HOST].gossip.record_report(world.now, id(STRANGER), report, None);
         let machine = &mut world.machines[HOST];
         machine.gossip.review(world.now, &mut machine.macs);
         (machine.gossip.contacts().count(), machine.gossip.unrelated_hosts().len())

@@ -1,5 +1,5 @@
-//! Many members on a simulated network and clock. Each runs [`Gossip`] and the MAC registry as the runtime does.
-//! Raft is a model: each state reaches each member after a random delay.
+//! Simulates many members on a virtual network and clock. Each runs [`Gossip`] and the MAC registry as the runtime
+//! does. Raft is modelled by delivering each state to each member after a random delay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::host::gossip::{Gossip, Next, REVIEW};
-use crate::host::{Heard, Report};
+use crate::host::{ReceivedReport, Report};
 
 /// Members 0 and 1 are gateways, and 2 is a witness.
 pub(super) const HUBS: usize = 3;
@@ -27,7 +27,7 @@ pub(super) fn id(member: usize) -> NodeId {
     NodeId(member as u64 + 1)
 }
 
-fn place(id: NodeId) -> usize {
+fn index_of(id: NodeId) -> usize {
     usize::try_from(id.0 - 1).unwrap()
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Machine {
     pub(super) report: Report,
     /// The owner of each remote MAC.
     pub(super) table: BTreeMap<u64, usize>,
-    /// How many entries the table has lost.
+    /// Number of entries removed from the table.
     pub(super) removals: u64,
     calling: BTreeSet<usize>,
     timers: BTreeMap<usize, Duration>,
@@ -58,12 +58,12 @@ enum Event {
     Answer(usize, Option<Box<GossipResponse>>),
 }
 
-/// What the network has carried.
+/// Traffic statistics of the simulated network.
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     pub(super) calls: usize,
     pub(super) bytes: usize,
-    /// Callers and callees, where neither is a hub.
+    /// The caller and callee of each call between two compute hosts.
     pub(super) between_hosts: BTreeSet<(usize, usize)>,
 }
 
@@ -118,7 +118,7 @@ impl World {
         };
         for at in 0..count {
             world.machines[at].macs.begin(id(at).0);
-            world.within(500, at, Event::Review);
+            world.schedule_within(500, at, Event::Review);
         }
         world.commit(|empty| *empty = site);
         world
@@ -129,7 +129,7 @@ impl World {
         change(Arc::make_mut(&mut state.topology));
         state.revision.0 += 1;
         for at in 0..self.machines.len() {
-            self.within(100, at, Event::Apply(Arc::clone(&self.state)));
+            self.schedule_within(100, at, Event::Apply(Arc::clone(&self.state)));
         }
         self.state.revision
     }
@@ -142,7 +142,7 @@ impl World {
         self.wake(at);
     }
 
-    pub(super) fn heard(&self, by: usize, of: usize) -> Option<Heard> {
+    pub(super) fn report_of(&self, by: usize, of: usize) -> Option<ReceivedReport> {
         self.machines[by].gossip.report_of(self.now, self.state.members.get(id(of)).unwrap())
     }
 
@@ -161,7 +161,7 @@ impl World {
 
     pub(super) fn wake(&mut self, at: usize) {
         if !std::mem::replace(&mut self.machines[at].is_woken, true) {
-            self.within(2, at, Event::Wake);
+            self.schedule_within(2, at, Event::Wake);
         }
     }
 
@@ -169,7 +169,7 @@ impl World {
         self.events.entry(when).or_default().push((at, event));
     }
 
-    fn within(&mut self, millis: u64, at: usize, event: Event) {
+    fn schedule_within(&mut self, millis: u64, at: usize, event: Event) {
         let delay = Duration::from_millis(self.rng.random_range(1..=millis));
         self.schedule(self.now + delay, at, event);
     }
@@ -181,7 +181,7 @@ impl World {
                 machine.gossip.follow(now, &state, &mut machine.macs);
                 if machine.report.refused.is_none() {
                     machine.report.programmed = state.revision;
-                    if machine.gossip.hurry(now) {
+                    if machine.gossip.start_fast_reports(now) {
                         self.wake(at);
                     }
                 }
@@ -192,17 +192,17 @@ impl World {
             }
             Event::Wake => {
                 machine.is_woken = false;
-                for to in machine.gossip.contacts().map(|to| place(to.id)).collect::<Vec<_>>() {
-                    self.speak(at, to);
+                for to in machine.gossip.contacts().map(|to| index_of(to.id)).collect::<Vec<_>>() {
+                    self.send_due(at, to);
                 }
             }
-            Event::Timer(to) if machine.timers.get(&to) == Some(&now) => self.speak(at, to),
+            Event::Timer(to) if machine.timers.get(&to) == Some(&now) => self.send_due(at, to),
             Event::Apply(_) | Event::Timer(_) => {}
             Event::Request(from, request) => {
                 let answer = machine.answer(now, id(from), *request);
                 self.traffic.bytes += answer.encoded_len();
                 if (self.passes)(at, from) {
-                    self.within(3, from, Event::Answer(at, Some(Box::new(answer))));
+                    self.schedule_within(3, from, Event::Answer(at, Some(Box::new(answer))));
                 } else {
                     self.schedule(now + CALL_LIMIT, from, Event::Answer(at, None));
                 }
@@ -210,19 +210,19 @@ impl World {
             Event::Answer(by, answer) => {
                 let receipt = answer.map(|answer| {
                     let GossipResponse { report, incarnation, upto, resync, roster, .. } = *answer;
-                    if machine.gossip.hear(now, id(by), report.unwrap().into(), roster) {
+                    if machine.gossip.record_report(now, id(by), report.unwrap().into(), roster) {
                         machine.gossip.revive(id(by), &mut machine.macs);
                     }
                     Receipt { incarnation, upto, resync }
                 });
-                machine.gossip.answered(now, id(by), receipt, &mut machine.macs);
+                machine.gossip.finish_call(now, id(by), receipt, &mut machine.macs);
                 machine.calling.remove(&by);
-                self.speak(at, by);
+                self.send_due(at, by);
             }
         }
     }
 
-    fn speak(&mut self, at: usize, to: usize) {
+    fn send_due(&mut self, at: usize, to: usize) {
         let (now, machine) = (self.now, &mut self.machines[at]);
         if machine.calling.contains(&to) {
             return;
@@ -237,13 +237,13 @@ impl World {
             Next::Call(macs) => {
                 machine.calling.insert(to);
                 let report = Some(machine.report.clone().into());
-                let wants_roster = machine.gossip.wants_roster(now, id(to));
+                let wants_roster = machine.gossip.wants_summary(now, id(to));
                 let request = GossipRequest { report, macs, wants_roster };
                 self.traffic.calls += 1;
                 self.traffic.bytes += request.encoded_len();
                 self.traffic.between_hosts.extend((at.min(to) >= HUBS).then_some((at, to)));
                 if (self.passes)(at, to) {
-                    self.within(3, to, Event::Request(at, Box::new(request)));
+                    self.schedule_within(3, to, Event::Request(at, Box::new(request)));
                 } else {
                     self.schedule(now + CALL_LIMIT, at, Event::Answer(to, None));
                 }
@@ -257,7 +257,7 @@ impl World {
             for effect in machine.macs.effects(1024) {
                 match effect {
                     Effect::Install { mac, owner, .. } => {
-                        machine.table.insert(mac, place(owner));
+                        machine.table.insert(mac, index_of(owner));
                     }
                     Effect::Remove { mac, .. } => {
                         machine.table.remove(&mac);
@@ -275,12 +275,12 @@ impl World {
 
 impl Machine {
     fn answer(&mut self, now: Duration, from: NodeId, request: GossipRequest) -> GossipResponse {
-        if self.gossip.hear(now, from, request.report.unwrap().into(), None) {
+        if self.gossip.record_report(now, from, request.report.unwrap().into(), None) {
             self.gossip.revive(from, &mut self.macs);
         }
         let receipt = request.macs.map(|macs| self.macs.receive(now, from, &macs));
         let Receipt { incarnation, upto, resync } = receipt.unwrap_or_default();
-        let roster = request.wants_roster.then(|| self.gossip.roster(now)).flatten();
+        let roster = request.wants_roster.then(|| self.gossip.host_summary(now)).flatten();
         GossipResponse {
             report: Some(self.report.clone().into()),
             incarnation,

@@ -1,4 +1,4 @@
-//! From the workers' rings to the messages of a capture.
+//! Merges captured frames from the workers' rings into response messages.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,19 +15,19 @@ use crate::api::service::timestamp;
 use crate::state::Shared;
 use crate::status::owner_text;
 
-/// A message is full at this many bytes, so that making it keeps other requests waiting only briefly.
+/// Size limit of a message, small enough that building one delays other requests only briefly.
 const MESSAGE_BYTES: usize = 128 << 10;
-/// What a frame adds to a message beside its own bytes, roughly.
+/// Approximate bytes of metadata per frame in a message.
 const FRAME_OVERHEAD: usize = 128;
 
-/// The frames of all workers, in the order of time.
+/// The captured frames of all workers, merged in time order.
 #[derive(Debug)]
 pub(super) struct Frames {
-    /// By worker.
+    /// One ring reader per worker.
     pub(super) readers: Vec<Reader>,
-    /// Frames that went into messages.
+    /// Number of frames put into messages.
     pub(super) delivered: u64,
-    /// Missed frames that a message has told of.
+    /// Number of missed frames already reported to the client.
     pub(super) missed: u64,
     missed_by_port: BTreeMap<PortSlot, u64>,
     names: BTreeMap<PortSlot, String>,
@@ -46,17 +46,17 @@ impl Frames {
         }
     }
 
-    /// The site has changed, and a slot may stand for another port.
-    pub(super) fn forget_names(&mut self) {
+    /// Clears the cached port names. Needed after a site change, when a slot may belong to another port.
+    pub(super) fn clear_names(&mut self) {
         self.names.clear();
     }
 
-    /// Whether a frame waits that the capture still wants.
+    /// Whether a frame is queued and the capture's frame count is not yet reached.
     pub(super) fn has_more(&self, plan: &Plan) -> bool {
         self.delivered < plan.selection.count && self.earliest().is_some()
     }
 
-    /// The frames that wait, as many as a message takes, and the news of missed ones.
+    /// Builds a message from as many queued frames as fit, plus any new counts of missed frames.
     pub(super) fn message(&mut self, shared: &Shared, plan: &Plan) -> v1::CaptureResponse {
         // Both clocks are read for each message: DPDK knows the rate of the workers' clock only roughly.
         let (wall, ticks) = (shared.clock.system_time(), rte_rs::ticks());
@@ -88,7 +88,7 @@ impl Frames {
         v1::CaptureResponse { frames, missed: self.newly_missed(shared), ..Default::default() }
     }
 
-    /// The worker whose next frame is the oldest.
+    /// Returns the index of the worker whose next frame is the oldest.
     fn earliest(&self) -> Option<usize> {
         let next = self.readers.iter().map(Reader::next_ticks).enumerate();
         next.filter_map(|(at, ticks)| Some((ticks?, at))).min().map(|(_, at)| at)
@@ -117,12 +117,12 @@ impl Frames {
     }
 }
 
-/// What a record says by itself.
+/// Converts the fields of a record that need no lookup.
 fn frame(record: Record) -> v1::CapturedFrame {
     let (direction, reason) = match record.event {
         Event::Received => (TrafficDirection::Rx, ""),
         Event::Sent => (TrafficDirection::Tx, ""),
-        Event::Dropped(reason) if is_on_way_out(reason) => (TrafficDirection::Tx, reason.name()),
+        Event::Dropped(reason) if is_egress_drop(reason) => (TrafficDirection::Tx, reason.name()),
         Event::Dropped(reason) => (TrafficDirection::Rx, reason.name()),
     };
     v1::CapturedFrame {
@@ -133,16 +133,16 @@ fn frame(record: Record) -> v1::CapturedFrame {
     }
 }
 
-/// Such drops count for the port that the frame should have left by.
-fn is_on_way_out(reason: DropReason) -> bool {
+/// Whether the drop counts against the egress port.
+fn is_egress_drop(reason: DropReason) -> bool {
     reason.stage() == Stage::Transmit
         || matches!(reason, DropReason::TunnelNoRoute | DropReason::NeighborUnresolved)
 }
 
-/// The line of a frame. A probe is called one, instead of showing its envelope.
-fn summarise(octets: &[u8]) -> String {
-    let line = wire::text::describe(octets);
-    let is_probe = octets.first_chunk().is_some_and(|mac| MacAddr::new(*mac) == PROBE);
+/// Returns a one-line summary of a frame. A probe is labelled as such instead of showing its envelope.
+fn summarise(bytes: &[u8]) -> String {
+    let line = wire::text::describe(bytes);
+    let is_probe = bytes.first_chunk().is_some_and(|mac| MacAddr::new(*mac) == PROBE);
     if is_probe
         && let Some((head, _)) =
             line.split_once(" IPv4 ").or_else(|| line.split_once(" ethertype 0x88b5"))
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_probe_is_called_one_in_either_envelope() {
+    fn summary_labels_probes_in_both_envelopes() {
         for envelope in [Envelope::Quiet, Envelope::Legacy] {
             let probe = envelope.frame(MacAddr::from_u64(0x0200_0000_0001), &[], &[0; 32]);
             assert_eq!(summarise(&probe), "02:00:00:00:00:01 > 03:53:4c:50:52:42 Sluice probe");

@@ -19,10 +19,10 @@ use tonic::{Request, Response, Status};
 use self::session::Session;
 use crate::state::Shared;
 
-/// As the table of roles and the audit log name the method.
+/// Method path, as used by the role table and the audit log.
 const CAPTURE: &str = "/sluice.v1.GatewayCapture/Capture";
 
-/// Messages that wait for a client.
+/// Maximum number of messages queued for a client.
 const QUEUED: usize = 2;
 
 type Message = Result<v1::CaptureResponse, Status>;
@@ -32,29 +32,29 @@ type Message = Result<v1::CaptureResponse, Status>;
 pub struct CaptureService {
     shared: Arc<Shared>,
     config: ConfigService,
-    /// A capture holds one until its rings are freed.
-    places: Arc<Semaphore>,
+    /// Limits concurrent captures. Each holds a permit until its rings are freed.
+    permits: Arc<Semaphore>,
     next_id: AtomicU64,
 }
 
 impl CaptureService {
-    /// The service; `config` checks roles and writes the audit log.
+    /// Creates the service. `config` checks roles and writes the audit log.
     pub fn new(shared: Arc<Shared>, config: ConfigService) -> Self {
-        let places = Arc::new(Semaphore::new(CAPTURES));
-        Self { shared, config, places, next_id: AtomicU64::new(0) }
+        let permits = Arc::new(Semaphore::new(CAPTURES));
+        Self { shared, config, permits, next_id: AtomicU64::new(0) }
     }
 
     async fn start(&self, request: v1::CaptureRequest) -> Result<ReceiverStream<Message>, Failure> {
-        let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             let message = format!("{CAPTURES} captures run on this host already: end one of them");
             Failure::new(ErrorReason::Overloaded, message)
         })?;
         let id = CaptureId(self.next_id.fetch_add(1, Ordering::Relaxed));
         let shared = Arc::clone(&self.shared);
-        // Compiling a filter may ask a name server, and the rings take a while to allocate.
+        // Compiling a filter may query DNS, and allocating the rings is slow.
         let started = tokio::task::spawn_blocking(move || {
             let plan = request::plan(&shared.site(), &request)?;
-            Session::start(shared, id, plan, place)
+            Session::start(shared, id, plan, permit)
         });
         let failed = |_| Failure::new(ErrorReason::Internal, "the capture did not start");
         let session = started.await.map_err(failed)??;

@@ -1,4 +1,4 @@
-//! From the names in a request to the numbers that workers compare.
+//! Validates a capture request and resolves its names to the IDs that workers match on.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use bridge_model::text::Quoted;
 use bridge_model::topology::Direction;
 use bridge_model::types::{Fid, InterfaceId, Name, VlanId};
 use cluster::api::not_found;
-use fwd::capture::{Domains, Selection};
+use fwd::capture::{FidRange, Selection};
 use fwd::counters::{Owner, PortSlot};
 use proto::failure::{BadField, Failure};
 use proto::limits::{CAPTURE_DEFAULT, CAPTURE_LONGEST};
@@ -19,12 +19,12 @@ use wire::filter::{Filter, Tags};
 
 use crate::state::SiteView;
 
-/// The longest filter, in bytes.
+/// Maximum length of a filter expression.
 const FILTER_BYTES: usize = 1024;
-/// The most ports and interfaces of one capture: a worker compares each frame's with all of them.
-const PLACES: usize = 64;
+/// Maximum number of ports and interfaces in one capture. A worker searches the list for each frame.
+const MAX_PORTS: usize = 64;
 
-/// A request that was understood.
+/// A validated capture request.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) names: Names,
@@ -41,16 +41,16 @@ pub(super) struct Names {
     bridge: Option<Name>,
 }
 
-/// What [`Names`] stand for in one site.
-struct Numbers {
+/// The IDs that [`Names`] resolve to in one revision of the site.
+struct Ids {
     ports: Vec<PortSlot>,
     interfaces: Vec<InterfaceId>,
     fids: Option<RangeInclusive<Fid>>,
 }
 
 pub(super) fn plan(site: &SiteView, request: &v1::CaptureRequest) -> Result<Plan, Failure> {
-    if request.ports.len() + request.interfaces.len() > PLACES {
-        let why = format!("more than {PLACES} ports and interfaces: name none to capture all");
+    if request.ports.len() + request.interfaces.len() > MAX_PORTS {
+        let why = format!("more than {MAX_PORTS} ports and interfaces: name none to capture all");
         return Err(field::bad("ports", &why).into());
     }
     let bridge = request.bridge.strip_prefix("bridges/").unwrap_or(&request.bridge);
@@ -66,14 +66,14 @@ pub(super) fn plan(site: &SiteView, request: &v1::CaptureRequest) -> Result<Plan
     }
     let direction = resource::direction("direction", request.direction)?;
     let duration = duration(request.duration)?;
-    let Numbers { ports, interfaces, .. } = names.numbers(site)?;
+    let Ids { ports, interfaces, .. } = names.resolve(site)?;
     let selection = Selection {
         direction: direction.or(drops.is_empty().then_some(Direction::Both)),
         drops,
         ports,
         interfaces,
         vids: Some(resource::vids("vlans", &request.vlans)?).filter(|vids| !vids.is_empty()),
-        bridge: names.bridge.as_ref().map(|_| Domains::default()),
+        bridge: names.bridge.as_ref().map(|_| FidRange::default()),
         filter: filter(request.filter.trim())?,
         snap_len: if request.snap_length == 0 { usize::MAX } else { request.snap_length as usize },
         count: if request.count == 0 { u64::MAX } else { request.count },
@@ -85,9 +85,9 @@ pub(super) fn plan(site: &SiteView, request: &v1::CaptureRequest) -> Result<Plan
 }
 
 impl Plan {
-    /// Brings the selection in line with a site. False if something that the request names is gone.
+    /// Updates the selection for a new site. Returns false if an object named in the request is gone.
     pub(super) fn follow(&self, site: &SiteView) -> bool {
-        let Ok(Numbers { ports, interfaces, fids }) = self.names.numbers(site) else {
+        let Ok(Ids { ports, interfaces, fids }) = self.names.resolve(site) else {
             return false;
         };
         if let Some(domains) = &self.selection.bridge {
@@ -98,18 +98,18 @@ impl Plan {
 }
 
 impl Names {
-    fn numbers(&self, site: &SiteView) -> Result<Numbers, Failure> {
-        let mut numbers = Numbers { ports: Vec::new(), interfaces: Vec::new(), fids: None };
+    fn resolve(&self, site: &SiteView) -> Result<Ids, Failure> {
+        let mut ids = Ids { ports: Vec::new(), interfaces: Vec::new(), fids: None };
         for name in &self.ports {
             match (port(site, name), interface(site, name)) {
-                (Ok(slot), _) => numbers.ports.push(slot),
-                // As for `ListDrops`, the name of an interface will do.
-                (Err(_), Ok(id)) => numbers.interfaces.push(id),
+                (Ok(slot), _) => ids.ports.push(slot),
+                // As in `ListDrops`, an interface name is accepted too.
+                (Err(_), Ok(id)) => ids.interfaces.push(id),
                 (Err(failure), Err(_)) => return Err(failure),
             }
         }
         for name in &self.interfaces {
-            numbers.interfaces.push(interface(site, name)?);
+            ids.interfaces.push(interface(site, name)?);
         }
         if let Some(bridge) = &self.bridge {
             if !site.topology.bridges.contains_key(bridge) {
@@ -118,9 +118,9 @@ impl Names {
             // A transparent bridge has a domain for each VID of its payload.
             let fid = |vid| site.numbering.fid_of_bridge(bridge, vid);
             let ends = fid(None).zip(fid(VlanId::new(VlanId::MAX).ok()));
-            numbers.fids = ends.map(|(first, last)| first..=last);
+            ids.fids = ends.map(|(first, last)| first..=last);
         }
-        Ok(numbers)
+        Ok(ids)
     }
 }
 
@@ -129,7 +129,7 @@ fn port(site: &SiteView, text: &str) -> Result<PortSlot, Failure> {
         let mut links = site.tables.ports.iter().map(|port| &port.name);
         links.find(|link| link.as_str() == text).cloned()
     } else {
-        // A name keeps its slot after the port has gone.
+        // A removed port keeps its counter slot, so check that the port still exists.
         let is_here = |name: &Name| match name.peer() {
             Some(peer) => site.topology.hosts.contains_key(peer) || site.tunnel(peer).is_some(),
             None => site.ports.iter().any(|port| port.name == *name),
@@ -152,7 +152,7 @@ fn missing(site: &SiteView, kind: &str, name: &str, remedy: &str) -> Failure {
     Failure::new(ErrorReason::ResourceNotFound, message).with("object", &format!("{kind} {name}"))
 }
 
-/// The reasons, ascending.
+/// Parses drop reason names into a sorted list. `any` selects all.
 fn reasons(names: &[String]) -> Result<Vec<DropReason>, BadField> {
     let is_known = |name: &&String| *name == "any" || name.parse::<DropReason>().is_ok();
     if let Some(unknown) = names.iter().find(|name| !is_known(name)) {
@@ -201,14 +201,14 @@ accessPorts: [{name: far, bridge: web, host: gw-b, interface: vm1}]";
         shared(text, &["eth0"]).site()
     }
 
-    fn of_ports(ports: &[&str]) -> v1::CaptureRequest {
+    fn port_request(ports: &[&str]) -> v1::CaptureRequest {
         let ports = ports.iter().map(|port| (*port).to_owned()).collect();
         v1::CaptureRequest { ports, ..Default::default() }
     }
 
     #[test]
-    fn a_port_is_named_as_other_commands_print_it() {
-        let plan = plan(&site(SITE), &of_ports(&["t1", "trunks/t1", "eth0"])).unwrap();
+    fn capture_accepts_port_object_and_interface_names() {
+        let plan = plan(&site(SITE), &port_request(&["t1", "trunks/t1", "eth0"])).unwrap();
 
         assert_eq!(plan.selection.ports, [PortSlot::from_index(1).unwrap(); 2]);
         assert_eq!(plan.selection.interfaces, [InterfaceId(0)]);
@@ -216,9 +216,9 @@ accessPorts: [{name: far, bridge: web, host: gw-b, interface: vm1}]";
     }
 
     #[test]
-    fn drops_come_alone_unless_a_direction_is_named() {
+    fn drop_capture_omits_forwarded_frames_unless_direction_is_set() {
         let site = site(SITE);
-        let mut request = of_ports(&[]);
+        let mut request = port_request(&[]);
         assert_eq!(plan(&site, &request).unwrap().selection.direction, Some(Direction::Both));
 
         request.drop_reasons = vec!["any".to_owned()];
@@ -230,17 +230,17 @@ accessPorts: [{name: far, bridge: web, host: gw-b, interface: vm1}]";
     }
 
     #[test]
-    fn a_bad_request_is_refused_with_the_value_that_is_wrong() {
+    fn invalid_capture_request_error_names_the_bad_value() {
         let site = site(SITE);
-        let all = of_ports(&[]);
+        let all = port_request(&[]);
         let too_long = Some(pbjson_types::Duration { seconds: 86_400, nanos: 1 });
         let drops = |reason: &str| v1::CaptureRequest {
             drop_reasons: vec![reason.to_owned()],
-            ..of_ports(&[])
+            ..port_request(&[])
         };
-        for (request, said) in [
-            (of_ports(&["far"]), "gw-a has no port \"far\""),
-            (of_ports(&["t1"; PLACES + 1]), "more than 64"),
+        for (request, expected) in [
+            (port_request(&["far"]), "gw-a has no port \"far\""),
+            (port_request(&["t1"; MAX_PORTS + 1]), "more than 64"),
             (drops("tired"), "\"tired\" is no drop reason"),
             (v1::CaptureRequest { bridge: "web".into(), ..drops("any") }, "by port or VLAN"),
             (v1::CaptureRequest { bridge: "db".into(), ..all.clone() }, "bridges/db"),
@@ -248,13 +248,13 @@ accessPorts: [{name: far, bridge: web, host: gw-b, interface: vm1}]";
             (v1::CaptureRequest { duration: too_long, ..all.clone() }, "24 hours"),
         ] {
             let message = plan(&site, &request).unwrap_err().message;
-            assert!(message.contains(said), "{message}");
+            assert!(message.contains(expected), "{message}");
         }
     }
 
     #[test]
-    fn a_capture_outlives_a_change_unless_its_port_is_removed() {
-        let plan = plan(&site(SITE), &of_ports(&["t1"])).unwrap();
+    fn capture_survives_site_change_unless_its_port_is_removed() {
+        let plan = plan(&site(SITE), &port_request(&["t1"])).unwrap();
 
         assert!(plan.follow(&site(&SITE.replace("far", "near"))));
         assert!(!plan.follow(&site(&SITE.replace("t1", "t2"))));

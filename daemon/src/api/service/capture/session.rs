@@ -1,11 +1,11 @@
-//! One capture, from the first worker that takes it to the last message.
+//! Runs one capture: starts it on the workers, streams its frames and stops it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::types::Epoch;
 use fwd::capture::{self, CaptureId, Reader};
-use fwd_worker::Tapper;
+use fwd_worker::CaptureControl;
 use proto::failure::Failure;
 use proto::v1::capture_response::End;
 use proto::v1::{self, ErrorReason};
@@ -18,26 +18,26 @@ use super::frames::Frames;
 use super::request::Plan;
 use crate::state::Shared;
 
-/// Bytes of frames that can wait in the rings of one capture, over all workers.
+/// Total ring capacity of one capture, across all workers.
 const RING_BYTES: usize = 8 << 20;
-/// The least share of a worker.
+/// Minimum ring capacity per worker.
 const WORKER_RING_BYTES: usize = 1 << 20;
-/// How often the rings are looked at while they are empty.
+/// Poll interval while the rings are empty.
 const POLL: Duration = Duration::from_millis(2);
-/// How long after its end a capture waits for a client to take the frames that are left.
+/// How long an ended capture waits for the client to read the remaining frames.
 const LINGER: Duration = Duration::from_secs(60);
 
-/// A capture that the workers have been told of. Dropping it stops them.
+/// A capture running on the workers. Dropping it stops the capture.
 #[derive(Debug)]
 pub(super) struct Session {
     shared: Arc<Shared>,
     id: CaptureId,
     plan: Plan,
     frames: Frames,
-    /// The site that the plan has followed.
+    /// Epoch of the site that the plan was last resolved against.
     epoch: Epoch,
     is_stopped: bool,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Session {
@@ -46,13 +46,13 @@ impl Session {
         shared: Arc<Shared>,
         id: CaptureId,
         plan: Plan,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Result<Self, Failure> {
         let (workers, layout) = (shared.workers.len(), shared.site().slots.layout());
         let ring_len = (RING_BYTES / workers.max(1)).max(WORKER_RING_BYTES);
         let (frames, epoch) = (Frames::new(), Epoch::default());
         let mut session =
-            Self { shared, id, plan, frames, epoch, is_stopped: false, _place: place };
+            Self { shared, id, plan, frames, epoch, is_stopped: false, _permit: permit };
         for worker in 0..workers {
             let selection = Arc::clone(&session.plan.selection);
             let (tap, reader) = capture::channel(id, selection, ring_len, layout);
@@ -79,13 +79,13 @@ impl Session {
             () = async { drop(stopping.wait_for(|is_stopping| *is_stopping).await) } => Some(End::Stopping),
         };
         self.stop();
-        // A client that does not read must not keep the place for ever. Its stream then lacks the last message.
+        // A client that does not read must not hold the permit forever. Its stream then lacks the final message.
         let _ = timeout(LINGER, self.finish(&client, end)).await;
         let (frames, missed) = (self.frames.delivered, self.frames.missed);
         tracing::info!(capture = self.id.0, frames, missed, "a capture has ended");
     }
 
-    /// `None`: the client is gone.
+    /// Streams frames and returns why the capture ended, or `None` if the client is gone.
     async fn stream(&mut self, client: &Sender<Message>) -> Option<End> {
         while !self.are_workers_ready() {
             sleep(POLL).await;
@@ -93,9 +93,9 @@ impl Session {
         let host = self.shared.host.name.to_string();
         client.send(Ok(v1::CaptureResponse { host, ..Default::default() })).await.ok()?;
         loop {
-            // Frames are taken only when there is room, so none is lost when this future is dropped.
+            // Reserve channel capacity before taking frames, so that none is lost if this future is dropped.
             let room = timeout(POLL, client.reserve()).await;
-            // Also while the client stalls: the numbers of what was removed are given out again.
+            // Check even while the client stalls, because the IDs of removed objects are reused.
             if !self.follow_site() {
                 return Some(End::Removed);
             }
@@ -118,7 +118,7 @@ impl Session {
 
     /// Waits until no worker adds frames, and sends the rest and the reason for the end.
     async fn finish(&mut self, client: &Sender<Message>, end: Option<End>) -> Option<()> {
-        while !self.have_workers_let_go() {
+        while !self.have_workers_stopped() {
             sleep(POLL).await;
         }
         let end = end?;
@@ -133,25 +133,25 @@ impl Session {
     }
 
     fn are_workers_ready(&self) -> bool {
-        self.shared.tappers.lock().iter().all(Tapper::is_settled)
+        self.shared.tappers.lock().iter().all(CaptureControl::is_settled)
     }
 
-    fn have_workers_let_go(&self) -> bool {
-        self.shared.tappers.lock().iter_mut().for_each(Tapper::reclaim);
+    fn have_workers_stopped(&self) -> bool {
+        self.shared.tappers.lock().iter_mut().for_each(CaptureControl::reclaim);
         self.frames.readers.iter().all(Reader::is_closed)
     }
 
-    /// False if something that the request names is gone.
+    /// Updates the plan after a site change. Returns false if an object named in the request is gone.
     fn follow_site(&mut self) -> bool {
         let site = self.shared.site();
         if std::mem::replace(&mut self.epoch, site.epoch) == site.epoch {
             return true;
         }
-        let goes_on = self.plan.follow(&site);
-        if goes_on {
-            self.frames.forget_names();
+        let is_valid = self.plan.follow(&site);
+        if is_valid {
+            self.frames.clear_names();
         }
-        goes_on
+        is_valid
     }
 
     fn stop(&mut self) {

@@ -19,9 +19,9 @@ use super::macs;
 use crate::state::Shared;
 use crate::state::events::Filter;
 
-/// How often a stream looks for new events. It asks, so that the writer need not wake anybody.
+/// Interval at which a stream polls for new events. Polling spares the writer from waking readers.
 const POLL: Duration = Duration::from_millis(50);
-/// The most events in one message of a stream.
+/// Maximum number of events in one stream message.
 const STREAM_BATCH: usize = 256;
 
 type Responses = mpsc::Sender<Result<v1::WatchEventsResponse, Status>>;
@@ -34,13 +34,13 @@ pub struct EventService {
 }
 
 impl EventService {
-    /// The service; `config` limits the streams.
+    /// Creates the service. `config` limits the number of streams.
     pub fn new(shared: Arc<Shared>, config: ConfigService) -> Self {
         Self { shared, config }
     }
 }
 
-/// Runs `read` off the threads that serve connections: it may look at every event.
+/// Runs `read` on the blocking pool, because it may scan the whole event log.
 async fn blocking<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
@@ -56,7 +56,7 @@ fn list(
     let filter = wire::filter(request.filter.as_ref())?;
     let all = field::page_len("limit", request.limit)?;
     if request.after.is_empty() {
-        let macs = request.mac_limit.map_or(all, |most| most as usize);
+        let macs = request.mac_limit.map_or(all, |limit| limit as usize);
         return Ok(Reader::at_start(shared, filter).newest(Limits { all, macs }));
     }
     Ok(Reader::after(shared, filter, &request.after)?.advance(all))
@@ -68,9 +68,9 @@ fn history(
 ) -> Result<v1::ListMacHistoryResponse, Failure> {
     let mac = field::mac("mac", &request.mac)?;
     let bridge = field::optional_name("bridge", &request.bridge)?;
-    let most = field::page_len("limit", request.limit)?;
+    let limit = field::page_len("limit", request.limit)?;
     let filter = Filter { mac: Some(mac.get()), bridge: bridge.clone(), ..Filter::default() };
-    let newest = Reader::at_start(Arc::clone(shared), filter).history(most);
+    let newest = Reader::at_start(Arc::clone(shared), filter).history(limit);
     let (complete_since, missed) = shared.events.log.read().mac_losses();
     Ok(v1::ListMacHistoryResponse {
         events: newest.events,
@@ -81,8 +81,8 @@ fn history(
     })
 }
 
-/// Sends events until the consumer is gone. Nothing is read before there is room for it: what a slow consumer has not
-/// taken stays in the log.
+/// Sends events until the consumer disconnects. Events are read only when the channel has room, so a slow consumer's
+/// backlog stays in the log.
 async fn stream(mut reader: Reader, responses: &Responses) -> Result<(), Failure> {
     let mut is_first = true;
     while let Ok(room) = responses.reserve().await {
@@ -106,8 +106,8 @@ async fn stream(mut reader: Reader, responses: &Responses) -> Result<(), Failure
 
 async fn watch(reader: Reader, responses: Responses, mut permit: StreamPermit) {
     let over = async {
-        let why = permit.over().await;
-        // The last events of a daemon that stops still get out.
+        let why = permit.wait_for_end().await;
+        // Give the stream time to send the last events of a stopping daemon.
         tokio::time::sleep(2 * POLL).await;
         Err(Failure::new(
             v1::ErrorReason::Stopping,
@@ -119,7 +119,7 @@ async fn watch(reader: Reader, responses: Responses, mut permit: StreamPermit) {
         end = over => end,
     };
     if let Err(failure) = end {
-        // A consumer that has left meanwhile needs no reason.
+        // The send fails only if the consumer has already disconnected.
         let _ = responses.send(Err(failure.into())).await;
     }
 }

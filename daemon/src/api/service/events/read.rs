@@ -1,4 +1,4 @@
-//! Reads the event log for one client, holding its lock only for a step at a time.
+//! Reads the event log for one client, holding the log's lock for one batch at a time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,27 +9,27 @@ use proto::limits::ANSWER_BYTES;
 use proto::{field, v1};
 
 use super::wire;
-use crate::api::service::paging::fitting;
+use crate::api::service::paging::count_fitting;
 use crate::state::Shared;
 use crate::state::events::{Batch, Body, Cursor, Entry, EventType, Filter, with_reroutes};
 
-/// The cursor of the first event that is kept.
+/// Special cursor for the oldest retained event.
 const OLDEST: &str = "oldest";
-/// Events that are read between two looks at the size of an answer. So many fill less than half of one.
+/// Events read between checks of the response size. This many fill less than half a response.
 const STEP: usize = 64;
 
-/// How many of the newest events are wanted.
+/// Limits on the number of newest events to return.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) all: usize,
-    /// Of these, about single MACs.
+    /// Maximum number of per-MAC events within `all`.
     pub(super) macs: usize,
 }
 
-/// The newest entries that match.
+/// The newest entries that match the filter.
 struct Found {
     batch: Batch,
-    /// How many older ones match too.
+    /// Number of older matching entries that were left out.
     older: u64,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Reader {
     shared: Arc<Shared>,
     filter: Filter,
     cursor: Cursor,
-    /// The client came with the cursor of an earlier daemon, and has not been told yet.
+    /// Whether the client's cursor is from an earlier daemon process and the client has yet to be notified.
     restarted: bool,
 }
 
@@ -77,20 +77,20 @@ impl Reader {
         self.cursor == self.end()
     }
 
-    fn step(&mut self, end: &Cursor, most: usize, batch: &mut Batch) {
-        self.shared.events.log.read().read(&mut self.cursor, end, &self.filter, most, batch);
+    fn step(&mut self, end: &Cursor, limit: usize, batch: &mut Batch) {
+        self.shared.events.log.read().read(&mut self.cursor, end, &self.filter, limit, batch);
     }
 
     fn to_wire(&self, entry: &Entry) -> v1::Event {
         wire::event(&self.shared.host.name, entry)
     }
 
-    /// The next events, at most `most`.
-    pub(super) fn advance(&mut self, most: usize) -> v1::ListEventsResponse {
+    /// Returns up to `limit` events after the cursor, and advances it.
+    pub(super) fn advance(&mut self, limit: usize) -> v1::ListEventsResponse {
         let (end, mut batch) = (self.end(), Batch::default());
         let (mut events, mut bytes) = (Vec::new(), 0);
-        while self.cursor != end && events.len() < most && bytes < ANSWER_BYTES / 2 {
-            self.step(&end, STEP.min(most - events.len()), &mut batch);
+        while self.cursor != end && events.len() < limit && bytes < ANSWER_BYTES / 2 {
+            self.step(&end, STEP.min(limit - events.len()), &mut batch);
             for entry in batch.entries.drain(..) {
                 let event = self.to_wire(&entry);
                 bytes += event.encoded_len();
@@ -100,21 +100,21 @@ impl Reader {
         v1::ListEventsResponse { more: self.cursor != end, ..self.response(events, &batch) }
     }
 
-    /// The newest events.
+    /// Returns the newest matching events.
     pub(super) fn newest(mut self, limits: Limits) -> v1::ListEventsResponse {
         let found = self.gather(limits);
-        self.answer(&found, limits.all)
+        self.newest_response(&found, limits.all)
     }
 
-    /// The same of a filter for one MAC, with the takeovers that have moved it.
-    pub(super) fn history(mut self, most: usize) -> v1::ListEventsResponse {
+    /// Returns the newest events of the filter's MAC, including the takeovers that moved it.
+    pub(super) fn history(mut self, limit: usize) -> v1::ListEventsResponse {
         let filter = Filter { actions: vec![EventType::Rerouted.action()], ..Filter::default() };
         let mut reroutes = Self::at_start(Arc::clone(&self.shared), filter);
         let reroutes = reroutes.gather(Limits { all: usize::MAX, macs: 0 }).batch.entries;
-        let mut found = self.gather(Limits { all: most, macs: most });
+        let mut found = self.gather(Limits { all: limit, macs: limit });
         found.batch.entries.extend(reroutes);
         found.batch.entries = with_reroutes(std::mem::take(&mut found.batch.entries));
-        self.answer(&found, most)
+        self.newest_response(&found, limit)
     }
 
     fn gather(&mut self, limits: Limits) -> Found {
@@ -123,12 +123,12 @@ impl Reader {
         while self.cursor != end {
             self.step(&end, usize::MAX, &mut batch);
             for entry in batch.entries.drain(..) {
-                let (kept, most) = match entry.body {
+                let (kept, limit) = match entry.body {
                     Body::Mac(_) => (&mut macs, limits.macs.min(limits.all)),
                     Body::Event(_) => (&mut others, limits.all),
                 };
                 kept.push_back(entry);
-                if kept.len() > most {
+                if kept.len() > limit {
                     kept.pop_front();
                     older += 1;
                 }
@@ -139,11 +139,11 @@ impl Reader {
         Found { batch, older }
     }
 
-    /// The newest of what was found, at most `most`.
-    fn answer(&mut self, found: &Found, most: usize) -> v1::ListEventsResponse {
-        let newest_first = found.batch.entries.iter().rev().take(most);
+    /// Builds a response from the newest `limit` entries of `found`.
+    fn newest_response(&mut self, found: &Found, limit: usize) -> v1::ListEventsResponse {
+        let newest_first = found.batch.entries.iter().rev().take(limit);
         let mut events: Vec<v1::Event> = newest_first.map(|entry| self.to_wire(entry)).collect();
-        events.truncate(fitting(&events));
+        events.truncate(count_fitting(&events));
         events.reverse();
         let omitted = found.older + (found.batch.entries.len() - events.len()) as u64;
         v1::ListEventsResponse { omitted, ..self.response(events, &found.batch) }

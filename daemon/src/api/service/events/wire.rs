@@ -1,4 +1,4 @@
-//! Events and filters as the API carries them.
+//! Converts events and event filters to and from API messages.
 
 use bridge_model::replicated::WallTime;
 use bridge_model::text::Quoted;
@@ -9,7 +9,9 @@ use proto::v1::condition::Severity as WireSeverity;
 use proto::{field, v1};
 
 use crate::state::conditions::Severity;
-use crate::state::events::{Body, Detail, Entry, EventKind, EventType, Filter, MacEvent, Place};
+use crate::state::events::{
+    Body, Detail, Entry, EventKind, EventType, Filter, MacEvent, MacLocation,
+};
 use crate::state::takeovers;
 use crate::status::wire_severity;
 
@@ -24,12 +26,17 @@ pub(super) fn filter(wire: Option<&v1::EventFilter>) -> Result<Filter, BadField>
             return Err(field::bad("filter.min_severity", &why));
         }
     };
-    // The port of a peer is `@gw-b`, and its object `hosts/gw-b`.
+    // A peer's port is named `@gw-b`, but its object is `hosts/gw-b`.
     let object = wire.object.strip_prefix('@').unwrap_or(&wire.object);
     let mac = (!wire.mac.is_empty()).then(|| field::mac("filter.mac", &wire.mac)).transpose()?;
     Ok(Filter {
-        kinds: chosen("filter.kinds", &wire.kinds, EventKind::ALL, EventKind::name)?,
-        actions: chosen("filter.actions", &wire.actions, &EventType::actions(), |action| action)?,
+        kinds: select_by_name("filter.kinds", &wire.kinds, EventKind::ALL, EventKind::name)?,
+        actions: select_by_name(
+            "filter.actions",
+            &wire.actions,
+            &EventType::actions(),
+            |action| action,
+        )?,
         severity,
         object: (!object.is_empty()).then(|| object.to_owned()),
         mac: mac.map(IndividualMac::get),
@@ -40,8 +47,8 @@ pub(super) fn filter(wire: Option<&v1::EventFilter>) -> Result<Filter, BadField>
     })
 }
 
-/// Those of `all` that `words` name, each once.
-fn chosen<T: Copy>(
+/// Returns the items of `all` that `words` name, without duplicates. Fails on an unknown word.
+fn select_by_name<T: Copy>(
     path: &str,
     words: &[String],
     all: &[T],
@@ -87,7 +94,8 @@ pub(super) fn event(host: &Name, entry: &Entry) -> v1::Event {
             wire
         }
         Body::Mac(event) => {
-            let mut related: Vec<&ObjectRef> = event.places().map(|place| &place.object).collect();
+            let mut related: Vec<&ObjectRef> =
+                event.locations().map(|location| &location.object).collect();
             related.dedup();
             v1::Event {
                 object: event.at.bridge.to_string(),
@@ -101,14 +109,14 @@ pub(super) fn event(host: &Name, entry: &Entry) -> v1::Event {
 }
 
 fn mac_change(event: &MacEvent) -> v1::MacChange {
-    let place = |place: &Place| v1::MacPlace {
-        port: place.port.to_string(),
-        vid: place.vid.map(|vid| vid.get().into()),
+    let location = |location: &MacLocation| v1::MacPlace {
+        port: location.port.to_string(),
+        vid: location.vid.map(|vid| vid.get().into()),
     };
-    let (from, to) = if event.stays() {
-        (event.moved_from.as_deref().map(place), Some(place(&event.at)))
+    let (from, to) = if event.is_present() {
+        (event.moved_from.as_deref().map(location), Some(location(&event.at)))
     } else {
-        (Some(place(&event.at)), None)
+        (Some(location(&event.at)), None)
     };
     v1::MacChange {
         mac: event.mac.to_string(),

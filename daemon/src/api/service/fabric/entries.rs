@@ -11,13 +11,13 @@ use proto::v1::list_fabric_entries_request::Kind;
 use proto::{field, v1};
 
 use super::{messages, updates};
-use crate::api::service::paging::fitting;
+use crate::api::service::paging::count_fitting;
 
 fn bad_token() -> BadField {
     field::bad("page_token", &"it belongs to another listing: repeat the request that gave it")
 }
 
-/// The key at which a page begins.
+/// Returns the first key of the requested page.
 fn start<T: FromStr>(
     request: &v1::ListFabricEntriesRequest,
     lowest: T,
@@ -31,14 +31,14 @@ fn start<T: FromStr>(
     key.ok_or_else(bad_token)
 }
 
-/// The first `len` entries, and the token of the rest.
-fn cut<T: Message>(
+/// Returns up to `len` entries, and the token of the next page.
+fn take_page<T: Message>(
     entries: impl Iterator<Item = T>,
     len: usize,
     key: fn(&T) -> String,
 ) -> (Vec<T>, String) {
     let mut entries: Vec<T> = entries.take(len + 1).collect();
-    let rest = entries.split_off(len.min(fitting(&entries)));
+    let rest = entries.split_off(len.min(count_fitting(&entries)));
     (entries, rest.first().map(key).unwrap_or_default())
 }
 
@@ -49,8 +49,8 @@ pub(super) fn page(
     let len = field::page_len("page_size", request.page_size)?;
     let is_wanted = |vni| request.vni.is_none_or(|wanted| wanted == vni);
     let texts = |ips: &[IpAddr]| ips.iter().map(IpAddr::to_string).collect();
-    let of_macs = |macs: &mut dyn Iterator<Item = v1::FabricMac>| {
-        cut(macs.take_while(|one| is_wanted(one.vni)), len, |one| {
+    let mac_page = |macs: &mut dyn Iterator<Item = v1::FabricMac>| {
+        take_page(macs.take_while(|one| is_wanted(one.vni)), len, |one| {
             format!("{}/{}", one.vni, one.mac)
         })
     };
@@ -62,7 +62,7 @@ pub(super) fn page(
                 peers.map(|(vni, vtep)| v1::FabricPeer { vni: vni.get(), vtep: vtep.to_string() });
             let peers = peers.take_while(|peer| is_wanted(peer.vni));
             (page.peers, page.next_page_token) =
-                cut(peers, len, |peer| format!("{}/{}", peer.vni, peer.vtep));
+                take_page(peers, len, |peer| format!("{}/{}", peer.vni, peer.vtep));
         }
         Kind::RemoteMacs => {
             let macs = fabric.remote_macs(start(request, MacAddr::ZERO)?..);
@@ -72,11 +72,11 @@ pub(super) fn page(
                 active_vtep: active.map(|vtep| vtep.to_string()).unwrap_or_default(),
                 ..messages::mac(key)
             });
-            (page.macs, page.next_page_token) = of_macs(&mut macs);
+            (page.macs, page.next_page_token) = mac_page(&mut macs);
         }
         Kind::LocalMacs => {
             let macs = fabric.local_macs(start(request, MacAddr::ZERO)?..);
-            (page.macs, page.next_page_token) = of_macs(&mut macs.map(messages::mac));
+            (page.macs, page.next_page_token) = mac_page(&mut macs.map(messages::mac));
         }
         Kind::Routes => {
             let first = match request.page_token.as_str() {
@@ -90,7 +90,7 @@ pub(super) fn page(
                 });
                 v1::FabricRoute { to: to.to_string(), via: via.collect() }
             });
-            (page.routes, page.next_page_token) = cut(routes, len, |route| route.to.clone());
+            (page.routes, page.next_page_token) = take_page(routes, len, |route| route.to.clone());
         }
     }
     Ok(page)

@@ -1,4 +1,4 @@
-//! The state and the events of a controller, on the wire.
+//! Converts fabric state and controller events to API messages.
 
 use bridge_model::types::Vni;
 use fabric::{Event, Fabric, Health, MacKey, Site};

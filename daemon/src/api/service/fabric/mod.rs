@@ -20,23 +20,23 @@ use tonic::{Extensions, Request, Response, Status};
 
 use crate::state::Shared;
 
-/// As the table of roles and the audit log name the methods.
+/// Method paths, as used by the role table and the audit log.
 const ATTACH: &str = "/sluice.v1.GatewayFabric/AttachController";
 const UPDATE: &str = "/sluice.v1.GatewayFabric/UpdateFabric";
 
 type Item = Result<v1::AttachControllerResponse, Status>;
 
-/// Shows what the zone's controller has told, and lets a client be that controller.
+/// Lists the state received from the zone's controller, and lets an API client act as that controller.
 #[derive(Debug)]
 pub struct FabricService {
     shared: Arc<Shared>,
     config: ConfigService,
-    /// The newest session and its name. Its stream owns it.
+    /// The newest session and its name. The response stream owns the session.
     current: Mutex<(String, Weak<Session>)>,
 }
 
 impl FabricService {
-    /// The service; `config` checks roles, limits streams and writes the audit log.
+    /// Creates the service. `config` checks roles, limits streams and writes the audit log.
     pub fn new(shared: Arc<Shared>, config: ConfigService) -> Self {
         Self { shared, config, current: Mutex::default() }
     }
@@ -50,7 +50,7 @@ impl FabricService {
             let why = format!("host {host} is in no zone {zone} with `controlPlane: api`; set that on the zone, and attach again");
             Failure::new(v1::ErrorReason::ResourceNotFound, why)
         })?;
-        // Unlike a counter, this does not repeat the names of the last process.
+        // Name the session by time: a counter would repeat the names of the previous process.
         let began = self.shared.now();
         let (name, session) = (format!("{:x}", began.as_nanos()), Arc::new(session));
         *current = (name.clone(), Arc::downgrade(&session));
@@ -66,12 +66,12 @@ impl FabricService {
         let (name, session) = self.current.lock().clone();
         let session =
             session.upgrade().filter(|session| name == request.session && !session.is_over());
-        session.ok_or_else(|| over(&request.session))?.send(updates::read(request)?);
+        session.ok_or_else(|| session_ended(&request.session))?.send(updates::read(request)?);
         Ok(v1::UpdateFabricResponse {})
     }
 }
 
-fn over(session: &str) -> Failure {
+fn session_ended(session: &str) -> Failure {
     let why = format!(
         "session {} is over: its stream has ended, another controller has attached, or the zone has changed; attach again",
         Quoted(session)
@@ -93,11 +93,11 @@ async fn stream(
     let failure = tokio::select! {
         () = pump => return,
         () = responses.closed() => return,
-        () = session.over() => over(&name),
-        why = permit.over() => Failure::new(v1::ErrorReason::Stopping, format!("{why}: attach again")),
+        () = session.over() => session_ended(&name),
+        why = permit.wait_for_end() => Failure::new(v1::ErrorReason::Stopping, format!("{why}: attach again")),
     };
     drop(session);
-    // A controller that has left meanwhile needs no reason.
+    // The send fails only if the controller has already disconnected.
     let _ = responses.send(Err(failure.into())).await;
 }
 

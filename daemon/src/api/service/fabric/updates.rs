@@ -1,4 +1,4 @@
-//! Reads a controller's request.
+//! Parses a controller's `UpdateFabric` request.
 
 use bridge_model::text::Quoted;
 use bridge_model::types::Vni;
@@ -13,8 +13,8 @@ pub(super) fn vni(path: &str, raw: u32) -> Read<Vni> {
     Vni::new(raw).map_err(|why| field::bad(path, &why))
 }
 
-/// Reads a list of at most `limit` elements, each with its own path.
-fn each<S, T>(
+/// Parses a list of at most `limit` elements, giving each its own field path for errors.
+fn parse_list<S, T>(
     path: &str,
     list: &[S],
     limit: usize,
@@ -28,7 +28,7 @@ fn each<S, T>(
 
 pub(super) fn read(request: &v1::UpdateFabricRequest) -> Read<Vec<Update>> {
     let peers = |path, list: &[v1::FabricPeer], update: fn(_, _) -> Update| {
-        each(path, list, limits::PEERS, |path, peer| {
+        parse_list(path, list, limits::PEERS, |path, peer| {
             Ok(update(
                 vni(&format!("{path}.vni"), peer.vni)?,
                 field::ip(&format!("{path}.vtep"), &peer.vtep)?,
@@ -36,11 +36,11 @@ pub(super) fn read(request: &v1::UpdateFabricRequest) -> Read<Vec<Update>> {
         })
     };
     let mut updates = Vec::from_iter(request.resync.then_some(Update::Resync));
-    updates.extend(each("bridges", &request.bridges, limits::VNIS, bridge)?);
+    updates.extend(parse_list("bridges", &request.bridges, limits::VNIS, bridge)?);
     updates.extend(peers("removed_peers", &request.removed_peers, Update::PeerGone)?);
     updates.extend(peers("peers", &request.peers, Update::Peer)?);
-    updates.extend(each("macs", &request.macs, limits::MACS, mac)?);
-    updates.extend(each("routes", &request.routes, limits::ROUTES, route)?);
+    updates.extend(parse_list("macs", &request.macs, limits::MACS, mac)?);
+    updates.extend(parse_list("routes", &request.routes, limits::ROUTES, route)?);
     updates.extend(request.problems.iter().map(|problem| Update::Problem {
         subject: problem.subject.clone(),
         message: Some(problem.message.clone()).filter(|message| !message.is_empty()),
@@ -61,8 +61,8 @@ fn mac(path: &str, given: &v1::FabricMac) -> Read<Update> {
     let at = |field: &str| format!("{path}.{field}");
     let ip = |path: &str, text: &String| field::ip(path, text);
     let (vni, mac) = (vni(&at("vni"), given.vni)?, field::mac(&at("mac"), &given.mac)?);
-    let vteps = each(&at("vteps"), &given.vteps, limits::PATHS, ip)?;
-    let ips = each(&at("addresses"), &given.addresses, limits::ADDRESSES, ip)?;
+    let vteps = parse_list(&at("vteps"), &given.vteps, limits::PATHS, ip)?;
+    let ips = parse_list(&at("addresses"), &given.addresses, limits::ADDRESSES, ip)?;
     Ok(if vteps.is_empty() {
         Update::MacGone(vni, mac)
     } else {
@@ -75,7 +75,7 @@ fn route(path: &str, given: &v1::FabricRoute) -> Read<Update> {
         let why = "expected a prefix without host bits, such as 198.51.100.0/24";
         field::bad(&format!("{path}.to"), &format!("{}: {why}", Quoted(&given.to)))
     })?;
-    let via = each(&format!("{path}.via"), &given.via, limits::PATHS, |path, hop| {
+    let via = parse_list(&format!("{path}.via"), &given.via, limits::PATHS, |path, hop| {
         let (interface, vlan) = hop.link.split_once(':').unwrap_or((&hop.link, ""));
         field::name(&format!("{path}.link"), interface)?;
         field::optional_name(&format!("{path}.link"), vlan)?;

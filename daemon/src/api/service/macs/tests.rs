@@ -1,7 +1,7 @@
 use super::*;
 use crate::state::testing::shared;
 
-/// Three bridges with a port each; the MACs of the second are numbered before those of the first.
+/// Three bridges with one port each. The second bridge's MAC sorts before those of the first.
 const SITE: &str = "\
 hosts: [{name: gw-a}]
 bridges: [{name: a}, {name: b}, {name: raw, transparent: true}]
@@ -39,7 +39,7 @@ fn page(shared: &Shared, page_size: i32, page_token: &str) -> (Vec<String>, Stri
 }
 
 #[test]
-fn pages_of_any_length_together_are_the_whole_in_order() {
+fn pages_of_any_size_list_every_mac_in_order() {
     let shared = host();
     for page_size in 1..=6 {
         let mut seen = Vec::new();
@@ -58,7 +58,7 @@ fn pages_of_any_length_together_are_the_whole_in_order() {
 }
 
 #[test]
-fn a_token_stays_good_when_the_entry_or_the_bridge_that_it_names_is_gone() {
+fn page_token_stays_valid_after_its_entry_or_bridge_is_removed() {
     let shared = host();
 
     assert_eq!(page(&shared, 9, "macs:a/0/52540000000a").0, EXPECTED[1..]);
@@ -70,7 +70,7 @@ fn a_token_stays_good_when_the_entry_or_the_bridge_that_it_names_is_gone() {
 }
 
 #[test]
-fn a_token_that_no_listing_gave_is_refused() {
+fn malformed_page_token_is_rejected() {
     for token in ["x", "macs:", "macs:a", "macs:a/x/0", "macs:a/0/x", "bridges:a/0/0"] {
         let request = v1::ListMacsRequest { page_token: token.into(), ..Default::default() };
         let failure = list(&host(), &request).unwrap_err();
@@ -79,12 +79,12 @@ fn a_token_that_no_listing_gave_is_refused() {
 }
 
 #[test]
-fn an_address_under_several_payload_vids_is_deleted_by_vid() {
+fn delete_mac_filters_by_bridge_and_payload_vid() {
     let shared = host();
     let named = |bridge: &str, mac: &str, vid| {
         let (bridge, mac) = (bridge.to_owned(), mac.to_owned());
         let request = v1::DeleteMacRequest { bridge, mac, vid, ..Default::default() };
-        doomed(&shared, &request).unwrap().statics.len()
+        delete_targets(&shared, &request).unwrap().statics.len()
     };
 
     assert_eq!(named("raw", "52:54:00:00:00:01", Some(7)), 1);

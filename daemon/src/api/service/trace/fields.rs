@@ -16,34 +16,34 @@ use wire::ip::{
 };
 use wire::neighbor::{Arp, Discovery, ETHER_TYPE_ARP, multicast_mac, solicited_node};
 
-/// The source of a frame whose request names none: locally administered.
-pub(super) const SOME_MAC: MacAddr = MacAddr::new([2, 0, 0, 0, 0, 1]);
-/// The type that IEEE 802 keeps for experiments.
+/// Source MAC used if the request names none. Locally administered.
+pub(super) const DEFAULT_SOURCE: MacAddr = MacAddr::new([2, 0, 0, 0, 0, 1]);
+/// The IEEE 802 local experimental ethertype.
 const EXPERIMENTAL: u16 = 0x88b5;
-/// The largest packet, in bytes: more than any MTU.
+/// Maximum packet size in bytes, larger than any MTU.
 const SIZE_MAX: u16 = 16_000;
 const ECHO_LEN: usize = 8;
 const TCP_HEADER_LEN: usize = 20;
 
-/// The outer tag that the ingress port suggests.
+/// Default outer tag, taken from the ingress port.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tagging {
     pub(super) tpid: Tpid,
-    /// That of an underlay link.
+    /// The VID, if the ingress is a tagged underlay link.
     pub(super) vid: Option<VlanId>,
 }
 
-/// What follows the tags.
+/// The part of the frame after the VLAN tags.
 struct Payload {
     ether_type: u16,
     bytes: Vec<u8>,
-    /// The destination, unless the request names one.
+    /// Destination MAC used if the request names none.
     group: MacAddr,
 }
 
-/// The frame, padded to the least that Ethernet takes.
+/// Builds the frame, padded to the Ethernet minimum.
 pub(super) fn frame(fields: &FrameFields, tagging: Tagging) -> Result<Vec<u8>, BadField> {
-    let source = mac("fields.source", &fields.source)?.unwrap_or(SOME_MAC);
+    let source = mac("fields.source", &fields.source)?.unwrap_or(DEFAULT_SOURCE);
     let size = fields.size.map(|size| at_most("fields.size", size, SIZE_MAX)).transpose()?;
     let mut payload = payload(fields, source, size.map(usize::from))?;
     payload.bytes.resize(payload.bytes.len().max(size.map_or(0, usize::from)), 0);
@@ -106,7 +106,7 @@ fn payload(
     let from = field::ip("fields.source_ip", &fields.source_ip)?;
     let to = field::ip("fields.destination_ip", &fields.destination_ip)?;
     let payload = if protocol == Protocol::Arp {
-        question(source, from, to)
+        solicitation(source, from, to)
     } else {
         let number = match protocol {
             Protocol::Udp => PROTOCOL_UDP,
@@ -121,12 +121,12 @@ fn payload(
     payload.ok_or_else(|| field::bad("fields.destination_ip", &why))
 }
 
-/// An ARP request or a neighbour solicitation.
-fn question(asker: MacAddr, from: IpAddr, to: IpAddr) -> Option<Payload> {
+/// Builds an ARP request or a neighbour solicitation.
+fn solicitation(sender_mac: MacAddr, from: IpAddr, to: IpAddr) -> Option<Payload> {
     match (from, to) {
         (IpAddr::V4(sender), IpAddr::V4(target)) => {
             let (operation, target_mac) = (Arp::REQUEST, MacAddr::ZERO);
-            let bytes = Arp { operation, sender_mac: asker, sender, target_mac, target }.build();
+            let bytes = Arp { operation, sender_mac, sender, target_mac, target }.build();
             Some(Payload { ether_type: ETHER_TYPE_ARP, bytes, group: MacAddr::BROADCAST })
         }
         (IpAddr::V6(source), IpAddr::V6(target)) => {
@@ -137,7 +137,7 @@ fn question(asker: MacAddr, from: IpAddr, to: IpAddr) -> Option<Payload> {
                 destination,
                 target,
                 flags: 0,
-                link_address: (!source.is_unspecified()).then_some(asker),
+                link_address: (!source.is_unspecified()).then_some(sender_mac),
             };
             let group = multicast_mac(destination);
             Some(Payload { ether_type: ETHER_TYPE_IPV6, bytes: message.build(), group })
@@ -146,21 +146,21 @@ fn question(asker: MacAddr, from: IpAddr, to: IpAddr) -> Option<Payload> {
     }
 }
 
-/// The datagram, segment or echo request that fills a packet of `size` bytes.
+/// Builds the UDP datagram, TCP segment or echo request that fills a packet of `size` bytes.
 fn transport(
     fields: &FrameFields,
     header: &ip::Header,
     size: Option<usize>,
 ) -> Result<Vec<u8>, BadField> {
     let ip_len = if header.destination.is_ipv4() { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
-    let (least, checksum_at) = match header.protocol {
+    let (header_len, checksum_at) = match header.protocol {
         PROTOCOL_UDP => (UDP_HEADER_LEN, 6),
         PROTOCOL_TCP => (TCP_HEADER_LEN, 16),
         _ => (ECHO_LEN, 2),
     };
-    let size = size.unwrap_or(ip_len + least);
-    let len = size.checked_sub(ip_len).filter(|len| *len >= least).ok_or_else(|| {
-        let why = format!("{size} bytes do not hold the headers: expected {}", ip_len + least);
+    let size = size.unwrap_or(ip_len + header_len);
+    let len = size.checked_sub(ip_len).filter(|len| *len >= header_len).ok_or_else(|| {
+        let why = format!("{size} bytes do not hold the headers: expected {}", ip_len + header_len);
         field::bad("fields.size", &format!("{why} or more"))
     })?;
     let len_field = u16::try_from(len).unwrap_or(u16::MAX);
@@ -168,7 +168,7 @@ fn transport(
     let to = at_most("fields.destination_port", fields.destination_port, u16::MAX)?;
     let words = match header.protocol {
         PROTOCOL_UDP => vec![from, to, len_field],
-        // Five words of header, SYN, the largest window.
+        // Data offset of five words, SYN flag, maximum window.
         PROTOCOL_TCP => vec![from, to, 0, 0, 0, 0, 0x5002, u16::MAX],
         PROTOCOL_ICMP => vec![8 << 8],
         _ => vec![128 << 8],
@@ -179,14 +179,14 @@ fn transport(
         PROTOCOL_ICMP => Sum::default(),
         other => Sum::default().pseudo(header.source, header.destination, other, len_field.into()),
     };
-    let sum = pseudo.octets(&bytes).checksum();
+    let sum = pseudo.bytes(&bytes).checksum();
     bytes[checksum_at..checksum_at + 2].copy_from_slice(&sum.to_be_bytes());
     Ok(bytes)
 }
 
 fn packet(header: &ip::Header, transport: &[u8], fields: &FrameFields) -> Option<Payload> {
     let mut bytes = header.packet(transport)?;
-    // The header was built with DF.
+    // The header was built with Don't Fragment set: clear it and recompute the checksum.
     if header.destination.is_ipv4() && !fields.dont_fragment {
         bytes[6] = 0;
         bytes[10..12].fill(0);

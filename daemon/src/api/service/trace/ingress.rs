@@ -1,4 +1,4 @@
-//! Which bytes arrive on which interface, for a request.
+//! Turns a trace request into frames and their ingress interface.
 
 use bridge_model::compile::{PeerTable, UnderlayLinkTable};
 use bridge_model::nearest::nearest;
@@ -7,21 +7,21 @@ use bridge_model::topology::{Binding, Topology};
 use bridge_model::types::{InterfaceId, Name, Vni};
 use cluster::api::not_found;
 use fwd::Image;
-use fwd::trace::collects;
+use fwd::trace::is_collecting;
 use proto::failure::{BadField, Failure};
 use proto::{field, v1};
 use wire::fragment::MAX_FRAGMENTS;
 
-use super::case::link_name;
+use super::context::link_name;
 use super::fields::{self, Tagging};
 use super::outer;
 use crate::state::ports::PortView;
 use crate::state::{Shared, SiteView};
 
-/// The most bytes in the frames of one request.
+/// Maximum total size of the frames in one request.
 const FRAME_BYTES_MAX: usize = 16_384;
 
-/// What is traced.
+/// The input of a trace.
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) interface: InterfaceId,
@@ -29,7 +29,7 @@ pub(super) struct Arrival {
     pub(super) frames: Vec<Vec<u8>>,
 }
 
-/// What the request means on this host.
+/// Resolves a request to frames and an ingress interface on this host.
 pub(super) fn arrival(
     shared: &Shared,
     site: &SiteView,
@@ -75,7 +75,7 @@ fn frames(request: &v1::TraceFrameRequest, tagging: Tagging) -> Result<Vec<Vec<u
     Err(field::bad("frames", &why))
 }
 
-/// The interface of a port, of a LAG, or of this name.
+/// Resolves the name of a port, LAG or interface to an interface.
 fn interface(site: &SiteView, image: &Image, text: &str) -> Result<InterfaceId, Failure> {
     if let Some(name) = text.strip_prefix("interfaces/") {
         let interface = site.view.interface_id(&field::name("port", name)?);
@@ -91,10 +91,10 @@ fn interface(site: &SiteView, image: &Image, text: &str) -> Result<InterfaceId, 
     }
 }
 
-/// Of a LAG, a member that takes data, if any does.
+/// Returns the port's interface. For a LAG, prefers a member that is collecting.
 fn interface_of(site: &SiteView, image: &Image, port: &PortView) -> Result<InterfaceId, Failure> {
     let mut members = port.members.iter().filter_map(|member| site.view.interface_id(member));
-    members.find(|member| collects(image, *member)).or(port.interface_id).ok_or_else(|| {
+    members.find(|member| is_collecting(image, *member)).or(port.interface_id).ok_or_else(|| {
         let (object, host, interface) = (port.object(), &site.view.host, &port.interface);
         let message = format!(
             "{object} receives nothing, because {host} has no interface {interface}: see `sluice \
@@ -104,7 +104,7 @@ fn interface_of(site: &SiteView, image: &Image, port: &PortView) -> Result<Inter
     })
 }
 
-/// The TPID of the trunk on `interface`.
+/// Returns the default tagging of `interface`: the TPID of its trunk, if it has one.
 fn tagging(site: &SiteView, interface: InterfaceId) -> Tagging {
     let trunk = site.view.interface(interface).and_then(|interface| {
         let (host, interface) = (site.view.host.clone(), interface.name.clone());
@@ -113,7 +113,7 @@ fn tagging(site: &SiteView, interface: InterfaceId) -> Tagging {
     trunk.map_or_else(Tagging::default, |trunk| Tagging { tpid: trunk.tpid, vid: None })
 }
 
-/// Where the site binds the port or LAG of this name; `None` if it has neither.
+/// Returns the bindings of the port or LAG `name`, or `None` if the site has neither.
 fn bindings<'t>(topology: &'t Topology, name: &Name) -> Option<&'t [Binding]> {
     let trunk = topology.trunks.get(name).map(|trunk| topology.links_of_trunk(trunk));
     let access = || topology.access_ports.get(name).map(|port| port.binding.as_slice());
@@ -176,7 +176,7 @@ fn from_tunnel(
     Ok(Arrival { interface: link.interface, frames })
 }
 
-/// The link by which a peer's packets arrive: the one that has the VTEP address, or else the way back to the peer.
+/// Returns the link on which a peer's packets arrive: the one with the VTEP address, or else the link towards the peer.
 fn link_from<'s>(site: &'s SiteView, peer: &PeerTable) -> Option<&'s UnderlayLinkTable> {
     let links = &site.tables.underlay.links;
     let owner = links.iter().find(|link| link.addresses.iter().any(|net| net.addr() == peer.local));

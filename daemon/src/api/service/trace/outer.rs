@@ -1,4 +1,4 @@
-//! The outer headers of a tunnel packet: written as a peer would, and read to be shown.
+//! Outer headers of tunnel packets: builds them as a peer would, and parses them for display.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,24 +11,24 @@ use wire::fragment::Fragment;
 use wire::ip::{self, Datagram, HOP_LIMIT, PROTOCOL_GRE, PROTOCOL_UDP, Packet, UDP_HEADER_LEN};
 use wire::tunnel::{Mark, gre, gre_header, vxlan, vxlan_header};
 
-use super::fields::SOME_MAC;
+use super::fields::DEFAULT_SOURCE;
 
 /// The first of the UDP source ports that RFC 7348 recommends.
 const SOURCE_PORT: u16 = 49_152;
 
-/// What the outer headers say.
+/// The fields of a tunnel packet's outer headers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outer {
     pub(super) source: IpAddr,
     destination: IpAddr,
     pub(super) vni: u32,
-    /// Of VXLAN.
+    /// UDP source port of VXLAN; `None` for GRE.
     source_port: Option<u16>,
 }
 
 impl Outer {
-    /// Of a tunnel packet, or of its first fragment.
-    pub(super) fn of(frame: &[u8], underlay: &UnderlayTable) -> Option<Self> {
+    /// Parses a tunnel packet or its first fragment.
+    pub(super) fn parse(frame: &[u8], underlay: &UnderlayTable) -> Option<Self> {
         let header = Header::parse(frame).ok()?;
         let bytes = frame.get(header.payload_offset()..)?;
         let packet = match Fragment::parse(header.type_or_length, bytes) {
@@ -60,7 +60,7 @@ impl fmt::Display for Outer {
     }
 }
 
-/// The packet in which `peer` would send `frame` to this host, as an untagged frame.
+/// Encapsulates `frame` as `peer` would for this host, in an untagged outer frame.
 pub(super) fn from_peer(peer: &PeerTable, vni: Vni, frame: &[u8]) -> Option<Vec<u8>> {
     let (protocol, payload) = match peer.encapsulation {
         Encapsulation::Gre => (PROTOCOL_GRE, [&gre_header(vni, Mark::NONE)[..], frame].concat()),
@@ -72,11 +72,11 @@ pub(super) fn from_peer(peer: &PeerTable, vni: Vni, frame: &[u8]) -> Option<Vec<
     };
     let header = ip::Header::new(peer.remote, peer.local, protocol, HOP_LIMIT);
     let packet = header.packet(&payload)?;
-    Some(ethernet::build(MacAddr::ZERO, SOME_MAC, &[], header.ether_type(), &packet))
+    Some(ethernet::build(MacAddr::ZERO, DEFAULT_SOURCE, &[], header.ether_type(), &packet))
 }
 
-/// A peer's packet as the underlay delivers it to `link`: with that link's MAC and tag, from its last hop if that is
-/// known. A frame without an Ethernet header stays as it is.
+/// Rewrites a peer's packet as the underlay would deliver it to `link`: to the link's MAC and VLAN, from the last hop
+/// if known. A frame without an Ethernet header is returned unchanged.
 pub(super) fn delivered(
     frame: &[u8],
     link: &UnderlayLinkTable,

@@ -62,7 +62,7 @@ fn request(port: &str, fields: FrameFields) -> v1::TraceFrameRequest {
     v1::TraceFrameRequest { port: port.to_owned(), fields: Some(fields), ..Default::default() }
 }
 
-fn ask(shared: &Shared, port: &str, fields: FrameFields) -> v1::FrameTrace {
+fn run_trace(shared: &Shared, port: &str, fields: FrameFields) -> v1::FrameTrace {
     trace(shared, &request(port, fields), || NOW).unwrap()
 }
 
@@ -80,8 +80,8 @@ fn check_drop(trace: &v1::FrameTrace, reason: &str, why: &str, fix: &str) {
 }
 
 #[test]
-fn every_stage_of_a_forwarded_frame_is_told_by_name() {
-    let trace = ask(&host(), "trunks/t1", frame(Some(100), ANN, BOB));
+fn trace_lists_every_stage_of_a_forwarded_frame() {
+    let trace = run_trace(&host(), "trunks/t1", frame(Some(100), ANN, BOB));
 
     let wanted = [
         "rx: interface eth1, trunks/t1 of gateway bridge gw",
@@ -99,7 +99,7 @@ fn every_stage_of_a_forwarded_frame_is_told_by_name() {
 }
 
 #[test]
-fn a_drop_names_the_objects_that_cause_it_and_the_command_that_ends_it() {
+fn traced_drop_names_its_cause_and_the_fixing_command() {
     let host = host();
     let tagged = |vid| frame(Some(vid), ANN, "");
     let pair = FrameFields { inner_vid: Some(8), ..tagged(200) };
@@ -120,39 +120,39 @@ fn a_drop_names_the_objects_that_cause_it_and_the_command_that_ends_it() {
         ("t1", ping(BOB, 1501), "mtu_exceeded", "MTU of accessPorts/p1 is 1500", "Raise"),
         ("t1", ping(FAR, 100), "neighbor_unresolved", "192.0.2.2 on %up0", "sluice underlay"),
     ] {
-        check_drop(&ask(&host, port, fields), reason, why, fix);
+        check_drop(&run_trace(&host, port, fields), reason, why, fix);
     }
 }
 
 #[test]
-fn a_lease_counts_until_its_last_tick() {
+fn trace_forwards_until_the_lease_expires() {
     let host = host();
     let lease = |until| host.learning.lock().learner.live().set_lease(InterfaceId(0), until);
     lease(NOW + 1);
-    assert_eq!(ask(&host, "t1", frame(Some(100), ANN, BOB)).verdict(), Verdict::Forwarded);
+    assert_eq!(run_trace(&host, "t1", frame(Some(100), ANN, BOB)).verdict(), Verdict::Forwarded);
     lease(NOW);
-    let trace = ask(&host, "t1", frame(Some(100), ANN, BOB));
+    let trace = run_trace(&host, "t1", frame(Some(100), ANN, BOB));
     check_drop(&trace, "trunk_standby", "trunks/t1 has expired", "cluster status");
 }
 
 #[test]
-fn a_packet_that_is_too_long_for_a_tunnel_is_fragmented_unless_it_has_df() {
+fn oversized_tunnel_packet_is_fragmented_unless_df_is_set() {
     let host = host();
     let next_hop = (InterfaceId(3), None, "192.0.2.2".parse().unwrap());
     let mac = Some("02:00:00:00:00:02".parse().unwrap());
     host.learning.lock().learner.live().underlay().next_hop(next_hop).set(mac);
 
     for (size, frames) in [(1450, 1), (1451, 2)] {
-        let copy = ask(&host, "t1", ping(FAR, size)).copies.remove(0);
+        let copy = run_trace(&host, "t1", ping(FAR, size)).copies.remove(0);
         assert_eq!((copy.kind(), &*copy.peer, copy.frames.len()), (Kind::Host, "gw-b", frames));
         assert!(copy.rewrite.starts_with("push VXLAN VNI 5001, 192.0.2.1 > 192.0.2.2"), "{copy:?}");
     }
-    let trace = ask(&host, "t1", FrameFields { dont_fragment: true, ..ping(FAR, 1451) });
+    let trace = run_trace(&host, "t1", FrameFields { dont_fragment: true, ..ping(FAR, 1451) });
     check_drop(&trace, "mtu_exceeded", "tunnel to gw-b carries 1450", "to 1450");
 }
 
 #[test]
-fn a_frame_arrives_in_a_tunnel_with_the_vni_that_is_given() {
+fn trace_from_a_tunnel_requires_and_uses_the_vni() {
     let host = host();
     let from_peer = |vni| {
         let request = v1::TraceFrameRequest { vni, ..request("@gw-b", frame(None, ANN, BOB)) };
@@ -165,7 +165,7 @@ fn a_frame_arrives_in_a_tunnel_with_the_vni_that_is_given() {
 }
 
 #[test]
-fn a_port_that_is_not_here_is_looked_for_on_other_hosts_and_among_similar_names() {
+fn unknown_port_error_suggests_its_host_or_a_similar_name() {
     let host = host();
     let refusal = |port| trace(&host, &request(port, frame(None, "", "")), || NOW).unwrap_err();
 
@@ -176,7 +176,7 @@ fn a_port_that_is_not_here_is_looked_for_on_other_hosts_and_among_similar_names(
 }
 
 #[test]
-fn fields_that_make_no_frame_are_named() {
+fn invalid_frame_field_is_named_in_the_error() {
     let host = host();
     let plain = || frame(Some(100), ANN, BOB);
     for (fields, field) in [
@@ -196,7 +196,7 @@ fn fields_that_make_no_frame_are_named() {
 }
 
 #[test]
-fn built_packets_have_their_size_and_right_checksums() {
+fn built_packets_have_requested_size_and_valid_checksums() {
     for (from, to) in [("10.0.0.1", "10.0.0.2"), ("fd00::1", "fd00::2")] {
         for protocol in [Protocol::Icmp, Protocol::Udp] {
             let (source_ip, destination_ip) = (from.to_owned(), to.to_owned());

@@ -26,11 +26,11 @@ fn config(system: u64, members: u16) -> GroupConfig {
     }
 }
 
-/// Our side, and a switch at the other end of both links.
+/// This host's LAG, with a simulated switch at the other end of both links.
 struct World {
     lags: Lags,
     switch: Group,
-    cells: LagCells,
+    atomics: LagRegistry,
     links: Links,
     now: Duration,
 }
@@ -41,7 +41,7 @@ impl World {
         let mut world = Self {
             lags: Lags::default(),
             switch: Group::new(config(0x0200_0000_0200, 2)),
-            cells: LagCells::default(),
+            atomics: LagRegistry::default(),
             links,
             now: Duration::ZERO,
         };
@@ -59,18 +59,18 @@ impl World {
             })
             .into_iter()
             .collect();
-        self.lags.configure(self.now, &tables, (&self.cells, &self.links));
+        self.lags.configure(self.now, &tables, (&self.atomics, &self.links));
     }
 
     fn link(&mut self, member: u16, link: Link) {
         self.links.set(InterfaceId(member), link == Link::Up);
         let member = InterfaceId(member);
         let actions = self.switch.handle(self.now, Event::Link { member, link });
-        self.hear(actions);
+        self.deliver(actions);
         self.lags.follow_links(self.now, &self.links);
     }
 
-    fn hear(&mut self, actions: Vec<Action>) {
+    fn deliver(&mut self, actions: Vec<Action>) {
         for action in actions {
             if let Action::Send { member, frame } = action
                 && self.links.is_up(member)
@@ -80,7 +80,7 @@ impl World {
         }
     }
 
-    /// Lets time pass. What there is to report, in order.
+    /// Advances time, and returns the reported LAG link changes in order.
     fn run(&mut self, time: Duration) -> Vec<Link> {
         let end = self.now + time;
         let mut reports = Vec::new();
@@ -88,13 +88,13 @@ impl World {
             self.now += STEP;
             self.lags.tick(self.now);
             let actions = self.switch.handle(self.now, Event::Tick);
-            self.hear(actions);
+            self.deliver(actions);
             for Outgoing { interface: member, frame, .. } in std::mem::take(&mut self.lags.outgoing)
             {
                 if self.links.is_up(member) {
                     let event = Event::Frame { member, bytes: &frame };
                     let actions = self.switch.handle(self.now, event);
-                    self.hear(actions);
+                    self.deliver(actions);
                 }
             }
             reports.extend(self.lags.reports.drain(..).filter_map(|report| match report {
@@ -113,7 +113,7 @@ impl World {
 }
 
 #[test]
-fn an_aggregation_is_up_from_the_first_member_to_the_last() {
+fn lag_is_up_while_any_member_is_up() {
     let mut world = World::new();
     assert_eq!(world.run(Duration::from_secs(4)), [Link::Up]);
     assert_eq!(world.why_not(), [None, None]);
@@ -131,7 +131,7 @@ fn an_aggregation_is_up_from_the_first_member_to_the_last() {
 }
 
 #[test]
-fn partners_stop_sending_before_the_last_member_closes() {
+fn drain_stops_the_lacp_partner_before_closing_members() {
     let mut world = World::new();
     world.run(Duration::from_secs(4));
     world.lags.drain(world.now);
@@ -142,7 +142,7 @@ fn partners_stop_sending_before_the_last_member_closes() {
 }
 
 #[test]
-fn an_aggregation_that_is_removed_takes_leave() {
+fn removing_a_lag_or_member_notifies_the_partner() {
     let mut world = World::new();
     world.run(Duration::from_secs(4));
     world.configure(1);

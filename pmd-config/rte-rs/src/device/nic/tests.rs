@@ -1,4 +1,4 @@
-//! `net_null` stands in for a NIC: it has RSS and a link, and refuses everything else.
+//! Tests of NIC setup. `net_null` stands in for a NIC: it has RSS and a link, and refuses everything else.
 
 use crate::device::open::Core;
 use crate::nic::{ControlTraffic, Driver, Fec, FlowControl, NicSettings};
@@ -29,7 +29,7 @@ fn spec(settings: NicSettings) -> DeviceSpec {
 }
 
 #[test]
-fn a_nic_with_fewer_queues_than_workers_starts_with_those_that_it_has() {
+fn nic_with_fewer_queues_than_workers_starts_with_all_its_queues() {
     let (eal, pool) = start_eal();
     let mut device = Device::plug(&eal, &spec(NicSettings::default())).unwrap();
     let most = device.info().queues_max;
@@ -41,7 +41,7 @@ fn a_nic_with_fewer_queues_than_workers_starts_with_those_that_it_has() {
 }
 
 #[test]
-fn a_setting_that_the_driver_lacks_is_refused_by_its_key() {
+fn unsupported_setting_error_names_the_key() {
     let (eal, pool) = start_eal();
     let plain = NicSettings::default;
     for (settings, expected) in [
@@ -56,7 +56,7 @@ fn a_setting_that_the_driver_lacks_is_refused_by_its_key() {
 }
 
 #[test]
-fn an_offload_that_the_driver_lacks_is_refused_with_key_driver_and_remedy() {
+fn unsupported_offload_error_names_key_driver_and_remedy() {
     let (eal, pool) = start_eal();
     let plain = NicSettings::default;
     for (settings, key) in [
@@ -70,7 +70,8 @@ fn an_offload_that_the_driver_lacks_is_refused_with_key_driver_and_remedy() {
     }
 }
 
-/// The configuration of a NIC that claims every offload and hashes `hashed`, or the key that is refused.
+/// Returns the configuration of a NIC that advertises every offload and has the RSS hash types `hashed`, or the
+/// rejected key.
 fn configured(
     eal: &Eal,
     driver: &str,
@@ -78,17 +79,17 @@ fn configured(
     hashed: u64,
 ) -> Result<rte_eth_conf, &'static str> {
     let mut core = Core::plug(eal, &spec(settings)).unwrap();
-    core.pretend_driver(Driver::named(driver));
+    core.override_driver(Driver::named(driver));
     let mut info = core.raw_info();
     (info.tx_offload_capa, info.flow_type_rss_offloads) = (u64::MAX, u64::MAX);
-    // SAFETY: zeroes are a valid configuration.
+    // SAFETY: all-zero is a valid `rte_eth_conf`.
     let mut conf: rte_eth_conf = unsafe { std::mem::zeroed() };
     conf.rx_adv_conf.rss_conf.rss_hf = hashed;
     core.nic().unwrap().configure_offloads(&info, &mut conf).map(|()| conf)
 }
 
 #[test]
-fn the_inner_level_is_added_on_request_where_rss_is_on() {
+fn inner_rss_is_enabled_only_if_requested_and_rss_is_on() {
     let (eal, _) = start_eal();
     for (inner_rss, hashed, added) in
         [(true, SLUICE_RSS_FLOWS, SLUICE_RSS_INNER), (false, SLUICE_RSS_FLOWS, 0), (true, 0, 0)]
@@ -100,7 +101,7 @@ fn the_inner_level_is_added_on_request_where_rss_is_on() {
 }
 
 #[test]
-fn checksums_are_left_only_to_drivers_that_are_known_to_write_the_outer_one() {
+fn tx_checksum_offload_requires_outer_udp_support_in_driver() {
     let (eal, _) = start_eal();
     for (driver, tx_checksum, expected) in [
         ("net_ice", true, Ok(dpdk_sys::SLUICE_TX_UDP_CHECKSUMS)),
@@ -114,10 +115,10 @@ fn checksums_are_left_only_to_drivers_that_are_known_to_write_the_outer_one() {
 }
 
 #[test]
-fn a_nic_that_refuses_every_flow_rule_runs_and_says_what_is_unprotected() {
+fn nic_without_flow_rules_starts_and_reports_unprotected_traffic() {
     let (eal, pool) = start_eal();
     let mut core = Core::plug(&eal, &spec(NicSettings::default())).unwrap();
-    core.pretend_driver(Driver::named("net_i40e"));
+    core.override_driver(Driver::named("net_i40e"));
     let config = DeviceConfig { queues: 2, ..DeviceConfig::bridge(1500) };
     let layout = core.start(&config, &pool).unwrap().layout;
     assert_eq!((layout.receive_queues(), layout.transmit_queues()), (4, 4));
@@ -126,7 +127,7 @@ fn a_nic_that_refuses_every_flow_rule_runs_and_says_what_is_unprotected() {
 }
 
 #[test]
-fn the_link_is_known_while_another_thread_is_in_the_driver() {
+fn link_state_is_readable_while_control_lock_is_held() {
     let (eal, pool) = start_eal();
     let core = Core::plug(&eal, &spec(NicSettings::default())).unwrap();
     core.start(&DeviceConfig::bridge(1500), &pool).unwrap();
@@ -136,26 +137,26 @@ fn the_link_is_known_while_another_thread_is_in_the_driver() {
 }
 
 #[test]
-fn a_nic_that_the_kernel_asks_back_is_removed_until_it_is_plugged_again() {
+fn kernel_removal_request_marks_nic_removed_until_replugged() {
     let (eal, pool) = start_eal();
     for _ in 0..2 {
         let mut device = Device::plug(&eal, &spec(NicSettings::default())).unwrap();
         let _queues = device.start(&DeviceConfig::bridge(1500), &pool).unwrap();
-        event::ask_back("another");
+        event::request_removal("another");
         assert_eq!(device.link(), LinkState::Up);
-        event::ask_back(&device.info().name);
+        event::request_removal(&device.info().name);
         assert_eq!(device.link(), LinkState::Removed);
     }
 }
 
-/// DPDK's tap driver has the offload, in software.
+/// A tap treated as a NIC. DPDK's tap driver implements receive checksum offload in software.
 fn tap_as_nic(rx_checksum: bool) -> DeviceSpec {
     let settings = NicSettings { rx_checksum, ..NicSettings::default() };
     DeviceSpec::tap("nic", "tap0", MacSource::Random).unwrap().treated_as_nic(settings)
 }
 
 #[test]
-fn only_a_correct_udp_checksum_is_verified_and_only_on_request() {
+fn rx_checksum_offload_marks_only_valid_udp_frames_when_enabled() {
     unshare(CloneFlags::CLONE_NEWNET).expect("tests of kernel devices run as root");
     std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
     let (eal, pool) = start_eal();
@@ -182,7 +183,7 @@ fn only_a_correct_udp_checksum_is_verified_and_only_on_request() {
         assert_eq!(verified, [is_on, false, false]);
     }
     let mut core = Core::plug(&eal, &tap_as_nic(true)).unwrap();
-    core.pretend_driver(Driver::named("net_virtio"));
+    core.override_driver(Driver::named("net_virtio"));
     let error = core.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
     assert!(matches!(error, DeviceError::Offload { key: "rx_checksum", .. }), "{error}");
 }

@@ -1,7 +1,7 @@
-//! Buffers to and from a pool by their addresses alone, as the vector drivers of NICs do it.
+//! Allocates and frees pool buffers by address alone, as vectorized NIC drivers do.
 //!
-//! A buffer in a pool has one reference, one part and no successor. All else in its first cache
-//! line is set when it has got a frame, and the second is never touched.
+//! A free buffer has one reference, one segment and no `next`. The rest of its first cache line is set when it receives
+//! a frame, and its second cache line is never touched.
 
 use crate::mbuf::HEADROOM;
 use crate::mempool::Mempool;
@@ -10,13 +10,13 @@ use std::arch::x86_64::{__m128i, _MM_HINT_T0, _mm_prefetch};
 use std::mem::{MaybeUninit, offset_of};
 use std::os::fd::BorrowedFd;
 
-/// Room for a buffer in a burst.
-pub(super) type Place = MaybeUninit<*mut rte_mbuf>;
+/// A possibly uninitialized buffer pointer in a burst.
+pub(super) type MbufSlot = MaybeUninit<*mut rte_mbuf>;
 
-/// `RTE_MBUF_F_EXTERNAL` and `RTE_MBUF_F_INDIRECT`: the frame lies elsewhere.
+/// `RTE_MBUF_F_EXTERNAL` and `RTE_MBUF_F_INDIRECT`: the frame data is in another buffer.
 const ATTACHED: u64 = 3 << 61;
 
-/// The file of DPDK's memory, up to the end of a pool.
+/// The file that backs DPDK's memory, from its start to the end of a pool.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PoolFile {
     pub(super) file: BorrowedFd<'static>,
@@ -25,13 +25,13 @@ pub(super) struct PoolFile {
 }
 
 impl PoolFile {
-    /// `None` unless the pool lies in the first 4 GiB of one file.
+    /// Returns the file of `pool`, or `None` unless the pool lies in the first 4 GiB of one file.
     pub(super) fn of(pool: &Mempool) -> Option<Self> {
         let (mut base, mut len) = (0, 0);
-        // SAFETY: the pool is never freed, and the two numbers are ours to fill in.
+        // SAFETY: the pool is never freed, and `base` and `len` are valid for writes.
         let file =
             unsafe { dpdk_sys::sluice_mempool_file(pool.as_raw(), &raw mut base, &raw mut len) };
-        // SAFETY: DPDK keeps the file open while any of it is in use, which the pool is for good.
+        // SAFETY: DPDK keeps the file open while any of its memory is in use, and the pool is never freed.
         let file = (file >= 0).then(|| unsafe { BorrowedFd::borrow_raw(file) })?;
         Some(Self { file, len: u32::try_from(len).ok()?, base })
     }
@@ -43,49 +43,51 @@ impl PoolFile {
     }
 }
 
-/// Fills all of `places`, or none.
+/// Allocates a buffer for every element of `bufs`, or none at all.
 #[inline]
-pub(super) fn take(pool: &Mempool, places: &mut [Place]) -> Option<()> {
-    let count = u32::try_from(places.len()).ok()?;
-    // SAFETY: the pool is never freed, and there are `count` places.
+pub(super) fn alloc(pool: &Mempool, bufs: &mut [MbufSlot]) -> Option<()> {
+    let count = u32::try_from(bufs.len()).ok()?;
+    // SAFETY: the pool is never freed, and `bufs` has `count` elements.
     let code =
-        unsafe { dpdk_sys::sluice_mempool_get(pool.as_raw(), places.as_mut_ptr().cast(), count) };
+        unsafe { dpdk_sys::sluice_mempool_get(pool.as_raw(), bufs.as_mut_ptr().cast(), count) };
     (code == 0).then_some(())
 }
 
 /// # Safety
-/// Each place has a buffer that is the caller's, and [plain](is_plain) or as it was [taken](take).
+/// Each element holds a buffer that the caller owns, and that is [plain](is_plain) or unchanged since it was
+/// [allocated](alloc).
 #[inline]
-pub(super) unsafe fn give_back(pool: &Mempool, places: &[Place]) {
-    if let Ok(count @ 1..) = u32::try_from(places.len()) {
-        // SAFETY: they are of this pool, and as it wants them.
-        unsafe { dpdk_sys::sluice_mempool_put(pool.as_raw(), places.as_ptr().cast(), count) };
+pub(super) unsafe fn free(pool: &Mempool, bufs: &[MbufSlot]) {
+    if let Ok(count @ 1..) = u32::try_from(bufs.len()) {
+        // SAFETY: the caller owns the buffers, and guarantees that they belong to this pool and have one segment and no
+        // attached data.
+        unsafe { dpdk_sys::sluice_mempool_put(pool.as_raw(), bufs.as_ptr().cast(), count) };
     }
 }
 
-/// Whether the whole frame lies in this buffer, which is of `pool`.
+/// Whether the buffer belongs to `pool` and holds the whole frame itself.
 #[inline]
 pub(super) fn is_plain(buffer: &rte_mbuf, pool: &Mempool) -> bool {
     buffer.pool == pool.as_raw() && buffer.nb_segs == 1 && buffer.ol_flags & ATTACHED == 0
 }
 
-/// Where an empty buffer takes its frame: pools have no private area behind the structure.
+/// Returns the address of the frame data in an empty buffer. Pools have no private area after the `rte_mbuf`.
 #[inline]
 pub(super) const fn frame_of(buffer: *mut rte_mbuf) -> *mut u8 {
     buffer.wrapping_add(1).cast::<u8>().wrapping_add(HEADROOM as usize)
 }
 
-/// Says that a buffer has `len` bytes at [`frame_of`].
+/// Initializes the buffer's metadata for a frame of `len` bytes at [`frame_of`].
 ///
 /// # Safety
-/// The caller has [taken](take) it, and `len` is at most the pool's data room.
+/// The caller has [allocated](alloc) the buffer, and `len` is at most the pool's data room.
 #[inline]
 pub(super) unsafe fn set_frame(buffer: *mut rte_mbuf, len: u32) {
-    // Two stores, since each takes a place in the queue behind those that wait for the peer's core.
+    // Use only two stores: each occupies a store buffer entry behind stores that wait for the peer's core.
     let store = |offset, words: [u32; 4]| {
-        // SAFETY: both are 16 bytes, any of which are valid.
+        // SAFETY: both types are 16 bytes long, and every bit pattern is valid for both.
         let words = unsafe { std::mem::transmute::<[u32; 4], __m128i>(words) };
-        // SAFETY: the buffer is the caller's alone, and has integers at these aligned offsets.
+        // SAFETY: the caller owns the buffer exclusively, and it has only integers at these aligned offsets.
         unsafe { buffer.wrapping_byte_add(offset).cast::<__m128i>().write_volatile(words) };
     };
     // `data_off` and `refcnt`, `nb_segs` and `port`, `ol_flags`
@@ -100,17 +102,18 @@ pub(super) fn second_line(frame: *const u8, len: u32) -> *const u8 {
     frame.wrapping_add(len.wrapping_sub(1).min(64) as usize)
 }
 
-/// Asks for a cache line that will be read.
+/// Prefetches a cache line for reading.
 #[inline]
 pub(super) fn prefetch(address: *const u8) {
-    // SAFETY: a hint, which faults at no address.
+    // SAFETY: a prefetch is a hint and never faults, whatever the address.
     unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
 }
 
-/// Takes a cache line from the peer's core in one step, where a read and a write would take two.
+/// Prefetches a cache line for exclusive ownership: one transfer from the peer's core, where a read and then a write
+/// need two.
 #[inline]
 pub(super) fn prefetch_to_write(address: *const u8) {
-    // SAFETY: as above. Processors that lack it take it for no operation.
+    // SAFETY: a prefetch never faults, and processors that lack `prefetchw` treat it as a no-op.
     unsafe {
         std::arch::asm!("prefetchw [{}]", in(reg) address.addr(), options(nomem, nostack, preserves_flags));
     }

@@ -1,4 +1,4 @@
-//! One side's position in a ring. Nothing that the peer can write is believed unchecked.
+//! One side's position in a ring. Every value that the peer can write is validated.
 
 use super::buffers::prefetch_to_write;
 use crate::devargs::Role;
@@ -9,21 +9,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 /// Descriptors in a cache line.
 const PER_LINE: u16 = 4;
 
-/// What a queue tells other threads. Only its worker counts.
+/// Counters and error flag of a queue, read by other threads. Only the queue's worker updates the counters.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct QueueStats {
     pub(super) frames: AtomicU64,
-    pub(super) octets: AtomicU64,
+    pub(super) bytes: AtomicU64,
     pub(super) errors: AtomicU64,
     /// The peer has made the ring unusable.
     pub(super) is_broken: AtomicBool,
 }
 
-impl Tally {
+impl QueueStats {
     #[inline]
-    pub(super) fn count(&self, frames: usize, octets: u32) {
+    pub(super) fn count(&self, frames: usize, bytes: u32) {
         self.frames.store(self.frames.load(Relaxed).wrapping_add(frames as u64), Relaxed);
-        self.octets.store(self.octets.load(Relaxed).wrapping_add(octets.into()), Relaxed);
+        self.bytes.store(self.bytes.load(Relaxed).wrapping_add(bytes.into()), Relaxed);
     }
 
     pub(super) fn count_error(&self) {
@@ -31,8 +31,8 @@ impl Tally {
     }
 }
 
-/// A position in a ring, stored in 32 bits. The compiler loads 16 bits as 32, and such a load behind a
-/// narrower store waits for every earlier store, those to the peer's cache lines among them.
+/// A 16-bit ring position, stored in 32 bits. The compiler loads 16 bits as 32, and such a load after a narrower store
+/// waits for all earlier stores, including those to the peer's cache lines.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position(u32);
 
@@ -64,7 +64,7 @@ pub(super) struct Cursor {
     pub(super) next: Position,
     /// The peer's position when it was last read.
     pub(super) theirs: Position,
-    /// Our position as the peer was last told.
+    /// Our position as last published to the peer.
     pub(super) ours: Position,
 }
 
@@ -73,9 +73,9 @@ impl Cursor {
         Self { ring, role, next: Position::START, theirs: Position::START, ours: Position::START }
     }
 
-    /// Reads the peer's position, which may only move forwards, over slots that are the peer's.
+    /// Reads the peer's position. Marks the ring as broken unless it moved forwards over slots that the peer owns.
     #[inline]
-    pub(super) fn look(&mut self, tally: &Tally) {
+    pub(super) fn load_peer_position(&mut self, stats: &QueueStats) {
         let (position, limit) = match self.role {
             Role::Server => (self.ring.head(), self.ours.get().wrapping_add(self.ring.slots())),
             Role::Client => (self.ring.tail(), self.ours.get()),
@@ -84,16 +84,16 @@ impl Cursor {
         if position.wrapping_sub(self.theirs.get()) <= limit.wrapping_sub(self.theirs.get()) {
             self.theirs.set(position);
         } else {
-            tally.is_broken.store(true, Relaxed);
+            stats.is_broken.store(true, Relaxed);
         }
     }
 
-    /// Slots from `next` up to `lead` past the peer's position. That is in the peer's cache, so it
-    /// is read only if fewer than `wanted` are known.
+    /// Returns the number of slots from `next` up to `lead` past the peer's position. Rereads that position only if
+    /// fewer than `wanted` are known, because it is in the peer's cache.
     #[inline]
-    pub(super) fn usable(&mut self, lead: u16, wanted: usize, tally: &Tally) -> u16 {
+    pub(super) fn usable(&mut self, lead: u16, wanted: usize, stats: &QueueStats) -> u16 {
         if usize::from(self.known(lead)) < wanted {
-            self.look(tally);
+            self.load_peer_position(stats);
         }
         self.known(lead)
     }
@@ -112,7 +112,7 @@ impl Cursor {
         }
     }
 
-    /// Gives the peer the frames before `next`.
+    /// Publishes the frames before `next` and notifies the peer.
     #[inline]
     pub(super) fn send(&mut self) {
         if self.ours.get() != self.next.get() {
@@ -121,7 +121,7 @@ impl Cursor {
         }
     }
 
-    /// Asks for the next `count` descriptors, which are ours.
+    /// Prefetches the next `count` descriptors, which this side owns.
     #[inline]
     pub(super) fn prefetch(&self, count: u16) {
         for line in 0..count / PER_LINE {

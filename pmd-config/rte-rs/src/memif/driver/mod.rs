@@ -1,15 +1,15 @@
-//! A memif device, in either role. It is no ethdev.
+//! A memif device in either role, implemented without an ethdev.
 //!
-//! DPDK's `net_memif` is not used. It believes the peer's descriptors, unmaps memory under a burst,
-//! connects only once as a client, and with zero copy loses its buffers with every connection.
+//! DPDK's `net_memif` is not used: it trusts the peer's descriptors, unmaps memory during a burst, connects only once
+//! as a client, and in zero-copy mode leaks its buffers with every connection.
 
 mod buffers;
 mod copying;
 mod cursor;
-mod gate;
-mod lending;
+mod handoff;
 mod port;
 mod sockets;
+mod zero_copy;
 
 use super::Layout;
 use crate::devargs::Role;
@@ -20,9 +20,9 @@ use crate::mempool::{FRAME_OVERHEAD, Mempool};
 use crate::queue::{RxQueue, TxQueue};
 use crate::remedy::Diagnosis;
 use crate::stats::{ExtendedStatistic, Statistics};
-use buffers::{Place, PoolFile};
+use buffers::{MbufSlot, PoolFile};
 use dpdk_sys::rte_mbuf;
-use port::{End, Lane, Port};
+use port::{Port, RingEnd, SharedQueue};
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,19 +30,19 @@ use std::sync::atomic::Ordering::Relaxed;
 
 const QUEUES_MAX: u16 = 255;
 
-/// Which link a device is an end of.
+/// Identifies a memif link and this device's role in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemifSpec {
     pub(crate) socket: PathBuf,
     pub(crate) id: u32,
     pub(crate) role: Role,
-    /// The slots of a client's rings, as a power of two.
+    /// Log2 of the number of slots in a client's rings.
     pub(crate) log2_slots: u8,
-    /// Bytes of a client's buffers; `None` for one that lends those of the pool.
+    /// Size of a client's buffers in bytes; `None` for a zero-copy client, which uses the pool's buffers.
     pub(crate) buffer_len: Option<u32>,
 }
 
-/// The device, for the thread that controls it.
+/// The control thread's handle to a memif device.
 #[derive(Debug)]
 pub(crate) struct MemifDevice {
     name: String,
@@ -51,7 +51,7 @@ pub(crate) struct MemifDevice {
     open: Option<Arc<Open>>,
 }
 
-/// Keeps a device started. Each queue holds a share.
+/// Keeps a device started. Each queue holds a reference.
 #[derive(Debug)]
 struct Open(Arc<Port>);
 
@@ -90,7 +90,7 @@ impl MemifDevice {
         let shared = || {
             PoolFile::of(pool).ok_or_else(|| {
             let remedy = "they must lie within 4 GiB of one size of page: lower `memory`, or remove `zero_copy`";
-            self.failed("share the packet buffers of", Errno::NOT_SUPPORTED, remedy)
+            self.step_error("share the packet buffers of", Errno::NOT_SUPPORTED, remedy)
         })
         };
         let file = buffer_len.is_none().then(shared).transpose()?;
@@ -100,26 +100,26 @@ impl MemifDevice {
             Role::Server => sockets::listen(Arc::clone(&port)).map_err(|error| {
                 let remedy =
                     "the socket's path is in use or its folder is missing: remove a stale socket";
-                self.failed("make the socket of", Errno::of_io(&error), remedy)
+                self.step_error("make the socket of", Errno::from_io(&error), remedy)
             }),
             Role::Client => sockets::keep_connecting(Arc::clone(&port), layout).map_err(|error| {
-                self.failed(
+                self.step_error(
                     "start the thread of",
-                    Errno::of_io(&error),
+                    Errno::from_io(&error),
                     "raise TasksMax= of the service",
                 )
             }),
         }?;
         let open = &*self.open.insert(Arc::new(Open(port)));
-        let queue = |(index, lane)| Queue {
+        let queue = |(index, shared_queue)| Queue {
             index,
-            frame_octets_max: needed.into(),
-            lane: Arc::clone(lane),
+            max_frame_len: needed.into(),
+            shared_queue: Arc::clone(shared_queue),
             _open: Arc::clone(open),
         };
         Ok(Queues {
-            receive: (0..).zip(&open.0.receive).map(queue).map(RxQueue::of_memif).collect(),
-            transmit: (0..).zip(&open.0.transmit).map(queue).map(TxQueue::of_memif).collect(),
+            receive: (0..).zip(&open.0.receive).map(queue).map(RxQueue::from_memif).collect(),
+            transmit: (0..).zip(&open.0.transmit).map(queue).map(TxQueue::from_memif).collect(),
         })
     }
 
@@ -135,7 +135,7 @@ impl MemifDevice {
         DeviceInfo {
             id: None,
             name: self.name.clone(),
-            // What operators know this kind of device by.
+            // Report the name of DPDK's driver, which operators know.
             driver: "net_memif".to_owned(),
             mac: self.mac,
             queues_max: QUEUES_MAX,
@@ -143,12 +143,12 @@ impl MemifDevice {
         }
     }
 
-    fn failed(&self, step: &'static str, errno: Errno, remedy: &'static str) -> DeviceError {
+    fn step_error(&self, step: &'static str, errno: Errno, remedy: &'static str) -> DeviceError {
         DeviceError::Memif { step, socket: self.spec.socket.clone(), errno, remedy }
     }
 
-    /// The error of a step that memif has no message for.
-    pub(crate) fn cannot(&self, step: &'static str) -> DeviceError {
+    /// Returns the error for an operation that memif does not support.
+    pub(crate) fn unsupported(&self, step: &'static str) -> DeviceError {
         let diagnosis = Diagnosis { lines: Vec::new(), remedy: None };
         DeviceError::Step {
             step,
@@ -166,36 +166,36 @@ impl MemifDevice {
         }
     }
 
-    fn pairs(&self) -> impl Iterator<Item = (&Arc<Lane>, &Arc<Lane>)> {
+    fn pairs(&self) -> impl Iterator<Item = (&Arc<SharedQueue>, &Arc<SharedQueue>)> {
         self.open.iter().flat_map(|open| open.0.receive.iter().zip(&open.0.transmit))
     }
 
-    /// A frame that finds no buffer or no room stays where it is, so none is missed.
+    /// Returns the counters. No frame counts as missed: without a buffer or a free slot, a frame stays queued.
     pub(crate) fn statistics(&self) -> Statistics {
         let mut all = Statistics::default();
         for (receive, transmit) in self.pairs() {
-            all.received_frames += receive.tally.frames.load(Relaxed);
-            all.received_octets += receive.tally.octets.load(Relaxed);
-            all.receive_errors += receive.tally.errors.load(Relaxed);
-            all.sent_frames += transmit.tally.frames.load(Relaxed);
-            all.sent_octets += transmit.tally.octets.load(Relaxed);
+            all.received_frames += receive.stats.frames.load(Relaxed);
+            all.received_bytes += receive.stats.bytes.load(Relaxed);
+            all.receive_errors += receive.stats.errors.load(Relaxed);
+            all.sent_frames += transmit.stats.frames.load(Relaxed);
+            all.sent_bytes += transmit.stats.bytes.load(Relaxed);
         }
         all
     }
 
-    /// Under the names that an ethdev has.
+    /// Returns the extended counters, under the names that an ethdev uses.
     pub(crate) fn extended_statistics(&self) -> Vec<ExtendedStatistic> {
         let mut all = self.statistics().extended();
         for (index, (receive, transmit)) in self.pairs().enumerate() {
             let counters = [
-                ("rx", "packets", &receive.tally.frames),
-                ("rx", "bytes", &receive.tally.octets),
-                ("rx", "errors", &receive.tally.errors),
-                ("tx", "packets", &transmit.tally.frames),
-                ("tx", "bytes", &transmit.tally.octets),
+                ("rx", "packets", &receive.stats.frames),
+                ("rx", "bytes", &receive.stats.bytes),
+                ("rx", "errors", &receive.stats.errors),
+                ("tx", "packets", &transmit.stats.frames),
+                ("tx", "bytes", &transmit.stats.bytes),
             ];
-            all.extend(counters.map(|(way, what, counter)| ExtendedStatistic {
-                name: format!("{way}_q{index}_{what}"),
+            all.extend(counters.map(|(direction, what, counter)| ExtendedStatistic {
+                name: format!("{direction}_q{index}_{what}"),
                 value: counter.load(Relaxed),
             }));
         }
@@ -203,42 +203,42 @@ impl MemifDevice {
     }
 }
 
-/// A queue of either direction, and the only one of its lane.
+/// A receive or transmit queue: the only data-path user of its `SharedQueue`.
 #[derive(Debug)]
 pub(crate) struct Queue {
     pub(crate) index: u16,
-    pub(crate) frame_octets_max: u32,
-    lane: Arc<Lane>,
+    pub(crate) max_frame_len: u32,
+    shared_queue: Arc<SharedQueue>,
     _open: Arc<Open>,
 }
 
 impl Queue {
-    /// Fills `places` from the front with buffers that are the caller's then, and says how many.
+    /// Fills `bufs` from the front with buffers that the caller then owns, and returns their number.
     #[inline]
-    pub(crate) fn receive(&mut self, places: &mut [Place]) -> usize {
-        let Lane { gate, tally } = &*self.lane;
-        let burst = |end: &mut End| match end {
-            End::Copying(end) => end.receive(places, tally),
-            End::Lending(end) => end.receive(places, tally),
+    pub(crate) fn receive(&mut self, bufs: &mut [MbufSlot]) -> usize {
+        let SharedQueue { handoff, stats } = &*self.shared_queue;
+        let burst = |end: &mut RingEnd| match end {
+            RingEnd::Copying(end) => end.receive(bufs, stats),
+            RingEnd::ZeroCopy(end) => end.receive(bufs, stats),
         };
-        // SAFETY: only this queue passes the gate (`&mut self`).
-        unsafe { gate.pass(burst) }
+        // SAFETY: only this queue calls `access` on its handoff, and it is borrowed mutably.
+        unsafe { handoff.access(burst) }
     }
 
-    /// Takes buffers from the front, and says how many.
+    /// Takes buffers from the front of `frames`, and returns their number.
     ///
     /// # Safety
-    /// The buffers are the caller's to give away.
+    /// The caller owns the buffers, and does not use those that this call takes.
     #[inline]
     pub(crate) unsafe fn transmit(&mut self, frames: &mut [*mut rte_mbuf]) -> usize {
-        let Lane { gate, tally } = &*self.lane;
-        let burst = |end: &mut End| match end {
-            // SAFETY: as the caller says.
-            End::Copying(end) => unsafe { end.transmit(frames, tally) },
-            // SAFETY: as above.
-            End::Lending(end) => unsafe { end.transmit(frames, tally) },
+        let SharedQueue { handoff, stats } = &*self.shared_queue;
+        let burst = |end: &mut RingEnd| match end {
+            // SAFETY: the caller owns the buffers and gives them up.
+            RingEnd::Copying(end) => unsafe { end.transmit(frames, stats) },
+            // SAFETY: the caller owns the buffers and gives them up.
+            RingEnd::ZeroCopy(end) => unsafe { end.transmit(frames, stats) },
         };
-        // SAFETY: only this queue passes the gate (`&mut self`).
-        unsafe { gate.pass(burst) }
+        // SAFETY: only this queue calls `access` on its handoff, and it is borrowed mutably.
+        unsafe { handoff.access(burst) }
     }
 }

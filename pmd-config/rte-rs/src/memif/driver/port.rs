@@ -1,11 +1,11 @@
-//! A device over all of its connections: what its queues and its threads share.
+//! State of a memif device that outlives connections, shared by its queues and threads.
 
 use super::MemifSpec;
 use super::buffers::PoolFile;
 use super::copying::Copying;
-use super::cursor::Tally;
-use super::gate::Gate;
-use super::lending::Lending;
+use super::cursor::QueueStats;
+use super::handoff::Handoff;
+use super::zero_copy::ZeroCopy;
 use crate::log::{self, LogLevel};
 use crate::memif::{Link, Message, Ring, disconnect};
 use crate::mempool::Mempool;
@@ -18,31 +18,31 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How often a connection's thread looks for a broken ring.
-const WATCH: Duration = Duration::from_millis(250);
+/// Interval at which a connection's thread checks for a broken ring.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Our end of a ring.
 #[derive(Debug)]
-pub(super) enum End {
+pub(super) enum RingEnd {
     Copying(Copying),
-    Lending(Lending),
+    ZeroCopy(ZeroCopy),
 }
 
-/// One queue, on cache lines of its own.
+/// State of one queue, aligned so that it shares no cache line with another.
 #[derive(Debug)]
 #[repr(align(64))]
-pub(super) struct Lane {
-    pub(super) gate: Gate<End>,
-    pub(super) tally: Tally,
+pub(super) struct SharedQueue {
+    pub(super) handoff: Handoff<RingEnd>,
+    pub(super) stats: QueueStats,
 }
 
 #[derive(Debug)]
 pub(super) struct Port {
     pub(super) spec: MemifSpec,
     pub(super) pairs: u16,
-    pub(super) receive: Vec<Arc<Lane>>,
-    pub(super) transmit: Vec<Arc<Lane>>,
-    /// With zero copy.
+    pub(super) receive: Vec<Arc<SharedQueue>>,
+    pub(super) transmit: Vec<Arc<SharedQueue>>,
+    /// The pool's backing file, in zero-copy mode only.
     pub(super) file: Option<PoolFile>,
     pool: Mempool,
     is_up: AtomicBool,
@@ -53,14 +53,16 @@ pub(super) struct Port {
 struct State {
     peer: Option<Arc<UnixStream>>,
     is_closed: bool,
-    /// What was logged last. A peer that is refused comes again and again.
-    complaint: String,
+    /// The last logged warning, to suppress repeats: a rejected peer keeps reconnecting.
+    last_warning: String,
 }
 
 impl Port {
     pub(super) fn new(spec: MemifSpec, pairs: u16, pool: Mempool, file: Option<PoolFile>) -> Self {
-        let lane = |_| Arc::new(Lane { gate: Gate::new(), tally: Tally::default() });
-        let (receive, transmit) = ((0..pairs).map(lane).collect(), (0..pairs).map(lane).collect());
+        let queue =
+            |_| Arc::new(SharedQueue { handoff: Handoff::new(), stats: QueueStats::default() });
+        let (receive, transmit) =
+            ((0..pairs).map(queue).collect(), (0..pairs).map(queue).collect());
         Self {
             spec,
             pairs,
@@ -77,7 +79,7 @@ impl Port {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lanes(&self) -> impl Iterator<Item = &Arc<Lane>> {
+    fn queues(&self) -> impl Iterator<Item = &Arc<SharedQueue>> {
         self.receive.iter().chain(&self.transmit)
     }
 
@@ -89,16 +91,16 @@ impl Port {
         self.state().is_closed
     }
 
-    pub(super) fn complain(&self, problem: String) {
+    pub(super) fn warn(&self, problem: String) {
         let mut state = self.state();
-        if !state.is_closed && state.complaint != problem {
+        if !state.is_closed && state.last_warning != problem {
             let (id, socket) = (self.spec.id, self.spec.socket.display());
             log::note(LogLevel::Warning, &format!("memif {id} on {socket}: {problem}"));
-            state.complaint = problem;
+            state.last_warning = problem;
         }
     }
 
-    /// `None` if the device has a peer, or is closed.
+    /// Accepts `socket` as the device's peer. Returns `None` if the device already has one or is closed.
     pub(super) fn admit(self: &Arc<Self>, socket: &Arc<UnixStream>) -> Option<Connection> {
         let mut state = self.state();
         (state.peer.is_none() && !state.is_closed).then(|| {
@@ -107,20 +109,20 @@ impl Port {
         })
     }
 
-    /// Has the device's threads end, once its queues are gone. Does not wait for them.
+    /// Signals the device's threads to exit, without waiting for them. Called after the queues are dropped.
     pub(super) fn close(&self) {
         let mut state = self.state();
         state.is_closed = true;
         if let Some(peer) = &state.peer {
             disconnect(peer.as_fd(), "the interface was closed");
-            // A server that has our buffers must be heard to hang up.
+            // In zero-copy mode the server can write to our buffers, so keep reading to see it disconnect.
             let _ =
                 peer.shutdown(if self.file.is_some() { Shutdown::Write } else { Shutdown::Both });
         }
     }
 }
 
-/// A device's one peer, from the handshake on.
+/// The connection to a device's single peer, from the start of the handshake.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) port: Arc<Port>,
@@ -128,16 +130,16 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Lets the queues use the link until it ends.
+    /// Hands the link's rings to the queues, and blocks until the link ends.
     pub(super) fn run(self, link: Link) {
         let port = &*self.port;
         self.install(link);
         port.is_up.store(true, Release);
         let is_broken = self.watch();
-        let ends: Vec<_> = port.lanes().map(|lane| lane.gate.replace(None)).collect();
+        let ends: Vec<_> = port.queues().map(|queue| queue.handoff.replace(None)).collect();
         port.is_up.store(false, Release);
         if is_broken {
-            port.complain(
+            port.warn(
                 "the peer wrote an invalid position or buffer into a ring, and was disconnected"
                     .to_owned(),
             );
@@ -145,59 +147,62 @@ impl Connection {
         }
         if port.file.is_some() {
             let _ = self.socket.shutdown(Shutdown::Write);
-            while self.hear() != Some(0) {}
+            while self.read_message() != Some(0) {}
         }
-        // The next peer need not wait for the memory to be unmapped.
+        // Release the port first, so that the next peer need not wait for the memory to be unmapped.
         drop(self);
         drop(ends);
     }
 
     fn install(&self, Link { regions, receive, transmit, .. }: Link) {
         let port = &*self.port;
-        port.state().complaint.clear();
+        port.state().last_warning.clear();
         if transmit.len() < port.transmit.len() {
-            port.complain(format!(
+            port.warn(format!(
                 "the peer has too few queues, so some workers cannot send to it: give it {}",
                 port.pairs
             ));
         }
-        port.lanes().for_each(|lane| lane.tally.is_broken.store(false, Relaxed));
+        port.queues().for_each(|queue| queue.stats.is_broken.store(false, Relaxed));
         let end = |ring: Ring| match port.file {
-            Some(file) => End::Lending(Lending::new(ring, port.pool.clone(), file)),
-            None => {
-                End::Copying(Copying::new(ring, port.spec.role, regions.clone(), port.pool.clone()))
-            }
+            Some(file) => RingEnd::ZeroCopy(ZeroCopy::new(ring, port.pool.clone(), file)),
+            None => RingEnd::Copying(Copying::new(
+                ring,
+                port.spec.role,
+                regions.clone(),
+                port.pool.clone(),
+            )),
         };
-        for (lane, ring) in port.transmit.iter().zip(transmit) {
-            lane.gate.replace(Some(end(ring)));
+        for (queue, ring) in port.transmit.iter().zip(transmit) {
+            queue.handoff.replace(Some(end(ring)));
         }
-        for (lane, ring) in port.receive.iter().zip(receive) {
+        for (queue, ring) in port.receive.iter().zip(receive) {
             let mut end = end(ring);
             match &mut end {
-                End::Copying(end) => end.refill(),
-                End::Lending(end) => end.refill(),
+                RingEnd::Copying(end) => end.refill(),
+                RingEnd::ZeroCopy(end) => end.refill(),
             }
-            lane.gate.replace(Some(end));
+            queue.handoff.replace(Some(end));
         }
     }
 
-    /// Waits for the end of the link. True if that is a broken ring.
+    /// Blocks until the link ends. Returns `true` if the cause is a broken ring.
     fn watch(&self) -> bool {
-        let _ = self.socket.set_read_timeout(Some(WATCH));
-        // The only message that can follow the handshake is the peer's last.
-        while self.hear().is_none() {
-            if self.port.lanes().any(|lane| lane.tally.is_broken.load(Relaxed)) {
+        let _ = self.socket.set_read_timeout(Some(CHECK_INTERVAL));
+        // The only message that can follow the handshake is a disconnect.
+        while self.read_message().is_none() {
+            if self.port.queues().any(|queue| queue.stats.is_broken.load(Relaxed)) {
                 return true;
             }
         }
         false
     }
 
-    /// The length of the next message, 0 if the peer has hung up, or `None` after [`WATCH`].
-    fn hear(&self) -> Option<usize> {
+    /// Returns the length of the next message, 0 if the peer has disconnected, or `None` after [`CHECK_INTERVAL`].
+    fn read_message(&self) -> Option<usize> {
         match nix::unistd::read(&self.socket, &mut [0; Message::LEN]) {
             Err(Errno::EAGAIN | Errno::EINTR) => None,
-            heard => Some(heard.unwrap_or(0)),
+            result => Some(result.unwrap_or(0)),
         }
     }
 }

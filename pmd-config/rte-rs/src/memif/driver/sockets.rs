@@ -1,5 +1,5 @@
-//! The threads that find a device its peer: one for a client, one for a server's socket, and one
-//! for each connection to that.
+//! The threads that connect a device to its peer: one per client, one per listening socket, and one per accepted
+//! connection.
 
 use super::port::Port;
 use crate::memif::{self, Layout};
@@ -13,14 +13,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// Between two attempts to connect or to accept.
+/// Delay between attempts to connect or accept.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long a server waits for each message of the handshake.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Connections that a socket has at once, beside one for each of its devices.
+/// A server's timeout for each handshake message.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Number of concurrent connections that a socket accepts in addition to one per device.
 const SPARE_CONNECTIONS: usize = 16;
 
-/// A socket, and its devices by id.
+/// A listening socket and its devices, by memif ID.
 struct Server {
     listener: Arc<UnixListener>,
     ports: BTreeMap<u32, Arc<Port>>,
@@ -39,14 +39,14 @@ fn open(flags: SockFlag) -> nix::Result<OwnedFd> {
     socket::socket(AddressFamily::Unix, SockType::SeqPacket, flags | SockFlag::SOCK_CLOEXEC, None)
 }
 
-/// Connects, and again after every loss, until the device is closed.
+/// Spawns a thread that connects, and reconnects after every disconnect, until the device is closed.
 pub(super) fn keep_connecting(port: Arc<Port>, layout: Layout) -> io::Result<()> {
     spawn(move || {
         while !port.is_closed() {
             if let Err(error) = connect(&port, layout)
                 && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused)
             {
-                port.complain(error.to_string());
+                port.warn(error.to_string());
             }
             thread::sleep(RETRY);
         }
@@ -65,7 +65,7 @@ fn connect(port: &Arc<Port>, layout: Layout) -> io::Result<()> {
     Ok(())
 }
 
-/// Adds a device to its socket, which the first one makes.
+/// Adds a device to its listening socket. The first device creates the socket.
 pub(super) fn listen(port: Arc<Port>) -> io::Result<()> {
     let (path, id, mut servers) = (port.spec.socket.clone(), port.spec.id, servers());
     if let Some(server) = servers.get_mut(&path) {
@@ -84,20 +84,21 @@ pub(super) fn listen(port: Arc<Port>) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes a device from its socket, which goes with the last one.
+/// Removes a device from its listening socket, and removes the socket with the last device.
 pub(super) fn stop_listening(port: &Port) {
     let (path, mut servers) = (&port.spec.socket, servers());
     let Some(server) = servers.get_mut(path) else { return };
     server.ports.remove(&port.spec.id);
     if server.ports.is_empty() {
         let _ = socket::shutdown(server.listener.as_raw_fd(), socket::Shutdown::Both);
-        // Should this fail, the next start finds the file stale.
+        // If the removal fails, the next start finds a stale socket file.
         let _ = std::fs::remove_file(path);
         servers.remove(path);
     }
 }
 
-/// Each connection holds a share of `path`, which counts them.
+/// Accepts connections until the socket is removed. Each connection holds a clone of `path`, so its reference count
+/// counts them.
 fn accept(listener: &Arc<UnixListener>, path: &Arc<Path>) {
     let devices = || {
         let servers = servers();
@@ -109,7 +110,7 @@ fn accept(listener: &Arc<UnixListener>, path: &Arc<Path>) {
             && let Ok((socket, _)) = listener.accept()
         {
             let path = Arc::clone(path);
-            // Without a thread the client is hung up on.
+            // If the thread cannot be spawned, the connection is closed.
             let _ = spawn(move || serve(&Arc::new(socket), &path));
         } else {
             thread::sleep(RETRY);
@@ -118,12 +119,13 @@ fn accept(listener: &Arc<UnixListener>, path: &Arc<Path>) {
 }
 
 fn serve(socket: &Arc<UnixStream>, path: &Path) {
-    let _ = socket.set_read_timeout(Some(PATIENCE));
+    let _ = socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT));
     let mut connection = None;
     let link = memif::serve(socket.as_fd(), |id| {
         let port = servers().get(path).and_then(|server| server.ports.get(&id).cloned());
         let port = port.ok_or_else(|| format!("this socket has no interface with id {id}"))?;
-        // The thread of the client before may not have seen it leave yet, and DPDK tries only once.
+        // Retry once: the previous client's thread may not have seen its disconnect yet, and a DPDK client connects
+        // only once.
         connection = port.admit(socket).or_else(|| {
             thread::sleep(RETRY);
             port.admit(socket)
@@ -135,8 +137,8 @@ fn serve(socket: &Arc<UnixStream>, path: &Path) {
     });
     match (connection, link) {
         (Some(connection), Ok(link)) => connection.run(link),
-        (Some(connection), Err(error)) => connection.port.complain(error.to_string()),
-        // The client has been told, or only wanted to see whether anybody listens.
+        (Some(connection), Err(error)) => connection.port.warn(error.to_string()),
+        // The client has already been sent the error, or was only probing the socket.
         (None, _) => {}
     }
 }

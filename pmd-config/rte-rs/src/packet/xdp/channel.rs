@@ -7,11 +7,11 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-/// Entries of each ring, and chunks of memory for each direction.
+/// Number of entries per ring, and of UMEM chunks per direction.
 pub(super) const RING: u32 = 1024;
-/// The kernel leaves so many bytes free in front of a frame that it receives.
+/// Headroom in bytes that the kernel leaves before a received frame.
 const KERNEL_HEADROOM: u32 = 256;
-/// The kernel frees the queue of a closed socket in the background.
+/// Number of bind attempts. The kernel releases the queue of a closed socket asynchronously.
 const BIND_TRIES: u32 = 200;
 const BIND_PAUSE: Duration = Duration::from_millis(10);
 
@@ -22,15 +22,15 @@ struct Area {
     len: usize,
 }
 
-// SAFETY: it belongs to no thread, and hands out only raw pointers.
+// SAFETY: the mapping is not tied to a thread, and `Area` hands out only raw pointers.
 unsafe impl Send for Area {}
-// SAFETY: as above.
+// SAFETY: a shared `Area` hands out only raw pointers and never accesses the memory itself.
 unsafe impl Sync for Area {}
 
 impl Area {
     fn map(len: u64, flags: c_int, file: c_int, offset: i64) -> Result<Self, Errno> {
         let (len, access) = (usize::try_from(len).unwrap_or(0), libc::PROT_READ | libc::PROT_WRITE);
-        // SAFETY: a new mapping, at an address of the kernel's choice.
+        // SAFETY: creates a new mapping at an address chosen by the kernel, so no existing memory is affected.
         let base = unsafe { libc::mmap(std::ptr::null_mut(), len, access, flags, file, offset) };
         if base == libc::MAP_FAILED {
             Err(Errno::last_os_error())
@@ -47,12 +47,12 @@ impl Area {
 
 impl Drop for Area {
     fn drop(&mut self) {
-        // SAFETY: the mapping is ours, and nothing refers to it any more.
+        // SAFETY: this value owns the mapping, and nothing refers to it any more.
         unsafe { libc::munmap(self.base.cast(), self.len) };
     }
 }
 
-/// A ring with the kernel at its other end.
+/// A ring shared with the kernel.
 #[derive(Debug)]
 pub(super) struct Ring<T> {
     area: Area,
@@ -100,7 +100,7 @@ impl<T> Ring<T> {
         let [_, consumer, _] = self.words();
         let mut index = consumer.load(Ordering::Relaxed);
         for _ in 0..self.waiting().min(most) {
-            // SAFETY: the kernel has written the entry, and leaves it alone until the store below.
+            // SAFETY: the kernel has written the entry, and does not touch it until the consumer index is stored below.
             visit(unsafe { self.entry(index).read() });
             index = index.wrapping_add(1);
         }
@@ -115,21 +115,22 @@ impl<T> Ring<T> {
         let [producer, ..] = self.words();
         let mut index = producer.load(Ordering::Relaxed);
         for entry in entries {
-            // SAFETY: it is inside the ring, and the kernel reads it only after the store below.
+            // SAFETY: the entry is inside the ring, and the kernel reads it only after the producer index is stored
+            // below.
             unsafe { self.entry(index).write(entry) };
             index = index.wrapping_add(1);
         }
         producer.store(index, Ordering::Release);
     }
 
-    /// Takes back all that waits, none of which the kernel may have seen.
+    /// Removes all pending entries. The kernel must not have seen any of them.
     pub(super) fn retract(&self) {
         let [producer, consumer, _] = self.words();
         producer.store(consumer.load(Ordering::Acquire), Ordering::Release);
     }
 }
 
-/// A bound socket. The first [`RING`] chunks of its memory receive, the others send.
+/// A bound XDP socket. The first [`RING`] chunks of its memory are for receiving, the others for sending.
 #[derive(Debug)]
 pub(super) struct Channel {
     pub(super) socket: Socket,
@@ -139,19 +140,19 @@ pub(super) struct Channel {
     pub(super) completed: Ring<u64>,
     memory: Area,
     pub(super) chunk_len: u32,
-    /// The NIC uses the memory itself. Otherwise the kernel sends only during [`kick`](Self::kick).
+    /// Whether the NIC accesses the memory directly. Otherwise the kernel sends only during [`kick`](Self::kick).
     pub(super) is_zero_copy: bool,
-    /// Frames wait for a kick. The sender, which may not be called again, has left that to the receiver.
+    /// Whether frames are waiting for a kick. The receiver does the kick, because the sender may not be called again.
     pub(super) has_backlog: AtomicBool,
 }
 
 impl Channel {
     pub(super) fn open(index: u32, queue: u32, frame_len_max: u32) -> Result<Self, Errno> {
-        let socket = Socket::of_family(libc::AF_XDP)?;
+        let socket = Socket::with_family(libc::AF_XDP)?;
         let chunk_len: u32 = if frame_len_max + KERNEL_HEADROOM <= 2048 { 2048 } else { 4096 };
         let len = u64::from(2 * RING * chunk_len);
         let memory = Area::map(len, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS, -1, 0)?;
-        // The first version of `xdp_umem_reg`, which every kernel takes, without headroom.
+        // The first version of `xdp_umem_reg`, which every kernel accepts, with no headroom.
         let registration = [memory.base.expose_provenance() as u64, len, chunk_len.into()];
         socket.set(SOL_XDP, libc::XDP_UMEM_REG, &registration)?;
         for ring in [
@@ -168,7 +169,7 @@ impl Channel {
         let to_send = Ring::map(&socket, at.tx, libc::XDP_PGOFF_TX_RING)?;
         let completed =
             Ring::map(&socket, at.cr, libc::XDP_UMEM_PGOFF_COMPLETION_RING.cast_signed())?;
-        // SAFETY: nobody else has the ring yet.
+        // SAFETY: the ring was just created, so there is no other producer.
         unsafe { fill.produce((0..RING).map(|chunk| u64::from(chunk * chunk_len))) };
         bind(&socket, index, queue)?;
         let options: c_int = socket.get(SOL_XDP, libc::XDP_OPTIONS)?;
@@ -187,12 +188,12 @@ impl Channel {
         })
     }
 
-    /// Where the address of a descriptor points to.
+    /// Converts a descriptor's address to a pointer into the socket's memory.
     pub(super) fn bytes(&self, address: u64) -> *mut u8 {
         self.memory.at(address)
     }
 
-    /// Has the kernel send, or wake its driver. Does not wait.
+    /// Makes the kernel send, or wakes its driver. Does not block.
     pub(super) fn kick(&self) -> Result<(), Errno> {
         // SAFETY: the socket is open, and the message is empty.
         let code =
@@ -200,14 +201,14 @@ impl Channel {
         if code < 0 { Err(Errno::last_os_error()) } else { Ok(()) }
     }
 
-    /// Tells a driver that ran out of chunks to look again. Does not wait.
+    /// Wakes a driver that ran out of chunks, so that it rechecks the fill ring. Does not block.
     pub(super) fn wake_receiver(&self) {
         let mut asked = libc::pollfd { fd: self.socket.as_raw(), events: libc::POLLIN, revents: 0 };
-        // SAFETY: there is one entry, which is ours to change.
+        // SAFETY: `asked` is one valid, writable `pollfd`.
         unsafe { libc::poll(&raw mut asked, 1, 0) };
     }
 
-    /// Frames that the kernel could not deliver since the socket was opened.
+    /// Number of frames that the kernel could not deliver since the socket was opened.
     pub(super) fn drops(&self) -> u64 {
         let counted = self.socket.get::<libc::xdp_statistics>(SOL_XDP, libc::XDP_STATISTICS);
         counted.map_or(0, |counted| counted.rx_dropped + counted.rx_ring_full)
@@ -225,7 +226,7 @@ fn bind(socket: &Socket, index: u32, queue: u32) -> Result<(), Errno> {
     };
     let (len, mut tries) = (length_of::<libc::sockaddr_xdp>(), 1..BIND_TRIES);
     loop {
-        // SAFETY: the socket is open, and the address is as long as said.
+        // SAFETY: the socket is open, and `address` is `len` bytes long.
         match check(unsafe { libc::bind(socket.as_raw(), (&raw const address).cast(), len) }) {
             Err(errno) if errno.get() == libc::EBUSY && tries.next().is_some() => {
                 std::thread::sleep(BIND_PAUSE);

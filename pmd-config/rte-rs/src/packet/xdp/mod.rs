@@ -1,7 +1,7 @@
-//! XDP sockets in the place of the packet socket, which then only holds promiscuous mode.
+//! Frame I/O through XDP sockets. The device's packet socket then only holds promiscuous mode.
 //!
-//! DPDK's `net_af_xdp` is not used. It can wait for a second in a receive burst, loses the buffers
-//! in its rings when it is closed, and leaves its program on the interface when the process dies.
+//! DPDK's `net_af_xdp` is not used: it can block for a second in a receive burst, leaks the buffers in its rings when
+//! closed, and leaves its program on the interface when the process dies.
 
 mod channel;
 mod program;
@@ -19,22 +19,22 @@ use program::Program;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-/// The largest `mtu` with two tags. Above it, the MTU is the likely reason why a driver refuses a program.
+/// The largest supported `mtu` plus two tags. Above it, the MTU is the likely reason why a driver refuses a program.
 const KERNEL_MTU_MAX: u32 = 3008;
 
-/// The program on an interface, and a socket for each of its receive queues.
+/// The XDP program on an interface, and a socket for each of its receive queues.
 #[derive(Debug)]
 pub(super) struct Xdp {
     _attachment: OwnedFd,
     channels: Vec<Arc<Channel>>,
-    /// How many of them can send.
+    /// Number of channels that can also send.
     senders: u16,
 }
 
 impl Xdp {
-    /// Takes all frames of the device's interface from the kernel, and sets the interface up.
+    /// Attaches the program, which diverts all frames of the interface from the kernel, and sets the interface up.
     pub(super) fn attach(device: &PacketDevice, frame_len_max: u32) -> Result<Self, DeviceError> {
-        let refusal = |step, otherwise| {
+        let kernel_error = |step, otherwise| {
             move |errno| {
                 let remedy = remedy(errno).unwrap_or(otherwise);
                 DeviceError::Kernel { step, interface: device.name.clone(), errno, remedy }
@@ -43,8 +43,8 @@ impl Xdp {
         let (kernel, other_kind) = (&device.kernel, "use kind = \"af_packet\"");
         let (queues, senders) = kernel.channels();
         let program =
-            Program::load(queues).map_err(refusal("load an XDP program for", other_kind))?;
-        let not_attached = refusal(
+            Program::load(queues).map_err(kernel_error("load an XDP program for", other_kind))?;
+        let not_attached = kernel_error(
             "attach an XDP program to",
             "lower its MTU (on a veth, at both ends), turn LRO off, or leave it fewer queues with \
              `ethtool -L`; the kernel's log may say which. Linux 5.9 is the first that can",
@@ -55,18 +55,18 @@ impl Xdp {
             }
             _ => not_attached(errno),
         })?;
-        // A socket is not told of a tag that the NIC has taken off.
+        // An XDP socket does not see a VLAN tag that the NIC has stripped.
         kernel
             .set_tag_stripping([false; 2])
-            .map_err(refusal("turn off VLAN stripping on", other_kind))?;
-        // Drivers give a socket direct access only to a queue that runs.
+            .map_err(kernel_error("turn off VLAN stripping on", other_kind))?;
+        // Drivers grant zero-copy access only to a running queue.
         device.set_link_up()?;
         let open = |queue| {
             let channel = Channel::open(kernel.index(), queue, frame_len_max)?;
-            program.direct(queue, channel.socket.as_raw()).map(|()| Arc::new(channel))
+            program.set_socket(queue, channel.socket.as_raw()).map(|()| Arc::new(channel))
         };
         let channels: Result<_, _> = (0..queues).map(open).collect();
-        let channels = channels.map_err(refusal("open an XDP socket on", other_kind))?;
+        let channels = channels.map_err(kernel_error("open an XDP socket on", other_kind))?;
         Ok(Self {
             _attachment: attachment,
             channels,
@@ -74,7 +74,7 @@ impl Xdp {
         })
     }
 
-    /// At most `wanted` pairs, among which the sockets are shared out. Called once.
+    /// Creates at most `wanted` queue pairs and distributes the sockets among them. Call only once.
     pub(super) fn queues(&self, wanted: u16, open: &Arc<Open>, pool: &Mempool) -> Queues {
         let pairs = wanted.clamp(1, self.senders);
         let pair = |(index, channel): (u16, &Arc<Channel>)| {
@@ -82,7 +82,7 @@ impl Xdp {
                 self.channels.iter().skip(index.into()).step_by(pairs.into()).cloned().collect();
             let receiver = Receiver { index, channels, open: Arc::clone(open), pool: pool.clone() };
             let sender = Sender::new(index, Arc::clone(channel), Arc::clone(open));
-            (RxQueue::of_xdp(receiver), TxQueue::of_xdp(sender))
+            (RxQueue::from_xdp(receiver), TxQueue::from_xdp(sender))
         };
         let (receive, transmit) = (0..pairs).zip(&self.channels).map(pair).unzip();
         Queues { receive, transmit }

@@ -1,4 +1,4 @@
-//! The XDP program that gives every frame to the socket of its queue (`linux/bpf.h`).
+//! The XDP program that redirects every frame to the socket of its queue (`linux/bpf.h`).
 
 use crate::errno::Errno;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -12,19 +12,19 @@ const MAP_TYPE_XSKMAP: u32 = 17;
 const PROG_TYPE_XDP: u32 = 6;
 const ATTACH_TYPE_XDP: u32 = 37;
 
-/// The program, loaded, and its map from queues to sockets.
+/// The loaded program and its map from queues to sockets.
 #[derive(Debug)]
 pub(super) struct Program {
     code: OwnedFd,
     sockets: OwnedFd,
 }
 
-/// Two fields of 32 bits in a `bpf_attr`.
+/// Packs two consecutive 32-bit fields of a `bpf_attr`.
 fn pair(first: u32, second: u32) -> u64 {
     u64::from(first) | u64::from(second) << 32
 }
 
-fn number(file: &OwnedFd) -> u32 {
+fn fd_number(file: &OwnedFd) -> u32 {
     file.as_raw_fd().cast_unsigned()
 }
 
@@ -39,7 +39,7 @@ fn instructions(sockets: &OwnedFd) -> [u64; 6] {
     };
     [
         instruction(0x61, 2, 1, 16, 0), // r2 = context->rx_queue_index
-        instruction(0x18, 1, 1, 0, number(sockets)), // r1 = sockets, in two words
+        instruction(0x18, 1, 1, 0, fd_number(sockets)), // r1 = sockets, in two words
         0,
         instruction(0xb7, 3, 0, 0, 1),  // r3 = XDP_DROP
         instruction(0x85, 0, 0, 0, 51), // call bpf_redirect_map
@@ -48,17 +48,17 @@ fn instructions(sockets: &OwnedFd) -> [u64; 6] {
 }
 
 fn bpf(command: u32, attributes: &[u64]) -> Result<RawFd, Errno> {
-    // SAFETY: the attributes are as long as said, and none of the commands above writes to this
-    // process, since none is given a log.
+    // SAFETY: the size passed is that of `attributes`, and none of the commands used here writes to this process,
+    // because none is given a log buffer.
     let code = unsafe {
         libc::syscall(libc::SYS_bpf, command, attributes.as_ptr(), size_of_val(attributes))
     };
     RawFd::try_from(code).ok().filter(|code| *code >= 0).ok_or_else(Errno::last_os_error)
 }
 
-/// For the commands that return a descriptor.
+/// Runs a `bpf` command that returns a file descriptor.
 fn create(command: u32, attributes: &[u64]) -> Result<OwnedFd, Errno> {
-    // SAFETY: the descriptor is new, and belongs to nobody else.
+    // SAFETY: the descriptor is new and has no other owner.
     bpf(command, attributes).map(|raw| unsafe { OwnedFd::from_raw_fd(raw) })
 }
 
@@ -72,13 +72,13 @@ impl Program {
         Ok(Self { code, sockets })
     }
 
-    /// Runs it on an interface until the result is closed, however the process ends.
+    /// Attaches the program to an interface until the returned link is closed, which also happens if the process dies.
     pub(super) fn attach(&self, index: u32) -> Result<OwnedFd, Errno> {
-        create(LINK_CREATE, &[pair(number(&self.code), index), pair(ATTACH_TYPE_XDP, 0)])
+        create(LINK_CREATE, &[pair(fd_number(&self.code), index), pair(ATTACH_TYPE_XDP, 0)])
     }
 
-    pub(super) fn direct(&self, queue: u32, socket: RawFd) -> Result<(), Errno> {
+    pub(super) fn set_socket(&self, queue: u32, socket: RawFd) -> Result<(), Errno> {
         let (key, value) = (address(&raw const queue), address(&raw const socket));
-        bpf(MAP_UPDATE_ELEM, &[pair(number(&self.sockets), 0), key, value]).map(drop)
+        bpf(MAP_UPDATE_ELEM, &[pair(fd_number(&self.sockets), 0), key, value]).map(drop)
     }
 }

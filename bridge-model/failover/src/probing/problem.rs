@@ -1,0 +1,157 @@
+//! The problems that trunk probes find, and their messages for the operator.
+
+use std::fmt;
+use std::time::Duration;
+
+use bridge_model::catalog::condition::Reason;
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+
+/// Maximum number of VID ranges that a message lists. The remaining VLANs are only counted.
+const NAMED_RANGES: usize = 16;
+
+/// The failure mode of a trunk that has carrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Frames that the trunk sends do not arrive.
+    Mute,
+    /// The trunk receives nothing.
+    Deaf,
+    /// The trunk neither sends nor receives.
+    Dead,
+}
+
+/// The direction in which probes are lost, as seen from a trunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// This trunk's probes do not reach the peer.
+    Outward,
+    /// The peer's probes do not reach this trunk.
+    Inward,
+    /// Probes are lost in both directions.
+    Both,
+}
+
+/// The action taken on a trunk that is at fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The trunk is treated as having no carrier.
+    Withdrawn,
+    /// The trunk works again, but stays withdrawn until probes have passed for this long.
+    Held(Duration),
+    /// The trunk stays in use, because other trunks could not take all its VLANs.
+    Kept,
+}
+
+/// A problem that probes have found on a trunk. A peer is another trunk of the same gateway bridge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Problem {
+    /// The trunk is at fault.
+    Silent {
+        /// The kind of failure.
+        fault: Fault,
+        /// The peer whose evidence identified the fault.
+        peer: Name,
+        /// The action taken.
+        outcome: Outcome,
+    },
+    /// Probes are lost, and too little else arrives to tell which trunk is at fault.
+    Unclear {
+        /// The other trunk.
+        peer: Name,
+        /// The direction in which probes are lost.
+        direction: Direction,
+    },
+    /// Probes are lost, although both trunks work with others.
+    Split {
+        /// The other trunk.
+        peer: Name,
+    },
+    /// The trunk's switch port lacks VLANs.
+    VlansLacking {
+        /// The missing VLANs.
+        vids: VlanSet,
+    },
+    /// The switch port of this trunk or of the peer lacks VLANs.
+    VlansLost {
+        /// The other trunk.
+        peer: Name,
+        /// The missing VLANs.
+        vids: VlanSet,
+    },
+}
+
+impl Problem {
+    /// Returns the condition that reports this problem.
+    pub const fn reason(&self) -> Reason {
+        match self {
+            Self::Silent { .. } => Reason::TrunkSilent,
+            Self::Unclear { .. } | Self::Split { .. } => Reason::TrunkProbesLost,
+            Self::VlansLacking { .. } | Self::VlansLost { .. } => Reason::VlanMissing,
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent { outcome: Outcome::Held(time), .. } => write!(
+                f,
+                "probes pass again; the trunk stays withdrawn until they have passed for {:.0} s",
+                time.as_secs_f64()
+            ),
+            Self::Silent { fault, peer, outcome } => {
+                let (what, evidence) = match fault {
+                    Fault::Mute => ("from this trunk", "receives other frames, but not its probes"),
+                    Fault::Deaf => ("to this trunk", "receives its probes and flooded frames"),
+                    Fault::Dead => ("to or from this trunk", "receives frames"),
+                };
+                let outcome = if *outcome == Outcome::Kept {
+                    "other trunks cannot take all its VLANs"
+                } else {
+                    "the trunk is withdrawn"
+                };
+                write!(f, "the switch passes nothing {what} (trunks/{peer} {evidence}); {outcome}")
+            }
+            Self::Unclear { peer, direction } => {
+                let direction_text = match direction {
+                    Direction::Outward => "from this trunk to",
+                    Direction::Inward => "to this trunk from",
+                    Direction::Both => "between this trunk and",
+                };
+                write!(
+                    f,
+                    "no probe passes {direction_text} trunks/{peer}, and no other traffic shows which of the two has failed; no VLAN is moved"
+                )
+            }
+            Self::Split { peer } => write!(
+                f,
+                "probes are lost between this trunk and trunks/{peer}, although both receive other frames; no VLAN is moved"
+            ),
+            Self::VlansLacking { vids } => {
+                write!(f, "the switch port of this trunk does not carry {}", Named(vids))
+            }
+            Self::VlansLost { peer, vids } => write!(
+                f,
+                "the switch port of this trunk or that of trunks/{peer} does not carry {}",
+                Named(vids)
+            ),
+        }
+    }
+}
+
+struct Named<'a>(&'a VlanSet);
+
+impl fmt::Display for Named<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut named = VlanSet::default();
+        for (first, last) in self.0.ranges().into_iter().take(NAMED_RANGES) {
+            named.insert_range(first, last);
+        }
+        match (self.0.len(), self.0.len() - named.len()) {
+            (1, _) => write!(f, "VLAN {named}"),
+            (_, 0) => write!(f, "VLANs {named}"),
+            (_, more) => write!(f, "VLANs {named} and {more} more"),
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! One iteration of MAC sync: announces local MACs and installs remote ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::replicated::{Members, NodeId};
+use bridge_model::types::{BridgePortId, Fid, IndividualMac, MacAddr};
+use cluster::macs::{DomainId, Effect, Registry};
+use fwd::{AnnounceResult as Told, Change, Learner};
+use parking_lot::MutexGuard;
+
+use super::comparison::Comparison;
+use super::ports::UsedPorts;
+use super::routes::{Route, Routes};
+use super::{Exchange, JOURNAL};
+use crate::state::Shared;
+
+/// Maximum effects applied per hold of the lock.
+const BATCH: usize = 2048;
+/// Maximum MACs passed to the registry per hold of the lock.
+const SLICE: usize = 4096;
+/// Interval for checking what rarely changes: the members, and MACs that had no bridge port.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval for logging MACs that a limit refused.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A remote MAC to install. `bridge_port` is `None` for a withdrawal.
+struct Entry {
+    domain_id: DomainId,
+    owner: NodeId,
+    fid: Fid,
+    mac: IndividualMac,
+    bridge_port: Option<BridgePortId>,
+}
+
+/// Synchronises the MAC table with the registry.
+pub(super) struct MacSync<E> {
+    pub(super) shared: Arc<Shared>,
+    exchange: E,
+    routes: Routes,
+    /// Identity of the registry whose IDs are cached.
+    identity: u64,
+    ports: UsedPorts,
+    effects_seen: Option<u64>,
+    last_check: Option<Duration>,
+    hosts: Members,
+    /// The full comparison of registry and table, if one is in progress.
+    comparison: Option<Comparison>,
+    /// MACs withdrawn during a takeover but kept in the table, by segment and withdrawing host.
+    kept: BTreeMap<(DomainId, BridgePortId, NodeId), Vec<IndividualMac>>,
+    /// Registry domains with MACs that had no bridge port.
+    unresolved: BTreeSet<DomainId>,
+    /// Registry domains with MACs that a limit refused. They are replayed when the site changes.
+    over_limit: BTreeSet<DomainId>,
+    /// Number of remote MACs that a limit refused.
+    pub(super) refused: u64,
+    /// The value of `refused` when it was last logged, and the time.
+    reported: (u64, Duration),
+}
+
+impl<E: Exchange> MacSync<E> {
+    pub(super) fn new(shared: Arc<Shared>, exchange: E) -> Self {
+        shared.learning.lock().learner.keep_changes(JOURNAL);
+        let routes = Routes::new(shared.site(), Members::default());
+        let ports = UsedPorts::new(shared.site());
+        Self {
+            shared,
+            exchange,
+            routes,
+            identity: 0,
+            ports,
+            effects_seen: None,
+            last_check: None,
+            hosts: Members::default(),
+            comparison: Some(Comparison::default()),
+            kept: BTreeMap::new(),
+            unresolved: BTreeSet::new(),
+            over_limit: BTreeSet::new(),
+            refused: 0,
+            reported: (0, Duration::ZERO),
+        }
+    }
+
+    /// Runs one iteration. Returns true if there was work.
+    pub(super) fn run_once(&mut self) -> bool {
+        let now = self.shared.now();
+        let is_check_due =
+            self.last_check.is_none_or(|at| now.saturating_sub(at) >= CHECK_INTERVAL);
+        if is_check_due {
+            self.last_check = Some(now);
+            self.hosts = self.exchange.hosts();
+            self.follow_registry();
+            self.report_refused(now);
+        }
+        self.follow_site(is_check_due);
+        self.follow_kept();
+        let sent = self.send();
+        let applied = self.apply();
+        sent || applied
+    }
+
+    /// Whether work is in progress that needs polling, because no notification will trigger its next step.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.comparison.is_some() || !self.kept.is_empty() || self.last_check.is_none()
+    }
+
+    /// Runs `work` on the registry. Returns `None` if the registry was replaced, which invalidates the cached IDs.
+    pub(super) fn with_registry<T>(
+        &mut self,
+        work: impl FnOnce(&mut Registry, &mut Routes) -> T,
+    ) -> Option<T> {
+        let (routes, identity) = (&mut self.routes, self.identity);
+        let result = self.exchange.with_macs(|registry| {
+            (registry.identity() == identity).then(|| work(registry, routes))
+        });
+        if result.is_none() {
+            (self.last_check, self.effects_seen) = (None, None);
+        }
+        result
+    }
+
+    /// Detects a replaced registry, and starts a full resync in both directions.
+    fn follow_registry(&mut self) {
+        let counter = self.exchange.effects_counter();
+        if self.effects_seen == Some(counter) {
+            return;
+        }
+        let identity = self.exchange.with_macs(|registry| registry.identity());
+        if identity == self.identity {
+            return;
+        }
+        self.identity = identity;
+        self.routes = Routes::new(self.shared.site(), self.hosts.clone());
+        self.ports = UsedPorts::new(Arc::clone(self.routes.site()));
+        (self.comparison, self.effects_seen) = (Some(Comparison::default()), None);
+        self.kept.clear();
+        self.unresolved.clear();
+        self.over_limit.clear();
+    }
+
+    fn follow_site(&mut self, is_check_due: bool) {
+        let site = self.shared.site();
+        let is_same = self.routes.is_of(&site, &self.hosts);
+        let retries = is_check_due && !self.unresolved.is_empty();
+        if is_same && !retries {
+            return;
+        }
+        let gone = self.ports.follow(&site);
+        let hosts = self.hosts.clone();
+        let mut replay = std::mem::take(&mut self.unresolved);
+        if !is_same {
+            replay.append(&mut self.over_limit);
+        }
+        let followed = self.with_registry(|registry, routes| {
+            for port in gone {
+                let port_id = registry.port(&port);
+                registry.port_gone(port_id);
+            }
+            if !is_same {
+                replay.append(&mut routes.follow((site, hosts), registry));
+            }
+            if !replay.is_empty() {
+                registry.replay(replay);
+            }
+        });
+        if followed.is_some() {
+            self.effects_seen = None;
+        }
+    }
+
+    /// Whether the table and the routes belong to the same image. They briefly differ between installing an image and
+    /// publishing its site.
+    pub(super) fn is_in_step(&self, learner: &Learner) -> bool {
+        learner.epoch() == Some(self.routes.site().epoch)
+    }
+
+    /// Announces locally learned MACs.
+    fn send(&mut self) -> bool {
+        // Use the registry's clock, which started later than the daemon's.
+        let now = self.exchange.now();
+        if let Some(comparison) = self.comparison.take() {
+            let (rest, did_something) = self.compare(now, comparison);
+            self.comparison = rest;
+            // A local change can uncover a remote announcement, so check for effects again.
+            self.effects_seen = None;
+            return did_something;
+        }
+        let changes = {
+            let mut learning = self.shared.learning.lock();
+            let learner = &mut learning.learner;
+            if !learner.has_changes() || !self.is_in_step(learner) {
+                return false;
+            }
+            learner.drain_changes()
+        };
+        if changes.overflowed {
+            self.comparison = Some(Comparison::default());
+            return true;
+        }
+        for changes in changes.list.chunks(SLICE) {
+            // If the registry was replaced, these changes are dropped, and the resync covers them.
+            let announced = self.with_registry(|registry, routes| {
+                announce(registry, routes, now, changes);
+            });
+            if announced.is_none() {
+                break;
+            }
+        }
+        self.effects_seen = None;
+        true
+    }
+
+    /// Installs remote announcements in the table.
+    fn apply(&mut self) -> bool {
+        let counter = self.exchange.effects_counter();
+        let is_known = self.effects_seen == Some(counter);
+        if is_known || !self.is_in_step(&self.shared.learning.lock().learner) {
+            return false;
+        }
+        let taken = self.with_registry(|registry, routes| {
+            let effects = registry.effects(BATCH);
+            let entry = |effect: &Effect| resolve(registry, routes, *effect);
+            let entries: Vec<Entry> = effects.iter().filter_map(entry).collect();
+            (entries, effects.len(), registry.has_effects())
+        });
+        let Some((entries, count, has_more)) = taken else { return false };
+        if !has_more {
+            self.effects_seen = Some(counter);
+        }
+        if !entries.is_empty() {
+            let mut learning = self.shared.learning.lock();
+            for entry in entries {
+                if let Some(segment) = self.segment_to_keep(&learning.learner, &entry) {
+                    learning.learner.start_ageing(entry.fid, entry.mac);
+                    self.kept
+                        .entry((entry.domain_id, segment, entry.owner))
+                        .or_default()
+                        .push(entry.mac);
+                    continue;
+                }
+                match learning.learner.apply_announcement(entry.fid, entry.mac, entry.bridge_port) {
+                    Told::Done | Told::Static | Told::LearningOff => {}
+                    Told::NoBridgePort => {
+                        self.unresolved.insert(entry.domain_id);
+                    }
+                    Told::Refused => {
+                        self.refused += 1;
+                        self.over_limit.insert(entry.domain_id);
+                    }
+                }
+            }
+        }
+        count > 0 || has_more
+    }
+
+    /// Returns the segment in which a withdrawn MAC should be kept during a takeover. A host that loses the DF role
+    /// withdraws its segments' MACs although they have not moved. Without them, all hosts would flood just as the new
+    /// DF's load doubles.
+    fn segment_to_keep(&self, learner: &Learner, entry: &Entry) -> Option<BridgePortId> {
+        if entry.bridge_port.is_some() || !learner.live().takeover_monitor().is_active() {
+            return None;
+        }
+        let known = learner.get(entry.fid, entry.mac)?;
+        self.routes.is_segment(entry.domain_id, known.bridge_port).then_some(known.bridge_port)
+    }
+
+    /// Resolves the kept MACs after a takeover. They may be behind this host's trunk and need announcing. If the
+    /// withdrawing host still forwards the segment, it had really lost the MAC, which is then removed here too.
+    fn follow_kept(&mut self) {
+        if self.kept.is_empty()
+            || self.shared.learning.lock().learner.live().takeover_monitor().is_active()
+        {
+            return;
+        }
+        for ((domain_id, segment, owner), macs) in std::mem::take(&mut self.kept) {
+            let Some(fid) = self.routes.leading_to(domain_id, segment, owner) else { continue };
+            for macs in macs.chunks(BATCH) {
+                let mut learning = self.shared.learning.lock();
+                for mac in macs {
+                    learning.learner.remove_unannounced(fid, *mac, segment);
+                }
+                MutexGuard::unlock_fair(learning);
+            }
+        }
+        self.comparison = Some(Comparison::default());
+    }
+
+    fn report_refused(&mut self, now: Duration) {
+        let (reported, at) = self.reported;
+        if self.refused > reported && now.saturating_sub(at) >= REPORT_INTERVAL {
+            let stations = self.refused - reported;
+            tracing::warn!(
+                stations,
+                "MACs from other hosts exceed a MAC limit, or the MAC table is full"
+            );
+            self.reported = (self.refused, now);
+        }
+    }
+}
+
+/// Passes MAC table changes to the registry.
+fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes: &[Change]) {
+    for change in changes {
+        match routes.outward((change.fid, change.bridge_port), registry) {
+            Route::Here(domain_id, port_id) => {
+                registry.learned(now, domain_id, change.mac, port_id)
+            }
+            Route::Elsewhere(domain_id) => registry.gone(now, domain_id, change.mac),
+            Route::Private => {}
+        }
+    }
+}
+
+/// Converts an effect to a table entry. Returns `None` if its bridge or host is not in this host's tables.
+fn resolve(registry: &Registry, routes: &mut Routes, effect: Effect) -> Option<Entry> {
+    let (domain_id, mac, owner, port_id) = match effect {
+        Effect::Install { domain: domain_id, mac, owner, port: port_id } => {
+            (domain_id, mac, owner, Some(port_id))
+        }
+        Effect::Remove { domain: domain_id, mac, owner } => (domain_id, mac, owner, None),
+    };
+    let mac = IndividualMac::try_from(MacAddr::from_u64(mac)).ok()?;
+    let inward = routes.inward(domain_id, owner, registry)?;
+    let fid = inward.fid?;
+    let bridge_port = match port_id {
+        Some(port_id) => Some(inward.bridge_port(owner, registry.port_of(port_id))?),
+        None => None,
+    };
+    Some(Entry { domain_id, owner, fid, mac, bridge_port })
+}
