@@ -1,8 +1,8 @@
-//! The store as openraft sees its log.
+//! openraft's log storage over a [`Store`].
 //!
-//! openraft awaits each append before it takes the next command, so commands would never share a flush. A
-//! leader's own commands are therefore reported as stored at once, and the two ways by which an entry can have
-//! any effect wait for the disk instead: replication, through [`FlushedLog`], and the state machine.
+//! openraft awaits each append before it takes the next command, so commands would never share a
+//! flush. A leader's own commands are therefore reported as stored at once. The two consumers of an
+//! entry wait for the disk instead: replication, through [`FlushedLog`], and the state machine.
 
 use std::fmt::Debug;
 use std::io;
@@ -15,28 +15,27 @@ use crate::store::{Store, StoreError};
 use crate::types::TypeConfig;
 use crate::types::convert::{Entry, LogId, Vote};
 
-/// The log of one member. A clone reads the same one.
+/// One member's log. Clones refer to the same log.
 #[derive(Clone, Debug)]
 pub struct LogStore {
     store: Store,
 }
 
 impl LogStore {
-    /// The log in a store.
     pub fn new(store: Store) -> Self {
         Self { store }
     }
 
-    /// Whether this member makes the entry just now, as the leader, from a command.
+    /// Whether the entry is a command that this member is appending as the current leader.
     fn is_own_command(&self, entry: &Entry) -> bool {
-        let maker = entry.log_id.leader_id;
+        let leader = entry.log_id.leader_id;
         matches!(entry.payload, EntryPayload::Normal(_))
-            && self.store.identity().is_some_and(|own| own.node.0 == maker.node_id)
-            && matches!(self.store.vote(), Ok(Some(vote)) if vote.leader_id == maker)
+            && self.store.identity().is_some_and(|own| own.node.0 == leader.node_id)
+            && matches!(self.store.vote(), Ok(Some(vote)) if vote.leader_id == leader)
     }
 }
 
-/// The log as replication reads it: an entry is returned once it is on disk.
+/// The log reader for replication, which returns entries only once they are on disk.
 #[derive(Debug)]
 pub struct FlushedLog(Store);
 
@@ -51,11 +50,11 @@ impl FlushedLog {
     }
 }
 
-fn reading(why: &StoreError) -> StorageError<u64> {
+fn read_error(why: &StoreError) -> StorageError<u64> {
     StorageIOError::read_logs(why).into()
 }
 
-fn writing(why: &StoreError) -> StorageError<u64> {
+fn write_error(why: &StoreError) -> StorageError<u64> {
     StorageIOError::write_logs(why).into()
 }
 
@@ -64,7 +63,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, StorageError<u64>> {
-        self.store.entries(range).map_err(|why| reading(&why))
+        self.store.entries(range).map_err(|why| read_error(&why))
     }
 }
 
@@ -73,7 +72,7 @@ impl RaftLogReader<TypeConfig> for FlushedLog {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, StorageError<u64>> {
-        self.flushed(self.0.entries(range)).await.map_err(|why| reading(&why))
+        self.flushed(self.0.entries(range)).await.map_err(|why| read_error(&why))
     }
 
     async fn limited_get_log_entries(
@@ -81,7 +80,7 @@ impl RaftLogReader<TypeConfig> for FlushedLog {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, StorageError<u64>> {
-        self.flushed(self.0.some_entries(start, end)).await.map_err(|why| reading(&why))
+        self.flushed(self.0.entry_batch(start, end)).await.map_err(|why| read_error(&why))
     }
 }
 
@@ -89,7 +88,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = FlushedLog;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
-        let (last_purged_log_id, last_log_id) = self.store.ends().map_err(|why| reading(&why))?;
+        let (last_purged_log_id, last_log_id) =
+            self.store.ends().map_err(|why| read_error(&why))?;
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
@@ -104,20 +104,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError<u64>> {
         let vote = self.store.vote().map_err(|why| StorageIOError::read_vote(&why))?;
-        // Read when a node starts. One that led would go on leading in its old term, and answer reads by
-        // what it had noted as committed, which may be less than what it has acknowledged. As a
-        // candidate of that term it has to be elected again, and its first entry settles what is.
+        // openraft reads the vote at start-up. A former leader would resume in its old term and
+        // serve reads from its stored commit index, which may lag behind what it has acknowledged.
+        // Demoted to a candidate, it must win a new election, and its first entry then establishes
+        // the commit index.
         let own = self.store.identity().map(|identity| identity.node.0);
-        let stands = |vote: &Vote| Some(vote.leader_id.node_id) == own;
-        Ok(vote.map(|vote| if stands(&vote) { Vote { committed: false, ..vote } } else { vote }))
+        let is_own = |vote: &Vote| Some(vote.leader_id.node_id) == own;
+        Ok(vote.map(|vote| if is_own(&vote) { Vote { committed: false, ..vote } } else { vote }))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError<u64>> {
-        self.store.save_committed(committed).map_err(|why| writing(&why))
+        self.store.save_committed(committed).map_err(|why| write_error(&why))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError<u64>> {
-        self.store.committed().map_err(|why| reading(&why))
+        self.store.committed().map_err(|why| read_error(&why))
     }
 
     async fn append<I>(
@@ -131,21 +132,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         if !entries.is_empty() && entries.iter().all(|entry| self.is_own_command(entry)) {
-            self.store.append_ahead(entries).map_err(|why| writing(&why))?;
+            self.store.append_ahead(entries).map_err(|why| write_error(&why))?;
             callback.log_io_completed(Ok(()));
             return Ok(());
         }
         let done = |outcome: Result<(), StoreError>| {
             callback.log_io_completed(outcome.map_err(io::Error::other));
         };
-        self.store.append(entries, done).map_err(|why| writing(&why))
+        self.store.append(entries, done).map_err(|why| write_error(&why))
     }
 
     async fn truncate(&mut self, from: LogId) -> Result<(), StorageError<u64>> {
-        self.store.truncate(from).map_err(|why| writing(&why))
+        self.store.truncate(from).map_err(|why| write_error(&why))
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<u64>> {
-        self.store.purge(upto).map_err(|why| writing(&why))
+        self.store.purge(upto).map_err(|why| write_error(&why))
     }
 }

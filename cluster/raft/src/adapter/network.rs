@@ -1,8 +1,8 @@
-//! openraft's messages over a [`Transport`].
+//! openraft's network over a [`Transport`].
 //!
-//! Two things are different from what openraft would do on its own. A message may take as long as its
-//! size needs, and while it is on its way empty ones go beside it: a large change must not look like a
-//! dead leader. And a leader can be muted: it sends nothing then, so that others may be elected.
+//! The adapter adds two things. A message's timeout grows with its size, and heartbeats are sent
+//! while it is in flight, so that a large change does not look like a dead leader. And a leader can
+//! be muted, so that another can be elected.
 
 use std::fmt;
 use std::sync::Arc;
@@ -33,28 +33,24 @@ use crate::types::convert::{
 use crate::types::entry::entry_to_proto;
 use crate::types::{Peer, TypeConfig};
 
-/// Entries beyond this many octets are sent in several messages.
-const APPEND_OCTETS: usize = 4 << 20;
+/// An append request larger than this is split into several.
+const APPEND_BYTES: usize = 4 << 20;
 
-/// The slowest link that is reckoned with, in octets per second.
-const SLOWEST: u64 = 512 << 10;
+/// The lowest link speed that timeouts allow for, in bytes per second.
+const MIN_BYTES_PER_SECOND: u64 = 512 << 10;
 
-/// What all connections of a node have in common.
+/// State shared by all connections of a node.
 pub(crate) struct Links {
-    /// The cluster.
     pub(crate) cluster: ClusterId,
-    /// This member.
     pub(crate) node: NodeId,
-    /// How others are reached.
     pub(crate) transport: Arc<dyn Transport>,
-    /// Who was heard of.
     pub(crate) contact: Arc<Contact>,
-    /// Nothing is sent as a leader.
+    /// While set, no append requests, snapshots or heartbeats are sent.
     pub(crate) muted: AtomicBool,
-    /// Between two empty messages.
+    /// Interval between heartbeats.
     pub(crate) heartbeat: Duration,
-    /// How long a small message may take.
-    pub(crate) patience: Duration,
+    /// Timeout of a small message.
+    pub(crate) base_timeout: Duration,
 }
 
 impl fmt::Debug for Links {
@@ -63,30 +59,22 @@ impl fmt::Debug for Links {
     }
 }
 
-/// A message was not answered as it should be.
+/// A call got no usable response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
-    /// The transport failed.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The member cannot answer.
+    /// The peer responded with an error.
     #[error("{callee} cannot answer: {}", .error.message)]
-    Peer {
-        /// Who.
-        callee: Callee,
-        /// What it says.
-        error: cluster::PeerError,
-    },
-    /// The answer is not one to this message.
+    Peer { callee: Callee, error: cluster::PeerError },
+    /// The response does not match the kind of request.
     #[error("{0} answered with an unexpected kind of message")]
-    Nonsense(Callee),
-    /// This leader is muted.
+    UnexpectedResponse(Callee),
     #[error("this member is stepping down as leader and sends nothing")]
     Muted,
 }
 
 impl Links {
-    /// Sends a message and waits for the answer.
     pub(crate) async fn call(
         &self,
         callee: &Callee,
@@ -100,41 +88,41 @@ impl Links {
             message: Some(message),
         };
         let response = self.transport.call(callee, request, limit).await?;
-        self.contact.heard(callee.node);
+        self.contact.record_contact(callee.node);
         match response.message {
             Some(peer_response::Message::Error(error)) => {
                 if error.reason() == cluster::peer_error::Reason::Stopped && error.leader != 0 {
-                    self.contact.note_rival();
+                    self.contact.record_rival();
                 }
                 Err(LinkError::Peer { callee: callee.clone(), error })
             }
             Some(message) => Ok(message),
-            None => Err(LinkError::Nonsense(callee.clone())),
+            None => Err(LinkError::UnexpectedResponse(callee.clone())),
         }
     }
 
-    /// Says that this leader is there, and nothing else.
-    pub(crate) async fn beat(&self, callee: &Callee, vote: cluster::Vote) {
+    /// Sends a heartbeat: an empty append request.
+    pub(crate) async fn send_heartbeat(&self, callee: &Callee, vote: cluster::Vote) {
         let message = peer_request::Message::Append(cluster::AppendRequest {
             vote: Some(vote),
             ..Default::default()
         });
         let sent = Instant::now();
-        let limit = self.patience;
+        let limit = self.base_timeout;
         let answer = self.call(callee, message, limit).await;
         if let Ok(peer_response::Message::Append(answer)) = answer
             && answer.outcome() != cluster::append_response::Outcome::HigherVote
         {
-            self.contact.followed(callee.node, sent);
+            self.contact.record_ack(callee.node, sent);
         }
     }
 
-    fn muted(&self) -> bool {
+    fn is_muted(&self) -> bool {
         self.muted.load(Ordering::Relaxed)
     }
 }
 
-/// Makes [`Link`]s.
+/// openraft's factory of [`Link`]s.
 #[derive(Clone, Debug)]
 pub(crate) struct Network(pub(crate) Arc<Links>, pub(crate) Store);
 
@@ -151,7 +139,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// One member, as openraft reaches it.
+/// openraft's client for one member.
 #[derive(Debug)]
 pub(crate) struct Link {
     links: Arc<Links>,
@@ -167,7 +155,7 @@ impl Link {
         Callee { node: self.node, address: self.address.clone(), lane }
     }
 
-    /// Sends a message of a leader; while it is on its way, empty ones go beside it.
+    /// Sends a leader's message, and heartbeats for as long as it is in flight.
     async fn call_as_leader(
         &self,
         lane: Lane,
@@ -175,40 +163,43 @@ impl Link {
         vote: cluster::Vote,
         limit: Duration,
     ) -> Result<peer_response::Message, LinkError> {
-        if self.links.muted() {
+        if self.links.is_muted() {
             return Err(LinkError::Muted);
         }
         let callee = self.callee(lane);
-        let beside = async {
+        let heartbeats = async {
             loop {
                 tokio::time::sleep(self.links.heartbeat).await;
-                if !self.links.muted() {
-                    self.links.beat(&self.callee(Lane::Control), vote).await;
+                if !self.links.is_muted() {
+                    self.links.send_heartbeat(&self.callee(Lane::Control), vote).await;
                 }
             }
         };
         tokio::select! {
             biased;
             answer = self.links.call(&callee, message, limit) => answer,
-            () = beside => Err(LinkError::Nonsense(callee)),
+            () = heartbeats => Err(LinkError::UnexpectedResponse(callee)),
         }
     }
 
-    /// The vote in an answer to `own`. A later leadership of this member is one that a reverted disk has lost, and
-    /// openraft would resume it without its entries.
-    fn answered_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
+    /// Converts the vote in a response to `own`. A vote for this member in a later term is one that a
+    /// reverted disk has lost. openraft does not step down for its own vote: it would resume that
+    /// term without the entries, or keep sending heartbeats in the old term and never commit. The
+    /// vote is therefore replaced by one for no member (id 0) in the same term.
+    fn convert_response_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
         let is_lost = answered.node == self.links.node.0 && answered.term > own.leader_id.term;
-        vote_from_proto(cluster::Vote { committed: answered.committed && !is_lost, ..answered })
+        if is_lost { Vote::new(answered.term, 0) } else { vote_from_proto(answered) }
     }
 
-    /// How long a message of this size may take.
-    fn limit(&self, octets: usize) -> Duration {
-        let octets = u64::try_from(octets).unwrap_or(u64::MAX);
-        self.links.patience + Duration::from_millis(octets.saturating_mul(1000) / SLOWEST)
+    /// The timeout of a message of this size.
+    fn timeout_for(&self, bytes: usize) -> Duration {
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+        self.links.base_timeout
+            + Duration::from_millis(bytes.saturating_mul(1000) / MIN_BYTES_PER_SECOND)
     }
 }
 
-/// openraft waits a moment before it tries again.
+/// Maps an error to `Unreachable`, which makes openraft back off before it retries.
 fn unreachable<E: std::error::Error>(error: &LinkError) -> RaftRpcError<E> {
     tracing::debug!(%error, "a Raft message was not answered");
     RPCError::Unreachable(Unreachable::new(&AnyError::error(error.to_string())))
@@ -228,18 +219,18 @@ impl RaftNetwork<TypeConfig> for Link {
             committed: rpc.leader_commit.as_ref().map(log_id_to_proto),
             previous_at_ms: rpc.prev_log_id.and_then(|id| self.store.command_time(id)),
         };
-        let octets = request.encoded_len();
-        if octets > APPEND_OCTETS && rpc.entries.len() > 1 {
+        let bytes = request.encoded_len();
+        if bytes > APPEND_BYTES && rpc.entries.len() > 1 {
             let half = u64::try_from(rpc.entries.len() / 2).unwrap_or(1);
             return Err(PayloadTooLarge::new_entries_hint(half).into());
         }
         let sent = Instant::now();
         let message = peer_request::Message::Append(request);
-        let limit = self.limit(octets);
+        let limit = self.timeout_for(bytes);
         let answer = self.call_as_leader(Lane::Control, message, vote, limit).await;
         let answer = answer.map_err(|error| unreachable(&error))?;
         let peer_response::Message::Append(answer) = answer else {
-            return Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Control))));
+            return Err(unreachable(&LinkError::UnexpectedResponse(self.callee(Lane::Control))));
         };
         let outcome = match (answer.outcome(), answer.vote) {
             (cluster::append_response::Outcome::Success, _) => AppendEntriesResponse::Success,
@@ -252,11 +243,17 @@ impl RaftNetwork<TypeConfig> for Link {
             (cluster::append_response::Outcome::HigherVote, Some(higher))
                 if vote_from_proto(higher) > rpc.vote =>
             {
-                return Ok(AppendEntriesResponse::HigherVote(self.answered_vote(higher, rpc.vote)));
+                return Ok(AppendEntriesResponse::HigherVote(
+                    self.convert_response_vote(higher, rpc.vote),
+                ));
             }
-            _ => return Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Control)))),
+            _ => {
+                return Err(unreachable(&LinkError::UnexpectedResponse(
+                    self.callee(Lane::Control),
+                )));
+            }
         };
-        self.links.contact.followed(self.node, sent);
+        self.links.contact.record_ack(self.node, sent);
         Ok(outcome)
     }
 
@@ -294,8 +291,8 @@ impl RaftNetwork<TypeConfig> for Link {
             peer_response::Message::Snapshot(cluster::SnapshotResponse {
                 vote: Some(vote),
                 ..
-            }) => Ok(InstallSnapshotResponse { vote: self.answered_vote(vote, rpc.vote) }),
-            _ => Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Bulk)))),
+            }) => Ok(InstallSnapshotResponse { vote: self.convert_response_vote(vote, rpc.vote) }),
+            _ => Err(unreachable(&LinkError::UnexpectedResponse(self.callee(Lane::Bulk)))),
         }
     }
 
@@ -309,7 +306,7 @@ impl RaftNetwork<TypeConfig> for Link {
             last: rpc.last_log_id.as_ref().map(log_id_to_proto),
         });
         let callee = self.callee(Lane::Control);
-        let answer = self.links.call(&callee, message, self.links.patience).await;
+        let answer = self.links.call(&callee, message, self.links.base_timeout).await;
         match answer.map_err(|error| unreachable(&error))? {
             peer_response::Message::Vote(cluster::VoteResponse {
                 vote: Some(vote),
@@ -319,7 +316,7 @@ impl RaftNetwork<TypeConfig> for Link {
                 let last = last.map(log_id_from_proto);
                 Ok(VoteResponse::new(vote_from_proto(vote), last, granted))
             }
-            _ => Err(unreachable(&LinkError::Nonsense(callee))),
+            _ => Err(unreachable(&LinkError::UnexpectedResponse(callee))),
         }
     }
 

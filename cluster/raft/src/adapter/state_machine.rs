@@ -1,7 +1,7 @@
-//! The replicated state as openraft sees its state machine.
+//! openraft's state machine over the replicated state.
 //!
-//! The state is in memory; on disk are snapshots of it, and the log behind them. After a start the
-//! state is that of the snapshot, and openraft applies what was committed since.
+//! The state lives in memory; the disk holds a snapshot and the log after it. At start-up the
+//! snapshot is loaded, and openraft applies the entries committed since.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -19,25 +19,23 @@ use crate::store::{Snapshot, Store, StoreError};
 use crate::types::convert::{Entry, LogId, Malformed, MembershipAt};
 use crate::types::{Applied, Payload, Peer, TypeConfig, codec};
 
-/// The state after the entry with an index.
+/// The state after applying the log up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateAt {
     /// The last entry that was applied; 0 before the first.
     pub index: u64,
-    /// The state.
     pub state: Arc<Replicated>,
 }
 
-/// The state machine of one member.
 #[derive(Debug)]
 pub struct StateMachine {
     store: Store,
     now: View,
     states: watch::Sender<Arc<Replicated>>,
-    places: watch::Sender<StateAt>,
+    applied_state: watch::Sender<StateAt>,
 }
 
-/// What a snapshot would hold.
+/// The contents of a snapshot, not yet encoded.
 #[derive(Clone, Debug, Default)]
 struct View {
     state: Arc<Replicated>,
@@ -45,7 +43,7 @@ struct View {
     membership: MembershipAt,
 }
 
-/// Makes snapshots of the state as it was when the builder was asked for.
+/// Builds snapshots of the state as it was when the builder was created.
 #[derive(Debug)]
 pub struct Builder {
     store: Store,
@@ -53,40 +51,40 @@ pub struct Builder {
 }
 
 impl StateMachine {
-    /// The state of the newest snapshot in a store.
+    /// Loads the state from the store's newest snapshot.
     ///
     /// # Errors
-    /// The snapshot says something that cannot be, or the store has failed.
+    /// The snapshot is malformed, or the store has failed.
     pub fn new(store: Store) -> Result<Self, StoreError> {
         let now = match store.snapshot()? {
-            Some(snapshot) => View::of(&snapshot.data, snapshot.last, &snapshot.membership)
+            Some(snapshot) => View::decode(&snapshot.data, snapshot.last, &snapshot.membership)
                 .map_err(|why| store.faults().of_malformed("the snapshot", why))?,
             None => View::default(),
         };
-        let places = watch::Sender::new(now.place());
-        Ok(Self { states: watch::Sender::new(Arc::clone(&now.state)), places, store, now })
+        let applied_state = watch::Sender::new(now.state_at());
+        Ok(Self { states: watch::Sender::new(Arc::clone(&now.state)), applied_state, store, now })
     }
 
-    /// The state, each time it may have changed.
+    /// Subscribes to the state, updated whenever it may have changed.
     pub fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.states.subscribe()
     }
 
-    /// The state and its place in the log, each time entries were applied.
+    /// Subscribes to the state and its index, updated whenever entries are applied.
     pub fn follow_places(&self) -> watch::Receiver<StateAt> {
-        self.places.subscribe()
+        self.applied_state.subscribe()
     }
 
     fn publish(&self, is_changed: bool) {
         if is_changed {
             self.states.send_replace(Arc::clone(&self.now.state));
         }
-        self.places.send_replace(self.now.place());
+        self.applied_state.send_replace(self.now.state_at());
     }
 }
 
 impl View {
-    fn of(
+    fn decode(
         data: &[u8],
         applied: Option<LogId>,
         membership: &MembershipAt,
@@ -97,7 +95,7 @@ impl View {
         Ok(Self { state: Arc::new(state), applied, membership: membership.clone() })
     }
 
-    fn place(&self) -> StateAt {
+    fn state_at(&self) -> StateAt {
         let index = self.applied.map_or(0, |id| id.index);
         StateAt { index, state: Arc::clone(&self.state) }
     }
@@ -120,13 +118,13 @@ impl View {
 
     fn snapshot(&self) -> Snapshot {
         let data = codec::encode_state(&self.state).encode_to_vec();
-        // The same place means the same state, on every member.
+        // The log id is a valid snapshot id: it implies the same state on every member.
         let id = self.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
         Snapshot { id, last: self.applied, membership: self.membership.clone(), data }
     }
 }
 
-fn for_openraft(snapshot: &Snapshot) -> openraft::Snapshot<TypeConfig> {
+fn to_openraft_snapshot(snapshot: &Snapshot) -> openraft::Snapshot<TypeConfig> {
     openraft::Snapshot {
         meta: SnapshotMeta {
             last_log_id: snapshot.last,
@@ -142,11 +140,11 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         &mut self,
     ) -> Result<openraft::Snapshot<TypeConfig>, StorageError<u64>> {
         let view = self.view.clone();
-        let snapshot = self.store.aside(move || Arc::new(view.snapshot())).await;
+        let snapshot = self.store.run_blocking(move || Arc::new(view.snapshot())).await;
         let snapshot = snapshot.map_err(|why| StorageIOError::read_state_machine(&why))?;
         let saved = self.store.save_snapshot(Arc::clone(&snapshot)).await;
         saved.map_err(|why| StorageIOError::write_snapshot(None, &why))?;
-        Ok(for_openraft(&snapshot))
+        Ok(to_openraft_snapshot(&snapshot))
     }
 }
 
@@ -163,7 +161,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        // The only voter of a cluster commits what it has appended, flushed or not.
+        // A sole voter commits entries as soon as they are appended, even before they are flushed.
         self.store.flushed(&entries).await.map_err(|why| StorageIOError::write_logs(&why))?;
         let answers: Vec<_> = entries.into_iter().map(|entry| self.now.apply(entry)).collect();
         self.publish(answers.iter().any(|applied| applied.answer.is_some()));
@@ -186,19 +184,22 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError<u64>> {
         if meta.last_log_id < self.now.applied {
-            // A state never goes back: what the snapshot has is part of it already.
+            // The state already includes this snapshot, and must never move backwards.
             return Ok(());
         }
         let signature = || Some(meta.signature());
         let data = snapshot.into_inner();
         let (applied, membership) = (meta.last_log_id, meta.last_membership.clone());
-        let decoded = self.store.aside(move || (View::of(&data, applied, &membership), data)).await;
+        let decoded = self
+            .store
+            .run_blocking(move || (View::decode(&data, applied, &membership), data))
+            .await;
         let decoded = decoded.and_then(|(now, data)| {
             let malformed = |why| self.store.faults().of_malformed("the leader's snapshot", why);
             Ok((now.map_err(malformed)?, data))
         });
         let (now, data) = decoded.map_err(|why| {
-            self.store.give_up_waiting(&why);
+            self.store.fail_queued_writes(&why);
             StorageIOError::read_snapshot(signature(), &why)
         })?;
         let stored = Snapshot {
@@ -217,8 +218,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<openraft::Snapshot<TypeConfig>>, StorageError<u64>> {
-        let there = self.store.snapshot();
-        let there = there.map_err(|why| StorageIOError::read_snapshot(None, &why))?;
-        Ok(there.map(|snapshot| for_openraft(&snapshot)))
+        let stored = self.store.snapshot();
+        let stored = stored.map_err(|why| StorageIOError::read_snapshot(None, &why))?;
+        Ok(stored.map(|snapshot| to_openraft_snapshot(&snapshot)))
     }
 }

@@ -1,5 +1,7 @@
-//! What a leader does by the clock: heartbeats, and doubt. A leader that no majority has acknowledged for a
-//! while falls silent, so that those who hear it but are not heard by it may elect another.
+//! The leader's periodic work: heartbeats and the quorum check.
+//!
+//! A leader that has lost its quorum mutes itself, so that followers that still receive its
+//! heartbeats but cannot reply may elect another.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,38 +15,38 @@ use super::shared::{Metrics, Shared, is_quorum};
 use crate::transport::Lane;
 use crate::types::convert::vote_to_proto;
 
-/// More learners than this get only one heartbeat in [`LEARNER_STRIDE`]: they start no elections, and their
-/// heartbeats would be most of a leader's work.
+/// With more learners than this, learners get only one heartbeat in [`LEARNER_STRIDE`]. They start
+/// no elections, and their heartbeats would be most of the leader's work.
 const FEW_LEARNERS: usize = 16;
 const LEARNER_STRIDE: u64 = 5;
 
-/// Beats and doubts, until the node stops.
+/// Sends heartbeats and checks the quorum until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut silent_until: Option<Instant> = None;
     let mut heard_at = Instant::now();
     let (mut unflushed, mut flushed_at) = (None, Instant::now());
-    let mut beats = JoinSet::new();
-    for turn in 0_u64.. {
+    let mut heartbeats = JoinSet::new();
+    for iteration in 0_u64.. {
         tokio::time::sleep(shared.timing.heartbeat).await;
         let metrics = shared.metrics();
         if metrics.running_state.is_err() {
             return;
         }
         if shared.leader().is_some() {
-            *shared.led_until.lock() = Instant::now();
+            *shared.leader_known_at.lock() = Instant::now();
         }
-        let handing_over = shared.handing_over.load(Ordering::Relaxed);
+        let is_transferring = shared.is_transferring.load(Ordering::Relaxed);
         if metrics.state != ServerState::Leader {
             *shared.leading_since.lock() = None;
             silent_until = None;
             heard_at = Instant::now();
-            if !handing_over {
+            if !is_transferring {
                 shared.links.muted.store(false, Ordering::Relaxed);
             }
             continue;
         }
         shared.leading_since.lock().get_or_insert_with(Instant::now);
-        if handing_over {
+        if is_transferring {
             heard_at = Instant::now();
             continue;
         }
@@ -55,19 +57,19 @@ pub(super) async fn run(shared: Arc<Shared>) {
             heard_at = Instant::now();
             // Only a commit in its own term shows that the majority has this leader's log.
             if metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id) {
-                shared.note_agreement(shared.applied());
+                shared.record_agreement(shared.applied());
             }
         }
         silent_until = match silent_until {
             Some(until) if Instant::now() < until => Some(until),
-            // It tries again for as long as it may doubt: others may have nobody better.
+            // Resume heartbeats for one quorum timeout: the others may have no better candidate.
             Some(_) => {
                 heard_at = Instant::now();
                 None
             }
-            None if heard_at.elapsed() > shared.doubt() => {
+            None if heard_at.elapsed() > shared.quorum_timeout() => {
                 tracing::warn!(node = %shared.node, "this leader cannot reach a majority and stops sending Raft heartbeats");
-                Some(Instant::now() + shared.doubt())
+                Some(Instant::now() + shared.quorum_timeout())
             }
             None => None,
         };
@@ -83,22 +85,22 @@ pub(super) async fn run(shared: Arc<Shared>) {
             continue;
         }
         let learners = metrics.membership_config.membership().learner_ids().count();
-        if learners > FEW_LEARNERS && !turn.is_multiple_of(LEARNER_STRIDE) {
-            beat_voters(&shared, &metrics, &mut beats);
+        if learners > FEW_LEARNERS && !iteration.is_multiple_of(LEARNER_STRIDE) {
+            send_voter_heartbeats(&shared, &metrics, &mut heartbeats);
         } else if let Err(error) = shared.raft.trigger().heartbeat().await {
             tracing::debug!(%error, "no heartbeat");
         }
     }
 }
 
-/// openraft's own heartbeat goes to all members or to none.
-fn beat_voters(shared: &Shared, metrics: &Metrics, beats: &mut JoinSet<()>) {
-    while beats.try_join_next().is_some() {}
+/// Sends a heartbeat to the voters only. openraft's own heartbeat always goes to all members.
+fn send_voter_heartbeats(shared: &Shared, metrics: &Metrics, heartbeats: &mut JoinSet<()>) {
+    while heartbeats.try_join_next().is_some() {}
     let voters = metrics.membership_config.membership().voter_ids().map(NodeId);
     for callee in
         voters.filter(|id| *id != shared.node).filter_map(|id| shared.callee(id, Lane::Control))
     {
         let (links, vote) = (Arc::clone(&shared.links), vote_to_proto(&metrics.vote));
-        beats.spawn(async move { links.beat(&callee, vote).await });
+        heartbeats.spawn(async move { links.send_heartbeat(&callee, vote).await });
     }
 }

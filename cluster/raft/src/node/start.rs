@@ -1,4 +1,4 @@
-//! How a node begins.
+//! Node start-up, and the bootstrap of a new cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::shared::Shared;
-use super::{NodeOptions, StartError, Timing, election, lead, reconcile, trials};
+use super::{NodeOptions, StartError, Timing, commit_confirmed, election, lead, reconcile};
 use crate::adapter::contact::Contact;
 use crate::adapter::log_store::LogStore;
 use crate::adapter::network::{Links, Network};
 use crate::adapter::state_machine::StateMachine;
 use crate::types::Peer;
 
-/// No message of consensus takes longer; how long each one really may take is decided by its size
-/// (see `raft::network`).
-const LONGEST_CALL: Duration = Duration::from_secs(60);
+/// Upper bound on any consensus call. The actual timeout depends on the message size (see
+/// `adapter::network`).
+const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Octets of a snapshot in one message.
-const SNAPSHOT_PIECE: u64 = 256 << 10;
+/// Snapshot bytes per message.
+const SNAPSHOT_CHUNK_BYTES: u64 = 256 << 10;
 
-/// Entries that are sent at once.
-const ENTRIES_AT_ONCE: u64 = 300;
+/// Maximum number of entries per append request.
+const MAX_APPEND_ENTRIES: u64 = 300;
 
 #[allow(clippy::needless_pass_by_value, reason = "it is given to map_err")]
 fn raft_error<E: ToString>(error: E) -> StartError {
@@ -39,20 +39,20 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// openraft's own clock is used for its leases only: heartbeats and elections are the node's.
-fn config(timing: &Timing, cluster: ClusterId) -> Config {
+/// openraft's timers serve only its leases. The node triggers heartbeats and elections itself.
+fn build_config(timing: &Timing, cluster: ClusterId) -> Config {
     let lease = millis(timing.election_min).max(2);
     Config {
         cluster_name: cluster.to_string(),
         enable_elect: false,
         enable_heartbeat: false,
-        heartbeat_interval: millis(LONGEST_CALL),
-        // How long a vote may take, and the lease of a leader.
+        heartbeat_interval: millis(MAX_CALL_TIMEOUT),
+        // openraft uses these as the vote timeout and the leader lease.
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         install_snapshot_timeout: 10_000,
-        snapshot_max_chunk_size: SNAPSHOT_PIECE,
-        max_payload_entries: ENTRIES_AT_ONCE,
+        snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
+        max_payload_entries: MAX_APPEND_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(timing.snapshot_after),
         replication_lag_threshold: timing.snapshot_after,
         max_in_snapshot_log_to_keep: timing.snapshot_after / 5,
@@ -77,13 +77,13 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         contact: Arc::clone(&contact),
         muted: AtomicBool::new(false),
         heartbeat: timing.heartbeat,
-        patience: timing.election_min,
+        base_timeout: timing.election_min,
     });
     let machine = StateMachine::new(store.clone())?;
-    let (state, places) = (machine.follow(), machine.follow_places());
+    let (state, applied_state) = (machine.follow(), machine.follow_places());
     let raft = Raft::new(
         identity.node.0,
-        Arc::new(config(&timing, identity.cluster)),
+        Arc::new(build_config(&timing, identity.cluster)),
         Network(Arc::clone(&links), store.clone()),
         LogStore::new(store.clone()),
         machine,
@@ -96,7 +96,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         raft,
         store,
         state,
-        places,
+        applied_state,
         links,
         contact,
         wall,
@@ -104,7 +104,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         timing,
         seed,
         started,
-        handing_over: AtomicBool::new(false),
+        is_transferring: AtomicBool::new(false),
         transfers: tokio::sync::Mutex::new(()),
         version_change: tokio::sync::Mutex::new(()),
         encoding: Arc::default(),
@@ -112,8 +112,8 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         stopping: watch::Sender::new(false),
         tasks: Mutex::new(JoinSet::new()),
         leading_since: Mutex::new(None),
-        led_until: Mutex::new(started),
-        trial_end: Mutex::default(),
+        leader_known_at: Mutex::new(started),
+        confirm_deadline: Mutex::default(),
         next_rewind: tokio::sync::Mutex::new(started),
         incoming: Mutex::default(),
         refusals: Mutex::default(),
@@ -123,7 +123,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         tasks.spawn(election::run(Arc::clone(&shared)));
         tasks.spawn(lead::run(Arc::clone(&shared)));
         tasks.spawn(reconcile::run(Arc::clone(&shared)));
-        tasks.spawn(trials::run(Arc::clone(&shared)));
+        tasks.spawn(commit_confirmed::run(Arc::clone(&shared)));
     }
     if let Some(member) = found
         && let Err(error) = found_cluster(&shared, identity.cluster, member).await
@@ -134,13 +134,14 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
     Ok(shared)
 }
 
-/// Makes the first entries of a cluster, as far as they are not there: a crash may have come between.
+/// Writes the first entries of a new cluster. Skips those that exist, because a crash may have
+/// interrupted an earlier attempt.
 async fn found_cluster(
     shared: &Shared,
     cluster: ClusterId,
     member: Member,
 ) -> Result<(), StartError> {
-    // With a state there is a founder, and nobody has to be asked.
+    // A state with members already has its founder, so no linearizable read is needed.
     if shared.state().members.iter().next().is_some() {
         return Ok(());
     }
@@ -154,7 +155,7 @@ async fn found_cluster(
     if voters != [shared.node.0] && !voters.is_empty() {
         return Ok(());
     }
-    // Whether the state has a founder is known when everything committed is applied.
+    // The founding command may be committed but not yet applied.
     shared.read().await.map_err(raft_error)?;
     if shared.state().members.iter().next().is_some() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! What members say, checked before consensus hears of it: openraft takes its messages for true, and a
-//! broken or hostile member must not be able to stop another one.
+//! Validates consensus messages before openraft sees them. openraft trusts its input, and a faulty
+//! or hostile member must not be able to stop another.
 
 use openraft::raft::{AppendEntriesRequest, InstallSnapshotRequest, VoteRequest};
 use openraft::{SnapshotMeta, StoredMembership};
@@ -9,19 +9,20 @@ use crate::types::TypeConfig;
 use crate::types::convert::{
     LogId, Malformed, Vote, log_id_from_proto, membership_from_proto, vote_from_proto,
 };
-use crate::types::entry::{entry_from_proto, place_of_entry};
+use crate::types::entry::{entry_from_proto, log_id_of_entry};
 
-/// A term may be this far ahead: whoever claims more would soon leave no terms to count with.
-const TERM_LEAP: u64 = 1_000_000;
+/// Maximum distance of a received term ahead of the local one. Larger jumps could exhaust the term
+/// counter.
+const MAX_TERM_JUMP: u64 = 1_000_000;
 
-/// No snapshot is larger.
-const SNAPSHOT_OCTETS: u64 = 1 << 30;
+/// Maximum size of a snapshot.
+const SNAPSHOT_BYTES: u64 = 1 << 30;
 
 fn invalid(what: &'static str, why: impl Into<String>) -> Malformed {
     Malformed::Invalid { what, why: why.into() }
 }
 
-fn vote(
+fn check_vote(
     vote: Option<cluster::Vote>,
     from: u64,
     is_leader: bool,
@@ -37,43 +38,47 @@ fn vote(
     if vote.committed != is_leader {
         return Err(invalid("vote", "a leader is elected, a candidate is not"));
     }
-    if vote.term > term.saturating_add(TERM_LEAP) {
+    if vote.term > term.saturating_add(MAX_TERM_JUMP) {
         return Err(invalid("vote", format!("term {} is too far from {term}", vote.term)));
     }
     Ok(vote_from_proto(vote))
 }
 
-/// A place in the log of somebody who is in `vote`'s term.
-fn place(id: cluster::LogId, vote: &Vote) -> Result<LogId, Malformed> {
+/// Validates a log id from a sender whose vote is `vote`.
+fn check_log_id(id: cluster::LogId, vote: &Vote) -> Result<LogId, Malformed> {
     if id.term > vote.leader_id.term {
-        return Err(invalid("place", "its term is later than that of the sender"));
+        return Err(invalid("log id", "its term is later than that of the sender"));
     }
     if id.index >= u64::MAX - u64::from(u32::MAX) {
-        return Err(invalid("place", "there is no such index"));
+        return Err(invalid("log id", "there is no such index"));
     }
     Ok(log_id_from_proto(id))
 }
 
-fn optional(id: Option<cluster::LogId>, vote: &Vote) -> Result<Option<LogId>, Malformed> {
-    id.map(|id| place(id, vote)).transpose()
+fn check_optional_log_id(
+    id: Option<cluster::LogId>,
+    vote: &Vote,
+) -> Result<Option<LogId>, Malformed> {
+    id.map(|id| check_log_id(id, vote)).transpose()
 }
 
-/// A message of a leader with entries; `term` is the own one, and everything up to the index `applied` is here.
+/// Validates an append request. `term` is the local term, and `applied` the last applied index.
 ///
-/// What is here is left out. A new leader sends half its log to find out who has what: to read all that takes a busy
-/// host so long that the leader is given up again, and so on for each new one.
+/// Entries that are already applied are dropped without decoding. A new leader sends half its log
+/// to probe each follower, and a busy host would take so long to decode it that every new leader
+/// timed out in turn.
 pub fn append(
     request: cluster::AppendRequest,
     from: u64,
     term: u64,
     applied: Option<u64>,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
-    let vote = vote(request.vote, from, true, term)?;
-    let mut prev_log_id = optional(request.previous, &vote)?;
+    let vote = check_vote(request.vote, from, true, term)?;
+    let mut prev_log_id = check_optional_log_id(request.previous, &vote)?;
     let mut last = prev_log_id;
     let mut entries = Vec::with_capacity(request.entries.len());
     for entry in request.entries {
-        let id = place_of_entry(&entry);
+        let id = log_id_of_entry(&entry);
         if id.leader_id.term > vote.leader_id.term
             || last.is_some_and(|last| id.leader_id < last.leader_id)
             || id.index != last.map_or(0, |last| last.index + 1)
@@ -87,37 +92,37 @@ pub fn append(
             entries.push(entry_from_proto(entry)?);
         }
     }
-    let leader_commit = optional(request.committed, &vote)?;
+    let leader_commit = check_optional_log_id(request.committed, &vote)?;
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// A message of a candidate.
+/// Validates a vote request.
 pub fn candidate(
     request: cluster::VoteRequest,
     from: u64,
     term: u64,
 ) -> Result<VoteRequest<u64>, Malformed> {
-    let vote = vote(request.vote, from, false, term)?;
-    let last_log_id = optional(request.last, &vote)?;
+    let vote = check_vote(request.vote, from, false, term)?;
+    let last_log_id = check_optional_log_id(request.last, &vote)?;
     Ok(VoteRequest { vote, last_log_id })
 }
 
-/// A piece of a snapshot.
+/// Validates a snapshot chunk.
 pub fn snapshot(
     request: cluster::SnapshotRequest,
     from: u64,
     term: u64,
 ) -> Result<InstallSnapshotRequest<TypeConfig>, Malformed> {
-    let vote = vote(request.vote, from, true, term)?;
-    let last_log_id = optional(request.last, &vote)?;
+    let vote = check_vote(request.vote, from, true, term)?;
+    let last_log_id = check_optional_log_id(request.last, &vote)?;
     let membership = membership_from_proto(request.membership.unwrap_or_default())?;
-    let at = optional(request.membership_at, &vote)?;
+    let at = check_optional_log_id(request.membership_at, &vote)?;
     if at > last_log_id {
         return Err(invalid("membership", "it is newer than the snapshot"));
     }
     let end = request.offset.saturating_add(u64::try_from(request.data.len()).unwrap_or(u64::MAX));
-    if end > SNAPSHOT_OCTETS {
-        return Err(invalid("snapshot", format!("it has more than {SNAPSHOT_OCTETS} bytes")));
+    if end > SNAPSHOT_BYTES {
+        return Err(invalid("snapshot", format!("it has more than {SNAPSHOT_BYTES} bytes")));
     }
     let meta = SnapshotMeta {
         last_log_id,
@@ -133,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_that_are_here_are_checked_for_their_places_and_not_read() {
+    fn applied_entries_are_checked_for_order_but_not_decoded() {
         let unreadable = |index| cluster::Entry { term: 2, leader: 7, index, payload: None };
         let blank = cluster::entry::Payload::Blank(cluster::Blank {});
         let new = cluster::Entry { payload: Some(blank), ..unreadable(5) };

@@ -1,4 +1,4 @@
-//! Compares what a leader says of its log with the stored one.
+//! Compares the log ids in a leader's message with the stored log.
 //!
 //! Raft guarantees that a leader has every committed entry, and that an id names one entry. Both fail once a voter
 //! has gone back to an older disk. openraft relies on them: it would panic, or splice the two histories.
@@ -10,13 +10,13 @@ use super::Store;
 use super::disk::Contents;
 use crate::types::Payload;
 use crate::types::convert::{LogId, Vote, log_id_from_proto, vote_from_proto};
-use crate::types::entry::place_of_entry;
+use crate::types::entry::log_id_of_entry;
 
-/// What one message reveals of the sender's log.
+/// The part of the sender's log that one message reveals.
 #[derive(Debug)]
 pub(crate) struct LeaderLog {
     pub(crate) vote: Vote,
-    committed: Option<LogId>,
+    pub(crate) committed: Option<LogId>,
     /// Entries in ascending order, each with the time of its command if that is known. The time serves as a
     /// fingerprint: unlike a checksum of the encoding, it is the same in every release.
     entries: Vec<(LogId, Option<u64>)>,
@@ -26,8 +26,8 @@ impl LeaderLog {
     pub(crate) fn of_append(request: &cluster::AppendRequest) -> Self {
         let previous = request.previous.map(|id| (log_id_from_proto(id), request.previous_at_ms));
         let entries = request.entries.iter().map(|entry| match &entry.payload {
-            Some(entry::Payload::Command(command)) => (place_of_entry(entry), Some(command.at_ms)),
-            _ => (place_of_entry(entry), None),
+            Some(entry::Payload::Command(command)) => (log_id_of_entry(entry), Some(command.at_ms)),
+            _ => (log_id_of_entry(entry), None),
         });
         Self {
             vote: vote_from_proto(request.vote.unwrap_or_default()),
@@ -47,13 +47,14 @@ impl LeaderLog {
 }
 
 impl Store {
-    /// An index at which the leader's log differs from this one in a way that Raft rules out.
-    pub(crate) fn contradiction(&self, leader: &LeaderLog) -> Option<u64> {
+    /// An index at which the leader's log differs from the local one in a way that Raft rules out.
+    pub(crate) fn find_contradiction(&self, leader: &LeaderLog) -> Option<u64> {
         let own = self.inner.memory.lock();
         // A deposed leader may have uncommitted entries where its successor has committed others.
         let is_current = own.vote.is_none_or(|vote| leader.vote.leader_id >= vote.leader_id);
         let differs = |(id, time): &&(LogId, Option<u64>)| {
-            is_current && own.excludes(*id) || time.is_some() && own.has_twin(*id, *time)
+            is_current && own.excludes(*id)
+                || time.is_some() && own.has_conflicting_entry(*id, *time)
         };
         let entry = leader.entries.iter().find(differs).map(|(id, _)| *id);
         entry.or(leader.committed.filter(|id| own.excludes(*id))).map(|id| id.index)
@@ -66,7 +67,7 @@ impl Store {
 }
 
 impl Contents {
-    /// Whether no log can hold both `id` and the entries that are committed here.
+    /// Whether `id` cannot be in the same log as the locally committed entries.
     fn excludes(&self, id: LogId) -> bool {
         let stored = self.entries.get(&id.index).map(|kept| kept.entry.log_id);
         let stored = stored.filter(|_| self.committed.is_some_and(|last| id.index <= last.index));
@@ -78,8 +79,8 @@ impl Contents {
         })
     }
 
-    /// Whether an entry here has the same id and other content.
-    fn has_twin(&self, id: LogId, time: Option<u64>) -> bool {
+    /// Whether a local entry has the same id but different content.
+    fn has_conflicting_entry(&self, id: LogId, time: Option<u64>) -> bool {
         self.entries.get(&id.index).is_some_and(|kept| kept.entry.log_id == id)
             && self.command_time(id) != time
     }

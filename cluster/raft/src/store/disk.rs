@@ -1,9 +1,9 @@
-//! The tables of the file, and the transactions that change them.
+//! The store's redb tables and transactions.
 //!
-//! Every value is a record: CRC32C, then octets; the checksum covers the key too, so that a record in
-//! the wrong place is noticed. Every transaction is committed in two phases: the commit that the
-//! header names was complete on disk before it was named, so that one that does not verify is damage
-//! and never a write that was cut short.
+//! Every value is a record: a CRC32C followed by the payload. The checksum also covers the key,
+//! which detects misplaced records. Transactions use two-phase commit, so a commit is complete on
+//! disk before the header refers to it. A commit that fails verification is therefore corruption,
+//! never a torn write.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ use crate::types::convert::{
 use crate::types::entry::{entry_from_proto, entry_to_proto};
 use bridge_model::replicated::{ClusterId, NodeId};
 
-/// What this program writes.
+/// The version of the file format that this release writes.
 pub(super) const FORMAT: u32 = 1;
-/// Snapshots are stored in pieces of this many octets.
-const PIECE: usize = 64 * 1024;
+/// Snapshots are stored in chunks of this many bytes.
+const CHUNK_BYTES: usize = 64 * 1024;
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// 0: what the snapshot is of; from 1 on: its data.
+/// Key 0 holds the snapshot's metadata, and keys from 1 its data chunks.
 const SNAPSHOT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("snapshot");
 
 const KEY_FORMAT: &str = "format";
@@ -38,82 +38,77 @@ const KEY_PURGED: &str = "purged";
 /// A snapshot of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
-    /// Its name.
     pub(crate) id: String,
-    /// The last entry that it covers.
+    /// The last entry that the snapshot covers.
     pub(crate) last: Option<LogId>,
-    /// Who votes there.
     pub(crate) membership: MembershipAt,
-    /// The state, encoded.
+    /// The encoded state.
     pub(crate) data: Vec<u8>,
 }
 
-/// A change of what is on disk.
+/// One write operation.
 #[derive(Debug)]
 pub(super) enum Op {
-    /// Who this member is.
     Identity(Identity),
-    /// The vote.
     Vote(Vote),
-    /// Up to where the log is committed. That it is lost does no harm.
+    /// The commit index. Losing this write is harmless.
     Committed(Option<LogId>),
-    /// New entries: index and octets.
+    /// New entries, as index and encoded entry.
     Append(Vec<(u64, Vec<u8>)>),
-    /// All entries from this index on go.
+    /// Removes all entries from this index on.
     Truncate(u64),
-    /// All entries up to this one go.
+    /// Removes all entries up to and including this one.
     Purge(LogId),
-    /// A snapshot takes the place of the one before.
+    /// Replaces the stored snapshot.
     Snapshot(std::sync::Arc<Snapshot>),
 }
 
-/// An entry, and how long it is on disk.
+/// An entry and its encoded length.
 #[derive(Clone, Debug)]
-pub(super) struct Kept {
+pub(super) struct StoredEntry {
     pub(super) entry: Entry,
-    pub(super) octets: usize,
+    pub(super) bytes: usize,
 }
 
-/// All that is on disk.
+/// The decoded contents of the store.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
     pub(super) identity: Option<Identity>,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
-    pub(super) entries: BTreeMap<u64, Kept>,
+    pub(super) entries: BTreeMap<u64, StoredEntry>,
     pub(super) snapshot: Option<std::sync::Arc<Snapshot>>,
 }
 
-/// The octets of an entry.
 pub(super) fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry_to_proto(entry).encode_to_vec()
 }
 
-fn record(key: &[u8], octets: &[u8]) -> Vec<u8> {
-    let crc = crc32c::crc32c_append(crc32c::crc32c(key), octets);
-    let mut record = Vec::with_capacity(4 + octets.len());
+fn seal_record(key: &[u8], bytes: &[u8]) -> Vec<u8> {
+    let crc = crc32c::crc32c_append(crc32c::crc32c(key), bytes);
+    let mut record = Vec::with_capacity(4 + bytes.len());
     record.extend_from_slice(&crc.to_le_bytes());
-    record.extend_from_slice(octets);
+    record.extend_from_slice(bytes);
     record
 }
 
 fn open_record<'a>(key: &[u8], record: &'a [u8], what: &str) -> Result<&'a [u8], Damage> {
-    let (crc, octets) = record
+    let (crc, bytes) = record
         .split_first_chunk::<4>()
         .ok_or_else(|| Damage::Found(format!("{what} is too short")))?;
-    if u32::from_le_bytes(*crc) == crc32c::crc32c_append(crc32c::crc32c(key), octets) {
-        Ok(octets)
+    if u32::from_le_bytes(*crc) == crc32c::crc32c_append(crc32c::crc32c(key), bytes) {
+        Ok(bytes)
     } else {
         Err(Damage::Found(format!("{what} does not match its checksum")))
     }
 }
 
-fn decode<M: Message + Default>(octets: &[u8], what: &str) -> Result<M, Damage> {
-    M::decode(octets).map_err(|why| Damage::Found(format!("{what}: {why}")))
+fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> Result<M, Damage> {
+    M::decode(bytes).map_err(|why| Damage::Found(format!("{what}: {why}")))
 }
 
-/// Applies all changes in one transaction, which is on disk when this returns.
+/// Applies all operations in one transaction, which is durable on return.
 pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> {
     let mut transaction = database.begin_write()?;
     transaction.set_two_phase_commit(true);
@@ -121,11 +116,11 @@ pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> 
         let mut meta = transaction.open_table(META)?;
         let mut log = transaction.open_table(LOG)?;
         for op in ops {
-            let (key, octets) = match op {
+            let (key, bytes) = match op {
                 Op::Identity(identity) => {
-                    let mut octets = identity.cluster.0.to_vec();
-                    octets.extend_from_slice(&identity.node.0.to_le_bytes());
-                    (KEY_IDENTITY, octets)
+                    let mut bytes = identity.cluster.0.to_vec();
+                    bytes.extend_from_slice(&identity.node.0.to_le_bytes());
+                    (KEY_IDENTITY, bytes)
                 }
                 Op::Vote(vote) => (KEY_VOTE, vote_to_proto(vote).encode_to_vec()),
                 Op::Committed(Some(id)) => (KEY_COMMITTED, log_id_to_proto(id).encode_to_vec()),
@@ -134,8 +129,8 @@ pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> 
                     continue;
                 }
                 Op::Append(records) => {
-                    for (index, octets) in records {
-                        let record = record(&index.to_be_bytes(), octets);
+                    for (index, bytes) in records {
+                        let record = seal_record(&index.to_be_bytes(), bytes);
                         log.insert(*index, record.as_slice())?;
                     }
                     continue;
@@ -153,7 +148,7 @@ pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> 
                     continue;
                 }
             };
-            meta.insert(key, record(key.as_bytes(), &octets).as_slice())?;
+            meta.insert(key, seal_record(key.as_bytes(), &bytes).as_slice())?;
         }
     }
     transaction.commit()?;
@@ -175,27 +170,27 @@ fn write_snapshot(
         data: prost::bytes::Bytes::new(),
         done: true,
     };
-    let pieces = snapshot.data.chunks(PIECE);
-    let values = std::iter::once(head.encode_to_vec()).chain(pieces.map(<[u8]>::to_vec));
-    for (at, octets) in (0_u64..).zip(values) {
-        table.insert(at, record(&at.to_be_bytes(), &octets).as_slice())?;
+    let chunks = snapshot.data.chunks(CHUNK_BYTES);
+    let values = std::iter::once(head.encode_to_vec()).chain(chunks.map(<[u8]>::to_vec));
+    for (at, bytes) in (0_u64..).zip(values) {
+        table.insert(at, seal_record(&at.to_be_bytes(), &bytes).as_slice())?;
     }
     Ok(())
 }
 
-/// Makes the tables of a new file.
-pub(super) fn make(database: &Database) -> Result<(), redb::Error> {
+/// Creates the tables of a new file.
+pub(super) fn create_tables(database: &Database) -> Result<(), redb::Error> {
     set_format(database, FORMAT)
 }
 
-/// Says which format the file has.
+/// Writes the file's format version.
 pub(super) fn set_format(database: &Database, format: u32) -> Result<(), redb::Error> {
     let mut transaction = database.begin_write()?;
     transaction.set_two_phase_commit(true);
     {
         let mut meta = transaction.open_table(META)?;
-        let octets = format.to_le_bytes();
-        meta.insert(KEY_FORMAT, record(KEY_FORMAT.as_bytes(), &octets).as_slice())?;
+        let bytes = format.to_le_bytes();
+        meta.insert(KEY_FORMAT, seal_record(KEY_FORMAT.as_bytes(), &bytes).as_slice())?;
         transaction.open_table(LOG)?;
         transaction.open_table(SNAPSHOT)?;
     }
@@ -203,18 +198,18 @@ pub(super) fn set_format(database: &Database, format: u32) -> Result<(), redb::E
     Ok(())
 }
 
-/// Whether the file has no tables: it was just made.
+/// Whether the file was just created and has no tables.
 pub(super) fn is_new(database: &Database) -> Result<bool, redb::Error> {
     Ok(database.begin_read()?.list_tables()?.next().is_none())
 }
 
-/// Reads and checks everything.
+/// Reads and verifies the whole store.
 pub(super) fn load(database: &Database) -> Result<Contents, Damage> {
     let transaction = database.begin_read().map_err(redb::Error::from)?;
     let meta = transaction.open_table(META).map_err(redb::Error::from)?;
     let get = |key: &'static str| -> Result<Option<Vec<u8>>, Damage> {
         let Some(value) = meta.get(key).map_err(redb::Error::from)? else { return Ok(None) };
-        open_record(key.as_bytes(), value.value(), key).map(|octets| Some(octets.to_vec()))
+        open_record(key.as_bytes(), value.value(), key).map(|bytes| Some(bytes.to_vec()))
     };
     let format = get(KEY_FORMAT)?.ok_or_else(|| Damage::Found("format is missing".to_owned()))?;
     let format = <[u8; 4]>::try_from(format.as_slice())
@@ -223,29 +218,29 @@ pub(super) fn load(database: &Database) -> Result<Contents, Damage> {
     if format > FORMAT {
         return Err(Damage::Newer { found: format, known: FORMAT });
     }
-    let place = |key| -> Result<Option<LogId>, Damage> {
-        let Some(octets) = get(key)? else { return Ok(None) };
-        Ok(Some(log_id_from_proto(decode(&octets, key)?)))
+    let read_log_id = |key| -> Result<Option<LogId>, Damage> {
+        let Some(bytes) = get(key)? else { return Ok(None) };
+        Ok(Some(log_id_from_proto(decode(&bytes, key)?)))
     };
     let mut contents = Contents {
-        identity: get(KEY_IDENTITY)?.map(|octets| identity(&octets)).transpose()?,
+        identity: get(KEY_IDENTITY)?.map(|bytes| decode_identity(&bytes)).transpose()?,
         vote: get(KEY_VOTE)?
-            .map(|octets| decode(&octets, KEY_VOTE).map(vote_from_proto))
+            .map(|bytes| decode(&bytes, KEY_VOTE).map(vote_from_proto))
             .transpose()?,
-        committed: place(KEY_COMMITTED)?,
-        purged: place(KEY_PURGED)?,
+        committed: read_log_id(KEY_COMMITTED)?,
+        purged: read_log_id(KEY_PURGED)?,
         entries: BTreeMap::new(),
         snapshot: None,
     };
     load_log(&transaction, &mut contents)?;
     contents.snapshot = load_snapshot(&transaction)?.map(std::sync::Arc::new);
-    check(&contents)?;
+    check_consistency(&contents)?;
     Ok(contents)
 }
 
-fn identity(octets: &[u8]) -> Result<Identity, Damage> {
+fn decode_identity(bytes: &[u8]) -> Result<Identity, Damage> {
     let wrong = || Damage::Found("identity is too short".to_owned());
-    let (cluster, node) = octets.split_first_chunk::<16>().ok_or_else(wrong)?;
+    let (cluster, node) = bytes.split_first_chunk::<16>().ok_or_else(wrong)?;
     let node = <[u8; 8]>::try_from(node).map_err(|_| wrong())?;
     Ok(Identity { cluster: ClusterId(*cluster), node: NodeId(u64::from_le_bytes(node)) })
 }
@@ -260,14 +255,14 @@ fn load_log(transaction: &redb::ReadTransaction, contents: &mut Contents) -> Res
         if let Some(due) = due.filter(|&due| due != index) {
             return Err(Damage::Found(format!("log entry {due} is missing, {index} comes next")));
         }
-        let octets = open_record(&index.to_be_bytes(), value.value(), &what)?;
-        let entry = entry_from_proto(decode(octets, &what)?)
+        let bytes = open_record(&index.to_be_bytes(), value.value(), &what)?;
+        let entry = entry_from_proto(decode(bytes, &what)?)
             .map_err(|why| Damage::of_malformed(&what, why))?;
         if entry.log_id.index != index {
             let says = entry.log_id.index;
             return Err(Damage::Found(format!("{what} says that it is {says}")));
         }
-        contents.entries.insert(index, Kept { entry, octets: octets.len() });
+        contents.entries.insert(index, StoredEntry { entry, bytes: bytes.len() });
         due = Some(index.saturating_add(1));
     }
     Ok(())
@@ -283,11 +278,11 @@ fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>
             return Err(Damage::Found(format!("piece {due} of the snapshot is missing")));
         }
         let what = format!("piece {due} of the snapshot");
-        let octets = open_record(&due.to_be_bytes(), value.value(), &what)?;
+        let bytes = open_record(&due.to_be_bytes(), value.value(), &what)?;
         if due == 0 {
-            head = Some(decode(octets, &what)?);
+            head = Some(decode(bytes, &what)?);
         } else {
-            data.extend_from_slice(octets);
+            data.extend_from_slice(bytes);
         }
     }
     let Some(head) = head else { return Ok(None) };
@@ -305,8 +300,8 @@ fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>
     }))
 }
 
-/// What holds between the parts.
-fn check(contents: &Contents) -> Result<(), Damage> {
+/// Checks that the log, the snapshot and the commit index are consistent.
+fn check_consistency(contents: &Contents) -> Result<(), Damage> {
     let last = contents.entries.last_key_value().map(|(_, kept)| kept.entry.log_id);
     let last = last.or(contents.purged);
     let covered = contents.snapshot.as_ref().and_then(|snapshot| snapshot.last);

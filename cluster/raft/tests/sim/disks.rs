@@ -1,4 +1,4 @@
-//! Scenarios with one disk fault each, which check what must work *during* the fault.
+//! Scenarios with one disk fault each, which check the behaviour *during* the fault.
 //!
 //! Reverted disks are here and not among the random faults, because they void Raft's own invariants.
 
@@ -17,21 +17,27 @@ use tokio::time::{Instant, sleep};
 
 use crate::invariants::{ELECTION_SAFETY, LOG_MATCHING};
 use crate::life::Life;
-use crate::net::End;
+use crate::net::Endpoint;
 use crate::plan::{Stream, rng};
-use crate::run::{all_agree, found, play, until};
+use crate::run::{all_agree, create_cluster, run_scenario, wait_until};
 use crate::world::{CLUSTER, Ending, World, author};
-use crate::{faults, number, repair};
+use crate::{env_number, faults, repair};
 
 /// Enough for each of three faults on a leader and on a follower.
 const SEEDS: u64 = 6;
 
-fn each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
-    let first = number("SLUICE_SIM_FROM").unwrap_or(1);
-    for seed in first..first + number("SLUICE_SIM_SEEDS").unwrap_or(SEEDS) {
+/// Regression seeds of the reverted-majority scenario. With 15 the keeper is elected and sends a
+/// snapshot. With 22 the majority's leader learns of a later term that it led itself.
+const REGRESSION_SEEDS: [u64; 2] = [15, 22];
+
+fn for_each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
+    let (first, count) = (env_number("SLUICE_SIM_FROM"), env_number("SLUICE_SIM_SEEDS"));
+    let extra = first.or(count).is_none().then_some(REGRESSION_SEEDS).into_iter().flatten();
+    let first = first.unwrap_or(1);
+    for seed in (first..first + count.unwrap_or(SEEDS)).chain(extra) {
         println!("seed {seed}");
-        let outcome = play(seed, None, false, async |world| {
-            assert!(found(world).await);
+        let outcome = run_scenario(seed, None, false, async |world| {
+            assert!(create_cluster(world).await);
             tokio::spawn(repair::supervise(Arc::clone(world)));
             scenario(world).await;
         });
@@ -39,8 +45,9 @@ fn each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
     }
 }
 
-/// A reverted voter has forgotten its votes and entries, so these two cannot hold.
-fn excuse_raft(world: &World) {
+/// Discards violations of election safety and log matching. A reverted voter has lost votes and
+/// entries, so neither can hold.
+fn ignore_raft_violations(world: &World) {
     world.violations.lock().retain(|(name, _)| ![ELECTION_SAFETY, LOG_MATCHING].contains(name));
 }
 
@@ -48,7 +55,7 @@ fn voters(world: &World) -> Vec<u64> {
     world.runs()[0].node.status().voters.iter().map(|id| id.0).collect()
 }
 
-/// Proposes at a member until it is acknowledged, and returns the index.
+/// Proposes at a member until the action is acknowledged, and returns its index.
 async fn commit(world: &World, id: u64, action: Action) -> u64 {
     loop {
         if let Some(run) = world.run(id)
@@ -68,7 +75,7 @@ async fn add_bridges(world: &World, id: u64, prefix: &str, count: u64) {
     }
 }
 
-async fn lead(world: &World, id: u64) {
+async fn make_leader(world: &World, id: u64) {
     while world.run(id).unwrap().node.transfer(Some(NodeId(id))).await.is_err() {
         sleep(Duration::from_millis(100)).await;
     }
@@ -84,8 +91,8 @@ async fn boot_from(world: &Arc<World>, id: u64, image: Vec<u8>) {
     world.start(id, None).await.unwrap();
 }
 
-async fn recovers(world: &World) {
-    until(world, "all agree", |world| all_agree(world, world.plan.voters)).await;
+async fn assert_recovers(world: &World) {
+    wait_until(world, "all agree", |world| all_agree(world, world.plan.voters)).await;
     let runs = world.runs();
     for run in &runs {
         assert_eq!(run.node.divergence(), None);
@@ -94,27 +101,27 @@ async fn recovers(world: &World) {
 }
 
 #[test]
-fn with_one_disk_low_full_or_hung_the_others_commit_and_its_member_follows() {
-    each_seed(async |world| {
+fn cluster_commits_and_member_follows_with_low_full_or_hung_disk() {
+    for_each_seed(async |world| {
         let (faulty, healthy) = (voters(world)[0], voters(world)[1]);
-        lead(world, if world.seed.is_multiple_of(2) { faulty } else { healthy }).await;
+        make_leader(world, if world.seed.is_multiple_of(2) { faulty } else { healthy }).await;
         let mut known = world.run(faulty).unwrap().node.follow_places().borrow().clone();
         match world.seed % 3 {
             0 => world.machines.lock()[&faulty].is_low.store(true, Ordering::Relaxed),
-            1 => world.machines.lock()[&faulty].disk.full(true),
-            _ => world.run(faulty).unwrap().store.hang(true),
+            1 => world.machines.lock()[&faulty].disk.set_full(true),
+            _ => world.run(faulty).unwrap().store.set_hung(true),
         }
-        let end = End { world: Arc::downgrade(world), own: faulty, life: Life::new() };
+        let end = Endpoint { world: Arc::downgrade(world), own: faulty, life: Life::new() };
         let identity = Identity { cluster: CLUSTER, node: NodeId(faulty) };
         let diskless = Diskless { identity, transport: Arc::new(end) };
 
-        // On some seeds the second round outruns the log, so that the whole state is fetched.
+        // On some seeds the second round purges the needed entries, so the whole state is fetched.
         for count in [1, 40] {
             for _ in 0..count {
                 commit(world, healthy, Action::Begin(NodeId(healthy))).await;
             }
             let begun = loop {
-                // A low disk still stores, and its member may still lead.
+                // A member that is low on space still writes, and may still lead.
                 if world.seed.is_multiple_of(3) {
                     break commit(world, faulty, Action::Begin(identity.node)).await;
                 }
@@ -132,33 +139,33 @@ fn with_one_disk_low_full_or_hung_the_others_commit_and_its_member_follows() {
         }
 
         faults::end(world);
-        recovers(world).await;
+        assert_recovers(world).await;
     });
 }
 
 #[test]
-fn one_member_that_boots_from_an_older_disk_catches_up_and_nothing_is_lost() {
-    each_seed(async |world| {
+fn reverted_member_catches_up_without_data_loss() {
+    for_each_seed(async |world| {
         let mut rng = rng(world.seed, Stream::Faults);
         let reverted = world.runs().choose(&mut rng).unwrap().id;
         let old = image(world, reverted);
         let leader = *voters(world).choose(&mut rng).unwrap();
-        lead(world, leader).await;
+        make_leader(world, leader).await;
         add_bridges(world, leader, "new", rng.random_range(1..40)).await;
-        recovers(world).await;
+        assert_recovers(world).await;
         let site = world.run(leader).unwrap().node.state().topology.clone();
 
         boot_from(world, reverted, old).await;
 
-        recovers(world).await;
+        assert_recovers(world).await;
         assert_eq!(world.run(reverted).unwrap().node.state().topology, site);
-        excuse_raft(world);
+        ignore_raft_violations(world);
     });
 }
 
 #[test]
-fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority_goes_on() {
-    each_seed(async |world| {
+fn member_detects_reverted_majority_and_keeps_its_data() {
+    for_each_seed(async |world| {
         let mut rng = rng(world.seed, Stream::Faults);
         let mut voters = voters(world);
         voters.shuffle(&mut rng);
@@ -167,11 +174,11 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         let images: Vec<_> = others.map(|id| (id, image(world, id))).collect();
         // The keeper's term ends up below, at or above the majority's.
         for _ in 0..rng.random_range(0..4) {
-            lead(world, *voters.choose(&mut rng).unwrap()).await;
+            make_leader(world, *voters.choose(&mut rng).unwrap()).await;
         }
         add_bridges(world, keeper, "kept", rng.random_range(20..30)).await;
         let site = world.run(keeper).unwrap().node.state().topology.clone();
-        // An append also stores how far the log is committed.
+        // The next append also flushes the commit index.
         commit(world, keeper, Action::Begin(NodeId(keeper))).await;
 
         let for_long = Instant::now() + Duration::from_secs(600);
@@ -184,7 +191,7 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         for (id, image) in images {
             boot_from(world, id, image).await;
         }
-        // A majority that has compacted its log beyond the keeper's end cannot be told from one that is ahead.
+        // With frequent snapshots the majority's log stays short, so the keeper may win an election.
         let most = if world.plan.timing.snapshot_after > 1000 { 60 } else { 8 };
         add_bridges(world, other, "later", rng.random_range(1..most)).await;
         if rng.random_bool(0.5) {
@@ -207,9 +214,9 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         assert_eq!(diverged(world), [keeper]);
         assert_eq!(world.run(keeper).unwrap().node.state().topology, site);
 
-        // The remedy of the condition.
-        repair::replace(world, keeper, repair::lose(world, keeper).unwrap());
-        recovers(world).await;
-        excuse_raft(world);
+        // Apply the documented remedy for LOG_DIVERGED.
+        repair::replace(world, keeper, repair::mark_lost(world, keeper).unwrap());
+        assert_recovers(world).await;
+        ignore_raft_violations(world);
     });
 }

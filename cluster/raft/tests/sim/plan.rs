@@ -1,4 +1,4 @@
-//! What a seed decides before anything begins.
+//! The parameters of a run, drawn from its seed.
 
 use std::time::Duration;
 
@@ -6,14 +6,15 @@ use cluster_raft::node::Timing;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-/// Who draws: each has numbers of its own, so that a change of one leaves the others as they are.
+/// Independent random streams, so that a change to one component does not shift the numbers of the
+/// others.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stream {
     Plan,
     Net,
     Disk,
     Faults,
-    Stations,
+    Macs,
     Client(u64),
     Watcher(u64),
 }
@@ -24,33 +25,29 @@ pub(crate) fn rng(seed: u64, stream: Stream) -> StdRng {
         Stream::Net => 2,
         Stream::Disk => 3,
         Stream::Faults => 4,
-        Stream::Stations => 5,
+        Stream::Macs => 5,
         Stream::Client(client) => 100 + client,
         Stream::Watcher(watcher) => 200 + watcher,
     };
     StdRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ number)
 }
 
-/// The shape of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// Voters.
     pub(crate) voters: u64,
-    /// Members that only follow.
+    /// Number of non-voting members.
     pub(crate) hosts: u64,
-    /// Clients.
     pub(crate) clients: u64,
-    /// Of all messages.
+    /// Probability that a message is lost.
     pub(crate) lost: f64,
-    /// Of all messages.
-    pub(crate) doubled: f64,
-    /// Of all messages: takes up to a third of a second.
+    /// Probability that a message is duplicated.
+    pub(crate) duplicated: f64,
+    /// Probability that a message is delayed by up to 300 ms.
     pub(crate) slow: f64,
-    /// How long faults come.
-    pub(crate) unsafe_for: Duration,
-    /// Between two faults, at most.
+    /// Duration of the fault phase.
+    pub(crate) fault_duration: Duration,
+    /// Maximum interval between two faults.
     pub(crate) pause: Duration,
-    /// How long things take in a node.
     pub(crate) timing: Timing,
 }
 
@@ -63,9 +60,9 @@ impl Plan {
             hosts: rng.random_range(0..=1),
             clients: rng.random_range(3..=6),
             lost: [0.0, 0.01, 0.08][rng.random_range(0..3)],
-            doubled: [0.0, 0.02, 0.1][rng.random_range(0..3)],
+            duplicated: [0.0, 0.02, 0.1][rng.random_range(0..3)],
             slow: [0.0, 0.01, 0.05][rng.random_range(0..3)],
-            unsafe_for: Duration::from_secs(rng.random_range(10..=20)),
+            fault_duration: Duration::from_secs(rng.random_range(10..=20)),
             pause: Duration::from_millis(rng.random_range(300..=2500)),
             timing: Timing { snapshot_after, ..Timing::default() },
         }

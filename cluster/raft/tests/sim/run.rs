@@ -1,4 +1,4 @@
-//! One run: the cluster is made, things go wrong, things become right again, and all is judged.
+//! One simulation run: create the cluster, inject faults, let it recover, and check the invariants.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,24 +19,23 @@ use crate::invariants::{
     LINEARIZABLE, LIVENESS, LOG_MATCHING, MACS_CONVERGE, NOTHING_LOST, PANIC, UNIQUE_LINK, WATCH,
     linearizable, macs_converge, nothing_lost,
 };
-use crate::macs::STATIONS;
+use crate::macs::MAC_COUNT;
 use crate::plan::{Stream, rng};
 use crate::world::{Run, World, author};
 use crate::{clients, faults, macs, repair, watchers};
 
-/// When everything is in order, the cluster is whole after this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Time allowed for the cluster to recover after the faults end.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const WATCHERS: u64 = 2;
 
 thread_local! {
     static PANICS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// What came of a run.
 pub(crate) struct Outcome {
     pub(crate) seed: u64,
     pub(crate) violations: Vec<(&'static str, String)>,
-    /// Writes that clients were told are done.
+    /// Number of writes acknowledged to clients.
     pub(crate) acknowledged: u64,
     asked: usize,
     digest: (u64, u64),
@@ -48,7 +47,7 @@ impl Outcome {
         self.violations.iter().map(|(name, _)| *name).collect()
     }
 
-    /// The same for the same seed.
+    /// A one-line summary, identical for runs of the same seed.
     pub(crate) fn summary(&self) -> String {
         format!(
             "{} requests, {} writes acknowledged, revision {}, {} events, trace {:016x}",
@@ -62,8 +61,8 @@ fn count_panics() {
     ONCE.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
-            // Damaged stores may panic where they are opened, in debug builds.
-            if !info.location().is_some_and(|place| place.file().contains("redb-")) {
+            // In debug builds redb may panic when it opens a damaged store.
+            if !info.location().is_some_and(|location| location.file().contains("redb-")) {
                 PANICS.with(|count| count.set(count.get() + 1));
                 before(info);
             }
@@ -71,16 +70,16 @@ fn count_panics() {
     });
 }
 
-/// Runs a seed, with a bug if one is asked for.
-pub(crate) fn run(seed: u64, bug: Option<Bug>, tells: bool) -> Outcome {
-    play(seed, bug, tells, live)
+/// Runs a seed, optionally with a planted bug.
+pub(crate) fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> Outcome {
+    run_scenario(seed, bug, verbose, run_phases)
 }
 
 /// Runs a scenario in the world of a seed.
-pub(crate) fn play(
+pub(crate) fn run_scenario(
     seed: u64,
     bug: Option<Bug>,
-    tells: bool,
+    verbose: bool,
     scenario: impl AsyncFnOnce(&Arc<World>),
 ) -> Outcome {
     count_panics();
@@ -91,20 +90,20 @@ pub(crate) fn play(
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     let runtime = builder.build().unwrap();
     let world = runtime.block_on(async {
-        let world = World::new(seed, bug, tells);
+        let world = World::new(seed, bug, verbose);
         let done = tokio::time::timeout(Duration::from_secs(600), scenario(&world)).await;
         if done.is_err() {
-            world.violate(LIVENESS, "the run does not end".to_owned());
+            world.record_violation(LIVENESS, "the run does not end".to_owned());
         }
         world
     });
     let panics = PANICS.with(Cell::get) - panics;
     if panics > 0 {
-        world.violate(PANIC, format!("{panics} panics"));
+        world.record_violation(PANIC, format!("{panics} panics"));
     }
     drop(runtime);
     let violations = std::mem::take(&mut *world.violations.lock());
-    if !violations.is_empty() && bug.is_none() && !tells {
+    if !violations.is_empty() && bug.is_none() && !verbose {
         world.trace.tail().iter().for_each(|line| println!("    {line}"));
     }
     let history = world.history.lock();
@@ -118,37 +117,37 @@ pub(crate) fn play(
     }
 }
 
-async fn live(world: &Arc<World>) {
-    if !found(world).await {
+async fn run_phases(world: &Arc<World>) {
+    if !create_cluster(world).await {
         return;
     }
-    let mut beside = JoinSet::new();
-    beside.spawn(repair::supervise(Arc::clone(world)));
-    beside.spawn(look(Arc::clone(world)));
+    let mut background = JoinSet::new();
+    background.spawn(repair::supervise(Arc::clone(world)));
+    background.spawn(monitor(Arc::clone(world)));
     for watcher in 0..WATCHERS {
-        beside.spawn(watchers::watcher(Arc::clone(world), watcher));
+        background.spawn(watchers::watcher(Arc::clone(world), watcher));
     }
     let mut workload = JoinSet::new();
     for client in 0..world.plan.clients {
-        workload.spawn(clients::client(Arc::clone(world), client));
+        workload.spawn(clients::run_client(Arc::clone(world), client));
     }
-    workload.spawn(macs::frames(Arc::clone(world), rng(world.seed, Stream::Stations)));
-    world.net.calm(false);
+    workload.spawn(macs::move_macs(Arc::clone(world), rng(world.seed, Stream::Macs)));
+    world.net.set_calm(false);
     faults::run(Arc::clone(world)).await;
     world.trace.event(format_args!("no more faults"));
     faults::end(world);
-    // Clients go on while the cluster becomes whole.
+    // Clients continue while the cluster recovers.
     tokio::time::sleep(Duration::from_secs(3)).await;
     world.workload.end();
     while workload.join_next().await.is_some() {}
     faults::end(world);
-    become_whole(world).await;
-    beside.shutdown().await;
-    judge(world).await;
+    await_recovery(world).await;
+    background.shutdown().await;
+    check(world).await;
 }
 
-/// Makes the cluster: a first member, and others that join it.
-pub(crate) async fn found(world: &Arc<World>) -> bool {
+/// Creates the cluster: founds it on one member and joins the others.
+pub(crate) async fn create_cluster(world: &Arc<World>) -> bool {
     let first = world.new_member(MemberRole::Gateway);
     let id = first.id.0;
     world.add_machine(id, MemberRole::Gateway);
@@ -161,31 +160,31 @@ pub(crate) async fn found(world: &Arc<World>) -> bool {
     }
     let node = world.run(id).unwrap().node;
     node.propose(clients::first_site(), author("operator", "site"), None).await.unwrap();
-    until(world, "all are there", |world| all_agree(world, world.plan.voters)).await
+    wait_until(world, "all are there", |world| all_agree(world, world.plan.voters)).await
 }
 
-/// Looks at everyone now and then.
-async fn look(world: Arc<World>) {
-    let mut turn = 0_u64;
+/// Periodically checks the site and the log of every running member.
+async fn monitor(world: Arc<World>) {
+    let mut iteration = 0_u64;
     loop {
         tokio::time::sleep(Duration::from_millis(40)).await;
-        turn += 1;
+        iteration += 1;
         for run in world.runs() {
-            see(&world, &run);
-            if turn.is_multiple_of(25) {
+            check_site(&world, &run);
+            if iteration.is_multiple_of(25) {
                 world.check_log(run.id, &run.store, false).await;
             }
         }
     }
 }
 
-fn see(world: &World, run: &Run) {
-    let verdict = world.observed.lock().sites.sees(run.id, &run.node.state());
-    world.judge(UNIQUE_LINK, verdict);
+fn check_site(world: &World, run: &Run) {
+    let verdict = world.observed.lock().sites.observe(run.id, &run.node.state());
+    world.check(UNIQUE_LINK, verdict);
 }
 
 impl World {
-    /// Looks at the log of a member.
+    /// Checks a member's log against the log matching invariant.
     pub(crate) async fn check_log(&self, id: u64, store: &Store, is_closed: bool) {
         let applied = match self.run(id) {
             Some(run) if !is_closed => run.node.status().applied_index,
@@ -193,25 +192,25 @@ impl World {
         };
         let mut log = LogStore::new(store.clone());
         let all = (Bound::Unbounded::<u64>, Bound::Unbounded::<u64>);
-        // A store that has failed says nothing.
+        // A failed store cannot be read.
         let Ok(entries) = log.try_get_log_entries(all).await else { return };
-        let verdict = self.observed.lock().logs.sees(id, &entries, applied);
-        self.judge(LOG_MATCHING, verdict);
+        let verdict = self.observed.lock().logs.observe(id, &entries, applied);
+        self.check(LOG_MATCHING, verdict);
     }
 }
 
-/// Waits for a condition; it is a violation if it does not come about.
-pub(crate) async fn until(
+/// Waits for a condition, and records a liveness violation on timeout.
+pub(crate) async fn wait_until(
     world: &World,
     what: &str,
     mut met: impl FnMut(&World) -> Result<(), String>,
 ) -> bool {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
         let Err(why) = met(world) else { return true };
         if Instant::now() >= deadline {
             let all: Vec<_> = world.runs().iter().map(|run| run.node.status()).collect();
-            world.violate(LIVENESS, format!("it never came about that {what}: {why}"));
+            world.record_violation(LIVENESS, format!("timed out waiting until {what}: {why}"));
             world.trace.event(format_args!("{all:#?}"));
             return false;
         }
@@ -219,7 +218,8 @@ pub(crate) async fn until(
     }
 }
 
-/// Whether everyone runs, follows the same leader, has applied the same, and the right ones vote.
+/// Checks that all members run, follow one leader, have applied the same index, and agree on the
+/// voters.
 pub(crate) fn all_agree(world: &World, voters: u64) -> Result<(), String> {
     let machines = world.machines.lock();
     let missing = machines.iter().find(|(_, machine)| machine.run.is_none() || machine.is_lost);
@@ -249,31 +249,31 @@ pub(crate) fn all_agree(world: &World, voters: u64) -> Result<(), String> {
 }
 
 /// The liveness phase.
-async fn become_whole(world: &Arc<World>) {
+async fn await_recovery(world: &Arc<World>) {
     let voters = world.plan.voters;
-    if !until(world, "all agree", |world| all_agree(world, voters)).await {
+    if !wait_until(world, "all agree", |world| all_agree(world, voters)).await {
         return;
     }
-    // Everyone can write, and everyone has it then.
+    // Every member must be able to write, and all must apply those writes.
     for run in world.runs() {
         let action =
             bridge_model::replicated::Action::Begin(bridge_model::replicated::NodeId(run.id));
         let written = run.node.propose(action, author("member", ""), None).await;
         if let Err(failure) = written {
-            world.violate(LIVENESS, format!("{} cannot write: {failure}", run.id));
+            world.record_violation(LIVENESS, format!("{} cannot write: {failure}", run.id));
         }
     }
-    until(world, "all agree again", |world| all_agree(world, voters)).await;
+    wait_until(world, "all agree again", |world| all_agree(world, voters)).await;
     let revision = world.runs()[0].node.state().revision.0;
-    until(world, "all watches are at the end", |world| {
+    wait_until(world, "all watches are at the end", |world| {
         let reached = world.observed.lock().watches.reached(revision);
         if reached { Ok(()) } else { Err(format!("{revision} was not seen")) }
     })
     .await;
-    stations_settle(world).await;
+    check_macs_converge(world).await;
 }
 
-async fn stations_settle(world: &Arc<World>) {
+async fn check_macs_converge(world: &Arc<World>) {
     let settled = |world: &World| {
         let runs = world.runs();
         if runs.iter().any(|run| !run.macs.lock().has_begun) {
@@ -281,36 +281,37 @@ async fn stations_settle(world: &Arc<World>) {
         }
         macs_converge::owners(&runs).map(drop)
     };
-    // What moved too often is announced in the next second only, as newer than anybody else could know.
+    // A MAC that moved too often is held down until the next second, and then announced as newer
+    // than any other member's entry.
     for held in [Duration::ZERO, Duration::from_secs(2)] {
         tokio::time::sleep(held).await;
-        if let Err(why) = wait(settled, world).await {
-            world.violate(MACS_CONVERGE, why);
+        if let Err(why) = poll_until(settled, world).await {
+            world.record_violation(MACS_CONVERGE, why);
             return;
         }
     }
-    // What happens now is newer than everything, whoever sees it.
-    let mut draw = rng(world.seed ^ 1, Stream::Stations);
+    // A MAC learned now must supersede all earlier entries, on whichever member it is learned.
+    let mut draw = rng(world.seed ^ 1, Stream::Macs);
     let runs = world.runs();
     let mut newest = BTreeMap::new();
-    for mac in 1..=STATIONS {
+    for mac in 1..=MAC_COUNT {
         let run = &runs[draw.random_range(0..runs.len())];
-        run.macs.lock().seen(world.begin.elapsed(), mac, 0);
+        run.macs.lock().learn(world.begin.elapsed(), mac, 0);
         newest.insert(mac, run.id);
     }
     let settled = |world: &World| {
         let owners = macs_converge::owners(&world.runs())?;
         if owners == newest { Ok(()) } else { Err(format!("{owners:?}, not {newest:?}")) }
     };
-    let verdict = wait(settled, world).await;
-    world.judge(MACS_CONVERGE, verdict);
+    let verdict = poll_until(settled, world).await;
+    world.check(MACS_CONVERGE, verdict);
 }
 
-async fn wait(
+async fn poll_until(
     mut met: impl FnMut(&World) -> Result<(), String>,
     world: &World,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
         let verdict = met(world);
         if verdict.is_ok() || Instant::now() >= deadline {
@@ -320,35 +321,37 @@ async fn wait(
     }
 }
 
-/// Everything that is known only in the end.
-async fn judge(world: &Arc<World>) {
+/// Checks the invariants that need the final history.
+async fn check(world: &Arc<World>) {
     let runs = world.runs();
     for run in &runs {
-        see(world, run);
+        check_site(world, run);
         world.check_log(run.id, &run.store, false).await;
     }
-    // Whoever is furthest has what the cluster has.
+    // The member with the highest revision has the cluster's history.
     let furthest = runs.iter().max_by_key(|run| run.node.state().revision);
     let Some(state) = furthest.map(|run| run.node.state()) else {
-        world.violate(LIVENESS, "nobody runs".to_owned());
+        world.record_violation(LIVENESS, "nobody runs".to_owned());
         return;
     };
     let records: Vec<Arc<Record>> = state.history.records().cloned().collect();
     let (lost, stale) = {
         let history = world.history.lock();
-        (nothing_lost::judge(&history, &records), linearizable::judge(&history, &records))
+        (nothing_lost::check(&history, &records), linearizable::check(&history, &records))
     };
-    world.judge(NOTHING_LOST, lost);
-    world.judge(LINEARIZABLE, stale);
-    let verdict = world.observed.lock().watches.judge(&records);
-    world.judge(WATCH, verdict);
+    world.check(NOTHING_LOST, lost);
+    world.check(LINEARIZABLE, stale);
+    let verdict = world.observed.lock().watches.check(&records);
+    world.check(WATCH, verdict);
     let last = runs[0].node.state();
-    // Who has not caught up has failed already.
-    let is_whole = all_agree(world, world.plan.voters).is_ok();
+    // A member that has not caught up was already reported as a liveness violation.
+    let is_healthy = all_agree(world, world.plan.voters).is_ok();
     for run in &runs {
-        if is_whole && run.node.state() != last {
-            world
-                .violate(LOG_MATCHING, format!("{} has another state than {}", run.id, runs[0].id));
+        if is_healthy && run.node.state() != last {
+            world.record_violation(
+                LOG_MATCHING,
+                format!("{} has another state than {}", run.id, runs[0].id),
+            );
         }
     }
     for run in runs {

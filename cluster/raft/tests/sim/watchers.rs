@@ -1,5 +1,5 @@
-//! Watches, as the API keeps them: from a member's states, each time the records since the last one; when
-//! the member dies, at another one from where it was.
+//! Simulated watches. As in the API, a watch follows one member's state and emits the new records.
+//! If that member dies, the watch resumes on another from the same revision.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use rand::Rng as _;
 use crate::plan::{Stream, rng};
 use crate::world::World;
 
-/// One watch, until the run ends.
+/// Runs one watch until the run ends.
 pub(crate) async fn watcher(world: Arc<World>, number: u64) {
     let mut rng = rng(world.seed, Stream::Watcher(number));
     let mut next = Revision(1);
@@ -22,8 +22,8 @@ pub(crate) async fn watcher(world: Arc<World>, number: u64) {
         }
         let run = runs[rng.random_range(0..runs.len())].clone();
         let mut states = run.node.follow();
-        // Clients go elsewhere now and then.
-        let patience = Duration::from_millis(rng.random_range(500..5000));
+        // Switch members now and then, as real clients do.
+        let timeout = Duration::from_millis(rng.random_range(500..5000));
         let watched = async {
             loop {
                 let state = Arc::clone(&states.borrow_and_update());
@@ -33,7 +33,7 @@ pub(crate) async fn watcher(world: Arc<World>, number: u64) {
                     };
                     for record in records {
                         next = Revision(record.revision.0 + 1);
-                        world.observed.lock().watches.sees(number, &record);
+                        world.observed.lock().watches.observe(number, &record);
                     }
                     next = next.max(Revision(state.revision.0 + 1));
                 }
@@ -42,7 +42,7 @@ pub(crate) async fn watcher(world: Arc<World>, number: u64) {
                 }
             }
         };
-        let _ = tokio::time::timeout(patience, run.life.during(watched)).await;
+        let _ = tokio::time::timeout(timeout, run.life.during(watched)).await;
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

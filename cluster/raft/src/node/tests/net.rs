@@ -1,4 +1,5 @@
-//! Members on a network that can be cut, on drives that outlive them, in time that is paused.
+//! Test harness: members on a network that can be cut, with disks that survive restarts, on tokio's
+//! paused clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,21 +24,20 @@ use crate::transport::{CallError, Callee, Handler, Transport};
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-/// What is between the members.
 #[derive(Debug, Default)]
 pub(super) struct Net {
     handlers: Mutex<BTreeMap<NodeId, Arc<dyn Handler>>>,
-    /// Messages on these ways are lost.
+    /// Directed links that drop all messages.
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
-    /// A member that cannot be elected: its votes are lost.
+    /// A member that cannot be elected, because its vote and pre-vote requests are dropped.
     pub(super) unelectable: Mutex<Option<u64>>,
-    /// How many messages with entries, votes and pre-votes each member has sent.
+    /// Number of messages sent, by member and kind.
     pub(super) sent: Mutex<BTreeMap<(NodeId, &'static str), u64>>,
 }
 
-/// One member's end of it.
+/// One member's endpoint on the network.
 #[derive(Debug)]
-struct End {
+struct Endpoint {
     net: Arc<Net>,
     own: NodeId,
 }
@@ -83,7 +83,7 @@ fn kind(request: &PeerRequest) -> &'static str {
 }
 
 #[tonic::async_trait]
-impl Transport for End {
+impl Transport for Endpoint {
     async fn call(
         &self,
         to: &Callee,
@@ -103,7 +103,7 @@ impl Transport for End {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let handler = self.net.handlers.lock().get(&to.node).cloned();
         let Some(handler) = handler else { return unreachable("nobody listens") };
-        // Who is called goes on even if the caller does not wait.
+        // Spawned, so that the handler continues even if the caller times out.
         let answer = tokio::spawn(async move { handler.handle(request).await });
         let Ok(Ok(answer)) = tokio::time::timeout_at(deadline, answer).await else {
             return unreachable("no answer in time");
@@ -117,7 +117,7 @@ impl Transport for End {
     }
 }
 
-/// Several members.
+/// A test cluster.
 pub(super) struct Lab {
     pub(super) net: Arc<Net>,
     pub(super) nodes: BTreeMap<u64, Node>,
@@ -125,7 +125,7 @@ pub(super) struct Lab {
     execution: Execution,
     pub(super) timing: Timing,
     begin: Instant,
-    /// What the wall clocks are ahead, in milliseconds.
+    /// Offset of all wall clocks, in milliseconds.
     pub(super) ahead: Arc<AtomicU64>,
     named: u64,
 }
@@ -178,20 +178,20 @@ impl Lab {
             ahead: Arc::default(),
             named: 0,
         };
-        lab.begin(1, Some(member(1, MemberRole::Gateway))).await;
+        lab.start_node(1, Some(member(1, MemberRole::Gateway))).await;
         lab
     }
 
-    /// Three gateways, all of whom vote.
+    /// A cluster of three voting gateways.
     pub(super) async fn of_three() -> (Self, [u64; 3]) {
         let mut lab = Self::new().await;
         let second = lab.join(MemberRole::Gateway).await;
         let third = lab.join(MemberRole::Gateway).await;
-        lab.until_voters([1, second, third]).await;
+        lab.wait_for_voters([1, second, third]).await;
         (lab, [1, second, third])
     }
 
-    pub(super) async fn begin(&mut self, id: u64, found: Option<Member>) {
+    pub(super) async fn start_node(&mut self, id: u64, found: Option<Member>) {
         let disk = self.disks.entry(id).or_default();
         let store = Store::open_on(disk.attach(), Path::new("simulated"), self.execution).unwrap();
         let (begin, ahead) = (self.begin, Arc::clone(&self.ahead));
@@ -199,7 +199,7 @@ impl Lab {
             store,
             identity: Identity { cluster: CLUSTER, node: NodeId(id) },
             found,
-            transport: Arc::new(End { net: Arc::clone(&self.net), own: NodeId(id) }),
+            transport: Arc::new(Endpoint { net: Arc::clone(&self.net), own: NodeId(id) }),
             wall: Arc::new(move || {
                 let passed = u64::try_from(begin.elapsed().as_millis()).unwrap();
                 WallTime(1_000_000 + passed + ahead.load(Ordering::Relaxed))
@@ -213,7 +213,7 @@ impl Lab {
         self.nodes.insert(id, node);
     }
 
-    /// The process is killed; its drive stays.
+    /// Kills a member's process and keeps its disk.
     pub(super) async fn kill(&mut self, id: u64) {
         self.net.handlers.lock().remove(&NodeId(id));
         self.disks[&id].kill();
@@ -223,7 +223,7 @@ impl Lab {
     /// Admits a member and starts it.
     pub(super) async fn join(&mut self, role: MemberRole) -> u64 {
         let id = self.admit(role, LogVersion::NEWEST).await.unwrap();
-        self.begin(id, None).await;
+        self.start_node(id, None).await;
         id
     }
 
@@ -246,23 +246,23 @@ impl Lab {
         Ok(id.0)
     }
 
-    /// Proposes at whichever member there is.
+    /// Proposes at the current leader.
     pub(super) async fn write(&self, action: Action) -> Result<Proposed, Failure> {
         let leader = self.leader().await;
         self.nodes[&leader].propose(action, author(), None).await
     }
 
-    /// Waits until somebody leads who says so.
+    /// Waits until a member reports itself as the leader.
     pub(super) async fn leader(&self) -> u64 {
-        self.until("somebody leads", |lab| {
+        self.wait_until("somebody leads", |lab| {
             lab.nodes.iter().find(|(id, node)| leads(&node.status(), **id)).map(|(id, _)| *id)
         })
         .await
     }
 
-    pub(super) async fn until_voters(&self, voters: impl IntoIterator<Item = u64>) {
+    pub(super) async fn wait_for_voters(&self, voters: impl IntoIterator<Item = u64>) {
         let voters: BTreeSet<NodeId> = voters.into_iter().map(NodeId).collect();
-        self.until("these vote", |lab| {
+        self.wait_until("these vote", |lab| {
             // A joint configuration still needs the old voters.
             let is_joint = |node: &Node| {
                 node.shared.metrics().membership_config.membership().get_joint_config().len() > 1
@@ -274,8 +274,8 @@ impl Lab {
         .await;
     }
 
-    pub(super) async fn until_same(&self) -> u64 {
-        self.until("all have applied the same", |lab| {
+    pub(super) async fn wait_until_converged(&self) -> u64 {
+        self.wait_until("all have applied the same", |lab| {
             let applied: BTreeSet<u64> =
                 lab.nodes.values().map(|node| node.status().applied_index).collect();
             (applied.len() == 1).then(|| applied.into_iter().next().unwrap())
@@ -283,8 +283,12 @@ impl Lab {
         .await
     }
 
-    /// Waits for a condition, for a minute of paused time at most.
-    pub(super) async fn until<T>(&self, what: &str, mut met: impl FnMut(&Self) -> Option<T>) -> T {
+    /// Waits up to a minute of virtual time for a condition.
+    pub(super) async fn wait_until<T>(
+        &self,
+        what: &str,
+        mut met: impl FnMut(&Self) -> Option<T>,
+    ) -> T {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             if let Some(value) = met(self) {
@@ -292,7 +296,7 @@ impl Lab {
             }
             if Instant::now() > deadline {
                 let all: Vec<_> = self.nodes.values().map(Node::status).collect();
-                panic!("it never came about that {what}: {all:#?}");
+                panic!("timed out waiting until {what}: {all:#?}");
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

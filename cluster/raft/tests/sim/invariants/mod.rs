@@ -1,4 +1,4 @@
-//! What must be true, one file each.
+//! The invariants, one per file.
 
 pub(crate) mod election_safety;
 pub(crate) mod linearizable;
@@ -25,10 +25,10 @@ pub(crate) const WATCH: &str = "watch without gap";
 pub(crate) const LIVENESS: &str = "liveness";
 pub(crate) const PANIC: &str = "no panic";
 
-/// What is wrong: the invariant, and the words.
+/// Violations, as the invariant's name and a description.
 pub(crate) type Verdicts = Vec<(&'static str, String)>;
 
-/// What invariants remember of a run.
+/// The state that the invariant checks keep during a run.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) elections: Elections,
@@ -38,25 +38,30 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// A member sends something; `told` is the newest revision that was acknowledged.
-    pub(crate) fn sends(&mut self, from: u64, request: &PeerRequest, told: u64) -> Verdicts {
-        let verdict = self.elections.sends(from, request, told);
+    /// Checks a request that a member sends. `acknowledged` is the newest acknowledged revision.
+    pub(crate) fn check_request(
+        &mut self,
+        from: u64,
+        request: &PeerRequest,
+        acknowledged: u64,
+    ) -> Verdicts {
+        let verdict = self.elections.check_request(from, request, acknowledged);
         verdict.err().map(|why| (ELECTION_SAFETY, why)).into_iter().collect()
     }
 
-    /// A member answers something.
-    pub(crate) fn answers(
+    /// Checks a response that a member sends.
+    pub(crate) fn check_response(
         &mut self,
         member: u64,
-        asked: &PeerRequest,
+        request: &PeerRequest,
         answer: &PeerResponse,
     ) -> Verdicts {
-        let verdict = self.elections.answers(member, asked, answer);
+        let verdict = self.elections.check_response(member, request, answer);
         verdict.err().map(|why| (ELECTION_SAFETY, why)).into_iter().collect()
     }
 
-    /// A member's program has ended.
-    pub(crate) fn ends(&mut self, member: u64) {
-        self.sites.ends(member);
+    /// Records that a member's process has ended.
+    pub(crate) fn record_exit(&mut self, member: u64) {
+        self.sites.record_exit(member);
     }
 }

@@ -1,15 +1,16 @@
-//! What a client was told is done is in the history of the site, as it was asked, for ever.
+//! Durability: every acknowledged change stays in the site's history, at the revision reported to
+//! its client.
 
 use std::sync::Arc;
 
 use bridge_model::replicated::Record;
 
-use crate::history::{History, Told};
+use crate::history::{History, Response};
 
-/// Compares what clients were told with the history that the cluster has in the end.
-pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
+/// Compares the clients' acknowledgements with the cluster's final history.
+pub(crate) fn check(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
     for op in &history.ops {
-        let Some((_, Told::Done(revision))) = op.told else { continue };
+        let Some((_, Response::Done(revision))) = op.response else { continue };
         let found = records.iter().find(|record| record.revision.0 == revision);
         let Some(record) = found else {
             return Err(format!("{}: revision {revision} is gone: {:?}", op.name, op.what));
