@@ -60,7 +60,7 @@ impl Rest {
             first_site: Arc::new(site::parse("site.yaml", include_str!("site.yaml"))?),
             wall: Arc::new(|| WallTime(1_000_000)),
             seed: 1,
-            timing: Timing { patience: Duration::from_secs(120), ..Timing::default() },
+            timing: Timing { request_timeout: Duration::from_secs(120), ..Timing::default() },
         };
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;

@@ -9,7 +9,6 @@ use crate::types::{MacAddr, Name, SharedMap, VlanId};
 
 /// One object of a site.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each holds what it is named after")]
 pub enum Object {
     Host(Host),
     Bridge(Bridge),

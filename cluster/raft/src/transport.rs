@@ -14,7 +14,7 @@ pub const ENTRY_BYTES: usize = 64 << 20;
 
 /// Maximum size of a message between members, in bytes. The response to a proposal carries each
 /// object both before and after the change.
-pub const MESSAGE_OCTETS: usize = 3 * ENTRY_BYTES;
+pub const MESSAGE_BYTES: usize = 3 * ENTRY_BYTES;
 
 /// The destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -76,7 +76,6 @@ impl<T> Certified<T> {
 
 /// The reason why a certificate holds no valid identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "each says it in its message")]
 pub enum BadIdentity {
     #[error("it is not an X.509 certificate")]
     NoCertificate,

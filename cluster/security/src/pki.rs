@@ -89,7 +89,6 @@ impl fmt::Display for Root {
 
 /// An error in creating or parsing a key or certificate.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "each says it in its message")]
 pub enum PkiError {
     #[error("the signing request has {0} bytes, more than {REQUEST_LIMIT}")]
     RequestTooLong(usize),

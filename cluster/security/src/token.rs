@@ -34,7 +34,6 @@ const TEXT_LIMIT: usize = 8 * 1024;
 
 /// The reason why a text is not a valid token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "each says it in its message")]
 pub enum TokenError {
     #[error("it does not begin with \"{0}\": it may be a token of another kind")]
     Prefix(&'static str),

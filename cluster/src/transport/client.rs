@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::text::{Quoted, Readable};
-use cluster_raft::transport::{CallError, Callee, MESSAGE_OCTETS, Transport};
+use cluster_raft::transport::{CallError, Callee, MESSAGE_BYTES, Transport};
 use cluster_security::identity::MemberIdentity;
 use cluster_security::reload::Material;
 use cluster_security::tls;
@@ -160,8 +160,8 @@ impl GrpcTransport {
     async fn send(&self, to: &Callee, request: PeerRequest) -> Result<PeerResponse, CallError> {
         let callee = self.route(to).await?;
         let mut client = PeerClient::new(self.channel(&callee)?)
-            .max_decoding_message_size(MESSAGE_OCTETS)
-            .max_encoding_message_size(MESSAGE_OCTETS);
+            .max_decoding_message_size(MESSAGE_BYTES)
+            .max_encoding_message_size(MESSAGE_BYTES);
         client.call(request).await.map(tonic::Response::into_inner).map_err(|status| {
             if is_refusal(&status) {
                 // The connection may predate this member's current certificate. Drop it, so that the next one uses the

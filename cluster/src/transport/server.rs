@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, NodeId};
-use cluster_raft::transport::{Handler, MESSAGE_OCTETS};
+use cluster_raft::transport::{Handler, MESSAGE_BYTES};
 use cluster_security::accept::{Kind, Origin, Refusals, check_sender, incoming};
 use cluster_security::identity::{Certified, MemberIdentity};
 use proto::cluster::peer_server::{Peer, PeerServer};
@@ -93,8 +93,8 @@ impl PeerService {
     ) -> InterceptedService<PeerServer<Self>, MemberInterceptor> {
         let interceptor = MemberInterceptor::new(cluster);
         let server = PeerServer::new(Self { cluster, node, is_member, handler })
-            .max_decoding_message_size(MESSAGE_OCTETS)
-            .max_encoding_message_size(MESSAGE_OCTETS);
+            .max_decoding_message_size(MESSAGE_BYTES)
+            .max_encoding_message_size(MESSAGE_BYTES);
         InterceptedService::new(server, interceptor)
     }
 }

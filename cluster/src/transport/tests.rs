@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, NodeId, WallTime};
-use cluster_raft::transport::{CallError, Callee, Handler, Lane, MESSAGE_OCTETS, Transport};
+use cluster_raft::transport::{CallError, Callee, Handler, Lane, MESSAGE_BYTES, Transport};
 use cluster_security::files::KeyDirectory;
 use cluster_security::identity::MemberIdentity;
 use cluster_security::pki::{Ca, Root};
@@ -140,7 +140,7 @@ async fn non_member_is_refused_before_reading_and_has_few_slots() {
     let stranger =
         || PeerClient::new(client::channel(&address.to_string(), config.clone()).unwrap());
     // The message is also oversized, which the server would only notice if it read it.
-    let cluster_id = vec![0; MESSAGE_OCTETS + 1].into();
+    let cluster_id = vec![0; MESSAGE_BYTES + 1].into();
     let large = PeerRequest { cluster_id, ..PeerRequest::default() };
     let refused = stranger().call(large).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated, "{refused}");

@@ -506,7 +506,7 @@ impl Agent {
             pending_confirmation: state
                 .pending_confirm
                 .map(|trial| trial.revision)
-                .zip(status.trial_left),
+                .zip(status.confirm_time_left),
         };
         self.shared.observed.lock().cluster = view;
     }

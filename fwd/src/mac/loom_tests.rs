@@ -8,7 +8,7 @@ use loom::model::Builder;
 use loom::thread;
 
 use super::permute::restore;
-use super::store::{Place, Store};
+use super::store::{Location, Store};
 use super::word::Word;
 use super::{AgeEpoch, Hashed, MacTable, Scalar, Seed};
 
@@ -43,11 +43,11 @@ fn insert(store: &mut Store, key: Hashed, member: u16) {
 /// Moves the entry to its other bucket.
 fn displace(store: &mut Store, key: Hashed) {
     let (from, word) = store.get(key).unwrap();
-    store.step(from, Place { bucket: u64::from(!word.is_alternate()), lane: 3 });
+    store.displace(from, Location { bucket: u64::from(!word.is_alternate()), lane: 3 });
 }
 
 fn member(table: &MacTable, key: Hashed) -> Option<u16> {
-    table.find(Scalar, key).map(|hit| hit.member().0)
+    table.find(Scalar, key).map(|hit| hit.bridge_port().0)
 }
 
 /// Displaces the entry `before` times before the reader starts, and `during` times while it runs.
@@ -97,7 +97,7 @@ fn a_move_by_a_worker_survives_a_displacement() {
             let moved = worker.join().unwrap();
             let (_, word) = store.get(key).unwrap();
             let expected = if moved { (BridgePortId(2), NEW) } else { (BridgePortId(1), OLD) };
-            assert_eq!((word.member(), word.age()), expected);
+            assert_eq!((word.bridge_port(), word.age()), expected);
             assert!(store.lost_moves.is_empty());
         });
     }
@@ -117,7 +117,7 @@ fn of_two_workers_that_move_a_displaced_entry_one_wins_and_the_counts_add_up() {
                 let table = Arc::clone(&table);
                 thread::spawn(move || {
                     let hit = table.find(Scalar, key).unwrap();
-                    hit.move_to(BridgePortId(to), NEW).then_some((hit.member().0, to))
+                    hit.move_to(BridgePortId(to), NEW).then_some((hit.bridge_port().0, to))
                 })
             });
             displace(&mut store, key);
@@ -159,7 +159,7 @@ fn a_late_refresh_never_touches_the_next_entry_of_the_slot() {
         insert(&mut store, second, 2);
         worker.join().unwrap();
         let (_, word) = store.get(second).unwrap();
-        assert_eq!((word.member(), word.age()), (BridgePortId(2), OLD));
+        assert_eq!((word.bridge_port(), word.age()), (BridgePortId(2), OLD));
         assert_eq!(member(&table, first), None);
     });
 }

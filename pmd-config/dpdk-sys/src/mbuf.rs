@@ -7,7 +7,6 @@ use core::mem::{offset_of, size_of};
 /// Layout of DPDK's `struct rte_mbuf`. Only DPDK allocates one.
 #[derive(Debug)]
 #[repr(C, align(64))]
-#[expect(missing_docs, reason = "DPDK's fields under DPDK's names")]
 pub struct rte_mbuf {
     pub buf_addr: *mut c_void,
     buf_iova: u64,

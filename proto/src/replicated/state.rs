@@ -11,7 +11,9 @@ use bridge_model::types::{Revision, SharedMap};
 
 use super::command::request_id;
 use super::rotation::{cas_to_wire, decode_cas};
-use super::{Read, each, fixed_bytes, member, ms, readable, record, required, rights, token};
+use super::{
+    Read, decode_assignments, each, fixed_bytes, member, ms, readable, record, required, token,
+};
 use crate::cluster;
 use crate::failure::BadField;
 use crate::field::{bad, optional_name};

@@ -16,7 +16,6 @@ pub struct Warning {
 
 /// The problem with an object. Its message is printed after the object's name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-#[expect(missing_docs, reason = "the message says what each is")]
 pub enum Problem {
     #[error("{0}")]
     OverLimit(Excess),
@@ -75,7 +74,6 @@ pub enum Problem {
 
 /// The reason that a host is incompatible with its controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-#[expect(missing_docs, reason = "the message says what each is")]
 pub enum Incompatibility {
     #[error("is the only one that it follows, though another of its zones has a `controlPlane`")]
     SecondController,

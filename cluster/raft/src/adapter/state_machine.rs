@@ -71,7 +71,7 @@ impl StateMachine {
     }
 
     /// Subscribes to the state and its index, updated whenever entries are applied.
-    pub fn follow_places(&self) -> watch::Receiver<StateAt> {
+    pub fn subscribe_applied(&self) -> watch::Receiver<StateAt> {
         self.applied_state.subscribe()
     }
 

@@ -91,7 +91,7 @@ async fn state_is_published_and_restored_from_snapshot() {
     let disk = SimDisk::new();
     let store = open(&disk);
     let mut machine = StateMachine::new(store.clone()).unwrap();
-    let (mut states, applied_state) = (machine.follow(), machine.follow_places());
+    let (mut states, applied_state) = (machine.follow(), machine.subscribe_applied());
     let answers = machine.apply([found(1), begin(2)]).await.unwrap();
     assert_eq!(answers.last().and_then(|applied| applied.answer.clone()), Some(Answer::Done));
     assert!(states.has_changed().unwrap());
@@ -121,7 +121,7 @@ async fn state_is_published_and_restored_from_snapshot() {
 
     // A state machine that is ahead of the snapshot ignores it.
     again.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
-    assert_eq!(again.follow_places().borrow().index, 3);
+    assert_eq!(again.subscribe_applied().borrow().index, 3);
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn malformed_snapshot_is_rejected_without_effect() {
     snapshot.meta.last_log_id = Some(LogId::new(CommittedLeaderId::new(1, 1), 9));
     let garbage = Box::new(std::io::Cursor::new(vec![0xff; 40]));
     assert!(machine.install_snapshot(&snapshot.meta, garbage).await.is_err());
-    assert_eq!(machine.follow_places().borrow().index, 1);
+    assert_eq!(machine.subscribe_applied().borrow().index, 1);
     let kept = machine.get_current_snapshot().await.unwrap().unwrap();
     assert_eq!(kept.meta.last_log_id.map(|id| id.index), Some(1));
 }

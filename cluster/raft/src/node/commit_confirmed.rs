@@ -48,8 +48,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 request: None,
                 action: Action::Revert { revision: pending.revision, expired: true },
             };
-            let attempt =
-                shared.write_not_before(command, Instant::now() + shared.timing.patience).await;
+            let attempt = shared
+                .write_not_before(command, Instant::now() + shared.timing.request_timeout)
+                .await;
             if let Attempt::Answered(Err(failure)) = attempt {
                 tracing::debug!(%failure, "cannot roll back an unconfirmed change yet");
             }

@@ -258,7 +258,7 @@ impl PeerHandler {
             let answer = Some(cluster::Answer::refused(&refused));
             return Ok(Response::Propose(cluster::ProposeResponse { answer }));
         }
-        let deadline = Instant::now() + self.shared.timing.patience;
+        let deadline = Instant::now() + self.shared.timing.request_timeout;
         let answer = match self.shared.write(command, deadline).await {
             Attempt::Answered(Ok((index, answer))) => cluster::Answer::new(index, &answer),
             Attempt::Answered(Err(failure)) => cluster::Answer::refused(&failure),
@@ -277,7 +277,7 @@ impl PeerHandler {
     }
 
     async fn read_index(&self) -> Answered {
-        let deadline = Instant::now() + self.shared.timing.patience;
+        let deadline = Instant::now() + self.shared.timing.request_timeout;
         match self.shared.own_read_index(deadline).await {
             Some(index) => Ok(Response::ReadIndex(cluster::ReadIndexResponse { index })),
             None => Err(self.not_leader_error()),
@@ -298,7 +298,7 @@ impl PeerHandler {
     }
 
     async fn hash(&self, request: cluster::HashRequest) -> Answered {
-        let limit = self.shared.timing.patience / 2;
+        let limit = self.shared.timing.request_timeout / 2;
         let (index, hash) = self
             .shared
             .own_hash(request.index, limit)
@@ -322,7 +322,8 @@ impl PeerHandler {
                 Err(Failure::new(ErrorReason::RoleInsufficient, message))
             }
             Some(admin_request::Step::TransferTo(to)) => {
-                let deadline = Instant::now() + shared.timing.patience + Duration::from_secs(1);
+                let deadline =
+                    Instant::now() + shared.timing.request_timeout + Duration::from_secs(1);
                 shared.transfer_as_leader((to != 0).then_some(NodeId(to)), deadline).await
             }
             Some(admin_request::Step::Renew(_) | admin_request::Step::NewCaKeys(_)) => {

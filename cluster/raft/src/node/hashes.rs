@@ -22,7 +22,7 @@ const ATTEMPTS: usize = 5;
 
 impl Shared {
     pub(super) async fn hashes(&self) -> Result<(u64, Hashes), Failure> {
-        let deadline = Instant::now() + self.timing.patience;
+        let deadline = Instant::now() + self.timing.request_timeout;
         let mut attempt = 1;
         loop {
             let index = self.read_index(deadline).await?;
@@ -52,7 +52,7 @@ impl Shared {
         index: u64,
     ) -> BTreeMap<NodeId, Result<(u64, [u8; 32]), String>> {
         let state = self.state();
-        let limit = self.timing.patience / 2;
+        let limit = self.timing.request_timeout / 2;
         let requests = state.members.iter().map(|member| member.id).map(|id| async move {
             if id == self.node {
                 return (id, self.own_hash(index, limit).await);

@@ -67,7 +67,7 @@ pub struct Timing {
     /// Upper bound of the random election timeout.
     pub election_max: Duration,
     /// Request timeout: how long a request waits for a leader and its response.
-    pub patience: Duration,
+    pub request_timeout: Duration,
     /// Log entries between two snapshots.
     pub snapshot_after: u64,
 }
@@ -78,7 +78,7 @@ impl Default for Timing {
             heartbeat: Duration::from_millis(50),
             election_min: Duration::from_millis(300),
             election_max: Duration::from_millis(600),
-            patience: Duration::from_secs(5),
+            request_timeout: Duration::from_secs(5),
             snapshot_after: 5000,
         }
     }
@@ -138,7 +138,7 @@ pub struct NodeStatus {
     /// Time since this node last knew of a leader; `None` while it knows one.
     pub leaderless: Option<Duration>,
     /// Time left to confirm the pending commit-confirmed change.
-    pub trial_left: Option<Duration>,
+    pub confirm_time_left: Option<Duration>,
     /// The reason why the node has stopped, if it has.
     pub stopped: Option<String>,
 }
@@ -189,7 +189,7 @@ impl Node {
     }
 
     /// Subscribes to the state and its index, updated whenever entries are applied.
-    pub fn follow_places(&self) -> watch::Receiver<StateAt> {
+    pub fn subscribe_applied(&self) -> watch::Receiver<StateAt> {
         self.shared.applied_state.clone()
     }
 

@@ -40,7 +40,7 @@ impl Shared {
         let command = Command { at: WallTime(0), author, request, action };
         let size = EntrySize::of(&command);
         self.check_entry_size(size).await?;
-        let deadline = Instant::now() + self.timing.patience + size.extra_time();
+        let deadline = Instant::now() + self.timing.request_timeout + size.extra_time();
         let mut lost = false;
         loop {
             if let Some(failure) = self.unavailable_error() {

@@ -13,7 +13,7 @@ use crate::transport::Lane;
 
 impl Shared {
     pub(super) async fn read(&self) -> Result<Arc<Replicated>, Failure> {
-        let deadline = Instant::now() + self.timing.patience;
+        let deadline = Instant::now() + self.timing.request_timeout;
         let index = self.read_index(deadline).await?;
         if self.wait_until_applied(index, deadline).await {
             return Ok(self.state());

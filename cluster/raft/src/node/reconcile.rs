@@ -187,7 +187,7 @@ fn describe_change(change: &ChangeMembers<u64, Peer>) -> String {
 async fn perform_step(shared: &Shared, step: Step) -> bool {
     match step {
         Step::Leave(successor) => {
-            let deadline = Instant::now() + shared.timing.patience;
+            let deadline = Instant::now() + shared.timing.request_timeout;
             match shared.transfer_as_leader(Some(successor), deadline).await {
                 Ok(_) => true,
                 Err(failure) => {
@@ -199,7 +199,7 @@ async fn perform_step(shared: &Shared, step: Step) -> bool {
         Step::Change(change) => {
             tracing::info!(change = %describe_change(&change), "changing the membership");
             let changed = shared.raft.change_membership(change, true);
-            match tokio::time::timeout(shared.timing.patience, changed).await {
+            match tokio::time::timeout(shared.timing.request_timeout, changed).await {
                 Ok(Ok(_)) => true,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "the membership did not change");

@@ -116,7 +116,7 @@ impl Shared {
 
     /// Whether the current write has taken longer than the request timeout.
     pub(super) fn is_disk_hung(&self) -> bool {
-        self.store.write_age() > self.timing.patience
+        self.store.write_age() > self.timing.request_timeout
     }
 
     /// The index of the last entry applied on this node.
@@ -147,7 +147,7 @@ impl Shared {
     /// stall. Capped below half the request timeout, so that a request still outlasts an election.
     pub(super) fn slack(&self) -> Duration {
         let timers = self.state.borrow().topology.failover_timers();
-        failover::Timing::of(timers).slack.min(self.timing.patience * 2 / 5)
+        failover::Timing::of(timers).slack.min(self.timing.request_timeout * 2 / 5)
     }
 
     /// Whether this node is the leader, is not muted, and has a quorum.
@@ -249,7 +249,7 @@ impl Shared {
     }
 
     pub(super) fn no_leader_error(&self) -> Failure {
-        let waited = self.timing.patience.as_secs_f32();
+        let waited = self.timing.request_timeout.as_secs_f32();
         let message = format!(
             "no leader was found within {waited:.1} s: changes wait for a majority of the voters: \
              see `sluice cluster status`, then try again"

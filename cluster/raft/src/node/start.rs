@@ -80,7 +80,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         base_timeout: timing.election_min,
     });
     let machine = StateMachine::new(store.clone())?;
-    let (state, applied_state) = (machine.follow(), machine.follow_places());
+    let (state, applied_state) = (machine.follow(), machine.subscribe_applied());
     let raft = Raft::new(
         identity.node.0,
         Arc::new(build_config(&timing, identity.cluster)),

@@ -31,7 +31,7 @@ impl Shared {
             matched: matched.unwrap_or_default(),
             last_heard: self.contact.ages(),
             leaderless: leader.is_none().then(|| self.leader_known_at.lock().elapsed()),
-            trial_left: self.confirm_deadline.lock().map(|(_, end)| end - Instant::now()),
+            confirm_time_left: self.confirm_deadline.lock().map(|(_, end)| end - Instant::now()),
             stopped,
         }
     }

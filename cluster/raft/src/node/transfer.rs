@@ -43,7 +43,7 @@ impl Drop for TransferGuard<'_> {
 
 impl Shared {
     pub(super) async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, Failure> {
-        let deadline = Instant::now() + self.timing.patience * 2;
+        let deadline = Instant::now() + self.timing.request_timeout * 2;
         let is_wanted = |leader| to.is_none_or(|to| to == leader);
         let mut other_winner = None;
         loop {
@@ -136,7 +136,7 @@ impl Shared {
             self.wait_for_role_change(self.timing.heartbeat).await;
         }
         drop(guard);
-        let until = Instant::now() + self.timing.patience;
+        let until = Instant::now() + self.timing.request_timeout;
         loop {
             match self.leader() {
                 Some(leader) if leader != self.node => return Ok(leader),
@@ -177,7 +177,7 @@ impl Shared {
         target: NodeId,
         deadline: Instant,
     ) -> Option<openraft::LogId<u64>> {
-        let deadline = deadline.min(Instant::now() + self.timing.patience);
+        let deadline = deadline.min(Instant::now() + self.timing.request_timeout);
         let mut data = self.raft.data_metrics();
         let reached = data.wait_for(|data| {
             let matched = data.replication.as_ref().and_then(|known| known.get(&target.0));

@@ -105,7 +105,7 @@ fn cluster_commits_and_member_follows_with_low_full_or_hung_disk() {
     for_each_seed(async |world| {
         let (faulty, healthy) = (voters(world)[0], voters(world)[1]);
         make_leader(world, if world.seed.is_multiple_of(2) { faulty } else { healthy }).await;
-        let mut known = world.run(faulty).unwrap().node.follow_places().borrow().clone();
+        let mut known = world.run(faulty).unwrap().node.subscribe_applied().borrow().clone();
         match world.seed % 3 {
             0 => world.machines.lock()[&faulty].is_low.store(true, Ordering::Relaxed),
             1 => world.machines.lock()[&faulty].disk.set_full(true),
@@ -135,7 +135,7 @@ fn cluster_commits_and_member_follows_with_low_full_or_hung_disk() {
                 known = diskless.next(&known).await.unwrap();
             }
             assert!(known.state.members.get(identity.node).unwrap().incarnation >= begun);
-            assert_eq!(known, *node.follow_places().borrow());
+            assert_eq!(known, *node.subscribe_applied().borrow());
         }
 
         faults::end(world);

@@ -7,7 +7,7 @@ use bridge_model::preflight::capacity::{
 };
 use bridge_model::topology::{Route, Seed, Topology};
 use bridge_model::types::{BridgePortId, Name, SegmentId};
-use cluster_raft::transport::{ENTRY_BYTES, MESSAGE_OCTETS};
+use cluster_raft::transport::{ENTRY_BYTES, MESSAGE_BYTES};
 use proto::{failure, field, limits};
 
 /// For each private constant: the start of its table row, its source file and its name.
@@ -152,7 +152,7 @@ fn documented_limits_match_the_constants() {
         ("requests of one connection", limits::STREAMS as usize),
         ("snapshot", limits::SNAPSHOT_BYTES),
         ("log entry", ENTRY_BYTES),
-        ("message between members", MESSAGE_OCTETS),
+        ("message between members", MESSAGE_BYTES),
     ];
     let private = PRIVATE.iter().map(|[row, path, name]| (*row, constant(path, name)));
     let named = public.into_iter().chain(private).map(|(row, value)| (row.to_owned(), value));

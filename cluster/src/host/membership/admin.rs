@@ -215,7 +215,7 @@ pub(crate) async fn remove(
 /// Waits until the removed member has left the voter set. Switching it off earlier could cost the majority. Returns
 /// false on timeout.
 async fn wait_until_non_voter(shared: &Shared, node: &Node, removed: NodeId) -> bool {
-    let deadline = tokio::time::Instant::now() + shared.options.timing.patience;
+    let deadline = tokio::time::Instant::now() + shared.options.timing.request_timeout;
     while node.status().voters.contains(&removed) {
         if tokio::time::Instant::now() >= deadline {
             return false;

@@ -20,7 +20,7 @@ const ADVERTISE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Publishes each state of the Raft node, for as long as it runs.
 pub(crate) async fn publish_states(shared: Arc<Shared>, node: Node, me: Identity) {
-    let mut states = node.follow_places();
+    let mut states = node.subscribe_applied();
     drop(node);
     loop {
         let applied = states.borrow_and_update().clone();

@@ -91,7 +91,7 @@ fn options(label: &str, role: MemberRole, directory: &Path, clock: &Clock) -> Op
             heartbeat: Duration::from_millis(150),
             election_min: Duration::from_millis(900),
             election_max: Duration::from_millis(1800),
-            patience: Duration::from_secs(10),
+            request_timeout: Duration::from_secs(10),
             ..Timing::default()
         },
     }

@@ -68,7 +68,6 @@ impl fmt::Display for MacLocation {
 
 /// The cause of a change to a MAC table entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "`describe` says it for each")]
 pub enum Cause {
     Frame,
     Announcement,

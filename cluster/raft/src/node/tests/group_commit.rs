@@ -15,7 +15,7 @@ const CLIENTS: u64 = 16;
 /// after it has accepted one command from each client. Each task returns whether its command was
 /// acknowledged.
 async fn start_stalled_voter() -> (Lab, u64, JoinSet<bool>) {
-    let timing = Timing { patience: Duration::from_secs(60), ..Timing::default() };
+    let timing = Timing { request_timeout: Duration::from_secs(60), ..Timing::default() };
     let mut lab = Lab::on(Execution::Thread, timing).await;
     let learner = lab.join(MemberRole::Host).await;
     let before = lab.wait_until_converged().await;
@@ -67,7 +67,7 @@ async fn failed_flush_leaves_commands_unacknowledged_and_unapplied() {
 
 #[tokio::test]
 async fn leader_with_hung_disk_is_replaced_despite_ongoing_reads() {
-    let timing = Timing { patience: Duration::from_secs(60), ..Timing::default() };
+    let timing = Timing { request_timeout: Duration::from_secs(60), ..Timing::default() };
     let mut lab = Lab::on(Execution::Thread, timing).await;
     let ids = [1, lab.join(MemberRole::Gateway).await, lab.join(MemberRole::Gateway).await];
     lab.wait_for_voters(ids).await;
@@ -84,7 +84,8 @@ async fn leader_with_hung_disk_is_replaced_despite_ongoing_reads() {
     };
     let write =
         tokio::time::timeout(timing.heartbeat, node.propose(new_bridge("b"), author(), None));
-    let (written, replaced) = tokio::join!(write, tokio::time::timeout(timing.patience, reads));
+    let (written, replaced) =
+        tokio::join!(write, tokio::time::timeout(timing.request_timeout, reads));
     lab.disks[&old].hold_syncs(false);
 
     assert!(written.is_err() && replaced.is_ok());

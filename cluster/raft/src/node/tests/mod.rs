@@ -354,7 +354,7 @@ async fn wall_clock_step_does_not_move_confirmation_deadline() {
 
         tokio::time::sleep(Duration::from_secs(28)).await;
         assert!(has_bridge(&lab.nodes[&1], "red"));
-        assert!(lab.nodes[&1].status().trial_left.unwrap() <= Duration::from_secs(1));
+        assert!(lab.nodes[&1].status().confirm_time_left.unwrap() <= Duration::from_secs(1));
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert!(!has_bridge(&lab.nodes[&1], "red"));
         lab.stop().await;
