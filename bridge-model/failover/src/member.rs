@@ -238,7 +238,7 @@ impl Member {
                 self.drive_leases(now, lease::Event::Tick);
             }
             Event::BeginIteration(heartbeats) => {
-                self.drive_leases(now, lease::Event::Received(heartbeats))
+                self.drive_leases(now, lease::Event::Received(heartbeats));
             }
             Event::EndIteration => self.end_iteration(now),
             Event::Digests(_) if self.is_muted() => {}
@@ -256,7 +256,7 @@ impl Member {
             }
             Event::Paths(paths) => self.paths.configure(now, paths),
             Event::Heard(member, path) => {
-                self.paths.record_heartbeat(now, member, path, &self.timing())
+                self.paths.record_heartbeat(now, member, path, &self.timing());
             }
             Event::Order(order) => self.handle_order(now, order),
         }

@@ -30,7 +30,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LISTED_VLANS: usize = 4;
 
 /// Blocked ports and VLANs, by port name.
-type Blocked = BTreeMap<Name, Blocked>;
+type BlockedPorts = BTreeMap<Name, Blocked>;
 
 /// The state machines that decide what is blocked.
 #[derive(Debug)]
@@ -75,8 +75,8 @@ impl PortProtection {
         self.loops.configure(now, watched);
     }
 
-    pub(super) fn blocked(&self) -> Blocked {
-        let mut all = Blocked::new();
+    pub(super) fn blocked(&self) -> BlockedPorts {
+        let mut all = BlockedPorts::new();
         let violations = self.guards.violations();
         let guarded = violations.map(|one| (&one.port, one.vid, DropReason::GuardShut));
         for (port, vid, reason) in self.loops.blocked().chain(guarded) {
@@ -157,7 +157,7 @@ impl PortProtection {
         now: Duration,
         compiler: &Compiler,
         protocol: &ProtocolHandle,
-    ) -> Blocked {
+    ) -> BlockedPorts {
         self.follow_moves(now, &compiler.numbering);
         let probes = self.loops.tick(now).into_iter().map(|probe| {
             let slot = compiler.slots.find(&Owner::Port(probe.port)).unwrap_or_default();
@@ -203,7 +203,7 @@ impl PortProtection {
     }
 
     /// Logs the ports and VLANs that became blocked or unblocked.
-    pub(super) fn log_changes(&self, now: Duration, before: &Blocked, after: &Blocked) {
+    pub(super) fn log_changes(&self, now: Duration, before: &BlockedPorts, after: &BlockedPorts) {
         let topology = &self.shared.site().topology;
         let is_new = |port: &Name, vid: Option<VlanId>, reason: DropReason| {
             let blocked = before.get(port);

@@ -204,7 +204,7 @@ fn classify_slow<F: Frame>(
                     scratch.put_punted(index, rx_meta, Punted::Packet(reason, link.id));
                 }
                 Received::Dropped(reason) => {
-                    scratch.put_action(index, rx_meta, Action::drop(reason))
+                    scratch.put_action(index, rx_meta, Action::drop(reason));
                 }
             }
         }

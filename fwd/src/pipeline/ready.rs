@@ -30,7 +30,7 @@ pub(super) fn rewrite_burst<F: Frame>(
 ) -> Lanes {
     let (count, mut ready) = (frames.len(), Lanes::NONE);
     for_lanes(count, |index| {
-        scratch.egress_ifs[index] = scratch.bridge_port(index).image().interface()
+        scratch.egress_ifs[index] = scratch.bridge_port(index).image().interface();
     });
     while let Some(first) = waiting.first() {
         let change =

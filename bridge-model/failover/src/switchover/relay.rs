@@ -190,7 +190,7 @@ impl Relay {
                 (Some(SwitchoverRole::NewDf) | None, ..) | (_, Side::Fabric, _) => {}
                 (_, _, Copies::OnlyHere) => steps.push(vlan.relay_unicast(frame)),
                 (Some(SwitchoverRole::OldDf), ..) => {
-                    self.own.extend(vlan.digest_to_report(now, side, frame))
+                    self.own.extend(vlan.digest_to_report(now, side, frame));
                 }
                 (Some(SwitchoverRole::PendingDf), ..) => vlan.enqueue(now, side, frame),
             }
@@ -237,7 +237,7 @@ impl Relay {
         if untagged.first()? & 1 != 0 {
             match role {
                 SwitchoverRole::OldDf => {
-                    self.own.extend(vlan.digest_to_report(now, Side::Fabric, &untagged))
+                    self.own.extend(vlan.digest_to_report(now, Side::Fabric, &untagged));
                 }
                 SwitchoverRole::PendingDf => vlan.enqueue(now, Side::Fabric, &untagged),
                 SwitchoverRole::NewDf => {}

@@ -470,7 +470,7 @@ impl DataPlane {
             match action {
                 Action::Deadlines(deadlines) => self.workers.deadlines.extend(deadlines),
                 Action::SendOrder(order) => {
-                    io.outputs.push(Output::ToMember(member::Event::Order(order)))
+                    io.outputs.push(Output::ToMember(member::Event::Order(order)));
                 }
                 Action::Wake => {
                     self.wake_takeover(io);

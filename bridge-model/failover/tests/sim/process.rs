@@ -303,7 +303,7 @@ impl Process {
         for action in self.coordinator.handle(io.own, event) {
             match action {
                 coordinator::Action::SendOrder(order) => {
-                    self.send_to_member(io, member::Event::Order(order))
+                    self.send_to_member(io, member::Event::Order(order));
                 }
                 coordinator::Action::Propose(assignment) => {
                     io.outputs

@@ -209,7 +209,7 @@ pub(super) async fn remove<W: Write>(
         let cluster = client.call("read the cluster", service.get_cluster(GetClusterRequest {}));
         if is_required_arbiter(&cluster.await?, &name) {
             confirm(&format!(
-                "Remove {name}? That leaves fewer than {GUARDS} arbiters, so fail-over between hosts stops working."
+                "Remove {name}? That leaves fewer than {ARBITERS_MIN} arbiters, so fail-over between hosts stops working."
             ))?;
         }
     }
