@@ -135,10 +135,8 @@ impl Segment {
         let is_closed = self.is_behind(context) || context.is_leaving;
         let mut claimed = if is_closed { self.layout.shared.clone() } else { VlanSet::default() };
         for peer in self.rivals(context) {
-            let do_leases_decide =
-                peer.is_member() && [context.basis, peer.claim.basis] == [Basis::Leased; 2];
             let mut vids = peer.claimed();
-            if do_leases_decide {
+            if peer.shares_leases(context) {
                 vids = vids.difference(&peer.claim.entitled).union(&peer.won);
             } else if !peer.is_verified() {
                 vids = vids.intersection(&self.layout.shared);
@@ -151,14 +149,19 @@ impl Segment {
     /// Yields contested VIDs to higher-ranking peers (rule CL7). A claim sent before this host opened a VID does not
     /// count as a conflict.
     fn settle_conflicts(&mut self, context: &Context<'_>) {
-        let rank = self.rank(context);
+        let (rank, mut doubled) = (self.rank(context), VlanSet::default());
         for peer in self.peers.values_mut().filter(|peer| peer.is_verified()) {
             let is_current = peer.is_live(context.now) && peer.has_seen(self.forwarded.grown);
+            if is_current && !peer.shares_leases(context) {
+                doubled.add(&peer.forwarded().intersection(&self.forwarded.vids));
+            }
             if is_current && peer.rank() > rank {
                 peer.won.add(&self.forwarded.vids);
             }
             peer.won = peer.won.intersection(&peer.forwarded());
         }
+        self.regained.add(&self.doubled.difference(&doubled).intersection(&self.forwarded.vids));
+        self.doubled = doubled;
     }
 
     /// Returns the VIDs that this host stops forwarding in favour of another host (rules CL4, CL6 and CL7).

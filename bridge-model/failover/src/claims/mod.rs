@@ -251,6 +251,12 @@ impl Claims {
         std::mem::take(&mut self.has_changed)
     }
 
+    /// Returns the VIDs that a second forwarder has stopped forwarding since the last call.
+    pub(crate) fn take_regained(&mut self) -> Vids {
+        let segments = self.segments.values_mut().filter(|one| !one.regained.is_empty());
+        segments.map(|one| (one.name.clone(), std::mem::take(&mut one.regained))).collect()
+    }
+
     /// Returns the verdicts for the next tables, and the VIDs that they open in addition to `running`.
     pub(crate) fn issue_verdicts(&mut self, running: &Verdicts) -> (Verdicts, Vids) {
         let (mut verdicts, mut gained) = (Verdicts::new(), Vids::new());

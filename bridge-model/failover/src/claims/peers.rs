@@ -70,6 +70,11 @@ impl Peer {
         self.trust == Trust::Member
     }
 
+    /// Whether the peer and this host both hold leases of one cluster, which keep them apart.
+    pub(super) fn shares_leases(&self, context: &Context<'_>) -> bool {
+        self.is_member() && [context.basis, self.claim.basis] == [Basis::Leased; 2]
+    }
+
     pub(super) fn is_live(&self, now: Duration) -> bool {
         now < self.last_heard + self.claim.hold_time
     }
@@ -177,6 +182,13 @@ impl Segment {
             _ => is_new || claim.stamp > peer.claim.stamp,
         };
         if is_newer {
+            // A clone is reached only through the trunk. Waiting a round for each echo could outlast its listening.
+            let needs_echo = received.is_authentic
+                && (is_new || !peer.is_verified())
+                && !self.layout.siblings.contains_key(&claim.host);
+            if let Some(vid) = vid.filter(|_| needs_echo) {
+                self.transmitter.answer_in(vid);
+            }
             let is_unanswered = echo.is_none() || claim.flags.is_listening;
             let has_changed = !claim.has_same_state(&peer.claim) || trust != peer.trust;
             if is_new || has_changed || is_unanswered && claim.hold_time < context.hold_time() {

@@ -53,6 +53,10 @@ pub(super) struct Segment {
     pub(super) forwarded: Tracked,
     /// Since when VIDs have waited for a lease.
     pub(super) vacant_since: Option<Duration>,
+    /// The VIDs that a peer forwards too (rule CL7).
+    pub(super) doubled: VlanSet,
+    /// The VIDs whose conflict has ended in this host's favour, until the gateway announces their MACs.
+    pub(super) regained: VlanSet,
 }
 
 /// A set of VIDs that this host announces. A peer that echoes `grown` or a later time stamp has seen all of them.
@@ -95,6 +99,8 @@ impl Segment {
             requested: Tracked::default(),
             forwarded: Tracked::default(),
             vacant_since: None,
+            doubled: VlanSet::default(),
+            regained: VlanSet::default(),
         }
     }
 

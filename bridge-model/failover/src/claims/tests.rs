@@ -356,6 +356,22 @@ fn cl7_later_started_site_yields_vlans_only_if_it_has_the_same_overlay() {
 }
 
 #[test]
+fn cl7_only_the_winner_of_a_conflict_announces_again() {
+    let mut net = Net { allows_overlap: true, ..Net::default() };
+    net.start(2, site(&[2], 100, ""), Some(2));
+    net.start(1, site(&[1], 100, ""), Some(1));
+    net.run(2);
+    let regained =
+        |net: &mut Net, number| net.nodes.get_mut(&number).unwrap().claims.take_regained();
+
+    assert_eq!(net.counts(), [0, ALL]);
+    assert_eq!(regained(&mut net, 1), Vids::new());
+    assert_eq!(regained(&mut net, 2).get(&name("gw")).map(VlanSet::len), Some(ALL));
+    net.run(2);
+    assert_eq!(regained(&mut net, 2), Vids::new());
+}
+
+#[test]
 fn forged_and_replayed_claims_neither_stop_a_forwarder_nor_delay_a_takeover() {
     let mut net = Net::pair("failoverWithoutWitness: true");
     let (recorded, share) = (net.recorded.clone(), net.counts()[0]);

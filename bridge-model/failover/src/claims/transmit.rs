@@ -28,7 +28,7 @@ pub(super) struct Transmitter {
     last: Option<(Claim, Duration)>,
     /// A peer waits for an echo.
     owes_answer: bool,
-    /// VLANs in which a gateway of another site has not heard this one yet.
+    /// VLANs in which a gateway that is no sibling has not heard this one yet.
     unanswered: VlanSet,
     /// The VLAN in which a peer was last heard.
     preferred: Option<VlanId>,

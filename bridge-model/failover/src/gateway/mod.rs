@@ -437,6 +437,11 @@ impl Gateway {
                 self.send_order(Order::Applied(generation));
             }
         }
+        // After a conflict, the switch may have learned MACs on the other forwarder's trunk.
+        let regained = self.claims.take_regained();
+        if !regained.is_empty() {
+            self.announce_rerouted(now, &regained);
+        }
         self.needs_compile |= self.switchover.take_if(|switchover| now >= switchover.end).is_some();
         if std::mem::take(&mut self.needs_compile) {
             self.begin_watch(now);

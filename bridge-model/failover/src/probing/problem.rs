@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bridge_model::catalog::condition::Reason;
+use bridge_model::text::AndMore;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 
@@ -148,10 +149,7 @@ impl fmt::Display for Named<'_> {
         for (first, last) in self.0.ranges().into_iter().take(NAMED_RANGES) {
             named.insert_range(first, last);
         }
-        match (self.0.len(), self.0.len() - named.len()) {
-            (1, _) => write!(f, "VLAN {named}"),
-            (_, 0) => write!(f, "VLANs {named}"),
-            (_, more) => write!(f, "VLANs {named} and {more} more"),
-        }
+        let noun = if self.0.len() == 1 { "VLAN" } else { "VLANs" };
+        write!(f, "{noun} {named}{}", AndMore(self.0.len() - named.len()))
     }
 }
