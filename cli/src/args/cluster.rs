@@ -27,7 +27,7 @@ pub(crate) enum Cluster {
     Remove {
         /// The name of the member
         name: String,
-        /// Do not ask, even if fail-over between hosts stops working
+        /// Do not ask, even if a crashed gateway would no longer be replaced
         #[arg(short, long)]
         yes: bool,
     },

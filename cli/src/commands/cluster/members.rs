@@ -198,7 +198,7 @@ pub(super) async fn join<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Removes a member permanently. Asks first if that would disable fail-over between hosts.
+/// Removes a member permanently. Asks first if that would disable fail-over after a crash.
 pub(super) async fn remove<W: Write>(
     client: &Client,
     (name, yes): (String, bool),
@@ -209,7 +209,7 @@ pub(super) async fn remove<W: Write>(
         let cluster = client.call("read the cluster", service.get_cluster(GetClusterRequest {}));
         if is_required_arbiter(&cluster.await?, &name) {
             confirm(&format!(
-                "Remove {name}? That leaves fewer than {ARBITERS_MIN} arbiters, so fail-over between hosts stops working."
+                "Remove {name}? That leaves fewer than {ARBITERS_MIN} arbiters, so a crashed gateway is no longer replaced."
             ))?;
         }
     }
