@@ -5,12 +5,10 @@ use bridge_model::types::InterfaceId;
 use super::control::Punt;
 use super::egress::{Delivery, Egress, Ingress, Outgoing};
 use super::lanes::{Lanes, fill};
-use super::lookup::LearnSender;
-use super::ready::{rewrite_burst, rewrite_burst_for_lag};
+use super::lookup::{LearnSender, SlowLookup, select_arp_nd};
+use super::rewrite::{rewrite_burst, rewrite_burst_for_lag};
 use super::scratch::{Action, Punted, Scratch};
-use super::suppress::select_arp_nd;
-use super::unusual::SlowLookup;
-use super::{aftermath, decap, known, parse};
+use super::{decap, failover, lookup, parse};
 use crate::frame::{BURST, FrameBurst, Io, Stage};
 use crate::image::{BridgePortImage, Image, InterfaceImage};
 use crate::live::Lease;
@@ -66,9 +64,9 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         }
         let (class, count) = (class.as_ref().filter(|_| !is_standby), frames.len().min(BURST));
         let counters = (!is_standby).then_some(&egress.counters);
-        known::load_age_clocks(image, scratch, (class, count), counters);
+        lookup::load_age_clocks(image, scratch, (class, count), counters);
         if image.live.takeover_monitor.is_active() {
-            aftermath::sample_unicast(&image.live.takeover_monitor, scratch, count);
+            failover::sample_unicast(&image.live.takeover_monitor, scratch, count);
         }
         io.stage_done(Stage::Classify);
 
@@ -78,7 +76,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         let class = class.filter(|_| requests == Lanes::NONE);
         let (mut ready, mut counted) = (Lanes::NONE, Lanes::NONE);
         let single_target =
-            known::lookup_burst(kernel, io, (image, interface), scratch, (class, count));
+            lookup::lookup_burst(kernel, io, (image, interface), scratch, (class, count));
         let waiting = if let Some((bridge_port, to)) = single_target {
             io.stage_done(Stage::Lookup);
             let longest = if to.is_local() { scratch.longest(count) } else { None };
@@ -97,7 +95,7 @@ impl<I: Io> Burst for BurstJob<'_, I> {
         } else {
             let mut stage = SlowLookup::new(image, interface, storm, learn, egress, &ingress);
             let undecided = Lanes::select(count, |index| scratch.actions[index] == Action::FLOOD);
-            let known = known::resolve_known(image, scratch, count, undecided - requests);
+            let known = lookup::resolve_known(image, scratch, count, undecided - requests);
             let known = stage.run(kernel, frames, scratch, (undecided, known), requests);
             io.stage_done(Stage::Lookup);
             let refused = stage.storm_dropped;

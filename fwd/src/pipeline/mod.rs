@@ -1,56 +1,45 @@
 //! The forwarding pipeline of one worker.
 //!
-//! A burst from one interface passes through these stages. Each is a loop over the burst, so that cache misses of
-//! different frames overlap and a stage's instructions stay hot:
+//! A burst from one interface passes through these stages, which [`burst`] calls in order. Each is a loop over the
+//! burst, so that cache misses of different frames overlap and a stage's instructions stay hot.
 //!
-//! 1. parse and classify ([`parse`], [`admit`](mod@admit)). On an underlay interface, tunnel packets are decapsulated
-//!    here ([`decap`], [`vxlan`], [`quick`], [`underlay`], [`reassembly`]), and later stages see the inner frames;
-//! 2. punt or relay control frames ahead of data ([`control`]), and punt packets of underlay protocols ([`protocol`]);
-//! 3. both keys of every frame are hashed and their buckets prefetched ([`known`]);
-//! 4. look up known unicast in bulk ([`known`]), and other frames in arrival order: storm control, source check,
-//!    destination ([`unusual`], [`lookup`]). A MAC move applies to the very next frame. ARP/ND requests for known
-//!    addresses are answered ([`suppress`](mod@suppress));
-//! 5. rewrite tags ([`rewrite`](mod@rewrite)) or encapsulate ([`tunnel`], [`encap`], [`fragment`]), mostly in bulk
-//!    ([`ready`], [`wrap`]), and queue in TX buffers ([`egress`]). Flooded frames are copied here, and frames for a
-//!    failed trunk are redirected ([`redirect`]).
+//! | stage | module | job |
+//! |---|---|---|
+//! | 1 | [`parse`] | parse, admit and classify |
+//! | 1 | [`decap`] | on an underlay interface: reassemble and decapsulate, so later stages see the inner frames |
+//! | 2 | [`control`] | punt or relay control frames ahead of data, and punt packets of underlay protocols |
+//! | 3 | [`lookup`] | hash both MACs of every frame and prefetch their buckets |
+//! | 4 | [`lookup`] | storm control, source check, destination, ARP/ND suppression |
+//! | 5 | [`rewrite`](mod@rewrite) | pop and push VLAN tags, and check the MTU |
+//! | 5 | [`encap`] | towards a tunnel: clamp the MSS, add VXLAN or GRE headers, fragment |
+//! | 5, 6 | [`egress`] | flood, pick the LAG member, redirect and queue; then check the lease again and transmit |
 //!
-//! Captures and mirrors see a burst before stage 1 and after stage 5 ([`taps`]).
+//! Within a folder, `bulk` handles the common case for a whole burst, and `slow_path` handles the other frames one by
+//! one, in arrival order. A MAC move applies to the very next frame.
+//!
+//! Beside the stages:
+//!
+//! * [`capture`]: captures and mirrors, which see a burst before stage 1 and after stage 5;
+//! * [`failover`]: copies and samples of frames during a switchover or after a takeover;
+//! * [`tso`]: a separate entry point for frames with a pending offload;
+//! * [`scratch`] and [`lanes`]: the per-burst columns that the stages share, and vector loops over them.
 //!
 //! **Architecture invariant:** nothing here allocates, locks, makes a system call, logs, panics or
 //! calls through `dyn`, and time is an argument.
 
-mod admit;
-mod aftermath;
-mod aggregate;
 mod burst;
-mod clamp;
+mod capture;
 mod control;
 mod decap;
 mod egress;
 mod encap;
-mod fragment;
-mod known;
+mod failover;
 mod lanes;
-mod locate;
 mod lookup;
-mod offloaded;
 mod parse;
-mod passing;
-mod protocol;
-mod quick;
-mod ready;
-mod reassembly;
-mod recent;
-mod redirect;
 mod rewrite;
 mod scratch;
-mod suppress;
-mod taps;
-mod tunnel;
-mod underlay;
-mod unusual;
-mod vxlan;
-mod wrap;
+mod tso;
 
 use std::sync::Arc;
 
@@ -66,23 +55,20 @@ use crate::mac::{Isa, LearnEvent};
 use crate::pause::Pause;
 use crate::publication::ImageReceiver;
 
-pub(crate) use admit::{Admission, Control, Parsed, RxMeta, admit};
-pub(crate) use decap::strip_outer_headers;
-pub(crate) use fragment::Fragmenter;
-pub(crate) use lookup::{Destination, Source, check_source, destination};
-pub(crate) use parse::is_reserved;
-pub(crate) use reassembly::{begins_packet, reassembled, tunnel_fragment};
-pub(crate) use redirect::{redirect_target, siblings};
+pub(crate) use decap::{
+    Received, Tunnelled, admit_inner, begins_packet, reassembled, receive, strip_outer_headers,
+    tunnel_fragment,
+};
+pub(crate) use egress::{redirect_target, siblings};
+pub(crate) use encap::{Fragmenter, encap_for_peer, flow_of};
+pub(crate) use lookup::{Destination, Source, check_source, destination, lookup_request};
+pub(crate) use parse::{Admission, Control, Parsed, RxMeta, admit, is_reserved};
 pub(crate) use rewrite::{fits, rewrite};
-pub(crate) use suppress::lookup_request;
-pub(crate) use tunnel::{encap_for_peer, flow_of};
-pub(crate) use underlay::{Received, Tunnelled, admit_inner, receive};
 
 use burst::BurstJob;
-use control::Punt;
+use control::{ProtocolSender, Punt};
 use egress::{Delivery, Egress, ForwardingDeadline, Ingress, Origin, Outgoing};
 use lookup::LearnSender;
-use protocol::ProtocolSender;
 use scratch::Scratch;
 
 /// The ingress interface shown in samples of frames from the control plane.

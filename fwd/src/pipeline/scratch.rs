@@ -5,9 +5,8 @@ use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::types::{InterfaceId, UnderlayId};
 
-use super::admit::{Control, Parsed, RxMeta};
 use super::lanes::{all_equal, fill, fold};
-use super::parse::Selector;
+use super::parse::{Control, Parsed, RxMeta, Selector};
 use crate::counters::TxMeta;
 use crate::frame::BURST;
 use crate::image::{ClassEntry, WideBridgePort, WideClass};

@@ -1,0 +1,145 @@
+//! Switchover support. For a few milliseconds the control plane gets copies of a moving VLAN's frames, so that it can
+//! relay those that neither host forwarded.
+//!
+//! This code runs only on the drop and flood paths, and only during a switchover.
+
+use bridge_model::catalog::reason::DropReason;
+use bridge_model::types::{BridgePortId, Fid, InterfaceId};
+use wire::tunnel::Mark;
+
+use crate::events::{Copies, FrameOutcome};
+use crate::frame::{Frame, Io};
+use crate::image::{BridgePortImage, ClassEntry, ClassWord, Image, PeerImage};
+use crate::mac::Scalar;
+use crate::pipeline::egress::{Delivery, Egress, Ingress, Origin, Outgoing};
+use crate::pipeline::lookup::{Destination, destination};
+use crate::pipeline::parse::{Parsed, RxMeta};
+use crate::pipeline::{NO_INTERFACE, Worker};
+use crate::publication::Installed;
+
+const NO_BRIDGE_PORT: (Fid, BridgePortId) = (Fid(0), BridgePortId(0));
+
+impl<F: Frame> Egress<F> {
+    /// Copies a frame that is about to be dropped to the protocol thread.
+    #[cold]
+    pub(in crate::pipeline) fn report_switchover_drop(
+        &mut self,
+        image: &Image,
+        frame: &F,
+        (reason, parsed): (DropReason, &Parsed),
+        interface: InterfaceId,
+    ) {
+        let bytes = frame.bytes();
+        match reason {
+            DropReason::TrunkStandby => {
+                let seen = (FrameOutcome::Standby(interface), image.epoch());
+                self.protocol.send_switchover_copy(seen, NO_BRIDGE_PORT, (bytes, 0));
+            }
+            DropReason::SplitHorizon if !parsed.is_group() => {
+                let fid = parsed.class.word.fid();
+                let hit = image.mac.find(Scalar, image.mac.hash(fid, parsed.dst));
+                if let Some(hit) = hit.filter(|_| image.fid(fid).in_switchover) {
+                    let is_flooded = parsed.class.mark.is_flooded();
+                    let copies = if is_flooded { Copies::Elsewhere } else { Copies::OnlyHere };
+                    let (seen, bridge_port) = (
+                        (FrameOutcome::RemoteSegment(copies), image.epoch()),
+                        (fid, hit.bridge_port()),
+                    );
+                    self.protocol.send_switchover_copy(
+                        seen,
+                        bridge_port,
+                        (bytes, parsed.rx_meta.pop()),
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Copies a frame to the protocol thread before it is flooded, or dropped for lack of flood targets.
+    #[cold]
+    pub(in crate::pipeline) fn report_switchover_flood(
+        &mut self,
+        image: &Image,
+        frame: &F,
+        parsed: &Parsed,
+    ) {
+        let word = parsed.class.word;
+        let bridge_port = (word.fid(), word.bridge_port());
+        let tunnel = image
+            .bridge_port(parsed.class.bridge_ports, word.bridge_port())
+            .filter(|by| !by.is_local());
+        let sender = tunnel.and_then(|tunnel| image.peers.get(tunnel.as_tunnel().0));
+        let is_alone = sender.is_some_and(PeerImage::is_host)
+            && !parsed.class.mark.is_flooded()
+            && !parsed.is_group();
+        let copies = if is_alone { Copies::OnlyHere } else { Copies::Elsewhere };
+        let seen = (FrameOutcome::Flooded(copies), image.epoch());
+        self.protocol.send_switchover_copy(
+            seen,
+            bridge_port,
+            (frame.bytes(), parsed.rx_meta.pop()),
+        );
+    }
+}
+
+impl<F: Frame> Worker<F> {
+    /// Forwards a control plane frame as if it had arrived on a bridge port, without learning. `frame` must have its
+    /// classifying tags popped, and `mark` is sent to other hosts. Unknown unicast is dropped as
+    /// [`DropReason::NoDestination`].
+    pub fn relay<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        (fid, from): (Fid, BridgePortId),
+        mark: Mark,
+        frame: F,
+    ) {
+        self.egress.counters.count_originated();
+        let Installed { image, storm } = &mut *self.receiver.current;
+        let image: &Image = image;
+        let address = |at: usize| {
+            let bytes = frame.bytes().get(at..at + 6).unwrap_or_default();
+            bytes.iter().fold(0, |address, byte| address << 8 | u64::from(*byte))
+        };
+        let (word, bridge_ports) = (ClassWord::forward(fid, from), image.fid(fid).bridge_ports);
+        let class = ClassEntry { bridge_ports, mark, ..ClassEntry::without_domain(word) };
+        let rx_meta = RxMeta::new(frame.pkt_len(), 0, 0, false);
+        let parsed = Parsed { dst: address(0), src: address(6), class, rx_meta };
+        let port = image
+            .bridge_port(bridge_ports, from)
+            .map_or_else(Default::default, BridgePortImage::port);
+        let ingress = Ingress { interface: NO_INTERFACE, ports: [port; 2], now: self.now };
+        let origin = Origin { interface: NO_INTERFACE, port, now: self.now };
+        let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
+        // The frame was copied on a standby trunk, before its source was checked. A static-only bridge port has only
+        // static entries.
+        if image.policy(bridge_ports, from).static_macs_only
+            && image.mac.find(Scalar, keys.0).is_none_or(|hit| hit.bridge_port() != from)
+        {
+            return self.egress.drop(io, frame, DropReason::SourceNotStatic, origin);
+        }
+        if parsed.is_group() {
+            return self.egress.flood(io, (image, storm), frame, &parsed, &ingress);
+        }
+        let to = destination(Scalar, image, &class, keys);
+        let reason = match to {
+            Destination::BridgePort(index) => {
+                let to = image.bridge_ports.get(index).unwrap_or(&BridgePortImage::UNUSED);
+                let (class, ingress) = (&class, &ingress);
+                let out = Outgoing {
+                    image,
+                    rx_meta,
+                    class,
+                    to,
+                    ingress,
+                    flow: None,
+                    delivery: Delivery::Unicast,
+                };
+                return self.egress.forward_slow(io, frame, &out);
+            }
+            Destination::Drop(reason) => reason,
+            Destination::Unknown => DropReason::NoDestination,
+        };
+        self.egress.drop(io, frame, reason, origin);
+    }
+}

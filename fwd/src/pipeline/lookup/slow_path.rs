@@ -1,0 +1,246 @@
+//! Stage 4, slow path: per-frame lookup in arrival order, for frames that the bulk lookup left out.
+#![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+
+use bridge_model::catalog::reason::DropReason;
+
+use super::arp_nd::suppress;
+use super::{Destination, LearnSender, Source, check_source};
+use crate::frame::{BURST, Frame};
+use crate::image::{Image, InterfaceImage};
+use crate::mac::{Hashed, Kernel};
+use crate::pipeline::egress::{Egress, Ingress};
+use crate::pipeline::lanes::Lanes;
+use crate::pipeline::parse::Parsed;
+use crate::pipeline::scratch::{Action, GROUP, Scratch};
+use crate::storm::{StormBuckets, StormDirection, StormKind};
+
+/// The state of the slow lookup for one burst.
+pub(in crate::pipeline) struct SlowLookup<'s, F> {
+    image: &'s Image,
+    interface: &'s InterfaceImage,
+    storm: &'s mut StormBuckets,
+    learn: &'s mut LearnSender,
+    egress: &'s mut Egress<F>,
+    ingress: &'s Ingress,
+    /// A source entry had another bridge port, so the bulk lookup's results may be outdated.
+    may_have_moved: bool,
+    /// The frames that storm control dropped.
+    pub(in crate::pipeline) storm_dropped: Lanes,
+}
+
+impl<'s, F: Frame> SlowLookup<'s, F> {
+    #[inline(always)]
+    pub(in crate::pipeline) const fn new(
+        image: &'s Image,
+        interface: &'s InterfaceImage,
+        storm: &'s mut StormBuckets,
+        learn: &'s mut LearnSender,
+        egress: &'s mut Egress<F>,
+        ingress: &'s Ingress,
+    ) -> Self {
+        let (may_have_moved, storm_dropped) = (false, Lanes::NONE);
+        Self { image, interface, storm, learn, egress, ingress, may_have_moved, storm_dropped }
+    }
+
+    /// Sets the actions of the `undecided` frames that are not `known`, and answers the ARP/ND `requests`. Returns the
+    /// known frames whose actions remain valid.
+    #[inline(always)]
+    pub(in crate::pipeline) fn run<K: Kernel>(
+        &mut self,
+        kernel: K,
+        frames: &mut [F],
+        scratch: &mut Scratch,
+        (undecided, mut known): (Lanes, Lanes),
+        requests: Lanes,
+    ) -> Lanes {
+        let mut waiting = undecided - known;
+        while let Some(index) = waiting.pop() {
+            scratch.actions[index] = self.lookup(kernel, scratch, index);
+            if self.may_have_moved {
+                let later = known - Lanes::all(index);
+                (waiting, known) = (waiting | later, known - later);
+            }
+            if self.storm_dropped.contains(index) {
+                waiting = self.drop_similar(kernel, scratch, index, waiting);
+            } else if requests.contains(index)
+                && let Some(frame) = frames.get_mut(index)
+            {
+                suppress(kernel, self.image, frame, (scratch, index), self.egress, self.ingress);
+            }
+        }
+        known
+    }
+
+    /// Runs storm control, the source check and the destination lookup for one frame.
+    #[inline(always)]
+    fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Action {
+        let is_group = scratch.destination_macs[index] & GROUP != 0;
+        if is_group && let Some(reason) = self.check_storm(scratch, index) {
+            return Action::drop(reason);
+        }
+        if let Some(reason) = self.check_source(kernel, scratch, index) {
+            return Action::drop(reason);
+        }
+        if is_group {
+            return Action::FLOOD;
+        }
+        let keys = (scratch.sources[index], scratch.destinations[index]);
+        match super::destination(kernel, self.image, &scratch.class(index).entry(), keys) {
+            Destination::BridgePort(bridge_port) => Action::send(bridge_port),
+            Destination::Drop(reason) => Action::drop(reason),
+            Destination::Unknown => {
+                self.check_storm(scratch, index).map_or(Action::FLOOD, Action::drop)
+            }
+        }
+    }
+
+    /// After storm control dropped frame `first`, drops the `waiting` frames that use the same token bucket, since no
+    /// time passes within a burst. Stops at a frame that needs another bucket or a full lookup. Returns the frames that
+    /// still wait.
+    #[inline(always)]
+    #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
+    fn drop_similar<K: Kernel>(
+        &mut self,
+        kernel: K,
+        scratch: &mut Scratch,
+        first: usize,
+        waiting: Lanes,
+    ) -> Lanes {
+        let (parsed, class, action) =
+            (scratch.get(first), scratch.class(first), scratch.actions[first]);
+        if waiting.first().is_none_or(|next| scratch.class(next) != class) {
+            return waiting;
+        }
+        let others = Lanes::select(
+            BURST,
+            #[inline(always)]
+            |index| {
+                let other = scratch.get(index);
+                (scratch.class(index).0[0] != class.0[0])
+                    | (other.rx_meta.port_key() != parsed.rx_meta.port_key())
+                    | (other.is_group() != parsed.is_group())
+                    | (other.is_broadcast() != parsed.is_broadcast())
+                    | (other.src == other.dst)
+            },
+        );
+        let refused = if parsed.is_group() {
+            // Nothing is learned from dropped multicast, so order does not matter.
+            waiting - others
+        } else {
+            self.learn_from_unknown(kernel, scratch, &parsed, waiting.before(waiting & others))
+        };
+        let mut rest = refused;
+        while let Some(index) = rest.pop() {
+            scratch.actions[index] = action;
+        }
+        self.egress.counters.count_storm_drops(
+            StormDirection::In,
+            parsed.class.vid_counter,
+            refused.count(),
+        );
+        self.storm_dropped = self.storm_dropped | refused;
+        waiting - refused
+    }
+
+    /// Scans frames of the same class as `parsed` while their destination is unknown and their source is new or
+    /// unchanged. Reports the new sources, and returns the scanned frames.
+    #[inline(always)]
+    fn learn_from_unknown<K: Kernel>(
+        &mut self,
+        kernel: K,
+        scratch: &Scratch,
+        parsed: &Parsed,
+        lanes: Lanes,
+    ) -> Lanes {
+        let (homes, iteration) = (self.image.mac.homes(), self.image.live.iteration());
+        let bridge_port = (parsed.class.word.fid(), parsed.class.word.bridge_port());
+        // Without an entry the result does not depend on the MAC, so check it once.
+        let if_new = check_source(self.image, self.interface, parsed, None);
+        let passes = !matches!(if_new, Source::Drop(_));
+        let (mut rest, mut unchanged) = (lanes, Lanes::NONE);
+        while let Some(index) = rest.first()
+            && homes.is_definite_miss(kernel, scratch.destinations[index])
+        {
+            let source = scratch.sources[index];
+            if !(passes && homes.is_definite_miss(kernel, source)) {
+                if !homes.of(source).contains(kernel, scratch.fresh_entries[index]) {
+                    break;
+                }
+                unchanged.insert(index);
+            }
+            rest.pop();
+        }
+        if if_new == Source::New {
+            let macs = (&scratch.source_macs, lanes - rest - unchanged);
+            self.learn.report_new_burst(bridge_port, macs, iteration, &mut self.egress.counters);
+        }
+        lanes - rest
+    }
+
+    /// Checks a source MAC and refreshes its entry. An active MAC needs a store only once in many seconds.
+    #[inline(always)]
+    fn check_source<K: Kernel>(
+        &mut self,
+        kernel: K,
+        scratch: &Scratch,
+        index: usize,
+    ) -> Option<DropReason> {
+        let (source, unchanged) = (scratch.sources[index], scratch.fresh_entries[index]);
+        if self.image.mac.homes().of(source).contains(kernel, unchanged) {
+            return None;
+        }
+        self.update_source(kernel, &scratch.get(index), source)
+    }
+
+    /// Handles a source whose entry may need to be created, moved or refreshed.
+    #[inline(never)]
+    fn update_source<K: Kernel>(
+        &mut self,
+        kernel: K,
+        parsed: &Parsed,
+        source: Hashed,
+    ) -> Option<DropReason> {
+        match self.image.mac.find(kernel, source) {
+            _ if parsed.is_redirected() => None,
+            Some(hit) if hit.bridge_port() == parsed.class.word.bridge_port() => {
+                let age = self.image.ages.epoch(parsed.class.word.fid(), source);
+                if hit.is_stale(age) {
+                    hit.refresh(age);
+                }
+                None
+            }
+            hit => {
+                self.may_have_moved |= hit.is_some();
+                let counters = &mut self.egress.counters;
+                self.learn.learn_source(self.image, self.interface, parsed, hit, counters)
+            }
+        }
+    }
+
+    /// Applies ingress storm control to a frame that would be flooded, and returns the drop reason if it exceeds a
+    /// limit.
+    #[inline(never)]
+    fn check_storm(&mut self, scratch: &Scratch, index: usize) -> Option<DropReason> {
+        let parsed = &scratch.get(index);
+        // Decapsulated frames are limited on egress only.
+        let limits = if parsed.rx_meta.has_own_port() {
+            0
+        } else {
+            self.interface.storm(parsed.rx_meta.tagged())
+        };
+        let (kind, class) = (StormKind::of(parsed), &parsed.class);
+        let route = (StormDirection::In, kind);
+        if limits == 0
+            || self.storm.admit(&self.image.storms, limits, route, class.vid(), self.ingress.now)
+        {
+            return None;
+        }
+        self.egress.counters.count_storm_drops(StormDirection::In, class.vid_counter, 1);
+        self.storm_dropped.insert(index);
+        Some(match kind {
+            StormKind::Broadcast => DropReason::StormBroadcast,
+            StormKind::Multicast => DropReason::StormMulticast,
+            StormKind::UnknownUnicast => DropReason::StormUnknown,
+        })
+    }
+}
