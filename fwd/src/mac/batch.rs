@@ -110,7 +110,7 @@ impl HomeBucket<'_> {
     /// Whether the bucket holds exactly this entry word. A static entry never matches.
     #[inline(always)]
     pub(crate) fn contains<K: Kernel>(self, kernel: K, fresh_entry: FreshEntry) -> bool {
-        kernel.holds(BucketRef(self.0), fresh_entry.0)
+        kernel.contains(BucketRef(self.0), fresh_entry.0)
     }
 
     /// Returns the slot with this identity, or else the last slot, which avoids a branch.

@@ -60,7 +60,7 @@ pub trait Probe {
 
     /// Whether a slot holds exactly this word.
     #[doc(hidden)]
-    fn holds(self, bucket: BucketRef<'_>, word: u64) -> bool;
+    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool;
 }
 
 /// An opaque bucket reference that other crates cannot construct.
@@ -148,7 +148,7 @@ impl Probe for Scalar {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost loop of a lookup")]
-    fn holds(self, bucket: BucketRef<'_>, word: u64) -> bool {
+    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool {
         let slots = bucket.0.words().iter().take(LANES).skip(1);
         slots.fold(false, |any, slot| any | (slot.load(Ordering::Relaxed) == word))
     }

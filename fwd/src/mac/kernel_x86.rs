@@ -4,8 +4,8 @@
 //! with a store is undefined behaviour, so the load is an `asm!` instruction: the compiler knows nothing of what it
 //! read, and (no `pure`) neither repeats nor drops it. The result is only a set of *candidate* lanes: the caller
 //! reloads the candidate slot atomically and compares again, so a torn or stale vector can cost time but never gives a
-//! wrong answer. (`holds` reloads nothing: it asks whether an entry needs no change, and a stale yes is corrected by
-//! the MAC's next frame.) Missing a matching lane would need the load to tear *inside* an aligned 8-byte word, which no
+//! wrong answer. (`contains` reloads nothing: it asks whether an entry needs no change, and the MAC's next frame
+//! corrects a stale yes.) Missing a matching lane would need the load to tear *inside* an aligned 8-byte word, which no
 //! x86 processor does: processors with AVX read aligned 16-byte pieces whole (Intel SDM volume 3, "Guaranteed Atomic
 //! Operations"; AMD says the same), and loads are not reordered with the atomic loads around them ("Memory Ordering").
 //! The tests run all kernels against a writer that displaces entries continuously.
@@ -44,16 +44,16 @@ impl Avx2 {
 impl Probe for Avx2 {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost step of a lookup")]
-    fn probe(self, place: BucketRef<'_>, identity: u64) -> u32 {
+    fn probe(self, bucket: BucketRef<'_>, identity: u64) -> u32 {
         // SAFETY: `self` proves that the processor has AVX2.
-        unsafe { probe_avx2(place.0, identity) }
+        unsafe { probe_avx2(bucket.0, identity) }
     }
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost step of a lookup")]
-    fn holds(self, place: BucketRef<'_>, word: u64) -> bool {
+    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool {
         // SAFETY: `self` proves that the processor has AVX2.
-        unsafe { holds_avx2(place.0, word) }
+        unsafe { contains_avx2(bucket.0, word) }
     }
 }
 
@@ -96,16 +96,16 @@ impl Avx512 {
 impl Probe for Avx512 {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost step of a lookup")]
-    fn probe(self, place: BucketRef<'_>, identity: u64) -> u32 {
+    fn probe(self, bucket: BucketRef<'_>, identity: u64) -> u32 {
         // SAFETY: `self` proves that the processor has AVX-512 F.
-        unsafe { probe_avx512(place.0, identity) }
+        unsafe { probe_avx512(bucket.0, identity) }
     }
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "the innermost step of a lookup")]
-    fn holds(self, place: BucketRef<'_>, word: u64) -> bool {
+    fn contains(self, bucket: BucketRef<'_>, word: u64) -> bool {
         // SAFETY: `self` proves that the processor has AVX-512 F.
-        unsafe { holds_avx512(place.0, word) }
+        unsafe { contains_avx512(bucket.0, word) }
     }
 }
 
@@ -160,7 +160,7 @@ fn probe_avx2(bucket: &Bucket, identity: u64) -> u32 {
 
 #[inline]
 #[target_feature(enable = "avx2")]
-fn holds_avx2(bucket: &Bucket, word: u64) -> bool {
+fn contains_avx2(bucket: &Bucket, word: u64) -> bool {
     let wanted = _mm256_set1_epi64x(word.cast_signed());
     let words = bucket.words().as_ptr();
     let (low, high): (__m256i, __m256i);
@@ -216,7 +216,7 @@ fn probe_avx512(bucket: &Bucket, identity: u64) -> u32 {
 
 #[inline]
 #[target_feature(enable = "avx512f")]
-fn holds_avx512(bucket: &Bucket, word: u64) -> bool {
+fn contains_avx512(bucket: &Bucket, word: u64) -> bool {
     let wanted = _mm512_set1_epi64(word.cast_signed());
     u32::from(_mm512_cmpeq_epi64_mask(line(bucket), wanted)) & SLOTS != 0
 }

@@ -1,4 +1,4 @@
-//! Every interleaving of the writer and workers at one entry, with loom's model of memory:
+//! Loom tests of the races between the writer and workers on one MAC table entry:
 //! `RUSTFLAGS="--cfg loom" cargo test -p fwd --release mac::loom`.
 
 use std::sync::Arc;
@@ -35,8 +35,8 @@ fn store() -> (Arc<MacTable>, Store) {
     (Arc::clone(&table), Store::new(table))
 }
 
-fn insert(store: &mut Store, key: Hashed, member: u16) {
-    let word = Word::learned(store.table.identity(key), BridgePortId(member), OLD);
+fn insert(store: &mut Store, key: Hashed, bridge_port: u16) {
+    let word = Word::learned(store.table.identity(key), BridgePortId(bridge_port), OLD);
     store.insert(key, word).unwrap();
 }
 
@@ -46,41 +46,41 @@ fn displace(store: &mut Store, key: Hashed) {
     store.displace(from, Location { bucket: u64::from(!word.is_alternate()), lane: 3 });
 }
 
-fn member(table: &MacTable, key: Hashed) -> Option<u16> {
+fn find_bridge_port(table: &MacTable, key: Hashed) -> Option<u16> {
     table.find(Scalar, key).map(|hit| hit.bridge_port().0)
 }
 
 /// Displaces the entry `before` times before the reader starts, and `during` times while it runs.
-fn a_reader_never_misses(before: usize, during: usize) {
+fn assert_reader_never_misses(before: usize, during: usize) {
     explore(move || {
         let (table, mut store) = store();
         let key = key(&table, 5);
         insert(&mut store, key, 1);
         (0..before).for_each(|_| displace(&mut store, key));
-        let reader = thread::spawn(move || assert_eq!(member(&table, key), Some(1)));
+        let reader = thread::spawn(move || assert_eq!(find_bridge_port(&table, key), Some(1)));
         (0..during).for_each(|_| displace(&mut store, key));
         reader.join().unwrap();
     });
 }
 
 #[test]
-fn an_entry_on_its_way_out_of_home_is_never_missed() {
-    a_reader_never_misses(0, 1);
+fn lookup_finds_entry_moving_to_its_alternate_bucket() {
+    assert_reader_never_misses(0, 1);
 }
 
 #[test]
-fn an_entry_on_its_way_home_is_never_missed() {
-    a_reader_never_misses(1, 1);
+fn lookup_finds_entry_moving_to_its_home_bucket() {
+    assert_reader_never_misses(1, 1);
 }
 
 #[test]
-fn an_entry_that_goes_and_returns_is_never_missed() {
-    a_reader_never_misses(0, 2);
-    a_reader_never_misses(1, 2);
+fn lookup_finds_entry_displaced_twice() {
+    assert_reader_never_misses(0, 2);
+    assert_reader_never_misses(1, 2);
 }
 
 #[test]
-fn a_move_by_a_worker_survives_a_displacement() {
+fn mac_move_survives_concurrent_displacement() {
     for before in 0..2 {
         explore(move || {
             let (table, mut store) = store();
@@ -104,7 +104,7 @@ fn a_move_by_a_worker_survives_a_displacement() {
 }
 
 #[test]
-fn of_two_workers_that_move_a_displaced_entry_one_wins_and_the_counts_add_up() {
+fn racing_moves_of_a_displaced_entry_keep_counts_consistent() {
     for before in 0..2 {
         let mut builder = Builder::new();
         builder.preemption_bound = Some(2);
@@ -132,14 +132,14 @@ fn of_two_workers_that_move_a_displaced_entry_one_wins_and_the_counts_add_up() {
                 counts[lost.to.index()] -= 1;
             }
             let mut expected = [0; 4];
-            expected[usize::from(member(&table, key).unwrap())] = 1;
+            expected[usize::from(find_bridge_port(&table, key).unwrap())] = 1;
             assert_eq!(counts, expected, "{moves:?}");
         });
     }
 }
 
 #[test]
-fn a_late_refresh_never_touches_the_next_entry_of_the_slot() {
+fn late_refresh_does_not_modify_a_reused_slot() {
     explore(|| {
         let (table, mut store) = store();
         let (first, second) = (key(&table, 5), key(&table, 6));
@@ -152,20 +152,20 @@ fn a_late_refresh_never_touches_the_next_entry_of_the_slot() {
                 }
             })
         };
-        let (place, mut word) = store.get(first).unwrap();
-        while let Err(now) = store.remove(first, place, word) {
+        let (location, mut word) = store.get(first).unwrap();
+        while let Err(now) = store.remove(first, location, word) {
             word = now;
         }
         insert(&mut store, second, 2);
         worker.join().unwrap();
         let (_, word) = store.get(second).unwrap();
         assert_eq!((word.bridge_port(), word.age()), (BridgePortId(2), OLD));
-        assert_eq!(member(&table, first), None);
+        assert_eq!(find_bridge_port(&table, first), None);
     });
 }
 
 #[test]
-fn a_new_entry_in_the_alternate_bucket_is_whole_or_absent() {
+fn insert_into_alternate_bucket_is_atomic() {
     explore(|| {
         let (table, mut store) = store();
         for number in 1..=7 {
@@ -175,10 +175,10 @@ fn a_new_entry_in_the_alternate_bucket_is_whole_or_absent() {
         let late = key(&table, 9);
         let reader = {
             let table = Arc::clone(&table);
-            thread::spawn(move || member(&table, late))
+            thread::spawn(move || find_bridge_port(&table, late))
         };
         insert(&mut store, late, 2);
         assert!(matches!(reader.join().unwrap(), None | Some(2)));
-        assert_eq!(member(&table, late), Some(2));
+        assert_eq!(find_bridge_port(&table, late), Some(2));
     });
 }

@@ -25,7 +25,7 @@ mod mapped {
         mask: u64,
         /// The whole mapping, which is longer than the buckets so that they can start at a huge page boundary.
         mapping: NonNull<libc::c_void>,
-        octets: usize,
+        mapping_len: usize,
     }
 
     // SAFETY: a `Buckets` owns its memory like a box of a slice, and a bucket is made of atomics.
@@ -40,11 +40,11 @@ mod mapped {
         /// precedes the first touch, which rules out an allocator that zeroes by writing.
         pub(in super::super) fn new(log2: u32) -> Option<Self> {
             let length = size_of::<Bucket>().checked_mul(1_usize.checked_shl(log2)?)?;
-            let octets = length.checked_add(HUGE_PAGE)?;
+            let mapping_len = length.checked_add(HUGE_PAGE)?;
             let access = libc::PROT_READ | libc::PROT_WRITE;
             let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
             // SAFETY: an anonymous mapping at an address chosen by the kernel affects no existing memory.
-            let start = unsafe { libc::mmap(ptr::null_mut(), octets, access, kind, -1, 0) };
+            let start = unsafe { libc::mmap(ptr::null_mut(), mapping_len, access, kind, -1, 0) };
             if start == libc::MAP_FAILED {
                 return None;
             }
@@ -56,7 +56,7 @@ mod mapped {
             unsafe { libc::madvise(memory, length, libc::MADV_HUGEPAGE) };
             // All-zero bytes are valid buckets: eight atomic integers of value 0.
             let first = NonNull::new(memory.cast::<Bucket>())?;
-            Some(Self { first, mask: (1 << log2) - 1, mapping, octets })
+            Some(Self { first, mask: (1 << log2) - 1, mapping, mapping_len })
         }
 
         #[inline]
@@ -91,7 +91,7 @@ mod mapped {
     impl Drop for Buckets {
         fn drop(&mut self) {
             // SAFETY: mapped in `new` with this length; buckets have no destructor, and no borrow of them remains.
-            unsafe { libc::munmap(self.mapping.as_ptr(), self.octets) };
+            unsafe { libc::munmap(self.mapping.as_ptr(), self.mapping_len) };
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Every interleaving of the writer and a worker at one entry: `RUSTFLAGS="--cfg loom" cargo test -p
-//! fwd --release loom`.
+//! Loom tests of the races between the writer and a worker on one neighbour entry:
+//! `RUSTFLAGS="--cfg loom" cargo test -p fwd --release loom`.
 
 use std::net::Ipv4Addr;
 
@@ -27,7 +27,7 @@ fn neighbor(mac: u64, is_router: bool) -> Neighbor {
 }
 
 #[test]
-fn a_reader_sees_the_old_station_or_the_new_one_or_none_but_no_mixture() {
+fn reader_never_sees_a_torn_neighbor_entry() {
     explore(|| {
         let entry = Arc::new(Entry::default());
         entry.set(key(1, 1), neighbor(OLD, false));
@@ -44,7 +44,7 @@ fn a_reader_sees_the_old_station_or_the_new_one_or_none_but_no_mixture() {
 }
 
 #[test]
-fn an_address_that_takes_the_place_of_another_never_lends_it_its_station() {
+fn reused_entry_never_returns_the_mac_of_another_address() {
     explore(|| {
         let entry = Arc::new(Entry::default());
         entry.set(key(1, 1), neighbor(OLD, false));

@@ -19,13 +19,13 @@ impl Burst for Probe<'_> {
     }
 }
 
-struct Holds<'a>(&'a Bucket, u64);
+struct Contains<'a>(&'a Bucket, u64);
 
-impl Burst for Holds<'_> {
+impl Burst for Contains<'_> {
     type Output = bool;
 
     fn run<K: Kernel>(self, kernel: K) -> bool {
-        kernel.holds(BucketRef(self.0), self.1)
+        kernel.contains(BucketRef(self.0), self.1)
     }
 }
 
@@ -84,7 +84,7 @@ proptest! {
             prop_assert_eq!(isa.run(Probe(bucket, identity)), expected, "{}", isa.name());
             for word in words.iter().chain([&identity]) {
                 let is_in_slot = words[1..].contains(word);
-                prop_assert_eq!(isa.run(Holds(bucket, *word)), is_in_slot, "{}", isa.name());
+                prop_assert_eq!(isa.run(Contains(bucket, *word)), is_in_slot, "{}", isa.name());
             }
         }
     }
