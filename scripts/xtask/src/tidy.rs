@@ -12,8 +12,9 @@ use crate::tree::{self, File, TreeError};
 /// The length at which a source file is too long, in lines; aim for half of it.
 const LONGEST_FILE: usize = 600;
 
-/// Path prefixes in which `unsafe` is allowed: the bindings, and the kernels that need an instruction set.
-const UNSAFE_PATHS: &[&str] = &["pmd-config/", "fwd/src/mac/kernel", "fwd/src/isa.rs"];
+/// Path prefixes in which `unsafe` is allowed: the bindings, and the MAC table's vector kernels and memory.
+const UNSAFE_PATHS: &[&str] =
+    &["pmd-config/", "fwd/src/mac/kernel", "fwd/src/mac/memory.rs", "fwd/src/isa.rs"];
 
 /// Words that mark unfinished work, split so that this file does not find itself.
 const LEFT_OVERS: &[&str] =
