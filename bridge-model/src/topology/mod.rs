@@ -8,6 +8,7 @@ mod check_tunnels;
 mod check_underlay;
 mod control_plane;
 mod error;
+mod error_macro;
 mod failover;
 mod fields;
 mod filter;

@@ -1,5 +1,7 @@
 use std::collections::BTreeSet;
 
+use bridge_model::topology::{OverlayError, TopologyError};
+
 use super::*;
 
 #[test]
@@ -73,10 +75,6 @@ fn unknown_topic_suggests_closest_name() {
 
 #[test]
 fn every_site_error_code_has_a_topic() {
-    let sources = [
-        include_str!("../../../bridge-model/src/topology/error.rs"),
-        include_str!("../../../bridge-model/src/topology/overlay_error.rs"),
-    ];
     let mut codes = BTreeSet::from([
         "syntax",
         "document_limit",
@@ -85,13 +83,8 @@ fn every_site_error_code_has_a_topic() {
         "value",
         "duplicate",
     ]);
-    for source in sources {
-        let (_, rest) = source.split_once("pub const fn code").unwrap();
-        let (body, _) = rest.split_once("\n    }").unwrap();
-        let found: Vec<&str> = body.split('"').skip(1).step_by(2).collect();
-        assert!(found.len() > 15, "{found:?}");
-        codes.extend(found);
-    }
+    let declared = TopologyError::MEANINGS.iter().chain(OverlayError::MEANINGS);
+    codes.extend(declared.map(|(code, _)| *code));
 
     for code in &codes {
         assert_eq!(find(code).map(|found| found[0].sort), Ok(Category::Mistake), "{code}");
