@@ -5,7 +5,6 @@ mod fields;
 mod glossary;
 mod markdown;
 mod site_errors;
-mod terms;
 
 use bridge_model::catalog::condition::Reason;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
@@ -172,7 +171,7 @@ pub(crate) fn topics() -> Vec<Topic> {
         .chain(site_errors::topics())
         .chain(Exit::ALL.iter().map(|&exit| of_exit(exit)))
         .chain(fields::topics())
-        .chain(terms::topics())
+        .chain(glossary::topics())
         .collect()
 }
 
@@ -195,9 +194,8 @@ pub(crate) fn find(name: &str) -> Result<Vec<Topic>, Option<String>> {
     let is_meant = |topic: &&Topic| matches(topic, name) || with_keys && is_key(topic);
     let alike: Vec<Topic> = topics.iter().filter(is_meant).cloned().collect();
     if alike.is_empty() {
-        return glossary::find(name).map(|term| vec![term]).ok_or_else(|| {
-            nearest(name, topics.iter().map(|topic| topic.name.as_str())).map(str::to_owned)
-        });
+        let names = topics.iter().map(|topic| topic.name.as_str());
+        return Err(nearest(name, names).map(str::to_owned));
     }
     Ok(alike)
 }
@@ -218,7 +216,7 @@ fn matches(topic: &Topic, name: &str) -> bool {
             let by_name = Exit::ALL.iter().find(|exit| exit.code().to_string() == topic.name);
             digits == Some(&topic.name) || by_name.is_some_and(|exit| exit.name() == name)
         }
-        Category::Term => terms::is_named(&topic.name, name),
+        Category::Term => glossary::is_named(&topic.name, name),
         Category::SiteField => false,
     }
 }
