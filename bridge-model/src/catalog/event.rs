@@ -49,9 +49,9 @@ macro_rules! events {
 events! {
     /// The daemon.
     Host = "host" {
-        /// It has started.
+        /// The daemon has started.
         HostStarted = "started",
-        /// It was asked to stop.
+        /// The daemon was asked to stop.
         HostStopping = "stopping",
     }
     /// The site.
@@ -61,84 +61,84 @@ events! {
     }
     /// An interface.
     Link = "link" {
-        /// It has a carrier.
+        /// The interface has a carrier.
         LinkUp = "up",
-        /// It has lost its carrier.
+        /// The interface has lost its carrier.
         LinkDown = "down",
-        /// Its device has vanished.
+        /// The interface's device has disappeared.
         LinkGone = "gone",
-        /// It was added to the host.
+        /// The interface was added to the host.
         LinkAdded = "added",
-        /// Its definition has changed.
+        /// The interface's definition has changed.
         LinkChanged = "changed",
-        /// It was removed from the host.
+        /// The interface was removed from the host.
         LinkRemoved = "removed",
     }
     /// A LAG.
     Lag = "lag" {
-        /// It carries frames.
+        /// The LAG carries frames.
         LagUp = "up",
-        /// No member of this host is in use.
+        /// No LAG member on this host is in use.
         LagDown = "down",
-        /// A member is in use.
+        /// A LAG member came into use.
         LagJoined = "joined",
-        /// A member is no longer in use.
+        /// A LAG member is no longer in use.
         LagLeft = "left",
     }
-    /// A tunnel, or all of them.
+    /// One tunnel, or the reachability of all peers.
     Tunnel = "tunnel" {
-        /// The peer answers again.
+        /// The tunnel's peer answers again.
         TunnelUp = "up",
-        /// The peer is declared down.
+        /// The tunnel's peer is declared down.
         TunnelDown = "down",
         /// This host reaches no peer.
         Isolated = "isolated",
         /// This host reaches a peer again.
         Reconnected = "reconnected",
     }
-    /// The designated forwarder role has passed between hosts.
+    /// A change of designated forwarder (DF).
     Takeover = "takeover" {
-        /// This host has replaced one that failed.
+        /// This host took over from a failed DF.
         Failover = "failover",
-        /// This host has replaced one that handed over.
+        /// This host took over from a DF in a planned switchover.
         Switchover = "switchover",
         /// This host has lost its leases.
         Fenced = "fenced",
     }
-    /// Which trunk forwards a VLAN.
+    /// A change of the trunk that forwards a VLAN.
     Forwarding = "forwarding" {
-        /// A trunk of this host forwards more VLANs.
+        /// A trunk of this host started to forward some VLANs.
         ForwardingStarted = "started",
-        /// It forwards fewer.
+        /// A trunk of this host stopped forwarding some VLANs.
         ForwardingStopped = "stopped",
-        /// This host reaches VLANs, and their MACs, by another trunk or host.
+        /// This host reaches some VLANs and their MACs through a different trunk or host.
         Rerouted = "rerouted",
     }
     /// A condition of `sluice status`.
     Condition = "condition" {
-        /// It has begun.
+        /// The condition was raised.
         ConditionRaised = "raised",
-        /// It is over.
+        /// The condition has cleared.
         ConditionCleared = "cleared",
     }
-    /// The MACs of whole ports.
+    /// A flush of the FDB entries of whole ports.
     Flush = "flush" {
-        /// They were flushed together.
+        /// The ports' FDB entries were flushed together.
         Flushed = "flushed",
     }
-    /// One MAC.
+    /// One FDB entry.
     Mac = "mac" {
-        /// It is new in the table.
+        /// The MAC was added to the FDB.
         MacLearned = "learned",
-        /// It is behind another port or VLAN.
+        /// The MAC moved to another port or VLAN.
         MacMoved = "moved",
-        /// It is flapping, and is pinned to a port.
+        /// The MAC is flapping, and was pinned to one port.
         MacPinned = "pinned",
-        /// It was idle for the ageing time.
+        /// The MAC was idle for the ageing time, and was removed.
         MacAged = "aged",
-        /// It went with a flush.
+        /// The MAC was removed by a flush.
         MacFlushed = "flushed",
-        /// It was deleted, withdrawn, or replaced by a static entry.
+        /// The MAC was deleted, withdrawn, or replaced by a static entry.
         MacRemoved = "removed",
     }
 }
