@@ -6,18 +6,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::extent::{self, Extent, Inputs};
-use super::fids::Plan;
-use super::interfaces::TrunkClasses;
-use super::local::Local;
-use super::notes::Notes;
-use super::underlay::{Peers, Underlay};
-use super::{
-    CompileError, Compiled, FidTable, HostView, Numbering, fids, groups, interfaces, lags, mirrors,
-    switchover, underlay, watched,
+use super::input::HostView;
+use super::numbering::Numbering;
+use super::output::{CompileError, Compiled, FidTable};
+use super::passes::interfaces::TrunkClasses;
+use super::passes::learning_domains::Plan;
+use super::passes::notes::Notes;
+use super::passes::{
+    flood_groups, interfaces, lags, loop_probes, mirrors, ports, static_macs, switchover, underlay,
 };
+use super::resolve::{Extent, Inputs, Local, Peers, Underlay, has_same_peers, has_same_structure};
 use crate::topology::{Topology, VlanSet};
 use crate::types::{Fid, Name, PortId};
+
+/// Compiles `topology`, which must pass [`Topology::check`], for the host of `view`.
+///
+/// IDs come from `numbering` and are stable across calls. An error leaves `numbering` unchanged.
+pub fn compile(
+    topology: &Topology,
+    view: &HostView,
+    numbering: &mut Numbering,
+) -> Result<Compiled, CompileError> {
+    Ok(Compilation::new(topology, view, numbering)?.compiled().clone())
+}
 
 /// A compiled site, from which a changed site can be compiled incrementally.
 #[derive(Clone, Debug)]
@@ -45,7 +56,7 @@ struct Output {
 }
 
 impl Compilation {
-    /// Compiles in full, as [`compile`](super::compile) does.
+    /// Compiles in full, as [`compile`] does.
     pub fn new(
         site: &Topology,
         view: &HostView,
@@ -98,8 +109,8 @@ impl Compilation {
         // The merged site inherits the index, if it exists by then.
         site.index();
         let site = &*view.fabric.merge_into(site);
-        let previous = previous.filter(|old| extent::has_same_structure(old.inputs(), site, view));
-        let same_peers = previous.filter(|old| extent::has_same_peers(old.inputs(), site, view));
+        let previous = previous.filter(|old| has_same_structure(old.inputs(), site, view));
+        let same_peers = previous.filter(|old| has_same_peers(old.inputs(), site, view));
         let mut next = numbering.clone();
         let underlay =
             Underlay::new(site, view, same_peers.map(|old| Arc::clone(&old.peers)), &mut next);
@@ -140,17 +151,11 @@ impl Output {
             underlay::update(local, numbering, &mut tables.underlay);
         }
         let old_names = previous.map(|old| old.numbering.port_names().clone()).unwrap_or_default();
-        interfaces::update_ports(
-            local,
-            numbering,
-            &old_names,
-            &mut self.local_ports,
-            &mut tables.ports,
-        );
+        ports::update(local, numbering, &old_names, &mut self.local_ports, &mut tables.ports);
         plan.write(local, numbering, tables);
         let old_groups = previous.map(|old| &old.compiled().tables.underlay.groups);
         if old_groups.is_none_or(|old| old.by_vni != tables.underlay.groups.by_vni) {
-            groups::join(local, &mut tables.underlay.groups);
+            flood_groups::join(local, &mut tables.underlay.groups);
         }
         interfaces::update(local, numbering, &mut self.classes, &mut tables.interfaces);
         tables.lags = lags::build(local, numbering);
@@ -160,9 +165,9 @@ impl Output {
             .sort_by(|a, b| (&a.gateway_bridge, a.vid).cmp(&(&b.gateway_bridge, b.vid)));
         let mut mirror_notes = Vec::new();
         tables.mirrors = mirrors::build(local, numbering, &mut mirror_notes);
-        *watched = watched::build(local, watched);
+        *watched = loop_probes::build(local, watched);
         for bridge in &local.extent.bridges {
-            let mac_notes = fids::add_static_macs(local, numbering, bridge, static_macs);
+            let mac_notes = static_macs::add(local, numbering, bridge, static_macs);
             let table =
                 numbering.fid_of_bridge(bridge, None).and_then(|fid| tables.fids.get(fid.index()));
             self.notes.update_bridge(local, bridge, table, mac_notes);

@@ -1,82 +1,47 @@
 //! Compiles a topology into plain-data forwarding tables for one host's data plane.
+//!
+//! Each module imports only from those before it: `input`, `output`, `numbering`, `failover`, `resolve`, `passes`,
+//! `compilation`, `over_limit`. [`Compilation`] runs these steps in order:
+//!
+//! | step | module | result |
+//! |---|---|---|
+//! | 1 | `input::controller_objects` | the site, merged with a controller's tunnels and VNIs |
+//! | 2 | `resolve::underlay_paths` | the tunnel peers and the paths to them |
+//! | 3 | `resolve::recompile_extent` | the bridges and VIDs that a change can affect |
+//! | 4 | `failover`, `resolve::local_ports` | the DF roles, this host's ports and the VIDs that each forwards |
+//! | 5 | `passes::learning_domains`, `numbering` | the planned bridge ports and standby entries, and stable IDs |
+//! | 6 | `passes::{underlay, ports}` | the tables of underlay links, peers and ports |
+//! | 7 | `passes::{learning_domains, flood_groups}` | the tables of learning domains, VNIs and flood groups |
+//! | 8 | `passes::{interfaces, reserved}` | the classes of arriving frames |
+//! | 9 | `passes::{lags, switchover, mirrors}` | the tables of LAGs, switchovers and mirrors |
+//! | 10 | `passes::{loop_probes, static_macs}` | the probed ports, and the static MACs in force |
+//! | 11 | `passes::{transit_gaps, notes}` | the notes for the operator |
+//!
+//! If a site exceeds a limit of the host, [`fit`] repeats the compile to choose the parts to leave out.
 
 mod compilation;
-mod df_roles;
-mod elected;
-mod error;
-mod extent;
-mod fids;
-mod fit;
-mod groups;
-mod interfaces;
-mod lags;
-mod learned;
-mod local;
-mod mirrors;
-mod notes;
+mod failover;
+mod input;
 mod numbering;
-mod policies;
-mod redirect;
-mod reserved;
-mod scope;
-mod standby;
-mod switchover;
-mod tables;
-mod transit;
-mod underlay;
-mod verdict;
-mod view;
-mod watched;
+mod output;
+mod over_limit;
+mod passes;
+mod resolve;
 
-use crate::topology::Topology;
-use crate::types::{BridgePortId, Fid, IndividualMac, SharedMap};
-
-pub use compilation::Compilation;
-pub use elected::forwarders;
-pub use error::{CompileError, Hosts, Note};
-pub use fit::{LeftOut, fit};
-pub use groups::{FloodGroup, FloodGroups};
-pub use learned::{Learned, NextHop, covering};
-pub use mirrors::MirrorTable;
-pub use numbering::{BridgePortKey, Domain, Location, Numbering, ReroutedSegment};
-pub use redirect::Redirect;
-pub use scope::Scope;
-pub use standby::{FailedOver, Standby};
-pub use switchover::{SwitchoverRole, SwitchoverTable};
-pub use tables::{
-    BridgePort, BridgePortRoute, Class, Encapsulation, FidTable, InterfaceTable, LagTable,
-    MacLimit, OverLimit, PathTable, PeerTable, PortTable, PushTags, Relay, ReservedAction,
-    ReservedTable, SegmentSources, SegmentTable, StormLimits, StormRate, TUNNEL_GROUP, Tables,
-    TaggedClasses, TransitClasses, UnderlayLinkTable, UnderlayTable, VidClasses, VniTable,
+pub use compilation::{Compilation, compile};
+pub use failover::forwarders;
+pub use input::{
+    Blocked, HostView, InterfaceView, Learned, Leases, LeftOut, Link, NextHop, Verdict, Verdicts,
+    covering,
 };
-pub use transit::{TransitGap, TransitGaps};
-pub use verdict::{Verdict, Verdicts};
-pub use view::{Blocked, HostView, InterfaceView, Leases, Link};
-pub use watched::{NameHash, ProbedBridgePort, ProbedPort, probe_source};
-
-/// Maps each static MAC to its bridge port.
-pub type StaticMacs = SharedMap<(Fid, IndividualMac), BridgePortId>;
-
-/// The output of a compile.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Compiled {
-    /// The tables for the data plane.
-    pub tables: Tables,
-    /// Static MACs that are in force on this host.
-    pub static_macs: StaticMacs,
-    /// The ports on which loop detection probes.
-    pub watched: Vec<ProbedPort>,
-    /// Remarks for the operator.
-    pub notes: Vec<Note>,
-}
-
-/// Compiles `topology`, which must pass [`Topology::check`], for the host of `view`.
-///
-/// IDs come from `numbering` and are stable across calls. An error leaves `numbering` unchanged.
-pub fn compile(
-    topology: &Topology,
-    view: &HostView,
-    numbering: &mut Numbering,
-) -> Result<Compiled, CompileError> {
-    Ok(Compilation::new(topology, view, numbering)?.compiled().clone())
-}
+pub use numbering::{BridgePortKey, Domain, Location, Numbering, ReroutedSegment, Scope};
+pub use output::{
+    BridgePort, BridgePortRoute, Class, CompileError, Compiled, Encapsulation, FailedOver,
+    FidTable, FloodGroup, FloodGroups, Hosts, InterfaceTable, LagTable, MacLimit, MirrorTable,
+    NameHash, Note, OverLimit, PathTable, PeerTable, PortTable, ProbedBridgePort, ProbedPort,
+    PushTags, Redirect, Relay, ReservedAction, ReservedTable, SegmentSources, SegmentTable,
+    Standby, StaticMacs, StormLimits, StormRate, SwitchoverRole, SwitchoverTable, TUNNEL_GROUP,
+    Tables, TaggedClasses, TransitClasses, TransitGap, TransitGaps, UnderlayLinkTable,
+    UnderlayTable, VidClasses, VniTable, probe_source,
+};
+pub use over_limit::fit;

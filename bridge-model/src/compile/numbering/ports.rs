@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{CompileError, Numbering};
+use super::Numbering;
+use crate::compile::output::CompileError;
 use crate::types::{Name, PortId, SharedMap, SharedVec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,0 +1,202 @@
+//! The runtime state of a host, which is compiled together with the topology.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::claim_verdict::Verdicts;
+use super::controller_objects::Learned;
+use super::left_out::LeftOut;
+use crate::assignment::{Assignment, Assignments, DfPair};
+use crate::catalog::reason::DropReason;
+use crate::replicated::NodeId;
+use crate::reuse::Quarantine;
+use crate::topology::{LinkKey, VlanSet};
+use crate::types::{InterfaceId, MacAddr, Name, VlanId};
+
+/// Whether a device has carrier.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Link {
+    /// The device can send and receive.
+    #[default]
+    Up,
+    /// The device has no carrier: its ports are not forwarded to, and their learned MACs are invalid.
+    Down,
+}
+
+/// An interface of the node file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InterfaceView {
+    /// The interface's name in the node file.
+    pub name: Name,
+    /// The largest layer 3 packet that the interface can send, in bytes.
+    pub mtu: u16,
+    /// The source MAC of frames that this host originates on the interface.
+    pub mac: MacAddr,
+    /// Whether it has carrier.
+    pub link: Link,
+}
+
+impl InterfaceView {
+    /// Fills the slot of a removed interface, so that the others keep their IDs.
+    pub const VACANT: Self =
+        Self { name: Name::VACANT, mtu: 0, mac: MacAddr::ZERO, link: Link::Down };
+}
+
+/// The cluster's DF assignment and this host's lease state, as input to a compile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leases {
+    /// The current and previous assignment.
+    pub assignments: Arc<Assignments>,
+    /// The host names of the cluster members in the assignments.
+    pub hosts: BTreeMap<NodeId, Name>,
+    /// The VIDs that this host forwards now, by gateway bridge.
+    pub open: BTreeMap<Name, VlanSet>,
+    /// Fenced hosts, whose backups forward in their place.
+    pub fenced: BTreeSet<Name>,
+    /// (Gateway bridge, host) pairs where the host has no working trunk. Its MACs are reached through other hosts.
+    pub trunk_down: BTreeSet<(Name, Name)>,
+    /// The VIDs in a switchover, by gateway bridge. The old DF may still forward them, so their frames go to both hosts
+    /// until the new DF does.
+    pub switchover: BTreeMap<Name, VlanSet>,
+}
+
+/// The parts of one port that this host has blocked regardless of the site, each with the drop reason for arriving
+/// frames.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Blocked {
+    /// The whole port.
+    pub port: Option<DropReason>,
+    /// VIDs of a trunk.
+    pub vids: BTreeMap<VlanId, DropReason>,
+}
+
+impl Blocked {
+    /// Adds a VID, or the whole port.
+    pub fn add(&mut self, vid: Option<VlanId>, reason: DropReason) {
+        match vid {
+            Some(vid) => drop(self.vids.insert(vid, reason)),
+            None => self.port = Some(reason),
+        }
+    }
+
+    /// The drop reason, if the VID is blocked.
+    pub fn reason_for(&self, vid: VlanId) -> Option<DropReason> {
+        self.port.or_else(|| self.vids.get(&vid).copied())
+    }
+}
+
+/// One host as its daemon sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostView {
+    /// The host's name, as the topology knows it.
+    pub host: Name,
+    /// The host's interfaces, indexed by [`InterfaceId`].
+    pub interfaces: Vec<InterfaceView>,
+    /// The LACP system ID for LAGs that only this host has.
+    pub system_id: MacAddr,
+    /// Names of hosts and tunnels known to be unreachable. Nothing is sent to them, and their learned MACs are invalid.
+    pub peers_down: BTreeSet<Name>,
+    /// Hosts that are left out of some bridges, because a VNI or VID may have its old meaning there.
+    pub quarantine: Quarantine,
+    /// The discovered path MTU of each peer, in bytes, where it is below the link MTU.
+    pub path_mtus: BTreeMap<Name, u16>,
+    /// The cluster's DF assignment. With `None`, DFs are elected from the site.
+    pub leases: Option<Leases>,
+    /// Hosts that are elected only where no other host carries a VLAN: see
+    /// [`Assignment::passed_over`](crate::assignment::Assignment::passed_over).
+    pub passed_over: BTreeSet<Name>,
+    /// The exceptions that gateways' claims make to the DF roles. `None` for a compile that no worker runs.
+    pub verdicts: Option<Verdicts>,
+    /// The LAGs that can send frames. A trunk on any other LAG counts as having no carrier.
+    pub lags_up: BTreeSet<Name>,
+    /// The MLAGs that this host is about to leave. It still accepts their frames, but sends through the other hosts.
+    pub lags_left: BTreeSet<Name>,
+    /// Trunks whose switch port passes nothing, according to trunk probes. They count as having no carrier, but still
+    /// accept control frames.
+    pub withdrawn_trunks: BTreeSet<Name>,
+    /// The parts of the site that exceed a limit of this host.
+    pub left_out: LeftOut,
+    /// The ports and VIDs blocked by loop detection, BPDU guard or root guard. No other trunk replaces a blocked one,
+    /// because it would close the same loop.
+    pub blocked: BTreeMap<Name, Blocked>,
+    /// The tunnels, VNIs and routes that a controller adds to the site.
+    pub fabric: Arc<Learned>,
+}
+
+impl Leases {
+    /// The state before any assignment is known: this host forwards no VID that needs a lease.
+    pub fn none() -> Self {
+        let assignments = Arc::new(Assignments::new(Assignment::default(), None));
+        Self {
+            assignments,
+            hosts: BTreeMap::new(),
+            open: BTreeMap::new(),
+            fenced: BTreeSet::new(),
+            trunk_down: BTreeSet::new(),
+            switchover: BTreeMap::new(),
+        }
+    }
+
+    /// The names of the DF and the backup, if the backup is a different host.
+    pub fn df_and_backup(&self, pair: DfPair) -> Option<(&Name, &Name)> {
+        let backup = pair.backup.filter(|_| !pair.is_alone())?;
+        self.hosts.get(&pair.designated).zip(self.hosts.get(&backup))
+    }
+
+    /// Whether a host is fenced, or has no working trunk of a gateway bridge.
+    pub fn has_failed(&self, gateway: &Name, host: &Name) -> bool {
+        self.fenced.contains(host)
+            || self.trunk_down.iter().any(|(of, on)| (of, on) == (gateway, host))
+    }
+
+    /// The backup forwarder of a VLAN, unless `here` forwards the VLAN or is its DF.
+    pub(in crate::compile) fn backup(&self, here: &Name, link: &LinkKey) -> Option<&Name> {
+        let table = self.assignments.current().segments.get(&link.gateway_bridge)?;
+        let (designated, backup) = self.df_and_backup(table.pair(link.vid)?)?;
+        let is_open =
+            self.open.get(&link.gateway_bridge).is_some_and(|open| open.contains(link.vid));
+        (designated != here && !is_open).then_some(backup)
+    }
+}
+
+impl HostView {
+    /// Maximum number of interfaces on a host.
+    pub const INTERFACES_MAX: usize = 2048;
+    /// Maximum number of LAGs that carry a trunk of one host.
+    pub const LAGS_MAX: usize = 256;
+
+    /// The LACP system ID for offline compiles. The daemon gives each host its own.
+    const DEFAULT_SYSTEM_ID: MacAddr = MacAddr::new([0x02, 0, 0, 0, 0, 1]);
+
+    /// Creates the view of a host with no unreachable peers and no cluster.
+    pub fn new(host: Name, interfaces: Vec<InterfaceView>) -> Self {
+        Self {
+            host,
+            interfaces,
+            system_id: Self::DEFAULT_SYSTEM_ID,
+            peers_down: BTreeSet::new(),
+            quarantine: Quarantine::default(),
+            path_mtus: BTreeMap::new(),
+            leases: None,
+            passed_over: BTreeSet::new(),
+            verdicts: None,
+            lags_up: BTreeSet::new(),
+            lags_left: BTreeSet::new(),
+            withdrawn_trunks: BTreeSet::new(),
+            left_out: LeftOut::default(),
+            blocked: BTreeMap::new(),
+            fabric: Arc::default(),
+        }
+    }
+
+    /// The ID of the interface `name`.
+    pub fn interface_id(&self, name: &Name) -> Option<InterfaceId> {
+        let index = self.interfaces.iter().position(|interface| interface.name == *name)?;
+        u16::try_from(index).ok().map(InterfaceId)
+    }
+
+    /// The interface with ID `id`.
+    pub fn interface(&self, id: InterfaceId) -> Option<&InterfaceView> {
+        self.interfaces.get(id.index())
+    }
+}

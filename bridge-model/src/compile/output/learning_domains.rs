@@ -1,0 +1,51 @@
+//! The table of a learning domain.
+
+use std::time::Duration;
+
+use super::bridge_ports::BridgePort;
+use super::ports::MacLimit;
+use super::standby::Standby;
+use super::underlay::FloodGroup;
+use crate::types::{BridgePortId, Name};
+
+/// A learning domain.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FidTable {
+    /// The owning bridge, or the gateway bridge for a transit VLAN. `None` for an unused fid.
+    pub owner: Option<Name>,
+    /// How long a learned entry may stay idle.
+    pub ageing: Duration,
+    /// Maximum number of MACs learned in this domain.
+    pub mac_limit: Option<MacLimit>,
+    /// By [`BridgePortId`]; element 0 is [`BridgePortRoute::Retired`].
+    ///
+    /// [`BridgePortRoute::Retired`]: crate::compile::BridgePortRoute::Retired
+    pub bridge_ports: Vec<BridgePort>,
+    /// The bridge ports that a flooded frame goes to, except the ingress port and its split-horizon group. Sorted by
+    /// [`BridgePortKey`], so the order of the copies does not depend on history. A segment that another host
+    /// forwards is not listed, but that host is.
+    ///
+    /// [`BridgePortKey`]: crate::compile::BridgePortKey
+    pub flood: Vec<BridgePortId>,
+    /// One more copy goes to the group of its bridge, unless the frame came by a tunnel.
+    pub flood_group: Option<FloodGroup>,
+    /// Whether ARP and ND requests for known neighbours are answered locally (`neighborSuppression`).
+    pub suppress: bool,
+    /// The bridge's effective MTU: the largest layer 3 packet that all of its tunnels carry, in bytes. `None` without
+    /// tunnels. Peers without a path do not count.
+    pub tunnel_mtu: Option<u16>,
+    /// Whether the MSS of TCP SYN segments to and from tunnels is clamped to `tunnel_mtu` minus the headers.
+    pub clamp_mss: bool,
+    /// Whether frames pass from trunk to trunk without entering a bridge, which needs no DF role.
+    pub is_transit: bool,
+    /// The replacements for bridge ports in a fail-over. They are not in force.
+    pub standby: Vec<Standby>,
+}
+
+impl FidTable {
+    /// Whether a bridge port is in the flood list. Frames that another host has flooded go only to such ports, even if
+    /// the destination is known.
+    pub fn takes_floods(&self, bridge_port: BridgePortId) -> bool {
+        self.flood.contains(&bridge_port)
+    }
+}

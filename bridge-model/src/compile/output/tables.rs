@@ -1,0 +1,98 @@
+//! The compiled form of a topology for one host: dense arrays that the data plane indexes.
+//!
+//! The tables are plain values without learned MACs or devices: an interface is a number that the caller mapped from a
+//! name.
+//!
+//! An interface and a tag select a [`Class`], which names a [`Fid`] and the ingress bridge port. Each fid has a list of
+//! bridge ports, and a flood list of their IDs.
+//!
+//! The MAC table maps (fid, address) to a bridge port *of that fid*, which keeps the ID in an entry small. Retiring a
+//! bridge port (on a flush or link loss) invalidates all of its entries at once, because [`BridgePortRoute::Retired`]
+//! reads as "unknown".
+
+use super::bridge_ports::BridgePortRoute;
+use super::interfaces::{Class, InterfaceTable, TaggedClasses, TransitClasses, VidClasses};
+use super::learning_domains::FidTable;
+use super::ports::{LagTable, MirrorTable, PortTable};
+use super::standby::{FailedOver, Standby};
+use super::switchover::SwitchoverTable;
+use super::underlay::UnderlayTable;
+use crate::catalog::reason::DropReason;
+use crate::topology::LinkKey;
+use crate::types::{Fid, SharedVec};
+
+/// Everything that the workers of one host read. A clone shares all large parts.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct Tables {
+    /// By [`InterfaceId`].
+    ///
+    /// [`InterfaceId`]: crate::types::InterfaceId
+    pub interfaces: Vec<InterfaceTable>,
+    /// The ports of this host, by [`PortId`]. The ID of a removed port keeps its last name until it is reused; nothing
+    /// refers to it.
+    ///
+    /// [`PortId`]: crate::types::PortId
+    pub ports: SharedVec<PortTable>,
+    /// By [`Fid`]; element 0 is unused and empty.
+    pub fids: SharedVec<FidTable>,
+    /// The LAGs whose trunk is up. As an egress interface, a LAG member represents the whole LAG, and carries nothing
+    /// else.
+    pub lags: Vec<LagTable>,
+    /// The underlay links, tunnel peers and VNIs of this host.
+    pub underlay: UnderlayTable,
+    /// VLANs currently in a switchover from or to this host.
+    pub switchovers: Vec<SwitchoverTable>,
+    /// The ports whose frames are copied to an interface.
+    pub mirrors: Vec<MirrorTable>,
+}
+
+impl Tables {
+    /// Returns these tables with standby entries applied. This is the reference for what the data plane does to its own
+    /// encoding.
+    #[must_use]
+    pub fn failed_over(&self, failed_over: &FailedOver) -> Self {
+        let mut tables = self.clone();
+        for (fid, before) in (0..=u16::MAX).map(Fid).zip(self.fids.iter()) {
+            for standby in before.standby.iter().filter(|one| failed_over.covers(one)) {
+                let table = &mut tables.fids[fid.index()];
+                table.bridge_ports[standby.id.index()] = standby.replacement;
+                let BridgePortRoute::Port { port, .. } = standby.replacement.route else {
+                    continue;
+                };
+                table.flood.insert(0, standby.id);
+                let interfaces = tables.interfaces.iter_mut();
+                for interface in interfaces.filter(|one| one.tagged_port == Some(port)) {
+                    interface.take_over(fid, standby);
+                }
+            }
+        }
+        tables
+    }
+}
+
+impl InterfaceTable {
+    fn take_over(&mut self, fid: Fid, standby: &Standby) {
+        let LinkKey { vid, inner_vid, .. } = standby.link;
+        let TaggedClasses::Trunk { tpid, classes } = &mut self.tagged else { return };
+        let was_in_transit =
+            matches!(classes.get(vid), Class::Forward { fid: was, .. } if *was != fid);
+        if was_in_transit && self.transit.is_none() {
+            let tagged = TaggedClasses::Trunk { tpid: *tpid, classes: classes.clone() };
+            self.transit =
+                Some(Box::new(TransitClasses { untagged: self.untagged.clone(), tagged }));
+        }
+        let mut class = Class::Forward { fid, bridge_port: standby.id };
+        if standby.is_native {
+            self.untagged = class.clone();
+        }
+        if let Some(inner_vid) = inner_vid {
+            let mut inner = match classes.get(vid) {
+                Class::Stacked(inner) => inner.clone(),
+                _ => VidClasses::uniform(Class::Drop(DropReason::VlanUnknown)).into(),
+            };
+            inner.set(inner_vid, class);
+            class = Class::Stacked(inner);
+        }
+        classes.set(vid, class);
+    }
+}

@@ -1,0 +1,91 @@
+//! Compiles the LACP configuration of each LAG that carries a trunk of this host.
+
+use std::num::NonZeroU16;
+
+use wire::lacpdu::{Port, System};
+
+use crate::compile::input::HostView;
+use crate::compile::numbering::Numbering;
+use crate::compile::output::LagTable;
+use crate::compile::resolve::{Local, LocalTrunk};
+use crate::election;
+use crate::lacp::{Aggregation, Fallback, GroupConfig, MemberConfig, MinLinks, port_number};
+use crate::topology::{Lag, RedundancyMode};
+use crate::types::{IndividualMac, InterfaceId, MacAddr, Name};
+
+/// The LACP priority of every port. The choice of standby links is not configurable.
+const PORT_PRIORITY: u16 = 0x8000;
+
+/// Builds the tables of the LAGs whose trunk is up, ordered by trunk name.
+pub(crate) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<LagTable> {
+    let up = local.trunks.iter().filter(|trunk| trunk.is_up);
+    let tables = up.filter_map(|trunk| {
+        let lag = trunk.lag?;
+        let port = numbering.port_id(&trunk.trunk.name)?;
+        let is_shared = trunk.gateway.mode == RedundancyMode::Mlag;
+        let config = config(local.view, trunk, lag);
+        Some(LagTable { name: lag.name.clone(), port, is_shared, config })
+    });
+    tables.collect()
+}
+
+fn config(view: &HostView, trunk: &LocalTrunk<'_>, lag: &Lag) -> GroupConfig {
+    let options = lag.lacp;
+    let links = options.min_links.get();
+    GroupConfig {
+        system: System {
+            priority: options.system_priority,
+            mac: options.system.map_or_else(|| system_mac(view, lag), IndividualMac::get),
+        },
+        key: options.key.map_or_else(|| key_of(&lag.name), NonZeroU16::get),
+        mode: options.mode,
+        rate: options.rate,
+        min_links: MinLinks { to_start: links, to_stay: links },
+        max_links: u16::MAX,
+        fallback: if options.fallback { Fallback::OneLink } else { Fallback::Never },
+        members: trunk.interfaces.iter().filter_map(|id| member(view, lag, *id)).collect(),
+    }
+}
+
+fn member(view: &HostView, lag: &Lag, interface: InterfaceId) -> Option<MemberConfig> {
+    let number = port_number(host_index(view, lag)?, interface.0.checked_add(1)?)?;
+    Some(MemberConfig {
+        interface,
+        mac: view.interface(interface)?.mac,
+        port: Port { priority: PORT_PRIORITY, number },
+        aggregation: Aggregation::Aggregatable,
+    })
+}
+
+/// This host's index among the hosts of a LAG, in site order, so appending a host does not renumber the others.
+fn host_index(view: &HostView, lag: &Lag) -> Option<u8> {
+    let mut hosts: Vec<&Name> = Vec::new();
+    for member in &lag.members {
+        if !hosts.contains(&&member.host) {
+            hosts.push(&member.host);
+        }
+    }
+    let at = hosts.iter().position(|host| **host == view.host)?;
+    u8::try_from(at).ok()
+}
+
+/// The LACP system MAC. Like a switch, a host uses one for all of its own LAGs. Hosts that share a LAG must agree on
+/// one, so they derive a locally administered address (bit 1 of the first byte, IEEE 802 clause 8.4) from the LAG's
+/// name and first member.
+fn system_mac(view: &HostView, lag: &Lag) -> MacAddr {
+    if lag.hosts().len() > 1 {
+        let first = lag.members.first().map(ToString::to_string).unwrap_or_default();
+        let [_, _, bytes @ ..] = election::weight(first.bytes(), &lag.name).to_be_bytes();
+        let [first, rest @ ..] = bytes;
+        let mut address = [first & 0xfc | 0x02, 0, 0, 0, 0, 0];
+        address[1..].copy_from_slice(&rest);
+        return MacAddr::new(address);
+    }
+    view.system_id
+}
+
+/// Derives the LACP key, which distinguishes the LAGs of one system, from the LAG's name.
+fn key_of(name: &Name) -> u16 {
+    let key = election::weight([], name) % u64::from(u16::MAX);
+    u16::try_from(key).unwrap_or_default() + 1
+}
