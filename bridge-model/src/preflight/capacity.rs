@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 pub use entries::check_entries;
 pub use meter::Meter;
 
+pub use crate::site::object_counts::{COUNT_LIMITS, CountLimit, object_count};
+
 use crate::site;
 use crate::topology::{Kind, Topology};
 use crate::types::{Name, SegmentId};
@@ -28,15 +30,6 @@ pub const OBJECT_BYTES: usize = 512 << 10;
 /// Room for the comments that frame the daemon's copy of the site.
 const FRAME_BYTES: usize = 256;
 
-/// The limit on the number of objects of one kind.
-#[derive(Clone, Copy, Debug)]
-pub struct CountLimit {
-    pub kind: Kind,
-    /// Maximum number of objects.
-    pub limit: usize,
-    count: fn(&Topology) -> usize,
-}
-
 impl CountLimit {
     fn check(&self, before: &Topology, count: usize) -> Result<(), Excess> {
         if count > self.limit.max((self.count)(before)) {
@@ -45,20 +38,6 @@ impl CountLimit {
         Ok(())
     }
 }
-
-/// The limits for each kind of object that a site has a list of.
-pub const COUNT_LIMITS: &[CountLimit] = &[
-    CountLimit { kind: Kind::Host, limit: 10_000, count: |site| site.hosts.len() },
-    CountLimit { kind: Kind::Bridge, limit: 100_000, count: |site| site.bridges.len() },
-    CountLimit { kind: Kind::GatewayBridge, limit: 4096, count: |site| site.gateway_bridges.len() },
-    CountLimit { kind: Kind::Lag, limit: 4096, count: |site| site.lags.len() },
-    CountLimit { kind: Kind::Trunk, limit: 8192, count: |site| site.trunks.len() },
-    CountLimit { kind: Kind::VlanLink, limit: 100_000, count: |site| site.vlan_links.len() },
-    CountLimit { kind: Kind::AccessPort, limit: 200_000, count: |site| site.access_ports.len() },
-    CountLimit { kind: Kind::StaticMac, limit: 100_000, count: |site| site.static_macs.len() },
-    CountLimit { kind: Kind::TunnelZone, limit: 4096, count: |site| site.tunnel_zones.len() },
-    CountLimit { kind: Kind::Tunnel, limit: 30_000, count: |site| site.tunnels.len() },
-];
 
 /// A limit that a site would exceed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -129,11 +108,6 @@ impl Excess {
             Self::ObjectSize { .. } => OBJECT_BYTES,
         }
     }
-}
-
-/// Total number of objects in the site's lists.
-pub fn object_count(site: &Topology) -> usize {
-    COUNT_LIMITS.iter().map(|kind| (kind.count)(site)).sum()
 }
 
 /// Checks that a change from `before` to `after` does not exceed a size limit further.

@@ -16,6 +16,7 @@ pub(crate) mod keys;
 pub(crate) mod metadata;
 mod node;
 pub(crate) mod object;
+pub(crate) mod object_counts;
 pub(crate) mod overlay;
 mod reference;
 pub(crate) mod seed;
