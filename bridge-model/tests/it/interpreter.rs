@@ -432,11 +432,7 @@ impl Interpreter {
             targets.first().ok_or(DropReason::UnknownUnicast)?;
         }
         let fid = fid.clone();
-        let kind = match (header.destination.is_broadcast(), header.destination.is_group()) {
-            (true, _) => EGRESS_OFFSET,
-            (false, true) => EGRESS_OFFSET + 1,
-            (false, false) => EGRESS_OFFSET + 2,
-        };
+        let kind = egress_kind(header.destination);
         let mut egress = Egress::default();
         for bridge_port in targets {
             if known.is_none()
@@ -453,6 +449,15 @@ impl Interpreter {
         self.notices = egress.take_notices();
         self.notices.retain(|notice| known.is_some() || !matches!(notice, Notice::TooBig { .. }));
         Ok(egress.outcome())
+    }
+}
+
+/// The kind of egress bucket that a frame flooded to `destination` draws from.
+fn egress_kind(destination: MacAddr) -> u8 {
+    match (destination.is_broadcast(), destination.is_group()) {
+        (true, _) => EGRESS_OFFSET,
+        (false, true) => EGRESS_OFFSET + 1,
+        (false, false) => EGRESS_OFFSET + 2,
     }
 }
 
