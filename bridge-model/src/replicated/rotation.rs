@@ -13,6 +13,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{NodeId, Purpose, Replicated};
+use crate::text::abridge;
 use crate::types::Name;
 
 /// Maximum number of members that a message names.
@@ -137,11 +138,7 @@ impl fmt::Display for RotationProgress {
                 "all members use the new CAs; update your API clients, then run `sluice cluster rotate-ca finish`",
             );
         }
-        let named: Vec<_> = self.waiting.iter().take(MAX_NAMED).map(Name::as_str).collect();
-        write!(f, "waiting for {}", named.join(", "))?;
-        if self.waiting.len() > MAX_NAMED {
-            write!(f, " and {} more", self.waiting.len() - MAX_NAMED)?;
-        }
+        write!(f, "waiting for {}", abridge(&self.waiting, MAX_NAMED))?;
         let task = match self.phase {
             RotationPhase::Trust => "trust the new CAs",
             RotationPhase::Reissue => "get a certificate from the new CA",

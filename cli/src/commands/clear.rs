@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
+use bridge_model::text::abridge;
 use pbjson_types::Timestamp;
 use proto::v1::ClearCountersRequest;
 
@@ -44,11 +45,9 @@ pub(super) fn notes<'a>(
         by_time.entry(time.as_ref().map(utc_time)).or_default().insert(name);
     }
     let note = |(time, names): (&Option<String>, &BTreeSet<&str>)| {
-        let named = names.iter().take(LISTED_MAX).copied().collect::<Vec<_>>().join(", ");
-        let scope = match names.len().saturating_sub(LISTED_MAX) {
-            _ if by_time.len() == 1 => String::new(),
-            0 => format!(": {named}"),
-            rest => format!(": {named} and {rest} more"),
+        let scope = match by_time.len() {
+            1 => String::new(),
+            _ => format!(": {}", abridge(names, LISTED_MAX)),
         };
         Some(format!("counters cleared at {} UTC{scope}", time.as_ref()?))
     };

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
+use bridge_model::text::abridge;
+
 use crate::failure::Failure;
 
 /// Number of removed objects from which a prompt is shown, whatever the size of the site.
@@ -21,12 +23,8 @@ pub(super) fn listing<'a>(objects: impl Iterator<Item = &'a str>) -> String {
     for (kind, name) in objects.filter_map(|object| object.split_once('/')) {
         by_kind.entry(kind).or_default().push(name);
     }
-    let line = |(kind, names): (&str, Vec<&str>)| {
-        let (named, others) = names.split_at(names.len().min(LISTED_MAX));
-        let more =
-            if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        format!("  {kind}: {}{more}\n", named.join(", "))
-    };
+    let line =
+        |(kind, names): (&str, Vec<&str>)| format!("  {kind}: {}\n", abridge(names, LISTED_MAX));
     by_kind.into_iter().map(line).collect::<Vec<_>>().concat()
 }
 

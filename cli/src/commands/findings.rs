@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 
 use bridge_model::catalog::condition::Reason;
-use bridge_model::text::Escaped;
+use bridge_model::text::{Escaped, abridge};
 use proto::v1::Condition;
 use proto::v1::condition::Severity;
 
@@ -68,11 +68,8 @@ impl Finding<'_> {
         let mut text = marked(self.cause, self.severity, colour);
         for alike in self.consequences.chunk_by(|a, b| a.reason == b.reason) {
             let [first, ..] = alike else { continue };
-            let named: Vec<&str> = alike.iter().take(LISTED_MAX).map(|one| &*one.object).collect();
-            _ = write!(text, "       also    {}", Escaped(&named.join(", ")));
-            if alike.len() > LISTED_MAX {
-                _ = write!(text, " and {} more", alike.len() - LISTED_MAX);
-            }
+            let named = abridge(alike.iter().map(|one| Escaped(&one.object)), LISTED_MAX);
+            _ = write!(text, "       also    {named}");
             if alike.iter().all(|one| one.message == first.message) {
                 _ = write!(text, ": {}", indented(&first.message, 15));
             }

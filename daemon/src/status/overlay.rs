@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::compile::{BridgePortRoute, PathTable};
+use bridge_model::text::abridge;
 use bridge_model::types::{Name, UnderlayId};
 use protocols::underlay::{NeighborState, NeighborView};
 
@@ -157,20 +158,11 @@ fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
     let message = format!(
         "port {} can take packets of up to {most} bytes, but the tunnels of {} carry only {least}; the \
          underlay needs an MTU of {}",
-        first_of(&ports),
-        first_of(&bridges),
+        abridge(ports.keys(), 1),
+        abridge(bridges.keys(), 1),
         u32::from(*most) + u32::from(overhead(site)),
     );
     list.push(Condition::new(Reason::PathMtu, HOST, message));
-}
-
-/// Formats a list of names as `web`, or `web and 7 more`.
-fn first_of<T>(names: &BTreeMap<&Name, T>) -> String {
-    let first = names.keys().next().map_or("", |name| name.as_str());
-    match names.len() {
-        0 | 1 => first.to_owned(),
-        count => format!("{first} and {} more", count - 1),
-    }
 }
 
 /// Returns the largest encapsulation overhead of this host's tunnels, in bytes.

@@ -13,6 +13,7 @@ use std::io::{self, IsTerminal as _, Write};
 use std::path::Path;
 use std::time::SystemTime;
 
+use bridge_model::text::AndMore;
 use proto::v1::GetStatusRequest;
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -173,10 +174,7 @@ fn text(contents: &[Entry], file: &str, format: Format) -> String {
         for group in contents.chunk_by(alike).filter(|group| !group[0].note.is_empty()) {
             let Entry { name, included, note, .. } = &group[0];
             let state = if *included { "note" } else { "missing" };
-            _ = match group.len() - 1 {
-                0 => writeln!(text, "{state}: {name}: {note}"),
-                more => writeln!(text, "{state}: {name} and {more} more: {note}"),
-            };
+            _ = writeln!(text, "{state}: {name}{}: {note}", AndMore(group.len() - 1));
         }
     }
     let included = contents.iter().filter(|entry| entry.included).count();

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use bridge_model::text::Escaped;
+use bridge_model::text::{Escaped, abridge};
 use proto::v1::trace_copy::Kind;
 use proto::v1::{FrameTrace, TraceCopy, TraceDrop};
 
@@ -161,11 +161,7 @@ fn exit(host: &str, copy: &TraceCopy) -> String {
 }
 
 fn list(items: &[String], style: Style) -> String {
-    let (shown, left) = items.split_at(items.len().min(style.shown(LINES_SHOWN)));
-    match left.len() {
-        0 => shown.join(", "),
-        left => format!("{} and {left} more", shown.join(", ")),
-    }
+    abridge(items, style.shown(LINES_SHOWN))
 }
 
 fn seen(drop: &TraceDrop) -> String {

@@ -7,6 +7,7 @@
 use bridge_model::replicated::{
     Action, Answer, Command, Edit, LogVersion, Member, NodeId, Object, Presence, Replicated,
 };
+use bridge_model::text::abridge;
 use bridge_model::topology::Failover;
 use failover::heartbeat::{Format, Overflow};
 use futures_util::future::join_all;
@@ -205,9 +206,5 @@ fn upgrade_required(needed: LogVersion, outdated: &[&Member], silent: &[&Member]
 }
 
 fn format_names(members: &[&Member]) -> String {
-    let named: Vec<_> = members.iter().take(MAX_NAMED).map(|member| member.name.as_str()).collect();
-    match members.len() - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
+    abridge(members.iter().map(|member| &member.name), MAX_NAMED)
 }

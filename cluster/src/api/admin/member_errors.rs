@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bridge_model::catalog::condition::Reason;
-use bridge_model::text::Escaped;
+use bridge_model::text::{Escaped, abridge};
 use proto::v1;
 use proto::v1::condition::Severity;
 
@@ -26,13 +26,10 @@ pub(super) fn notes(members: &[v1::ClusterMember], covered: &[Reason]) -> Vec<St
         }
     }
     let more = errors.len().saturating_sub(MAX_NOTES);
-    let notes =
-        errors.into_iter().take(MAX_NOTES).map(|((reason, object, message), mut members)| {
-            let others = members.split_off(members.len().min(MAX_NAMED_MEMBERS)).len();
-            let others = if others == 0 { String::new() } else { format!(" and {others} more") };
-            let error = format!("{object}: {message} [{reason}]");
-            format!("error on {}{others}: {}", members.join(", "), Escaped(&error))
-        });
+    let notes = errors.into_iter().take(MAX_NOTES).map(|((reason, object, message), members)| {
+        let error = format!("{object}: {message} [{reason}]");
+        format!("error on {}: {}", abridge(members, MAX_NAMED_MEMBERS), Escaped(&error))
+    });
     let mut notes: Vec<String> = notes.collect();
     if !notes.is_empty() {
         let more = if more == 0 { String::new() } else { format!("{more} more errors; ") };
