@@ -1,11 +1,10 @@
 //! The result file, which is valid at all times, however the program ends.
 
 use std::fmt;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use tempfile::NamedTempFile;
 
 use crate::engine::Outcome;
 use crate::latency::Quantiles;
@@ -176,14 +175,7 @@ impl Report {
     }
 
     fn replace(&self, path: &Path) -> io::Result<()> {
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let mut file = NamedTempFile::new_in(folder.unwrap_or(Path::new(".")))?;
-        serde_json::to_writer_pretty(&mut file, self)?;
-        file.write_all(b"\n")?;
-        let file = file.persist(path)?;
-        // A temporary file is private to its owner, so make the result world-readable.
-        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
-        drop(file);
-        Ok(())
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        atomic_file::publish(path, text.as_bytes())
     }
 }

@@ -7,6 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use atomic_file::{Draft, Mode};
 use rte_rs::{KernelLink, KernelSettings};
 use serde::{Deserialize, Serialize};
 
@@ -83,10 +84,10 @@ impl Record {
 
     /// Writes the record without syncing, because it is useless after a reboot.
     fn write(&self, path: &Path) -> Option<()> {
-        let draft = path.with_extension("new");
         fs::create_dir_all(path.parent()?).ok()?;
-        fs::write(&draft, toml::to_string(self).ok()?).ok()?;
-        fs::rename(draft, path).ok()
+        let (temporary, text) = (path.with_extension("new"), toml::to_string(self).ok()?);
+        let draft = Draft::write_unsynced(&temporary, Mode::Masked(0o666), text.as_bytes());
+        draft.ok()?.rename(path).ok()
     }
 
     /// Returns `now` with Sluice's changes reverted. Later changes by others are kept.

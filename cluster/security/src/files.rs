@@ -6,11 +6,12 @@
 
 mod cas;
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::fs::{DirBuilder, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use atomic_file::Mode;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use rustls_pki_types::CertificateDer;
@@ -304,24 +305,8 @@ fn read(file: File, path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
 fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
     let temporary = path
         .with_extension(format!("{}.new", path.extension().unwrap_or_default().to_string_lossy()));
-    // Remove a temporary file left by a crash, so that the new one has the requested mode from the start.
-    match fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(FileError::io("remove", &temporary)(error));
-        }
-        _ => {}
-    }
-    let written = || -> io::Result<()> {
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
-    };
-    written().map_err(|error| {
-        // Report the write error, not a failure to clean up.
-        let _ = fs::remove_file(&temporary);
-        FileError::io("write", path)(error)
-    })
+    // A separate step, so that the error names the leftover.
+    atomic_file::remove_leftover(&temporary).map_err(FileError::io("remove", &temporary))?;
+    atomic_file::replace(path, &temporary, Mode::Masked(mode), content)
+        .map_err(FileError::io("write", path))
 }

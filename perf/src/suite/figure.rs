@@ -1,11 +1,10 @@
 //! The result of a suite run: its rows, their figures, and the `result.json` format.
 
 use std::fmt;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 use crate::manifest::Manifest;
 use crate::stats::Summary;
@@ -259,10 +258,5 @@ impl RunResult {
 
 /// Writes a file atomically, through a temporary file.
 pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let mut file = NamedTempFile::new_in(folder.unwrap_or(Path::new(".")))?;
-    file.write_all(text.as_bytes())?;
-    let file = file.persist(path)?;
-    // Temporary files are owner-only, but results should be world-readable.
-    file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))
+    atomic_file::publish(path, text.as_bytes())
 }

@@ -1,10 +1,12 @@
 //! The steps of a setup: displays and applies single changes to the host.
 
 use std::fmt;
-use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
+use std::fs::{self, Permissions};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+
+use atomic_file::{Draft, Mode, sync_parent};
 
 use super::files::HEADER;
 use super::survey::Programs;
@@ -197,40 +199,25 @@ fn set_hugepages(root: &Root, file: &Path, count: u64) -> Result<(), String> {
 }
 
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    fs::rename(write_temp(path, text)?, path)?;
-    sync_folder(path)
+    write_temp(path, text)?.rename(path)?;
+    sync_parent(path)
 }
 
 /// Creates a file atomically. Fails if it has appeared since the plan was made.
 fn create(path: &Path, text: &str) -> io::Result<()> {
-    let temp = write_temp(path, text)?;
-    let linked = fs::hard_link(&temp, path);
-    fs::remove_file(temp)?;
-    linked?;
-    sync_folder(path)
+    write_temp(path, text)?.rename_new(path)?;
+    sync_parent(path)
 }
 
 /// Writes `text` to a hidden file next to `path`, so that a power cut cannot leave a partial file under the real name.
-fn write_temp(path: &Path, text: &str) -> io::Result<PathBuf> {
+fn write_temp(path: &Path, text: &str) -> io::Result<Draft> {
     let missing: Vec<&Path> = path.ancestors().skip(1).take_while(|up| !up.exists()).collect();
     for folder in missing.into_iter().rev() {
         fs::create_dir(folder)?;
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
     }
-    let temp = path.with_file_name(".sluice-host-setup");
-    // The daemon may write to /etc/sluice, so do not let a symlink of this name redirect root to another file.
-    _ = fs::remove_file(&temp);
-    let written = File::create_new(&temp).and_then(|mut file| {
-        file.set_permissions(Permissions::from_mode(0o644))?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    });
-    written.inspect_err(|_| _ = fs::remove_file(&temp))?;
-    Ok(temp)
-}
-
-fn sync_folder(file: &Path) -> io::Result<()> {
-    file.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    // The daemon may write to /etc/sluice. A draft follows no symlink, which could redirect root to another file.
+    Draft::write(&path.with_file_name(".sluice-host-setup"), Mode::Exact(0o644), text.as_bytes())
 }
 
 fn remove(root: &Root, path: &Path, folders: &[PathBuf]) -> io::Result<()> {

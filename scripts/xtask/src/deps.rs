@@ -13,6 +13,7 @@ use crate::tree::{self, TreeError};
 ///
 /// A crate missing from this table fails the check: add it here first, with its reasons.
 const ALLOWED: &[(&str, &[&str])] = &[
+    ("atomic-file", &[]),
     ("user-text", &[]),
     // `wire` parses addresses with the same text helpers as every other value.
     ("wire", &["user-text"]),
@@ -24,7 +25,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-mac-sync", &["bridge-model", "proto"]),
     // The Raft simulation also covers MAC sync.
     ("cluster-raft", &["bridge-model", "cluster-mac-sync", "failover", "proto"]),
-    ("cluster-security", &["bridge-model", "proto"]),
+    ("cluster-security", &["bridge-model", "proto", "atomic-file"]),
     (
         "cluster",
         &[
@@ -44,13 +45,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // `rte-rs` uses `wire` to complete checksums that senders offload to their NICs.
     ("rte-rs", &["dpdk-sys", "wire"]),
     // `pmd-config` parses values in the same way as the site file.
-    ("pmd-config", &["bridge-model", "rte-rs"]),
+    ("pmd-config", &["bridge-model", "rte-rs", "atomic-file"]),
     ("fwd-worker", &["bridge-model", "fwd", "rte-rs", "wire"]),
     // `loadgen` opens devices as a gateway does and uses addresses and tags, but none of the code that it measures.
-    ("loadgen", &["bridge-model", "pmd-config", "rte-rs", "wire"]),
-    ("cli", &["bridge-model", "proto"]),
+    ("loadgen", &["bridge-model", "pmd-config", "rte-rs", "wire", "atomic-file"]),
+    ("cli", &["bridge-model", "proto", "atomic-file"]),
     ("daemon", &DAEMON_DEPENDENCIES),
-    ("perf", &["bridge-model", "fwd", "loadgen", "wire"]),
+    ("perf", &["bridge-model", "fwd", "loadgen", "wire", "atomic-file"]),
     // `fuzz` uses every crate with a parser. It links DPDK for the node file, but never starts it.
     (
         "fuzz",
@@ -77,7 +78,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// The crates that the daemon, as the composition root, may depend on.
-const DAEMON_DEPENDENCIES: [&str; 15] = [
+const DAEMON_DEPENDENCIES: [&str; 16] = [
+    "atomic-file",
     "bridge-model",
     "fabric",
     "fabric-evpn",

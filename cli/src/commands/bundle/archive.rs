@@ -1,10 +1,10 @@
 //! Writes the support bundle's tar.gz file.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use atomic_file::{Draft, Mode};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{Builder, Header};
@@ -50,8 +50,7 @@ impl<W: Write> Archive<W> {
 
 /// An output file that is renamed to its final path only when complete.
 pub(super) struct Destination {
-    file: File,
-    partial: PathBuf,
+    draft: Draft,
     path: PathBuf,
 }
 
@@ -62,26 +61,21 @@ impl Destination {
             return Err(Failure::NameTaken { path });
         }
         let partial = path.with_added_extension(format!("partial-{}", std::process::id()));
-        match OpenOptions::new().write(true).create_new(true).mode(MODE).open(&partial) {
-            Ok(file) => Ok(Self { file, partial, path }),
+        match Draft::create(&partial, Mode::Masked(MODE)) {
+            Ok(draft) => Ok(Self { draft, path }),
             Err(source) => Err(Failure::Write { path, source }),
         }
     }
 
     pub(super) const fn file(&self) -> &File {
-        &self.file
+        self.draft.file()
     }
 
     /// Syncs and renames the file, and returns its length.
     pub(super) fn finish(self) -> io::Result<u64> {
-        self.file.sync_all()?;
-        fs::rename(&self.partial, &self.path)?;
-        Ok(self.file.metadata()?.len())
-    }
-}
-
-impl Drop for Destination {
-    fn drop(&mut self) {
-        _ = fs::remove_file(&self.partial);
+        self.file().sync_all()?;
+        let len = self.file().metadata()?.len();
+        self.draft.rename(&self.path)?;
+        Ok(len)
     }
 }

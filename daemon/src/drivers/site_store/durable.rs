@@ -1,9 +1,10 @@
 //! Atomic and durable file replacement.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use atomic_file::{Draft, Mode};
 
 use super::WriteError;
 
@@ -31,39 +32,17 @@ pub(super) fn replace_if(
 ) -> Result<(), WriteError> {
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let error = |step| move |source| WriteError { path: path.to_owned(), step, source };
-    let (directory, temporary) = temporary_path(&target).map_err(error("name a temporary file"))?;
-    let result = write_new(&temporary, model, bytes)
-        .map_err(error("write the temporary file"))
-        .and_then(|()| confirm(&temporary).map_err(error("replace it")))
-        .and_then(|()| fs::rename(&temporary, &target).map_err(error("rename")));
-    if result.is_err() {
-        // The temporary file may not exist. If it cannot be removed, the next write replaces it.
-        let _ = fs::remove_file(&temporary);
-        return result;
-    }
-    // Sync the directory, or a power failure may undo the rename.
-    File::open(directory)
-        .and_then(|directory| directory.sync_all())
-        .map_err(error("sync its directory"))
-}
-
-/// Returns the directory of `target` and a temporary path in it. The name is fixed, so a leftover from a crash is
-/// overwritten.
-fn temporary_path(target: &Path) -> io::Result<(PathBuf, PathBuf)> {
-    let name = target.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
-    let directory = match target.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
-        _ => PathBuf::from("."),
-    };
-    let temporary = directory.join(format!(".{}.new", name.to_string_lossy()));
-    Ok((directory, temporary))
-}
-
-fn write_new(temporary: &Path, model: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = temporary_path(&target).map_err(error("name a temporary file"))?;
     let mode = fs::metadata(model).map_or(MODE, |old| old.permissions().mode() & 0o7777);
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(mode).open(temporary)?;
-    file.set_permissions(fs::Permissions::from_mode(mode))?;
-    file.write_all(bytes)?;
-    file.sync_all()
+    let draft = Draft::write(&temporary, Mode::Exact(mode), bytes)
+        .map_err(error("write the temporary file"))?;
+    confirm(&temporary).map_err(error("replace it"))?;
+    draft.rename(&target).map_err(error("rename"))?;
+    atomic_file::sync_parent(&target).map_err(error("sync its directory"))
+}
+
+/// Returns a temporary path next to `target`. The name is fixed, so the next write replaces a leftover from a crash.
+fn temporary_path(target: &Path) -> io::Result<PathBuf> {
+    let name = target.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
+    Ok(target.with_file_name(format!(".{}.new", name.to_string_lossy())))
 }

@@ -3,11 +3,11 @@
 //! Both are staged first, key before certificate, and then renamed in the same order. A staged certificate
 //! without a staged key therefore means a crash between the renames, and the next run completes them.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 
+use atomic_file::{Draft, Mode};
 use proto::v1::IssueCertificateResponse;
 
 use crate::failure::Failure;
@@ -33,7 +33,8 @@ impl ClientFiles {
             directory: locked.map_err(failed(directory))?,
         };
         if staged(&files.key).exists() {
-            discard(&files.certificate)?;
+            atomic_file::remove_leftover(&staged(&files.certificate))
+                .map_err(failed(&files.certificate))?;
         } else if staged(&files.certificate).exists() {
             commit(&files.certificate)?;
         }
@@ -57,18 +58,8 @@ fn staged(path: &Path) -> PathBuf {
 }
 
 fn stage(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
-    // The mode applies only to a file that is created.
-    discard(path)?;
-    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(staged(path));
-    file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
-        .map_err(failed(path))
-}
-
-fn discard(path: &Path) -> Result<(), Failure> {
-    match fs::remove_file(staged(path)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(path)(error)),
-        _ => Ok(()),
-    }
+    let draft = Draft::write(&staged(path), Mode::Masked(mode), text.as_bytes());
+    draft.map(Draft::keep).map_err(failed(path))
 }
 
 fn commit(path: &Path) -> Result<(), Failure> {
