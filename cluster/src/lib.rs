@@ -16,6 +16,7 @@
 
 pub mod api;
 pub mod command_line;
+pub mod control_socket;
 pub mod host;
 pub mod inbox;
 pub mod leases;

@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -26,14 +24,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tonic::service::Routes;
 
 use crate::api::{Api, Listener, LocalHost, VlanFault};
+use crate::control_socket::{self, SocketError};
 use crate::host::{Cluster, Options};
 use crate::metrics::{self, MemberMetrics, Scrape};
 
 /// How long requests may take to end.
 const GRACE: Duration = Duration::from_secs(3);
-
-/// Only the socket's owner and group may use it.
-const SOCKET_MODE: u32 = 0o660;
 
 /// A member of a Sluice cluster that votes and forwards nothing.
 #[derive(Debug, Parser)]
@@ -113,8 +109,13 @@ fn check_addresses<T: Ord + std::fmt::Display>(flag: &str, addresses: &[T]) -> R
 async fn serve(arguments: Arguments) -> Result<(), String> {
     let stopped = stop_signals().map_err(|error| format!("cannot wait for signals: {error}"))?;
     let socket = arguments.socket.clone();
-    let listener = local_socket(&socket)
-        .map_err(|error| format!("cannot listen at {}: {error}", socket.display()))?;
+    let (listener, _socket_file) =
+        control_socket::listen(&socket, None).map_err(|error| match error {
+            SocketError::NotASocket { .. } => format!("--socket {}: {error}", socket.display()),
+            SocketError::Io { source, .. } => {
+                format!("cannot listen at {}: {source}", socket.display())
+            }
+        })?;
     let options = Options {
         name: arguments.name,
         role: MemberRole::Witness,
@@ -151,8 +152,6 @@ async fn serve(arguments: Arguments) -> Result<(), String> {
     if let Some(audit) = audit {
         audit.flush(GRACE);
     }
-    // Ignore errors: the socket may already be gone, and the next start removes a stale one.
-    let _ = std::fs::remove_file(&socket);
     Ok(())
 }
 
@@ -165,23 +164,6 @@ fn stop_signals() -> io::Result<impl Future<Output = ()>> {
             _ = interrupt.recv() => {}
         }
     })
-}
-
-/// Binds the socket at `path`, replacing a stale one that a crash left behind.
-fn local_socket(path: &Path) -> io::Result<UnixListener> {
-    if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        std::fs::create_dir_all(parent)?;
-    }
-    if UnixStream::connect(path).is_ok() {
-        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process is listening there"));
-    }
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let listener = UnixListener::bind(path)?;
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(SOCKET_MODE))?;
-    Ok(listener)
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is where the program reads the clock")]

@@ -17,6 +17,7 @@
     reason = "helpers of tests stop the test, tests read the clock, and measurements print rounded figures"
 )]
 
+mod control_socket;
 mod damage;
 mod etcd;
 mod figures;

@@ -1,57 +1,17 @@
-//! Creates the control socket, replacing a stale one, and removes it on shutdown.
-//!
-//! The caller must hold the instance lock, which ensures that no other daemon uses the socket.
+//! Creates the control socket for the group that the node file names.
 
-use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::net::UnixListener;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use cluster::control_socket::{self, SocketError, SocketFile};
 use nix::unistd::Group;
 
-/// Socket mode: the owner and the group may connect.
-const MODE: u32 = 0o660;
-
-/// The control socket could not be created.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot {step} the control socket {path}: {source}", path = path.display())]
-pub struct SocketError {
-    /// The step that failed.
-    pub step: &'static str,
-    pub path: PathBuf,
-    pub source: io::Error,
-}
-
-/// Removes the socket file when dropped.
-#[derive(Debug)]
-pub struct SocketFile(PathBuf);
-
-/// Listens at `path`, replacing any existing file. The socket belongs to `group`, or to the daemon's own group. It is
-/// renamed into place, so clients never see it without its permissions.
+/// Listens at `path`. The socket belongs to `group`, or to the daemon's own group.
 pub fn listen(path: &Path, group: Option<&str>) -> Result<(UnixListener, SocketFile), SocketError> {
-    let error = |step| move |source| SocketError { step, path: path.to_owned(), source };
-    if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory).map_err(error("make the directory of"))?;
-    }
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let temporary = PathBuf::from(temporary);
-    match fs::remove_file(&temporary) {
-        Err(refused) if refused.kind() != io::ErrorKind::NotFound => {
-            return Err(error("remove the stale temporary file of")(refused));
-        }
-        _ => {}
-    }
-    let listener = UnixListener::bind(&temporary).map_err(error("make"))?;
-    if let Some(group) = group {
-        let give = |id| chown(&temporary, None, Some(id));
-        group_id(group).and_then(give).map_err(error("set the group of"))?;
-    }
-    fs::set_permissions(&temporary, Permissions::from_mode(MODE))
-        .map_err(error("set the permissions of"))?;
-    fs::rename(&temporary, path).map_err(error("put in place"))?;
-    Ok((listener, SocketFile(path.to_owned())))
+    let error =
+        |source| SocketError::Io { step: "set the group of", path: path.to_owned(), source };
+    control_socket::listen(path, group.map(group_id).transpose().map_err(error)?)
 }
 
 fn group_id(name: &str) -> io::Result<u32> {
@@ -64,16 +24,10 @@ fn group_id(name: &str) -> io::Result<u32> {
     Group::from_name(name)?.map(|group| group.gid.as_raw()).ok_or_else(missing)
 }
 
-impl Drop for SocketFile {
-    fn drop(&mut self) {
-        // The file may already be gone.
-        let _ = fs::remove_file(&self.0);
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt as _;
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
     use std::os::unix::net::UnixStream;
 
     use super::*;
@@ -90,7 +44,7 @@ mod tests {
         let _socket = listen(&path, None).unwrap();
 
         UnixStream::connect(&path).unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, MODE);
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, control_socket::MODE);
     }
 
     #[test]
