@@ -7,11 +7,12 @@ use bridge_model::reuse::Marker;
 use bridge_model::site;
 use bridge_model::text::{self, needs_escape};
 use bridge_model::topology::{Filter, Kind, Selector, Topology};
+use bridge_model::types::MacAddr;
 use loadgen::profile::Profile;
 use pmd_config::amount::ByteSize;
 use pmd_config::cpu_set::CpuSet;
 use pmd_config::interface_list::{Existing, InterfaceList};
-use pmd_config::node::{Definition, Mac, NodeText, PciAddress};
+use pmd_config::node::{Definition, NodeText, PciAddress};
 
 use crate::Outcome;
 
@@ -80,7 +81,7 @@ fn values(text: &str) {
     if let Ok(cpus) = text.parse::<CpuSet>() {
         assert_eq!(cpus.to_string().parse(), Ok(cpus));
     }
-    if let Ok(mac) = text.parse::<Mac>() {
+    if let Ok(mac) = text.parse::<MacAddr>() {
         assert_eq!(mac.to_string().parse(), Ok(mac));
     }
     if let Ok(address) = text.parse::<PciAddress>() {

@@ -296,8 +296,8 @@ pub fn bring_up(plan: &Plan, lock: &InstanceLock) -> Result<Running, BringUpErro
 fn eal_options(plan: &Plan) -> EalOptions {
     let mebibytes = plan.memory.amount.to_mib_ceil() + plan.memory.spare.to_mib_ceil();
     let mebibytes = u32::try_from(mebibytes).unwrap_or(u32::MAX);
-    let nics = plan.interfaces.iter().filter_map(|interface| match interface.device {
-        PlannedDevice::Pci { address, .. } => Some(address),
+    let nics = plan.interfaces.iter().filter_map(|interface| match &interface.device {
+        PlannedDevice::Pci(nic) => Some(nic.address),
         _ => None,
     });
     EalOptions {
@@ -393,7 +393,7 @@ fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec,
         Role::Client => rte_rs::Role::Client,
     };
     match &interface.device {
-        PlannedDevice::Pci { address, .. } => DeviceSpec::pci(&address.to_string(), &interface.nic),
+        PlannedDevice::Pci(nic) => DeviceSpec::pci(&nic.address.to_string(), &interface.nic),
         PlannedDevice::AfPacket { interface } => DeviceSpec::af_packet(interface),
         PlannedDevice::AfXdp { interface } => DeviceSpec::af_xdp(interface),
         PlannedDevice::Tap { interface } => DeviceSpec::tap(&name, interface, MacSource::Random),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Context, Findings, advice, nic_models, subject};
 use crate::nic::{self, Access, Binding, ENABLE_IOMMU, Obstacle};
 use crate::node::{Interface, Kind, PciAddress, PciSelector};
-use crate::plan::PlannedDevice;
+use crate::plan::{PlannedDevice, PlannedNic};
 use crate::probe::{Capability, Host, PciDevice};
 
 type Device = (PlannedDevice, Option<u32>);
@@ -68,7 +68,7 @@ pub(super) fn provisional(host: &Host, selector: &PciSelector) -> Device {
 fn planned(host: &Host, address: PciAddress) -> Device {
     let device = host.pci_device(address);
     let kernel = device.and_then(|device| device.kernel_names.first().cloned());
-    (PlannedDevice::Pci { address, kernel }, device.and_then(|device| device.numa))
+    (PlannedDevice::Pci(PlannedNic { address, kernel }), device.and_then(|device| device.numa))
 }
 
 /// Explains why `selector` matches no device of this host.

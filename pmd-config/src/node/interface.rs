@@ -28,10 +28,13 @@ pub struct Interface {
 }
 
 /// The kind of device behind an interface, with its parameters.
+///
+/// `Nic` identifies a NIC: by a selector in the node file, and by its address in a
+/// [`PlannedDevice`](crate::plan::PlannedDevice).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum Kind<Nic = PciSelector> {
     /// A NIC, driven by DPDK.
-    Pci(PciSelector),
+    Pci(Nic),
     /// A kernel interface, through a packet socket. Functional, not fast.
     AfPacket {
         /// The kernel interface name.
@@ -148,7 +151,7 @@ pub enum PciSelector {
     /// By PCI address.
     Address(PciAddress),
     /// By MAC address, which must be visible to the kernel.
-    Mac(Mac),
+    Mac(MacAddr),
     /// By kernel interface name.
     Kernel(String),
 }
@@ -235,35 +238,6 @@ impl fmt::Display for PciAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { domain, bus, device, function } = self;
         write!(f, "{domain:04x}:{bus:02x}:{device:02x}.{function:x}")
-    }
-}
-
-/// A MAC address as six bytes in transmission order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Mac(pub [u8; 6]);
-
-/// The text is not a MAC address.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} is not a MAC address", Quoted(.text))]
-pub struct ParseMacError {
-    /// The input text.
-    pub text: String,
-}
-
-impl FromStr for Mac {
-    type Err = ParseMacError;
-
-    /// Reads the same spellings as the site file.
-    fn from_str(text: &str) -> Result<Self, ParseMacError> {
-        let mac = text.parse::<MacAddr>().map_err(|error| ParseMacError { text: error.text })?;
-        Ok(Self(mac.octets()))
-    }
-}
-
-impl fmt::Display for Mac {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [a, b, c, d, e, g] = self.0;
-        write!(f, "{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{g:02x}")
     }
 }
 
@@ -413,7 +387,10 @@ impl Section<'_, '_, '_> {
         let mac = self.fields.parsed(
             "mac",
             "write six pairs of hexadecimal digits, such as \"52:54:00:12:34:56\"",
-            str::parse::<Mac>,
+            |text| {
+                text.parse::<MacAddr>()
+                    .map_err(|_| format!("{} is not a MAC address", Quoted(text)))
+            },
         );
         let kernel = self.fields.parsed("kernel", KERNEL_NAME_HELP, kernel_name);
         let given = ["address", "mac", "kernel"].iter().filter(|key| self.fields.has(key)).count();

@@ -35,7 +35,7 @@ pub use self::allow::{Allow, NotAllowed, Requester};
 pub use self::cluster::ClusterListener;
 pub use self::definition::Definition;
 pub use self::error::{NodeError, NodeErrors};
-pub use self::interface::{Interface, Kind, Mac, PciAddress, PciSelector, Role};
+pub use self::interface::{Interface, Kind, PciAddress, PciSelector, Role};
 pub use self::ovsdb::OvsdbRemote;
 pub use self::reload::{NodeText, TruncationError};
 pub use self::vhost::vm_slots;

@@ -3,6 +3,7 @@ mod vhost;
 
 use std::fmt::Write as _;
 
+use bridge_model::types::MacAddr;
 use proptest::prelude::*;
 
 use super::*;
@@ -199,7 +200,7 @@ fn nic_is_selected_by_address_mac_or_kernel_name() {
     let by_address = Kind::Pci(PciSelector::Address(address));
     assert_eq!(kind("kind = \"pci\"\naddress = \"0000:3b:00.0\""), by_address);
     assert_eq!(kind("kind = \"pci\"\naddress = \"3b:00.0\""), by_address);
-    let mac = PciSelector::Mac(Mac([0x52, 0x54, 0, 0, 0, 1]));
+    let mac = PciSelector::Mac(MacAddr::new([0x52, 0x54, 0, 0, 0, 1]));
     assert_eq!(kind("kind = \"pci\"\nmac = \"52:54:00:00:00:01\""), Kind::Pci(mac));
     let kernel = PciSelector::Kernel("ens1f0".to_owned());
     assert_eq!(kind("kind = \"pci\"\nkernel = \"ens1f0\""), Kind::Pci(kernel));

@@ -14,7 +14,7 @@ use rte_rs::NicSettings;
 
 use crate::check::Findings;
 use crate::cpu_set::CpuSet;
-use crate::node::{Cores, Interface, Kind, NodeFile, ObjectName, PciAddress, Role, SocketAccess};
+use crate::node::{Cores, Interface, Kind, NodeFile, ObjectName, PciAddress};
 use crate::probe::Host;
 
 pub use self::cores::{PlannedWorker, Share};
@@ -131,62 +131,14 @@ pub struct PlannedInterface {
 }
 
 /// The device to open: a [`Kind`] with all names resolved.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PlannedDevice {
-    /// A PCI NIC.
-    Pci {
-        address: PciAddress,
-        /// The NIC's kernel interface name, if its driver is bifurcated.
-        kernel: Option<String>,
-    },
-    /// A kernel interface through a packet socket.
-    AfPacket {
-        /// The kernel interface name.
-        interface: String,
-    },
-    /// A kernel interface through XDP sockets.
-    AfXdp {
-        /// The kernel interface name.
-        interface: String,
-    },
-    /// A tap interface to create.
-    Tap {
-        /// The kernel interface name.
-        interface: String,
-    },
-    /// Shared memory to another process.
-    Memif {
-        /// Whether the gateway listens on the socket or connects to it.
-        role: Role,
-        socket: PathBuf,
-        /// The link's ID on the socket.
-        id: u32,
-        /// Whether a client shares its packet buffers with the server instead of copying frames.
-        zero_copy: bool,
-    },
-    /// The device side of virtio.
-    VhostUser {
-        /// Whether the gateway listens on the socket or connects to it.
-        role: Role,
-        socket: PathBuf,
-        /// Owner, group and mode of a server's socket.
-        access: SocketAccess,
-        /// Whether the VM is offered TCP segmentation.
-        tso: bool,
-    },
-    /// The driver side of virtio.
-    VirtioUser { socket: PathBuf },
-    /// A loopback ring.
-    Ring,
-    /// Capture files.
-    Pcap {
-        /// File of frames to receive.
-        rx: Option<PathBuf>,
-        /// File for sent frames.
-        tx: Option<PathBuf>,
-    },
-    /// A device that receives nothing and discards sent frames.
-    Null,
+pub type PlannedDevice = Kind<PlannedNic>;
+
+/// A NIC that has been looked up on this host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlannedNic {
+    pub address: PciAddress,
+    /// The NIC's kernel interface name, if its driver is bifurcated.
+    pub kernel: Option<String>,
 }
 
 impl PlannedDevice {
@@ -212,8 +164,7 @@ impl PlannedDevice {
 
     /// A stand-in for an absent interface's device, for sizing only: a NIC has no address yet.
     pub(crate) fn expected(kind: &Kind) -> Self {
-        Self::from_virtual(kind)
-            .unwrap_or(Self::Pci { address: PciAddress::default(), kernel: None })
+        Self::from_virtual(kind).unwrap_or_else(|| Self::Pci(PlannedNic::default()))
     }
 
     /// Whether the device's rings hold pool buffers. The other drivers copy frames.
@@ -234,7 +185,7 @@ impl PlannedDevice {
             Self::AfPacket { interface } | Self::AfXdp { interface } | Self::Tap { interface } => {
                 Some(interface)
             }
-            Self::Pci { kernel, .. } => kernel.as_deref(),
+            Self::Pci(nic) => nic.kernel.as_deref(),
             Self::Memif { .. }
             | Self::VhostUser { .. }
             | Self::VirtioUser { .. }
@@ -415,7 +366,7 @@ fn report_distance(
     findings: &mut Findings,
 ) {
     for interface in interfaces {
-        let PlannedDevice::Pci { address, .. } = &interface.device else { continue };
+        let PlannedDevice::Pci(PlannedNic { address, .. }) = &interface.device else { continue };
         if workers.iter().any(|worker| worker.numa != interface.numa) {
             findings.warn(
                 format!("interface {}", interface.name),

@@ -16,6 +16,8 @@ pub(crate) mod tests;
 
 use std::collections::BTreeSet;
 
+use bridge_model::types::MacAddr;
+
 pub use self::cpu::{Cpu, Cpus};
 pub use self::memory::{HostMemory, Hugepages};
 pub use self::net::{InterfaceAddress, InterfaceDetail, KernelInterface, Management};
@@ -24,7 +26,7 @@ pub use self::process::{Capability, Process};
 pub use self::record::{Record, RecordError, RecordedFile, RecordedNic, RecordedPages};
 pub use self::root::Root;
 
-use crate::node::{Mac, PciAddress, PciSelector};
+use crate::node::{PciAddress, PciSelector};
 
 /// The relevant environment variables. The caller passes them in, because only the daemon reads the environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -129,7 +131,7 @@ impl Host {
     }
 
     /// The MACs of the kernel interfaces of `device`.
-    pub fn macs(&self, device: &PciDevice) -> impl Iterator<Item = Mac> {
+    pub fn macs(&self, device: &PciDevice) -> impl Iterator<Item = MacAddr> {
         device.kernel_names.iter().filter_map(|name| self.interface(name)?.detail.as_ref()?.mac)
     }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use bridge_model::types::MacAddr;
+
 use super::Environment;
 use super::root::Root;
-use crate::node::Mac;
 
 /// An interface of the kernel in this network namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub struct KernelInterface {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceDetail {
     /// The MAC address, if it is an Ethernet address.
-    pub mac: Option<Mac>,
+    pub mac: Option<MacAddr>,
     /// The largest layer-3 packet, in bytes.
     pub mtu: Option<u32>,
     /// Whether it is administratively up.
