@@ -46,10 +46,13 @@ impl<T> PriorityMutex<T> {
         Self { lock, value: UnsafeCell::new(value) }
     }
 
-    /// Blocks until the lock is acquired. The lock is not reentrant.
+    /// Blocks until the lock is acquired. The lock is not reentrant. Aborts the process if locking fails.
     pub fn lock(&self) -> PriorityGuard<'_, T> {
         // SAFETY: the mutex was initialized in `new`, and is boxed, so it does not move.
-        unsafe { libc::pthread_mutex_lock(self.lock.get()) };
+        if unsafe { libc::pthread_mutex_lock(self.lock.get()) } != 0 {
+            // A guard without the lock would allow a data race.
+            std::process::abort();
+        }
         PriorityGuard { mutex: self, not_send: PhantomData }
     }
 }

@@ -142,13 +142,14 @@ impl Socket {
     }
 
     /// Whether the socket is still bound. Permanently false once the interface was deleted or left the network
-    /// namespace, even if its index is reused.
+    /// namespace, even if its index is reused. True if `getsockname` fails, which says nothing about the interface.
     pub(super) fn is_bound(&self) -> bool {
         let (mut address, mut length) =
             (libc::sockaddr_ll::zeroed(), length_of::<libc::sockaddr_ll>());
         // SAFETY: the socket is open, and `address` is valid for writes of `length` bytes.
-        unsafe { libc::getsockname(self.as_raw(), (&raw mut address).cast(), &raw mut length) };
-        address.sll_ifindex >= 0
+        let code =
+            unsafe { libc::getsockname(self.as_raw(), (&raw mut address).cast(), &raw mut length) };
+        code != 0 || address.sll_ifindex >= 0
     }
 
     /// Returns the number of frames dropped on a full ring since the last call.
