@@ -26,7 +26,7 @@ JUDGE_PACKAGES=(tshark python3-scapy curl openssl python3-grpcio python3-protobu
 PEER_PACKAGES=(openvswitch-switch frr iputils-arping dpdk-dev)
 # What the gateway is measured beside. The DPDK variant of Open vSwitch does not replace the other one.
 RIVAL_PACKAGES=(dpdk-dev openvswitch-switch-dpdk)
-# What counts the instructions of the pipeline.
+# Counts the instructions of the pipeline, and checks memory accesses.
 COUNT_PACKAGES=(valgrind)
 
 note() { printf '%s\n' "$*" >&2; }

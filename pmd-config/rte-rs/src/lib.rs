@@ -42,6 +42,7 @@ mod priority;
 mod queue;
 mod remedy;
 mod resident;
+mod ring_index;
 mod shared;
 mod stats;
 mod vhost;

@@ -1,5 +1,8 @@
 //! The server's end of a memif link.
 
+#[cfg(test)]
+mod loom_tests;
+
 use std::ptr::NonNull;
 use std::slice;
 use std::sync::Arc;
@@ -8,6 +11,7 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use super::{Access, BATCH, Batch, Port, Reader, Writer, prefetch, prefetch_to_write};
 use crate::SharedMemory;
 use crate::memif::{Descriptor, Link, Ring};
+use crate::ring_index::{MemifHeader, RingIndex as _};
 
 /// A memif server that sends on the first server-to-client ring and receives on all client-to-server rings.
 #[derive(Debug)]
@@ -31,14 +35,14 @@ impl Regions {
 }
 
 #[derive(Debug)]
-struct Cursor {
-    ring: Ring,
+struct Cursor<R = Ring> {
+    ring: R,
     /// Cached copy of the ring's head. Reading the real one takes its cache line from the client.
     head: u16,
     tail: u16,
 }
 
-impl Cursor {
+impl<R: MemifHeader> Cursor<R> {
     /// Returns the number of slots that the server owns, up to `most`.
     #[inline]
     fn ready(&mut self, most: usize) -> usize {
@@ -55,6 +59,14 @@ impl Cursor {
     }
 
     #[inline]
+    fn release(&mut self, count: usize) {
+        self.tail = self.position(count);
+        self.ring.tail().store(self.tail, Release);
+    }
+}
+
+impl Cursor {
+    #[inline]
     fn get(&self, index: usize) -> Descriptor {
         self.ring.get(self.position(index))
     }
@@ -64,12 +76,6 @@ impl Cursor {
     fn fill(&self, index: usize, len: usize, flags: u16) {
         let descriptor = Descriptor { flags, len: len as u32, ..self.get(index) };
         self.ring.set_keeping_offset(self.position(index), descriptor);
-    }
-
-    #[inline]
-    fn release(&mut self, count: usize) {
-        self.tail = self.position(count);
-        self.ring.tail().store(self.tail, Release);
     }
 
     /// Prefetches the descriptors of the next `count` slots, so that their cache misses overlap.

@@ -1,6 +1,9 @@
 //! The driver's end of a virtio network device: one pair of split virtqueues (Virtio 1.2, 2.7 and
 //! 5.1), without offloads. Each descriptor keeps one buffer, which holds a whole frame.
 
+#[cfg(test)]
+mod tests;
+
 use std::fs::File;
 use std::ptr::NonNull;
 use std::slice;

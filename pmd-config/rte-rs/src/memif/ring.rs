@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64};
 
 use crate::SharedMemory;
+use crate::ring_index::MemifHeader;
 
 const COOKIE: u32 = 0x03e3_1f20;
 /// Ring flag: the receiver polls and needs no interrupt.
@@ -204,6 +205,30 @@ impl Ring {
 
     pub(super) fn has_cookie(&self) -> bool {
         self.header().cookie.load(Relaxed) == COOKIE
+    }
+}
+
+impl MemifHeader for Ring {
+    type Index = AtomicU16;
+
+    #[inline]
+    fn head(&self) -> &AtomicU16 {
+        self.head()
+    }
+
+    #[inline]
+    fn tail(&self) -> &AtomicU16 {
+        self.tail()
+    }
+
+    #[inline]
+    fn slots(&self) -> u16 {
+        self.slots()
+    }
+
+    #[inline]
+    fn notify(&self) {
+        self.notify();
     }
 }
 

@@ -1,8 +1,12 @@
 //! One side's position in a ring. Every value that the peer can write is validated.
 
+#[cfg(test)]
+mod loom_tests;
+
 use super::buffers::prefetch_to_write;
 use crate::devargs::Role;
 use crate::memif::Ring;
+use crate::ring_index::{MemifHeader, RingIndex as _};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
@@ -57,8 +61,8 @@ impl Position {
 }
 
 #[derive(Debug)]
-pub(super) struct Cursor {
-    pub(super) ring: Ring,
+pub(super) struct Cursor<R = Ring> {
+    pub(super) ring: R,
     role: Role,
     /// The slot to use next.
     pub(super) next: Position,
@@ -68,8 +72,8 @@ pub(super) struct Cursor {
     pub(super) ours: Position,
 }
 
-impl Cursor {
-    pub(super) const fn new(ring: Ring, role: Role) -> Self {
+impl<R: MemifHeader> Cursor<R> {
+    pub(super) const fn new(ring: R, role: Role) -> Self {
         Self { ring, role, next: Position::START, theirs: Position::START, ours: Position::START }
     }
 
@@ -120,7 +124,9 @@ impl Cursor {
             self.ring.notify();
         }
     }
+}
 
+impl Cursor {
     /// Prefetches the next `count` descriptors, which this side owns.
     #[inline]
     pub(super) fn prefetch(&self, count: u16) {

@@ -1,5 +1,6 @@
 //! The XDP socket of one of the kernel's queues, with its memory and its four rings (`linux/if_xdp.h`).
 
+use super::cursor::Cursor;
 use crate::errno::Errno;
 use crate::packet::socket::{Socket, check, length_of};
 use libc::{SOL_XDP, c_int, xdp_desc};
@@ -77,14 +78,17 @@ impl<T> Ring<T> {
         std::array::from_fn(|at| unsafe { AtomicU32::from_ptr(self.area.at(self.offsets[at])) })
     }
 
+    fn cursor(&self) -> Cursor<'_, AtomicU32> {
+        let [producer, consumer, _] = self.words();
+        Cursor { producer, consumer }
+    }
+
     fn entry(&self, index: u32) -> *mut T {
         self.area.at::<T>(self.offsets[3]).wrapping_add((index % RING) as usize)
     }
 
     pub(super) fn waiting(&self) -> usize {
-        let [producer, consumer, _] = self.words();
-        let consumed = consumer.load(Ordering::Acquire);
-        producer.load(Ordering::Acquire).wrapping_sub(consumed) as usize
+        self.cursor().waiting()
     }
 
     pub(super) fn needs_wakeup(&self) -> bool {
@@ -97,14 +101,11 @@ impl<T> Ring<T> {
     /// # Safety
     /// The caller is the ring's only consumer.
     pub(super) unsafe fn consume(&self, most: usize, mut visit: impl FnMut(T)) {
-        let [_, consumer, _] = self.words();
-        let mut index = consumer.load(Ordering::Relaxed);
-        for _ in 0..self.waiting().min(most) {
-            // SAFETY: the kernel has written the entry, and does not touch it until the consumer index is stored below.
+        self.cursor().consume(most, |index| {
+            // SAFETY: the kernel has written the entry, and does not touch it until the cursor stores the consumer
+            // index.
             visit(unsafe { self.entry(index).read() });
-            index = index.wrapping_add(1);
-        }
-        consumer.store(index, Ordering::Release);
+        });
     }
 
     /// Appends entries. There is room, because a ring has an entry for every chunk of its direction.
@@ -112,21 +113,16 @@ impl<T> Ring<T> {
     /// # Safety
     /// The caller is the ring's only producer.
     pub(super) unsafe fn produce(&self, entries: impl IntoIterator<Item = T>) {
-        let [producer, ..] = self.words();
-        let mut index = producer.load(Ordering::Relaxed);
-        for entry in entries {
-            // SAFETY: the entry is inside the ring, and the kernel reads it only after the producer index is stored
-            // below.
+        self.cursor().produce(entries, |index, entry| {
+            // SAFETY: the entry is inside the ring, and the kernel reads it only after the cursor stores the producer
+            // index.
             unsafe { self.entry(index).write(entry) };
-            index = index.wrapping_add(1);
-        }
-        producer.store(index, Ordering::Release);
+        });
     }
 
     /// Removes all pending entries. The kernel must not have seen any of them.
     pub(super) fn retract(&self) {
-        let [producer, consumer, _] = self.words();
-        producer.store(consumer.load(Ordering::Acquire), Ordering::Release);
+        self.cursor().retract();
     }
 }
 

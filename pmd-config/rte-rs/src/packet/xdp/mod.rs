@@ -4,6 +4,7 @@
 //! closed, and leaves its program on the interface when the process dies.
 
 mod channel;
+mod cursor;
 mod program;
 mod queue;
 

@@ -47,11 +47,14 @@ fn instructions(sockets: &OwnedFd) -> [u64; 6] {
     ]
 }
 
-fn bpf(command: u32, attributes: &[u64]) -> Result<RawFd, Errno> {
+fn bpf(command: u32, fields: &[u64]) -> Result<RawFd, Errno> {
+    // The kernel takes missing fields as zero, but valgrind reads them whatever the size.
+    let mut attributes = [0; 16];
+    attributes[..fields.len()].copy_from_slice(fields);
     // SAFETY: the size passed is that of `attributes`, and none of the commands used here writes to this process,
     // because none is given a log buffer.
     let code = unsafe {
-        libc::syscall(libc::SYS_bpf, command, attributes.as_ptr(), size_of_val(attributes))
+        libc::syscall(libc::SYS_bpf, command, attributes.as_ptr(), size_of_val(&attributes))
     };
     RawFd::try_from(code).ok().filter(|code| *code >= 0).ok_or_else(Errno::last_os_error)
 }
