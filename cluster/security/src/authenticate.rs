@@ -286,7 +286,7 @@ impl<S> Layer<S> for AuthenticateLayer {
 }
 
 /// A service wrapper that passes on only authenticated requests, with a [`Caller`] in their extensions. gRPC requests
-/// are checked against the role table. Other requests need the viewer role to read and provisioner for the rest, and
+/// are checked against the method table. Other requests need the viewer role to read and provisioner for the rest, and
 /// their handlers call [`roles::authorise`] with the equivalent method.
 #[derive(Clone, Debug)]
 pub struct Authenticate<S> {

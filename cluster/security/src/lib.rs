@@ -7,6 +7,7 @@
 //!   roles: what they may do                audit: what they did
 //!   stream: ends with its credential       expiry: what ends soon
 //!   connection: a stream and its limits    json: errors as REST reports them
+//!   methods: the role, relaying, REST route and audited objects of each RPC
 //! ```
 //!
 //! There are two roots of trust that are never mixed (ADR 21): one for members and one for API clients. This crate does
@@ -21,6 +22,7 @@ pub mod expiry;
 pub mod files;
 pub mod identity;
 pub mod json;
+pub mod methods;
 pub mod pki;
 pub mod reload;
 pub mod roles;

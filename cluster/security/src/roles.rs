@@ -1,88 +1,14 @@
-//! The role that each API method requires. Methods that are not in the table are refused.
+//! Checks a caller's role against the method table. Methods that are not in the table are refused.
 
-use bridge_model::replicated::ApiRole::{self, Admin, Provisioner, Viewer};
+use bridge_model::replicated::ApiRole;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
-use super::Caller;
-
-/// The minimum role for each method, by gRPC path.
-const TABLE: &[(&str, ApiRole)] = &[
-    ("/sluice.v1.GatewayConfig/Apply", Provisioner),
-    // `Reload` applies a file on the host, which only the host's administrators can have written.
-    ("/sluice.v1.GatewayConfig/Reload", Admin),
-    ("/sluice.v1.GatewayConfig/Export", Viewer),
-    ("/sluice.v1.GatewayConfig/ExportStream", Viewer),
-    ("/sluice.v1.GatewayConfig/GetResource", Viewer),
-    ("/sluice.v1.GatewayConfig/ListResources", Viewer),
-    ("/sluice.v1.GatewayConfig/CreateResource", Provisioner),
-    ("/sluice.v1.GatewayConfig/UpdateResource", Provisioner),
-    ("/sluice.v1.GatewayConfig/DeleteResource", Provisioner),
-    ("/sluice.v1.GatewayConfig/BatchChange", Provisioner),
-    ("/sluice.v1.GatewayConfig/Confirm", Provisioner),
-    ("/sluice.v1.GatewayConfig/Rollback", Provisioner),
-    ("/sluice.v1.GatewayConfig/ListRevisions", Viewer),
-    ("/sluice.v1.GatewayConfig/Watch", Viewer),
-    ("/sluice.v1.GatewayState/GetStatus", Viewer),
-    ("/sluice.v1.GatewayState/ListPorts", Viewer),
-    ("/sluice.v1.GatewayState/ListInterfaces", Viewer),
-    ("/sluice.v1.GatewayState/ListMacs", Viewer),
-    ("/sluice.v1.GatewayState/AddMac", Provisioner),
-    ("/sluice.v1.GatewayState/DeleteMac", Provisioner),
-    ("/sluice.v1.GatewayState/FlushMacs", Provisioner),
-    ("/sluice.v1.GatewayState/ListDrops", Viewer),
-    ("/sluice.v1.GatewayState/GetAccounting", Viewer),
-    ("/sluice.v1.GatewayState/ListNeighbors", Viewer),
-    ("/sluice.v1.GatewayState/ListTunnels", Viewer),
-    ("/sluice.v1.GatewayState/ListUnderlay", Viewer),
-    ("/sluice.v1.GatewaySuppression/ListSuppressionEntries", Viewer),
-    ("/sluice.v1.GatewaySuppression/FlushSuppressionEntries", Provisioner),
-    ("/sluice.v1.GatewayTrace/TraceFrame", Viewer),
-    ("/sluice.v1.GatewayEvents/ListEvents", Viewer),
-    ("/sluice.v1.GatewayEvents/WatchEvents", Viewer),
-    ("/sluice.v1.GatewayEvents/ListMacHistory", Viewer),
-    ("/sluice.v1.GatewayCounters/ClearCounters", Provisioner),
-    ("/sluice.v1.GatewayFabric/GetFabric", Viewer),
-    ("/sluice.v1.GatewayFabric/ListFabricEntries", Viewer),
-    ("/sluice.v1.GatewayFabric/AttachController", Admin),
-    ("/sluice.v1.GatewayFabric/UpdateFabric", Admin),
-    ("/sluice.v1.GatewayRecovery/ForwardAlone", Admin),
-    ("/sluice.v1.GatewayLags/ListLags", Viewer),
-    ("/sluice.v1.GatewayInterfaces/AddInterfaces", Admin),
-    ("/sluice.v1.GatewayInterfaces/RemoveInterfaces", Admin),
-    ("/sluice.v1.GatewayInterfaces/ReloadInterfaces", Admin),
-    // Captured frames contain their senders' data.
-    ("/sluice.v1.GatewayCapture/Capture", Admin),
-    ("/sluice.v1.GatewayCluster/GetCluster", Viewer),
-    ("/sluice.v1.GatewayCluster/InitCluster", Admin),
-    ("/sluice.v1.GatewayCluster/CreateToken", Admin),
-    ("/sluice.v1.GatewayCluster/RevokeToken", Admin),
-    ("/sluice.v1.GatewayCluster/JoinCluster", Admin),
-    ("/sluice.v1.GatewayCluster/RemoveMember", Admin),
-    ("/sluice.v1.GatewayCluster/TransferLeader", Admin),
-    ("/sluice.v1.GatewayCluster/DrainHost", Admin),
-    ("/sluice.v1.GatewayCluster/UndrainHost", Admin),
-    ("/sluice.v1.GatewayCluster/DrillFailover", Admin),
-    ("/sluice.v1.GatewayCluster/Snapshot", Admin),
-    ("/sluice.v1.GatewayCluster/Restore", Admin),
-    ("/sluice.v1.GatewayCluster/HashState", Viewer),
-    ("/sluice.v1.GatewayCluster/IssueCertificate", Admin),
-    ("/sluice.v1.GatewayCredentials/GetCredentials", Viewer),
-    ("/sluice.v1.GatewayCredentials/RotateCa", Admin),
-    ("/grpc.health.v1.Health/Check", Viewer),
-    ("/grpc.health.v1.Health/Watch", Viewer),
-    ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Viewer),
-    ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Viewer),
-];
+use super::{Caller, methods};
 
 /// Returns the minimum role for the method with this path, or `None` if there is no such method.
 pub fn required_role(path: &str) -> Option<ApiRole> {
-    TABLE.iter().find(|(known, _)| *known == path).map(|(_, role)| *role)
-}
-
-/// Whether a method is audited: it changes something, or exports data that only an administrator may see.
-pub fn is_audited(path: &str) -> bool {
-    required_role(path).is_none_or(|role| role > Viewer)
+    methods::find(path).map(|method| method.role)
 }
 
 /// Checks that `caller` may call the method with this path, for example `/sluice.v1.GatewayConfig/Apply`.
@@ -118,47 +44,14 @@ pub fn require_role(what: &str, needed: ApiRole, caller: &Caller) -> Result<(), 
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use prost::Message as _;
-    use prost_types::FileDescriptorSet;
+    use bridge_model::replicated::ApiRole::{Admin, Provisioner, Viewer};
     use tonic::Code;
 
     use super::*;
+    use crate::methods::tests::{described, public_methods};
 
     fn caller(role: ApiRole) -> Caller {
         Caller { name: "somebody".into(), role, remote: None }
-    }
-
-    /// Returns the paths of all methods in a descriptor set.
-    fn methods(encoded: &[u8]) -> BTreeSet<String> {
-        let mut paths = BTreeSet::new();
-        for file in FileDescriptorSet::decode(encoded).unwrap().file {
-            for service in &file.service {
-                let service_name = format!("{}.{}", file.package(), service.name());
-                let names = service.method.iter().map(prost_types::MethodDescriptorProto::name);
-                paths.extend(names.map(|method| format!("/{service_name}/{method}")));
-            }
-        }
-        paths
-    }
-
-    fn public_methods() -> BTreeSet<String> {
-        let mut paths = methods(proto::DESCRIPTORS);
-        paths.retain(|path| path.starts_with("/sluice.v1."));
-        paths.extend(methods(tonic_health::pb::FILE_DESCRIPTOR_SET));
-        paths.extend(methods(tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET));
-        paths.extend(methods(tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET));
-        paths
-    }
-
-    #[test]
-    fn role_table_has_exactly_one_row_per_method() {
-        let rows: BTreeSet<_> = TABLE.iter().map(|(path, _)| (*path).to_owned()).collect();
-
-        assert_eq!(rows.len(), TABLE.len(), "a method has two rows");
-        assert!(rows.len() >= 36);
-        assert_eq!(rows, public_methods());
     }
 
     #[test]
@@ -185,11 +78,11 @@ mod tests {
 
     #[test]
     fn no_api_role_may_call_member_to_member_methods() {
-        let mut internal = methods(proto::DESCRIPTORS);
-        internal.retain(|path| path.starts_with("/sluice.cluster.v1."));
+        let mut internal = described(proto::DESCRIPTORS);
+        internal.retain(|path, _| path.starts_with("/sluice.cluster.v1."));
         assert!(internal.len() >= 2);
 
-        for path in internal {
+        for path in internal.into_keys() {
             let refused = authorise(&path, &caller(Admin)).unwrap_err();
 
             assert_eq!(refused.code, Code::PermissionDenied, "{path}");
@@ -204,13 +97,5 @@ mod tests {
         assert_eq!(refused.metadata["needed"], "provisioner");
         assert!(refused.message.contains("somebody"), "{refused}");
         assert!(refused.message.contains("/sluice.v1.GatewayConfig/Apply"), "{refused}");
-    }
-
-    #[test]
-    fn mutating_and_unknown_methods_are_audited() {
-        assert!(is_audited("/sluice.v1.GatewayConfig/Apply"));
-        assert!(is_audited("/sluice.v1.GatewayCluster/CreateToken"));
-        assert!(is_audited("/sluice.v1.Unheard/Of"));
-        assert!(!is_audited("/sluice.v1.GatewayConfig/Export"));
     }
 }

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::caller::{self, AccessControl};
 use super::{Backend, LocalHost};
 
-/// Method paths, as used by the role table and the audit log.
+/// Method paths, as used by the method table and the audit log.
 mod path {
     pub(super) const GET: &str = "/sluice.v1.GatewayCluster/GetCluster";
     pub(super) const INIT: &str = "/sluice.v1.GatewayCluster/InitCluster";

@@ -5,10 +5,10 @@
 //! ```
 //!
 //! The member that receives the request authenticates the client and passes on its name and role. Both members check
-//! the method and the role. Messages stay encoded in transit, so relaying a new method needs only a row in `methods`.
+//! the method and the role. Messages stay encoded in transit, so relaying a new method needs only `Relayed` in its
+//! row of the [`methods`] table.
 
 mod local;
-mod methods;
 mod opaque;
 
 use std::collections::HashMap;
@@ -21,7 +21,7 @@ use bridge_model::nearest::nearest;
 use bridge_model::replicated::{Member, NodeId};
 use bridge_model::text::Quoted;
 use bridge_model::types::Name;
-use cluster_security::{Caller, roles};
+use cluster_security::{Caller, methods, roles};
 use parking_lot::Mutex;
 use prost::Message;
 use prost::bytes::Bytes;
@@ -40,10 +40,10 @@ use super::{Backend, caller};
 use crate::host::Call;
 
 /// Maximum number of concurrent calls that this host relays to other members.
-const ASKING: usize = 32;
+const MAX_RELAYED_CALLS: usize = 32;
 
 /// Maximum number of concurrent calls relayed to one member, so that requests to a dead member cannot use up all slots.
-const ASKING_ONE: usize = 4;
+const MAX_RELAYED_CALLS_PER_MEMBER: usize = 4;
 
 /// The caller, target host and method of a read.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ impl Relay {
         let local = Arc::new(Local::new(routes, backend.options()));
         let answerer = Arc::downgrade(&local);
         backend.answer_relayed(answerer);
-        let slots = Arc::new(Semaphore::new(ASKING));
+        let slots = Arc::new(Semaphore::new(MAX_RELAYED_CALLS));
         Self { backend, local, slots, member_slots: Arc::default() }
     }
 
@@ -128,7 +128,7 @@ impl Relay {
         let mut all = self.member_slots.lock();
         all.retain(|_, slots| slots.strong_count() > 0);
         all.get(&member).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let slots = Arc::new(Semaphore::new(ASKING_ONE));
+            let slots = Arc::new(Semaphore::new(MAX_RELAYED_CALLS_PER_MEMBER));
             all.insert(member, Arc::downgrade(&slots));
             slots
         })
@@ -223,7 +223,8 @@ mod tests {
         let method = "/sluice.v1.GatewayState/GetStatus";
         let ask =
             |host| relay.read::<v1::Status>(ReadTarget { caller: &caller, host, method }, &request);
-        let mut dead: FuturesUnordered<_> = (0..2 * ASKING).map(|_| ask("dead")).collect();
+        let mut dead: FuturesUnordered<_> =
+            (0..2 * MAX_RELAYED_CALLS).map(|_| ask("dead")).collect();
 
         let refused = dead.next().await.unwrap().unwrap_err();
 

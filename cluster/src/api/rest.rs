@@ -170,8 +170,8 @@ where
     let query = Query::new(&parts)?;
     let (host, request) = (query.text(query::HOST), query.message::<Q>()?);
     query.end()?;
-    let (caller, method) = (caller(&parts.extensions)?, routes::grpc_path(method));
-    let target = ReadTarget { caller: &caller, host: &host, method: &method };
+    let caller = caller(&parts.extensions)?;
+    let target = ReadTarget { caller: &caller, host: &host, method };
     let answer: A = services.relay.read(target, &request).await?;
     json(StatusCode::OK, &answer)
 }

@@ -28,7 +28,7 @@ use super::Scrape;
 /// Maximum number of concurrent connections. Further ones wait in the listen backlog.
 const CONNECTIONS: usize = 32;
 /// Maximum number of responses being built or sent at once, which bounds both CPU and memory.
-const ANSWERS: usize = 2;
+const MAX_SCRAPES: usize = 2;
 /// Maximum request size, in bytes.
 const REQUEST_BYTES: usize = 16 * 1024;
 /// Timeout for a client to send its request.
@@ -53,7 +53,7 @@ pub trait Source: Send + Sync + 'static {
 pub async fn serve(address: SocketAddr, source: Arc<dyn Source>) {
     let listener = listen(address, &*source).await;
     tracing::info!(%address, "metrics are served");
-    let scraper = Scraper { source, answers: Arc::new(Semaphore::new(ANSWERS)) };
+    let scraper = Scraper { source, answers: Arc::new(Semaphore::new(MAX_SCRAPES)) };
     let router = Router::new()
         .route("/metrics", get(metrics))
         .fallback((StatusCode::NOT_FOUND, "this listener serves only /metrics\n"))

@@ -35,75 +35,16 @@ macro_rules! audited {
     )*};
 }
 
-audited! {
-    v1::ApplyRequest, |_it| None, dry_run: validate_only;
-    v1::ReloadRequest, |_it| None, dry_run: validate_only;
-    v1::RollbackRequest, |_it| None, dry_run: validate_only;
-    v1::CreateResourceRequest, |it| resource(it.resource.as_ref()), dry_run: validate_only;
-    v1::UpdateResourceRequest, |it| resource(it.resource.as_ref()), dry_run: validate_only;
-    v1::DeleteResourceRequest, |it| [it.name.clone()], dry_run: validate_only;
-    v1::BatchChangeRequest, |it| it.steps.iter().filter_map(|it| it.step.as_ref()).flat_map(step),
-        dry_run: validate_only;
-    v1::AddMacRequest, |it| it.mac.as_ref().map(|it| static_mac(&it.bridge, &it.mac, it.payload_vid)),
-        dry_run: validate_only;
-    v1::DeleteMacRequest, |it| [static_mac(&it.bridge, &it.mac, it.vid)];
-    v1::FlushMacsRequest, |it| it.scope.as_ref().map(flushed);
-    v1::FlushSuppressionEntriesRequest, |it| named("bridges", &it.bridge).into_iter()
-        .chain(named("addresses", &it.address)).chain(it.all.then(|| "host".to_owned()));
-    v1::ClearCountersRequest, |it| it.names.is_empty().then(|| "host".to_owned());
-    v1::ClearCountersResponse, |it| it.names.clone();
-    v1::ForwardAloneRequest, |_it| None;
-    v1::ForwardAloneResponse, |it| named("hosts", &it.host);
-    v1::AddInterfacesRequest, |it| it.interfaces.iter().filter_map(|it| named("interfaces", &it.name)),
-        dry_run: validate_only;
-    v1::RemoveInterfacesRequest, |it| it.names.iter().filter_map(|name| named("interfaces", name)),
-        dry_run: validate_only;
-    v1::ReloadInterfacesRequest, |_it| None, dry_run: validate_only;
-    v1::AddInterfacesResponse, |it| it.changes.iter().filter_map(|it| named("interfaces", &it.name));
-    v1::ReloadInterfacesResponse, |it| it.changes.iter().filter_map(|it| named("interfaces", &it.name));
-    v1::CaptureRequest, |it| it.ports.iter().filter_map(|name| named("ports", name))
-        .chain(it.interfaces.iter().filter_map(|name| named("interfaces", name)))
-        .chain(named("bridges", &it.bridge));
-    v1::AttachControllerRequest, |it| named("tunnelZones", &it.zone);
-    v1::UpdateFabricRequest, |_it| ["host".to_owned()];
-    v1::CreateTokenRequest, |it| named("tokens", &it.name);
-    v1::CreateTokenResponse, |it| named("tokens", &it.name);
-    v1::RevokeTokenRequest, |it| named("tokens", &it.name);
-    v1::IssueCertificateRequest, |it| named("clients", &it.name);
-    v1::InitClusterResponse, |it| named("clusters", &it.cluster_id);
-    v1::JoinClusterResponse, |it| named("clusters", &it.cluster_id);
-    v1::RemoveMemberRequest, |it| named("members", &it.name);
-    v1::TransferLeaderRequest, |it| named("members", &it.to);
-    v1::TransferLeaderResponse, |it| named("members", &it.leader);
-    v1::DrainHostRequest, |it| named("members", &it.name);
-    v1::UndrainHostRequest, |it| named("members", &it.name);
-    v1::DrillFailoverRequest, |it| it.target.as_ref().and_then(drilled);
-    v1::RotateCaRequest, |it| [format!("caRotation/{}", it.step().as_str_name())];
-    v1::RestoreResponse, |_it| ["site".to_owned()];
-    // The revision that was confirmed.
-    u64, |it| [format!("revisions/{it}")];
-
-    v1::AddMacResponse;
-    v1::ConfirmRequest;
-    v1::DeleteMacResponse;
-    v1::DrainHostResponse;
-    v1::DrillFailoverResponse;
-    v1::FlushMacsResponse;
-    v1::FlushSuppressionEntriesResponse;
-    v1::InitClusterRequest;
-    v1::IssueCertificateResponse;
-    v1::JoinClusterRequest;
-    v1::RemoveInterfacesResponse;
-    v1::RemoveMemberResponse;
-    v1::RevokeTokenResponse;
-    v1::RotateCaResponse;
-    v1::SnapshotRequest;
-    v1::UndrainHostResponse;
-    v1::UpdateFabricResponse;
-    ReceiverStream<Result<v1::AttachControllerResponse, tonic::Status>>;
-    ReceiverStream<Result<v1::CaptureResponse, tonic::Status>>;
-    ReceiverStream<Result<v1::SnapshotChunk, tonic::Status>>;
+/// Expands the `audit` column of the method table.
+macro_rules! audit_impls {
+    ($(
+        $method:literal => $role:ident, $relaying:ident $(, rest: $rest:tt)? $(, audit: $audit:tt)?;
+    )*) => {
+        $($(audited! $audit)?)*
+    };
 }
+
+crate::method_table!(audit_impls);
 
 fn named(collection: &str, name: &str) -> Option<String> {
     (!name.is_empty()).then(|| format!("{collection}/{name}"))

@@ -22,7 +22,7 @@ use super::{
 /// Maximum chunk size of an exported document.
 const EXPORT_CHUNK_BYTES: usize = 1 << 20;
 
-/// Method paths, as used by the role table and the audit log.
+/// Method paths, as used by the method table and the audit log.
 mod path {
     pub(super) const APPLY: &str = "/sluice.v1.GatewayConfig/Apply";
     pub(super) const RELOAD: &str = "/sluice.v1.GatewayConfig/Reload";

@@ -30,7 +30,7 @@ const PROGRESS_MIN: Duration = Duration::from_millis(100);
 
 /// Maximum duration of a remote watch. The client must then reconnect and authenticate again, so an expired certificate
 /// or token cannot be used for long.
-const LASTS: Duration = Duration::from_secs(60 * 60);
+const MAX_REMOTE_DURATION: Duration = Duration::from_secs(60 * 60);
 
 /// The consumer's end of a watch's event queue.
 pub(super) type Events = mpsc::Receiver<Result<v1::WatchEvent, Status>>;
@@ -74,7 +74,7 @@ impl Consumer {
 
     /// Returns the expiry time of a watch that starts now. Local watches do not expire.
     fn deadline(self) -> Option<Instant> {
-        (self != Self::Local).then(|| Instant::now() + LASTS)
+        (self != Self::Local).then(|| Instant::now() + MAX_REMOTE_DURATION)
     }
 }
 
@@ -284,10 +284,13 @@ mod tests {
 
         let end = Failure::from_status(&remote.recv().await.unwrap().unwrap_err()).unwrap();
 
-        assert_eq!((end.reason, began.elapsed() >= LASTS), (ErrorReason::Stopping, true));
+        assert_eq!(
+            (end.reason, began.elapsed() >= MAX_REMOTE_DURATION),
+            (ErrorReason::Stopping, true)
+        );
         assert!(end.message.contains("watch again"), "{end}");
         assert!(remote.recv().await.is_none());
-        tokio::time::sleep(LASTS).await;
+        tokio::time::sleep(MAX_REMOTE_DURATION).await;
         assert!(local.try_recv().is_err(), "nothing happened, and it goes on");
         assert_eq!(permits.available_permits(), 1);
     }

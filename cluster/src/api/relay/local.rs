@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::uri::PathAndQuery;
 use bridge_model::replicated::MemberRole;
-use cluster_security::roles;
+use cluster_security::{methods, roles};
 use prost::bytes::Bytes;
 use proto::failure::Failure;
 use proto::limits::{LARGEST_ANSWER_BYTES, RELAY_TIME, RELAYED_ANSWER_BYTES};
@@ -17,11 +17,11 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Status};
 
 use super::opaque::Opaque;
-use super::{methods, not_relayed, overloaded};
+use super::{not_relayed, overloaded};
 use crate::host::{Answerer, Call, Options};
 
 /// Maximum number of calls from other members that this host serves concurrently.
-const ANSWERING: usize = 8;
+const MAX_SERVED_CALLS: usize = 8;
 
 /// The services of this host, without the relay in front of them, so that a call cannot loop.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ impl Local {
             routes: routes.prepare(),
             options: Arc::new(options.clone()),
             runtime: Handle::current(),
-            slots: Arc::new(Semaphore::new(ANSWERING)),
+            slots: Arc::new(Semaphore::new(MAX_SERVED_CALLS)),
         }
     }
 

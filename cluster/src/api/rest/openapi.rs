@@ -49,7 +49,7 @@ pub(super) fn document() -> Value {
 
 fn operation(route: &Route, contract: &mut Contract) -> Value {
     let mut operation = match route.operation {
-        Operation::Rpc(name, input) => rpc(route, name, input, contract),
+        Operation::Rpc(grpc_path, input) => rpc(route, grpc_path, input, contract),
         Operation::Health => {
             let text = json!({ "text/plain": { "schema": { "type": "string" } } });
             json!({
@@ -71,10 +71,11 @@ fn operation(route: &Route, contract: &mut Contract) -> Value {
     operation
 }
 
-fn rpc(route: &Route, name: &str, input: Input, contract: &mut Contract) -> Value {
+fn rpc(route: &Route, grpc_path: &str, input: Input, contract: &mut Contract) -> Value {
+    let name = grpc_path.trim_start_matches("/sluice.v1.");
     let (service, id) = name.split_once('/').unwrap_or_default();
     let method = contract.method(name);
-    let role = roles::required_role(&routes::grpc_path(name)).map(|role| role.to_string());
+    let role = roles::required_role(grpc_path).map(|role| role.to_string());
     let summary = method.comment.split("\n\n").next().unwrap_or_default().replace('\n', " ");
     let success = success(&method, contract);
     let mut operation = json!({

@@ -1,4 +1,4 @@
-//! The table of all REST routes, from which both the router and the OpenAPI description are built.
+//! The REST routes, read from the method table. Both the router and the OpenAPI description are built from them.
 
 use axum::extract::State;
 use axum::handler::Handler;
@@ -31,7 +31,7 @@ pub(super) enum Verb {
 /// The operation behind a route.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Operation {
-    /// A method of package `sluice.v1`, as `Service/Method`.
+    /// A method of package `sluice.v1`, by its gRPC path.
     Rpc(&'static str, Input),
     Health,
     Description,
@@ -52,60 +52,33 @@ pub(super) enum Input {
     Resource,
 }
 
-/// Returns all REST routes.
-pub(super) fn all() -> Vec<Route> {
-    use Input::{Body, Document, Query, Resource};
-    use Operation::Rpc;
-    use Verb::{Delete, Get, Patch, Post};
-    const COLLECTION: &str = "/v1/{collection}";
-    const OBJECT: &str = "/v1/{collection}/{*id}";
-    let mut routes = vec![
-        route(Get, "/healthz", Operation::Health, super::healthz),
-        route(Get, "/openapi.json", Operation::Description, super::description),
-        route(Post, "/v1:apply", Rpc("GatewayConfig/Apply", Document), super::apply),
-        route(Post, "/v1:reload", Rpc("GatewayConfig/Reload", Body), super::reload),
-        route(Post, "/v1:batchChange", Rpc("GatewayConfig/BatchChange", Body), super::batch),
-        route(Post, "/v1:confirm", Rpc("GatewayConfig/Confirm", Body), super::confirm),
-        route(Post, "/v1:rollback", Rpc("GatewayConfig/Rollback", Body), super::rollback),
-        route(Get, "/v1:export", Rpc("GatewayConfig/Export", Query), super::export),
-        route(Get, "/v1:watch", Rpc("GatewayConfig/Watch", Query), super::watch),
-        route(Get, "/v1/revisions", Rpc("GatewayConfig/ListRevisions", Query), super::revisions),
-        route(Get, "/v1/cluster", Rpc("GatewayCluster/GetCluster", Query), super::cluster_overview),
-        route(Get, COLLECTION, Rpc("GatewayConfig/ListResources", Query), super::list),
-        route(Post, COLLECTION, Rpc("GatewayConfig/CreateResource", Resource), super::create),
-        route(Get, OBJECT, Rpc("GatewayConfig/GetResource", Query), super::fetch),
-        route(Patch, OBJECT, Rpc("GatewayConfig/UpdateResource", Resource), super::update),
-        route(Delete, OBJECT, Rpc("GatewayConfig/DeleteResource", Query), super::remove),
-    ];
-    routes.extend(host_state());
-    routes
+/// Builds the route of one `rest` column: with the handler that it names, or as a read of one host's state.
+macro_rules! rpc_route {
+    ($method:literal, ($verb:ident $path:literal, $input:ident, $handler:ident)) => {
+        route(Verb::$verb, $path, Operation::Rpc($method, Input::$input), super::$handler)
+    };
+    ($method:literal, (Get $path:literal, $request:ident -> $answer:ident)) => {
+        read::<v1::$request, v1::$answer>($path, $method)
+    };
 }
 
-/// Returns the routes that read the state of one host. Their paths must not collide with a collection, such as
-/// `tunnels`.
-fn host_state() -> Vec<Route> {
-    macro_rules! reads {
-        ($($path:literal => $method:literal ($request:ident) -> $answer:ident;)*) => {
-            vec![$(read::<v1::$request, v1::$answer>($path, $method)),*]
-        };
-    }
-    reads! {
-        "/v1/status" => "GatewayState/GetStatus"(GetStatusRequest) -> Status;
-        "/v1/ports" => "GatewayState/ListPorts"(ListPortsRequest) -> ListPortsResponse;
-        "/v1/interfaces" => "GatewayState/ListInterfaces"(ListInterfacesRequest) -> ListInterfacesResponse;
-        "/v1/macs" => "GatewayState/ListMacs"(ListMacsRequest) -> ListMacsResponse;
-        "/v1/drops" => "GatewayState/ListDrops"(ListDropsRequest) -> ListDropsResponse;
-        "/v1/accounting" => "GatewayState/GetAccounting"(GetAccountingRequest) -> Accounting;
-        "/v1/neighbors" => "GatewayState/ListNeighbors"(ListNeighborsRequest) -> ListNeighborsResponse;
-        "/v1/peers" => "GatewayState/ListTunnels"(ListTunnelsRequest) -> ListTunnelsResponse;
-        "/v1/underlay" => "GatewayState/ListUnderlay"(ListUnderlayRequest) -> ListUnderlayResponse;
-        "/v1/fabric" => "GatewayFabric/GetFabric"(GetFabricRequest) -> FabricStatus;
-        "/v1/fabricEntries" => "GatewayFabric/ListFabricEntries"(ListFabricEntriesRequest) -> ListFabricEntriesResponse;
-        "/v1/lagStatus" => "GatewayLags/ListLags"(ListLagsRequest) -> ListLagsResponse;
-        "/v1/suppressionEntries" => "GatewaySuppression/ListSuppressionEntries"(ListSuppressionEntriesRequest) -> ListSuppressionEntriesResponse;
-        "/v1/events" => "GatewayEvents/ListEvents"(ListEventsRequest) -> ListEventsResponse;
-        "/v1/macHistory" => "GatewayEvents/ListMacHistory"(ListMacHistoryRequest) -> ListMacHistoryResponse;
-    }
+/// Expands the `rest` column of the method table.
+macro_rules! rpc_routes {
+    ($(
+        $method:literal => $role:ident, $relaying:ident $(, rest: $rest:tt)? $(, audit: $audit:tt)?;
+    )*) => {
+        vec![$($(rpc_route!($method, $rest),)?)*]
+    };
+}
+
+/// Returns all REST routes.
+pub(super) fn all() -> Vec<Route> {
+    let mut routes = vec![
+        route(Verb::Get, "/healthz", Operation::Health, super::healthz),
+        route(Verb::Get, "/openapi.json", Operation::Description, super::description),
+    ];
+    routes.extend(cluster_security::method_table!(rpc_routes));
+    routes
 }
 
 fn route<T: 'static>(
@@ -132,9 +105,4 @@ where
         super::host_state::<Q, A>(services, method, parts)
     };
     route(Verb::Get, path, Operation::Rpc(method, Input::HostQuery), handler)
-}
-
-/// The gRPC path of a method that the table names.
-pub(super) fn grpc_path(method: &str) -> String {
-    format!("/sluice.v1.{method}")
 }

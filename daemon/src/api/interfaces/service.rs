@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::Registry;
 
-/// Method paths, as used by the role table and the audit log.
+/// Method paths, as used by the method table and the audit log.
 mod path {
     pub(super) const ADD: &str = "/sluice.v1.GatewayInterfaces/AddInterfaces";
     pub(super) const REMOVE: &str = "/sluice.v1.GatewayInterfaces/RemoveInterfaces";

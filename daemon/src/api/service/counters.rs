@@ -19,7 +19,7 @@ use crate::state::interfaces::Interfaces;
 use crate::state::{Shared, SiteView};
 use crate::status::owner_text;
 
-/// Method path, as used by the role table and the audit log.
+/// Method path, as used by the method table and the audit log.
 const CLEAR: &str = "/sluice.v1.GatewayCounters/ClearCounters";
 
 /// Clears the counters that the API shows.

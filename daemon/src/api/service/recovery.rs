@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use crate::api::recovery::Recovery;
 
-/// Method path, as used by the role table and the audit log.
+/// Method path, as used by the method table and the audit log.
 const FORWARD_ALONE: &str = "/sluice.v1.GatewayRecovery/ForwardAlone";
 
 /// Lets the only surviving gateway forward without the others.

@@ -19,7 +19,7 @@ use crate::api::interfaces::Registry;
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
-/// Paths of the mutating methods, as used by the role table and the audit log.
+/// Paths of the mutating methods, as used by the method table and the audit log.
 mod path {
     pub(super) const ADD: &str = "/sluice.v1.GatewayState/AddMac";
     pub(super) const DELETE: &str = "/sluice.v1.GatewayState/DeleteMac";

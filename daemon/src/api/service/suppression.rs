@@ -17,7 +17,7 @@ use super::duration;
 use crate::state::suppression::{Request as CacheRequest, Selection};
 use crate::state::{Shared, SiteView};
 
-/// Method path, as used by the role table and the audit log.
+/// Method path, as used by the method table and the audit log.
 const FLUSH: &str = "/sluice.v1.GatewaySuppression/FlushSuppressionEntries";
 
 /// A fid that no learning domain has.

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 use self::session::Session;
 use crate::state::Shared;
 
-/// Method path, as used by the role table and the audit log.
+/// Method path, as used by the method table and the audit log.
 const CAPTURE: &str = "/sluice.v1.GatewayCapture/Capture";
 
 /// Maximum number of messages queued for a client.

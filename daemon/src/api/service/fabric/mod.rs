@@ -20,7 +20,7 @@ use tonic::{Extensions, Request, Response, Status};
 
 use crate::state::Shared;
 
-/// Method paths, as used by the role table and the audit log.
+/// Method paths, as used by the method table and the audit log.
 const ATTACH: &str = "/sluice.v1.GatewayFabric/AttachController";
 const UPDATE: &str = "/sluice.v1.GatewayFabric/UpdateFabric";
 
