@@ -1,0 +1,65 @@
+//! Publishes the replicated state to the tasks of a member, and holds back states that are older or incomplete.
+
+use std::sync::Arc;
+
+use bridge_model::replicated::{ClusterId, Replicated};
+use bridge_model::topology::Topology;
+use bridge_model::types::Revision;
+use cluster_raft::store::Identity;
+use tokio::sync::watch;
+
+use super::{Shared, others};
+
+impl Shared {
+    pub(crate) fn state(&self) -> Arc<Replicated> {
+        self.state.borrow().clone()
+    }
+
+    pub(crate) fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
+        self.state.subscribe()
+    }
+
+    /// Publishes a state of this host's node, unless it is older than the published one or still lacks the initial
+    /// site.
+    pub(crate) fn publish(&self, state: &Arc<Replicated>, me: Identity) {
+        let awaits_first_site = self.awaits_first_site(state, me);
+        let is_shown = self.state.send_if_modified(|shown| {
+            if awaits_first_site || !replaces(state, shown, me) {
+                return false;
+            }
+            *shown = state.clone();
+            true
+        });
+        // An unpublished, older state may lack members whose MACs are known, so gossip must not follow it.
+        if !is_shown {
+            return;
+        }
+        self.with_gossip(|gossip, macs| gossip.follow(self.now(), state, macs));
+    }
+
+    /// Whether this host founded the cluster and has not imported its site yet. Publishing the empty site in the
+    /// meantime would stop forwarding.
+    pub(crate) fn awaits_first_site(&self, state: &Replicated, me: Identity) -> bool {
+        *self.options.first_site != Topology::default()
+            && state.revision == Revision(0)
+            && others(state, me.node).next().is_none()
+            && state.members.expelled().next().is_none()
+            && !self.current.lock().first_site_refused
+    }
+
+    pub(crate) fn refuse_first_site(&self) {
+        self.current.lock().first_site_refused = true;
+    }
+}
+
+/// Whether `state` should replace the published state. A node that replays its log or has just joined lags at first,
+/// and those older states are not published.
+pub(super) fn replaces(state: &Replicated, shown: &Replicated, me: Identity) -> bool {
+    let knows_me =
+        state.members.get(me.node).is_some() || state.members.expelled().any(|id| id == me.node);
+    if state.cluster != me.cluster || state.cluster == ClusterId::default() || !knows_me {
+        return false;
+    }
+    let age = |state: &Replicated| (state.rewound, state.clock, state.revision);
+    shown.cluster != state.cluster || age(state) >= age(shown)
+}

@@ -1,0 +1,86 @@
+//! This member's own report, and the reports that it receives from other members.
+
+use std::collections::BTreeSet;
+
+use bridge_model::assignment::Generation;
+use bridge_model::replicated::{LogVersion, Member, NodeId};
+use failover::member::Failed;
+use proto::cluster::Roster;
+
+use super::Shared;
+use crate::host::{FaultKind, ReceivedReport, Report};
+
+impl Shared {
+    pub(crate) fn set_report(&self, report: Report) {
+        let before = std::mem::replace(&mut *self.report.lock(), report.clone());
+        // A drain or drill may be waiting for these fields, so report at once.
+        if (before.forwarded, before.takeovers) != (report.forwarded, report.takeovers) {
+            self.announce();
+        }
+        if before.programmed != report.programmed
+            && self.gossip.lock().start_fast_reports(self.now())
+        {
+            self.calls_due.send_replace(());
+        }
+    }
+
+    fn announce(&self) {
+        self.gossip.lock().announce();
+        self.calls_due.send_replace(());
+    }
+
+    pub(crate) fn own_report(&self) -> Report {
+        let applied = self.applied_index();
+        let mut report = self.report.lock().clone();
+        if report.forwarded.is_none() {
+            // A witness builds no reports of its own, so use the node's applied index.
+            report.applied = applied.unwrap_or(report.applied);
+        }
+        report.failed = self.failed.lock().clone();
+        report.notice_secret = self.notice_secret.get().copied();
+        report.sightings = self.sightings.lock().clone();
+        report.log_version = LogVersion::NEWEST;
+        report.storage = self.storage_fault();
+        if report.storage.as_ref().is_some_and(|fault| fault.kind == FaultKind::Diverged) {
+            // After a divergence, these numbers refer to different entries in the cluster's log.
+            (report.programmed, report.applied, report.failed) = Default::default();
+        }
+        report
+    }
+
+    /// Records the failures in this generation, as detected by heartbeats.
+    pub(crate) fn set_failed(&self, generation: Generation, failed: &Failed) {
+        let now = (generation, failed.clone());
+        let before = std::mem::replace(&mut *self.failed.lock(), now.clone());
+        // A new generation alone needs no announcement, because every member gets it from the log.
+        if before != now && *failed != Failed::default() {
+            self.announce();
+        }
+    }
+
+    /// Returns the failures in `generation` according to other members' reports, given those already `known`.
+    pub(crate) fn failed_by_others(&self, generation: Generation, known: &Failed) -> Failed {
+        known.merge_reports(
+            generation,
+            self.gossip.lock().direct_reports().map(|report| &report.failed),
+        )
+    }
+
+    pub(crate) fn record_report(&self, from: NodeId, report: Report, summary: Option<Roster>) {
+        // Do not lock the MAC registry here, so that it cannot delay news of a failure.
+        let was_silenced = self.gossip.lock().record_report(self.now(), from, report, summary);
+        if was_silenced {
+            self.with_gossip(|gossip, macs| gossip.revive(from, macs));
+        }
+        self.report_updates.send_modify(|count| *count += 1);
+    }
+
+    /// Withdraws the MACs of these members until they report again.
+    pub(crate) fn silence(&self, members: &BTreeSet<NodeId>) {
+        self.with_gossip(|gossip, macs| members.iter().for_each(|id| gossip.silence(*id, macs)));
+    }
+
+    pub(crate) fn report_of(&self, member: &Member) -> Option<ReceivedReport> {
+        self.gossip.lock().report_of(self.now(), member)
+    }
+}
