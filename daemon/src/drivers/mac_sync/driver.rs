@@ -304,7 +304,7 @@ fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes
     for change in changes {
         match routes.outward((change.fid, change.bridge_port), registry) {
             Route::Here(domain_id, port_id) => {
-                registry.learned(now, domain_id, change.mac, port_id)
+                registry.learned(now, domain_id, change.mac, port_id);
             }
             Route::Elsewhere(domain_id) => registry.gone(now, domain_id, change.mac),
             Route::Private => {}

@@ -122,7 +122,7 @@ impl Underlay {
                     }
                 }
                 Action::PeerUp { name } => {
-                    self.update_peer(Report::PeerUp { name: name.clone() }, &name)
+                    self.update_peer(Report::PeerUp { name: name.clone() }, &name);
                 }
                 Action::PeerDown { name, diagnostic } => {
                     self.update_peer(Report::PeerDown { name: name.clone(), diagnostic }, &name);
