@@ -453,9 +453,9 @@ impl Agent {
             && overview.as_ref().is_none_or(|overview| overview.lease.is_none());
         let Overview { view: members, paths, failed, committed, .. } =
             overview.map(Arc::unwrap_or_clone).unwrap_or_default();
+        let seen = |name: &Name| members.get(&state.members.by_name(name)?.id);
         let is_missed = |name: &Name| {
-            let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
-            member.is_some_and(|seen| !seen.is_alive && seen.silence >= HEARTBEAT_SILENCE)
+            seen(name).is_some_and(|seen| !seen.is_alive && seen.silence >= HEARTBEAT_SILENCE)
         };
         let is_silent = |member: &(&Name, &Duration)| {
             let age = age(member);
@@ -463,10 +463,7 @@ impl Agent {
         };
         let silent = self.members.iter().filter(is_silent);
         let silent: Vec<Name> = silent.map(|(name, _)| name.clone()).collect();
-        let is_alive = |name: &Name| {
-            let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
-            member.is_some_and(|seen| seen.is_alive)
-        };
+        let is_alive = |name: &Name| seen(name).is_some_and(|seen| seen.is_alive);
         let gone = silent
             .iter()
             .filter(|host| !self.has_tunnel_to(host) && !is_alive(host))
@@ -505,7 +502,7 @@ impl Agent {
             lost_arbiters: if reports_lost_arbiters { found.lost_arbiters } else { Vec::new() },
             pending_confirmation: state
                 .pending_confirm
-                .map(|trial| trial.revision)
+                .map(|pending| pending.revision)
                 .zip(status.confirm_time_left),
         };
         self.shared.observed.lock().cluster = view;

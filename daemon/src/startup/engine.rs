@@ -311,8 +311,7 @@ fn assemble(
     mut interfaces: InitialInterfaces,
     lock: InstanceLock,
 ) -> Result<Engine, FatalError> {
-    let opener = Arc::clone(&interfaces.opener);
-    let Opener { runtime, node, .. } = &*opener;
+    let Opener { runtime, node, .. } = &*Arc::clone(&interfaces.opener);
     let links = Links::new(MAX_INTERFACES);
     let mut monitor = LinkMonitor::new(links.clone());
     let mut view = view((&facts.name, &store), &interfaces.table, &mut monitor);
