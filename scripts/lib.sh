@@ -101,11 +101,11 @@ need_nextest() {
 
 # Installs what the lab's parts declare: those of a long run such as "soak fabric", or those of ./scripts/test.
 need_lab_parts() {
-    local packages
-    read -ra packages < <("$PYTHON" -m lab.e2e.catalog packages "$@")
-    need_packages "${packages[@]}"
+    local declared
+    read -ra declared < <("$PYTHON" -m lab.e2e.catalog packages "$@")
+    need_packages "${declared[@]}"
     # Before the lab, which may have no network.
-    [[ " ${packages[*]} " != *" python3-venv "* ]] || "$PYTHON" -m lab.pypi
+    [[ " ${declared[*]} " != *" python3-venv "* ]] || "$PYTHON" -m lab.pypi
 }
 
 # Where the lab finds the binaries.
