@@ -29,9 +29,9 @@ const FILES: [&str; 20] = [
     "cluster/v1/relay",
 ];
 
-/// Resources are written to the log and hashed, so their labels need a fixed order.
+/// The message whose label map must be ordered, because resources are written to the log and hashed.
 const WITH_LABELS: &str = ".sluice.v1.Resource";
-/// The settings of an interface are printed, and hashed for the audit log.
+/// The interface messages whose settings maps must be ordered, because they are printed and hashed for the audit log.
 const WITH_SETTINGS: [&str; 2] = [".sluice.v1.Interface", ".sluice.v1.InterfaceSpec"];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -13,7 +13,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// The permission bits of a new file. The file never has more, even while it is written.
+/// The permission bits of a new file. The file never has wider permissions, even while it is being written.
 #[derive(Clone, Copy, Debug)]
 pub enum Mode {
     /// These bits, whatever the umask.
@@ -113,7 +113,7 @@ impl Draft {
 impl Drop for Draft {
     fn drop(&mut self) {
         if self.remove_on_drop {
-            // The caller reports the error that made it drop the draft.
+            // Ignore a failed removal: the caller is already reporting the error that made it drop the draft.
             _ = fs::remove_file(&self.temporary);
         }
     }

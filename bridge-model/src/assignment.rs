@@ -104,7 +104,7 @@ pub struct DfPair {
 }
 
 impl DfPair {
-    /// The pair for a VID that only `host` has a trunk for.
+    /// Returns the DF pair of a VID for which `host` is the only host with a trunk.
     pub const fn alone(host: NodeId) -> Self {
         Self { designated: host, backup: Some(host) }
     }
@@ -198,8 +198,9 @@ pub struct Assignment {
     pub members: BTreeMap<NodeId, Incarnation>,
     /// The DF and backup of each VID, by segment.
     pub segments: Segments,
-    /// Hosts that were not participating when the arbiters were removed. Without arbiters the DFs are elected from the
-    /// site; until there are arbiters again, these hosts forward no VID that another host also carries.
+    /// Hosts that were not participating when the arbiters were removed. Until there are arbiters again, these hosts
+    /// forward no VID that another host also carries. (Without arbiters, the DFs are elected from the site
+    /// configuration.)
     pub passed_over: BTreeSet<Name>,
     /// The timers for leases and fencing in this generation.
     pub failover: Failover,
@@ -242,8 +243,8 @@ impl VlanGroupId {
     }
 }
 
-/// The VIDs of one segment that have the same DF pair in this generation and the same in the previous one. They share
-/// one forwarding deadline on this host.
+/// The VIDs of one segment that share both their current DF pair and their DF pair in the previous assignment. They
+/// have one forwarding deadline on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VlanGroup {
     /// The index of the segment in [`Assignment::segments`].
@@ -299,9 +300,9 @@ impl Assignments {
         self.current.generation
     }
 
-    /// Whether the VIDs of a DF pair stop when too few arbiters answer. False if no other host has a trunk for them.
-    /// Also false in the first assignment with arbiters, which has no backups: the previous forwarder continues until
-    /// it has had a lease.
+    /// Whether the VIDs of a DF pair need a lease, and so stop being forwarded when too few arbiters answer. False if
+    /// no other host has a trunk for them. Also false in the first assignment with arbiters, which has no backups: the
+    /// previous forwarder continues until it has had a lease.
     pub fn needs_lease(&self, pair: DfPair) -> bool {
         let is_first =
             pair.backup.is_none() && !self.previous().is_some_and(Assignment::has_arbiters);

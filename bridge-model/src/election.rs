@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn election_is_balanced_and_removal_moves_only_own_vlans() {
+    fn election_is_balanced_and_removing_a_trunk_moves_only_its_vlans() {
         let names = ["t0", "t1", "t2", "t3"].map(|name| name.parse::<Name>().unwrap());
         let mut counts = [0; 4];
         for vid in VlanId::all() {

@@ -5,7 +5,7 @@ use std::fmt;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
-/// Bytes of an authentication tag.
+/// Length of an authentication tag, in bytes.
 pub const TAG_LEN: usize = 16;
 
 /// An HMAC key shared by all message kinds. Each kind has a distinct prefix, so none can be mistaken for another.
@@ -25,7 +25,7 @@ impl ClusterKey {
         Self { signing: Hmac::new(&block.into()), accepted: None }
     }
 
-    /// Signs as before, and also accepts what `other` signs.
+    /// Returns a key that still signs with `self`, and also accepts tags made with `other`.
     #[must_use]
     pub fn also_accepting(self, other: Self) -> Self {
         Self { accepted: Some(Box::new(other.signing)), ..self }

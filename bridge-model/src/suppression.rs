@@ -1,7 +1,7 @@
 //! Types shared by the workers and the protocol thread for ARP and ND suppression.
 
-/// A requester that got an answer for an address gets no second one within this many seconds (rule S4). Linux takes up
-/// to 53 s to give up a wrong MAC and ask again.
+/// After answering a requester's ARP or ND request, suppression does not answer its request for the same address again
+/// for this many seconds (rule S4). Linux takes up to 53 s to give up a wrong MAC and ask again.
 pub const REPEAT_SECONDS: u64 = 60;
 
 /// The way a worker handled an ARP or ND frame.

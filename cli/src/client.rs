@@ -385,7 +385,7 @@ async fn open(endpoint: &str, tls: &Tls) -> Result<Result<Channel, TransportErro
     }
 }
 
-/// The operating system's error at the bottom of `error`.
+/// Finds the `io::Error` in the source chain of `error`.
 fn io_cause<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a io::Error> {
     causes(error).find_map(|cause| cause.downcast_ref::<io::Error>())
 }

@@ -241,7 +241,8 @@ impl Failure {
             Self::Timeout { .. } => true,
             Self::Api { status, .. } => match self.reason() {
                 Some(reason) => reason == ErrorReason::OutcomeUnknown,
-                // The connection broke.
+                // These gRPC codes without an error reason mean that the connection broke, possibly after the change
+                // arrived.
                 None => matches!(status.code(), Code::Unavailable | Code::Unknown),
             },
             _ => false,
@@ -384,7 +385,7 @@ fn refused(task: &str, status: &Status) -> String {
     };
     let mut text = format!("{task}: {}", api.message);
     for bad in &api.fields {
-        // A single violation usually repeats the message.
+        // Skip a field error whose text is already in the message, as is usual when there is only one.
         if !api.message.contains(&bad.description) {
             _ = write!(text, "\n  {}: {}", bad.field, bad.description);
         }
@@ -407,7 +408,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn message_truncates_only_overlong_words() {
+    fn error_message_truncates_only_overlong_words() {
         let shown =
             |length| Failure::Usage(format!("read {}: no\n  hint", "x".repeat(length))).shown();
         assert_eq!(shown(3), "read xxx: no\n  hint");

@@ -43,7 +43,7 @@ pub(crate) fn resource_name(kind: Kind, name: &str) -> String {
     format!("{}/{name}", kind.collection())
 }
 
-/// Whether `text` names the interfaces, which belong to a host and are no objects of the site.
+/// Whether `text` is a word for interfaces, which belong to a host and are not objects of the site.
 pub(crate) fn is_interface(text: &str) -> bool {
     ["interfaces", "interface", "if"].iter().any(|name| text.eq_ignore_ascii_case(name))
 }
@@ -53,7 +53,7 @@ pub(crate) fn is_vlan(text: &str) -> bool {
     ["vlans", "vlan"].iter().any(|name| text.eq_ignore_ascii_case(name))
 }
 
-/// Reads `vlanLinks`, `vlanlink`, `vlan-links`, `VLAN_LINK` or `vl`.
+/// Parses an object kind in any of its spellings, such as `vlanLinks`, `vlanlink`, `vlan-links`, `VLAN_LINK` or `vl`.
 pub(crate) fn parse(text: &str) -> Result<Kind, String> {
     if is_interface(text) {
         let commands = "`sluice get interfaces` and `sluice interface --help`";
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn non_kind_word_suggests_the_right_command() {
+    fn word_that_is_not_an_object_kind_gets_a_hint_to_the_right_command() {
         for (text, words) in [
             ("ports", "`sluice ports`"),
             ("MACs", "`sluice fdb show`"),

@@ -61,7 +61,7 @@ impl Description {
         match self {
             Self::Man => clap_mangen::Man::new(command).section(SECTION).render(out),
             Self::Completion(shell) => {
-                // `generate` panics if it cannot write.
+                // Generate the script into a buffer first, because `generate` panics on a write error.
                 let (name, mut script) = (command.get_name().to_owned(), Vec::new());
                 clap_complete::generate(shell, &mut command, name, &mut script);
                 out.write_all(&script)
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn required_options_are_still_enforced_and_conflict_with_man() {
+    fn required_options_are_enforced_and_conflict_with_the_man_flag() {
         assert_eq!(described(&["--listen", "here"]), Ok(None));
         assert_eq!(described(&[]), Err(ErrorKind::MissingRequiredArgument));
         assert_eq!(described(&["--man", "--listen", "here"]), Err(ErrorKind::ArgumentConflict));

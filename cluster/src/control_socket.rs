@@ -20,7 +20,7 @@ pub enum SocketError {
         path = path.display()
     )]
     NotASocket { path: PathBuf, found: &'static str },
-    /// A step failed.
+    /// An I/O operation failed while setting up the socket.
     #[error("cannot {step} the control socket {path}: {source}", path = path.display())]
     Io { step: &'static str, path: PathBuf, source: io::Error },
 }
@@ -42,7 +42,7 @@ pub fn listen(path: &Path, group: Option<u32>) -> Result<(UnixListener, SocketFi
     }
     let temporary = temporary_path(path);
     for name in [path, &temporary] {
-        // If the name cannot be looked up, it is free, or the bind reports why.
+        // If the path's metadata cannot be read, either no such file exists or `bind` will report the error.
         let Ok(found) = fs::symlink_metadata(name) else { continue };
         if !found.file_type().is_socket() {
             let found = describe_file_type(found.file_type());
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stale_socket_is_replaced_at_the_longest_path() {
+    fn stale_socket_is_replaced_when_its_path_has_the_maximum_length() {
         const LONGEST: usize = 107;
         let directory = tempfile::tempdir().unwrap();
         let name = "s".repeat(LONGEST - directory.path().as_os_str().len() - 1);

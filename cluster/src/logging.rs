@@ -44,12 +44,12 @@ pub fn start() -> Log {
     } else {
         lines.init();
     }
-    // A panic aborts the process, and the lines before it are the ones that explain it.
+    // Flush the queued log lines on a panic, because they explain it and the process is about to abort.
     let (report, queued) = (std::panic::take_hook(), Arc::clone(&queue));
     std::panic::set_hook(Box::new(move |panic| {
         queued.drain();
         report(panic);
-        // Also in builds that unwind: a process that has lost a thread is worse than a restart.
+        // Abort even in builds that unwind, because a restart is better than running on without the panicked thread.
         std::process::abort();
     }));
     Log(queue)

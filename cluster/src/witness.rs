@@ -28,7 +28,7 @@ use crate::control_socket::{self, SocketError};
 use crate::host::{Cluster, Options};
 use crate::metrics::{self, MemberMetrics, Scrape};
 
-/// How long requests may take to end.
+/// How long requests in progress may take to finish at shutdown.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// A member of a Sluice cluster that votes and forwards nothing.
@@ -55,7 +55,8 @@ struct Arguments {
     metrics_listen: Option<SocketAddr>,
 }
 
-/// Runs the program. It is in the library so that its futures are compiled once, for the daemon too.
+/// The entry point of `sluice-witness`. It is in the library so that the async code shared with the daemon is compiled
+/// only once.
 pub fn main() -> ExitCode {
     let arguments: Arguments = match crate::command_line::parse() {
         ControlFlow::Continue(arguments) => arguments,

@@ -11,8 +11,8 @@ use daemon::startup::args::Args;
 use daemon::startup::exit::Exit;
 use daemon::startup::{host_setup, lifecycle, node_file};
 
-/// A change to a large site allocates and frees some hundred thousand small objects, which takes 50% longer with the C
-/// library's allocator.
+/// Uses mimalloc as the allocator. A change to a large site allocates and frees some hundred thousand small objects,
+/// which takes 50% longer with the C library's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

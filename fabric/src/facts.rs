@@ -1,4 +1,4 @@
-//! A bounded map whose entries outlive a restart of their source.
+//! A bounded map of controller state. Entries survive a controller restart, until a resync ends without repeating them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;

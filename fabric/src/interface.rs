@@ -7,7 +7,8 @@ use bridge_model::compile::NextHop;
 use bridge_model::types::{IndividualMac, Name, VlanId, Vni};
 use ipnet::IpNet;
 
-/// A message from a controller. Each sets or removes one fact, so updates are idempotent and may come in any order.
+/// A message from a controller. Each one sets or removes a single entry, so updates are idempotent and may come in any
+/// order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
     /// Starts a full resync. Earlier state stays in force until [`Self::Synced`]. A new session begins in this state.
@@ -74,7 +75,7 @@ pub enum Event {
     Synced,
 }
 
-/// This host's part in the tunnel zone.
+/// The part of the site that a controller needs: this host's addresses, links and bridges in its tunnel zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Site {
     /// This host's name.

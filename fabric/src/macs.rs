@@ -59,7 +59,7 @@ pub(crate) struct Macs {
     /// MACs that the controller has moved and that are not installed yet.
     moved: BTreeSet<MacKey>,
     pub(crate) refused: BTreeSet<MacKey>,
-    /// MACs that are both local and remote, with the time since when.
+    /// MACs that are both local and remote, each with the time at which the conflict began.
     pub(crate) contested: BTreeMap<MacKey, Duration>,
     /// VNIs whose MACs have changed since the last `take_changed`.
     changed: BTreeSet<Vni>,
@@ -69,7 +69,7 @@ fn all_of(vni: Vni) -> RangeInclusive<MacKey> {
     (vni, MacAddr::ZERO)..=(vni, MacAddr::BROADCAST)
 }
 
-/// Rendezvous hashing: the loss of a VTEP moves only its own MACs.
+/// The rendezvous hashing weight of a VTEP for a MAC. Losing a VTEP thus moves only the MACs that used it.
 fn weight(mac: MacAddr, vtep: IpAddr) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one((mac, vtep))
 }
@@ -191,7 +191,7 @@ impl Fabric {
         owners.into_iter().filter_map(|(ip, owner)| Some((ip, owner?))).collect()
     }
 
-    /// The VTEPs that share a MAC of this VNI with another.
+    /// The VTEPs of this VNI's multihomed MACs, that is, of MACs with more than one VTEP.
     pub fn multihomed(&self, vni: Vni) -> BTreeSet<IpAddr> {
         let groups = self.macs.remote.range(all_of(vni)).map(|(_, remote)| &remote.vteps);
         groups.filter(|vteps| vteps.len() > 1).flatten().copied().collect()

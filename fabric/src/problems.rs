@@ -1,4 +1,4 @@
-//! The conditions of a host's controller.
+//! The status conditions (faults and warnings) that concern a host's controller.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -10,7 +10,7 @@ use bridge_model::types::{MacAddr, Vni};
 
 use crate::{Fabric, Health, limits};
 
-/// A MAC that is both local and remote for this long is a duplicate. A controller completes a move sooner.
+/// A MAC that is both local and remote for this long is reported as a duplicate. A normal MAC move takes less time.
 const DUPLICATE_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of cases listed in one condition.
 const MAX_LISTED: usize = 5;

@@ -141,7 +141,7 @@ fn controller_restart_rewrites_only_the_removed_macs() {
 }
 
 #[test]
-fn new_update_moves_a_local_mac_but_a_repeated_one_is_a_duplicate() {
+fn local_mac_moves_on_new_remote_update_and_is_reported_duplicate_on_repeated_one() {
     let mut host = Host::new([peer(8), behind(1, &[8])]);
     host.set_local(1, true);
     host.apply([peer(9), behind(1, &[8])]);
@@ -153,7 +153,7 @@ fn new_update_moves_a_local_mac_but_a_repeated_one_is_a_duplicate() {
 }
 
 #[test]
-fn multihomed_macs_are_spread_and_leave_a_lost_vtep() {
+fn multihomed_macs_are_spread_over_vteps_and_move_off_a_removed_one() {
     let mut host =
         Host::new((0..64).map(|number| behind(number, &[8, 9])).chain([peer(8), peer(9)]));
     let used =
@@ -165,7 +165,7 @@ fn multihomed_macs_are_spread_and_leave_a_lost_vtep() {
 }
 
 #[test]
-fn bindings_exclude_ambiguous_addresses_and_need_a_live_controller() {
+fn ip_to_mac_bindings_exclude_ambiguous_ips_and_need_a_live_controller() {
     let mut host = Host::new([1, 2, 102].map(|number| behind(number, &[9])));
     assert_eq!(host.fabric.bindings(vni(1)), [(ip(1001), mac(1).get())].into());
     host.fabric.end_session("gone");

@@ -85,7 +85,8 @@ fn bridges(topology: &Topology, host: &Name) -> BTreeMap<Name, Bridge> {
     described.collect()
 }
 
-/// Describes a bridge of this host that a sibling lacks, and whose frames the sibling would drop.
+/// Returns a problem message if this host has a bridge that another gateway with the same anycast VTEP lacks. That
+/// gateway would drop the bridge's frames.
 fn unshared(topology: &Topology, host: &Host, site: &Site) -> Option<String> {
     let address = host.anycast_vtep?;
     let is_sibling = |other: &&Host| other.anycast_vtep == Some(address) && other.name != host.name;

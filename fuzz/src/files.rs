@@ -87,7 +87,7 @@ fn values(text: &str) {
     if let Ok(address) = text.parse::<PciAddress>() {
         assert_eq!(address.to_string().parse(), Ok(address));
     }
-    // An amount is rounded up when printed, so the very largest overflow when parsed again.
+    // A size is rounded up when printed, so the very largest sizes overflow when parsed again and are skipped.
     if let Ok(amount) = text.parse::<ByteSize>()
         && let Ok(printed) = amount.to_string().parse::<ByteSize>()
     {

@@ -78,7 +78,7 @@ impl Member {
 
     fn snapshot(&mut self, bytes: &[u8]) -> Option<()> {
         self.state = decode_state(bytes).ok()?;
-        // A restore checks the site of a snapshot before it uses it.
+        // Also validate the snapshot's site, as a restore does before using it.
         _ = self.state.topology.check();
         Some(())
     }

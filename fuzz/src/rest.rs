@@ -1,6 +1,6 @@
 //! Fuzzes the REST API: methods, paths, queries and bodies are sent to the real server of a one-member cluster.
 //!
-//! The host rejects every change after the cluster has drafted it, so each input sees the same site.
+//! The mock host rejects every change during validation, so each input sees the same site.
 
 use std::error::Error;
 use std::fmt::Write as _;

@@ -66,7 +66,8 @@ fn heartbeat(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     Some(())
 }
 
-/// A claim is parsed even without a valid seal, so an end host can reach the whole parser.
+/// Checks that a parsed claim round-trips. Claims are parsed even without a valid HMAC, so any end host can reach the
+/// whole parser.
 fn claim(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     let claim = Claim::open(sealed, Some(key))?.claim;
     assert_eq!(Claim::open(&claim.seal(None), None).map(|again| again.claim), Some(claim));

@@ -46,7 +46,7 @@ pub struct PuntFrame {
     pub len: u32,
     /// The worker's time stamp, in ticks.
     pub ticks: u64,
-    /// The frame, or its first [`PUNT_LEN`].
+    /// The frame, truncated to [`PUNT_LEN`] bytes.
     pub bytes: ArrayVec<u8, PUNT_LEN>,
 }
 
@@ -72,8 +72,8 @@ pub enum ProtocolEvent {
     Lacp { interface: InterfaceId },
     /// A copy of a frame from a VLAN that is in switchover.
     Switchover(FrameReport),
-    /// A copy of an ARP or ND frame in a bridge with `neighborSuppression`, with its handling and the mark of its
-    /// source segment. `bytes` is as for [`Self::TooBig`].
+    /// A copy of an ARP or ND frame in a bridge with `neighborSuppression`, with how the worker handled it and the mark
+    /// that identifies its source segment. `bytes` is as for [`Self::TooBig`].
     Neighbor(Handling, Mark),
 }
 
@@ -83,8 +83,8 @@ pub struct ProtocolFrame {
     pub event: ProtocolEvent,
     /// The ingress underlay link, for consumed frames.
     pub link: UnderlayId,
-    /// The ingress learning domain and bridge port, for other frames. A reply goes there: see
-    /// [`crate::Worker::inject`].
+    /// The ingress learning domain and bridge port, for frames that did not arrive on an underlay link. Replies are
+    /// sent to this bridge port: see [`crate::Worker::inject`].
     pub bridge_port: (Fid, BridgePortId),
     /// The frame's length in bytes.
     pub len: u32,

@@ -34,7 +34,7 @@ pub trait Frame: Sized {
     /// counted.
     fn is_contiguous(&self) -> bool;
 
-    /// Whether the frame is longer than one buffer, and so than any MTU. Called only for chained frames.
+    /// Whether the frame is longer than one buffer, and therefore exceeds every MTU. Called only for chained frames.
     fn exceeds_buffer(&self) -> bool {
         false
     }
@@ -73,7 +73,7 @@ pub enum Stage {
     Classify,
     /// Hash both MAC keys and prefetch the first buckets.
     Hash,
-    /// Source and destination are looked up.
+    /// Look up the source and destination MACs.
     Lookup,
     /// Rewrite tags or encapsulate, make copies, and queue in a TX buffer.
     Rewrite,

@@ -1,5 +1,4 @@
-//! Frames in ordinary memory, and a device set that records what it is given: for tests, benches
-//! and the trace tool.
+//! Heap-allocated frames and mock devices that record sent frames, for tests, benches and the trace tool.
 
 use std::collections::BTreeMap;
 
@@ -133,7 +132,7 @@ impl Frame for HeapFrame {
     fn pad_to(&mut self, len: usize) -> bool {
         let end = self.start as usize + len;
         if end > self.buffer.len() {
-            // A driver's buffer has room for a reassembled packet.
+            // Grow the buffer, to mimic a driver's buffer, which has room for a reassembled packet.
             let mut buffer = std::mem::take(&mut self.buffer).into_vec();
             buffer.resize(end, 0);
             self.buffer = buffer.into();

@@ -17,7 +17,7 @@ use crate::live::NO_LEASE;
 /// Marks a hash bucket that has no distributing member.
 const NO_MEMBER: u16 = u16::MAX;
 
-/// Maps a flow hash to its bucket by the upper bits, as for the paths to a peer.
+/// Maps a flow hash to its bucket using the upper bits, in the same way as ECMP path selection.
 #[inline]
 const fn bucket(hash: u16) -> usize {
     (hash as usize * BUCKETS) >> 16
@@ -42,7 +42,8 @@ impl AtomicLag {
         self.floods_until.load(Ordering::Relaxed)
     }
 
-    /// Like [`Live::set_lease`](crate::Live::set_lease), for flooded frames.
+    /// Sets the deadline, in ticks, until which this host may flood to the LAG. Like `LiveState::set_lease`, but for
+    /// flooded frames.
     pub fn set_lease(&self, until: u64) {
         self.floods_until.store(until, Ordering::Relaxed);
     }

@@ -41,14 +41,14 @@ pub(crate) const fn hash16(word: u64) -> usize {
     (word.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48) as usize
 }
 
-/// Shared by the learner and all workers for the life of the process.
+/// The mutable state that the learner and all workers share for the life of the process.
 #[derive(Debug)]
 pub struct LiveState {
-    /// By fid: the domain has reached its MAC limit.
+    /// Per learning domain, indexed by fid: the `FULL` flag, set when its MAC limit is reached.
     fids: Box<[AtomicU8]>,
     /// By port slot: the `FULL` and `PAUSED` flags.
     ports: Box<[AtomicU8]>,
-    /// By interface: the end of the lease.
+    /// The lease deadline of each interface, in ticks.
     leases: Box<[AtomicU64]>,
     /// The earliest deadline of any lease, including those of LAGs; 0 until it is set.
     earliest_deadline: AtomicU64,
@@ -109,7 +109,7 @@ impl LiveState {
         self.earliest_deadline.store(until, Ordering::Relaxed);
     }
 
-    /// See [`set_earliest_deadline`](Self::set_first_end).
+    /// Returns the lower bound on all lease deadlines, as set by `set_earliest_deadline`.
     pub fn earliest_deadline(&self) -> u64 {
         self.earliest_deadline.load(Ordering::Relaxed)
     }

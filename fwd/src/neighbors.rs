@@ -45,7 +45,7 @@ pub struct Neighbor {
     pub is_router: bool,
 }
 
-/// Domain and address, in three words of which the last has room for a MAC address.
+/// The lookup key: a learning domain and an IP address. In an entry, the fid shares a word with the MAC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Key {
     high: u64,
@@ -56,7 +56,8 @@ struct Key {
 impl Key {
     fn new(fid: Fid, address: IpAddr) -> Self {
         match address {
-            // Use the upper half of an IPv6 multicast address, which no neighbour has.
+            // Mark IPv4 keys with an upper half of all ones. As IPv6, that would be a multicast address, which no
+            // neighbour has.
             IpAddr::V4(v4) => Self { high: u64::MAX, low: u64::from(v4.to_bits()), fid },
             IpAddr::V6(v6) => {
                 let bits = v6.to_bits();
@@ -84,7 +85,7 @@ fn mix(hash: u64, word: u64) -> u64 {
 #[derive(Debug)]
 pub(crate) struct NeighborMatch<'t> {
     pub(crate) neighbor: Neighbor,
-    /// `None` if the request is a repeat.
+    /// Permission to answer the request, or `None` if it is a repeat and must be flooded.
     pub(crate) ticket: Option<Ticket<'t>>,
 }
 
@@ -146,7 +147,7 @@ impl Entry {
     }
 }
 
-/// The ARP/ND suppression table, part of [`Live`](crate::Live).
+/// The ARP/ND suppression table, part of [`LiveState`](crate::LiveState).
 #[derive(Debug)]
 pub struct NeighborTable {
     entries: Box<[Entry]>,
@@ -160,18 +161,18 @@ impl NeighborTable {
     /// Number of entries.
     pub const SIZE: usize = 65_536;
 
-    /// Returns an empty table of [`SIZE`](Self::SIZE) entries that remembers as many requests: 2.5 MiB.
+    /// Returns an empty table with room for [`SIZE`](Self::SIZE) entries and as many answered requests: 2.5 MiB.
     pub(crate) fn new() -> Self {
         Self::with_buckets(Self::SIZE / WIDTH, RandomState::new().build_hasher().finish())
     }
 
-    /// `buckets` is a power of two.
+    /// Returns an empty table with `buckets` buckets, which must be a power of two.
     fn with_buckets(buckets: usize, seed: u64) -> Self {
         let entries = (0..buckets * WIDTH).map(|_| Entry::default()).collect();
         Self { entries, answered: Answered::new(buckets * WIDTH), seed, writer: Mutex::new(0) }
     }
 
-    /// Both buckets of a key.
+    /// Returns the two buckets in which a key may be stored.
     fn buckets(&self, key: Key) -> [&[Entry]; 2] {
         let hash = key.hash(self.seed);
         let buckets = (self.entries.len() / WIDTH) as u64;
@@ -202,7 +203,8 @@ impl NeighborTable {
         let key = Key::new(fid, address);
         let (entry, neighbor) =
             self.candidates(key).find_map(|entry| Some((entry, entry.get(key)?)))?;
-        // The entry's address and sequence number identify this reply, so after a change no request counts as a repeat.
+        // Hash the entry's memory address and sequence number into the request's identity, so that after the binding
+        // changes no request counts as a repeat.
         let answer = [std::ptr::from_ref(entry).addr() as u64, entry.meta.load(Ordering::Relaxed)];
         let request = answer.into_iter().chain([requester]).fold(self.seed, mix);
         Some(NeighborMatch { neighbor, ticket: self.answered.ticket(request) })

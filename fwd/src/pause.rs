@@ -15,7 +15,8 @@ impl Pause {
     /// Poll the queue in the next iteration.
     pub const NONE: Self = Self(0);
     const STORM: Self = Self(3);
-    /// A burst of this size indicates a backlog. Some drivers return no more per call.
+    /// Minimum burst size that indicates a backlog in the RX queue. Some drivers return at most this many frames per
+    /// call.
     const LONG_BURST: usize = BURST / 2;
 
     /// Returns the pause after storm control dropped a whole burst of `frames`. Trunks and underlay links never pause:

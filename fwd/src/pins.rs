@@ -20,7 +20,7 @@ const NEW: u32 = 1 << 16;
 pub(crate) struct MoveRequest {
     /// The ingress bridge port.
     pub(crate) bridge_port: BridgePortId,
-    /// The entry's own port has sent a frame since the previous request.
+    /// Whether the MAC has sent a frame on its pinned bridge port since the previous request.
     pub(crate) is_new: bool,
 }
 

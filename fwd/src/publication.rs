@@ -58,7 +58,7 @@ pub struct ImageReceiver {
     pub(crate) current: Box<Installed>,
 }
 
-/// Mailboxes for `workers` workers that start with `first`.
+/// Creates the publisher and one receiver for each of `workers` workers, all starting with the image `first`.
 pub fn publication(workers: usize, first: &Arc<Image>) -> (Publisher, Vec<ImageReceiver>) {
     let ends = (0..workers).map(|_| {
         let (outgoing, incoming) = RingBuffer::new(INBOX);
@@ -79,8 +79,8 @@ pub fn publication(workers: usize, first: &Arc<Image>) -> (Publisher, Vec<ImageR
 }
 
 impl Publisher {
-    /// Sends an image to every worker. A worker that has not yet taken the ones before gets only the
-    /// newest of those that wait.
+    /// Sends an image to every worker. If a worker's inbox is full, the image waits and replaces any older image that
+    /// was waiting.
     pub fn publish(&mut self, image: &Arc<Image>) {
         self.published = image.epoch();
         for mailbox in &mut self.mailboxes {

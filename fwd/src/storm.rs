@@ -106,7 +106,7 @@ impl StormImage {
 struct Bucket {
     credits: u64,
     since: u64,
-    /// A bucket is full before its first frame.
+    /// Whether the bucket has seen a frame. An unused bucket counts as full.
     used: bool,
 }
 
@@ -135,7 +135,7 @@ struct DirectionBuckets {
 #[derive(Debug, Default)]
 struct PortBuckets {
     rates: [[Rate; KINDS]; 2],
-    /// By [`StormDirection`].
+    /// The ingress and egress buckets, indexed by [`StormDirection`].
     directions: [DirectionBuckets; 2],
 }
 
@@ -165,7 +165,7 @@ impl PortBuckets {
 #[derive(Debug, Default)]
 pub(crate) struct StormBuckets {
     ports: Box<[PortBuckets]>,
-    /// Ports ascending, each with its index.
+    /// Each port's slot and its index in `ports`, sorted by slot.
     order: Box<[(PortSlot, u16)]>,
 }
 
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn ingress_and_egress_have_separate_buckets() {
+    fn ingress_and_egress_have_separate_storm_buckets() {
         let image = [StormImage::new(PortSlot(1), &limit(1, 3), &limit(1, 2), HZ)];
         let mut state = StormBuckets::new(&image);
         assert_eq!(admitted(&image, &mut state, 7, 0), 2);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_frame_spends_no_port_or_vid_token() {
+    fn frame_dropped_by_storm_control_spends_no_port_or_vid_token() {
         let image = [StormImage::new(PortSlot(1), &limit(1, 10), &limit(1, 3), HZ)];
         let mut state = StormBuckets::new(&image);
         assert_eq!(admitted(&image, &mut state, 7, 0), 3);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn rate_change_refills_only_the_affected_bucket() {
+    fn storm_rate_change_refills_only_the_affected_bucket() {
         let port = |per_vid| [StormImage::new(PortSlot(1), &limit(1, 20), &per_vid, HZ)];
         let before = port(limit(1, 3));
         let mut old = StormBuckets::new(&before);

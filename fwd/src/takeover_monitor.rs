@@ -30,7 +30,7 @@ pub struct TakeoverMonitor {
     period: AtomicU64,
     /// Watched MACs; 0 is a free slot. Filled by one thread at a time.
     macs: Box<[AtomicU64]>,
-    /// `fingerprint:47 | number of the period:16 | side:1`.
+    /// Recently flooded frames, each packed as `fingerprint:47 | period number:16 | ingress side (fabric or bridge):1`.
     floods: Box<[AtomicU64]>,
     /// Duplicate flooded frames, by fid.
     duplicates: Box<[AtomicU32]>,
@@ -52,8 +52,8 @@ impl TakeoverMonitor {
     /// Maximum number of watched MACs.
     pub const MAX_MACS: usize = 1 << 14;
 
-    /// Starts monitoring. Equal frames from the fabric and from the bridge side count as duplicates if they arrive
-    /// within `period` ticks, and never if they are twice as far apart.
+    /// Starts monitoring. Two equal flooded frames, one from the fabric and one from the bridge side, always count as
+    /// duplicates if they arrive within `period` ticks, and never if they are more than two periods apart.
     pub fn begin(&self, period: u64) {
         self.period.store(period, Relaxed);
     }
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn max_macs_are_tracked_independently() {
+    fn monitor_tracks_the_maximum_number_of_macs_independently() {
         let monitor = TakeoverMonitor::default();
         let macs = || (0x0200_0000_0000..).take(TakeoverMonitor::MAX_MACS);
         macs().for_each(|mac| monitor.watch_mac(Fid(7), mac));

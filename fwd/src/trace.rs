@@ -1,8 +1,8 @@
 //! Traces a frame through the pipeline, step by step, without side effects.
 //!
-//! The steps are taken by the pipeline's own code (admission, reassembly, lookup, rewrite or encapsulation), and
-//! property tests compare each trace with what a worker then does. Nothing is learned, counted or sent. Token buckets
-//! belong to the workers and are not asked: storm control, and the rate limits of control frames and fragments.
+//! The steps run the pipeline's own code (admission, reassembly, lookup, rewrite or encapsulation), and property tests
+//! compare each trace with what a worker then does. Nothing is learned, counted or sent. A trace ignores storm control
+//! and the rate limits of control frames and fragments, because their token buckets belong to the workers.
 
 mod egress;
 mod outcome;

@@ -54,7 +54,7 @@ impl AtomicPeer {
         self.is_multihomed.load(Ordering::Relaxed)
     }
 
-    /// The identification for the fragments of one packet.
+    /// Allocates the IP identification for the fragments of one packet.
     pub(crate) fn take_identification(&self) -> u32 {
         self.identification.fetch_add(1, Ordering::Relaxed)
     }

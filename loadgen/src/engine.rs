@@ -42,7 +42,7 @@ struct PendingReplies {
 pub enum Length {
     /// Send for this long, then wait for outstanding frames.
     For(Duration),
-    /// Send for this long, without waiting long for outstanding frames, because loss is not evaluated.
+    /// Send for this long, then wait only briefly for outstanding frames, because loss is not evaluated.
     Roughly(Duration),
     /// Send one frame per flow, but for no longer than this.
     Once(Duration),
@@ -76,9 +76,10 @@ pub struct Outcome {
     pub sent_for: Duration,
     /// Frames received correctly during the sending time.
     pub received_meanwhile: u64,
-    /// Frames per second while neither side was interrupted.
+    /// Receive rate in frames per second while neither the generator nor the device under test was preempted.
     pub steady_rate: f64,
-    /// Frames per second in the median interval; `None` if the run was shorter than one.
+    /// Median receive rate over intervals of 100 ms, in frames per second; `None` if the run was shorter than one
+    /// interval.
     pub median_rate: Option<f64>,
     /// The fraction of the time in which a device refused frames.
     pub backlog: f64,
@@ -86,11 +87,11 @@ pub struct Outcome {
     pub device_full: f64,
     /// Counts and latency quantiles of each stream.
     pub streams: Vec<(Tally, Option<Quantiles>)>,
-    /// Latencies of all streams with a rate together.
+    /// Combined latency curve of all rate-limited streams.
     pub latency: Option<Curve>,
     /// Frames that were corrupted in transit.
     pub corrupt: u64,
-    /// Frames that the generator did not send.
+    /// Received frames that did not come from the generator.
     pub foreign: u64,
 }
 
@@ -107,13 +108,14 @@ impl Outcome {
 struct Offers {
     all: u64,
     full: u64,
-    /// The source that sends first. It rotates, or one source would take all the room of a shared port.
+    /// Index of the traffic source that sends first. It rotates, so that one source cannot fill a shared port's ring
+    /// and starve the others.
     first: usize,
 }
 
-/// How long to keep receiving after the last frame arrived: longer than any queue holds a frame.
+/// How long to keep receiving after the last frame arrived. It is longer than any queue holds a frame.
 const SILENCE: Duration = Duration::from_millis(200);
-/// The shorter wait that applies if no frame is missing, or loss is not evaluated.
+/// How long to keep receiving after the last frame arrived, if no frame is missing or loss is not evaluated.
 const SHORT_SILENCE: Duration = Duration::from_millis(20);
 /// Maximum number of batches received from a port between two sends. A device drops frames when its return path is
 /// full.

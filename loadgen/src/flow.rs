@@ -124,7 +124,8 @@ struct Side {
     index: Ratio,
 }
 
-/// Maps a flow index to one of `count` items without a division: the item is the upper half of a fixed-point product.
+/// A fixed-point ratio that maps a flow index to one of `count` items without a division: the item index is the upper
+/// 32 bits of the product.
 #[derive(Clone, Copy, Debug)]
 struct Ratio(u64);
 

@@ -6,8 +6,8 @@ use hdrhistogram::{CreationError, Histogram};
 const INTERVALS_PER_SECOND: u64 = 10;
 /// Upper bound of the histogram: more frames per second than any core handles.
 const RATE_MAX: u64 = 1 << 30;
-/// Resolution of the backlog. A slice is longer than a device takes for a burst, and shorter than the time between
-/// interrupts.
+/// Number of time slices per second in which the backlog is measured. A slice is longer than a device takes for a
+/// burst, and shorter than the time between interrupts.
 const SLICES_PER_SECOND: u64 = 10_000;
 
 /// A histogram of the frame rates of 100 ms intervals.
@@ -51,7 +51,8 @@ impl Intervals {
 
 /// The time during which the device refused frames, in slices of 100 µs.
 ///
-/// Counting refusals would be biased: a waiting generator polls far more often than a busy one.
+/// Time is measured instead of counting refusals, which would be biased: a waiting generator polls far more often than
+/// a busy one.
 #[derive(Clone, Copy, Debug)]
 pub struct Backlog {
     slice: u64,
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn median_uses_whole_intervals_weighted_by_length() {
+    fn median_rate_uses_completed_intervals_weighted_by_length() {
         assert_eq!(median(&[(99, 50)]), None);
         assert_eq!(median(&[(100, 10), (100, 90), (100, 20)]), Some(200.0));
         assert_eq!(median(&[(100, 90), (100, 90), (300, 3)]), Some(10.0));

@@ -8,7 +8,8 @@ use wire::lacpdu::{ETHER_TYPE, PAYLOAD_LEN, State};
 pub type LacpFrame = [u8; HEADER_LEN + PAYLOAD_LEN];
 
 const SUBTYPE: u8 = 1;
-/// Offsets of the actor and partner information, and its length through the state byte.
+/// Offset of the actor information in the frame, followed by the partner information's offset and the length of either
+/// up to its state byte.
 const ACTOR: usize = HEADER_LEN + 4;
 const PARTNER: usize = HEADER_LEN + 24;
 const PARTICIPANT_LEN: usize = 15;
@@ -28,7 +29,7 @@ pub fn answer(frame: &[u8], port: usize) -> Option<LacpFrame> {
         return None;
     }
     let ([a, b, c, d, e, f], [high, low]) = (SYSTEM, u16::try_from(port + 1).ok()?.to_be_bytes());
-    // System priority and ID, key, port priority and number, state.
+    // The actor information: system priority, system ID, key, port priority, port number and state.
     let actor = [0x80, 0, a, b, c, d, e, f, 0, 1, 0x80, 0, high, low, STATE.0];
     answer[6..12].copy_from_slice(&SYSTEM);
     answer.copy_within(ACTOR..ACTOR + PARTICIPANT_LEN, PARTNER);

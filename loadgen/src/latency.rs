@@ -45,7 +45,7 @@ impl Curve {
     /// Builds the curve of all `latencies` combined; `None` if nothing arrived.
     pub fn of<'l>(latencies: impl Iterator<Item = &'l Latency>) -> Option<Self> {
         let all = latencies.cloned().reduce(|mut sum, other| {
-            // All histograms have the same bounds.
+            // Adding cannot fail, because all histograms have the same bounds.
             let _ = sum.histogram.add(&other.histogram);
             sum
         })?;
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn curve_combines_all_streams_and_is_monotonic() {
+    fn latency_curve_combines_all_streams_and_is_monotonic() {
         let mut latencies = [Latency::new(TICKS).unwrap(), Latency::new(TICKS).unwrap()];
         assert_eq!(Curve::of(latencies.iter()), None);
         for took in 0..100 {

@@ -110,8 +110,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Adds the profile's path to an error, if there is one. Flags add sections to the profile, so they may be the cause
-/// too.
+/// Adds the profile's path, if a profile was given, to an error. Flags add sections to the profile, so the message also
+/// names them as a possible cause.
 fn with_file(cli: &Cli, error: ProfileError) -> Failure {
     let Some(path) = &cli.profile else { return error.into() };
     let is_alone = cli.interface.is_empty() && cli.tunnel.is_empty() && cli.stream.is_empty();

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_counts_due_frames_not_taken() {
+    fn pacer_backlog_counts_due_frames_not_yet_sent() {
         let mut pacer = Pacer::new(Some(1000.0), 1_000_000);
         assert_eq!((pacer.behind(0), pacer.behind(1), pacer.behind(5000)), (0, 1, 5));
         pacer.take(0);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_rate_every_frame_is_due_now() {
+    fn pacer_without_rate_limit_makes_every_frame_due_immediately() {
         let mut pacer = Pacer::new(None, 1_000_000);
         assert_eq!(pacer.due(7, 32), 32);
         assert_eq!(pacer.take(7), 7);

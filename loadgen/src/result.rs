@@ -27,7 +27,8 @@ pub enum Ending {
     Failed,
 }
 
-/// A result above this fraction of the ceiling is limited by the generator rather than the device.
+/// A rate above this fraction of the generator's own maximum rate counts as limited by the generator rather than the
+/// device.
 const NEAR: f64 = 0.9;
 
 /// The result file.
@@ -60,7 +61,8 @@ pub struct Figures {
     pub rate: f64,
     /// The median receive rate over whole intervals of 100 ms.
     pub median_rate: f64,
-    /// The receive rate while neither side was preempted: the device's rate on a dedicated machine.
+    /// The receive rate while neither the generator nor the device was preempted: the device's rate on a dedicated
+    /// machine.
     pub steady_rate: f64,
     /// Whether the device may be faster than measured: the steady rate is within 10 % of the ceiling, or the device
     /// kept up with everything that the generator sent.
@@ -74,7 +76,7 @@ pub struct Figures {
     pub lost: u64,
     /// Frames that were corrupted in transit; they also count as lost.
     pub corrupt: u64,
-    /// Frames that the generator did not send.
+    /// Received frames that did not come from the generator.
     pub foreign: u64,
     /// All streams together.
     pub total: Tally,
@@ -107,8 +109,9 @@ impl Figures {
             let name = stream.name.clone();
             StreamFigures { name, lost: tally.lost(), tally: *tally, latency_us: *latency_us }
         });
-        // The ceiling alone is not enough: it is measured within one core's caches, and frames from another core cost
-        // the generator more.
+        // Also count the run as generator-limited if the device kept up with an unpaced stream. Comparing with
+        // `ceiling` is not enough: it is measured within one core's caches, and frames from another core cost the
+        // generator more.
         let has_kept_up = streams.iter().any(|stream| stream.rate.is_none())
             && outcome.backlog < 0.5
             && total.lost() < total.sent / 10;

@@ -178,7 +178,7 @@ mod tests {
     fn search_is_accurate_to_one_percent_despite_flaky_trials() {
         let Ok(found) = SearchResult::search(10e6, device(4e6));
         assert!((3.9e6..=4e6).contains(&found.zero_loss), "{found:?}");
-        // The partial-loss rate may be 0.5 % higher.
+        // The partial-loss rate may be up to 0.5 % above the device's capacity.
         assert!((3.92e6..=4.03e6).contains(&found.partial_loss), "{found:?}");
         assert!(found.partial_loss >= found.zero_loss);
     }
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn search_returns_upper_bound_for_faster_device() {
+    fn rate_search_returns_its_upper_bound_if_device_is_faster() {
         let Ok(found) = SearchResult::search(10e6, device(20e6));
         assert_eq!((found.zero_loss, found.partial_loss), (10e6, 10e6));
     }

@@ -19,8 +19,8 @@ use crate::profile::{Profile, Stream};
 use crate::search::{LOADS, Load, SearchResult, Trial};
 use crate::tally::Tally;
 
-/// Interval for forwarding progress updates. It is long, because this thread may share a core with the device under
-/// test.
+/// Interval at which the control thread passes on progress updates. It is long, because that thread may share a core
+/// with the device under test.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval for polling a link's state.
 const LINK_POLL: Duration = Duration::from_millis(10);
@@ -43,7 +43,7 @@ pub enum SessionError {
     /// Another generator holds the lock files.
     #[error(transparent)]
     Lock(#[from] InstanceError),
-    /// The host does not fit the profile.
+    /// The host does not meet the profile's requirements.
     #[error(transparent)]
     NotReady(#[from] NotReady),
     /// The devices cannot be opened.
@@ -216,7 +216,8 @@ impl Session {
         mut watch: impl FnMut(&Trial),
     ) -> Result<SearchResult, SessionError> {
         self.prepare(times, stop)?;
-        // The throughput under overload is close to the result and never below it, so it bounds the search.
+        // Measure the throughput under overload first. It is an upper bound for the search: close to the result, and
+        // never below it.
         let streams: Vec<Stream> =
             self.streams.iter().map(|stream| Stream { rate: None, ..stream.clone() }).collect();
         let length = (times.measure / 10).max(TRIAL_MIN);

@@ -32,13 +32,14 @@ pub struct Sink {
     expected: Vec<Expected>,
     /// The tunnel in which frames arrive, by interface.
     tunnels: Vec<Option<Tunnel>>,
-    /// The stream of the frame just received, unless it has a rate.
+    /// The stream of the frame just received, whose next frames may take the fast path; `None` for a rate-limited
+    /// stream.
     last_received: Option<u16>,
     /// The counts of each stream.
     pub tallies: Vec<Tally>,
     /// Our frames that were corrupted in transit, and so cannot be attributed to a stream.
     pub corrupt: u64,
-    /// Frames that the generator did not send.
+    /// Received frames that did not come from the generator.
     pub foreign: u64,
     /// The reply to the last LACPDU received.
     pub lacp_answer: Option<LacpFrame>,
@@ -141,7 +142,8 @@ impl Sink {
         };
         match seen {
             Ok(seen) => self.count(port, &seen, now),
-            // A gateway's legacy loop probes have the same EtherType.
+            // Do not count a gateway's legacy loop probes as corrupt: they have the same `EtherType` as the generator's
+            // frames.
             Err(Rejection::Corrupt) if frame.starts_with(&PROBE.octets()) => self.foreign += 1,
             Err(Rejection::Corrupt) => self.corrupt += 1,
             Err(Rejection::Foreign) => {
@@ -216,7 +218,7 @@ struct InOrderRun {
     stream: u16,
     /// Sequence number of the first frame.
     sequence: u64,
-    /// The VID or VNI of lane 0.
+    /// The VID or VNI of the stream's first VLAN.
     first: u32,
 }
 

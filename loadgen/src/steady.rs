@@ -17,7 +17,8 @@ pub struct Steady {
     window: u64,
     start: u64,
     received: u64,
-    /// Whether the previous window was interrupted, so that this one includes its backlog.
+    /// Whether the generator was interrupted in the previous window, so that the current window also counts frames that
+    /// queued up meanwhile.
     is_disturbed: bool,
     counts: Histogram<u64>,
 }
@@ -66,7 +67,7 @@ mod tests {
     /// Models a device of ten million frames a second that has its core half of the time, and a generator that is
     /// occasionally interrupted and then finds a full ring.
     #[test]
-    fn interruptions_of_either_side_do_not_lower_or_raise_the_rate() {
+    fn steady_rate_is_unaffected_by_generator_or_device_preemption() {
         let mut steady = Steady::new(1_000_000).unwrap();
         let (mut now, mut received) = (0, 0);
         for window in 0..1000 {

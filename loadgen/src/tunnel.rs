@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn only_remote_end_decapsulates_intact_packet() {
+    fn tunnel_packet_decapsulates_only_at_remote_end_and_if_intact() {
         for kind in [Kind::Vxlan, Kind::Gre] {
             let tunnel = tunnel(kind);
             let inner: Vec<u8> = (0..60).collect();

@@ -1,6 +1,6 @@
 //! A sliding window of the sequence numbers that have arrived on a stream.
 
-/// Size of the window in 64-bit words. 64 Ki frames are more than all rings and buffers on a path hold.
+/// Size of the window in 64-bit words. That covers 64 Ki frames, more than all rings and buffers on a path can hold.
 const WORDS: usize = 1024;
 const SPAN: u64 = 64 * WORDS as u64;
 
@@ -21,7 +21,7 @@ pub enum Arrival {
 #[derive(Clone, Debug)]
 pub struct Window {
     bits: Box<[u64; WORDS]>,
-    /// One more than the highest number so far.
+    /// The highest sequence number received so far, plus one.
     next: u64,
 }
 
@@ -32,8 +32,8 @@ impl Default for Window {
 }
 
 impl Window {
-    /// Maximum distance behind the highest number at which duplicates are still detected. It is one word less than the
-    /// window, because a word is cleared when its first number is reached.
+    /// Maximum distance behind the highest sequence number at which duplicates are still detected. It is one 64-bit
+    /// word less than the window, because a word is cleared when its first sequence number is reached.
     pub const REACH: u64 = SPAN - 64;
 
     /// Records a frame's sequence number and classifies its arrival.
@@ -46,7 +46,7 @@ impl Window {
         Arrival::InOrder
     }
 
-    /// The number that follows the highest so far.
+    /// Returns the next expected sequence number: the highest received so far, plus one.
     #[inline]
     pub const fn next(&self) -> u64 {
         self.next
@@ -82,7 +82,7 @@ impl Window {
         Arrival::Reordered
     }
 
-    /// Clears every word whose first number lies between the highest so far and `sequence`.
+    /// Advances the window to `sequence`, and clears each bitmap word that it newly enters.
     #[inline]
     fn advance(&mut self, sequence: u64) {
         let words = (sequence / 64 + 1).saturating_sub(self.next.div_ceil(64));
@@ -110,7 +110,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn increasing_numbers_are_in_order_despite_gaps() {
+    fn increasing_sequence_numbers_are_in_order_despite_gaps() {
         let mut window = Window::default();
         for sequence in [0, 1, 5, 64, 1000, 200_000, 200_001] {
             assert_eq!(window.record(sequence), Arrival::InOrder, "{sequence}");
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_is_late_only_beyond_window_reach() {
+    fn frame_counts_as_late_only_if_older_than_sequence_window() {
         let mut window = Window::default();
         window.record(1_000_000);
         let next = 1_000_001;
@@ -131,7 +131,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn extend_marks_exactly_the_given_range(first in 1_u64..200, count in 0_u64..200) {
+        fn extending_window_marks_exactly_the_given_sequence_range(first in 1_u64..200, count in 0_u64..200) {
             let mut window = Window::default();
             window.extend(SPAN);
             window.record(SPAN + first);
@@ -144,7 +144,7 @@ mod tests {
         }
 
         #[test]
-        fn window_matches_reference_set(
+        fn sequence_window_matches_set_based_reference_implementation(
             steps in proptest::collection::vec((0_u64..3000, any::<bool>()), 1..600)
         ) {
             let (mut window, mut seen, mut next) = (Window::default(), BTreeSet::new(), 0_u64);

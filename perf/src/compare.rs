@@ -1,6 +1,6 @@
 //! Statistical comparison of two benchmark runs.
 //!
-//! Each figure has samples in both runs. The confidence interval for the ratio of the medians comes from the
+//! Each metric has samples in both runs. The confidence interval for the ratio of the medians comes from the
 //! Mann-Whitney test with the Hodges-Lehmann estimator: all ratios of a new sample to an old one are sorted, and the
 //! critical number is trimmed from both ends. Unlike a bootstrap, which is overconfident with few samples, this is
 //! exact for small samples. It also assumes no particular distribution, and is robust to the outliers of a busy
@@ -42,7 +42,7 @@ impl Verdict {
 /// The comparison of one figure that both runs contain.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
-    /// The figure's row, series and conditions.
+    /// The metric's label: its benchmark (row), series and conditions.
     pub what: String,
     pub unit: Unit,
     /// The medians of the old run and of the new one.
@@ -59,7 +59,7 @@ pub struct Comparison {
     pub differences: Vec<Difference>,
     /// Number of figures present in only one run.
     pub unmatched: usize,
-    /// Rows that the old run measured, and that failed in the new one.
+    /// IDs of the benchmarks (rows) that succeeded in the old run and failed in the new one.
     pub broken: Vec<String>,
     /// Warnings that the runs may not be comparable.
     pub warnings: Vec<String>,
@@ -218,7 +218,7 @@ fn cut(old: usize, new: usize) -> Option<usize> {
     allowed.count().checked_sub(1)
 }
 
-/// The probability of each value of U with so many samples, computed by adding one sample after another.
+/// Computes the Mann-Whitney U distribution for `old` and `new` samples: the probability of each value of U.
 fn distribution(old: usize, new: usize) -> Vec<f64> {
     // The counts of arrangements are the coefficients of a Gaussian binomial: the product of (1 - x^(new + i)) /
     // (1 - x^i), here with each factor divided by the number of arrangements that it stands for.

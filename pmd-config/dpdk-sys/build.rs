@@ -70,7 +70,8 @@ const VARIABLES: &[&str] = &[
     "SLUICE_.*",
 ];
 
-/// The libraries that define those functions. The EAL loads drivers from its own directory.
+/// The DPDK libraries that define the functions in `FUNCTIONS`. Drivers are not linked: the EAL loads them from its own
+/// directory.
 const LIBRARIES: &[&str] =
     &["rte_eal", "rte_ethdev", "rte_mempool", "rte_mbuf", "rte_net", "rte_vhost"];
 

@@ -111,7 +111,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whole_mebibytes_round_trip(mib in 1u64..1 << 40) {
+        fn byte_size_in_whole_mebibytes_round_trips_through_text(mib in 1u64..1 << 40) {
             prop_assert_eq!(ByteSize::mib(mib).to_string().parse(), Ok(ByteSize::mib(mib)));
         }
     }

@@ -60,7 +60,7 @@ pub enum StartError {
     /// Files left by a dead daemon could not be removed.
     #[error(transparent)]
     CleanUp(#[from] CleanUpError),
-    /// The host does not fit the node file.
+    /// The host checks failed: the host does not meet the node file's requirements.
     #[error(transparent)]
     NotReady(#[from] NotReady),
     /// DPDK or a device failed to start.
@@ -109,8 +109,8 @@ pub struct RunningDevice {
 enum Handle {
     /// A device that is closed when dropped.
     CloseOnDrop(Device),
-    /// A device that only [`RunningDevice::close`] or process exit closes. This spares an exiting process the wait for
-    /// DPDK's interrupt thread, on which virtio-user is closed.
+    /// A device that is closed only by [`RunningDevice::close`] or by process exit, not on drop. An exiting process
+    /// then need not wait for DPDK's interrupt thread, on which virtio-user devices are closed.
     LeakOnDrop(ManuallyDrop<Device>),
 }
 
@@ -270,7 +270,7 @@ pub fn bring_up(plan: &Plan, lock: &InstanceLock) -> Result<Running, BringUpErro
     let runtime = Runtime::start(plan.clone(), lock)?;
     let mut started = BTreeMap::new();
     for (number, interface) in plan.opening_order() {
-        // No control queues: this function hands out queues only in pairs.
+        // Disable control queues, because this function hands out queues only in receive/transmit pairs.
         let mut interface = interface.clone();
         interface.nic.control_queue = false;
         started.insert(number, runtime.open(number, &interface)?);
@@ -307,7 +307,8 @@ fn eal_options(plan: &Plan) -> EalOptions {
             Pages::Ordinary => rte_rs::Memory::Ordinary { mebibytes },
         },
         control_cpus: plan.control.iter().filter_map(|cpu| u16::try_from(cpu).ok()).collect(),
-        // With hugepages a NIC may be added later; without them no NIC can run.
+        // Scan the PCI bus whenever hugepages are used, because a NIC may be added later. Without hugepages no NIC can
+        // run.
         pci: if plan.memory.pages == Pages::Hugepages { Pci::OnDemand } else { Pci::Ignore },
         file_prefix: Some(plan.file_prefix.clone()),
     }

@@ -52,8 +52,8 @@ impl Claim {
     }
 }
 
-/// Lists the kernel interfaces that any gateway has claimed. Reads `/proc`, because test claims could disturb a gateway
-/// that is starting.
+/// Lists the kernel interfaces that any gateway has claimed. Reads `/proc` instead of trying to claim each interface,
+/// which could make a starting gateway's claim fail.
 pub(crate) fn claimed(root: &Root) -> BTreeSet<String> {
     // Other programs' sockets may have names that are not UTF-8.
     let sockets = std::fs::read(root.path("/proc/thread-self/net/unix")).unwrap_or_default();

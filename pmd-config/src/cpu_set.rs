@@ -22,7 +22,7 @@ pub enum ParseCpuSetError {
     /// One element is neither a number nor a range.
     #[error("{} is not a CPU number or a range: expected a list such as \"2,4-7\"", Quoted(.part))]
     Part { part: String },
-    /// A range runs downwards.
+    /// A range's first number is greater than its last.
     #[error("{first}-{last} is an empty range: write the smaller number first")]
     Reversed {
         /// The start of the range.
@@ -223,13 +223,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_round_trips(cpus in prop::collection::btree_set(0u32..200, 1..40)) {
+        fn cpu_set_round_trips_through_text(cpus in prop::collection::btree_set(0u32..200, 1..40)) {
             let set = CpuSet(cpus);
             prop_assert_eq!(set.to_string().parse::<CpuSet>(), Ok(set));
         }
 
         #[test]
-        fn arbitrary_text_never_panics(text in ".{0,40}") {
+        fn cpu_set_parser_never_panics_on_arbitrary_text(text in ".{0,40}") {
             let _ = text.parse::<CpuSet>();
             let _ = CpuSet::from_kernel(&text);
         }

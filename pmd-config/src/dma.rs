@@ -14,7 +14,7 @@ pub(crate) fn addresses(root: &Root, mut nics: impl Iterator<Item = PciAddress>)
     let needs_physical = |nic: PciAddress| {
         match root.link_name(format!("/sys/bus/pci/devices/{nic}/driver")).as_deref() {
             Some("uio_pci_generic" | "igb_uio") => true,
-            // DPDK follows this module parameter, whether or not the NIC is behind an IOMMU.
+            // DPDK decides by vfio's no-IOMMU module parameter, whether or not the NIC is behind an IOMMU.
             Some("vfio-pci") => root.text(NO_IOMMU_MODE).as_deref() == Some("Y"),
             _ => false,
         }
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_nic_without_an_iommu_makes_addresses_physical() {
+    fn any_nic_without_iommu_selects_physical_dma_addresses() {
         use DmaAddresses::{Automatic, Physical};
         for (drivers, no_iommu_mode, expected) in [
             (["vfio-pci", "mlx5_core"], "N", Automatic),

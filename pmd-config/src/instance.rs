@@ -167,7 +167,7 @@ pub(crate) fn other_holder(node: &NodeFile) -> Option<Holder> {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    // Do not truncate: until we hold the lock, the content belongs to the current holder.
+    // Do not truncate the lock file: until we hold the lock, the PID in it belongs to the current holder.
     let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
     match opened {
         // A read-only disk must not prevent forwarding; the lock also works on a read-only file.
@@ -176,8 +176,8 @@ fn open(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Writes the process id. A full or read-only disk must not keep a gateway from starting, and the lock holds
-/// without it.
+/// Writes the process ID to the lock file, ignoring errors. A full or read-only disk must not keep a gateway from
+/// starting, and the lock works without the ID.
 fn write_pid(file: &mut File) {
     let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
 }
@@ -207,8 +207,8 @@ pub fn socket_state(path: &Path) -> SocketState {
     if !metadata.file_type().is_socket() {
         return SocketState::NotASocket;
     }
-    // A datagram socket cannot connect to a listener of another type, so the listener never sees the probe, but the
-    // error differs from that of a stale socket.
+    // Probe with a datagram socket. It cannot connect to a listener of another type, so the listener never sees the
+    // probe, but only a stale socket gives `ECONNREFUSED`.
     match UnixDatagram::unbound().and_then(|socket| socket.connect(path)) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => SocketState::Stale,
         Ok(()) | Err(_) => SocketState::Live,

@@ -19,9 +19,9 @@ const END_MARKER: &str = "\n# end of interfaces\n";
 /// The origin of an interface's definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// In the node file.
+    /// Defined in the node file.
     NodeFile,
-    /// Through the API.
+    /// Added through the API.
     Api,
 }
 
@@ -90,8 +90,8 @@ pub enum StoredError {
 #[derive(Clone, Debug, Default)]
 pub struct InterfaceList {
     node: Vec<Arc<Definition>>,
-    /// Interfaces added through the API, oldest first. No two conflict, whether in use or not, so their stored text
-    /// parses again.
+    /// Interfaces added through the API, oldest first. They never conflict with each other, even when not in use, so
+    /// their stored text always parses.
     added: Vec<Arc<Definition>>,
     overridden: Vec<Overridden>,
 }

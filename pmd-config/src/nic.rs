@@ -112,7 +112,8 @@ impl Binding {
         }
     }
 
-    /// The no-IOMMU mode taints the kernel, so it is used only where the operator has turned it on.
+    /// Returns the binding for a NIC without an IOMMU. The no-IOMMU mode of vfio taints the kernel, so it is used only
+    /// if the operator has enabled it; otherwise uio is used.
     const fn without_iommu(host: &Host) -> Self {
         if host.allows_no_iommu { Self::VfioNoIommu } else { Self::Uio }
     }
@@ -144,7 +145,8 @@ pub(crate) fn access(host: &Host, device: &PciDevice) -> Result<Access, Obstacle
     if !device.is_network {
         return obstacle(format!("{address} ({}) is not a NIC", device.id), "use another NIC");
     }
-    // Check this before the drivers, so that no suggested fix cuts off the management session.
+    // Check for a management interface before checking drivers, so that no suggested fix cuts off the management
+    // session.
     if let Some((name, reason)) = management(host, device) {
         let text = format!("{address} is {name}, which carries {reason}: refusing to take it");
         return obstacle(text, "use another NIC");
@@ -163,7 +165,8 @@ pub(crate) fn access(host: &Host, device: &PciDevice) -> Result<Access, Obstacle
     }
     let binding = match present {
         Some(present) if !device.has_iommu => present,
-        // uio is the only option for a NIC whose IOMMU group the kernel still needs.
+        // Keep the current binding (uio) if another device of the IOMMU group is still on a kernel driver, because vfio
+        // needs the whole group.
         Some(present) if group_mates(host, device).any(|mate| Binding::of(mate).is_none()) => {
             present
         }
@@ -196,7 +199,7 @@ fn replaceable(device: &PciDevice, driver: &str) -> Result<(), Obstacle> {
     Ok(())
 }
 
-/// Checks that the host can spare the rest of the IOMMU group, which vfio takes as a whole.
+/// Checks that the host does not depend on any other device of the IOMMU group, because vfio takes the whole group.
 fn check_iommu_group(host: &Host, device: &PciDevice) -> Result<(), Obstacle> {
     for mate in group_mates(host, device) {
         let what = match management(host, mate) {

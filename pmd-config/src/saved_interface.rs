@@ -26,11 +26,13 @@ pub(crate) fn folder(node: &NodeFile) -> PathBuf {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(crate) enum Use {
-    /// Raises the MTU and sets the interface up.
+    /// A packet socket, with the configured MTU. Sluice raises the interface's MTU and sets it up.
     AfPacket { mtu: u16 },
-    /// Raises the MTU, sets the interface up and turns VLAN stripping off.
+    /// XDP sockets, with the configured MTU. Sluice raises the interface's MTU, sets it up and turns VLAN stripping
+    /// off.
     AfXdp { mtu: u16 },
-    /// DPDK's driver overwrites all settings, and leaves the interface down.
+    /// A tap, with the configured MTU. DPDK's tap driver overwrites all of the interface's settings, and leaves it
+    /// down.
     Tap { mtu: u16 },
 }
 
@@ -73,7 +75,7 @@ struct Record {
 #[derive(Clone, Copy, Debug)]
 enum End {
     Closed,
-    /// The link watchdog may have set the interface down.
+    /// The daemon crashed, so the link watchdog may have set the interface down.
     Crashed,
 }
 
@@ -90,7 +92,7 @@ impl Record {
         draft.ok()?.rename(path).ok()
     }
 
-    /// Returns `now` with Sluice's changes reverted. Later changes by others are kept.
+    /// Returns the current settings `now` with Sluice's changes reverted. Later changes by others are kept.
     fn restored_settings(&self, now: KernelSettings, end: End) -> KernelSettings {
         let found = self.found;
         match self.used_as {
@@ -108,7 +110,8 @@ impl Record {
         }
     }
 
-    /// Restores the settings. Errors are ignored: the interface is gone or refuses, and there is no fallback.
+    /// Restores the settings. Errors, such as a deleted interface or a rejected setting, are ignored because there is
+    /// no fallback.
     fn restore(&self, link: &KernelLink, end: End) {
         if let Some(found) = self.tag_stripping {
             let _ = link.set_tag_stripping(found);

@@ -104,7 +104,7 @@ fn broken<'p>(promised: &'p str, kept: &BTreeSet<String>) -> Vec<&'p str> {
 }
 
 #[test]
-fn contract_keeps_every_element_of_the_golden_list() {
+fn protobuf_schema_keeps_every_element_of_the_golden_list() {
     let now = promises();
     let wish = std::env::var("SLUICE_CONTRACT").unwrap_or_default();
     let is_broken = broken(GOLDEN, &now);
@@ -234,7 +234,7 @@ fn declarations(file: &FileDescriptorProto) -> Vec<Declaration> {
 }
 
 #[test]
-fn everything_in_the_contract_has_a_comment() {
+fn every_protobuf_declaration_has_a_comment() {
     let mut bare = Vec::new();
     for file in files() {
         let source = file.source_code_info.clone().unwrap();

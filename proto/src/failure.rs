@@ -102,7 +102,7 @@ impl ErrorReason {
     /// first.
     pub const fn retry_delay(self) -> Option<Duration> {
         match self {
-            // An election takes about this long.
+            // A leader election takes about one second.
             Self::NoLeader | Self::Overloaded | Self::Stopping => Some(Duration::from_secs(1)),
             // Reopening a store and reconnecting to a member are retried at intervals of seconds.
             Self::StoreUnavailable | Self::MemberUnreachable => Some(Duration::from_secs(3)),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn status_without_sluice_error_info_is_not_a_failure() {
+    fn grpc_status_without_sluice_error_info_does_not_parse_as_a_failure() {
         assert_eq!(Failure::from_status(&Status::unavailable("no connection")), None);
     }
 
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thousand_long_mistakes_fit_into_the_headers_of_a_response() {
+    fn error_with_a_thousand_long_field_violations_fits_the_grpc_header_limit() {
         let bad = |index: usize| BadField {
             field: format!("{index}:{}", "é".repeat(500)),
             description: "ü".repeat(5000),

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_values_have_their_documented_meaning() {
+    fn unset_request_fields_yield_defaults_and_page_size_is_capped() {
         assert_eq!(optional_name("port", ""), Ok(None));
         assert_eq!(optional_vid("vid", None), Ok(None));
         assert_eq!(page_len("page_size", 0), Ok(PAGE_DEFAULT));

@@ -70,7 +70,7 @@ struct Service {
 }
 
 #[test]
-fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
+fn descriptor_set_includes_imported_files_and_every_service() {
     let set = FileSet::decode(crate::DESCRIPTORS).unwrap();
 
     let files: Vec<_> = set.file.iter().map(|file| file.name.as_str()).collect();

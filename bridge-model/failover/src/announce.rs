@@ -51,9 +51,9 @@ impl<'a> Site<'a> {
 /// The bridge ports on which a MAC is announced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience<'a> {
-    /// Trunks, used until a frame for the MAC has arrived on one of them.
+    /// Announce on these trunks, until a frame for the MAC has arrived on one of them.
     Fabric(&'a [BridgePortId]),
-    /// Tunnels, used in every round because no received frame proves that every VTEP has learned the MAC.
+    /// Announce on these tunnels in every round, because no received frame proves that every VTEP has learned the MAC.
     Tunnels(&'a [BridgePortId]),
 }
 
@@ -80,7 +80,8 @@ struct Listeners {
 pub struct Plan<'a> {
     site: Site<'a>,
     gained: Vids,
-    /// Indexed by fid. Computed on first use, so that VLANs without MACs do not delay the first round.
+    /// The announcement targets of each learning domain, indexed by fid. Computed on first use, so that VLANs without
+    /// MACs do not delay the first round.
     listeners: Vec<OnceCell<Option<Listeners>>>,
     /// Tunnels to the other gateways, by learning domain.
     lost: BTreeMap<Fid, Vec<BridgePortId>>,
@@ -134,7 +135,7 @@ impl<'a> Plan<'a> {
             trunks.extend(
                 compiled.filter(|one| table.bridge_ports.get(one.index()).is_some_and(is_here)),
             );
-            // A gained VLAN that still has standby entries forwards through those entries.
+            // If a gained VLAN still has standby entries, it forwards through them, so announce on those too.
             let standby =
                 table.standby.iter().filter(|one| one.link == *key && is_here(&one.replacement));
             trunks.extend(standby.map(|one| one.id));
@@ -163,7 +164,8 @@ impl<'a> Plan<'a> {
         if trunks.contains(&bridge_port) {
             return (!vteps.is_empty()).then_some(Audience::Tunnels(vteps));
         }
-        // The MACs of other segments are left to their own forwarders.
+        // Announce only overlay MACs. MACs on other Ethernet segments are announced by the forwarders of those
+        // segments.
         let is_in_overlay = self.site.numbering.locate(fid, bridge_port)?.vid.is_none();
         is_in_overlay.then_some(Audience::Fabric(trunks))
     }
@@ -254,7 +256,7 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
     }
 
     #[test]
-    fn reached_mac_is_reannounced_on_tunnels_but_not_on_trunks() {
+    fn mac_already_receiving_traffic_is_reannounced_on_tunnels_but_not_trunks() {
         let ports = [BridgePortId(1)];
         let rounds = |audience: Audience<'_>, is_reached: bool| {
             let round = |number| Round { number, skips_reached: number > 0, ..Round::default() };

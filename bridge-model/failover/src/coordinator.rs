@@ -17,9 +17,10 @@ use crate::member::{Order, Overview};
 /// An input to the [`Coordinator`].
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
-    /// The replicated state, once it names this incarnation of the member. Earlier states are only replayed history.
+    /// The replicated state, sent only once it lists this incarnation of the member. Earlier states come from replaying
+    /// the log.
     State(&'a Replicated, Incarnation),
-    /// The assignment is due for review. Sent only once the heartbeat thread runs.
+    /// Time to check whether a new assignment is needed. Sent only once the heartbeat thread runs.
     Review {
         state: &'a Replicated,
         /// The members' state as seen by the heartbeat thread.
@@ -51,7 +52,7 @@ pub struct Coordinator {
     has_sent_assignments: bool,
     generation: Option<Generation>,
     timers: Failover,
-    /// The log index of the newest drill.
+    /// The log index of the newest fail-over drill.
     drill: u64,
     /// The inputs and the result of the last review.
     reviewed: Option<(Inputs, Option<Assignment>)>,
@@ -179,7 +180,7 @@ impl Coordinator {
             (self.generation, self.has_sent_assignments) = (generation, true);
             orders.push(Order::Committed(state.assignments.clone()));
         }
-        // An incarnation is a log index, so a drill before it was meant for an earlier run.
+        // An incarnation is a log index, so a drill with a lower index was meant for an earlier run of this process.
         if let Some(drill) = &state.drill
             && drill.index > self.drill.max(incarnation.0)
         {
@@ -215,7 +216,8 @@ impl Coordinator {
         if let Some((before, next)) = &mut self.reviewed
             && *before == inputs
         {
-            // Replacing the site frees the old one, and lets the next comparison succeed by pointer equality.
+            // Store the new site pointer. That frees the old site, and lets the next comparison succeed by pointer
+            // equality.
             before.trunks = inputs.trunks;
             return Ok(next.clone());
         }

@@ -24,7 +24,7 @@ pub enum Event {
     BeginIteration(Vec<Heartbeat>),
     /// The iteration ends.
     EndIteration,
-    /// A switchover message has arrived.
+    /// Frame digests have arrived in a switchover message.
     Digests(Vec<FrameDigest>),
     /// A [`Gateway`](crate::gateway::Gateway) accepts reports from now on.
     Attached,
@@ -61,7 +61,8 @@ pub enum Order {
     SendDigests(BTreeSet<NodeId>, Vec<FrameDigest>),
     /// Simulate a temporary failure of one segment or, with `None`, of the whole host.
     Drill(Option<Name>),
-    /// Whether to stop sending and accepting heartbeats, because this member's generations differ from the cluster's.
+    /// Whether to stop sending and accepting heartbeats, because this member's history of assignments has diverged from
+    /// the cluster's.
     Diverged(bool),
     /// The failures that other members report, for a host that receives no heartbeats.
     Failed(Failed),
@@ -76,7 +77,7 @@ pub enum Action {
     SendDigests(BTreeSet<NodeId>, Vec<FrameDigest>),
     /// Hand digests to the [`Relay`](crate::switchover::Relay).
     Deliver(Vec<FrameDigest>),
-    /// Hand a report to the gateway, with a time that the workers' clock showed *before* `now` was read.
+    /// Pass a report to the gateway, timestamped with a reading of the workers' clock taken *before* `now` was read.
     Report(Report),
     /// Publish an overview, and wake the coordinator if its failures have changed.
     Show(Arc<Overview>),
@@ -85,7 +86,7 @@ pub enum Action {
 /// A report from the heartbeat thread to the gateway.
 #[derive(Clone, Debug)]
 pub enum Report {
-    /// The assignments in the log; `None`: there have never been arbiters.
+    /// The assignments in the log, or `None` if the cluster has never had arbiters.
     Committed(Option<Arc<Assignments>>),
     /// The previous forwarders of VLAN groups that this host is about to forward. They are reported early, because the
     /// next generation's assignment would no longer name them.
@@ -117,8 +118,8 @@ pub struct Failed {
 }
 
 impl Failed {
-    /// Whether no host would take over from `member` the VIDs of `line` on the segment at `index`. The assignment alone
-    /// cannot answer this: after a takeover it names the failed host as DF until the next generation.
+    /// Whether the VIDs of the DF pair `line` on the segment at `index` would have no forwarder if `member` failed. The
+    /// assignment alone cannot answer this: after a takeover it names the failed host as DF until the next generation.
     pub fn leaves_unbacked(&self, member: NodeId, index: u16, line: DfPair) -> bool {
         let works = |host| !self.members.contains(&host) && !self.trunks.contains(&(host, index));
         let is_last = line.holders().filter(|host| works(*host)).eq([member]);
@@ -153,13 +154,13 @@ pub struct Overview {
     pub paths: PathView,
     /// The failed members and trunks.
     pub failed: Failed,
-    /// Members that an arbiter has fenced and hears again.
+    /// Members that an arbiter has fenced but receives heartbeats from again.
     pub doubted: BTreeSet<NodeId>,
-    /// No host forwards under an older generation any more.
+    /// Whether all hosts have stopped forwarding under older assignment generations.
     pub is_settled: bool,
-    /// The next generation may be proposed.
+    /// Whether the next assignment may be proposed.
     pub may_propose: bool,
-    /// The newest generation that is known here.
+    /// The newest assignment generation that this member knows.
     pub committed: Generation,
     /// The time left of this host's lease; `None` without a lease.
     pub lease: Option<Duration>,
@@ -170,7 +171,7 @@ pub struct Overview {
     pub held_up_max: Duration,
 }
 
-/// The newest order of each kind, kept for a lease machine that starts later.
+/// The latest value of each kind of order, kept to initialize a lease machine that starts later.
 #[derive(Debug, Default)]
 struct Known {
     contacts: BTreeSet<NodeId>,
@@ -286,7 +287,8 @@ impl Member {
             }
             Order::Committed(assignments) => {
                 self.report(Report::Committed(assignments.clone()));
-                // A fence belongs to one generation, so the same fence in the next one must be reported again.
+                // Clear the set of fenced members. A fence applies to one assignment generation, so it must be reported
+                // again if it recurs in the next.
                 self.note_failed(now, Failed { members: BTreeSet::new(), ..self.failed.clone() });
                 if let Some(assignments) = &assignments {
                     self.drive_leases(now, lease::Event::Committed(Arc::clone(assignments)));

@@ -88,8 +88,8 @@ impl Finder {
     }
 }
 
-/// Finds the VLANs that have stopped and the single points of failure. A lone gateway reports no such points, because
-/// it has no other to fail over to.
+/// Finds the VLANs that have stopped and the single points of failure. A cluster with one gateway reports no single
+/// points of failure, because there is no other gateway to fail over to.
 pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
     let mut waiting = state.waiting(|host| !missing.gone.contains(host), &missing.trunks_down);
     waiting.extend(state.waiting_after_restore());
@@ -110,7 +110,8 @@ pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
     Found { weak: weak.collect(), waiting, lost_arbiters }
 }
 
-/// Computes [`Found::lost_arbiters`]. A host that takes no part in leases hears no arbiter, so this is its only source.
+/// Computes [`Found::lost_arbiters`]. A host that takes no part in leases gets no heartbeats from arbiters, so this is
+/// its only way to learn that they are lost.
 fn lost_arbiters(state: &Replicated, gone: &[Name]) -> Vec<Name> {
     let assignments = state
         .assignments
@@ -152,7 +153,8 @@ fn points(
     let is_there = |host: &Name| {
         let seen = state.members.by_name(host).and_then(|member| view.get(&member.id));
         let lost = seen.zip(index).is_some_and(|(seen, index)| seen.unusable.contains(&index));
-        // With arbiters, heartbeats report the same sooner.
+        // Use resignations from claims only without arbiters. With arbiters, heartbeats report an unusable trunk
+        // sooner.
         let has_resigned = !has_arbiters
             && missing.resigned.get(host).is_some_and(|all| all.contains(&gateway.name));
         !missing.silent.contains(host) && !lost && !has_resigned
@@ -182,7 +184,8 @@ fn points(
     points.into_iter().map(|(what, vids)| (what, vids.into_iter().collect())).collect()
 }
 
-/// Whether a VLAN stops when too few arbiters answer. This includes a VLAN on the last of several hosts.
+/// Whether a VLAN needs a lease, and so stops when too few arbiters answer. This includes a VLAN whose other hosts have
+/// all failed.
 fn is_leased(state: &Replicated, gateway: &GatewayBridge, vid: VlanId) -> bool {
     state.assignments.as_deref().is_some_and(|assignments| {
         let line =
@@ -284,7 +287,7 @@ vlanLinks:
     }
 
     #[test]
-    fn without_arbiters_the_adopting_gateway_is_a_single_point_of_failure() {
+    fn without_arbiters_the_gateway_that_took_over_is_a_single_point_of_failure() {
         let state = Replicated { assignments: None, ..state() };
         let [gateway, first, second] =
             ["gw", "gw-1", "gw-2"].map(|name| name.parse::<Name>().unwrap());
@@ -427,7 +430,7 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
         let describe = describe(&state, &[winner.as_str()]);
         assert!(describe.contains(&format!("for host {winner}")), "{describe}");
 
-        // A host that no member can join has no knowledge of other hosts.
+        // A standalone host, which no member can join, knows nothing of other hosts and reports no waiting VLANs.
         let mut alone = state.members.iter().find(|member| member.name != winner).cloned().unwrap();
         state.members = Members::new([alone.clone()], []);
         assert!(!state.waiting(|_| true, &none).is_empty(), "{winner} is no member");
@@ -473,7 +476,7 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
     }
 
     #[test]
-    fn min_links_needing_all_hosts_makes_each_a_single_point_of_failure() {
+    fn lag_whose_min_links_needs_all_hosts_makes_each_a_single_point_of_failure() {
         let shared = |links: u16| {
             let site = format!(
                 "{{hosts: [{{name: gw-1}}, {{name: gw-2}}], bridges: [{{name: a}}], gatewayBridges: [{{name: gw, mode: \

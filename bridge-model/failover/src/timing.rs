@@ -25,8 +25,8 @@ pub struct Timing {
     /// The wait between the proof that the old forwarder has stopped and the start of forwarding: 2 ms. A copy of its
     /// last frame may still be in flight to this host.
     pub skew: Duration,
-    /// A member that did not run for longer than this has stalled, and does not count the silence against others: 10
-    /// ms.
+    /// The stall threshold: 10 ms. A member that did not run for longer than this does not treat the other members'
+    /// silence in that time as a failure.
     pub stall: Duration,
     /// How long arbiters still acknowledge hosts that have not applied a new generation, so that they can compile it: 2
     /// s.
@@ -43,8 +43,8 @@ pub struct Timing {
     /// How long a holder waits for its first lease of a generation, or for a renewal if no backup could take over,
     /// before it releases its VIDs: 200 ms.
     pub lease_timeout: Duration,
-    /// How much longer the lease is than the default lease: zero. A site with slower timers expects threads to be late
-    /// by this much, so every time-out that waits for another thread or host adds a multiple of it.
+    /// How much longer the lease is than the default lease; zero by default. A site with slower timers expects threads
+    /// to be late by this much, so every time-out that waits for another thread or host adds a multiple of it.
     pub slack: Duration,
 }
 
@@ -129,14 +129,15 @@ impl Timing {
     pub const LAG_LEAVE: Duration = ms(500);
     /// Trunks lose carrier this long before transit begins. A switch may ignore a shorter interruption.
     pub const TRANSIT_START: Duration = ms(300);
-    /// Link watchdog: the silence, beyond the slack, of a stopped process or of a worker that has a core of its own.
+    /// Link watchdog: the maximum silence, in addition to the slack, of a stopped process or of a worker on a dedicated
+    /// core.
     pub const WATCHDOG_STOPPED: Duration = ms(15);
     /// Link watchdog: the silence allowed to a process that was not stopped and may only lack CPU time.
     pub const WATCHDOG_SILENT: Duration = ms(500);
     /// Link watchdog: the silence allowed to a worker that shares its core.
     pub const WATCHDOG_SHARED_CORE: Duration = ms(1000);
-    /// Link watchdog: the silence after which transit trunks go down, one STP hello time. The tree itself notices after
-    /// three, and rebuilding it costs more than a short wait.
+    /// Link watchdog: the silence after which transit trunks go down, one STP hello time. Spanning tree itself detects
+    /// a failure after three hello times, and reconvergence costs more than a short wait.
     pub const WATCHDOG_TRANSIT: Duration = ms(2000);
     /// Trunk probes: how long after a receive overrun missing probes are not counted.
     pub const PROBE_OVERRUN: Duration = ms(1000);
@@ -147,7 +148,7 @@ impl Timing {
     /// The longest interval between two repeats of a failure notice.
     pub const NOTICE_REPEAT: Duration = ms(1000);
 
-    /// The silence after which proposers no longer rely on a heartbeat path.
+    /// How long a heartbeat path may be silent before a member stops relying on it when proposing assignments.
     pub fn path_silent(&self) -> Duration {
         self.interval * 3
     }
@@ -157,12 +158,13 @@ impl Timing {
         self.steady + ms(2000)
     }
 
-    /// Claims: a gateway that has sent none for this long is silent.
+    /// Claims: the hold time, after which a gateway that has sent no claim counts as silent.
     pub fn claim_hold(&self) -> Duration {
         ms(1000) + self.slack * 2
     }
 
-    /// Claims: how long a VID waits for a lease before a gateway adopts it. A new assignment takes less.
+    /// Claims: how long a VID may wait for a lease before a gateway adopts it. This exceeds the time needed for a new
+    /// assignment.
     pub fn vacancy(&self) -> Duration {
         self.grace + self.steady
     }
@@ -172,7 +174,7 @@ impl Timing {
         ms(50) + self.slack / 4
     }
 
-    /// Trunk probes: how long a received frame shows that a trunk can receive.
+    /// Trunk probes: how long a received frame counts as proof that a trunk can receive.
     pub fn probe_evidence(&self) -> Duration {
         ms(10_000) + self.slack * 8
     }
@@ -208,8 +210,8 @@ impl Timing {
         ms(1000) + self.slack
     }
 
-    /// How long a host must be without underlay peers before heartbeats have shown whether the other gateways are
-    /// alive.
+    /// How long a host waits after losing all underlay peers, so that heartbeats can show whether the other gateways
+    /// are alive.
     pub fn underlay_lost(&self) -> Duration {
         self.gone + ms(50)
     }
@@ -241,7 +243,7 @@ impl Timing {
         ms(300) + self.slack * 2
     }
 
-    /// Switchover: how long the new forwarder waits once it may forward, for the old one's last frames.
+    /// Switchover: how long the new forwarder, once allowed to forward, waits for the old forwarder's last frames.
     pub fn switchover_settle(&self) -> Duration {
         ms(20) + self.slack / 4
     }
@@ -261,8 +263,9 @@ impl Timing {
         ms(2000) + self.slack * 4
     }
 
-    /// Switchover: how much longer other hosts accept relayed frames as the segment's. If they stopped first, they
-    /// would learn the last frame's source as a VM of the old forwarder, and lose it until it sends again.
+    /// Switchover: how much longer than the relay period other hosts treat relayed frames as coming from the segment.
+    /// If they stopped first, they would learn the last frame's source MAC as a VM on the old forwarder, and could not
+    /// reach it until it sends again.
     pub fn switchover_accept(&self) -> Duration {
         ms(500) + self.slack
     }
@@ -273,7 +276,7 @@ impl Timing {
         Self::REPLAY_INTERVAL + self.slack / 4
     }
 
-    /// Switchover: how long a copy is kept.
+    /// Switchover: how long the new forwarder keeps a queued copy of a frame.
     pub fn copy_lifetime(&self) -> Duration {
         ms(500) + self.slack * 2
     }

@@ -80,7 +80,7 @@ impl Site {
         if is_up { Ok(()) } else { Err(DropReason::AdminDown) }
     }
 
-    /// Rule 2.5 and section 3.
+    /// Classifies a frame to its learning domain and bridge port (rule 2.5 and section 3).
     pub(super) fn classify(
         &self,
         ports: Ports<'_>,
@@ -164,7 +164,8 @@ impl Site {
             return Err(DropReason::VlanUnknown);
         }
         let (link, popped) = match self.link(trunk, vid, inner, popped) {
-            // The whole VID is in transit, whatever the inner tag is.
+            // The link is not attached on this host, so the whole VID is forwarded trunk to trunk, whatever the inner
+            // tag is.
             (Some(link), _) if !self.is_attached(&link.key) => (None, popped),
             found => found,
         };

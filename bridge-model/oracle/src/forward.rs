@@ -30,7 +30,7 @@ impl Oracle {
         transit: &Transit<'_>,
     ) -> Result<Outcome, DropReason> {
         let destination = transit.header.destination;
-        // A sender that addresses itself is behind the ingress port, learned or not.
+        // A frame addressed to its own source MAC is a hairpin, whether or not the MAC is learned.
         if destination == transit.header.source {
             return Err(DropReason::Hairpin);
         }
@@ -200,8 +200,8 @@ impl Site {
         }
     }
 
-    /// Returns the number of a frame's source segment, as other hosts know it. Without leases there is none where a
-    /// spanning tree may have split the segment.
+    /// Returns the ID by which other hosts know a frame's source Ethernet segment. Without leases, a segment that a
+    /// spanning tree may have split has no ID.
     fn segment_of(&self, arrival: &Arrival) -> SegmentId {
         let has_segment = matches!(arrival.bridge_port, BridgePortKey::Segment { .. })
             || self.view.leases.is_some();
@@ -209,9 +209,9 @@ impl Site {
         key.and_then(|key| self.topology.segments().get(&key).copied()).unwrap_or_default()
     }
 
-    /// Redundancy rule 6, the only tunnel-to-tunnel forwarding: a peer sent a local frame only to this host, whose
-    /// trunk to the destination's segment has failed, and a third host has that segment. Outside mode `mlag`, an
-    /// external VTEP's frames are not redirected, since it may have flooded them.
+    /// Whether a frame is redirected from one tunnel into another (redundancy rule 6). That happens if a peer sent it
+    /// only to this host, this host's trunk to the destination's segment has failed, and a third host serves that
+    /// segment. Outside mode `mlag`, an external VTEP's frames are not redirected, since it may have flooded them.
     fn redirects(&self, arrival: &Arrival, to: &BridgePortKey) -> bool {
         let Some((key, host)) = self.link_key(to).zip(self.peer_at(to)) else { return false };
         let has_failed = |trunk: &TrunkPort| {
@@ -229,8 +229,8 @@ impl Site {
             && self.topology.trunks.values().any(has_failed)
     }
 
-    /// Split horizon: a frame from a tunnel never leaves by another (F6), and two trunks of one VLAN
-    /// link are on one segment, unless data transits between them (F7).
+    /// Whether split horizon forbids sending the frame to `to`. A frame from a tunnel never leaves by another tunnel
+    /// (F6), and a frame never passes between two trunks of one VLAN link unless the gateway bridge has transit (F7).
     pub(super) fn violates_split_horizon(&self, arrival: &Arrival, to: &BridgePortKey) -> bool {
         let from = &arrival.bridge_port;
         if arrival.is_tunnelled() && self.peer_at(to).is_some() {

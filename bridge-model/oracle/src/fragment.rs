@@ -131,7 +131,7 @@ impl Fragments {
         self.given_up += before - self.waiting.len();
     }
 
-    /// U14 for a frame with a fragment to this host.
+    /// Adds a fragment addressed to this host to its packet's reassembly (rule U14).
     pub(super) fn add(
         &mut self,
         site: &Site,

@@ -20,7 +20,7 @@ use super::tunnel::Outer;
 #[derive(Clone, Debug)]
 pub(super) struct Group<'a> {
     bridge: &'a Bridge,
-    /// One of the group's VTEPs, with its address replaced by the group's.
+    /// The group as a tunnel peer: a copy of one of its VTEPs, with the group's address as the remote address.
     pub(super) peer: Peer<'a>,
     /// The VTEPs that listen to the group.
     pub(super) listeners: Vec<BridgePortKey>,
@@ -61,7 +61,8 @@ impl Site {
         self.group(self.bridge(name)?)
     }
 
-    /// Returns the group that this flooded frame goes to. F6 and M3 apply to a group as to its VTEPs.
+    /// Returns the flood group that gets a copy of this flooded frame. Split horizon (F6) and unknown unicast blocking
+    /// (M3) apply to a group as they do to its VTEPs.
     pub(super) fn group_for(&self, arrival: &Arrival, kind: Kind) -> Option<Group<'_>> {
         let group = self.group_of(&arrival.domain).filter(|_| !arrival.is_tunnelled())?;
         let is_refused =
@@ -69,7 +70,8 @@ impl Site {
         (!is_refused).then_some(group)
     }
 
-    /// G3: builds the single copy for all listening VTEPs. It is counted for the link.
+    /// G3: builds the single multicast copy for all listening VTEPs. If it is dropped, the drop is counted for the
+    /// underlay link.
     pub(super) fn to_group(
         &self,
         group: &Group<'_>,

@@ -30,7 +30,8 @@ impl Site {
         self.assigned(key).unwrap_or_else(|| self.df_host(key).into_iter().collect())
     }
 
-    /// Whether a VLAN is a single bridge port here. With leases, it is in every mode while another host forwards it.
+    /// Whether a VLAN is represented by a single bridge port on this host. With leases, that is true in every mode
+    /// while another host forwards the VLAN.
     pub(super) fn is_one_port(&self, key: &LinkKey) -> bool {
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);
         gateway.is_some_and(GatewayBridge::has_segments)

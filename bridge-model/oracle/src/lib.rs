@@ -104,7 +104,7 @@ impl Oracle {
     }
 
     /// Binds an address to a MAC in a bridge with `neighborSuppression` (rules S5 to S8). `is_router` applies to IPv6.
-    /// Every requester may be answered again.
+    /// Resets repeat detection for the address.
     pub fn set_known_neighbor(
         &mut self,
         bridge: &Name,
@@ -133,7 +133,7 @@ impl Oracle {
         &self.notices
     }
 
-    /// Sections 2 to 5, in order.
+    /// Decides a frame's outcome by applying sections 2 to 5 of the forwarding rules in order.
     fn decide(&mut self, interface: InterfaceId, frame: &[u8]) -> Result<Outcome, DropReason> {
         // 2.1: the header must be complete.
         let header = Header::parse(frame).map_err(|_| DropReason::Malformed)?;
@@ -196,7 +196,7 @@ impl Oracle {
         std::mem::take(&mut self.fragments.given_up)
     }
 
-    /// U12: section 4 for a frame that came out of a tunnel.
+    /// Learns from and forwards a decapsulated frame (rule U12, section 4).
     fn forward_inner(&mut self, inner: Decapsulated) -> Result<Outcome, DropReason> {
         let arrival = Arrival {
             domain: self.site.domain_of(&inner.bridge),
@@ -229,8 +229,8 @@ impl Oracle {
         learned
     }
 
-    /// Returns each learning domain's table once: those of bridges, and those of gateway bridges for unlinked VIDs. The
-    /// tables of linked VIDs duplicate their bridge's.
+    /// Returns each learning domain's MAC table once: the bridges' tables, and the gateway bridges' tables for unlinked
+    /// VIDs. Tables of linked VIDs are skipped, because they duplicate the bridge's table.
     fn domain_tables(&self) -> impl Iterator<Item = ((&Name, Option<VlanId>), &Fdb)> {
         let bridges = self.bridges.iter().map(|((bridge, vid), table)| ((bridge, *vid), table));
         let transit = self

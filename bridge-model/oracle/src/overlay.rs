@@ -168,7 +168,7 @@ impl Site {
             .collect()
     }
 
-    /// Whether an address on the underlay is one of this host: of a link, or a tunnel endpoint's.
+    /// Whether an underlay address belongs to this host, as a link address or a VTEP address.
     pub(super) fn is_local_address(&self, address: IpAddr) -> bool {
         let is_vtep = self.host().is_some_and(|host| host.vtep.addresses().any(|a| a == address));
         is_vtep
@@ -249,8 +249,8 @@ impl Site {
         peers.filter(|peer| !self.is_down(peer) && takes_part(peer)).collect()
     }
 
-    /// Whether a host can deliver frames of a bridge, at least unicast: by an access port, or by a trunk that it is the
-    /// DF for (rules F5 and F8).
+    /// Whether a host can deliver at least the unicast frames of a bridge, through an access port or a trunk for which
+    /// it is the DF (rules F5 and F8).
     fn has_exit(&self, host: &Name, bridge: &Name) -> bool {
         let by_access = self.topology.access_ports.values().any(|port| {
             let is_there = port.binding.as_ref().is_some_and(|binding| binding.host == *host);
@@ -262,8 +262,8 @@ impl Site {
             })
     }
 
-    /// Whether a bridge has a port on this host, or a trunk of this host carries a VID of it, up or
-    /// not.
+    /// Whether a bridge is present on this host: it has an access port here, or a local trunk carries one of its VIDs.
+    /// The port or trunk need not be up.
     pub(super) fn is_here(&self, bridge: &Name) -> bool {
         let topology = &self.topology;
         let by_access = topology

@@ -105,7 +105,8 @@ impl Site {
         links.find_map(|link| self.local(Some(link)))
     }
 
-    /// Returns the egress interface of a trunk that can send. One member represents a whole LAG.
+    /// Returns a trunk's egress interface, or `None` if the trunk cannot send. For a LAG, returns its first local
+    /// member.
     pub(super) fn egress_interface(&self, trunk: &TrunkPort) -> Option<InterfaceId> {
         match self.topology.lag_of_trunk(trunk) {
             _ if self.view.withdrawn_trunks.contains(&trunk.name) => None,
@@ -352,8 +353,8 @@ impl Site {
         self.forwarders(gateway, &key).first().copied()
     }
 
-    /// Returns the interface or peer address that a bridge port is bound to. A segment has no binding: it stays the
-    /// same whatever leads to it.
+    /// Returns the interface or peer address that a bridge port is bound to. Returns `None` for a segment, which keeps
+    /// its identity whichever trunk or host leads to it.
     pub(super) fn binding(&self, bridge_port: &BridgePortKey) -> Option<BoundTo> {
         let binding = match bridge_port {
             BridgePortKey::Access(port) => self.topology.access_ports.get(port)?.binding.as_ref(),
@@ -367,8 +368,9 @@ impl Site {
         Some(BoundTo::Interface(binding?.clone()))
     }
 
-    /// Returns the bridge port of a static MAC: its tunnel, its access port or that port's host, or the egress of its
-    /// trunk's VLAN (rule F8), if any. If several local trunks forward the VLAN, only the named one qualifies.
+    /// Returns the bridge port of a static MAC. For a MAC on a tunnel, that is the tunnel. On an access port, it is
+    /// that port, or its host if remote. On a trunk, it is the bridge port through which the VLAN is forwarded (rule
+    /// F8), if any. If several local trunks forward the VLAN, only the named one qualifies.
     pub(super) fn static_port(&self, entry: &StaticMac) -> Option<BridgePortKey> {
         let topology = &self.topology;
         let port = &entry.port;

@@ -51,7 +51,8 @@ impl Kind {
     }
 }
 
-/// A bucket, in billionths of a frame: at `r` frames per second it gains `r` of them per nanosecond.
+/// A token bucket whose level is in billionths of a frame, so that a rate of `r` frames per second adds `r` per
+/// nanosecond.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
     rate: StormRate,
@@ -79,8 +80,8 @@ impl Bucket {
 pub(super) struct Storms(BTreeMap<(Name, Option<VlanId>, Direction, Kind), Bucket>);
 
 impl Storms {
-    /// Takes a token for a frame from the buckets of its port and of its VLAN there. Both must have
-    /// one; a frame that is refused spends none.
+    /// Takes one token for a frame from its port's bucket and one from its VLAN's bucket on that port. If either bucket
+    /// is empty, the frame is refused and takes no token.
     pub(super) fn admit(
         &mut self,
         now: Duration,

@@ -107,8 +107,9 @@ impl Site {
         Ok(frame)
     }
 
-    /// Returns the source segment in a frame's mark, if the bridge has it here and the peer may send for it. Any host
-    /// may if this host forwards the segment; otherwise only its forwarder or a host that shares it.
+    /// Returns the bridge port of the source segment in a frame's mark, if the bridge has that segment here and the
+    /// peer may send for it. If this host forwards the segment, any host may; otherwise only the segment's forwarder or
+    /// a host in its MLAG.
     fn segment(
         &self,
         bridge: &Bridge,
@@ -126,7 +127,7 @@ impl Site {
             .then_some(bridge_port)
     }
 
-    /// U11: sections 2, 3 and 5 for the inner frame.
+    /// Admits and classifies the inner frame (rule U11), by sections 2, 3 and 5 of the forwarding rules.
     fn admit_inner(
         &self,
         bridge: &Bridge,

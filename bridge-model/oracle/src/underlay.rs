@@ -53,8 +53,8 @@ pub(super) enum Received {
     Done(Outcome, Vec<Notice>),
     /// The frame carried an inner frame for a bridge.
     Decapsulated(Box<Decapsulated>),
-    /// A fragment, with its outcome if rule U14 does not take it. `None` is a drop, on a link without a kernel
-    /// interface.
+    /// An IP fragment, with the outcome that applies if reassembly (rule U14) does not accept it. `None` means it is
+    /// dropped, because the link has no kernel interface.
     Fragment(Option<Outcome>),
 }
 

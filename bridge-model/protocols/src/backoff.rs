@@ -39,7 +39,7 @@ impl<K: Ord> Backoff<K> {
         }
     }
 
-    /// Forgets keys that no longer exist.
+    /// Removes the entries whose key no longer exists.
     pub(crate) fn retain(&mut self, is_there: impl Fn(&K) -> bool) {
         self.0.retain(|key, _| is_there(key));
     }

@@ -101,7 +101,7 @@ impl Advertiser {
     }
 }
 
-/// The links that should send, each as if it had just come up.
+/// Returns a fresh transmit state for each link that should send LLDP, as if the link had just come up.
 fn senders(host: Host<'_>) -> BTreeMap<InterfaceId, Sender> {
     let Host { topology, view, .. } = host;
     let sends = |trunk: &&TrunkPort| {
@@ -140,7 +140,7 @@ fn advertisement(host: Host<'_>, trunk: &TrunkPort, id: InterfaceId) -> Option<A
     })
 }
 
-/// The lowest VLANs of a trunk, each named after the bridge that it leads to.
+/// Returns the trunk's VLANs with the lowest VIDs, each named after the bridge that it is linked to.
 fn vlans(topology: &Topology, trunk: &TrunkPort) -> Vec<NamedVlan> {
     let carried = topology.carried_vids(trunk);
     let vlans = carried.iter().take(MAX_VLANS).map(|vid| {

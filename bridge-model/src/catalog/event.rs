@@ -2,7 +2,7 @@
 
 macro_rules! events {
     ($($(#[$about:meta])+ $kind:ident = $name:literal { $($(#[$doc:meta])+ $event:ident = $action:literal,)+ })+) => {
-        /// The subject of an event.
+        /// The kind of object that an event is about.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum EventKind {
             $($(#[$about])+ $kind,)+
@@ -30,7 +30,7 @@ macro_rules! events {
             /// Every event type, in discriminant order.
             pub const ALL: &[Self] = &[$($(Self::$event,)+)+];
 
-            /// The subject of the event.
+            /// The kind of object that the event is about.
             pub const fn kind(self) -> EventKind {
                 match self {
                     $($(Self::$event)|+ => EventKind::$kind,)+

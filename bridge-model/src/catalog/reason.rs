@@ -87,7 +87,7 @@ macro_rules! drop_reasons {
         }
 
         impl DropReason {
-            /// Every reason, in the order of their numbers.
+            /// Every drop reason, in discriminant order.
             pub const ALL: &'static [Self] = &[$(Self::$variant),*];
 
             /// The word used in counters, API and CLI.
@@ -340,7 +340,7 @@ pub enum PuntReason {
 }
 
 impl PuntReason {
-    /// Every reason, in the order of their numbers.
+    /// Every punt reason, in discriminant order.
     pub const ALL: &'static [Self] = &[
         Self::Bpdu,
         Self::Pvst,

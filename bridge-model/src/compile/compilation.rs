@@ -47,7 +47,7 @@ pub struct Compilation {
 #[derive(Clone, Debug, Default)]
 struct Output {
     compiled: Compiled,
-    /// By trunk, the VIDs for which it is elected.
+    /// The VIDs that each trunk is elected to forward, keyed by trunk name.
     elected: BTreeMap<Name, VlanSet>,
     classes: TrunkClasses,
     /// The ports that are not tunnel peers.
@@ -67,7 +67,8 @@ impl Compilation {
 
     /// Compiles incrementally. The result equals that of [`new`](Self::new), and shares unchanged parts with `self`.
     ///
-    /// `numbering` is the one that this compilation left, with any numbers retired or released since.
+    /// `numbering` must be the ID allocation that this compilation produced. IDs may have been retired or released in
+    /// it since.
     pub fn next(
         &self,
         site: &Topology,
@@ -106,7 +107,7 @@ impl Compilation {
         view: &HostView,
         numbering: &mut Numbering,
     ) -> Result<Self, CompileError> {
-        // The merged site inherits the index, if it exists by then.
+        // Build the site's index first, so that the merged site inherits it.
         site.index();
         let site = &*view.fabric.merge_into(site);
         let previous = previous.filter(|old| has_same_structure(old.inputs(), site, view));

@@ -21,7 +21,7 @@ enum Excess {
     /// A limit of the data plane on all bridges together.
     Tables,
     Lags,
-    /// Leaving out bridges or trunks does not help.
+    /// Any other limit, for which leaving out bridges or trunks does not help.
     Other,
 }
 
@@ -39,7 +39,8 @@ impl LeftOut {
 /// `can_encode` reports whether the data plane has room for a set of tables.
 ///
 /// Objects with an ID in `numbering` are already running, and are left out last. Next in priority are bridges with a
-/// VLAN link, then those whose interface comes first on the host. The number of compiles is logarithmic in the excess.
+/// VLAN link, then those whose interface comes first on the host. The number of compiles is logarithmic in the number
+/// of objects left out.
 pub fn fit(
     site: &Topology,
     view: &HostView,
@@ -75,7 +76,7 @@ pub fn fit(
     Some(left_out)
 }
 
-/// The bridges of this host that add to an excess, the most dispensable first.
+/// The bridges of this host that count towards the exceeded limit, in the order in which to leave them out.
 fn bridges(site: &Topology, view: &HostView, numbering: &Numbering, excess: &Excess) -> Vec<Name> {
     let (index, gateways) = (site.index(), gateways_of(site, &view.host));
     let counts = |name: &Name| match excess {
@@ -93,7 +94,7 @@ fn bridges(site: &Topology, view: &HostView, numbering: &Numbering, excess: &Exc
             let bindings =
                 index.ports_at(&name, &view.host).flat_map(|port| &site.access_ports[port].binding);
             let first = bindings.filter_map(|binding| view.interface_id(&binding.interface)).min();
-            // A bridge whose ports all wait for an interface takes no room.
+            // Skip bridges that have no VLAN link and no port with an existing interface: they use no table space.
             (is_linked || first.is_some()).then_some((
                 is_running,
                 is_linked,
@@ -103,7 +104,7 @@ fn bridges(site: &Topology, view: &HostView, numbering: &Numbering, excess: &Exc
     ranked.collect::<BTreeSet<_>>().into_iter().map(|(.., Reverse((_, name)))| name).collect()
 }
 
-/// The gateway bridges with a LAG on this host, the most dispensable first.
+/// The gateway bridges with a LAG on this host, in the order in which to leave them out.
 fn gateways_with_lags(site: &Topology, view: &HostView, numbering: &Numbering) -> Vec<Name> {
     let index = site.index();
     let is_lag_here = |trunk: &Name| {

@@ -29,10 +29,10 @@ impl Mode {
 /// The LACPDU rate requested from the partner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rate {
-    /// Once a second; three seconds of silence end a link.
+    /// Once a second. A link times out after three seconds without an LACPDU.
     #[default]
     Fast,
-    /// Every 30 seconds; 90 seconds of silence end a link.
+    /// Every 30 seconds. A link times out after 90 seconds without an LACPDU.
     Slow,
 }
 
@@ -49,7 +49,7 @@ impl Rate {
 /// The behaviour when no link has an LACP partner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fallback {
-    /// Carry nothing.
+    /// The LAG carries no traffic.
     #[default]
     Never,
     /// Use one link as if it were not aggregated. Not allowed for an MLAG.
@@ -60,9 +60,9 @@ pub enum Fallback {
 /// and is not held. The partner need not be in sync: two ends that both waited for that would deadlock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MinLinks {
-    /// To go into service, at least 1.
+    /// Links needed to go into service; at least 1.
     pub to_start: u16,
-    /// To stay in service, 1 to `to_start`.
+    /// Links needed to stay in service; 1 to `to_start`.
     pub to_stay: u16,
 }
 

@@ -21,12 +21,12 @@ pub struct SharedLag {
 pub struct RemoteLagState {
     /// Number of links on other hosts that lead to the same partner and could carry frames.
     pub links: u16,
-    /// Whether a different partner than this host's wins the vote. The partner of the most hosts wins. Ties go to one
-    /// whose links are in use, then to that of the oldest cluster member.
+    /// Whether the hosts' vote chooses a different LACP partner than this host's. The partner that the most hosts see
+    /// wins. Ties go to a partner whose links are in use, then to the partner of the oldest cluster member.
     pub has_other_partner: bool,
 }
 
-/// The support for one LACP partner, with fields in order of precedence.
+/// The votes for one LACP partner. The fields are compared in order.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Votes {
     hosts: usize,

@@ -24,10 +24,11 @@ pub const DOCUMENT_BYTES: usize = 32 << 20;
 /// The most keys, values and collections in a site document, and in the export of a site.
 pub const DOCUMENT_VALUES: usize = 4_000_000;
 
-/// The longest line of an export, which is one object. This keeps API responses about one object small.
+/// Maximum length in bytes of one line of an export, which holds one object. This keeps API responses about one object
+/// small.
 pub const OBJECT_BYTES: usize = 512 << 10;
 
-/// Room for the comments that frame the daemon's copy of the site.
+/// Bytes reserved for the comments that the daemon adds around its copy of the site.
 const FRAME_BYTES: usize = 256;
 
 impl CountLimit {
@@ -110,7 +111,8 @@ impl Excess {
     }
 }
 
-/// Checks that a change from `before` to `after` does not exceed a size limit further.
+/// Checks that a change from `before` to `after` neither exceeds a size limit nor goes further over a limit that was
+/// already exceeded.
 pub fn check(before: &Topology, after: &Topology) -> Result<(), Excess> {
     Meter::default().check(before, after)
 }
@@ -152,7 +154,8 @@ pub fn check_size(before: &Topology, after: &Topology) -> Result<(), Excess> {
     Ok(())
 }
 
-/// An upper bound on the values in an export: each one but the root and its first key follows a separator.
+/// An upper bound on the number of values in an export. Every value except the root and its first key follows a
+/// separator.
 fn value_count(yaml: &str) -> usize {
     2 + separator_count(yaml)
 }

@@ -1,9 +1,8 @@
-//! Whether a document that is to replace the whole site is empty or cut off by accident.
+//! Detects whether a document that would replace the whole site is accidentally empty or truncated.
 //!
-//! YAML that is cut at a line boundary is still valid, and loading it would delete the rest of the
-//! site. Documents that we write therefore announce an end marker. Both lines are comments, so every
-//! YAML reader accepts them. For other documents there is only circumstantial evidence, which counts
-//! only when loading them would lose something.
+//! YAML that is cut at a line boundary is still valid, and loading it would delete the rest of the site. Documents that
+//! we write therefore have a header that announces an end marker. Both lines are comments, so every YAML reader accepts
+//! them. Other documents are checked by heuristics, which refuse a document only if loading it would lose something.
 
 mod comments;
 
@@ -62,7 +61,7 @@ impl Truncation {
             return Self::of(&text.replace("\r\n", "\n").replace('\r', "\n"));
         }
         let Some((index, last)) = last_content(text) else { return Some(Self::OnlyComments) };
-        // Exports may be concatenated.
+        // Compare the number of headers and end markers, because exports may be concatenated.
         let count = |wanted| text.lines().filter(|line| trim(line) == wanted).count();
         if count(ANNOUNCEMENT) > count(END_MARKER) {
             return Some(Self::NoEndMarker);
@@ -76,7 +75,7 @@ impl Truncation {
         matches!(self, Self::Empty | Self::OnlyComments)
     }
 
-    /// A stable name for programs.
+    /// A stable, machine-readable error code.
     pub const fn code(&self) -> &'static str {
         if self.is_empty() { "empty" } else { "cut_off" }
     }
@@ -91,13 +90,13 @@ impl Truncation {
     }
 }
 
-/// How many objects a document may drop from its end before that counts as a cut. Deleting the last
-/// lines of a file on purpose gives the same bytes as a cut.
+/// The number of trailing objects that a document may lose before it counts as truncated. Deleting the last lines of a
+/// file on purpose gives the same bytes as a truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tolerance {
-    /// For the site file, which is loaded without showing a plan.
+    /// At most one object. Used for the site file, which is loaded without showing a plan.
     OneObject,
-    /// For a document that a client sends.
+    /// At most half of the site's objects. Used for a document that a client sends.
     HalfOfSite,
 }
 
@@ -137,7 +136,7 @@ impl Baseline<'_> {
         Err(Truncation::Prefix { line: text.lines().count() })
     }
 
-    /// Finds the cut if `text` is a prefix of the last document, or of an export without end marker.
+    /// Classifies the truncation if `text` is a prefix of the last document, or of an export without end marker.
     fn cut(&self, text: &str) -> Option<Cut> {
         self.last_document.and_then(|last| cut(text, last)).or_else(|| {
             let header = text.split_inclusive('\n').take_while(|line| line.starts_with('#'));
@@ -176,7 +175,7 @@ enum Cut {
     BetweenLines,
 }
 
-/// Classifies the cut, if `text` is a prefix of `whole` and the rest has content.
+/// Classifies the truncation, if `text` is a prefix of `whole` and the missing part has content.
 fn cut(text: &str, whole: &str) -> Option<Cut> {
     let rest = whole.strip_prefix(text)?;
     last_content(rest)?;
@@ -189,7 +188,7 @@ pub fn ends_with_marker(text: &str) -> bool {
     trim(text).lines().next_back().map(trim) == Some(END_MARKER)
 }
 
-/// Whether a comment is the announcement or the end marker.
+/// Whether a comment is the end marker or the header line that announces it.
 pub fn is_marker_comment(comment: &str) -> bool {
     comment == ANNOUNCEMENT || comment == END_MARKER
 }

@@ -1,15 +1,15 @@
 //! Members with several cluster addresses.
 //!
-//! The first address is in the member list, where every release reads it. The further ones need log version 3, so
-//! they have a command of their own, which can wait for an upgrade without holding up a join or a restart.
+//! A member's first address is in the member list, where every release reads it. Additional addresses need log version
+//! 3, so a separate command sets them. That command can wait for an upgrade without delaying a join or a restart.
 
 use super::{Member, NodeId, Refusal, Replicated};
 
-/// The most cluster addresses of one member.
+/// Maximum number of cluster addresses per member.
 pub const MAX_ADDRESSES: usize = 4;
 
 impl Replicated {
-    /// The addresses of a member after its first.
+    /// A member's additional cluster addresses, without the first one.
     pub fn further_addresses_of(&self, member: NodeId) -> &[String] {
         self.further_addresses.get(&member).map_or(&[], Vec::as_slice)
     }

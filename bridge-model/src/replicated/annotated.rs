@@ -3,7 +3,8 @@
 use super::Object;
 use crate::topology::Metadata;
 
-/// An object with metadata that is not empty. Made by [`Object::with_metadata`], so never nested.
+/// An object with non-empty metadata. Only [`Object::with_metadata`] creates one, so the inner object is never
+/// annotated itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Annotated {
     object: Object,

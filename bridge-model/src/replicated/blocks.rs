@@ -13,7 +13,7 @@ const BLOCK: usize = 256;
 pub(super) struct BlockQueue<T> {
     /// Every block except the last is full.
     blocks: VecDeque<Arc<Vec<T>>>,
-    /// Number of elements already popped from the first block. Less than a block.
+    /// Number of elements already popped from the first block. Always less than `BLOCK`.
     popped: usize,
     len: usize,
 }

@@ -3,8 +3,9 @@
 use super::{AnsweredRequest, Replicated, Requests, WallTime};
 
 impl Replicated {
-    /// Timers move with the clock and keep their remaining time. Dates already shown to users (history, token expiry)
-    /// stay, because `to` may itself be wrong and no later correction could restore them.
+    /// Sets the log's clock back to `to`. Timers move with the clock and keep their remaining time. Dates already shown
+    /// to users (history, token expiry) stay, because `to` may itself be wrong and no later correction could restore
+    /// them.
     pub(super) fn rewind_clock(&mut self, index: u64, to: WallTime) {
         let step = self.clock.0.saturating_sub(to.0);
         if let Some(pending) = &mut self.pending_confirm {

@@ -83,7 +83,7 @@ pub enum Action {
     },
     /// Update a member's name, address or key. Its role and ID stay.
     Amend(Member),
-    /// Replaces the cluster addresses of a member after its first.
+    /// Replace a member's additional cluster addresses (all but the first).
     Advertise {
         member: NodeId,
         /// The additional addresses, each `host:port`.
@@ -97,7 +97,7 @@ pub enum Action {
     Mint(Token),
     /// Revoke a token by name.
     Revoke(String),
-    /// Start a member's MAC announcements. The log index becomes its incarnation.
+    /// Start a member's MAC announcements. The command's log index becomes the member's incarnation number.
     Begin(NodeId),
     /// Replace the site.
     Restore(Box<Topology>),

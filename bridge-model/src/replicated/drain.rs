@@ -6,15 +6,15 @@ use super::{MemberRole, NodeId, Refusal, Replicated, WallTime};
 use crate::topology::{Binding, GatewayBridge, TrunkPort, VlanSet};
 use crate::types::{Name, VlanId};
 
-/// The drain of a member, which forwards no VLAN until it is undrained. It stays in the cluster and keeps its part of
-/// the site.
+/// The record that a member is drained. A drained member forwards no VLAN until it is undrained, but stays in the
+/// cluster and keeps its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Drain {
     /// The time at which the drain began.
     pub since: WallTime,
     /// The author of the drain.
     pub by: String,
-    /// VLANs that no other host has a trunk for are given up as well.
+    /// Whether the member also gives up VLANs that no other host has a trunk for.
     pub forced: bool,
 }
 
@@ -24,7 +24,8 @@ pub struct Drill {
     pub member: NodeId,
     /// Limits the drill to the trunks of this gateway bridge. `None` fails the whole member.
     pub gateway: Option<Name>,
-    /// The log index of the drill command. The drill runs once, in the process that is running at that time.
+    /// The log index of the drill command. The drill runs once, in the member's process that is running when the
+    /// command is applied.
     pub index: u64,
 }
 

@@ -10,7 +10,7 @@ use super::{Object, ObjectChange};
 use crate::topology::{Binding, Index, IndexCache, LinkKey, StaticKey, Topology};
 use crate::types::{Name, SharedMap, VlanId, Vni};
 
-/// The excerpt of `site`, in which `changes` have been made.
+/// Returns the part of `site` that must be revalidated. `changes` have already been applied to `site`.
 pub(super) fn around(site: &Topology, changes: &[ObjectChange]) -> Topology {
     let index = site.index();
     let mut touched = Touched::default();
@@ -31,7 +31,7 @@ struct Touched<'a> {
     /// Bridges whose ports, VLAN links and static MACs are all included.
     bridges: BTreeSet<&'a Name>,
     vnis: BTreeSet<Vni>,
-    /// Access ports, trunks and tunnels, which share one namespace.
+    /// The names of touched access ports, trunks and tunnels, which share one namespace.
     ports: BTreeSet<&'a Name>,
     statics: BTreeSet<&'a StaticKey>,
 }

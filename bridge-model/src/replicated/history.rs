@@ -64,11 +64,11 @@ const MAX_RECORDS: usize = 10_000;
 /// Maximum number of object changes in the kept records.
 const MAX_CHANGES: usize = 200_000;
 
-/// The newest 10,000 records with at most 200,000 object changes, in revision order. The newest record is kept whatever
-/// its size, because it may be pending confirmation.
+/// The site's change history: the newest 10,000 records with at most 200,000 object changes, in revision order. The
+/// newest record is kept whatever its size, because it may be pending confirmation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// Oldest first.
+    /// The records, oldest first.
     records: BlockQueue<Arc<Record>>,
     /// Total number of object changes in `records`.
     changes: usize,
@@ -126,7 +126,7 @@ impl History {
         revision == self.forgotten || self.record(revision).is_some()
     }
 
-    /// The state at revision `after` of each object that has changed since.
+    /// For each object that has changed since revision `after`, the value that it had at that revision.
     pub(super) fn before(&self, after: Revision) -> BTreeMap<&ObjectRef, Option<&Object>> {
         let index = self.records.partition_point(|record| record.revision <= after);
         let newest_first = self.records.iter_from(index).rev();

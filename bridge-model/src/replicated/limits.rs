@@ -13,7 +13,7 @@ use crate::topology::{
 };
 use crate::types::Name;
 
-/// Maximum number of changes that are checked one by one. Each may scan its bridge.
+/// Maximum number of changes that are checked one by one. Checking one change may scan all objects of its bridge.
 const MAX_FAST_CHANGES: usize = 64;
 
 impl Topology {
@@ -107,7 +107,7 @@ fn link(site: &Topology, index: &Index, link: &VlanLink) -> bool {
         && site.gateway_bridges.contains_key(gateway_bridge)
         && is_vid_free()
         && (link.join || is_alone())
-        // A trunk without an `allowed` list carries every linked VID.
+        // An underlay VLAN needs the full check, because a trunk without an `allowed` list carries every linked VID.
         && !index.is_underlay_vlan(*vid)
 }
 
@@ -125,7 +125,7 @@ fn port(site: &Topology, index: &Index, port: &AccessPort) -> bool {
         && port.binding.as_ref().is_none_or(is_free)
 }
 
-/// Whether the host exists, and no underlay link, LAG or mirror has the interface.
+/// Whether a binding's host exists, and no underlay link, LAG or mirror uses its interface.
 fn is_for_ports(site: &Topology, index: &Index, binding: &Binding) -> bool {
     let Some(host) = site.hosts.get(&binding.host) else { return false };
     let is_underlay = host.underlay.iter().any(|link| {

@@ -58,15 +58,15 @@ pub struct Member {
     pub key: [u8; 32],
     /// The time at which the member joined.
     pub joined: WallTime,
-    /// The log index at which the member last began announcing MACs, or 0 if it never has. Forms the first half of its
-    /// announcements' versions (redundancy rule 6).
+    /// The log index at which the member last began announcing MACs, or 0 if it never has. It is the first half of the
+    /// version number in the member's MAC announcements (redundancy rule 6).
     pub incarnation: u64,
 }
 
 /// The current cluster members, and the IDs of removed ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Keyed by ID.
+    /// The current members, keyed by ID.
     members: SharedMap<NodeId, Member>,
     by_name: SharedMap<Name, NodeId>,
     /// IDs of removed members.

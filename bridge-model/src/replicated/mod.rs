@@ -74,12 +74,12 @@ pub struct PendingConfirm {
     pub deadline: WallTime,
 }
 
-/// The replicated state. A clone is cheap: what is large is shared.
+/// The replicated state. A clone is cheap, because the large parts are shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replicated {
     /// The cluster's identity; all zero before the first command.
     pub cluster: ClusterId,
-    /// The newest time of any command since `rewound`.
+    /// The log's clock: the latest timestamp of any command since the last clock rewind.
     pub clock: WallTime,
     /// The index of the last [`Action::RewindClock`]; 0 if there was none.
     pub rewound: u64,
@@ -98,7 +98,8 @@ pub struct Replicated {
     /// The last confirmed revision, so that a retried [`Action::Confirm`] succeeds again.
     pub confirmed: Option<Revision>,
     pub members: Members,
-    /// The cluster addresses after [`Member::address`], of the members that have several.
+    /// The additional cluster addresses besides [`Member::address`], keyed by member. Members with one address have no
+    /// entry.
     pub further_addresses: SharedMap<NodeId, Vec<String>>,
     pub tokens: Tokens,
     /// The DF assignment (redundancy rule 2), or `None` before the first one.
@@ -107,10 +108,10 @@ pub struct Replicated {
     pub drained: BTreeMap<NodeId, Drain>,
     /// The latest drill.
     pub drill: Option<Drill>,
-    /// The rotation of the CAs, and those that are retired.
+    /// The CA rotation in progress, and the retired CAs.
     pub ca_state: Arc<CaState>,
-    /// The newest version of any command in the log, even a refused one. It never goes down, and every
-    /// member supports it.
+    /// The highest log version of any command in the log, even a refused one. It never decreases, and every member
+    /// supports it.
     pub log_version: LogVersion,
 }
 

@@ -21,7 +21,7 @@ pub enum Object {
     TunnelZone(TunnelZone),
     Tunnel(Tunnel),
     Failover(Failover),
-    /// Any of the others with a description or labels. Match on [`Object::bare`] to look past them.
+    /// Any other variant, wrapped with a description or labels. Match on [`Object::bare`] to ignore the wrapper.
     Annotated(Box<Annotated>),
 }
 
@@ -106,7 +106,7 @@ impl Topology {
         self.bare_object(object).map(|found| self.annotate(found))
     }
 
-    /// An object of this site with the description and labels that it has here.
+    /// Attaches to `object` the description and labels that this site holds for it.
     pub fn annotate(&self, object: Object) -> Object {
         // Most sites have no metadata, so skip building the object's reference.
         if self.metadata.is_empty() {
@@ -159,7 +159,7 @@ impl Topology {
             .collect()
     }
 
-    /// Adds or replaces an object; returns what it replaced.
+    /// Adds or replaces an object, and returns the previous one.
     pub fn put(&mut self, object: Object) -> Option<Object> {
         let (object, metadata) = object.into_parts();
         let old_metadata = self.set_metadata(object.reference(), metadata);

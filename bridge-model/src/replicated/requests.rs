@@ -8,7 +8,7 @@ use super::blocks::BlockQueue;
 use super::{RequestId, WallTime};
 use crate::types::Revision;
 
-/// How long a request is remembered.
+/// Time for which an answered request is kept to detect retries, in milliseconds.
 const RETENTION_MS: u64 = 24 * 60 * 60 * 1000;
 /// Maximum number of remembered requests.
 const MAX_REQUESTS: usize = 100_000;
@@ -49,7 +49,7 @@ type Shard = Arc<BTreeMap<String, Arc<AnsweredRequest>>>;
 /// Requests that were answered in the last 24 hours, at most 100,000 of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
-    /// Oldest first.
+    /// The answered requests, oldest first.
     queue: BlockQueue<Arc<AnsweredRequest>>,
     /// The index by ID: [`SHARDS`] shards, or none while there are no requests.
     by_id: Vec<Shard>,
@@ -105,7 +105,7 @@ impl Requests {
         let Some(first) = self.queue.pop_front() else { return };
         let id = &first.request.id;
         if let Some(shard) = self.by_id.get_mut(shard(id))
-            // A later request may have the id by now.
+            // Remove the index entry only if it is this request: a later request may have reused the ID.
             && shard.get(id).is_some_and(|found| Arc::ptr_eq(found, &first))
         {
             Arc::make_mut(shard).remove(id);

@@ -5,8 +5,8 @@
 //!              `-- Abort --> no rotation
 //! ```
 //!
-//! A phase ends only when every member has confirmed it, so members are at most one phase apart, and in
-//! adjacent phases each accepts what the other presents. The log holds the certificates, never the keys.
+//! A phase ends only when every member has confirmed it, so members are at most one phase apart, and members in
+//! adjacent phases accept each other's certificates. The log holds the certificates, never the keys.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -59,7 +59,7 @@ impl fmt::Display for RotationPhase {
 /// A rotation in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rotation {
-    /// The log index that started it.
+    /// The ID of the rotation: the log index of the command that started it.
     pub id: u64,
     /// The current phase.
     pub phase: RotationPhase,
@@ -101,7 +101,7 @@ pub enum RotationStep {
     },
     /// Retires the old CAs.
     Finish,
-    /// Retires the new CAs, before anything is issued from them.
+    /// Aborts the rotation and retires the new CAs. Allowed only before they have issued a certificate.
     Abort,
 }
 
@@ -123,10 +123,10 @@ pub enum RotationRefusal {
     /// Another rotation is in progress.
     #[error("a CA rotation is in progress: {0}")]
     InProgress(RotationProgress),
-    /// Some member would be locked out.
+    /// The old CAs cannot be retired yet, because some member would be locked out.
     #[error("the old CAs are still needed: {0}")]
     TooEarly(RotationProgress),
-    /// Some member may use the new CAs already.
+    /// The rotation cannot be aborted, because some member may already use the new CAs.
     #[error("the new CAs are in use, so the rotation can only be completed: {0}")]
     TooLate(RotationProgress),
 }

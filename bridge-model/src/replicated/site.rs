@@ -51,7 +51,7 @@ impl Replicated {
     /// The site as it was at a revision.
     ///
     /// # Errors
-    /// The history does not reach back that far, or there was no such revision.
+    /// Fails if the history does not reach back that far, or there was no such revision.
     pub fn site_at(&self, revision: Revision) -> Result<Topology, Refusal> {
         let changes = self.changes_back_to(revision)?;
         let mut site = Topology::clone(&self.topology);

@@ -1,4 +1,4 @@
-//! One-time tokens of hosts that join, and tokens of API clients. Only digests are kept.
+//! One-time join tokens and API tokens. Only the digests of their secrets are stored.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,9 +14,9 @@ pub struct TokenDigest(pub [u8; 32]);
 pub enum ApiRole {
     /// Read everything.
     Viewer,
-    /// Change the site as well.
+    /// Read everything, and change the site.
     Provisioner,
-    /// Administer hosts and cluster as well.
+    /// Read and change the site, and administer hosts and the cluster.
     Admin,
 }
 
@@ -33,9 +33,9 @@ impl fmt::Display for ApiRole {
 /// The purpose of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// One host joins with this role. Used once.
+    /// A one-time token that lets one host join with this role.
     Join(MemberRole),
-    /// Clients have this role, any number of times.
+    /// A reusable token that gives API clients this role.
     Api(ApiRole),
 }
 

@@ -26,7 +26,7 @@ impl LogVersion {
     /// The newest version that this build can apply.
     pub const NEWEST: Self = Self::V3;
 
-    /// The version with this number. Release 0.1.0 announces none, which reads as 0.
+    /// Converts a version number from a message. Release 0.1.0 sends no number, so 0 means version 1.
     pub const fn from_wire(number: u32) -> Self {
         if number == 0 { Self::V1 } else { Self(number) }
     }
@@ -92,7 +92,8 @@ fn of_site(site: &Topology) -> LogVersion {
     site.all_objects().iter().map(of_object).max().unwrap_or_default()
 }
 
-/// A newer field raises the version only when it is set to something other than its default.
+/// The oldest log version that can hold an object. A newer field raises the version only when it is set to something
+/// other than its default.
 fn of_object(object: &Object) -> LogVersion {
     let of_metadata = if object.metadata().is_some() { LogVersion::V2 } else { LogVersion::V1 };
     of_kind(object.reference().kind)

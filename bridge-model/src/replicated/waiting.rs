@@ -9,7 +9,7 @@ use crate::compile::forwarders;
 use crate::topology::VlanSet;
 use crate::types::{Name, VlanId};
 
-/// Linked VLANs of a gateway bridge that wait for a host.
+/// Linked VLANs of a gateway bridge that have no forwarder, and the hosts that could forward them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
     /// The gateway bridge.
@@ -59,8 +59,8 @@ impl Replicated {
         if self.is_standalone() { Vec::new() } else { self.unforwarded(is_present, trunk_down) }
     }
 
-    /// The VLANs without a forwarder on a standalone host whose site was restored. A snapshot has a cluster's hosts,
-    /// but not its members.
+    /// The VLANs without a forwarder on a standalone host whose site was restored from a snapshot. A snapshot contains
+    /// the site's hosts, but not the cluster's members.
     pub fn waiting_after_restore(&self) -> Vec<Waiting> {
         let is_restored = || self.history.records().any(|record| record.cause == Cause::Restored);
         if self.is_standalone() && is_restored() {
@@ -70,7 +70,8 @@ impl Replicated {
         }
     }
 
-    /// Whether no other host can join yet. Members have keys only after `sluice cluster init`.
+    /// Whether this is a standalone host, which no other host can join yet. Members have keys only after
+    /// `sluice cluster init`.
     pub fn is_standalone(&self) -> bool {
         self.members.iter().all(|member| member.key == [0; 32])
     }

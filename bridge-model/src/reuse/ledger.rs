@@ -9,7 +9,7 @@ use crate::replicated::{ClusterId, MemberRole, Object, Record, Replicated};
 use crate::topology::{Kind, LinkKey, ObjectRef, Topology};
 use crate::types::{Name, Revision, SharedMap, VlanId, Vni};
 
-/// Revisions between two sweeps, each of which visits every entry.
+/// Number of revisions between two sweeps for old ledger entries. A sweep visits every entry.
 const SWEEP_INTERVAL: u64 = 10_000;
 
 /// An identifier that selects a bridge on the wire.
@@ -30,18 +30,19 @@ impl fmt::Display for WireId {
     }
 }
 
-/// By bridge and identifier, the lowest revision that a peer must run.
+/// The lowest revision that a peer must run to take part in a bridge, keyed by bridge and by reused VNI or VLAN.
 ///
 /// A VNI is listed under the bridge that *took* it: an outdated peer would put another tenant behind it. A VLAN is
 /// listed under the bridge that *lost* it: an outdated gateway would still join the two.
 pub(super) type Requirements = SharedMap<Name, BTreeMap<WireId, Revision>>;
 
-/// The last time that a bridge released an identifier.
+/// The most recent release of a VNI or VLAN by a bridge.
 #[derive(Clone, Debug)]
 struct Release {
     bridge: Name,
     at: Revision,
-    /// The bridge's own requirement for the identifier, which applies again if it takes the identifier back.
+    /// The minimum peer revision that the bridge required for this identifier. It applies again if the bridge takes the
+    /// identifier back.
     required: Revision,
 }
 
@@ -57,7 +58,7 @@ pub struct Ledger {
     releases: SharedMap<WireId, Release>,
     /// The revision at which each bridge was last deleted. A later bridge of the same name may be another tenant's.
     deletions: SharedMap<Name, Revision>,
-    /// The history is truncated up to this revision, so any VNI may have been released by then.
+    /// The revision up to which the history is truncated. Any VNI may have been released before then.
     horizon: Revision,
     swept: Revision,
 }
@@ -69,7 +70,7 @@ impl From<Marker> for Ledger {
 }
 
 impl Ledger {
-    /// The summary to store before a site of this revision becomes the site file.
+    /// The ledger's summary, which must be stored before this revision of the site is written to the site file.
     pub const fn marker(&self) -> &Marker {
         &self.marker
     }
@@ -79,7 +80,7 @@ impl Ledger {
         (!self.marker.hosts.is_empty()).then_some(self.marker.cluster)
     }
 
-    /// The ledger of host `me` at the revision of `state`.
+    /// Returns the ledger of host `me`, updated to the revision of `state`.
     #[must_use]
     pub fn after(&self, me: &Name, state: &Replicated) -> Self {
         let hosts = self.peers(me, state);
@@ -95,8 +96,8 @@ impl Ledger {
         next
     }
 
-    /// The other members that forward. A removed member may still be running, so it counts until it also leaves the
-    /// site.
+    /// The other cluster members that forward frames. A removed member may still be running, so it counts until it also
+    /// leaves the site.
     fn peers(&self, me: &Name, state: &Replicated) -> Arc<BTreeSet<Name>> {
         let known = &self.marker.hosts;
         let members = || {
@@ -130,7 +131,8 @@ impl Ledger {
         }
     }
 
-    /// Records after `read` are missing, so every bridge that has changed since may have a reused VNI.
+    /// Treats the VNI of every bridge that changed after revision `read` as reused. Called when the history no longer
+    /// has all records after `read`.
     fn assume_reuse(&mut self, read: Revision, state: &Replicated) {
         for bridge in state.topology.bridges.values() {
             let stamp = state.stamps.get(&ObjectRef::new(Kind::Bridge, &bridge.name));
@@ -160,7 +162,7 @@ impl Ledger {
             }
             taken.extend(after);
         }
-        // Take after all releases, because one change can swap identifiers.
+        // Process newly taken identifiers after all releases, because one change can swap identifiers.
         for (number, bridge) in taken {
             match number {
                 WireId::Vni(_) => self.take_vni(bridge, number),
@@ -245,7 +247,7 @@ impl Ledger {
     }
 }
 
-/// The identifier that an object assigns, and the bridge that gets it.
+/// The VNI or VLAN that an object assigns, and the bridge that it is assigned to.
 fn wire_id_of(object: &Object) -> Option<(WireId, &Name)> {
     match object {
         Object::Bridge(bridge) => Some((WireId::Vni(bridge.vni?), &bridge.name)),

@@ -11,9 +11,9 @@ use crate::types::{Name, Revision};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marker {
     pub(super) cluster: ClusterId,
-    /// A peer that runs this revision may take part in every bridge.
+    /// The lowest site revision that a peer must run to take part in every bridge.
     pub(super) required: Revision,
-    /// The peers that follow the same log. The revisions of any other host cannot be compared.
+    /// The peers that follow the same Raft log as this host. Revisions of other hosts are not comparable.
     pub(super) hosts: Arc<BTreeSet<Name>>,
 }
 

@@ -10,12 +10,13 @@ use crate::types::{Name, Revision};
 struct Evidence {
     in_tunnel: Option<(ClusterId, Revision)>,
     reported: Option<(ClusterId, Revision)>,
-    /// Earlier status reports may be from an earlier run of the host.
+    /// The time of the last BFD update. Older status reports are ignored, because they may be from an earlier run of
+    /// the host.
     since: Duration,
 }
 
-/// The revision of each peer, from BFD packets and status reports. It is discarded when the tunnel goes down, because
-/// the host may return with an older disk.
+/// The site revision that each peer runs, from BFD packets and status reports. A peer's revision is discarded when its
+/// tunnel goes down, because the host may return with an older disk.
 #[derive(Clone, Debug, Default)]
 pub struct PeerRevisions(BTreeMap<Name, Evidence>);
 

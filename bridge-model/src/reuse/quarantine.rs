@@ -8,7 +8,7 @@ use super::{Ledger, PeerRevisions, WireId};
 use crate::topology::Topology;
 use crate::types::{Name, Revision};
 
-/// A host that is not known to have applied every reuse.
+/// A host that is not known to have applied every change that reused a VNI or VLAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Outdated {
     runs: Revision,
@@ -28,14 +28,14 @@ impl Outdated {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quarantine {
     hosts: BTreeMap<Name, Outdated>,
-    /// `None` at start-up, when any bridge may be affected.
+    /// The revision that each bridge requires of peers. `None` at start-up, when any bridge may be affected.
     requirements: Option<Requirements>,
 }
 
-/// The reason that this host waits for another.
+/// The reason that this host excludes an outdated host from some bridges.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
-    /// The revision that ends the wait.
+    /// The site revision that the outdated host must run to be admitted again.
     required: Revision,
     /// Each reused identifier with the bridge that it affects. Empty at start-up.
     numbers: Vec<(WireId, Name)>,
@@ -106,7 +106,7 @@ impl Quarantine {
         bridges
     }
 
-    /// The reason that `me` waits for `host`, if it does.
+    /// The reason that `me` excludes the outdated `host` from some bridges, or `None` if no bridge is affected.
     pub fn wait(&self, ledger: &Ledger, site: &Topology, me: &Name, host: &Name) -> Option<Wait> {
         let outdated = self.hosts.get(host)?;
         let shared = &bridges_of(site, me) & &bridges_of(site, host);
@@ -117,7 +117,8 @@ impl Quarantine {
         wait.required = Revision::default();
         for (bridge, numbers) in requirements {
             for (number, required) in numbers {
-                // A moved VLAN does not reach its new bridge either, even if the old bridge is gone.
+                // Always report a moved VLAN, even if its old bridge is gone: the VLAN does not reach its new bridge
+                // either.
                 let matters = shared.contains(bridge) || matches!(number, WireId::Vlan(_));
                 if matters && outdated.misreads(number, *required) {
                     wait.required = wait.required.max(*required);

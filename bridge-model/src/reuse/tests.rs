@@ -78,7 +78,7 @@ fn check(sites: &[&str], host: &str, expected: [u64; 2]) {
 }
 
 #[test]
-fn reused_vni_requires_revision_that_released_it() {
+fn peer_must_run_the_revision_that_released_a_reused_vni() {
     check(&["red:1", "", "blue:1"], "cn", [0, 2]);
     check(&["red:1", "red:2", "red:2 blue:1"], "cn", [0, 2]);
     check(&["red:1 blue:2", "red:2 blue:1"], "cn", [2, 2]);
@@ -99,7 +99,7 @@ fn moved_vlan_quarantines_only_outdated_gateways() {
 }
 
 #[test]
-fn changes_without_reuse_quarantine_no_host() {
+fn changes_without_vni_or_vlan_reuse_quarantine_no_host() {
     for sites in [
         ["red:1:7", "red:1", "red:1:7"],
         ["red:1", "red:2", "red:1"],
@@ -127,7 +127,7 @@ fn quarantine_covers_removed_members_but_not_standalone_hosts() {
 }
 
 #[test]
-fn outdated_peers_are_fully_excluded_until_history_loads() {
+fn outdated_peers_are_excluded_from_all_bridges_until_history_loads() {
     let states = states(&["red:1", "red:2 blue:1"]);
     let started = Ledger::from(Marker::parse(&ledger(&states).marker().to_string()).unwrap());
     assert_eq!(required(&started, "cn"), [2, 2]);

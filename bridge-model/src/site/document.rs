@@ -186,7 +186,8 @@ impl<'n> Document<'n> {
             missing.extend(target.map(|target| (self.errors.len(), target)));
             self.errors.push(shown);
         }
-        // The search is bounded, so it begins with the errors that are shown first.
+        // Sort by source position: the search for name suggestions is bounded, so it should begin with the errors that
+        // are shown first.
         missing.sort_by_key(|(index, _)| self.errors[*index].span.start);
         let mut suggestions = Suggestions::new(&whole);
         for (index, target) in missing {
@@ -229,7 +230,7 @@ fn location_of<'n>(node: &'n Node, error: &TopologyError) -> Option<&'n Location
 }
 
 fn entry_location<'n>((key, value): (&'n Location, &'n Node)) -> &'n Location {
-    // A collection that begins on a later line has an empty span.
+    // Point at the key if the value's span is empty, as it is for a collection that begins on a later line.
     if value.location.span.is_empty() { key } else { &value.location }
 }
 

@@ -84,7 +84,7 @@ impl SiteErrors {
         let is_complete = errors.len() < COLLECTED_MAX;
         errors.truncate(COLLECTED_MAX);
         errors.sort_by_key(|error| (error.span.start, error.span.end));
-        // A mistake in an anchored value is found once for every alias.
+        // Remove duplicates: a mistake in an anchored value is reported once for every alias.
         errors.dedup();
         let source_name = Escaped(source_name).to_string();
         Self { source_name, text: text.to_owned(), errors, is_complete }

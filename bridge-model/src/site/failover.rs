@@ -34,7 +34,8 @@ const MULTIPLIER_FORMAT: Format<u64> = Format {
     write: |multiplier| Value::Number(*multiplier),
 };
 
-/// Both timers are always written, because the lease is their product.
+/// The site-file fields of the fail-over timers. Both are always written, even at their defaults, because the lease is
+/// their product.
 pub(crate) fn fields(timers: Failover) -> Vec<Field> {
     let keys =
         TimerKeys { interval: timers.heartbeat_interval(), multiplier: timers.multiplier().into() };
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn default_failover_timers_equal_absent_ones() {
+    fn explicit_default_failover_timers_equal_omitted_timers() {
         let site = parse("site", "failover: {heartbeatInterval: 5ms, multiplier: 4}").unwrap();
         assert_eq!(site, Topology::default());
     }
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_out_of_range_are_refused_with_the_range() {
+    fn out_of_range_timer_error_states_the_valid_range() {
         for (timers, expected) in [
             ("{heartbeatInterval: 4ms}", "5ms to 10s"),
             ("{heartbeatInterval: 11s}", "5ms to 10s"),

@@ -81,7 +81,7 @@ pub(crate) trait Mapping: Sized {
     /// The struct's keys with their values, defaults included.
     fn fields(&self) -> Vec<Field>;
 
-    /// The struct's keys as the reference describes them.
+    /// Describes the struct's keys for the site-file reference.
     fn keys() -> Vec<KeyInfo>;
 
     /// Reads the struct as the value of another key. Messages call it a `noun`.
@@ -104,13 +104,13 @@ pub(crate) trait Mapping: Sized {
 pub(crate) struct Field {
     pub(crate) key: &'static str,
     pub(crate) value: Value,
-    /// Whether the key is part of the object's name, and so never differs between its versions.
+    /// Whether the key is part of the object's name, and so is the same in every version of the object.
     pub(crate) identity: bool,
-    /// Whether omitting the key would mean the same.
+    /// Whether the value is the default, so that the key can be omitted.
     pub(crate) is_default: bool,
 }
 
-/// One key of the site file, as the reference describes it.
+/// The description of one site-file key, for the reference documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyInfo {
     pub name: &'static str,
@@ -136,7 +136,7 @@ pub(crate) struct Format<V> {
     pub(super) write: fn(&V) -> Value,
 }
 
-/// The key behind a field of type `T`, whose values are of type `V`. `T` is `V` or `Option<V>`.
+/// A site-file key that maps to a field of type `T`. The key's values are of type `V`, and `T` is `V` or `Option<V>`.
 pub(crate) struct Key<T, V> {
     info: KeyInfo,
     format: Format<V>,

@@ -28,7 +28,7 @@ impl Location {
     fn of(text: &str, span: &Span) -> Self {
         let start = span.start.byte_offset().unwrap_or_default().min(text.len());
         let end = span.end.byte_offset().unwrap_or(start);
-        // The span of a collection may reach into the next line.
+        // Trim trailing white space, because the span of a collection may reach into the next line.
         let len = text.get(start..end).unwrap_or_default().trim_end().len();
         Self {
             line: span.start.line().max(1),

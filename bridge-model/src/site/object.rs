@@ -111,7 +111,7 @@ impl<'n, 'e> Object<'n, 'e> {
             }
             let help = match nearest(key, self.known_keys.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
-                // In braces, `allowed: 10,20` is a value and then a key without one.
+                // Inside braces, YAML reads `allowed: 10,20` as the value `10` followed by a key `20` without a value.
                 None if matches!(node.value, Value::Null) && key.starts_with(char::is_numeric) => {
                     "between braces a comma ends the value: put quotes around a list such as \"10,20-30\""
                         .to_owned()

@@ -207,7 +207,7 @@ pub(crate) const FRAGMENTATION: Format<Fragmentation> = Format {
     write: |it| Written::text(it.name()),
 };
 
-/// `off`, `on`, or a mapping in which everything may be left out.
+/// The format of the `bfd` key: `off`, `on`, or a mapping whose keys are all optional.
 pub(crate) const BFD: Format<Option<BfdTimers>> = Format {
     holds: "`off`, or {interval: 100ms, multiplier: 3}",
     read: |errors, node| {

@@ -133,7 +133,7 @@ fn a_static_mac_may_be_behind_a_tunnel_that_carries_its_bridge() {
 }
 
 #[test]
-fn two_hosts_share_one_zone_but_a_host_may_be_in_many() {
+fn host_may_be_in_many_zones_if_no_host_pair_shares_two() {
     let text = format!(
         "{HOSTS}tunnelZones: [{{name: x, kind: gre, hosts: [a, b]}}, {{name: y, kind: vxlan, hosts: [a, d]}}, \
          {{name: z, kind: vxlan, hosts: [b, d], ipVersion: ipv4}}, {{name: w, kind: gre, hosts: [d, s]}}]"
@@ -141,7 +141,7 @@ fn two_hosts_share_one_zone_but_a_host_may_be_in_many() {
     accepted(&text);
 }
 
-/// A host with these underlay links, and other objects.
+/// The text of a site with host `a`, which has these underlay links, followed by the objects in `others`.
 fn underlay(links: &str, others: &str) -> String {
     format!(
         "hosts: [{{name: a, underlay: [{links}]}}]\nbridges: [{{name: web}}, {{name: raw, transparent: true}}]\n\
@@ -149,7 +149,7 @@ fn underlay(links: &str, others: &str) -> String {
     )
 }
 
-/// A trunk on an interface of that host.
+/// The site text for a trunk on an interface of host `a`.
 fn trunk(interface: &str, rest: &str) -> String {
     format!("trunks: [{{name: t, gatewayBridge: gw, host: a, interface: {interface}{rest}}}]")
 }
@@ -264,7 +264,7 @@ fn duplicate_underlay_addresses_are_refused() {
 }
 
 #[test]
-fn non_host_link_addresses_are_refused() {
+fn underlay_link_address_must_be_a_unicast_host_address() {
     let link =
         |address: &str| underlay(&format!("{{interface: up0, addresses: §\"{address}\"}}"), "");
     for bad in [
@@ -340,7 +340,7 @@ fn invalid_routes_and_next_hops_are_refused() {
 }
 
 #[test]
-fn an_error_of_the_underlay_shows_the_value_the_other_object_and_the_remedy() {
+fn underlay_error_shows_value_conflicting_object_and_remedy() {
     let text = "\
 hosts:
 - name: gw-a

@@ -202,7 +202,8 @@ fn zone_settings_accept_boundary_values() {
 
 #[test]
 fn unreadable_value_causes_no_follow_on_errors() {
-    // The route is right if the link is; the tunnel is right if the zone is.
+    // The route and the tunnel are valid in themselves, so the errors in their link and zone must not cause further
+    // errors.
     let text = "\
 hosts:
 - {name: a, vtep: 192.0.2, underlay: [{interface: up0, addresses: [192.0.2.1/64]}], routes: [{to: 0.0.0.0/0, via: 192.0.2.254}]}

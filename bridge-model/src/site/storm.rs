@@ -10,7 +10,7 @@ use crate::topology::{StormControl, Value as Written};
 const UNLIMITED: &str = "unlimited";
 const PER_VLAN: &str = "perVlan";
 
-/// [`StormLimits::STANDARD`], for the reference.
+/// The text of [`StormLimits::STANDARD`], as shown in the site-file reference.
 pub(crate) const STORM_DEFAULT: &str =
     "{broadcast: 10000, multicast: 100000, unknownUnicast: 1000000}";
 
@@ -117,7 +117,7 @@ site_keys! {
     }
 }
 
-/// A rate, alone or with its burst.
+/// Reads a storm control rate: a plain number, or a mapping with an optional burst.
 fn read_rate(errors: &mut Errors, node: &Node) -> Option<StormRate> {
     if !matches!(node.value, Value::Map(_)) {
         return (COUNT.read)(errors, node).map(StormRate::per_second);

@@ -6,8 +6,8 @@ use crate::nearest::nearest;
 use crate::topology::{Kind, ObjectRef, Topology};
 use crate::types::Name;
 
-/// No search begins after this many names were compared. Without a bound, the work would be the
-/// number of mistakes times the number of objects.
+/// Budget of name comparisons, after which no further search starts. Without a bound, the work would be the number of
+/// mistakes times the number of objects.
 const COMPARISONS_MAX: usize = 100_000;
 
 /// Searches the names of one site.
@@ -40,7 +40,7 @@ fn names(site: &Topology, kind: Kind) -> Vec<&Name> {
         Kind::GatewayBridge => site.gateway_bridges.keys().collect(),
         Kind::Lag => site.lags.keys().collect(),
         Kind::TunnelZone => site.tunnel_zones.keys().collect(),
-        // The `port` of a static MAC may be any of the three.
+        // The `port` of a static MAC may be an access port, a trunk or a tunnel.
         Kind::AccessPort | Kind::Trunk | Kind::Tunnel => {
             site.access_ports.keys().chain(site.trunks.keys()).chain(site.tunnels.keys()).collect()
         }
@@ -88,7 +88,7 @@ tunnelZones: [{name: north, kind: gre}]
     }
 
     #[test]
-    fn suggestions_are_limited_to_first_misspelt_references() {
+    fn name_suggestions_stop_when_comparison_budget_is_used_up() {
         const BRIDGES: usize = 4000;
         let (mut bridges, mut ports) = ("bridges:\n".to_owned(), "accessPorts:\n".to_owned());
         for index in (0..BRIDGES).rev() {

@@ -22,7 +22,8 @@ use crate::topology::{
 };
 use crate::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 
-/// Maximum number of items in a comma-separated value. The remainder fails as one item.
+/// Maximum number of items in a comma-separated value. Any text beyond that stays in the last item, which then fails to
+/// parse.
 const COMMA_ITEMS_MAX: usize = 65_536;
 
 /// Errors found so far. Reading goes on after an error, with the value left out.
@@ -105,7 +106,7 @@ pub(super) fn number(errors: &mut Errors, node: &Node, expected: &str) -> Option
     parse_number(text).or_else(|| mismatch(errors, node, text, expected))
 }
 
-/// A number within `range`. Messages call it `noun`.
+/// Reads a number within `range`. Error messages refer to the value as `noun`.
 pub(super) fn between<T: TryFrom<u64>>(
     errors: &mut Errors,
     node: &Node,
@@ -257,7 +258,7 @@ pub(crate) const BOOL: Format<bool> = Format {
     write: |it| Written::Bool(*it),
 };
 
-/// Whole seconds: `300`, `300s`, `5m`.
+/// The format of an ageing time, in whole seconds: `300`, `300s`, `5m`.
 pub(crate) const AGEING: Format<Ageing> = Format {
     holds: "10s to 24h, such as 300s or 5m",
     read: |errors, node| {
@@ -318,7 +319,7 @@ pub(super) fn write_mappings(mappings: &[impl Mapping]) -> Written {
     Written::List(mappings.iter().map(Mapping::to_value).collect())
 }
 
-/// Reads all items, so that every error is found.
+/// Reads every item, even after a failure, so that all errors are reported. Returns `None` if any item failed.
 pub(super) fn each<T>(errors: &mut Errors, items: &[Node], read: Read<T>) -> Option<Vec<T>> {
     let mut values = Vec::new();
     for item in items {

@@ -9,7 +9,8 @@ use crate::types::VlanId;
 /// The VLANs that a trunk allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowedVlans {
-    /// `all` or `linked`: every VLAN that has a link, as `all` on a switch is every VLAN that exists.
+    /// `all` or `linked`: every VLAN that has a VLAN link, just as `all` on a switch means every VLAN that exists
+    /// there.
     Linked,
     /// Only the listed VLANs. `none` is the empty set.
     Only(VlanSet),

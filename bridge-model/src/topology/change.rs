@@ -57,7 +57,7 @@ impl fmt::Display for Difference {
 
 fn text(field: &Field) -> String {
     match &field.value {
-        // An absent list allows every linked VLAN, so `none` would say the opposite.
+        // Show an absent `allowed` list as `linked`: it allows every linked VLAN, so `none` would say the opposite.
         Value::Absent if field.key == "allowed" => "linked".to_owned(),
         Value::Absent => "none".to_owned(),
         Value::Text(text) => text.clone(),
@@ -65,7 +65,7 @@ fn text(field: &Field) -> String {
     }
 }
 
-/// The properties of an object that appears or disappears.
+/// The non-default properties of an added or removed object, as (key, text) pairs.
 fn properties(fields: &[Field]) -> impl Iterator<Item = (String, String)> + '_ {
     fields
         .iter()

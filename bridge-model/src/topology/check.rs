@@ -1,7 +1,7 @@
 //! Validates the constraints of forwarding rules section 1 when a change is committed.
 //!
-//! The replicated state machine applies these rules to stored entries, so they are frozen. A new rule
-//! belongs in a check before the proposal: see docs/adr/0036-log-versions.md.
+//! The replicated state machine applies these rules to stored log entries, so the rules must not change. A new rule
+//! belongs in a check that runs before a change is proposed: see docs/adr/0036-log-versions.md.
 
 use std::collections::BTreeMap;
 use std::fmt;

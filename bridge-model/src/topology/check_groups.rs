@@ -14,7 +14,7 @@ impl Topology {
         bridges.filter(|bridge| self.joins_group(tunnel, bridge))
     }
 
-    /// Whether a tunnel gets the floods of one of its bridges by that bridge's group.
+    /// Whether a tunnel's external VTEP receives a bridge's flooded frames through the bridge's multicast group.
     pub(crate) fn joins_group(&self, tunnel: &Tunnel, bridge: &Bridge) -> bool {
         let zone = self.tunnel_zones.get(&tunnel.zone);
         let is_vxlan = zone.is_some_and(|zone| zone.kind == TunnelKind::Vxlan);
@@ -60,13 +60,13 @@ fn unfit_for_floods(address: IpAddr) -> Option<&'static str> {
         return Some("it is not a multicast address");
     }
     match address {
-        // RFC 5771 sections 4 and 8.
+        // Link-local control and source-specific ranges of IPv4 (RFC 5771 sections 4 and 8).
         IpAddr::V4(group) => match group.octets() {
             [224, 0, 0, _] => Some(CONTROL),
             [232, ..] => Some(SOURCE_SPECIFIC),
             _ => None,
         },
-        // RFC 4291 section 2.7, RFC 4607 section 1.
+        // Scopes, reserved groups and source-specific ranges of IPv6 (RFC 4291 section 2.7, RFC 4607 section 1).
         IpAddr::V6(group) => match group.segments() {
             [first, ..] if first & 0xf < 2 => Some("its scope ends at the interface"),
             [0xff02, 0, 0, 0, 0, 0, 0, 0..=0xff] | [0xff02, 0, 0, 0, 0, 1, 0xff00..=0xffff, _] => {

@@ -89,8 +89,8 @@ impl Topology {
             self.tunnel_zones.values().map(|zone| (zone, zone.hosts.iter().collect())).collect();
         let mut earlier_zones: BTreeMap<&Name, Vec<usize>> = BTreeMap::new();
         for (index, (zone, hosts)) in zones.iter().enumerate() {
-            // A zone that shares two hosts is in two of these lists, so the longest can be skipped. That is usually the
-            // list of a hub, which is in every zone.
+            // Collect each host's list of earlier zones. A zone that shares two hosts with this one is in two lists, so
+            // the longest list can be skipped. That is usually the list of a hub host, which is in every zone.
             let mut lists: Vec<_> =
                 hosts.iter().filter_map(|host| earlier_zones.get(host)).collect();
             lists.sort_by_key(|list| list.len());

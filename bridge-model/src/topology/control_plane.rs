@@ -3,7 +3,7 @@
 /// The source from which the hosts of a zone learn external VTEPs and their MACs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ControlPlane {
-    /// From `tunnels` and from frames.
+    /// No controller: VTEPs come from `tunnels`, and MACs are learned from frames.
     #[default]
     None,
     /// From BGP EVPN, through FRR.
@@ -32,9 +32,11 @@ pub enum SendsTo {
     /// The gateway behind which the VTEP has learned the destination.
     #[default]
     One,
-    /// The designated forwarder and perhaps others, so every frame counts as flooded.
+    /// The VTEP sends to the designated forwarder and perhaps to other gateways, so every frame from it is treated as
+    /// flooded.
     All,
-    /// Any one of the gateways that share an anycast address. It is also the only one to receive BUM.
+    /// The VTEP sends to any one of the gateways that share an anycast address. BUM traffic also reaches only that one
+    /// gateway.
     Anycast,
 }
 

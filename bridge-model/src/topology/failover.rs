@@ -51,8 +51,8 @@ impl Failover {
     const MIN_MULTIPLIER: u8 = 3;
     const MAX_LEASE: Duration = Duration::from_secs(30);
 
-    /// An interval of whole milliseconds from 5 ms to 10 s and a multiplier from 3 to 255, whose product
-    /// is 30 s at most.
+    /// Creates validated timers. The interval must be whole milliseconds from 5 ms to 10 s, the multiplier from 3 to
+    /// 255, and their product at most 30 s.
     pub fn new(heartbeat_interval: Duration, multiplier: u64) -> Result<Self, InvalidFailover> {
         let is_whole = heartbeat_interval.subsec_nanos().is_multiple_of(1_000_000);
         if !is_whole || !Self::INTERVALS.contains(&heartbeat_interval) {
@@ -87,7 +87,7 @@ impl Failover {
         ObjectRef::new(Kind::Failover, Self::ID)
     }
 
-    /// The setting as a site stores it: the defaults are stored as no setting at all.
+    /// Returns `None` if the timers are the defaults, which a site stores as no setting at all.
     pub fn unless_default(self) -> Option<Self> {
         (self != Self::DEFAULT).then_some(self)
     }

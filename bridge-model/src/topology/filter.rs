@@ -7,7 +7,8 @@ use crate::replicated::Object;
 use crate::text::Quoted;
 use crate::types::{Name, Vni};
 
-/// Values that keys of an object must all have. The default has none, and matches every object.
+/// A filter for listings: (key, value) terms that an object must all match. The default filter has no terms, and
+/// matches every object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter(Vec<(Key, Name)>);
 
@@ -108,7 +109,7 @@ impl Filter {
         self.0.is_empty()
     }
 
-    /// Whether an object passes. A key with a list has to contain the value.
+    /// Whether an object matches every term. If a key holds a list, the list must contain the term's value.
     pub fn matches(&self, object: &Object) -> bool {
         self.0.iter().all(|(key, value)| match (object.bare(), key) {
             (Object::Bridge(bridge), Key::Vni) => bridge.vni == vni(value),
@@ -132,8 +133,8 @@ impl Filter {
         })
     }
 
-    /// A sorted superset of the matching objects, from the index. Returns `None` if the index has no such list of at
-    /// most `limit` objects.
+    /// Returns a sorted superset of the matching objects, looked up in the index. Returns `None` if no term has an
+    /// index list of at most `limit` objects.
     pub fn candidates(&self, site: &Topology, kind: Kind, limit: usize) -> Option<Vec<ObjectRef>> {
         let index = site.index();
         let mut found = self.0.iter().find_map(|(key, value)| match (kind, key) {

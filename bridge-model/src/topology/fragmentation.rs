@@ -5,10 +5,10 @@
 pub enum Fragmentation {
     /// No frames are fragmented, and received fragments are not reassembled.
     Off,
-    /// IPv4 packets without the Don't Fragment bit.
+    /// Only IPv4 packets without the Don't Fragment bit are fragmented.
     #[default]
     Auto,
-    /// Also frames that are not IP or go to a group address, whose senders get no ICMP error.
+    /// Like `Auto`, and also fragments non-IP, multicast and broadcast frames, whose senders would get no ICMP error.
     All,
 }
 

@@ -11,14 +11,15 @@ use self::relation::Relation;
 use super::{Binding, LinkKey, StaticKey, Topology, VlanSet};
 use crate::types::{Name, VlanId, Vni};
 
-/// The reverse references of one site. Every list is sorted, and includes objects whose target does not exist.
+/// The reverse references of one site. Every list is sorted. An object is listed even if the object that it refers to
+/// does not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Index {
     /// The indexed site.
     site: Topology,
-    /// Host and name of each access port.
+    /// The (host, name) of each access port, keyed by bridge.
     ports_by_bridge: Relation<Name, (Option<Name>, Name)>,
-    /// Interface and name of each bound access port.
+    /// The (interface, name) of each bound access port, keyed by host.
     ports_by_host: Relation<Name, (Name, Name)>,
     ports_by_mirror: Relation<Name, Name>,
     links_by_bridge: Relation<Name, LinkKey>,
@@ -39,7 +40,7 @@ pub struct Index {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Linked {
     vids: VlanSet,
-    /// Number of links that a VID has beyond its first (QinQ), if any.
+    /// The number of additional VLAN links (QinQ pairs) of each outer VID that has more than one link.
     further: RedBlackTreeMapSync<VlanId, usize>,
 }
 
@@ -103,7 +104,7 @@ impl Index {
         self.links_by_bridge.of(bridge)
     }
 
-    /// The VIDs of a gateway bridge that have a VLAN link, if any has.
+    /// The VIDs of a gateway bridge that have a VLAN link, or `None` if there are none.
     pub fn linked_vids(&self, gateway: &Name) -> Option<&VlanSet> {
         self.linked_by_gateway.get(gateway).map(|linked| &linked.vids)
     }
@@ -167,7 +168,7 @@ impl Index {
         self.zones_by_host.of(host)
     }
 
-    /// The bridges that have a VNI: in a valid site, one at most.
+    /// The bridges that use `vni`. A valid site has at most one.
     pub fn bridges_with_vni(&self, vni: Vni) -> impl Iterator<Item = &Name> + use<'_> {
         self.bridges_by_vni.of(&vni)
     }

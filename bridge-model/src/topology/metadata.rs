@@ -7,9 +7,9 @@ use crate::text::{Quoted, needs_escape};
 /// The description and labels of one object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
-    /// Any text; empty if there is none.
+    /// A free-text description; empty if there is none.
     pub description: String,
-    /// Values by key. A value may be empty.
+    /// The label values, keyed by label key. A value may be empty.
     pub labels: BTreeMap<String, String>,
 }
 

@@ -94,7 +94,7 @@ impl Topology {
         }
     }
 
-    /// One user of each interface that has any.
+    /// Maps each interface in use to one of the objects that use it.
     fn interface_users(&self) -> BTreeMap<Binding, ObjectRef> {
         let ports = self.ports_by_interface().into_iter();
         let mut users: BTreeMap<Binding, ObjectRef> =

@@ -78,7 +78,7 @@ pub struct Topology {
     /// The fail-over timers. In a site, `None` means the defaults. A document that is merged over a site may spell out
     /// the defaults to restore them.
     pub failover: Option<Failover>,
-    /// Descriptions and labels, of those objects that have any.
+    /// The description and labels of each object that has any.
     pub metadata: SharedMap<ObjectRef, Metadata>,
     /// The cache behind [`Topology::index`].
     pub index_cache: IndexCache,
@@ -138,8 +138,8 @@ impl Topology {
         self.index().linked_vids(gateway_bridge).cloned().unwrap_or_default()
     }
 
-    /// The VIDs that a trunk carries: its allowed list, by default every VID with a link and, with transit, a
-    /// native VLAN that leaves untagged.
+    /// The VIDs that a trunk carries: its allowed list. Without such a list, it carries every VID with a VLAN link and,
+    /// with transit, its native VLAN if that leaves untagged.
     pub fn carried_vids(&self, trunk: &TrunkPort) -> VlanSet {
         trunk.allowed.clone().unwrap_or_else(|| {
             let mut vids = self.linked_vids(&trunk.gateway_bridge);

@@ -31,7 +31,8 @@ impl TrunkPort {
 }
 
 impl Topology {
-    /// The native VLAN that a trunk without an allowed list carries in transit, with or without a link.
+    /// The native VLAN of a trunk, if it leaves untagged and the gateway bridge has transit. A trunk without an allowed
+    /// list carries this VLAN even if it has no VLAN link.
     pub(crate) fn native_in_transit(&self, trunk: &TrunkPort) -> Option<VlanId> {
         let gateway = self.gateway_bridges.get(&trunk.gateway_bridge);
         trunk.untagged_vid().filter(|_| gateway.is_some_and(GatewayBridge::transits))

@@ -5,27 +5,27 @@ use std::fmt;
 /// The kinds of objects, in the order of the site file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// [`super::Host`]
+    /// A machine that runs the daemon: [`super::Host`].
     Host,
-    /// [`super::Bridge`]
+    /// A layer 2 network: [`super::Bridge`].
     Bridge,
-    /// [`super::GatewayBridge`]
+    /// A VLAN-aware device that owns trunks: [`super::GatewayBridge`].
     GatewayBridge,
-    /// [`super::Lag`]
+    /// A link aggregation group: [`super::Lag`].
     Lag,
-    /// [`super::TrunkPort`]
+    /// A port that carries tagged frames: [`super::TrunkPort`].
     Trunk,
-    /// [`super::VlanLink`]
+    /// A link from a VLAN to a bridge: [`super::VlanLink`].
     VlanLink,
-    /// [`super::AccessPort`]
+    /// A port that carries untagged frames: [`super::AccessPort`].
     AccessPort,
-    /// [`super::StaticMac`]
+    /// A MAC fixed to a port: [`super::StaticMac`].
     StaticMac,
-    /// [`super::TunnelZone`]
+    /// A group of hosts joined by tunnels: [`super::TunnelZone`].
     TunnelZone,
-    /// [`super::Tunnel`]
+    /// A tunnel to an external VTEP: [`super::Tunnel`].
     Tunnel,
-    /// [`super::Failover`], of which a site has one at most
+    /// The fail-over timers, of which a site has at most one set: [`super::Failover`].
     Failover,
 }
 

@@ -122,13 +122,14 @@ site_keys! {
     pub fn new(name: Name);
 }
 
-/// How the trunks of a gateway bridge share the work (forwarding rules section 6).
+/// The redundancy scheme of a gateway bridge's trunks (forwarding rules section 6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RedundancyMode {
     /// One trunk forwards each VID; the others discard its data.
     #[default]
     Lease,
-    /// All trunks forward and pass spanning tree frames on; one host at a time joins a VLAN to its bridge.
+    /// All trunks forward, and relay spanning tree frames. Only one host at a time forwards between a VLAN and its
+    /// bridge.
     StpTransparent,
     /// The trunks form one multi-chassis LAG.
     Mlag,
@@ -201,8 +202,9 @@ impl GatewayBridge {
         self.mode == RedundancyMode::StpTransparent && self.transit
     }
 
-    /// Whether all trunks are known to lead into one Ethernet segment, so that a MAC behind one is behind each. In mode
-    /// `stp-transparent`, spanning tree may have split the network between them.
+    /// Whether all trunks are known to lead into one Ethernet segment, so that a MAC behind one trunk is reachable
+    /// through all of them. False in mode `stp-transparent`, where spanning tree may have split the network between the
+    /// trunks.
     pub fn has_segments(&self) -> bool {
         matches!(self.mode, RedundancyMode::Lease | RedundancyMode::Mlag)
     }

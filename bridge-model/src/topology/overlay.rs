@@ -184,10 +184,10 @@ impl TunnelKind {
     }
 }
 
-/// The checksum in the outer UDP header of VXLAN. A wrong one that arrives is always dropped.
+/// The checksum in the outer UDP header of VXLAN. Received packets with a wrong checksum are always dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum UdpChecksum {
-    /// Zero over IPv4 (RFC 7348), computed over IPv6, where a zero one that arrives is dropped.
+    /// Zero over IPv4 (RFC 7348), and computed over IPv6. Received IPv6 packets with a zero checksum are dropped.
     #[default]
     Auto,
     /// Zero over IPv4 and IPv6, and zero is accepted over IPv6 (RFC 6935, RFC 6936).

@@ -19,7 +19,7 @@ struct Term {
     key: String,
     /// The accepted values, or `None` for any value.
     values: Option<Vec<String>>,
-    /// A negated term also holds for an object without the key.
+    /// Whether the term is negated. A negated term also matches an object without the key.
     is_negated: bool,
 }
 
@@ -100,7 +100,7 @@ impl Term {
             return Some(Self { key: label_key(key)?, values: Some(values), is_negated });
         }
         if let Some((key, value)) = text.split_once('=') {
-            // A second `=` most likely means a missing comma, and with `!=` the term would match everything.
+            // Reject a second `=`: it most likely means a missing comma, and with `!=` the term would match everything.
             let value = Some(value.strip_prefix('=').unwrap_or(value).trim())
                 .filter(|value| !value.contains('='))?;
             let negated = key.strip_suffix('!');

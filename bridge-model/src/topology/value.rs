@@ -5,8 +5,7 @@ use std::fmt::{self, Write as _};
 
 use crate::text::needs_escape;
 
-/// The value of a field, in the vocabulary of YAML. [`fmt::Display`] writes it on one line, as YAML
-/// reads it.
+/// The value of a field, as a YAML type. [`fmt::Display`] writes it as one line of valid YAML.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// Nothing is set.
@@ -17,7 +16,7 @@ pub enum Value {
     FreeText(String),
     /// A number.
     Number(u64),
-    /// A number that is customary in hexadecimal.
+    /// A number that is written in hexadecimal.
     Hex(u16),
     /// A boolean.
     Bool(bool),

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn set_operations_work_for_every_vid() {
+    fn vlan_set_operations_work_for_every_vid() {
         let all: VlanSet = VlanId::all().collect();
         assert_eq!((all.len(), all.to_string().as_str()), (4094, "1-4094"));
         assert!(all.iter().eq(VlanId::all()));

@@ -71,11 +71,11 @@ impl BridgePortId {
 }
 
 number! {
-    /// The generation of a compiled image on this host.
+    /// The sequence number of a set of compiled forwarding tables (an image) on this host.
     Epoch(u64)
 }
 
 number! {
-    /// The generation of the topology that an image was compiled from.
+    /// The version of the site that a set of forwarding tables was compiled from.
     Revision(u64)
 }

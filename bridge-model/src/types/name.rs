@@ -62,8 +62,8 @@ impl Name {
         }
     }
 
-    /// The peer name of a flood group: `*` and its address. Bridges that share a group share this name, and so the
-    /// numbering of fragments.
+    /// The peer name of a flood group: `*` and its address. Bridges that share a group share this name, and so share
+    /// one sequence of IP fragment IDs.
     pub fn of_group(address: IpAddr) -> Self {
         Self(format_compact!("*{address}"))
     }

@@ -8,15 +8,17 @@ use std::{fmt, iter, ptr, vec};
 
 use rpds::{ListSync, RedBlackTreeMapSync};
 
-/// After this many writes a map discards its journal, and the next comparison with an earlier clone visits every entry.
+/// Maximum number of writes in a map's journal. A full journal is discarded, and the next comparison with an earlier
+/// clone then visits every entry.
 const JOURNAL_CAPACITY: usize = 4096;
 
 /// A persistent ordered map with the interface of `BTreeMap`. A clone is O(1), and a write O(log n).
 ///
-/// [`diff`](Self::diff) and `==` of two maps that descend from one clone cost as much as the writes since.
+/// If two maps descend from one clone, [`diff`](Self::diff) and `==` take time proportional to the number of writes
+/// since that clone.
 pub struct SharedMap<K: Ord, V> {
     entries: RedBlackTreeMapSync<K, V>,
-    /// Shared by all maps whose journals start from the same entries.
+    /// An identity token, shared by all maps whose journals start from the same entries.
     origin: Arc<()>,
     /// The keys written since the origin, newest first. Clones share the tail of the list.
     journal: ListSync<K>,
@@ -104,7 +106,7 @@ impl<K: Ord, V> SharedMap<K, V> {
         }
     }
 
-    /// The keys written in either map since their last common state, if both remember one.
+    /// The keys written in either map since their last common state, or `None` if their journals have no common origin.
     fn written_since_fork<'a>(&'a self, other: &'a Self) -> Option<BTreeSet<&'a K>> {
         if !Arc::ptr_eq(&self.origin, &other.origin) {
             return None;
@@ -193,7 +195,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             self.origin = Arc::new(());
         }
         if Arc::get_mut(&mut self.origin).is_some() {
-            // No clone is left to compare with.
+            // No clone is left to compare with, so the journal can be discarded.
             self.journal = ListSync::new_sync();
         } else {
             self.journal.push_front_mut(key.clone());

@@ -11,15 +11,15 @@ type Chunk<T> = Arc<Vec<Arc<T>>>;
 
 /// A copy-on-write array for tables with 16-bit indices.
 ///
-/// A clone is O(1). The first write to it copies one pointer for each 64 elements, and
-/// [`changed`](Self::changed) and `==` compare as many.
+/// A clone is O(1). The first write to a clone copies one pointer per 64 elements, and [`changed`](Self::changed) and
+/// `==` compare one pointer per 64 elements.
 pub struct SharedVec<T> {
     /// Every chunk but the last is full, and none is empty.
     chunks: Arc<Vec<Chunk<T>>>,
 }
 
 impl<T> SharedVec<T> {
-    /// `count` times the same element, which is stored once.
+    /// Creates an array of `count` copies of `value`, which is stored only once.
     pub fn repeat(value: T, count: usize) -> Self {
         let value = Arc::new(value);
         let chunk = |count| Arc::new(vec![Arc::clone(&value); count]);

@@ -87,7 +87,7 @@ fn section_2_3_admin_down_drops_before_destination_check() {
             ("vm1", frame("A", "*"), "drop admin_down"),
             ("eth1", frame("A", "*").tag(10), "drop admin_down"),
             ("eth1", frame("A", "*").tag(20), "vm3[]"),
-            // The trunk itself is up.
+            // The trunk itself is up, so it still consumes BPDUs.
             ("eth1", frame("A", "01:80:c2:00:00:00"), "consume bpdu"),
             ("vm1", frame("A", "01:80:c2:00:00:00"), "drop admin_down"),
         ],

@@ -26,7 +26,7 @@ fn section_3_1_the_outermost_tag_selects_the_bridge_and_is_popped() {
 }
 
 #[test]
-fn section_3_2_a_vid_without_link_or_not_allowed_is_unknown() {
+fn section_3_2_unlinked_or_disallowed_vid_is_dropped_as_vlan_unknown() {
     let mut w = site("interface: eth1}", "interface: eth1, allowed: [20, \"30-40\"]}");
     check(
         &mut w,

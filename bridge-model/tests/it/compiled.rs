@@ -22,7 +22,7 @@ fn vid(raw: u16) -> VlanId {
     VlanId::new(raw).unwrap()
 }
 
-/// One trunk, and for each VID a link to a bridge of its own with an access port.
+/// A site with one trunk and `count` VLANs, each linked to its own bridge with one access port.
 pub(crate) fn many_vlans(count: u16) -> Topology {
     use std::fmt::Write as _;
     let mut text = "hosts: [{name: h}]\ngatewayBridges: [{name: gw}]\n\
@@ -76,7 +76,7 @@ fn each_of_4094_vlans_gets_own_fid_with_two_bridge_ports() {
 }
 
 #[test]
-fn failed_compile_leaves_numbering_unchanged() {
+fn failed_compile_leaves_assigned_ids_unchanged() {
     let mut numbering = Numbering::default();
     let good = topology(SITE);
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
@@ -112,7 +112,7 @@ fn failed_compile_leaves_numbering_unchanged() {
 }
 
 #[test]
-fn notes_report_missing_interfaces_and_ineffective_settings() {
+fn compiler_notes_report_missing_interfaces_and_ineffective_settings() {
     let mut numbering = Numbering::default();
     let notes = |text: &str, interfaces: &[&str], numbering: &mut Numbering| -> Vec<String> {
         let compiled = compile(&topology(text), &view(interfaces), numbering).unwrap();
@@ -140,7 +140,7 @@ fn notes_report_missing_interfaces_and_ineffective_settings() {
 }
 
 #[test]
-fn numbering_maps_names_to_ids_and_back() {
+fn bridge_and_port_names_map_to_ids_and_back() {
     let mut numbering = Numbering::default();
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
     compile(&topology(SITE), &view, &mut numbering).unwrap();
@@ -190,7 +190,7 @@ fn retired_bridge_port_id_is_reused_only_after_release() {
 }
 
 #[test]
-fn removed_bridges_fid_is_reused_only_after_release() {
+fn fid_of_removed_bridge_is_reused_only_after_release() {
     let mut numbering = Numbering::default();
     let view = view(&["eth1", "vm1", "vm2", "vm3"]);
     let site = topology(SITE);

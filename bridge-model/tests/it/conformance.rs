@@ -1,5 +1,5 @@
-//! The eleven scenarios of MidoNet's suite for the VLAN-aware bridge, as corrected by
-//! docs/design/forwarding.md. Each names the scenario and what differs, if anything does.
+//! The eleven scenarios of MidoNet's test suite for the VLAN-aware bridge, as corrected by docs/design/forwarding.md. A
+//! comment in each test says where Sluice behaves differently, if it does.
 
 use crate::forwarding::two_trunks;
 use crate::world::{World, check, frame};
@@ -25,9 +25,9 @@ accessPorts:
 }
 
 #[test]
-fn m27_test_frame_from_trunk_with_unknown_vlan_id() {
-    // MidoNet floods it to the other trunks and never learns; here it is dropped, unless a trunk's
-    // allowed list names the VID, and then it is learned per VID (section 3).
+fn m27_frame_from_trunk_with_unknown_vid_is_dropped() {
+    // MidoNet floods a frame with an unknown VID to the other trunks, and never learns its source. Sluice drops the
+    // frame, unless a trunk's allowed list names the VID, in which case MACs are learned per VID (section 3).
     let mut w = midonet();
     check(
         &mut w,
@@ -39,7 +39,7 @@ fn m27_test_frame_from_trunk_with_unknown_vlan_id() {
 }
 
 #[test]
-fn m31_m32_test_arp_started_from_vm() {
+fn m31_m32_arp_from_vm_is_flooded_to_trunks_and_reply_is_unicast() {
     let mut w = midonet();
     check(
         &mut w,
@@ -52,7 +52,7 @@ fn m31_m32_test_arp_started_from_vm() {
 }
 
 #[test]
-fn m24_m26_test_arp_started_from_trunk() {
+fn m24_m26_arp_from_trunk_is_flooded_and_reply_is_unicast() {
     let mut w = midonet();
     check(
         &mut w,
@@ -65,7 +65,7 @@ fn m24_m26_test_arp_started_from_trunk() {
 }
 
 #[test]
-fn m22_m24_m31_test_frame_exchange_through_vlan_bridge() {
+fn m22_m24_m31_vm_and_trunk_exchange_unicast_after_learning() {
     let mut w = midonet();
     check(
         &mut w,
@@ -81,13 +81,14 @@ fn m22_m24_m31_test_frame_exchange_through_vlan_bridge() {
 }
 
 #[test]
-fn m38_test_frame_with_nested_vlan_tags() {
+fn m38_inner_tag_passes_from_trunk_but_tagged_frame_from_vm_is_dropped() {
     let mut w = midonet();
     check(
         &mut w,
         &[
             ("t1", frame("S", "*").tag(666).tag(101), "t2[101.666] vm1[666]"),
-            // Nested tags from a VM need a transparent bridge here; MidoNet pushed its own tag in front.
+            // MidoNet pushed its own tag in front of a VM's tags. Sluice drops such frames unless the bridge carries
+            // tags as payload.
             ("vm1", frame("A", "S").tag(666), "drop tagged_on_access"),
             ("vm1", frame("A", "S").tag(666).tag(0), "t1[101.666]"),
         ],
@@ -95,7 +96,7 @@ fn m38_test_frame_with_nested_vlan_tags() {
 }
 
 #[test]
-fn m25_test_trunk_port_change() {
+fn m25_mac_is_relearned_when_it_moves_to_another_trunk() {
     // The MAC moves from trunk 1 to trunk 2, as after a spanning tree topology change.
     let mut w = midonet();
     check(
@@ -112,8 +113,8 @@ fn m25_test_trunk_port_change() {
 }
 
 #[test]
-fn m26_test_broadcast_frame_with_vlan_id_from_trunk() {
-    // Two header stacks from one frame: tag kept to the trunk, popped to the bridge.
+fn m26_tagged_broadcast_from_trunk_reaches_other_trunk_and_vm() {
+    // One frame leaves in two forms: tagged on the other trunk, and untagged on the bridge's access port.
     let mut w = midonet();
     check(
         &mut w,
@@ -125,7 +126,7 @@ fn m26_test_broadcast_frame_with_vlan_id_from_trunk() {
 }
 
 #[test]
-fn m23_m32_test_broadcast_frame_without_vlan_id_from_vm() {
+fn m23_m32_broadcast_from_vm_leaves_all_trunks_tagged() {
     let mut w = midonet();
     check(
         &mut w,
@@ -134,7 +135,7 @@ fn m23_m32_test_broadcast_frame_without_vlan_id_from_vm() {
 }
 
 #[test]
-fn m28_m29_test_unknown_trunk() {
+fn m28_m29_untagged_frame_on_trunk_without_native_vlan_is_dropped() {
     // MidoNet floods untagged frames to the other trunks; here they need a native VLAN (section 3).
     let mut w = midonet();
     check(
@@ -148,8 +149,8 @@ fn m28_m29_test_unknown_trunk() {
 }
 
 #[test]
-fn m40_m41_m42_test_bpdu() {
-    // Section 5: dropped on an access port, and passed between the two trunks and nowhere else.
+fn m40_m41_m42_bpdu_passes_between_trunks_and_is_dropped_on_access_ports() {
+    // Section 5: a BPDU is dropped on an access port. A BPDU from a trunk is relayed only to the other trunk.
     let mut w = midonet();
     check(
         &mut w,
@@ -164,7 +165,7 @@ fn m40_m41_m42_test_bpdu() {
 }
 
 #[test]
-fn m30_m34_m35_test_frame_to_wrong_port() {
+fn m30_m34_m35_frame_in_wrong_vlan_or_hairpin_does_not_reach_destination() {
     let mut w = midonet();
     check(
         &mut w,

@@ -1,5 +1,5 @@
-//! Captures of real and malformed frames, replayed through oracle and tables: every frame is
-//! forwarded as layer 2 or dropped with one named reason, and nothing is learned from garbage.
+//! Replays captures of real and malformed frames through the reference implementation (oracle) and the compiled tables.
+//! Every frame must be forwarded or dropped with one named reason, and no MAC may be learned from a malformed frame.
 //!
 //! `SLUICE_CORPUS` names the folder of captures. A few built-in frames are always replayed.
 

@@ -24,7 +24,7 @@ fn moved(before: &Distribution, after: &Distribution) -> usize {
 }
 
 #[test]
-fn only_the_buckets_of_the_lost_member_move() {
+fn removing_a_lag_member_moves_only_its_buckets() {
     let mut table = Distribution::default();
     assert!(table.set(&[id(0), id(1), id(2)]));
     let before = table.clone();
@@ -57,7 +57,7 @@ fn empty_lag_maps_flows_to_no_member() {
 
 proptest! {
     #[test]
-    fn buckets_stay_balanced_with_minimal_moves(
+    fn lag_buckets_stay_balanced_with_minimal_moves(
         steps in prop::collection::vec(prop::collection::btree_set(0_u16..16, 0..16), 1..20),
     ) {
         let mut table = Distribution::default();

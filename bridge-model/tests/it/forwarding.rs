@@ -36,7 +36,7 @@ fn f1_known_unicast_leaves_access_port_untagged() {
             ("vm2", frame("B", "A"), "vm1[]"),
             ("eth1", frame("C", "A").tag_with_pcp(10), "vm1[]"),
             ("eth1", frame("C", "A").tag(33).tag(10), "vm1[33]"),
-            // The other bridge has not learned A.
+            // The bridge of VLAN 20 has not learned MAC A, so the frame is flooded.
             ("eth1", frame("C", "A").tag(20), "vm3[]"),
         ],
     );
@@ -179,7 +179,7 @@ fn section_6_in_lease_mode_one_trunk_forwards_a_vid_and_the_others_stand_by() {
 }
 
 #[test]
-fn section_1_join_bridges_two_vids_of_one_segment() {
+fn section_1_join_option_connects_two_vlans_of_one_gateway_bridge() {
     let text = SITE.replace("vid: 20, bridge: db", "vid: 20, bridge: web, join: true");
     let mut w = World::new(&text, &["eth1", "vm1", "vm2", "vm3"]);
     check(

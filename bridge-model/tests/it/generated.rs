@@ -1,5 +1,5 @@
-//! Property tests with generated sites, frames and changes: the compiled tables must agree with the oracle on every
-//! frame, and keep `World::check_invariants`.
+//! Property tests with generated sites, frames and changes. On every frame, the compiled tables must agree with the
+//! reference implementation (oracle) and satisfy `World::check_invariants`.
 
 mod frames;
 mod outer;
@@ -202,7 +202,8 @@ proptest! {
         for (index, what) in arrivals {
             let (interface, bytes) = what.build(&world, index);
             let outcome = world.send_bytes(interface, &bytes);
-            // A tunnel's congestion mark is copied to the inner packet (RFC 6040), which changes it.
+            // Skip packets marked ECN CE: a tunnel's congestion mark is copied to the inner packet (RFC 6040), which
+            // changes the payload.
             if !is_marked(&bytes) {
                 // Formatting each copy also asserts that its payload is unchanged.
                 let _ = world.shown(interface, &bytes, &outcome);
@@ -295,7 +296,8 @@ fn generators_cover_every_modelled_drop_and_punt_reason() {
         .filter(|reason| **reason != DropReason::GroupUnknown)
         .collect();
     assert!(missing.is_empty(), "never seen: {missing:?}");
-    // These zones neither reassemble nor join groups, and their hosts send no messages.
+    // These punt reasons never occur: the generated zones neither reassemble fragments nor join flood groups, and their
+    // hosts send no control messages.
     let elsewhere = [PuntReason::Fragment, PuntReason::UnderlayMembership, PuntReason::HostMessage];
     let generated = PuntReason::ALL.iter().filter(|one| !elsewhere.contains(*one));
     let missing: Vec<&PuntReason> =

@@ -27,11 +27,13 @@ use wire::tunnel::Mark;
 
 /// A token bucket: its level in billionths of a frame, and the time of its last refill.
 type Bucket = (u128, Duration);
-/// Identifies a bucket by port, VID (for per-VLAN limits), kind of flooding and rate. A new rate starts a new bucket.
+/// Identifies a storm control token bucket by port, VID (for per-VLAN limits), kind of flooding and rate. A new rate
+/// starts a new bucket.
 type BucketKey = (Name, Option<VlanId>, u8, (u32, u32));
 
 const FRAME: u128 = 1_000_000_000;
-/// Offset of the egress buckets. Kinds 0 to 2 are ingress broadcast, multicast and unknown unicast.
+/// Offset added to the bucket kind for egress storm control. Kinds 0 to 2 are ingress broadcast, multicast and unknown
+/// unicast.
 const EGRESS_OFFSET: u8 = 3;
 
 use egress::{Egress, InFlight};
@@ -48,7 +50,7 @@ pub(crate) struct Interpreter {
     neighbors: BTreeMap<IpAddr, MacAddr>,
     /// The suppression table: the owner of each IP address in a bridge.
     known: BTreeMap<(Name, IpAddr), suppression::Known>,
-    /// The notices that the last frame raised for the protocols.
+    /// The notifications that the last frame raised for the control plane.
     pub(crate) notices: Vec<Notice>,
 }
 
@@ -120,7 +122,8 @@ impl Interpreter {
         };
     }
 
-    /// Mimics the MAC writer after a publication: removes the entries of retired IDs, then releases the IDs.
+    /// Removes the MAC entries of retired IDs, then releases the IDs, as the MAC table's writer does after new tables
+    /// are published.
     fn sweep(&mut self) {
         let bridge_ports = self.numbering.retired();
         let fids = self.numbering.retired_fids();

@@ -43,9 +43,9 @@ fn section_4_mac_move_takes_effect_on_next_frame() {
 
 #[test]
 fn section_4_one_mac_table_serves_transit_and_bridge_lookups() {
-    // Item 62 of the two seed texts: Bridge2 (VLAN 10) and Bridge1 both hold Server1's MAC, and the collapsed table
-    // gives the same result. A frame between two end hosts behind one trunk exercises the first table, and one from a
-    // VM the second.
+    // Item 62 of the two seed texts: Bridge2 (VLAN 10) and Bridge1 each hold Server1's MAC in their own table, and
+    // Sluice's single table must give the same result. A frame from trunk to trunk tests the transit look-up, and a
+    // frame from a VM tests the bridge look-up.
     let mut w = two_trunks("mode: stp-transparent, transit: true");
     check(
         &mut w,
@@ -70,7 +70,7 @@ fn section_4_idle_entry_expires_after_ageing_time() {
     check(&mut w, &[("vm2", frame("B", "A"), "vm1[]")]);
     w.wait(Duration::from_nanos(1));
     check(&mut w, &[("vm2", frame("B", "A"), "eth1[10] vm1[]")]);
-    // Only sending refreshes an entry; receiving does not.
+    // An entry is refreshed only by frames from its MAC, not by frames to it.
     check(&mut w, &[("vm1", frame("A", "X"), "eth1[10] vm2[]")]);
     w.wait(Duration::from_secs(9));
     check(&mut w, &[("vm1", frame("A", "B"), "vm2[]"), ("vm2", frame("B", "A"), "vm1[]")]);

@@ -12,13 +12,13 @@ fn site(port: &str, extra: &str) -> World {
     World::new(&text, &["eth1", "vm1", "vm2", "vm3"])
 }
 
-/// How many of `count` frames get through.
+/// Sends a frame `count` times, and returns how often it was forwarded.
 fn passed(w: &mut World, interface: &str, frame: &Frame, count: usize) -> usize {
     (0..count).filter(|_| !w.send(interface, frame).copies().is_empty()).count()
 }
 
 #[test]
-fn section_2_6_each_kind_of_flooded_traffic_has_its_own_bucket() {
+fn section_2_6_each_kind_of_flooded_traffic_has_its_own_storm_limit() {
     let storm = "stormControl: {broadcast: {framesPerSecond: 10, burst: 3}, \
         multicast: {framesPerSecond: 10, burst: 2}, unknownUnicast: {framesPerSecond: 10, burst: 1}}";
     let mut w = site("vm1", storm);
@@ -36,7 +36,7 @@ fn section_2_6_each_kind_of_flooded_traffic_has_its_own_bucket() {
             ("vm1", frame("A", "B"), "vm2[]"),
         ],
     );
-    // A token every 100 ms, and never more than the burst.
+    // The bucket gains a token every 100 ms, and is capped at the burst size.
     w.wait(Duration::from_millis(99));
     check(&mut w, &[("vm1", frame("A", "*"), "drop storm_broadcast")]);
     w.wait(Duration::from_millis(1));
@@ -71,7 +71,7 @@ fn redundancy_5_egress_storm_limit_affects_only_its_own_port() {
 }
 
 #[test]
-fn section_2_6_early_drops_spend_no_token_and_storm_drops_do_not_learn() {
+fn section_2_6_invalid_frames_use_no_storm_token_and_storm_drops_are_not_learned() {
     let mut w = site("eth1", "stormControl: {broadcast: {framesPerSecond: 1, burst: 1}}");
     check(
         &mut w,
@@ -89,13 +89,13 @@ fn section_2_6_early_drops_spend_no_token_and_storm_drops_do_not_learn() {
 }
 
 #[test]
-fn section_2_6_flood_needs_both_port_and_vlan_token() {
+fn section_2_6_flood_must_pass_both_port_and_per_vlan_storm_limits() {
     let storm = "stormControl: {broadcast: {framesPerSecond: 1, burst: 3}, \
         perVlan: {broadcast: {framesPerSecond: 1, burst: 2}}}";
     let mut w = site("eth1", storm);
     assert_eq!(passed(&mut w, "eth1", &frame("S", "*").tag(10), 5), 2, "VLAN 10 is limited to 2");
     assert_eq!(passed(&mut w, "eth1", &frame("S", "*").tag(20), 5), 1, "and the port to 3");
-    // The port's refusal left VLAN 20 its token, and after a second the port has one again.
+    // The drop by the port limit did not use VLAN 20's token, and after a second the port has a token again.
     w.wait(Duration::from_secs(1));
     assert_eq!(passed(&mut w, "eth1", &frame("S", "*").tag(20), 5), 1);
 }

@@ -13,7 +13,7 @@ staticMacs:
 - {bridge: web, mac: 02:00:00:00:00:53, port: t, vid: 10}
 ";
 
-/// `site` with more keys in the object that begins with `object`.
+/// Returns the site text with `keys` added to the object whose text begins with `object`.
 fn with(site: &str, object: &str, keys: &str) -> String {
     assert_eq!(site.matches(object).count(), 1, "{object}");
     site.replace(object, &format!("{{{keys}, {}", &object[1..]))
@@ -95,7 +95,7 @@ fn m2_disabling_learning_flushes_only_that_port() {
 }
 
 #[test]
-fn m3_disabled_unknown_unicast_flooding_blocks_nothing_else() {
+fn m3_disabling_unknown_unicast_flooding_leaves_other_traffic_alone() {
     let mut w = local(&with(SITE, P1, "floodUnknownUnicast: false"));
     check(
         &mut w,

@@ -1,5 +1,5 @@
-//! Tests of the forwarding rules. Each test names its rule, and every frame goes through both the oracle and the
-//! compiled tables, which must agree.
+//! Tests of the forwarding rules. Each test names its rule, and every frame goes through both the reference
+//! implementation (oracle) and the compiled tables, which must agree.
 
 #[cfg(test)]
 mod admission;

@@ -203,7 +203,7 @@ pub(crate) fn sent_by(world: &World, interface: &str, outcome: &Outcome) -> Vec<
     outcome.copies().iter().filter(by).map(|copy| copy.bytes.clone()).collect()
 }
 
-/// The one copy that leaves.
+/// Returns the bytes of the only copy sent, and panics if there is not exactly one.
 #[track_caller]
 pub(crate) fn only_copy(outcome: &Outcome) -> Vec<u8> {
     match outcome.copies() {
@@ -212,7 +212,7 @@ pub(crate) fn only_copy(outcome: &Outcome) -> Vec<u8> {
     }
 }
 
-/// Makes the world learn a MAC behind a peer.
+/// Makes the host under test learn a MAC behind a tunnel peer.
 pub(crate) fn teach(world: &mut World, from: &str, vni: u32, source: &str) {
     world.send("up0", &vxlan(from, vni, &frame(source, "*")));
 }

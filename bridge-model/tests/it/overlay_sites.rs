@@ -1,5 +1,5 @@
 //! Property tests of overlay validation (section 1), on generated and mostly invalid sites. An accepted site must meet
-//! the constraints, which are restated here, and a site's YAML must be accepted exactly if the site is.
+//! the constraints, which are restated here, and a site's YAML must parse if and only if the site is valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -365,7 +365,7 @@ proptest! {
     }
 
     #[test]
-    fn error_spans_stay_within_the_text(
+    fn site_file_error_spans_stay_within_the_source_text(
         site in any_site(),
         cut in 0..2000_usize,
         len in 0..20_usize,
@@ -478,7 +478,7 @@ fn examples(page: impl AsRef<Path>) -> Vec<String> {
 }
 
 #[test]
-fn manual_examples_parse_apart_from_missing_references() {
+fn yaml_examples_in_docs_parse_apart_from_missing_references() {
     let pages = ["setup", "redundancy", "operate", "integrate", "reference", "develop"]
         .into_iter()
         .flat_map(|folder| std::fs::read_dir(Path::new(ROOT).join("docs").join(folder)).unwrap())
@@ -495,7 +495,7 @@ fn manual_examples_parse_apart_from_missing_references() {
 }
 
 #[test]
-fn the_examples_of_a_tutorial_build_a_whole_site_step_by_step() {
+fn tutorial_examples_merge_into_a_valid_site() {
     let hosts_trunks_links = |page: &str| {
         let mut built = Topology::default();
         for step in examples(page) {

@@ -163,7 +163,7 @@ fn f12_transit_with_all_vlans_passes_frames_unchanged() {
 }
 
 #[test]
-fn f12_transit_carries_an_untagged_native_vlan_without_a_link_or_a_list() {
+fn f12_transit_carries_untagged_native_vlan_without_link_or_allowed_list() {
     for (keys, expected) in
         [("native: 1, nativeEgress: untagged", "eth2[]"), ("native: 1", "drop vlan_unknown")]
     {
@@ -172,7 +172,7 @@ fn f12_transit_carries_an_untagged_native_vlan_without_a_link_or_a_list() {
     }
 }
 
-/// The transit gaps of a site, as the note's text.
+/// Returns the text of the compiler note that lists what transit does not carry.
 fn gaps(text: &str, view: &HostView) -> String {
     let compiled = compile(&topology(text), view, &mut Numbering::default()).unwrap();
     let gaps = compiled.notes.iter().filter_map(|note| match note {
@@ -183,7 +183,7 @@ fn gaps(text: &str, view: &HostView) -> String {
 }
 
 #[test]
-fn f12_a_note_names_what_transit_does_not_carry() {
+fn f12_compiler_reports_traffic_that_transit_does_not_carry() {
     let east = |from, to: &str| ring(CABLE, &CABLE.replace(from, to));
     let cable = ring(CABLE, CABLE);
     let odd: Vec<String> = (1..100).step_by(2).map(|vid: u16| vid.to_string()).collect();
@@ -222,7 +222,7 @@ fn f12_a_note_names_what_transit_does_not_carry() {
 }
 
 #[test]
-fn native_or_native_egress_alone_gets_hint_but_no_warning() {
+fn setting_only_one_of_native_and_native_egress_gives_hint_not_warning() {
     for (keys, hints) in [
         ("", 0),
         ("native: 10", 1),
@@ -244,7 +244,7 @@ fn a_dot1q_tunnel_in_a_native_vlan_gets_a_warning() {
 }
 
 #[test]
-fn the_keys_of_port_modes_need_log_version_2() {
+fn native_egress_and_dot1q_tunnel_need_log_version_2() {
     for (trunk, web, version) in [
         ("native: 10", "dot1qTunnel: false", LogVersion::V1),
         (UNTAGGED, "", LogVersion::V2),

@@ -19,7 +19,7 @@ use bridge_model::types::{MacAddr, Revision, VlanId};
 
 use crate::world::name;
 
-/// A state with the index of its newest command, and a clock.
+/// A replicated state under test, with the log index of its last command and a simulated clock.
 #[derive(Clone, Default)]
 struct Cluster {
     state: Replicated,
@@ -94,7 +94,7 @@ fn bridge(text: &str) -> Object {
     Object::Bridge(Bridge::new(name(text)))
 }
 
-/// A bridge that differs from [`bridge`].
+/// A transparent bridge. Used as a modified version of the object that [`bridge`] returns.
 fn transparent(text: &str) -> Object {
     Object::Bridge(Bridge { transparent: true, ..Bridge::new(name(text)) })
 }
@@ -247,7 +247,7 @@ fn no_op_edits_leave_revision_unchanged() {
 }
 
 #[test]
-fn presence_checks_see_earlier_edits_of_same_change() {
+fn existence_checks_see_earlier_edits_of_same_change() {
     let mut cluster = small();
     let web = || ObjectRef::new(Kind::Bridge, "web");
     let add = |object| Edit::Put(object, Presence::Absent);
@@ -331,7 +331,7 @@ fn retried_request_gets_same_answer_without_reapplying() {
 }
 
 #[test]
-fn retried_no_op_request_stays_unchanged() {
+fn retried_no_op_request_is_still_answered_as_unchanged() {
     let mut cluster = small();
     let nothing = || change(vec![put(bridge("web"))]);
     assert_eq!(cluster.ask(Some(("r", 1)), nothing()), Answer::Unchanged(Revision(1)));
@@ -357,7 +357,7 @@ fn preview_matches_apply_without_changing_state() {
 }
 
 #[test]
-fn log_clock_ignores_earlier_command_times() {
+fn log_clock_does_not_go_back_for_command_with_earlier_timestamp() {
     let mut cluster = small();
     cluster.now = 1000;
     cluster.change(vec![put(bridge("x"))]);

@@ -13,7 +13,7 @@ fn pvst(source: &str) -> Frame {
     f
 }
 
-/// All 32 addresses of the two blocks, then those of vendors.
+/// All 32 IEEE reserved addresses (01:80:c2:00:00:0X and :2X), followed by the vendor control addresses.
 fn all_reserved() -> Vec<String> {
     let blocks = (0x00..=0x0f).chain(0x20..=0x2f_u8);
     let standard = blocks.map(|last| MacAddr::new([0x01, 0x80, 0xc2, 0, 0, last]).to_string());
@@ -124,7 +124,7 @@ fn section_5_pvst_is_relayed_only_to_trunks_with_its_vlan() {
             ("eth1", pvst("S").tag(99), "drop bpdu_no_relay"),
             ("eth1", pvst("S").tag(4095), "drop bpdu_no_relay"),
             ("eth1", pvst("S"), "eth2[] eth3[]"),
-            // The same destination with anything else inside is another vendor protocol.
+            // A frame to the PVST+ address without the PVST+ SNAP header counts as another vendor protocol.
             ("eth1", frame("S", "01:00:0c:cc:cc:cd").tag(10), "drop reserved"),
             ("eth1", pvst("S").cut(20), "drop reserved"),
             ("eth1", pvst("S").tag(5).tag(10), "drop reserved"),
@@ -146,7 +146,7 @@ fn section_5_bpdu_is_dropped_without_another_trunk() {
 }
 
 #[test]
-fn section_5_the_policy_table_passes_other_addresses_from_trunk_to_trunk() {
+fn section_5_reserved_address_with_pass_policy_is_relayed_between_trunks() {
     let mut w = two_trunks(
         "mode: stp-transparent, reserved: [{address: 01:80:c2:00:00:03, action: pass}, \
          {address: 01:80:c2:00:00:21, action: pass}, {address: 01:80:c2:00:00:22, action: drop}]",
@@ -165,7 +165,7 @@ fn section_5_the_policy_table_passes_other_addresses_from_trunk_to_trunk() {
 }
 
 #[test]
-fn section_5_trunks_that_are_down_get_no_copy() {
+fn section_5_bpdu_is_not_relayed_to_admin_down_trunk() {
     let text = bridge_model::site::to_yaml(&two_trunks("mode: stp-transparent").topology)
         .replace("interface: eth2,", "interface: eth2, admin: down,");
     let mut w = World::new(&text, &["eth1", "eth2", "eth3", "vm1", "vm2"]);

@@ -1,4 +1,5 @@
-//! Tests of section 1 beyond the site file's own: references, diffs and merging.
+//! Tests of references between objects (forwarding rules section 1), and of site diffs and merges. The site file parser
+//! has its own tests.
 
 use bridge_model::topology::{Change, Kind, ObjectRef, Prune, Topology};
 use proptest::prelude::*;
@@ -54,7 +55,7 @@ fn diff_shows_object_field_and_old_and_new_value() {
 }
 
 #[test]
-fn merging_adds_and_replaces_and_pruning_removes() {
+fn site_merge_adds_and_replaces_objects_and_prune_removes_the_rest() {
     let site = topology(SITE);
     let more = topology("bridges: [{name: web, vni: 9}, {name: extra}]");
     let kept = site.merge(&more, Prune::Keep);

@@ -15,7 +15,7 @@ use wire::tunnel;
 
 use crate::interpreter::Interpreter;
 
-/// A host with its oracle and its compiled tables.
+/// The test host. It runs every frame through both the reference implementation (oracle) and the compiled tables.
 pub(crate) struct World {
     pub(crate) topology: Topology,
     pub(crate) view: HostView,
@@ -71,7 +71,7 @@ pub(crate) fn payload(source: &str, destination: &str, payload: &[u8]) -> Frame 
 }
 
 impl Frame {
-    /// The frame inside a tag.
+    /// Pushes a VLAN tag onto the frame.
     pub(crate) fn within(mut self, tag: VlanTag) -> Self {
         let mut bytes = tag.tpid.ether_type().to_be_bytes().to_vec();
         bytes.extend(tag.tci.to_be_bytes());
@@ -79,17 +79,17 @@ impl Frame {
         self
     }
 
-    /// The frame inside a customer tag; VID 0 and 4095 are possible.
+    /// Pushes a customer tag onto the frame. VID 0 and 4095 are allowed.
     pub(crate) fn tag(self, vid: u16) -> Self {
         self.within(VlanTag { tpid: Tpid::CTag, tci: vid })
     }
 
-    /// The frame inside a service tag.
+    /// Pushes a service tag onto the frame.
     pub(crate) fn stag(self, vid: u16) -> Self {
         self.within(VlanTag { tpid: Tpid::STag, tci: vid })
     }
 
-    /// The frame inside a customer tag with PCP 5 and DEI.
+    /// Pushes a customer tag with PCP 5 and DEI onto the frame.
     pub(crate) fn tag_with_pcp(self, vid: u16) -> Self {
         let priority = Priority { pcp: Pcp::from_low_bits(5), dei: true };
         self.within(VlanTag { tpid: Tpid::CTag, tci: priority.to_tci() | vid })

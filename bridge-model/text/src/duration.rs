@@ -21,12 +21,12 @@ const UNITS: [(&[&str], u64); 7] = [
 /// Maximum length of the text in bytes, more than any valid duration needs.
 const BYTES_MAX: usize = 100;
 
-/// How to interpret a number without a unit.
+/// How to interpret a duration that is written as a number without a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BareNumber {
-    /// Interpret it as seconds.
+    /// Interpret a number without a unit as seconds.
     Seconds,
-    /// Reject it, for timers that other products give in milliseconds.
+    /// Reject a number without a unit. Used for timers that other products give in milliseconds.
     Refused,
 }
 
@@ -62,7 +62,7 @@ pub fn parse_duration(text: &str, bare: BareNumber) -> Result<Duration, InvalidD
     nanos.and_then(|nanos| nanos.try_into().ok()).map(Duration::from_nanos).ok_or_else(malformed)
 }
 
-/// The nanoseconds of one or more numbers with their units, larger units first.
+/// Parses one or more numbers with units, larger units first, and returns their sum in nanoseconds.
 fn sum(mut rest: &str) -> Option<u128> {
     let (mut total, mut previous_unit) = (0_u128, u64::MAX);
     loop {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_measured_time_is_shown_in_three_digits_or_two_units() {
+    fn duration_is_shown_with_three_significant_digits_or_two_units() {
         for (nanos, shown) in [
             (0, "0s"),
             (250_400, "250us"),

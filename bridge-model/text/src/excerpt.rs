@@ -58,7 +58,7 @@ fn cut(chars: &mut Vec<char>, limit: usize) -> &'static str {
     mark
 }
 
-/// Escapes the characters, except tabs.
+/// Escapes control and invisible characters, except tabs.
 fn visible(chars: impl Iterator<Item = char>) -> String {
     let text: String = chars.collect();
     text.split('\t').map(|part| Escaped(part).to_string()).collect::<Vec<_>>().join("\t")

@@ -81,7 +81,7 @@ impl fmt::Display for Shortened<'_> {
     }
 }
 
-/// `message`, with any overlong input that it repeats cut short.
+/// Returns `message` with each overlong word, such as quoted user input, truncated.
 #[must_use]
 pub fn cut_long_words(message: &str) -> String {
     /// Maximum length of a word, longer than any name, usual path or excerpt of a line.
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn quoted_escapes_every_character_that_escaped_does() {
+    fn quoted_output_escapes_every_character_that_needs_escaping() {
         for c in ('\0'..='\u{e007f}').filter(|c| needs_escape(*c)) {
             assert!(Quoted(&format!("a{c}")).to_string().is_ascii(), "{c:?}");
         }

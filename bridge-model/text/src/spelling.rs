@@ -1,4 +1,4 @@
-//! The usual spellings of keywords, booleans and numbers. Files, arguments and REST all read them here.
+//! Parses the usual spellings of keywords, booleans and numbers, for files, command-line arguments and the REST API.
 
 /// Whether `text` is `keyword`, ignoring letter case, spaces, `-` and `_`.
 pub fn is_keyword(text: &str, keyword: &str) -> bool {

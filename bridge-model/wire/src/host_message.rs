@@ -27,7 +27,7 @@ const TTL: u8 = 64;
 pub enum Carrier {
     /// VXLAN to this UDP port.
     Vxlan(u16),
-    /// GRE, which has no checksum here.
+    /// GRE, sent without a checksum.
     Gre,
 }
 

@@ -126,7 +126,7 @@ pub fn too_big(frame: &[u8], mtu: u16) -> Option<Vec<u8>> {
         return None;
     }
     let (source, destination) = addresses(packet, inner.version)?;
-    // The offset is the low 13 bits.
+    // The fragment offset is the low 13 bits of the field; it is 0 in a first fragment.
     let is_first = inner.version == 6 || u16_at(packet, 6)?.trailing_zeros() >= 13;
     if !is_host_address(source)
         || !is_host_address(destination)

@@ -14,9 +14,9 @@ pub const PROTOCOL_TCP: u8 = 6;
 /// The lowest source port of a tunnel: the start of the dynamic range (RFC 6335 section 6, RFC 7348 section 5).
 pub const FIRST_SOURCE_PORT: u16 = 49_152;
 
-/// The type field of MPLS (RFC 5332 section 4).
+/// The `EtherType` of MPLS (RFC 5332 section 4).
 const ETHER_TYPE_MPLS: u16 = 0x8847;
-/// The type field of MPLS with an upstream-assigned label.
+/// The `EtherType` of MPLS with an upstream-assigned label.
 const ETHER_TYPE_MPLS_UPSTREAM: u16 = 0x8848;
 /// Maximum number of MPLS labels that the flow hash reads, from the top of the stack.
 const HASHED_LABELS: usize = 8;
@@ -175,7 +175,8 @@ fn word(frame: &[u8], at: usize, len: usize) -> u64 {
     u64::from_be_bytes(word)
 }
 
-/// The type and protocol bits of a flow's second hash word, below the rest of the source MAC.
+/// Packs the `EtherType` and IP protocol into the low 32 bits of the flow hash's second input word. The high 32 bits
+/// hold the last four bytes of the source MAC.
 #[inline]
 pub const fn protocol_bits(ether_type: u16, protocol: u8) -> u64 {
     (ether_type as u64) << 16 | protocol as u64

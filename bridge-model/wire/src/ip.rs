@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use super::bytes::{array, u16_at};
 use super::checksum::{self, Sum};
 
-/// The type field of IPv4.
+/// The `EtherType` of IPv4.
 pub const ETHER_TYPE_IPV4: u16 = 0x0800;
-/// The type field of IPv6.
+/// The `EtherType` of IPv6.
 pub const ETHER_TYPE_IPV6: u16 = 0x86dd;
 /// Length in bytes of an IPv4 header without options.
 pub const IPV4_HEADER_LEN: usize = 20;

@@ -41,7 +41,8 @@ const PARTICIPANT_LEN: u8 = 20;
 const COLLECTOR_LEN: u8 = 16;
 const RETRY_LEN: u8 = 4;
 const MARKER_LEN: u8 = 16;
-/// A wrong marker TLV length that some stacks send, with the same fields: 0x16 instead of 16.
+/// An incorrect marker TLV length that some stacks send: 0x16 (22) instead of decimal 16. The TLV's fields are
+/// unchanged.
 const MARKER_LEN_MISREAD: u8 = 22;
 /// Offset of the TLVs after the actor and partner TLVs.
 const EXTRA_TLVS_OFFSET: usize = 42;

@@ -24,7 +24,8 @@ const ROUTER_ALERT_V4: [u8; 4] = [0x94, 4, 0, 0];
 const ROUTER_ALERT_V6: [u8; 8] = [PROTOCOL_ICMPV6, 0, 5, 2, 0, 0, 1, 0];
 /// Precedence "internetwork control", which IGMP is sent with (RFC 3376 section 4).
 const IGMP_TOS: u8 = 0xc0;
-/// Length of a report's header before its records, and of a record's header before its group.
+/// Length in bytes of a report's header, which precedes its records. `RECORD_LEN` is the length of a record's header,
+/// which precedes its group address.
 const REPORT_LEN: usize = 8;
 const RECORD_LEN: usize = 4;
 /// Maximum response time for an IGMP version 1 query, which does not specify one (RFC 2236 section 4).

@@ -9,7 +9,7 @@ use super::ethernet;
 use super::ip::{self, PROTOCOL_ICMPV6, Packet};
 use crate::types::MacAddr;
 
-/// The type field of ARP.
+/// The `EtherType` of ARP.
 pub const ETHER_TYPE_ARP: u16 = 0x0806;
 /// ICMPv6 type of a router advertisement.
 pub const ROUTER_ADVERTISEMENT: u8 = 134;

@@ -28,13 +28,13 @@ pub const PROBE_ETHER_TYPE: u16 = 0x88b5;
 /// Vendor control addresses other than [`PVST`] that are dropped, each with its number of wildcard low bits. (Addresses
 /// as measured and listed in Open vSwitch's `eth_addr_is_reserved`.)
 const VENDOR: [(MacAddr, u32); 7] = [
-    (MacAddr::new([0x01, 0x00, 0x0c, 0x00, 0x00, 0x00]), 0), // ISL
-    (MacAddr::new([0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xc0]), 3), // :c0 to :c7
+    (MacAddr::new([0x01, 0x00, 0x0c, 0x00, 0x00, 0x00]), 0), // Cisco ISL
+    (MacAddr::new([0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xc0]), 3), // Cisco control addresses ending in :c0 to :c7
     (CDP, 0),
-    (MacAddr::new([0x01, 0x00, 0x0c, 0xcd, 0xcd, 0xcd]), 0), // uplinkfast
-    (MacAddr::new([0x00, 0xe0, 0x2b, 0x00, 0x00, 0x00]), 0), // EDP
-    (MacAddr::new([0x00, 0xe0, 0x2b, 0x00, 0x00, 0x04]), 0), // EAPS
-    (MacAddr::new([0x00, 0xe0, 0x2b, 0x00, 0x00, 0x06]), 0), // EAPS
+    (MacAddr::new([0x01, 0x00, 0x0c, 0xcd, 0xcd, 0xcd]), 0), // Cisco UplinkFast
+    (MacAddr::new([0x00, 0xe0, 0x2b, 0x00, 0x00, 0x00]), 0), // Extreme Discovery Protocol (EDP)
+    (MacAddr::new([0x00, 0xe0, 0x2b, 0x00, 0x00, 0x04]), 0), // Extreme EAPS ring protection
+    (MacAddr::new([0x00, 0xe0, 0x2b, 0x00, 0x00, 0x06]), 0), // Extreme EAPS ring protection
 ];
 
 const fn link_local(last: u8) -> MacAddr {
@@ -44,15 +44,15 @@ const fn link_local(last: u8) -> MacAddr {
 /// The class of a frame's reserved destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReservedClass {
-    /// 01:80:c2:00:00:00 to :0f, by last byte.
+    /// An address from 01:80:c2:00:00:00 to :0f. The value is its last byte.
     LinkLocal(u8),
-    /// 01:80:c2:00:00:20 to :2f, by the low half of the last byte.
+    /// An address from 01:80:c2:00:00:20 to :2f. The value is the low four bits of its last byte.
     Registration(u8),
     /// [`PVST`] with SNAP protocol 0x010b.
     Pvst,
     /// Any other vendor control address, or [`PVST`] with a different payload.
     Vendor,
-    /// [`PROBE`] with the type of either [envelope](crate::probe::Envelope).
+    /// A frame to [`PROBE`] with the `EtherType` of either probe [envelope](crate::probe::Envelope).
     Probe,
 }
 

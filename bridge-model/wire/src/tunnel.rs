@@ -32,11 +32,11 @@ pub struct Mark(pub u8);
 impl Mark {
     /// No segment and not flooded.
     pub const NONE: Self = Self(0);
-    /// The frame was redirected by a host whose trunk has failed, or that received it on an anycast address. So its
-    /// source is not behind the sending host. No segment has this number.
+    /// Marks a frame that was redirected by a host whose trunk has failed, or that received it on an anycast address.
+    /// The frame's source MAC is therefore not behind the sending host. No Ethernet segment has this number.
     ///
-    /// Only an unmarked frame is redirected: never twice, never one that other hosts have a copy of, and never one from
-    /// a segment, to which it could then return.
+    /// Only a frame without a mark is redirected. This excludes frames that were already redirected, flooded frames,
+    /// which other hosts also have, and frames from an Ethernet segment, which could loop back to it.
     pub const REDIRECTED: Self = Self(Self::SEGMENT);
     const FLOODED: u8 = 0x80;
     const SEGMENT: u8 = 0x7f;
@@ -62,8 +62,8 @@ impl Mark {
         self.0 & Self::SEGMENT == Self::SEGMENT
     }
 
-    /// Whether other hosts got a copy too. Only the designated forwarder then sends it to a shared segment, even if its
-    /// destination is known there.
+    /// Whether the frame was flooded to other hosts too. If so, only the designated forwarder sends it to a shared
+    /// Ethernet segment, even if its destination MAC is known there.
     pub const fn is_flooded(self) -> bool {
         self.0 & Self::FLOODED != 0
     }
@@ -85,8 +85,8 @@ pub enum TunnelError {
 pub struct Inner<'p> {
     /// The raw 24-bit VNI; 0 belongs to no bridge.
     pub vni: u32,
-    /// The byte next to the VNI. From an external VTEP it is meaningless in VXLAN; in GRE it must be 0 for the key to
-    /// be a VNI.
+    /// The byte next to the VNI. In packets from an external VTEP, it is ignored in VXLAN, and must be 0 in GRE, where
+    /// it is the key's top byte.
     pub mark: Mark,
     /// The inner frame.
     pub frame: &'p [u8],

@@ -100,7 +100,7 @@ impl Delete {
         Ok(kinds)
     }
 
-    /// The lists that follow `vlans`; `None` if other objects are named.
+    /// The VLAN lists that follow the word `vlans`, such as `100-199`; `None` if the arguments name other objects.
     pub(crate) fn vlan_lists(&self) -> Option<Vec<&str>> {
         let (first, rest) = self.objects.split_first()?;
         matches!(listed(first), Ok(Listed::Vlans(_))).then(|| {

@@ -45,7 +45,7 @@ pub(crate) struct Target {
     pub(crate) name: Option<String>,
 }
 
-/// The subject of `get` or `create`.
+/// The kind of item that `get` lists or `create` creates, with the optional name after the `/`.
 #[derive(Clone, Debug)]
 pub(crate) enum Listed {
     /// Objects of the site.

@@ -8,7 +8,7 @@ use bridge_model::text::{parse_hex, parse_number};
 use bridge_model::types::{MacAddr, Tpid, Vni};
 use clap::Args;
 
-/// Prefixes of `--in` that name a resource kind, not a host.
+/// Resource kinds. In `--in X/PORT`, `X` is a host name unless it is one of these.
 const KINDS: [&str; 4] = ["trunks", "accessPorts", "lags", "interfaces"];
 
 /// Arguments of `trace`.

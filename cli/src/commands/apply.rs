@@ -113,8 +113,8 @@ pub(super) async fn diff<W: Write>(
     {
         print_note(&omissions.warning);
     }
-    // The daemon rejects a truncated document even for a diff. An empty one passes here, but `apply --prune` rejects it
-    // unless the site is empty too.
+    // Warn about an empty document: `diff` accepts it, but `apply --prune` rejects it unless the site is empty too. The
+    // daemon has already rejected a truncated document.
     let empty = Truncation::of(&document.text).filter(Truncation::is_empty);
     if let Some(found) = empty.filter(|_| given.prune && !plan.differences.is_empty()) {
         let (name, help) = (Escaped(&document.name), found.help());

@@ -139,7 +139,8 @@ fn collection(key: &str, text: &str) -> Option<Value> {
     Some(Value::Object(labels.collect()))
 }
 
-/// Returns `value` as a mapping, replacing any other type: `bfd.interval` may follow `bfd: off`.
+/// Returns `value` as a mapping, first replacing a value of any other type with an empty mapping. This lets
+/// `bfd.interval=...` override `bfd: off`.
 fn mapping(value: &mut Value) -> &mut Map<String, Value> {
     match value {
         Value::Object(fields) => fields,

@@ -69,8 +69,8 @@ fn check_file<W: Write>(
     let is_whole = base.is_none();
     let base = base.map_or_else(|| Ok(Topology::default()), read_base)?;
     let document = Document::read_site(file)?;
-    // With `--base` the document removes nothing, so only an empty one is rejected. Parse errors take precedence over
-    // suspected truncation.
+    // With `--base` the document removes nothing, so truncation is harmless and only an empty document is rejected.
+    // Parse errors take precedence over suspected truncation.
     let truncation = Truncation::of(&document.text).filter(|found| match found {
         Truncation::NoLastValue { .. } => is_whole && site::parse("", &document.text).is_ok(),
         _ => is_whole || found.is_empty(),

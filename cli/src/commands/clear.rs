@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn note_names_rows_only_if_clear_times_differ() {
+    fn counters_cleared_note_names_ports_only_if_their_clear_times_differ() {
         let (a, b) = ("a".to_owned(), "b".to_owned());
         let at = Some(Timestamp { seconds: 60, nanos: 0 });
         let line = "counters cleared at 1970-01-01 00:01:00 UTC";

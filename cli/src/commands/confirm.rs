@@ -7,7 +7,7 @@ use bridge_model::text::abridge;
 
 use crate::failure::Failure;
 
-/// Number of removed objects from which a prompt is shown, whatever the size of the site.
+/// Removing at least this many objects asks for confirmation, whatever the size of the site.
 pub(super) const MANY: usize = 10;
 /// Maximum number of objects of each kind listed in a prompt.
 const LISTED_MAX: usize = 5;
@@ -17,7 +17,7 @@ pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// A line for each kind among these resource names, with the first few of that kind.
+/// Formats resource names as one line per kind, listing the first few names of each kind.
 pub(super) fn listing<'a>(objects: impl Iterator<Item = &'a str>) -> String {
     let mut by_kind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (kind, name) in objects.filter_map(|object| object.split_once('/')) {

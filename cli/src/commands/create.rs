@@ -60,7 +60,7 @@ pub(super) async fn run<W: Write>(
     })
 }
 
-/// One object, or the VLAN links of a range.
+/// Builds one object of `kind`, or one VLAN link per VID if `name` is a VLAN range.
 fn of_kind(kind: Kind, name: Option<&str>, texts: &[String]) -> Result<Vec<Object>, Failure> {
     let range = name.filter(|_| kind == Kind::VlanLink).and_then(VlanRange::of_links);
     let Some(range) = range.transpose()? else {
@@ -72,7 +72,7 @@ fn of_kind(kind: Kind, name: Option<&str>, texts: &[String]) -> Result<Vec<Objec
     range.vids.iter().map(link).collect()
 }
 
-/// A link for each VID, and the bridges that the site does not have yet.
+/// Builds a VLAN link for each VID in `range`, and those of their bridges that the site does not have yet.
 fn vlans(site: &Topology, range: &VlanRange, texts: &[String]) -> Result<Vec<Object>, Failure> {
     let mut bridges = BTreeMap::new();
     let mut links = Vec::new();
@@ -108,7 +108,7 @@ fn vlans(site: &Topology, range: &VlanRange, texts: &[String]) -> Result<Vec<Obj
     Ok(bridges.into_values().chain(links).collect())
 }
 
-/// The assignments for one VID of a range: `{vid}` is that VID, and `{vid+N}` the sum.
+/// Parses the assignments for one VID of a range, replacing `{vid}` with that VID and `{vid+N}` with the VID plus N.
 fn for_vid(texts: &[String], vid: VlanId) -> Result<Vec<Assignment>, Failure> {
     let filled = |text: &String| {
         let mut parts = text.split("{vid");

@@ -129,7 +129,7 @@ fn listed_links<'a>(
     Ok(links)
 }
 
-/// The links of the VLANs, and those of their bridges that nothing else uses.
+/// Selects for deletion the links of the listed VLANs, and each linked bridge that no other object uses.
 fn vlans(site: &Topology, lists: &[&str], given: &Delete) -> Result<Deletions, Failure> {
     if lists.is_empty() && given.selector.is_none() {
         return Err(Failure::Usage("expected: sluice delete vlans 100-199".to_owned()));

@@ -105,7 +105,7 @@ pub(super) async fn failover<W: Write>(
     Ok(if good { Exit::Ok } else { Exit::Problems })
 }
 
-/// `trunks/NAME` is a trunk, anything else a host.
+/// Parses the drill's target, and describes it for messages. `trunks/NAME` is a trunk; anything else is a host.
 fn target(given: Option<&str>) -> (Option<Target>, String) {
     match given.map(|given| (given, given.strip_prefix("trunks/"))) {
         None => (None, "this host".to_owned()),

@@ -17,7 +17,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Colour, Format, Output, Table, Tone, grouped, rate, utc_time};
 
-/// The most unknown VLANs of one trunk that `-o table` lists.
+/// Maximum number of unknown VLANs listed per trunk, except with `-o wide`.
 const VLANS_SHOWN: usize = 20;
 
 /// Output of `drops`.

@@ -135,7 +135,8 @@ impl Session<'_> {
         }
     }
 
-    /// Adds to `conflict` the concurrent change that applying the file would undo.
+    /// Extends the `conflict` error with the change that was made concurrently, which applying the edited file would
+    /// undo.
     async fn with_other_change(&self, conflict: Failure) -> Failure {
         let reference = self.original.reference();
         let read = get::fetch(self.client, reference.kind, &reference.id).await;

@@ -9,7 +9,7 @@ use crate::explain::{Category, Topic, conditions, drop_reasons, find, site_keys,
 use crate::failure::Failure;
 use crate::output::{Output, Report, Table};
 
-/// Explains one word, lists all, or prints a page.
+/// Explains one topic, lists all topics, or prints a generated documentation page.
 pub(super) fn run<W: Write>(given: &Explain, out: &mut Output<W>) -> Result<Exit, Failure> {
     match (given.markdown, given.name.as_deref()) {
         (Some(Page::Conditions), _) => out.raw(&conditions())?,
@@ -42,12 +42,13 @@ fn one<W: Write>(name: &str, out: &mut Output<W>) -> Result<(), Failure> {
         Failure::NotFound { message: format!("no topic is named {name:?}\n  {hint}") }
     })?;
     let text = found.iter().map(text).collect::<Vec<_>>().join("\n");
-    // Text output shows a term next to the key of the same name. Structured output has only the key, as in 0.1.0.
+    // If a glossary term has the same name as another topic, text output shows both. JSON and YAML omit the term, to
+    // match release 0.1.0.
     if found.iter().any(|topic| topic.sort != Category::Term) {
         found.retain(|topic| topic.sort != Category::Term);
     }
     let names = found.iter().map(|topic| topic.name.clone()).collect();
-    // One topic is an object; a key that several kinds of objects have is a list.
+    // Print a single topic as an object, and several (such as a key that many object kinds have) as a list.
     match found.as_slice() {
         [topic] => out.report(&Report { value: topic, names, text }),
         several => out.report(&Report { value: &several, names, text }),

@@ -17,7 +17,7 @@ use crate::output::{Output, Table, enum_word};
 
 const NONE: &str = "the host is in no tunnel zone with a `controlPlane`\n";
 
-/// Shows the summary, or one list.
+/// Shows the control plane's summary, or lists its peers, MACs or routes.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: Fabric,

@@ -63,7 +63,7 @@ pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
 }
 
 impl Finding<'_> {
-    /// The cause in full, and a line for each kind of consequence.
+    /// Formats the cause in full, followed by one line for each kind of consequence.
     pub(super) fn text(&self, colour: Colour) -> String {
         let mut text = marked(self.cause, self.severity, colour);
         for alike in self.consequences.chunk_by(|a, b| a.reason == b.reason) {
@@ -82,7 +82,7 @@ impl Finding<'_> {
         text
     }
 
-    /// The cause and each consequence in full.
+    /// Formats the cause and every consequence in full.
     pub(super) fn wide_text(&self, colour: Colour) -> String {
         let all = [self.cause].into_iter().chain(self.consequences.iter().copied());
         all.map(|condition| condition_text(condition, colour)).collect()

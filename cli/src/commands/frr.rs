@@ -20,7 +20,7 @@ use crate::output::Output;
 /// Maps a tap's name in the node file to its kernel name.
 type Taps = BTreeMap<String, String>;
 
-/// Prints the configuration.
+/// Prints the FRR configuration of each selected host.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: &Frr,

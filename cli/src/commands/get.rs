@@ -141,7 +141,7 @@ fn export<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// All objects at one revision.
+/// The site's objects, and the revision at which they were read.
 #[derive(Debug)]
 pub(super) struct Site {
     pub(super) topology: Topology,
@@ -159,7 +159,7 @@ pub(super) async fn whole_site(client: &Client) -> Result<Site, Failure> {
     Ok(Site { topology, revision: answer.revision })
 }
 
-/// The name that `KIND/NAME` or `KIND NAME` gives.
+/// Returns the object name, given either as `KIND/NAME` or as `KIND NAME`. Fails if both are given.
 pub(super) fn single(target: Target, name: Option<String>) -> Result<Option<String>, Failure> {
     one_name(target.name, name)
 }
@@ -242,7 +242,7 @@ async fn pages(
             brief_status: hosts == Hosts::Behind,
         };
         let page = client.call(&task, config.list_resources(request)).await?;
-        // Release 0.1.0 ignores the selector and the filter.
+        // Filter on the client too, because release 0.1.0 ignores the selector and the filter.
         all.resources.extend(page.resources.into_iter().filter(|it| wanted.matches(it)));
         progress.set_message(&format!("{task}: {} so far", all.resources.len()));
         all.revision = page.revision;

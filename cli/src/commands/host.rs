@@ -113,7 +113,7 @@ fn findings(value: &Value) -> Result<Vec<Finding>, serde_json::Error> {
     serde_json::from_value(value.get("findings").unwrap_or(value).clone())
 }
 
-/// One line for each finding.
+/// Formats the findings, one per line.
 pub(super) fn lines(findings: &[Finding], colour: Colour) -> String {
     let width = findings.iter().map(|finding| finding.subject.chars().count()).max().unwrap_or(0);
     let mut text = String::new();

@@ -35,9 +35,9 @@ pub(super) struct View<T> {
 /// The text of a [`View`].
 #[derive(Debug)]
 pub(super) enum Body {
-    /// Merged across hosts into one table, with the host in the first column.
+    /// A table. Tables of several hosts are merged into one, with the host in the first column.
     Table(Table),
-    /// Each host gets a section.
+    /// Free text. With several hosts, each host's text gets its own section.
     Text(String),
 }
 
@@ -110,7 +110,7 @@ fn skip_not_found<T>(answers: Vec<HostResult<T>>) -> Result<Vec<HostResult<T>>, 
     }
 }
 
-/// One table for all hosts if they have tables, else a section for each.
+/// Merges the hosts' output into one table if they returned tables, and otherwise into one section per host.
 fn merge_text<T>(answers: &[HostResult<View<T>>], colour: Colour) -> String {
     let bodies =
         || answers.iter().map(|one| (&one.host, one.result.as_ref().ok().map(|view| &view.body)));
@@ -151,7 +151,7 @@ struct Entry<'a, T> {
 
 #[derive(Debug, Serialize)]
 struct Unanswered {
-    /// The API's reason; empty if the error is not the daemon's.
+    /// The API's error reason; empty if the error did not come from the daemon.
     reason: &'static str,
     message: String,
 }

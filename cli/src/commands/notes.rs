@@ -6,7 +6,7 @@ use proto::v1::Difference;
 
 use crate::kind::Kind;
 
-/// The notes that concern the change, and one line that counts the others.
+/// Returns the notes that concern the changed objects, plus one line that counts the other notes.
 pub(super) fn of_change(notes: &[String], differences: &[Difference]) -> Vec<String> {
     let touched: HashSet<&str> = differences.iter().map(|it| it.object.as_str()).collect();
     let words: HashSet<&str> = differences.iter().flat_map(|it| it.text.split(' ')).collect();

@@ -36,7 +36,8 @@ pub(super) async fn run<W: Write>(
         texts.iter().map(|text| Assignment::parse(text)).collect::<Result<_, _>>()?;
     let read = get::fetch_or_default(client, kind, name).await?;
     let current = get::model(&read)?;
-    // A list derived from the current one needs the etag, so that it cannot overwrite a concurrent change.
+    // `allowed+=` and `allowed-=` modify the list that was just read, so send the etag to avoid overwriting a
+    // concurrent change.
     let etag = if assignments.iter().any(is_relative) { read.etag } else { String::new() };
     let assignments = resolve_relative(&current, assignments)?;
     let changed = assign(&current, &assignments)?;
@@ -146,8 +147,8 @@ fn clearing_advice(kind: Kind, error: &SiteError) -> Option<&'static str> {
     }
 }
 
-/// Adds a hint if `none` was given for a reference: it is a valid name, so the daemon looks for an object called
-/// `none`.
+/// Adds a hint to `failure` if `host`, `interface` or `lag` was set to `none`. That is a valid name, so the daemon
+/// looks for an object called `none`.
 fn explain_none(failure: Failure, assignments: &[Assignment]) -> Failure {
     let is_name = |it: &&Assignment| matches!(it.key(), "host" | "interface" | "lag");
     let nones = assignments.iter().filter(is_name).filter(|it| it.text() == Some("none"));

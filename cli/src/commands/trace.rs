@@ -128,7 +128,7 @@ async fn begin(
     }
 }
 
-/// The copies that leave for other hosts, each with the host that sends it.
+/// Returns the frame copies that are tunnelled to other Sluice hosts, each with the name of the sending host.
 fn tunnels(trace: &FrameTrace) -> impl Iterator<Item = (&str, &TraceCopy)> {
     let leaves = |copy: &&TraceCopy| copy.kind() == Kind::Host && copy.drop_reason.is_empty();
     trace.copies.iter().filter(leaves).map(|copy| (trace.host.as_str(), copy))

@@ -14,7 +14,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Format, Output, Table, enum_word, rate, span};
 
-/// The server ends a page earlier if it would exceed 4 MiB.
+/// Number of peers requested per page. The server returns fewer if the page would exceed 4 MiB.
 const PAGE_SIZE: i32 = 10_000;
 
 /// Shows all tunnel peers, or one.
@@ -145,7 +145,7 @@ fn next_hops(peer: &Peer, wide: bool) -> String {
     }
 }
 
-/// The first bridges, and how many more there are.
+/// Formats the first few bridge names and a count of the rest; with `wide`, all names.
 fn bridges(names: &[String], wide: bool) -> String {
     const SHOWN: usize = 3;
     if wide || names.len() <= SHOWN {

@@ -59,7 +59,7 @@ pub(super) fn existing(name: &str, site: &Topology) -> Result<Name, Failure> {
     })
 }
 
-/// A list of one or more VIDs.
+/// Parses a non-empty VID list, such as `10,20-30`.
 pub(super) fn vids(list: &str) -> Result<VlanSet, Failure> {
     match list.parse::<AllowedVlans>() {
         Ok(AllowedVlans::Only(vids)) if !vids.is_empty() => Ok(vids),

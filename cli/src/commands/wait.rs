@@ -110,7 +110,7 @@ async fn object(
     }
 }
 
-/// Waits for the whole site; `behind` as for [`object`].
+/// Waits until all hosts run the site's newest revision. As in [`object`], `behind` is updated with the hosts that lag.
 async fn site(
     client: &Client,
     behind: &mut Vec<HostProgress>,
@@ -122,7 +122,8 @@ async fn site(
         let mut cluster = client.cluster();
         let request = cluster.get_cluster(GetClusterRequest {});
         let cluster = client.call("read the cluster", request).await?;
-        // A host that refuses a revision reports the older one that it runs, so take the cluster's too.
+        // Use the cluster's revision if it is newer: a host that refuses a revision reports the older one that it still
+        // runs.
         let wanted = cluster.revision.max(status.revision);
         *behind = hosts_behind(&status, &cluster.members, wanted);
         if behind.is_empty() {
@@ -168,7 +169,7 @@ fn hosts_behind(here: &Status, members: &[ClusterMember], wanted: u64) -> Vec<Ho
     behind.map(|host| HostProgress { programmed: false, ..host }).collect()
 }
 
-/// One line for each of the first hosts that are behind; those that refuse come first.
+/// Formats one line for each lagging host, up to ten. Hosts that refuse the revision come first.
 fn reasons(behind: &[HostProgress]) -> Vec<String> {
     const SHOWN: usize = 10;
     let mut hosts: Vec<_> = behind.iter().collect();

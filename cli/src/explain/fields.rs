@@ -9,7 +9,7 @@ use super::{Category, Topic};
 /// The top-level keys.
 pub(super) static SECTIONS: LazyLock<Vec<KeyInfo>> = LazyLock::new(site::reference);
 
-/// `keys` and the keys inside them, each with its path: `stormControl.broadcast`.
+/// Flattens `keys` and their nested keys, pairing each with its dotted path, such as `stormControl.broadcast`.
 pub(super) fn with_paths(keys: &[KeyInfo]) -> Vec<(String, &KeyInfo)> {
     let mut all = Vec::new();
     for key in keys {

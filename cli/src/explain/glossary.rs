@@ -21,7 +21,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("station", "end-host"),
 ];
 
-/// The first cell of each row, and its meaning as plain text.
+/// The rows of the glossary table: each term, and its meaning as plain text.
 static ROWS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     let rows = PAGE.lines().skip_while(|line| !line.starts_with("|--")).skip(1);
     rows.filter_map(|row| {

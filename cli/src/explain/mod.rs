@@ -188,7 +188,8 @@ pub(crate) fn find(name: &str) -> Result<Vec<Topic>, Option<String>> {
         topic.sort == Category::SiteField
             && topic.name.rsplit('.').next().is_some_and(|key| key.eq_ignore_ascii_case(name))
     };
-    // Match bare keys only if the name is not a code or a full key path. A term such as `vtep` also matches its key.
+    // Match the last part of a key path only if `name` is not itself a code or a full key path. A glossary term such as
+    // `vtep` therefore also finds the key `hosts.vtep`.
     let with_keys =
         !topics.iter().any(|topic| topic.sort != Category::Term && matches(topic, name));
     let is_meant = |topic: &&Topic| matches(topic, name) || with_keys && is_key(topic);

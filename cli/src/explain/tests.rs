@@ -50,7 +50,7 @@ fn topic_lookup_accepts_alternative_spellings() {
 }
 
 #[test]
-fn bare_key_matches_in_every_object_kind() {
+fn key_name_without_kind_finds_the_key_of_every_object_kind() {
     let names: Vec<String> =
         find("macLimit").unwrap().into_iter().map(|topic| topic.name).collect();
 

@@ -48,7 +48,7 @@ impl Format {
 /// Whether text may be coloured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Colour {
-    /// Escape sequences are understood.
+    /// Text may contain ANSI colour sequences.
     On,
     /// Plain text only.
     Off,

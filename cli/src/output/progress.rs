@@ -17,7 +17,8 @@ const SPINNER: &str = "{spinner} {elapsed:>3}  {wide_msg}";
 const ITEMS: &str = "{spinner} {elapsed:>3}  [{bar:20}] {human_pos}/{human_len}  {wide_msg}";
 const BYTES: &str = "{spinner} {elapsed:>3}  [{bar:20}] {bytes}/{total_bytes}  {wide_msg}";
 
-/// Whether a [`Progress`] owns the line. The first one keeps it, so a command's bar hides the spinners of its requests.
+/// Whether some [`Progress`] owns the progress line. The first owner keeps it, so a command's progress bar suppresses
+/// the spinners of its individual requests.
 static LINE_TAKEN: AtomicBool = AtomicBool::new(false);
 
 /// A progress indicator. Drop it before writing anything else to the terminal.
@@ -47,7 +48,8 @@ impl Progress {
         progress
     }
 
-    /// Takes the line without drawing, which suppresses all other indicators: for full-screen commands.
+    /// Reserves the progress line without drawing on it, which suppresses all other indicators. For full-screen
+    /// commands.
     pub(crate) fn silent() -> Self {
         let has_line = !LINE_TAKEN.swap(true, Ordering::Relaxed);
         Self { bar: ProgressBar::hidden(), has_line, painter: None }

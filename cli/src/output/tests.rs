@@ -136,7 +136,7 @@ fn escaping_preserves_json_and_yaml_values() {
 }
 
 #[test]
-fn escaping_keeps_own_colours_and_indents_continuation_lines() {
+fn escaping_keeps_the_cli_colour_codes_and_indents_continuation_lines() {
     let painted = Colour::On.paint(Tone::Good, "OK");
 
     assert_eq!(escaped_lines(&painted, Colour::On), painted);

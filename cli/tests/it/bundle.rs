@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::server::{Daemon, Mode};
 use crate::sluice::{Outcome, command, finish};
 
-/// Pads a planted marker to the length of a token.
+/// Padding that makes a fake secret as long as a real token.
 const PADDING: &str = "0123456789abcdefghijklmnopqrstuvwxy";
 
 /// A host's files, with a secret planted wherever one is stored or may have been pasted.
@@ -68,7 +68,7 @@ impl Host {
         finish(command, "")
     }
 
-    /// The files of an archive, by their names below its folder.
+    /// Unpacks an archive into file contents, keyed by path relative to the archive's top folder.
     fn unpack(&self, name: &str) -> BTreeMap<String, String> {
         let mut archive = tar::Archive::new(GzDecoder::new(File::open(self.path(name)).unwrap()));
         let mut files = BTreeMap::new();

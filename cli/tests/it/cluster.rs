@@ -43,7 +43,7 @@ fn join_token_can_be_read_from_stdin() {
 }
 
 #[test]
-fn drill_needs_confirmation_and_exits_with_12_if_gap_exceeds_aim() {
+fn failover_drill_needs_confirmation_and_exits_with_12_if_outage_is_too_long() {
     let daemon = Daemon::start(Mode::Healthy);
     let unasked = daemon.run(&["drill", "failover", "trunks/t1"]);
     assert_eq!(unasked.code, 2, "{}", unasked.stderr);

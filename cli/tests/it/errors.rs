@@ -177,7 +177,7 @@ fn wait_exits_with_7_if_never_programmed() {
 }
 
 #[test]
-fn unprogrammed_change_exits_with_7() {
+fn change_not_yet_run_by_all_workers_exits_with_7() {
     let daemon = Daemon::start(Mode::Slow { requests: usize::MAX });
 
     let outcome = daemon.run_with(&["apply", "-f", "-"], "hosts: []\n");

@@ -71,7 +71,7 @@ impl GatewayEvents for Api {
         }))
     }
 
-    /// Streams a gap, then events without end.
+    /// Streams a response that reports missed events and a restart, then an endless sequence of events.
     async fn watch_events(
         &self,
         request: Request<WatchEventsRequest>,

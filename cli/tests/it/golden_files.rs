@@ -130,7 +130,7 @@ fn drops_shows_sample_frames_and_accounting_line() {
 }
 
 #[test]
-fn unbalanced_accounting_exits_with_12() {
+fn unbalanced_frame_accounting_exits_with_12() {
     check(Mode::Unbalanced, "drops-unbalanced", &["drops", "--accounting"], 12);
 }
 

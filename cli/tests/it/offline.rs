@@ -74,7 +74,7 @@ fn explain_prints_each_topic_category_in_every_format() {
 }
 
 #[test]
-fn explain_json_is_one_object_for_key_that_is_also_a_term() {
+fn explain_json_shows_only_the_site_key_if_a_glossary_term_has_the_same_name() {
     assert!(run(&["explain", "vtep"]).stdout.contains("VTEP   term"));
     let json = run(&["explain", "vtep", "-o", "json"]).stdout;
     assert!(json.starts_with('{') && json.contains("hosts.vtep"), "{json}");

@@ -50,7 +50,7 @@ fn fdb_flush_sends_exactly_one_scope() {
 }
 
 #[test]
-fn apply_pins_the_revision_of_the_displayed_plan() {
+fn apply_sends_the_displayed_plans_revision_as_expected_revision() {
     let daemon = Daemon::start(Mode::Healthy);
 
     let outcome = daemon.run_with(&["apply", "-f", "-", "--prune"], "hosts: []\n");

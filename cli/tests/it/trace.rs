@@ -60,7 +60,8 @@ fn forwarded(host: &str, copies: Vec<TraceCopy>) -> FrameTrace {
     }
 }
 
-/// The ingress port's name on gw-a selects the scenario. gw-b delivers the frame `[1]` and drops others; gw-c is down.
+/// Mock trace service. On gw-a, the ingress port's name selects the test scenario. gw-b delivers the one-byte frame
+/// `[1]` and drops all others; gw-c is down.
 #[tonic::async_trait]
 impl GatewayTrace for Api {
     async fn trace_frame(&self, request: Request<TraceFrameRequest>) -> Answer<FrameTrace> {

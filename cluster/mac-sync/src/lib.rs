@@ -147,7 +147,8 @@ pub struct Registry {
     peers: BTreeMap<NodeId, Peer>,
     /// Number of messages built, for all peers together.
     messages: u64,
-    /// Number of full sets that became due, plus changes of scope.
+    /// Number of times that a full set of MACs became due or a bridge was unshared. Part of the registry's generation
+    /// counter.
     restarts: u64,
     /// Number of MACs accepted from all members.
     of_peers: u64,
@@ -224,8 +225,8 @@ impl Registry {
         self.restarts += 1;
     }
 
-    /// Records that this host has applied the log up to `index`. Announcements with an epoch far beyond it are refused:
-    /// no member can have begun there, and no version could ever supersede them.
+    /// Records that this host has applied the log up to `index`. Announcements with an epoch far beyond `index` are
+    /// refused: no member can have started at that log index, and no later version could ever supersede them.
     pub fn set_applied(&mut self, index: u64) {
         let epoch = index.saturating_add(EPOCHS_AHEAD);
         self.last_epoch = Some(self.last_epoch.map_or(epoch, |last| last.max(epoch)));
@@ -254,7 +255,8 @@ impl Registry {
         }
     }
 
-    /// Starts sending a bridge's MACs to a peer. If the bridge already has MACs, this requires a full set.
+    /// Starts sending a bridge's MACs to a peer. If the bridge already has MACs, the peer is sent this host's full set
+    /// of MACs again.
     pub fn share(&mut self, peer: NodeId, bridge: &Name) {
         let Some(peer) = self.peers.get_mut(&peer) else { return };
         let bridge = self.names.bridge(bridge);
@@ -271,7 +273,8 @@ impl Registry {
         self.restarts += 1;
     }
 
-    /// Changes whenever [`Registry::next`] or [`Registry::due`] may have something new for an idle peer.
+    /// Returns a counter that changes whenever [`Registry::next`] or [`Registry::due`] may have a new result for an
+    /// idle peer.
     pub fn generation(&self) -> u64 {
         self.own.index + self.restarts
     }
@@ -359,7 +362,8 @@ impl Registry {
         self.records.effects(limit)
     }
 
-    /// Repeats the effects for these domains, because the FDB has lost their entries or can only now hold them.
+    /// Emits the FDB updates for these domains again, because the FDB has lost their entries or could not hold them
+    /// earlier.
     pub fn replay(&mut self, wanted: BTreeSet<DomainId>) {
         self.records.replay(wanted);
     }

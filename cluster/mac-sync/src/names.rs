@@ -6,7 +6,8 @@ use bridge_model::types::Name;
 
 use super::{DomainId, MacDomain, PortId};
 
-/// Multiplies to 128 bits and folds: every bit of the result depends on every bit of both.
+/// Multiplies to 128 bits and XORs the two halves, so that every bit of the result depends on every bit of both
+/// operands.
 pub(super) fn fold(left: u64, right: u64) -> u64 {
     let product = u128::from(left) * u128::from(right);
     #[expect(clippy::cast_possible_truncation, reason = "both halves are used")]

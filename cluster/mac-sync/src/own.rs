@@ -12,7 +12,7 @@ use super::records::{
     Announcement, HELD, Key, LAST_SEQUENCE, LIVE, MOVED, NONE, OWN, Records, SENT, Version,
 };
 
-/// A log entry, in place of an announcement ID, that withdraws all MACs of the port.
+/// The sentinel that a log entry holds instead of an announcement ID to withdraw all MACs of the port.
 pub(super) const PORT_GONE: u32 = NONE;
 /// Number of stale entries tolerated beyond half of a log before it is compacted.
 const STALE_SLACK: usize = 64;
@@ -164,7 +164,7 @@ impl Own {
         records.touch_if_installed(record);
     }
 
-    /// Ends the announcement of a MAC, if there is one.
+    /// Withdraws this host's announcement of a MAC, if there is one.
     pub(super) fn gone(
         &mut self,
         (names, records): (&Names, &mut Records),
@@ -314,7 +314,7 @@ impl Own {
         }
     }
 
-    /// Appends the held announcements whose time has come to the log.
+    /// Appends rate-limited announcements to the log once their release time has passed.
     pub(super) fn release_held(&mut self, records: &mut Records, now: Duration) {
         while let Some((until, index, id)) = self.held.front().copied()
             && until <= now

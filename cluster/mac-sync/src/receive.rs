@@ -18,7 +18,7 @@ pub(super) struct Inbound {
     incarnation: u64,
     /// The number of the member's last message that was applied.
     have: u64,
-    /// The number of the latest full set.
+    /// The number of the latest full set (complete resend of the member's MACs).
     mark: u64,
     /// Whether a full set is being received.
     filling: bool,
@@ -55,8 +55,8 @@ impl Registry {
         let Some(peer) = self.peers.get_mut(&from) else {
             return Receipt { resync: true, ..Receipt::default() };
         };
-        // Request a resync, which the sender repeats with growing backoff, because this host may be the one that lags
-        // behind.
+        // Refuse an implausible message by requesting a resync, because this host may just be lagging behind the Raft
+        // log. The sender retries with growing backoff.
         if !is_credible {
             let records = macs.groups.iter().map(|group| group.macs.len() as u64);
             peer.inbound.refused += records.sum::<u64>();
@@ -68,8 +68,8 @@ impl Registry {
             return inbound.receipt(false);
         }
         if macs.incarnation > inbound.incarnation {
-            // The sender has restarted and lost its state, or this is its first message. Either way it needs a full
-            // set.
+            // The sender has restarted and lost its state, or this is its first message. Either way, send it the full
+            // set of this host's MACs.
             peer.outbound.restart();
             self.restarts += 1;
             (inbound.incarnation, inbound.have, inbound.filling) = (macs.incarnation, 0, false);

@@ -140,7 +140,8 @@ pub(super) struct Record {
     pub(super) second: u32,
     /// The owner whose announcement is installed in the FDB.
     installed: u16,
-    /// Number of this host's announcements that were replaced after they had been sent.
+    /// Number of this host's announcements of the MAC that were replaced after being sent, within the current second.
+    /// Used for rate limiting.
     pub(super) moves: u16,
     dirty: bool,
     /// Whether to update the FDB even if the owner is unchanged.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// How long a member keeps getting the MACs of a bridge that is no longer shared. By then they are often withdrawn or
-/// the bridge is shared again, which saves a full set.
+/// How long a member keeps getting the MACs of a bridge that is no longer shared. By then the MACs are often withdrawn
+/// or the bridge is shared again, which avoids resending the full set.
 pub(super) const LINGER: Duration = Duration::from_secs(5);
 
 /// The IDs of the bridges shared with one member.

@@ -18,7 +18,8 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
 const BACKOFF: Duration = Duration::from_millis(100);
 /// Maximum number of times that `BACKOFF` is doubled.
 const MAX_DOUBLINGS: u32 = 6;
-/// Number of tombstones kept for an unresponsive member even if there are fewer live MACs.
+/// Minimum number of tombstones kept for an unresponsive member. With more live MACs than this, the limit is their
+/// count.
 const TOMBSTONES_MIN: u64 = 65_536;
 
 /// The message that is in flight.
@@ -35,10 +36,12 @@ struct Flight {
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
     pub(super) scope: Scope,
-    /// Whether a bridge left the scope, possibly before its last withdrawals arrived. The next digest checks that.
+    /// Whether a bridge was unshared, possibly before the member received its last withdrawals. If so, the member's set
+    /// must be verified by a digest.
     is_in_doubt: bool,
     pub(super) wants_full: bool,
-    /// Set while a full set is being sent. Withdrawals up to this change are omitted.
+    /// The change number at which the full set being sent began, if one is in progress. Withdrawals up to this change
+    /// are omitted.
     full_from: Option<u64>,
     /// The number of the last acknowledged message. 0 before the first message of a full set.
     acknowledged: u64,
@@ -203,7 +206,8 @@ impl Registry {
             outbound.cursors.clear();
         }
         let is_old = outbound.verified.is_some_and(|at| now >= at + VERIFY_INTERVAL);
-        // A digest cannot be computed while announcements are rate-limited.
+        // Verify the member's set by digest only when no announcement is held back by the rate limit, because the
+        // digests would not match.
         let verify = (is_old || outbound.is_in_doubt) && self.own.held.is_empty();
         let begins = outbound.acknowledged == 0;
         if outbound.floor == self.own.index && outbound.full_from.is_none() && !verify {
@@ -217,7 +221,8 @@ impl Registry {
             outbound.floor = self.own.index;
             return None;
         }
-        // Use the registry-wide counter: a peer that was removed and added again still remembers the earlier numbers.
+        // Take the message number from the registry-wide counter, because a peer that was removed and added again still
+        // remembers the earlier message numbers.
         self.messages += 1;
         outbound.number = self.messages;
         let settled = rest.is_none() && self.own.held.is_empty();
@@ -364,8 +369,8 @@ impl Registry {
         }
     }
 
-    /// Removes the tombstones that every member has acknowledged. If an unresponsive member holds back more tombstones
-    /// than there are MACs, it gets a full set when it returns.
+    /// Removes the tombstones that every member has acknowledged. If an unresponsive member keeps more tombstones alive
+    /// than there are live MACs, they are dropped anyway, and the member gets a full set when it returns.
     pub(super) fn purge_tombstones(&mut self) {
         while !self.own.tombstones.is_empty() {
             let floor = |outbound: &Outbound| {

@@ -20,7 +20,7 @@ pub const MESSAGE_BYTES: usize = 3 * ENTRY_BYTES;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Callee {
     pub node: NodeId,
-    /// `host:port`
+    /// The member's address, as `host:port`.
     pub address: String,
     pub lane: Lane,
 }

@@ -83,7 +83,8 @@ impl Origin {
     }
 }
 
-/// Checks that a message between members comes from the sender that it names, and is addressed to this member.
+/// Checks that the sender named in a peer message matches the caller's certificate, and that the message is addressed
+/// to this member.
 ///
 /// # Errors
 /// Fails if the cluster, the sender or the recipient does not match.

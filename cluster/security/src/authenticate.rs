@@ -136,7 +136,8 @@ impl Authenticator {
     fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole), Failure> {
         let (now, state) = ((self.wall)(), (self.state)());
         match state.tokens.api_role(digest, now) {
-            // In the history, such a caller would be mistaken for a user of the local socket.
+            // Refuse a token named `local:...`, because the history would show its caller as a user of the local
+            // socket.
             Ok((name, _)) if name.starts_with("local:") => Err(unauthenticated(format!(
                 "the token has the name {}, which no token may have",
                 Quoted(name)
@@ -186,8 +187,9 @@ impl Authenticator {
         allowed.map(|()| (caller, credential))
     }
 
-    /// Returns the check that a streaming response to `request` must repeat. A unary gRPC response is never cut off,
-    /// because its work is done, even if that was to revoke the caller's own token.
+    /// Returns the credential check to repeat while the response to `request` streams, or `None` for a local caller or
+    /// a unary gRPC method. A unary response is never cut off, because its work is already done, even if that work
+    /// revoked the caller's own token.
     fn recheck<B>(&self, request: &Request<B>, credential: Credential) -> Option<stream::Check> {
         if stream::is_unary(request.uri().path()) || matches!(credential, Credential::Local(_)) {
             return None;
@@ -267,7 +269,7 @@ pub async fn read_to_end<B: HttpBody>(body: B) {
             std::future::poll_fn(|context| body.as_mut().poll_frame(context)).await
         {}
     };
-    // A client that sends for longer gets the reset.
+    // Stop draining after the timeout; a client that is still sending then gets a stream reset.
     let _ = tokio::time::timeout(TIMEOUT, read).await;
 }
 

@@ -10,7 +10,7 @@ use super::{format_time, identity, pki};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The earliest that a warning appears before the expiry.
+/// Maximum time before a certificate's expiry at which warnings start.
 const LONGEST_NOTICE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The purpose of a certificate on this host.

@@ -210,7 +210,8 @@ impl KeyDirectory {
         Ok(key)
     }
 
-    /// Saves the certificate for [`Self::member_key`], followed by its CA's, which joining hosts need to see.
+    /// Saves the certificate for [`Self::member_key`], followed by its CA's certificate, which joining hosts compare
+    /// with the fingerprint in their token.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -305,7 +306,7 @@ fn read(file: File, path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
 fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), FileError> {
     let temporary = path
         .with_extension(format!("{}.new", path.extension().unwrap_or_default().to_string_lossy()));
-    // A separate step, so that the error names the leftover.
+    // Remove a leftover temporary file separately, so that an error names that file.
     atomic_file::remove_leftover(&temporary).map_err(FileError::io("remove", &temporary))?;
     atomic_file::replace(path, &temporary, Mode::Masked(mode), content)
         .map_err(FileError::io("write", path))

@@ -23,7 +23,8 @@ macro_rules! method_table {
             "/sluice.v1.GatewayConfig/Apply" => Provisioner, Local,
                 rest: (Post "/v1:apply", Document, apply),
                 audit: { v1::ApplyRequest, |_it| None, dry_run: validate_only; };
-            // `Reload` applies a file on the host, which only the host's administrators can have written.
+            // `Reload` needs the admin role because it applies a file on the host, which only the host's administrators
+            // can have written.
             "/sluice.v1.GatewayConfig/Reload" => Admin, Local,
                 rest: (Post "/v1:reload", Body, reload),
                 audit: { v1::ReloadRequest, |_it| None, dry_run: validate_only; };
@@ -170,7 +171,7 @@ macro_rules! method_table {
                     |it| it.changes.iter().filter_map(|it| named("interfaces", &it.name));
             };
 
-            // Captured frames contain their senders' data.
+            // `Capture` needs the admin role because captured frames contain their senders' data.
             "/sluice.v1.GatewayCapture/Capture" => Admin, Local, audit: {
                 v1::CaptureRequest, |it| it.ports.iter().filter_map(|name| named("ports", name))
                     .chain(it.interfaces.iter().filter_map(|name| named("interfaces", name)))

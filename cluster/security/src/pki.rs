@@ -37,7 +37,8 @@ pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// How far a certificate is backdated, for hosts whose clocks are behind.
 const BACKDATE: Duration = Duration::from_secs(60 * 60);
 
-/// 2026-01-01, before this code was written. A clock that shows an earlier time is known to be wrong.
+/// The earliest plausible wall time, 2026-01-01, which predates this code. A clock that shows an earlier time is known
+/// to be wrong.
 const EARLIEST: WallTime = WallTime(1_767_225_600_000);
 
 /// Maximum size of a signing request, in bytes.
@@ -46,9 +47,9 @@ const REQUEST_LIMIT: usize = 8 * 1024;
 /// The two kinds of CA, by whom they issue certificates to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Root {
-    /// Members of the cluster.
+    /// The CA for cluster members.
     Peer,
-    /// Clients of the API, and the servers that they talk to.
+    /// The CA for API clients and API servers.
     Client,
 }
 
@@ -232,7 +233,7 @@ impl Ca {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.serial_number = Some(serial());
-        // A CA is never renewed, so it must be valid even if `now` turns out to be wrong.
+        // Make the CA valid from 1970. It is never renewed, so it must stay usable even if `now` turns out to be wrong.
         params.not_before = OffsetDateTime::UNIX_EPOCH;
         (_, params.not_after) = period(now.max(EARLIEST), CA_LIFETIME)?;
         let certificate = params.self_signed(&key.pair()?)?.der().clone();
@@ -377,8 +378,8 @@ impl Ca {
     }
 }
 
-/// Whether a certificate should be renewed: two thirds of its lifetime have passed, or a clock that was ahead has dated
-/// it in the future.
+/// Whether a certificate should be renewed: two thirds of its lifetime have passed, or its validity starts in the
+/// future because the issuer's clock was ahead.
 ///
 /// # Errors
 /// The certificate is malformed.

@@ -25,7 +25,8 @@ use super::files::{self, FileError, Paths};
 
 /// Minimum interval between two checks of the files.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a handshake waits for a check of the files. A hung disk costs this once, and the old keys stay in use.
+/// How long a handshake waits for a check of the key files. With a hung disk, only one handshake waits this long, and
+/// the old keys stay in use.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// An error in loading keys and certificates.
@@ -90,10 +91,10 @@ struct State {
     pending: Option<mpsc::Receiver<Changed>>,
 }
 
-/// The stamps and load result of files that differ from those in use.
+/// The new file metadata and the load result, for key files that differ from those in use.
 type Changed = (Stamps, Result<Loaded, MaterialError>);
 
-/// Keys, certificates and CAs in files.
+/// TLS keys, certificates and CAs, loaded from files and reloaded when the files change.
 #[derive(Debug)]
 pub struct Material {
     paths: Paths,
@@ -109,7 +110,7 @@ impl Material {
     /// The files are unusable.
     pub fn load(paths: Paths) -> Result<Arc<Self>, MaterialError> {
         let provider = super::tls::provider();
-        // Take the stamps before reading, so that a change in between is noticed by the next check.
+        // Record the files' metadata before reading them, so that the next check notices a change made in between.
         let stamps = stamps(&paths);
         let current = Arc::new(read(&paths, &provider)?);
         let state =
@@ -214,7 +215,7 @@ impl Material {
                 state.load_error = Some(load_error);
             }
         }
-        // Remember the stamps of unusable files too, so that the error is logged only once per change.
+        // Record the metadata of unusable files too, so that the error is logged only once per change.
         state.stamps = stamps;
     }
 }

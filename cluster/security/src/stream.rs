@@ -110,7 +110,8 @@ impl HttpBody for Checked {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         while self.timer.poll_tick(context).is_ready() {}
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        // Check after taking the frame, which may come from a state in which the credential is already revoked.
+        // Check the credential after polling the frame, because the frame may come from a state in which the credential
+        // is already revoked.
         match self.check.as_ref().map(|check| check()) {
             Some(Err(failure)) => Poll::Ready(Some(self.end(&failure.into()))),
             _ => frame,

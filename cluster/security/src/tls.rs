@@ -92,7 +92,7 @@ fn server(
         .with_client_cert_verifier(Arc::<FromFiles>::clone(&files))
         .with_cert_resolver(files);
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
-    // A resumed session could continue with a certificate that has since expired.
+    // Disable session tickets, because a resumed session could continue with a certificate that has since expired.
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     Ok(Arc::new(config))
@@ -211,7 +211,8 @@ enum Dates {
 }
 
 impl Dates {
-    /// The time at which to verify `certificate`. The verifier refuses one that cannot be parsed.
+    /// Returns the time at which to verify `certificate`: `now`, or the certificate's own expiry time if dates are
+    /// ignored. A malformed certificate gets `now`, and the verifier refuses it.
     fn time_for(self, certificate: &[u8], now: UnixTime) -> UnixTime {
         match self {
             Self::Checked => now,

@@ -15,7 +15,7 @@ use tokio::net::UnixStream;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const AUTHORITY: &[u8] = b":authority";
 
-/// `stream`, with [`AuthorityFilter`] on what is read from it.
+/// Wraps `stream` so that all bytes read from it pass through an [`AuthorityFilter`].
 pub(super) fn filtered(stream: UnixStream) -> impl AsyncRead + AsyncWrite + Unpin + Send {
     let (reader, writer) = stream.into_split();
     tokio::io::join(Filtered { reader, filter: AuthorityFilter::default() }, writer)
@@ -245,7 +245,8 @@ mod tests {
         [&len[1..], &[kind, flags, 0, 0, 0, 1], &payload].concat()
     }
 
-    /// In `frames`, `~` stands for a `%` that has to be replaced; every other byte has to stay.
+    /// Checks the filter's output for every read size. In `frames`, `~` stands for a `%` that must be replaced; all
+    /// other bytes must stay unchanged.
     fn check(frames: &[Vec<u8>]) {
         let pattern = [PREFACE, &frames.concat()].concat();
         let with = |put: u8| -> Vec<u8> {

@@ -110,12 +110,13 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// The conditions of this host and of the site's objects on it, most severe first.
     fn conditions(&self) -> Vec<v1::Condition>;
 
-    /// Returns at least the conditions of these objects, with none of them summarised as a count.
+    /// Returns the conditions of these objects, each listed individually instead of summarised as a count. The result
+    /// may include other conditions too.
     fn conditions_of(&self, _objects: &[ObjectRef]) -> Vec<v1::Condition> {
         self.conditions()
     }
 
-    /// The effective MTU of each bridge that uses tunnels here.
+    /// Returns the effective MTU of `bridge`, if it uses tunnels on this host.
     fn effective_mtu(&self, bridge: &Name) -> Option<u32>;
 }
 

@@ -16,7 +16,8 @@ use super::report::SILENCE;
 /// Maximum difference between two clocks that count as synchronised.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
-/// A reading is wrong by up to half of its round trip, so slower ones are discarded.
+/// Maximum round-trip time of a clock reading. Slower readings are discarded, because a reading can be wrong by up to
+/// half of its round trip.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
 
 /// A wall clock value and the monotonic time at which it was read.

@@ -26,10 +26,11 @@ const FORMAT_CHECK: Duration = Duration::from_millis(500);
 /// A member whose last report is younger than this can be asked for log entries.
 const REACHABLE: Duration = Duration::from_secs(2);
 
-/// Runs for as long as the host keeps this member identity, even if its store fails.
+/// Runs the fail-over coordinator for as long as the host keeps this member identity, even if its store fails.
 pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
     let mut heard = shared.report_updates.subscribe();
-    // If no file descriptor is available for the notification, failures are found at the next review.
+    // If no file descriptor is available for failure notifications, failures are detected at the next periodic review
+    // instead.
     let failures = leases.failures().ok();
     let mut review = interval(Timing::REVIEW);
     review.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -48,7 +49,8 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
         tokio::select! {
             _ = review.tick() => {}
             () = failure => {}
-            // An assignment that was refused is not proposed again before the next review.
+            // Skip the rest of this iteration, so that a refused assignment is not proposed again before the next
+            // periodic review.
             Some(_) = driver.proposal.join_next() => {
                 driver.handle(Event::Answered);
                 continue;
@@ -92,8 +94,8 @@ struct Driver {
     me: Identity,
     leases: Leases,
     underlay: Underlay,
-    /// The proposal runs in its own task, because a dead leader may not respond for seconds, exactly when failures must
-    /// be shared.
+    /// The task that proposes a new DF assignment. It runs separately because a dead leader can block it for seconds,
+    /// just when failures must be reported to other members.
     proposal: JoinSet<()>,
     notified: Notified,
 }
@@ -109,7 +111,7 @@ struct Notified {
     format: Format,
     format_checked: Option<Instant>,
     failed: Failed,
-    /// The generation of `failed`, on a host without heartbeats.
+    /// The assignment generation to which `failed` applies. Used only on a host that sends no heartbeats.
     failed_in: Option<Generation>,
 }
 
@@ -222,7 +224,8 @@ impl Driver {
             return;
         }
         if !self.notified.has_begun {
-            // Notify first: a host keeps the MACs of a segment if it knows why they are withdrawn.
+            // Notify the heartbeat thread before withdrawing the MACs: a host keeps a segment's MACs if it already
+            // knows that their forwarder has failed.
             self.leases.send(Command::Member(member::Order::Failed(failed.clone())));
         }
         let newly: BTreeSet<NodeId> = &failed.members - &self.notified.failed.members;

@@ -42,7 +42,8 @@ fn evidence(shared: &Shared, state: &Replicated) -> Evidence {
 
 fn sightings(host: &Name, report: Report) -> Sightings {
     let Report { mut sightings, forwarded, .. } = report;
-    // Releases before 0.3.0 report only a count.
+    // Releases before 0.3.0 report only the number of forwarded VLANs, so their VLAN set is known only if that number
+    // is 0.
     sightings.entry(host.clone()).or_insert_with(|| (forwarded == Some(0)).then(Vids::new));
     sightings
 }

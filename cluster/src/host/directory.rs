@@ -153,7 +153,7 @@ impl Directory {
         sync(&self.0)
     }
 
-    /// Moves aside keys that belong to no store.
+    /// Renames the `tls` directory to `tls.old-<time>`. Used for keys that belong to no store.
     pub(crate) fn retire_keys(&self, now: WallTime) -> Result<(), LayoutError> {
         let _keys = self.lock_keys()?;
         let tls = self.tls();

@@ -30,7 +30,8 @@ struct Space {
 }
 
 impl Space {
-    /// Returns `None` if `statvfs` fails. Such a directory causes a more specific error where it is used.
+    /// Reads the space of the file system at `directory`. Returns `None` if `statvfs` fails; using the directory then
+    /// gives a more specific error.
     fn at(directory: &Path) -> Option<Self> {
         let stat = statvfs(directory).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
@@ -134,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_without_blocks_is_nearly_full() {
+    fn file_system_with_zero_blocks_reports_a_space_shortage() {
         // procfs always reports zero total and free blocks.
         let expected = "0 MiB are free at /proc/self, and 16 MiB are needed";
         assert_eq!(shortage(Path::new("/proc/self")).as_deref(), Some(expected));
     }
 
     #[test]
-    fn space_is_low_before_changes_are_refused_on_a_disk_of_any_size() {
+    fn low_space_threshold_exceeds_the_reserve_for_any_disk_size() {
         for (size, threshold) in [(40, 24), (1000, 100), (1_000_000, 256)] {
             let is_low = |free| Space { size: size * MIB, free }.is_low();
             assert!(is_low(threshold * MIB - 1) && !is_low(threshold * MIB), "{size} MiB");

@@ -25,7 +25,8 @@ pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
         let leads = is_drained && node.status().leader == Some(me.node);
         let is_quiet = leads && is_quiet(&state, me.node);
         quiet_since = is_quiet.then(|| quiet_since.unwrap_or_else(Instant::now));
-        // The new DFs learn of their role from the leader, and must not have to wait for an election.
+        // Keep the leadership until the new assignment is in effect: the new DFs learn of their role from the leader,
+        // and must not have to wait for an election.
         let is_done = || leases.as_ref().is_none_or(|one| is_in_effect(&state, &one.overview()));
         let timeout = Timing::of(state.topology.failover_timers()).leader_transfer_timeout();
         let may_go = |since: Instant| since.elapsed() >= timeout || is_done();

@@ -210,7 +210,8 @@ impl Trust {
         let issuer = trusted.iter().find(|ca| pki::names_issuer(&certificate, ca));
         let issuer =
             issuer.ok_or_else(|| invalid("from a CA that this host does not trust yet"))?;
-        // During a rotation, an issuer that is a phase behind must not move this member back to the old CA.
+        // Refuse a certificate from the old CA once this member has one from the new CA. During a rotation, the issuing
+        // member may be a phase behind.
         let moved = self.material.certificate().zip(trusted.first());
         if moved.is_some_and(|(own, issuing)| pki::names_issuer(&own, issuing) && issuer != issuing)
         {

@@ -34,7 +34,7 @@ pub struct Report {
     pub refused: Option<(Revision, String)>,
     /// The last log index that the host had applied when it built this report.
     pub applied: u64,
-    /// The generation of the DF assignment, and the members and trunks that have failed in it.
+    /// The generation of the DF assignment, and the members and trunks that have failed since it took effect.
     pub failed: (Generation, Failed),
     /// The key that authenticates the host's failure notices, if it is a gateway. Filled in by this crate.
     pub notice_secret: Option<Secret>,
@@ -118,7 +118,8 @@ fn lost_to_wire((member, segment): &(NodeId, u16)) -> cluster::LostTrunk {
 }
 
 fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
-    // Forwarders are picked by hash, so ranges would be far longer than a bitmap.
+    // Encode the VIDs as a bitmap. Forwarders are picked by hash, so a host's VIDs are scattered and a list of ranges
+    // would be far longer.
     let bitmap = |vids: &VlanSet| {
         let mut bytes = Vec::new();
         for vid in vids.iter().map(|vid| usize::from(vid.get())) {

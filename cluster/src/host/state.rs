@@ -64,9 +64,9 @@ pub(crate) struct Shared {
     /// The handle to the heartbeat thread, if this host has a cluster address.
     pub(crate) leases: OnceLock<Leases>,
     registry: Mutex<Registry>,
-    /// Lock order: `registry` first, then `gossip`.
+    /// The gossip state. Lock order: `registry` first, then `gossip`.
     pub(crate) gossip: Mutex<Gossip>,
-    /// Changes when a call to some contact may be due.
+    /// Notified when a gossip call to another member may be due.
     pub(crate) calls_due: watch::Sender<()>,
     /// Notified when the set of gossip contacts changes.
     pub(crate) contacts: watch::Sender<()>,
@@ -153,7 +153,8 @@ impl Shared {
         self.addresses().into_iter().next()
     }
 
-    /// Returns a check for whether the disk is so full that changes must be refused, to leave room for housekeeping.
+    /// Returns a closure that checks whether the disk is so full that changes must be refused, which leaves room for
+    /// elections and snapshots.
     pub(crate) fn nearly_full(&self) -> NearlyFull {
         let directory = self.directory.clone();
         Arc::new(move || disk::shortage(directory.path()))

@@ -1,4 +1,4 @@
-//! Connects [`Clocks`] to this host's wall clock and monotonic clock.
+//! Computes the cluster time by feeding this host's wall clock and monotonic clock to [`Clocks`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,12 +19,12 @@ const STEP_CHECK: Duration = Duration::from_millis(250);
 pub(crate) struct Time {
     started: Instant,
     wall: Wall,
-    /// Lock order: `last` first, then `clocks`.
+    /// The last reading of the cluster time. Lock order: `last` first, then `clocks`.
     last: Mutex<Last>,
     clocks: Mutex<Clocks>,
 }
 
-/// The last reading of the cluster time, and the number of steps so far.
+/// The last reading of the cluster time, and the number of clock steps (jumps) so far.
 #[derive(Clone, Copy)]
 struct Last {
     reading: Reading,
@@ -52,8 +52,8 @@ impl Time {
         Reading { wall: (self.wall)(), at: self.uptime() }
     }
 
-    /// Reads the cluster time. Every read also detects steps, so that no step during which a timestamp was taken goes
-    /// unnoticed.
+    /// Reads the cluster time. Every read also checks for a clock step, so a step that affected a timestamp is always
+    /// counted.
     fn read(&self) -> Last {
         let (mut last, own) = (self.last.lock(), self.own());
         let reading = Reading { wall: self.clocks.lock().time(own), ..own };
@@ -88,7 +88,7 @@ impl Time {
         self.read().steps
     }
 
-    /// Waits until the step count exceeds `steps`.
+    /// Waits until the cluster time has stepped more than `steps` times in total.
     pub(crate) async fn stepped_since(&self, steps: u64) {
         while self.steps() == steps {
             tokio::time::sleep(STEP_CHECK).await;

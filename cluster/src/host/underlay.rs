@@ -31,7 +31,8 @@ pub(super) struct Underlay {
 
 impl Underlay {
     pub(super) fn new(shared: Arc<Shared>, leases: Leases, me: NodeId) -> Self {
-        // The secret outlives a restart of the Raft node, so sequence numbers must keep growing.
+        // Start the sequence numbers at the process uptime. The notice secret outlives a restart of the Raft node, so
+        // they must keep growing.
         let sequence = u64::try_from(shared.now().as_nanos()).unwrap_or_default();
         Self {
             shared,
@@ -45,7 +46,8 @@ impl Underlay {
         }
     }
 
-    /// Follows the members and the site, and reads the notices that have arrived.
+    /// Reads the failure notices that have arrived, and periodically updates the members' underlay addresses from
+    /// `state`.
     pub(super) fn follow(&mut self, state: &Replicated) {
         for notice in self.leases.take_notices() {
             let secret = |id| self.shared.report_of(state.members.get(id)?)?.report.notice_secret;
@@ -72,8 +74,8 @@ impl Underlay {
         state.members.get(self.me).filter(|me| me.role == MemberRole::Gateway)
     }
 
-    /// Returns the underlay addresses of the members with `role` that this one sends to. Skips older releases, which
-    /// would count host messages as drops. A silent member counts with its last reported release.
+    /// Returns the underlay addresses of the members with `role` that this one sends to. Skips members on older
+    /// releases, which would count these messages as drops. For a silent member, its last reported release is used.
     fn addresses(&self, state: &Replicated, role: MemberRole) -> BTreeMap<NodeId, IpAddr> {
         let me = self.gateway(state);
         let address = |member: &Member| {
@@ -84,7 +86,7 @@ impl Underlay {
         state.members.iter().filter(|member| member.role == role).filter_map(address).collect()
     }
 
-    /// Sends the notices that are due.
+    /// Sends the failure notices that are due to the compute hosts.
     pub(super) fn notify(&mut self, overview: &Overview) {
         let failed = (overview.committed, overview.failed.clone());
         let (notice, hosts) = self.notifier.poll(self.shared.now(), failed, &self.hosts);
@@ -93,7 +95,8 @@ impl Underlay {
         }
     }
 
-    /// Returns the failures in `generation` according to both reports and notices, given those already `known`.
+    /// Returns the failures in the assignment `generation` according to both status reports and failure notices, given
+    /// those already `known`.
     pub(super) fn failed_by_others(&self, generation: Generation, known: &Failed) -> Failed {
         let reported = (generation, self.shared.failed_by_others(generation, known));
         known.merge_reports(generation, self.notices.reports().chain([&reported]))

@@ -27,7 +27,7 @@ use crate::inbox::Inbox;
 pub(crate) use waker::WakeListener;
 use waker::Waker;
 
-/// Maximum number of host messages that wait for a reader.
+/// Maximum number of host-to-host messages from the underlay that are queued per inbox.
 const MAX_WAITING: usize = 512;
 
 /// Time since the process started, by the monotonic clock.
@@ -41,7 +41,7 @@ pub trait DataPlane: Send {
     /// Passes a lease report to the gateway.
     fn report(&mut self, report: Report);
 
-    /// Passes on the digests of frames that the previous DF has left over.
+    /// Passes the data plane the digests of the frames that the previous DF left over in a switchover.
     fn deliver(&mut self, frames: Vec<FrameDigest>);
 
     /// Passes on another gateway's claim.
@@ -73,13 +73,13 @@ pub enum Command {
     Addresses(BTreeMap<NodeId, Vec<SocketAddr>>),
     /// Sets the underlay addresses of the gateways that are also reachable over the underlay.
     UnderlayAddresses(BTreeMap<NodeId, IpAddr>),
-    /// Sends these hosts a sealed failure notice over the underlay.
+    /// Sends an authenticated failure notice to these hosts over the underlay.
     Notify(Vec<IpAddr>, Vec<u8>),
     /// Sets the heartbeat format to the newest that every member can read.
     Format(Format),
     /// Sends this member a report of trunk probes.
     TrunkReport(NodeId, Box<probing::Report>),
-    /// Sends this member a sealed claim.
+    /// Sends a sealed (authenticated) VLAN claim to the given member.
     Claim(NodeId, Vec<u8>),
     /// A command for the lease state machine.
     Member(member::Order),
@@ -87,7 +87,7 @@ pub enum Command {
 
 impl std::fmt::Debug for Command {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Order").finish_non_exhaustive()
+        f.debug_struct("Command").finish_non_exhaustive()
     }
 }
 
@@ -117,7 +117,7 @@ impl std::fmt::Debug for Leases {
 
 impl Leases {
     /// Starts the heartbeat thread. It sends nothing until it has a key, and enables no forwarding until it has a
-    /// [`DataPlane`]. A `witness` never forwards, and is ready for every generation at once.
+    /// [`DataPlane`]. A `witness` never forwards, so it is ready for every assignment generation immediately.
     ///
     /// # Errors
     /// Fails if no thread or file descriptor is available.

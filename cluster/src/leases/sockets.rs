@@ -11,8 +11,8 @@ use nix::sys::socket::{setsockopt, sockopt};
 /// Interval at which missing sockets are opened and routes are looked up again.
 const REFRESH: Duration = Duration::from_secs(1);
 
-/// Packets that wait for ARP on a dead network count against the send buffer, about 200 KiB for each neighbour.
-/// They must not crowd out those for other members.
+/// Send buffer size of each socket, in bytes. Packets that wait for ARP on a dead network use about 200 KiB of it per
+/// neighbour, and must not crowd out packets for other members.
 const SEND_BUFFER: usize = 4 << 20;
 
 pub(super) struct Sockets {

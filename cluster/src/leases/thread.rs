@@ -43,7 +43,7 @@ pub(super) struct Thread {
     last_sources: BTreeMap<NodeId, SocketAddr>,
     /// The newest heartbeat format that every member can read.
     format: Format,
-    /// Whether the warning that this format cannot carry everything was logged.
+    /// Whether the warning that the heartbeat format omits some information has been logged.
     has_warned: bool,
     /// An overview that is not published yet, because a reader held the lock.
     overview: Option<Arc<Overview>>,
@@ -94,7 +94,8 @@ impl Thread {
             let mut now = self.read_clocks();
             let heartbeats = self.take_packets(now);
             self.handle(now, Event::BeginIteration(heartbeats));
-            // Check before draining the queue, so that the last handle's commands are still executed.
+            // Check for remaining handles before draining the queue, so that commands sent by the last handle are still
+            // executed.
             let is_alone = Arc::strong_count(&self.shared) == 1;
             for command in self.shared.commands.take() {
                 self.execute(&mut now, command);
@@ -107,7 +108,8 @@ impl Thread {
         }
     }
 
-    /// Reads both clocks. The data plane's clock is read first, so that a lease is never too long when measured by it.
+    /// Reads the data plane's clock and then the monotonic clock, and returns the monotonic time. This order ensures
+    /// that a lease never lasts too long on the data plane's clock.
     fn read_clocks(&mut self) -> Duration {
         if let Some(data_plane) = &mut self.data_plane {
             data_plane.read_clock();

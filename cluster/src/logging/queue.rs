@@ -34,7 +34,8 @@ impl Queue {
     pub(super) fn start(out: impl Write + Send + 'static) -> Arc<Self> {
         let queue = Arc::new(Self::default());
         let own = Arc::clone(&queue);
-        // Ignore failure: the process then fails to spawn its next thread too, and reports that.
+        // Ignore a failure to spawn this thread: the process then fails to spawn its next thread too, and reports that
+        // error.
         drop(std::thread::Builder::new().name("sluice-log".to_owned()).spawn(move || own.run(out)));
         queue
     }
@@ -48,8 +49,8 @@ impl Queue {
             let writing = Backlog { is_writing: true, ..Backlog::default() };
             let Backlog { text, dropped_lines, .. } = std::mem::replace(&mut *backlog, writing);
             drop(backlog);
-            // Copy the main thread's CPU affinity, because this thread starts before the workers' CPUs are removed from
-            // it.
+            // Copy the main thread's CPU affinity. This thread starts before the workers' CPUs are removed from the
+            // main thread's affinity.
             let _ = sched_getaffinity(Pid::this())
                 .and_then(|cpus| sched_setaffinity(Pid::from_raw(0), &cpus));
             // There is nowhere else to report a failure.

@@ -115,7 +115,7 @@ struct MemberSample {
     forwarded_vlans: Option<u32>,
 }
 
-/// The certificates of one usage.
+/// The expiry status of all certificates with the same usage, such as `member` or `api`.
 #[derive(Debug)]
 struct Certificate {
     /// The earliest expiry among these certificates, since 1970.
@@ -123,8 +123,8 @@ struct Certificate {
     is_expiring: bool,
 }
 
-/// Samples the members. A non-voter lists only the voters and itself, or the number of series would grow with the
-/// square of the hosts.
+/// Samples the members. A non-voter lists only the voters and itself; otherwise the total number of series would grow
+/// quadratically with the number of hosts.
 fn members(cluster: &Cluster, state: &Replicated, status: &NodeStatus) -> Vec<MemberSample> {
     let reports = cluster.reports();
     let skews = cluster.clock_skews();

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_preferred_route_wins_unless_it_fails_or_loses_its_head_start() {
+    async fn preferred_address_wins_unless_its_probe_fails_or_is_too_slow() {
         // Each route is a pair: the delay of its probe in milliseconds, and the probe's result.
         let (other, broken) = ((10, Ok(())), (10, Err(())));
         for (routes, expected) in [

@@ -103,7 +103,7 @@ impl GrpcTransport {
 
     fn channel(&self, to: &Callee) -> Result<Channel, CallError> {
         let mut channels = self.channels.lock();
-        // A connection must not outlive the certificate or the CAs of its handshake.
+        // Reuse a cached channel only if the certificate and CAs have not changed since it was created.
         let generation = self.material.generation();
         if let Some((channel, _)) = channels.get(to).filter(|(_, made)| *made == generation) {
             return Ok(channel.clone());

@@ -9,7 +9,8 @@ use proto::limits::RELAYED_REQUEST_BYTES;
 use proto::replicated::api_role_number;
 use tonic::{Code, Status};
 
-/// Allowance for what a relay message holds besides the relayed payload: names, or an error.
+/// Bytes allowed in a relay message in addition to the relayed payload, for the caller and method names or for an
+/// error.
 pub(crate) const ENVELOPE_BYTES: usize = 16 << 10;
 
 /// The largest [`RelayRequest`].

@@ -130,7 +130,7 @@ async fn members_reconnect_and_false_identities_are_refused() {
 }
 
 #[tokio::test]
-async fn non_member_is_refused_before_reading_and_has_few_slots() {
+async fn non_members_are_refused_before_decoding_and_their_connections_are_capped() {
     let directory = tempfile::tempdir().unwrap();
     let ca = Ca::generate(Root::Peer, CLUSTER, now()).unwrap();
     let two = material(directory.path(), &ca, 2);

@@ -12,7 +12,7 @@ use rand::Rng as _;
 use crate::figures;
 use crate::trio::{Trio, join, until};
 
-/// A name that is easy to find in a file.
+/// A bridge name that is easy to find in the store file, so that the test can corrupt its log entry.
 const MARKER: &str = "marker-of-the-damage-test";
 
 /// The index of the member to damage. Not member 0, which issues the tokens.

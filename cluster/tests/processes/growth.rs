@@ -18,11 +18,11 @@ const PORTS_PER_HOST: u32 = 100;
 const HOSTS_PER_BRIDGE: u32 = 10;
 /// The number of changes to make, and the time limit for making them.
 const CHANGES: (u32, Duration) = (2000, Duration::from_secs(10));
-/// Long enough for deferred work, such as writing the site file, to begin.
+/// The CPU sampling interval, long enough for deferred work, such as writing the site file, to begin.
 const WINDOW: Duration = Duration::from_millis(1500);
 
-/// A gateway `gw` with `links` VLAN links, and `hosts` other hosts with their ports. Bridge `spare` is on
-/// the gateway alone, and bridge `unused` nowhere.
+/// Returns a site document with a gateway `gw` that has `links` VLAN links, and `hosts` other hosts with their ports.
+/// Bridge `spare` is only on the gateway, and bridge `unused` is on no host.
 fn site(links: u32, hosts: u32) -> String {
     let names: Vec<_> =
         (0..hosts).map(|host| format!("h{host}")).chain(["gw".to_owned()]).collect();
@@ -65,7 +65,7 @@ struct Loaded {
     member: Member,
     /// Time from the request until the workers ran the site.
     apply: Duration,
-    /// Resident bytes beyond those with an empty site.
+    /// The increase in resident memory over an empty site, in bytes.
     memory: u64,
     /// The share of a CPU that the daemon uses when idle.
     idle: f64,
@@ -176,7 +176,8 @@ async fn bench_link_change() {
     compare(create_link(4094, "unused", String::new()), [(40, 0), (4000, 0)], 2.0).await;
 }
 
-/// The port brings another host into a bridge of the gateway, whose tables therefore change.
+/// Measures the cost of adding an access port that brings another host into one of the gateway's bridges, which changes
+/// the gateway's tables.
 #[tokio::test]
 #[ignore = "a measurement; ./scripts/bench cluster port-change"]
 async fn bench_port_change() {

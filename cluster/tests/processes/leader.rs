@@ -12,7 +12,7 @@ use crate::trio::Trio;
 /// Number of leader kills, and also of leadership transfers.
 const TIMES: usize = 20;
 
-/// A pause caused by an event begins within this time after it.
+/// Time after a leader kill or transfer within which a pause in writes is attributed to that event.
 const WINDOW: Duration = Duration::from_millis(1500);
 
 /// Returns the longest gap between acknowledgements that spans the event or begins within [`WINDOW`] after it.
@@ -29,7 +29,7 @@ fn times(ledgers: &[Ledger]) -> Vec<Duration> {
     times
 }
 
-/// Run with `./scripts/bench cluster`.
+/// Measures the pause in writes when the leader is killed or transfers leadership. Run with `./scripts/bench cluster`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement; ./scripts/bench cluster"]
 async fn bench_leader_change() {
@@ -81,7 +81,7 @@ async fn bench_leader_change() {
 }
 
 #[test]
-fn pause_is_the_longest_ack_gap_near_the_event() {
+fn write_pause_is_the_longest_gap_between_acks_around_a_leader_change() {
     let at = |ms: &[u64]| ms.iter().map(|ms| Duration::from_millis(*ms)).collect::<Vec<_>>();
     let times = at(&[0, 900, 1000, 1010, 1400, 1410, 9000]);
     assert_eq!(pause(&times, Duration::from_millis(1005)), Duration::from_millis(7590));

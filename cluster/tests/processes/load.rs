@@ -25,7 +25,8 @@ const VLANS: u16 = 40;
 const ATTEMPT: Duration = Duration::from_millis(2500);
 /// How long a member that did not respond is avoided.
 const AVOID_FOR: Duration = Duration::from_millis(1000);
-/// Interval between two reads of the history, which keeps 10000 records: many times the writes of one interval.
+/// Interval between two reads of the revision history. The history keeps 10000 records, far more than are written in
+/// one interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The API clients of all members.

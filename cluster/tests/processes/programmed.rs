@@ -35,7 +35,7 @@ pub(crate) async fn three_daemons(interfaces: impl Fn(&str) -> String) -> Trio {
     Trio::joined(["gw-a", "gw-b", "gw-c"].map(member).into()).await
 }
 
-/// Hosts, trunks and `bridges` bridges with VNIs, and no link.
+/// Returns a site document with hosts, trunks and `bridges` bridges with VNIs, but no VLAN links.
 fn base(bridges: u16) -> String {
     let hosts: Vec<_> = ["a", "b", "c"]
         .iter()
@@ -98,7 +98,7 @@ async fn apply(trio: &Trio, document: String) -> (Duration, Duration) {
     (answered, everywhere(trio, done.revision).await - begin)
 }
 
-/// Run with `./scripts/bench cluster`.
+/// Measures the time until new VLAN links are in effect on all three hosts. Run with `./scripts/bench cluster`.
 #[tokio::test]
 #[ignore = "a measurement; ./scripts/bench cluster"]
 async fn bench_programmed() {

@@ -21,7 +21,8 @@ async fn acknowledged_writes_apply_exactly_once_despite_kills_and_pauses() {
     assert!(writes >= 50, "only {writes} writes in 12 s: that proves little");
 }
 
-/// Run with `./scripts/soak cluster [MINUTES]`.
+/// Runs concurrent writers while members are killed and paused, for several minutes. Run with
+/// `./scripts/soak cluster [MINUTES]`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes; ./scripts/soak cluster"]
 async fn soak() {

@@ -112,7 +112,7 @@ fn slope(growth: &[(Duration, u64)], from: u64, to: u64) -> f64 {
     (many - few) as f64 / (*end - *begin).as_secs_f64().max(0.001)
 }
 
-/// Run with `./scripts/bench cluster`.
+/// Measures the latency and throughput of MAC sync between daemons. Run with `./scripts/bench cluster`.
 #[test]
 #[ignore = "a measurement, as root; ./scripts/bench cluster"]
 fn bench_stations() {

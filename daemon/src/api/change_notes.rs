@@ -20,7 +20,7 @@ pub(super) fn notes(
     let (before, after) = shared.lint.of_change(&shared.site().topology, site);
     // Check this host too: its compiler does not count ports that wait for an interface.
     refuse_any(&after.worsened(&before))?;
-    // A note of the compiler begins with the name of its object.
+    // Each compiler note starts with the name of the object that it concerns.
     let noted = notes.iter().filter_map(|note| note.split(' ').next());
     let warnings = after.warnings.fold(&before.warnings, noted);
     let hints = after.hints.fold(&before.hints, []);
@@ -30,8 +30,8 @@ pub(super) fn notes(
     Ok(notes)
 }
 
-/// Refuses an edit of the site file, found at the start, that takes a host over a limit. A first site file is
-/// exempt: there is no stored site to run in its place.
+/// Refuses an offline edit of the site file, found at startup, that takes a host over a limit. The first site file is
+/// exempt, because there is no stored site to fall back on.
 pub(super) fn check_offline_edit(stored: &Topology, edited: &Topology) -> Result<(), Failure> {
     if *stored == Topology::default() || stored == edited {
         return Ok(());

@@ -76,10 +76,11 @@ pub struct Agent {
     pub is_held: bool,
 }
 
-/// Gateway bridges with trunks on several hosts, while no host could take over from one that crashes.
+/// Returns the gateway bridges that have trunks on several hosts but cannot fail over if one of those hosts crashes.
 fn bridges_without_failover(state: &Replicated) -> Vec<Name> {
     let arbitrated = state.assignments.as_deref().filter(|all| all.current().has_arbiters());
-    // The first assignment with arbiters has no backups, and the second waits for every gateway.
+    // The first assignment with arbiters has no backup forwarders, and the second, which adds them, waits for every
+    // gateway.
     let has_leases = |all: &Assignments| {
         all.vlan_groups().iter().all(|group| group.pair.is_alone() || all.needs_lease(group.pair))
     };
@@ -94,7 +95,7 @@ fn bridges_without_failover(state: &Replicated) -> Vec<Name> {
     let is_exposed = |gateway: &Name| {
         let gateway = state.topology.gateway_bridges.get(gateway);
         gateway.is_some_and(|gateway| {
-            // Without arbiters, the compiler reports mode `stp-transparent`.
+            // Skip `stp-transparent` bridges when there are no arbiters: the compiler already reports them.
             arbitrated.is_some()
                 || gateway.mode != RedundancyMode::StpTransparent
                     && !gateway.failover_without_witness
@@ -316,7 +317,7 @@ impl Agent {
         drop(observed);
         // Read the index first, so that it is no newer than the state examined below.
         let applied = self.cluster.status().applied_index;
-        // A switch may send to a drained host until its links are out of use.
+        // Count open MLAG links too: a switch may send to a drained host until its links are out of use.
         let open_links = if self.is_drained(&self.cluster.state()) {
             open_mlag_link_count(&self.shared)
         } else {
@@ -379,7 +380,7 @@ impl Agent {
         let is_drained = self.is_drained(state) && !is_alone;
         let is_quiet = is_drained && forwarding::link_count(&self.shared, &self.leases) == 0;
         self.idle_ticks = if is_quiet { self.idle_ticks.saturating_add(1) } else { 0 };
-        // Other hosts keep sending here until all have learned of the new forwarder.
+        // Wait first: other hosts keep sending to this host until all have learned of the new forwarder.
         let has_waited =
             TICK.saturating_mul(self.idle_ticks) >= self.leases.timing().drained_in_lag();
         let is_held = if self.is_held { is_drained } else { has_waited };

@@ -30,7 +30,7 @@ pub struct Recovery {
     keeper: Arc<LeaseKeeper>,
     /// Marker file that exists while this host forwards alone.
     marker: PathBuf,
-    /// The last written state of the marker. The lock also serialises requests.
+    /// Whether the marker file was last set to exist. The lock also serialises requests.
     is_marked: Mutex<bool>,
 }
 

@@ -12,7 +12,7 @@ use tonic::Request;
 
 use crate::api::interfaces::{InterfaceService, Registry};
 
-/// Reloads in a task of its own: opening a NIC can take longer than systemd's watchdog waits.
+/// Reloads the site and node files in a separate task, because opening a NIC can outlast systemd's watchdog timeout.
 #[derive(Debug)]
 pub(super) struct Reloader {
     requested: Arc<Notify>,

@@ -52,7 +52,8 @@ impl Control {
         } else {
             let entering = entering(&running.topology, site, &self.view.host);
             if !entering.is_empty() {
-                // At startup and after a change of cluster, only the publisher's revision is valid.
+                // Find the revision that was running before this change. At startup and after a change of cluster, only
+                // the publisher has the valid number.
                 let before = match self.protection.held_at() {
                     Some(_) => running.revision,
                     None => self.publisher.newest_revision(),
@@ -75,8 +76,8 @@ impl Control {
 
     /// Gives the running tables a newer revision number, for a revision that does not change them.
     fn renumber(&mut self, running: &SiteView, site: &Arc<Topology>, revision: Revision) {
-        // A revision does not count as running until its new VLANs are unblocked. The tables that unblock them get its
-        // number.
+        // A revision does not count as running until its new VLANs are unblocked. While they are blocked, leave the
+        // revision number to the later tables that unblock them.
         if self.protection.held_at().is_none() {
             self.publisher.set_revision(running.epoch, revision);
         }

@@ -1,6 +1,7 @@
-//! Compiles the site for this host, and owns the numbers that stay stable from one image to the next.
+//! Compiles the site for this host, and owns the IDs (fids, bridge port IDs, counter slots) that stay stable from one
+//! image to the next.
 //!
-//! Compiling changes nothing that a worker or a reader sees, so it may fail.
+//! Compiling has no effect on workers or readers, so a failed compile is harmless.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ pub(super) struct Compiler {
     pub(super) ticks_per_second: u64,
     /// Compilation of the running site, the base for the next incremental compile.
     running: Option<Compilation>,
-    /// Cached result of the last check. Dropped when an image is published or a number is released.
+    /// Cached result of the last check. Dropped when an image is published or an ID is released.
     checked: Option<Prepared>,
     /// The bridge ports that were retired when the newest image was published.
     retired: BTreeSet<(Fid, BridgePortId)>,
@@ -124,7 +125,7 @@ impl Compiler {
         self.prepare(job, numbering)
     }
 
-    /// As [`recompile`](Self::recompile), but only if `scopes` contain a bridge port.
+    /// Like [`recompile`](Self::recompile), but returns `None` without compiling if `scopes` match no bridge port.
     pub(super) fn flush(
         &mut self,
         job: Job<'_>,
@@ -165,7 +166,7 @@ impl Compiler {
         Ok(Prepared { topology, view, numbering, compilation, image })
     }
 
-    /// Adopts the numbering and compilation of the new running site.
+    /// Adopts the ID assignment and the compilation of the new running site.
     pub(super) fn commit(&mut self, numbering: Numbering, compilation: Compilation) {
         self.running = Some(compilation);
         self.checked = None;
@@ -177,7 +178,7 @@ impl Compiler {
         self.checked = None;
     }
 
-    /// Frees the numbers that no MAC entry uses any more.
+    /// Frees the bridge port IDs and fids that no MAC entry uses any more.
     pub(super) fn release(&mut self, released: &mut Vec<Released>) {
         for released in released.drain(..) {
             self.checked = None;

@@ -8,7 +8,8 @@ use fwd::counters::Owner;
 
 use super::Control;
 
-/// While this many slots are free, a removed name keeps its counters in case it returns.
+/// As long as this many counter slots are free, removed ports and interfaces keep their counters, in case they are
+/// added again.
 const RESERVE: usize = 2048;
 
 impl Control {
@@ -25,7 +26,7 @@ impl Control {
             site.tables.interfaces.iter().filter(lacks_port).map(|one| &one.name).collect();
         let learning = self.shared.learning.lock();
         let released = self.compiler.slots.release(|owner, slot| match owner {
-            // MACs are counted by slot until they are swept.
+            // Keep a removed port's slot until its MACs have been swept, because learned MACs are counted by slot.
             Owner::Port(name) => {
                 !ports.contains(name) && learning.learner.learned_by_port(slot) == 0
             }

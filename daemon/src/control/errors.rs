@@ -7,7 +7,7 @@ use proto::v1::ErrorReason;
 
 use crate::drivers::site_store::ReadError;
 
-/// The site cannot be compiled for this host.
+/// Error for a site that cannot be compiled for this host.
 pub fn compile(error: &CompileError) -> Failure {
     let reason = match error {
         CompileError::TooManyTransparentBridges { .. }
@@ -19,7 +19,7 @@ pub fn compile(error: &CompileError) -> Failure {
     Failure::new(reason, error.to_string())
 }
 
-/// The tables do not fit an image.
+/// Error for compiled tables that cannot be built into an image for the workers.
 pub fn image(error: &ImageError) -> Failure {
     let reason = match error {
         ImageError::Dangling { .. } => ErrorReason::Internal,
@@ -28,7 +28,7 @@ pub fn image(error: &ImageError) -> Failure {
     Failure::new(reason, error.to_string())
 }
 
-/// The site file cannot be read.
+/// Error for a site file that cannot be read.
 pub fn read(error: &ReadError) -> Failure {
     let reason = match error {
         ReadError::Missing { .. } => ErrorReason::SiteFileMissing,

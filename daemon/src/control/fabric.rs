@@ -1,4 +1,4 @@
-//! Compiles what the zone's controller adds to the site.
+//! Recompiles the tables when the tunnel zone's controller changes the state that it adds to the site.
 
 use super::Control;
 

@@ -7,7 +7,7 @@ use fwd::PinnedMac;
 
 use crate::state::conditions::{Condition, Reason};
 
-/// The pinned MACs that have been logged.
+/// The MACs, pinned to one port for flapping, that have already been logged.
 #[derive(Debug, Default)]
 pub(super) struct PinnedMacs(Vec<MacAddr>);
 

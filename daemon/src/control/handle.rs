@@ -40,7 +40,7 @@ pub(super) enum Command {
     AwaitFile(Reply<()>),
     /// The site file could not be loaded.
     FileRefused(String),
-    /// A document identical to the running site was loaded, which creates no revision.
+    /// Reports that a loaded site document is identical to the running site, so it creates no revision.
     SameSite(Arc<Topology>, String),
     /// Flush learned MACs.
     Flush { scope: Scope, reply: Reply<Flushed> },
@@ -126,7 +126,7 @@ impl ControlHandle {
 
     /// Passes on the revisions that other members have reported.
     pub fn report_revisions(&self, reports: Vec<ReportedRevision>) {
-        // If the queue is full, the next call repeats them.
+        // If the queue is full, drop the reports: the next call sends them again.
         let _ = self.send(Command::Revisions(reports));
     }
 

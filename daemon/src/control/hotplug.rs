@@ -56,7 +56,7 @@ pub(super) struct Hotplug {
     is_table_new: bool,
     /// Whether the host view has changed since the last compile.
     is_compile_due: bool,
-    /// Closing interfaces whose queues a worker still holds.
+    /// Interfaces that are being closed, but whose queues a worker still holds.
     leaving: BTreeMap<InterfaceId, Arc<Interface>>,
     pending: Vec<Pending>,
 }
@@ -260,7 +260,7 @@ impl Control {
     fn free_slots(&mut self, now: Duration) {
         if self.publisher.is_quiesced()
             && self.hotplug.slots.has_vacated()
-            // The two views differ after a failed compile.
+            // Also require that the compiled interface list is current. It is stale after a failed compile.
             && self.shared.site().view.interfaces == self.view.interfaces
         {
             let actions = self.hotplug.slots.settled(now);
@@ -324,7 +324,8 @@ impl Control {
             self.shared.interfaces.replace(self.hotplug.table.clone());
         }
         if std::mem::take(&mut self.hotplug.is_compile_due) {
-            // Notify first, so that a takeover by another host does not wait for the compile.
+            // Report the link changes to the fail-over state machine before compiling, so that a takeover by another
+            // host does not wait for the compile.
             self.notify_links();
             self.republish(&[]);
         }

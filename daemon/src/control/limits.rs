@@ -52,7 +52,8 @@ impl Control {
 
     /// Records that the cluster's newest revision runs, in full or in part.
     pub(super) fn record_installed(&mut self) {
-        // A rollback to the running site is not compiled.
+        // A rollback to the running site triggers no compile, so clear the left-out objects of the refused revision
+        // here.
         if self.shortfall.refused.take().is_some() && self.shortfall.limit.is_none() {
             self.view.left_out = LeftOut::default();
         }

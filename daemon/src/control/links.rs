@@ -16,9 +16,10 @@ use crate::state::Shared;
 use crate::state::interface::Interface;
 use crate::state::interfaces::Interfaces;
 
-/// A worker that stays in one system call for more than 1/N of a second is interrupted.
+/// A worker that stays in one system call for more than `1 / STUCK_PER_SECOND` seconds is interrupted.
 const STUCK_PER_SECOND: u64 = 20;
-/// Approximate number of access ports' kernel interfaces polled per round. Each poll costs system calls.
+/// Approximate number of non-trunk kernel interfaces whose carrier is polled per round. Limited because each poll costs
+/// system calls.
 const KERNEL_LINKS: usize = 32;
 
 pub(super) struct LinkPoller {

@@ -84,7 +84,7 @@ pub struct Parts {
     pub fingerprint: Option<Fingerprint>,
     /// The host view that the running site was compiled with.
     pub view: HostView,
-    /// Numbering of learning domains and bridge ports.
+    /// Assignment of IDs to learning domains and bridge ports.
     pub numbering: Numbering,
     /// Assignment of counter slots.
     pub slots: CounterSlots,

@@ -80,7 +80,7 @@ pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
 }
 
 /// Returns flush scopes for the peers that went down. Their MACs must be flushed even if a peer is back before the next
-/// compile, which would otherwise keep its numbers and MACs.
+/// compile, which would otherwise keep its bridge port IDs and MACs.
 pub(super) fn flushes_for_lost_peers(reports: &[Report]) -> Vec<Scope> {
     let down = reports.iter().filter_map(|report| match report {
         Report::PeerDown { name, .. } => Some(name),

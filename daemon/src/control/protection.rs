@@ -85,7 +85,7 @@ impl PortProtection {
         all
     }
 
-    /// One condition for each port and reason.
+    /// Returns one condition for each affected port and reason: loop, guard violation or PVID mismatch.
     fn conditions(&self, now: Duration, topology: &Topology) -> Vec<Condition> {
         let mut all: BTreeMap<(Reason, String), Vec<String>> = BTreeMap::new();
         for (port, block) in self.loops.blocks() {

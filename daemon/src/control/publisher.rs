@@ -1,6 +1,6 @@
 //! Hands images to the workers, and tracks which image and which revision each of them runs.
 //!
-//! Nothing here waits for a worker: a reply that needs the workers to run an image waits in a list.
+//! This module never blocks on a worker: a reply that depends on the workers running an image is queued until they do.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) struct Publisher {
     shared: Arc<Shared>,
     images: Arc<Mutex<Images>>,
     workers: Vec<WorkerHandle>,
-    /// The cluster that numbered the revisions.
+    /// The cluster to which the revision numbers belong.
     cluster: ClusterId,
     /// The revision of each image that a worker may still run.
     revisions: BTreeMap<Epoch, Revision>,
@@ -139,7 +139,8 @@ impl Publisher {
         self.pending.push(Pending { epoch: self.published(), since, done: Box::new(done) });
     }
 
-    /// Copies the state of each worker for readers. Returns the oldest image that a worker runs.
+    /// Copies each worker's state into the shared state for readers. Returns the epoch of the oldest image that any
+    /// worker runs.
     pub(super) fn poll(&mut self) -> Epoch {
         let mut images = self.images.lock();
         images.mailboxes.poll();
@@ -167,7 +168,8 @@ impl Publisher {
         ceiling: Option<Revision>,
     ) {
         let running = self.revisions.get(&oldest).copied().unwrap_or_default();
-        // The ceiling is lifted while the disk is slow. When it returns, it must not lower a revision already reported.
+        // `ceiling` is `None` while the disk is slow. Once it is set again, it must not lower a revision that was
+        // already reported.
         let ceiling = ceiling.map(|ceiling| ceiling.max(*self.shared.programmed().borrow()));
         self.shared.record_programmed(ceiling.map_or(running, |ceiling| running.min(ceiling)));
         self.revisions.retain(|epoch, _| *epoch >= oldest);

@@ -72,7 +72,8 @@ impl Punts {
                             protection.take_probe(now, &frame);
                         }
                     }
-                    // A trunk without a LAG has no LACP to run. The other reasons arrive on a separate ring.
+                    // Ignore these: a trunk without a LAG runs no LACP, and frames with the other punt reasons arrive
+                    // on a separate ring.
                     PuntReason::SlowProtocol
                     | PuntReason::UnderlayNeighbor
                     | PuntReason::UnderlayIcmp

@@ -31,7 +31,7 @@ pub struct ReportedRevision {
 
 #[derive(Default)]
 pub(super) struct Reuse {
-    /// The ledger of the running site.
+    /// The running site's ledger, from which the quarantine of outdated hosts is computed.
     ledger: Ledger,
     peers: PeerRevisions,
     announced: Option<(ClusterId, Revision)>,
@@ -60,7 +60,8 @@ impl Reuse {
     /// The revision to put into BFD packets.
     fn running(&self, shared: &Shared) -> Option<(ClusterId, Revision)> {
         let cluster = self.ledger.cluster()?;
-        // The programmed revision dips to 0 at the first install, although the tables only get newer.
+        // Never announce a lower revision than before: the programmed revision drops to 0 at the first install,
+        // although the tables only get newer.
         let before = self.announced.filter(|(of, _)| *of == cluster).unwrap_or_default().1;
         let programmed = *shared.programmed().borrow();
         Some((cluster, programmed.max(before).min(shared.site().revision)))
@@ -69,7 +70,7 @@ impl Reuse {
     fn conditions(&mut self, now: Duration, shared: &Shared) -> Vec<Condition> {
         let (site, protocols) = (shared.site(), shared.protocols.get());
         let quarantine = &site.view.quarantine;
-        // A host without a working tunnel loses no frame to the quarantine.
+        // Report only reachable hosts: the quarantine costs no frames for a host whose tunnel is down anyway.
         let reachable = quarantine.hosts().filter(|(host, _)| {
             let peer = protocols.peer(host);
             peer.is_some_and(|peer| peer.bfd.as_ref().is_none_or(|bfd| bfd.state == State::Up))
@@ -101,7 +102,8 @@ impl Control {
         if installed.is_err() {
             self.set_ledger(running);
         } else if self.view.quarantine != self.shared.site().view.quarantine {
-            // The site can be unchanged, as after a bridge was deleted and created again.
+            // Republish for the new quarantine, which can change while the site does not, as when a bridge is deleted
+            // and created again.
             self.republish(&[]);
         }
         installed

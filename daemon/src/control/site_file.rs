@@ -18,8 +18,8 @@ pub(super) use self::driver::SiteFileDriver;
 use crate::drivers::site_store::{Fingerprint, SiteStore, Stamp};
 use crate::state::{FileState, Shared, SiteView};
 
-/// A site with more objects than this is large. A smaller one is copied at every revision, so that the file reflects a
-/// change as soon as it is made.
+/// Object count above which a site counts as large. A smaller site is written to the site file at every revision, so
+/// that the file shows each change at once.
 const LARGE_SITE: usize = 512;
 /// A site that has not changed for this long is idle.
 const IDLE_AFTER: Duration = Duration::from_millis(100);
@@ -68,7 +68,7 @@ struct SiteFile {
     writer: Option<JoinHandle<LastCopy>>,
     last: LastCopy,
     due: Option<DueCopy>,
-    /// The file's stamp when it was last found to hold no edit.
+    /// The file's stamp (time, length, inode) when the file was last found to be unedited.
     unedited: Option<Stamp>,
 }
 
@@ -87,7 +87,7 @@ impl SiteFile {
         }
     }
 
-    /// Whether the file has ever been a copy of a revision, or one is being written.
+    /// Whether a revision has ever been written to the site file, or is being written.
     fn was_copy(&self) -> bool {
         self.is_writing() || self.copier.lock().was_copy()
     }
@@ -95,7 +95,8 @@ impl SiteFile {
     /// Schedules `revision` as the next copy, replacing any pending one. The Raft log has every revision, so the file
     /// may skip some.
     fn schedule(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) {
-        // A pending text may be an edit of the file, which must be recorded as loaded before it is replaced.
+        // Write a pending copy that has source text instead of skipping it: the text may be an edit of the site file,
+        // which must be recorded as loaded before it is overwritten.
         if let Some(due) = self.due.take_if(|due| due.text.is_some()) {
             self.start_writer(due);
         }
@@ -139,7 +140,8 @@ impl SiteFile {
         }
     }
 
-    /// Accepts a site file that matches the running site, or replaces a refused file with `text`, which matches it.
+    /// Accepts the site file if it matches the running site. If the file was refused, replaces it with `text`, a
+    /// document equal to the running site.
     fn adopt(&mut self, running: &SiteView, text: &str) {
         self.copier().adopt(running, text);
     }
@@ -162,8 +164,8 @@ impl SiteFile {
 
     /// Refuses a change to `site` while the file holds an edit that has not been loaded, unless the edit equals `site`.
     ///
-    /// The file is read only if its stamp is new. An edit that keeps the stamp is found by the next copy, which
-    /// leaves it alone.
+    /// The file is read only if its stamp has changed. An edit that keeps the stamp is detected by the next copy, which
+    /// does not overwrite it.
     fn protect_edit(&mut self, site: &Topology) -> Result<(), Failure> {
         let Some(stamp) = self.store.stamp() else { return self.copier().protect_edit(site) };
         let is_known = self.unedited == Some(stamp) || self.store.wrote(stamp);
@@ -173,7 +175,7 @@ impl SiteFile {
             self.unedited = Some(stamp);
             return Ok(());
         }
-        // The pending revision may be the one that loaded the edit.
+        // Write the pending revision first, because it may be the one that loaded the edit.
         self.copy_due();
         self.copier().protect_edit(site)
     }

@@ -1,4 +1,5 @@
-//! Connects [`failover::probing::Prober`] to the trunks, their counters and the heartbeat thread.
+//! Drives [`failover::probing::Prober`]: sends and receives its probes on the trunks, and supplies it with counters and
+//! with reports from the heartbeat thread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ const NON_DATA_DROPS: [DropReason; 10] = [
     DropReason::UntaggedOnTrunk,
     DropReason::BadTpid,
 ];
-/// Drop reasons by which a probe may have been lost.
+/// Drop reasons that indicate overload, by which a trunk probe may have been lost.
 const OVERRUNS: [DropReason; 2] = [DropReason::BpduRateLimit, DropReason::PuntFull];
 
 pub(super) struct TrunkProbes {
@@ -108,7 +109,8 @@ impl TrunkProbes {
         actions
     }
 
-    /// For each trunk in doubt, inspects the last frame dropped as `trunk_standby` and requests the next sample.
+    /// For each trunk that the prober suspects of a fault, inspects the last frame dropped as `trunk_standby` and
+    /// requests the next sample.
     fn sample(&mut self, now: Duration) {
         let since = std::mem::replace(&mut self.sampled, now);
         let in_doubt = self.prober.trunks().filter(|trunk| self.prober.is_in_doubt(trunk));

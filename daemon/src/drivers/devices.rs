@@ -206,7 +206,7 @@ impl DeviceThreads {
             Lane::Ethdev => &self.ethdev,
             Lane::Other => &self.other,
         };
-        // The threads outlive the senders.
+        // The send cannot fail, because the device threads outlive the senders.
         let _ = sender.send(job);
     }
 
@@ -215,7 +215,7 @@ impl DeviceThreads {
         self.outcomes.try_recv().ok()
     }
 
-    /// Waits for the calls in progress, and starts no new ones.
+    /// Stops the device threads after the driver calls in progress have returned.
     pub fn stop(self) {
         drop((self.ethdev, self.other, self.outcomes));
         for thread in self.threads {
@@ -277,12 +277,13 @@ impl LaneThread {
         is_delivered
     }
 
-    /// Updates the missed-frame counters of this lane's devices. VMs are skipped: they keep frames that no worker has
-    /// taken, so none is missed.
+    /// Updates the missed-frame counters of this lane's devices. VM interfaces are skipped: unread frames stay in the
+    /// VM's queue, so none is missed.
     fn update_counters(&self) {
         let is_ours =
             |one: &&Arc<Interface>| Lane::of(&one.config.kind) == self.lane && !one.is_vm();
-        // Clone the handles and release the table, which would keep the other lane from closing its devices.
+        // Clone the handles and release the interface table at once: holding it would keep the other lane from closing
+        // its devices.
         let ours: Vec<_> =
             self.shared.interfaces.all().handles().filter(is_ours).cloned().collect();
         for interface in ours {

@@ -20,8 +20,8 @@ impl DpdkLog {
         for (line, times) in deduplicate(self.eal.take_log()) {
             let text = line.text;
             match line.level {
-                // DPDK logs this for each page size without pages. The memory plan has already found enough of another
-                // size.
+                // Harmless: DPDK warns about each hugepage size that has no free pages, but the memory plan has already
+                // found enough pages of another size.
                 LogLevel::Warning if text.contains("No free") && text.contains("hugepages") => {
                     tracing::debug!(text, times, "DPDK");
                 }

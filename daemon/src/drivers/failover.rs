@@ -29,7 +29,7 @@ const MAX_OUTGOING: usize = 1024;
 /// Thread-safe handle of the gateway's fail-over state machine. It also stores the lease deadlines for the workers.
 #[derive(Debug)]
 pub struct LeaseKeeper {
-    /// The heartbeat thread takes this lock, so it must be held only briefly.
+    /// The fail-over state machine. The heartbeat thread takes this lock, so hold it only briefly.
     gateway: PriorityMutex<Gateway>,
     live: Arc<LiveState>,
     is_controller_down: Arc<AtomicBool>,
@@ -73,11 +73,12 @@ impl LeaseKeeper {
         }
     }
 
-    /// Connects the gateway to the heartbeat thread, and to the control thread, which it wakes on changes.
+    /// Registers the heartbeat thread, and the control thread, which is woken when the fail-over state changes.
     pub fn attach(self: &Arc<Self>, heartbeats: &Leases, control: Thread) {
         // Set only once per process.
         let _ = self.threads.set((heartbeats.clone(), control));
-        // Attach first, so that the gateway drops no order that follows from the first report.
+        // Attach the state machine first, so that it does not drop the orders that result from the heartbeat thread's
+        // first report.
         self.handle(Event::Attached);
         heartbeats
             .send(Command::Attach(Box::new(Reports { keeper: Arc::clone(self), now: self.now() })));
@@ -93,7 +94,7 @@ impl LeaseKeeper {
         self.lacks_vlans.store(lacks_vlans, Ordering::Relaxed);
     }
 
-    /// Connects the gateway to the takeover thread.
+    /// Registers the takeover thread, so that it can be woken.
     pub fn attach_takeover(&self, thread: Thread) {
         // Set only once per process.
         let _ = self.takeover.set(thread);
@@ -175,8 +176,8 @@ impl LeaseKeeper {
         self.with_gateway(Gateway::timing)
     }
 
-    /// Sends this host's MLAG state to the other hosts. Returns false before the cluster has started, which may be
-    /// after the first link is in use.
+    /// Sends this host's MLAG state to the other hosts. Returns false if the cluster has not started yet; an MLAG link
+    /// can come into use before then.
     pub fn send_lags(&self, lags: Vec<SharedLag>) -> bool {
         let order = Command::Member(member::Order::Lags(lags));
         self.threads.get().map(|(heartbeats, _)| heartbeats.send(order)).is_some()
@@ -187,7 +188,7 @@ impl LeaseKeeper {
         self.threads.get().map(|(heartbeats, _)| heartbeats.overview().held_up)
     }
 
-    /// The digests that old forwarders have sent since the last call.
+    /// Takes the frame digests that previous DFs have sent since the last call.
     pub fn take_digests(&self) -> Vec<FrameDigest> {
         self.digests.take()
     }

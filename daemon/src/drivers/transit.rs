@@ -16,7 +16,8 @@ use failover::Timing;
 
 use crate::state::interfaces::Interfaces;
 
-/// Tracks the interfaces in transit, and holds the links of new ones down.
+/// Tracks the trunk interfaces that forward trunk to trunk (transit), and briefly holds down the links of those that
+/// join.
 #[derive(Debug, Default)]
 pub struct Transit {
     members: BTreeSet<InterfaceId>,
@@ -41,7 +42,8 @@ impl Transit {
         self.members = members;
     }
 
-    /// Forgets an interface whose device has changed, so that it joins again.
+    /// Drops the transit state of an interface whose device has changed, so that its link is bounced again when it
+    /// rejoins.
     pub fn forget(&mut self, id: InterfaceId) {
         self.members.remove(&id);
         self.joining.remove(&id);

@@ -86,7 +86,7 @@ pub struct Engine {
     thread: JoinHandle<Vec<Stopped>>,
     learn: LearnThread,
     events: EventThread,
-    /// Held as long as the devices run.
+    /// Instance lock that keeps a second daemon out. Held as long as the devices run.
     _lock: InstanceLock,
 }
 
@@ -162,7 +162,8 @@ impl Engine {
         if lost > 0 {
             tracing::warn!(frames = lost, "frames handed over between workers were not sent");
         }
-        // A device closes with its last queue, and must do so before its kernel interface is restored.
+        // Drop the workers' queues first: a device closes when its last queue is dropped, and must close before its
+        // kernel interface is restored.
         drop(stopped);
         let last = self.shared.interfaces.replace(Interfaces::default());
         let interfaces: Vec<_> = last.handles().cloned().collect();
@@ -235,7 +236,8 @@ fn open_interfaces(
                 interface.workers = assignment.attach(PortPlan { interface: id, queues });
                 interface
             }
-            // A device in use most likely means that this node file was started twice.
+            // Exit if another gateway uses a device of the node file: most likely, a second daemon was started with the
+            // same file.
             Err(NotOpened { is_taken: true, absence, .. }) if at < first_added => {
                 let why = format!("interface {}: {}", config.name, absence.why);
                 return Err(FatalError::new(Exit::Conflict, &why));
@@ -366,7 +368,7 @@ fn assemble(
         shared: Arc::clone(&shared),
         dpdk_log: DpdkLog::new(runtime.eal.clone()),
         store: store.clone(),
-        // Only a copy may be overwritten, never a manual edit.
+        // Pass the fingerprint only if the file matches a revision, so that a manual edit is never overwritten.
         fingerprint: loaded.copy,
         view,
         numbering,

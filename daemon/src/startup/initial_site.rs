@@ -19,9 +19,10 @@ pub struct Loaded {
     pub topology: Topology,
     /// The file's fingerprint, unless it is missing or refused.
     pub fingerprint: Option<Fingerprint>,
-    /// The file's fingerprint if it is a copy of a revision, even a refused one. Replacing such a file loses no edit.
+    /// The file's fingerprint if its content matches a recorded revision, even if the file was refused. Replacing such
+    /// a file loses no edit.
     pub copy: Option<Fingerprint>,
-    /// The revision that the file is a copy of; `None` if it is not a copy.
+    /// The recorded revision that the file's content matches, if any.
     pub revision: Option<Revision>,
     /// The state of the site file relative to the initial site.
     pub file: FileState,
@@ -67,7 +68,8 @@ impl Loaded {
                     && revision.is_none()
                     && (found.is_some() || may_be_truncated(store, &text)) =>
             {
-                // Only the store shows what loading the file would lose, so leave the decision to the cluster agent.
+                // The file may be truncated. Only the cluster's store shows what loading it would delete, so start
+                // empty and leave the decision to the cluster agent.
                 let fingerprint = Some(fingerprint);
                 return Ok(Self { fingerprint, ..Self::none(FileState::Edited, has_store) });
             }
@@ -92,8 +94,9 @@ impl Loaded {
         Ok(Self { topology, fingerprint, copy, revision, file, has_store })
     }
 
-    /// Runs `build` on the site. A valid site that cannot run here counts as an error in `file`, unless the file is a
-    /// copy of the stored site: the host then runs as much of the store's revision as fits.
+    /// Runs `build` on the site. If a valid site cannot run on this host, that is reported as an error in `file`,
+    /// unless the file matches a stored revision. In that case the host starts empty, and later runs as much of the
+    /// stored revision as fits.
     ///
     /// # Errors
     /// The site cannot run on this host, and there is no store.

@@ -13,7 +13,8 @@ use crate::state::interfaces::Interfaces;
 
 const FILE: &str = "lacp-system-id";
 
-/// The MACs of NICs and existing kernel interfaces. Other kinds have random MACs, or the same on every host.
+/// Returns the MACs of NICs and existing kernel interfaces. Other interface kinds are skipped, because their MACs are
+/// random or identical on every host.
 pub(super) fn own_macs(interfaces: &Interfaces) -> Vec<MacAddr> {
     let all = interfaces.iter().map(|(_, interface)| interface);
     let own = all.filter(|one| {

@@ -12,7 +12,7 @@ use rte_rs::Statistics;
 /// The counters of a port when they were cleared.
 #[derive(Debug)]
 pub struct PortBaseline {
-    /// Time of the clear.
+    /// Time at which the counters were cleared.
     pub time: SystemTime,
     /// The totals of the port.
     pub counts: PortSnapshot,
@@ -23,7 +23,7 @@ pub struct PortBaseline {
 /// The counters of a driver when they were cleared.
 #[derive(Clone, Copy, Debug)]
 pub struct DriverBaseline {
-    /// Time of the clear.
+    /// Time at which the counters were cleared.
     pub time: SystemTime,
     pub counts: Statistics,
 }

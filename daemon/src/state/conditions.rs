@@ -40,8 +40,8 @@ impl Condition {
     }
 }
 
-/// Sorts conditions by descending severity, then by reason and object. Site warnings keep their order, in which a
-/// summary count follows the named objects.
+/// Sorts conditions by descending severity, then by reason and object. Site warnings keep their order, so that the
+/// count of omitted warnings stays after the listed ones.
 pub fn sort(conditions: &mut [Condition]) {
     conditions.sort_by(|a, b| {
         let severity = b.reason.severity().cmp(&a.reason.severity());
@@ -62,7 +62,7 @@ pub struct ConditionTracker {
 #[derive(Clone, Copy, Debug)]
 pub struct Seen {
     began: Duration,
-    /// The reason of its root-cause condition.
+    /// The reason code of the root cause that explains this condition, if any.
     pub cause: Option<Reason>,
 }
 
@@ -114,7 +114,7 @@ impl ConditionTracker {
         Changes { appeared, ended }
     }
 
-    /// The conditions of the last update, by reason and object. Nothing is copied.
+    /// Returns a shared handle to the conditions of the last update, keyed by reason and object.
     pub fn seen(&self) -> Arc<HashMap<(Reason, String), Seen>> {
         Arc::clone(&self.seen)
     }

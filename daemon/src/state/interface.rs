@@ -166,8 +166,8 @@ impl Interface {
         self.device().map_or(LinkState::Removed, Device::link)
     }
 
-    /// Sets the state that [`poll_link`](Self::look) returns; with `None` it queries the device instead. Returns true
-    /// if the value changed.
+    /// Sets the link state that [`poll_link`](Self::poll_link) returns. `None` makes `poll_link` query the device
+    /// instead. Returns true if the value changed.
     pub fn report_link(&self, state: Option<LinkState>) -> bool {
         std::mem::replace(&mut *self.reported.lock(), state) != state
     }
@@ -286,7 +286,8 @@ impl Interface {
     /// Reads the counters behind [`missed`](Self::missed) and [`damaged`](Self::damaged). A driver may take seconds for that.
     pub fn refresh_counters(&self) {
         if let Some(counted) = self.device().and_then(|device| device.statistics().ok()) {
-            // A NIC counts each failed refill as `no_buffer`, and the frames that it then loses as missed.
+            // Ignore `no_buffer` on a NIC: there it counts failed ring refills, and the frames lost as a result are
+            // already counted as missed.
             let starved = if self.is_nic() { 0 } else { counted.no_buffer };
             self.missed.store(counted.missed_frames + starved, Ordering::Relaxed);
             self.damaged.store(counted.receive_errors, Ordering::Relaxed);

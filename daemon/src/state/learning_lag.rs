@@ -8,7 +8,8 @@ use fwd::Backlog;
 /// How long the condition outlasts its cause, so that intermittent lag is reported as one condition.
 const LINGER: Duration = Duration::from_secs(3);
 
-/// The learner is behind if an event that was queued at one sample is still queued at the next.
+/// Detects MAC learning lag. The learner is behind if a learn event that was queued at one sample is still queued at
+/// the next.
 #[derive(Debug, Default)]
 pub struct LearningLag {
     last: Backlog,

@@ -68,7 +68,7 @@ pub struct SiteView {
     pub view: HostView,
     /// The compiled forwarding tables.
     pub tables: Tables,
-    /// Maps the numbers in `tables` to names.
+    /// Maps the fids and port IDs in `tables` to names.
     pub numbering: Numbering,
     /// Maps counter slots to their owners.
     pub slots: CounterSlots,
@@ -103,7 +103,8 @@ pub struct Observed {
     pub state_error: Option<String>,
     /// The cluster's newest revision and the reason, if it cannot run in full on this host.
     pub refused: Option<(Revision, String)>,
-    /// Whether the parts left out of the refused revision include no trunk or linked VLAN.
+    /// Whether this host still runs all its trunks and linked VLANs, although it cannot run the newest revision in
+    /// full.
     pub runs_all_vlans: bool,
     /// This host's view of the cluster.
     pub cluster: ClusterView,
@@ -121,7 +122,7 @@ pub struct Observed {
     pub metrics_error: Option<String>,
     /// The ports and VLANs that this host has blocked, and the MACs that it has pinned.
     pub blocked: Vec<Condition>,
-    /// Conditions for hosts that a reused VNI or VID is waiting for.
+    /// Conditions for outdated hosts that must catch up before a reused VNI or VID is used with them.
     pub reuse: Vec<Condition>,
     /// Conditions found by trunk probes.
     pub trunk_probes: Vec<Condition>,
@@ -202,7 +203,7 @@ pub struct Reading {
 pub struct Learning {
     /// The only writer of the MAC table.
     pub learner: Learner,
-    /// Bridge port and domain numbers that no MAC entry uses any more.
+    /// Bridge port IDs and fids that no MAC entry uses any more.
     pub released: Vec<Released>,
     /// Recent MAC moves: the learning domain, and the old and new bridge port.
     pub moves: Vec<(Fid, BridgePortId, BridgePortId)>,
@@ -271,7 +272,7 @@ pub struct Shared {
     /// The capture handle of each worker.
     pub tappers: Mutex<Vec<CaptureControl>>,
     pub interfaces: InterfaceTable,
-    /// Counts of removed names whose counter slots have been reused.
+    /// Accumulated counts of removed ports and interfaces whose counter slots have been reused.
     pub past_counts: Mutex<ReleasedCounts>,
     /// The ports' counter values when they were last cleared.
     pub baselines: Mutex<cleared::Baselines>,

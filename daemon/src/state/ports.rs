@@ -34,7 +34,8 @@ pub struct PortView {
     pub bridge: Name,
     /// The interface or LAG that the port is bound to.
     pub interface: Name,
-    /// The ID of the interface, if the node file has it. For a LAG, the first such member.
+    /// The ID of the interface, if the node file defines it. For a LAG, the ID of the first member that the node file
+    /// defines.
     pub interface_id: Option<InterfaceId>,
     /// The local member interfaces, if the port is on a LAG.
     pub members: Vec<Name>,
@@ -145,8 +146,8 @@ struct LocalState<'a> {
 }
 
 impl LocalState<'_> {
-    /// Returns a local trunk's interface, the VIDs that it forwards, and whether it stands by for any. A `linked` VID
-    /// that only passes in transit here counts as standby.
+    /// Returns a local trunk's interface, the VIDs that it forwards, and whether it is on standby for any VID. A VID in
+    /// `linked` that this host only forwards trunk to trunk counts as standby.
     fn trunk(
         &self,
         binding: &Binding,

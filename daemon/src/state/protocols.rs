@@ -50,7 +50,7 @@ pub struct Statistics {
 /// A snapshot of the protocol thread's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProtocolView {
-    /// Underlay neighbours, sorted by link and address. Link numbers are those of the thread's tables.
+    /// Underlay neighbours, sorted by link and address. The link IDs refer to the protocol thread's tables.
     pub neighbors: Vec<NeighborView>,
     /// Tunnel peers, sorted by name.
     pub peers: Vec<PeerView>,

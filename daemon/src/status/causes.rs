@@ -94,7 +94,8 @@ impl<'a> CauseFinder<'a> {
         overridden.or_else(|| self.find(Reason::AddedInterfacesDamaged, HOST))
     }
 
-    /// Returns the fault of an interface. If ports and underlay links share a cable, the first link represents it.
+    /// Returns the condition that shows an interface to be faulty. If ports and underlay links share the interface, the
+    /// first underlay link's `LINK_DOWN` is used.
     fn interface(&self, interface: &Name) -> Option<Cause> {
         let device = [Reason::InterfaceGone, Reason::InterfaceAbsent];
         let mut links = self.links().iter().filter(|link| link.interface == *interface);
@@ -103,12 +104,12 @@ impl<'a> CauseFinder<'a> {
             .or_else(|| links.find_map(|link| self.find(Reason::LinkDown, name(link).as_str())))
     }
 
-    /// The object of an underlay link whose interface is not configured.
+    /// Returns the condition object name for an underlay link whose interface is not configured.
     fn waiting_link(&self, interface: &Name) -> String {
         format!("hosts/{}/{interface}", self.facts.site.view.host)
     }
 
-    /// The fault of a port.
+    /// Returns the condition that shows a port or one of its interfaces to be faulty, if any.
     fn port(&self, port: &PortView) -> Option<Cause> {
         let own = [Reason::LinkDown, Reason::TrunkSilent, Reason::PortWaiting];
         let mut interfaces = port.members.iter().chain([&port.interface]);
@@ -129,7 +130,7 @@ impl<'a> CauseFinder<'a> {
         self.find(Reason::TunnelNoRoute, &self.peer_object(peer)).or_else(|| first_if_all(hops))
     }
 
-    /// The fault of a tunnel.
+    /// Returns the condition that shows the tunnel to `peer` to be faulty, if any.
     fn tunnel(&self, peer: &PeerTable) -> Option<Cause> {
         let is_down = self.facts.site.view.peers_down.contains(&peer.name);
         self.find(Reason::TunnelDown, &self.peer_object(peer))
@@ -171,10 +172,11 @@ impl<'a> CauseFinder<'a> {
         }
     }
 
-    /// A host cannot distinguish failed peers from its own isolation, so the lost majority explains silent members, not
-    /// the reverse.
+    /// Assigns causes for the loss of the cluster majority. A host cannot distinguish failed peers from its own
+    /// isolation, so the lost majority is the cause of silent members, not the reverse.
     fn majority(&mut self) {
-        // Cluster traffic uses the kernel, whose only route may be through the underlay.
+        // A failed underlay explains a lost majority only if the kernel shares it: cluster traffic uses the kernel,
+        // whose only route may be through the underlay.
         let carries_kernel = self.links().iter().any(|link| link.kernel.is_some());
         let cut_off = self.underlay().filter(|_| carries_kernel);
         let minority = self.minority();
@@ -266,7 +268,7 @@ impl<'a> CauseFinder<'a> {
             let own = || {
                 let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
                 let mut trunks = trunks.filter(|trunk| trunk.bridge == *gateway);
-                // A gateway without an underlay gives up its trunks.
+                // Fall back to an underlay fault, because a gateway without an underlay stops forwarding on its trunks.
                 trunks.find_map(|trunk| self.port(trunk)).or_else(|| self.underlay())
             };
             let all = cluster.waiting.iter().filter(|waiting| waiting.gateway == *gateway);
@@ -322,7 +324,8 @@ fn name(link: &UnderlayLink) -> Name {
     Name::of_underlay(&link.interface, link.vlan)
 }
 
-/// Returns the first fault if every part has one. A condition that is only partly explained stays a finding of its own.
+/// Returns the first of `faults` if none of them is `None`. A condition that is only partly explained remains a
+/// separate finding.
 fn first_if_all(mut faults: impl Iterator<Item = Option<Cause>>) -> Option<Cause> {
     let first = faults.next()??;
     faults.all(|fault| fault.is_some()).then_some(first)

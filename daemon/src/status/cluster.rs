@@ -13,7 +13,7 @@ use crate::state::{ClusterView, Observed};
 /// Grace period before a missing leader is reported. A normal election is shorter.
 const ELECTION: Duration = Duration::from_secs(3);
 
-/// Whether `LEASE_LOST` is shown. This host then does not know which host forwards.
+/// Whether the `LEASE_LOST` condition applies. In that state this host does not know which host forwards.
 pub(super) fn has_lost_lease(view: &ClusterView) -> bool {
     view.unleased.is_some_and(|age| age >= ELECTION + view.slack * 3)
         || !view.lost_arbiters.is_empty()

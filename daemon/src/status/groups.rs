@@ -12,10 +12,12 @@ use wire::tunnel;
 use crate::state::conditions::{Condition, Reason};
 use crate::state::{Observed, SiteView};
 
-/// How long a refused flood is reported. Floods are rare, so a rate-based condition would flap.
+/// How long the condition lasts after a frame to an unknown flood group was dropped. Floods are rare, so a rate-based
+/// condition would flap.
 const SHOWN: Duration = Duration::from_secs(300);
 
-/// One condition for each underlay link, from the newest sample of its refused floods.
+/// Adds a condition from each underlay link's newest sample of frames dropped for an unknown flood group, skipping
+/// duplicates.
 pub(super) fn conditions(
     site: &SiteView,
     observed: &Observed,

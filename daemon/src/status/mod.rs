@@ -55,7 +55,7 @@ pub fn conditions_of(shared: &Shared, now: Duration, objects: &[ObjectRef]) -> V
         matches!(object.kind, Kind::Bridge | Kind::VlanLink | Kind::AccessPort | Kind::StaticMac)
     };
     let names: BTreeSet<String> = objects.iter().map(ToString::to_string).collect();
-    // An inactive static MAC may be caused by a tunnel, which needs the full scope.
+    // Collect host-wide conditions if a static MAC is inactive, because its cause may be a tunnel.
     let is_idle_mac = |note: &Note| matches!(note, Note::StaticNotInForce { entry, .. } if names.contains(&entry.to_string()));
     let is_narrow = objects.iter().all(is_attachment) && !site.notes.iter().any(is_idle_mac);
     let mut list =
@@ -79,8 +79,8 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     let observed = shared.observed.lock();
     let mut list = Vec::new();
     file(shared, &observed, &mut list);
-    // A member that neither the cluster nor a tunnel reaches is reported as one condition instead of three, and not as
-    // an error of this host.
+    // Find the members that are silent and whose tunnel is down too. Each is reported as one condition instead of
+    // three, and not as an error of this host.
     let silent = observed.cluster.silent.iter();
     let dead: BTreeSet<&Name> =
         silent.filter(|name| site.view.peers_down.contains(*name)).collect();
@@ -255,7 +255,7 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
 fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
     for note in &site.notes {
         let (reason, object) = match note {
-            // A refused revision must name this host, so it is not unknown.
+            // Omit `HOST_UNKNOWN` while a revision is refused: that revision must contain this host.
             Note::HostUnknown { .. } if observed.refused.is_some() => continue,
             Note::HostUnknown { .. } => (Reason::HostUnknown, HOST.to_owned()),
             Note::Waiting { port, .. } => (Reason::PortWaiting, port.to_string()),
@@ -408,8 +408,8 @@ pub fn owner_text(site: &SiteView, owner: &Owner) -> String {
     }
 }
 
-/// Formats a port that is not bound here. Tunnels (`@gw-b`) and underlay links (`%up0`) keep their names; any other has
-/// been removed.
+/// Formats the name of a port that is not a local trunk or access port. Tunnels (`@gw-b`) and underlay links (`%up0`)
+/// keep their names. Any other port has been removed, and is shown as `ports/NAME`.
 fn other_text(name: &Name) -> String {
     if name.as_str().starts_with(['@', '%']) { name.to_string() } else { format!("ports/{name}") }
 }

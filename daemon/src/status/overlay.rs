@@ -40,7 +40,7 @@ fn link_name(site: &SiteView, link: UnderlayId) -> Option<Name> {
     Some(Name::of_underlay(&interface.name, link.vlan))
 }
 
-/// The object of the conditions of a next hop.
+/// Returns the object name used in a next hop's conditions: `underlay/LINK/ADDRESS`.
 pub(super) fn next_hop_object(site: &SiteView, path: &PathTable) -> Option<String> {
     Some(format!("underlay/{}/{}", link_name(site, path.link)?, path.next_hop))
 }

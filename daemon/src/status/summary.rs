@@ -19,7 +19,8 @@ pub fn wire_severity(severity: Severity) -> v1::condition::Severity {
     }
 }
 
-/// The worst findings among sorted `conditions`, each as severe as its worst consequence.
+/// Returns the root causes of the most severe of the sorted `conditions`. Each gets the severity of its worst
+/// consequence.
 pub fn summary(conditions: &[Condition]) -> Vec<v1::Condition> {
     let mut findings: Vec<(Severity, &Condition)> = Vec::new();
     for condition in conditions.iter().filter(|one| one.reason.severity() > Severity::Info) {

@@ -167,7 +167,7 @@ fn bpdu_on_access_port_is_reported_for_30_seconds() {
 }
 
 #[test]
-fn thousands_of_warnings_are_folded_in_status_and_kept_for_each_object() {
+fn many_warnings_are_summarised_in_status_but_listed_in_full_per_object() {
     let bridges: Vec<_> = (0..2000).map(|n| format!("{{name: b{n}}}")).collect();
     let shared = shared(&format!("hosts: [{{name: gw-a}}]\nbridges: [{}]", bridges.join(",")));
 
@@ -182,7 +182,7 @@ fn thousands_of_warnings_are_folded_in_status_and_kept_for_each_object() {
 }
 
 #[test]
-fn split_bridge_is_a_fault_on_its_hosts_and_a_warning_elsewhere() {
+fn split_bridge_is_a_fault_on_affected_hosts_and_a_warning_on_others() {
     let split = |first: &str| {
         let site = format!(
             "hosts: [{{name: gw-a}}, {{name: gw-b}}, {{name: gw-c}}]\nbridges: [{{name: web}}]\n\

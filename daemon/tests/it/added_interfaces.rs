@@ -190,7 +190,7 @@ fn added_interface_held_by_another_gateway_does_not_prevent_startup() {
 }
 
 #[test]
-fn adding_the_interface_with_the_cluster_address_warns() {
+fn adding_the_interface_that_has_the_cluster_address_gives_a_warning() {
     let node = format!("{TRUNK}[cluster]\nlisten = \"192.0.2.1:7400\"\n");
     let bench = Bench::prepared(&node, |_| ip("address add 192.0.2.1/24 dev vm1"));
     let warning = "vm1 carries the cluster address 192.0.2.1: its frames will be bridged as well";
@@ -220,7 +220,7 @@ fn removing_a_used_interface_needs_force_and_leaves_its_port_waiting() {
 }
 
 #[test]
-fn request_with_one_invalid_interface_adds_none() {
+fn add_request_with_one_invalid_interface_adds_no_interface() {
     use ErrorReason::{FieldInvalid, InterfaceInNodeFile, InterfaceNotAllowed, ResourceExists};
     let bench = Bench::start(TRUNK);
     let folder = bench.gateway.path("run").display().to_string();
@@ -265,7 +265,7 @@ fn request_with_one_invalid_interface_adds_none() {
 fn non_root_user_may_add_only_devices_allowed_by_the_node_file() {
     let bench = Bench::start(TRUNK);
     fs::set_permissions(bench.gateway.folder.path(), fs::Permissions::from_mode(0o750)).unwrap();
-    // The daemon reads the peer's user ID at connection time.
+    // Connect as an unprivileged user. The daemon reads the client's user ID at connection time.
     seteuid(Uid::from_raw(65534)).unwrap();
     let member = Client::connect(&bench.gateway.socket());
     seteuid(Uid::from_raw(0)).unwrap();
@@ -280,7 +280,7 @@ fn non_root_user_may_add_only_devices_allowed_by_the_node_file() {
 }
 
 #[test]
-fn node_file_overrides_a_same_named_added_interface_with_a_condition() {
+fn node_file_overrides_added_interface_of_the_same_name_and_reports_it() {
     let mut bench = Bench::start(TRUNK);
     bench.add(VM1);
     let longer = format!("{}[interfaces.vm1]\nkind = 'af_packet'\nmtu = 1400\n", bench.node_file());

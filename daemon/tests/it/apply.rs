@@ -185,7 +185,7 @@ fn invalid_edit_keeps_the_running_site_and_a_full_apply_repairs_the_file() {
 }
 
 #[test]
-fn export_applies_without_changes_and_resources_are_readable_by_name() {
+fn applying_an_export_changes_nothing_and_resources_are_readable_by_name() {
     let (gateway, client) = idle();
     let export = v1::ExportRequest {};
     let exported = client.config(|mut c| async move { c.export(export).await }).unwrap();

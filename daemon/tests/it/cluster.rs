@@ -13,7 +13,7 @@ use crate::wire::Wire;
 
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 
-/// Each host has a bridge of its own with two ports, `vX` and `wX`.
+/// Site in which each host `X` has its own bridge with two ports, on the interfaces `vX` and `wX`.
 const SITE: &str = "\
 hosts: [{name: gw-a}, {name: gw-b}, {name: gw-c}]
 bridges: [{name: own-a}, {name: own-b}, {name: own-c}]

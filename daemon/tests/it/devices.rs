@@ -138,8 +138,8 @@ fn port_and_driver_counters_match_the_forwarded_frames() {
         guest.expect();
     }
 
-    // A worker publishes its counters at the end of an iteration, after the frame has left. Loop probes are counted
-    // too.
+    // Poll for the counters: a worker publishes them at the end of an iteration, after the frame has left. They also
+    // include loop probes.
     let ports = wait_for("the last turn to be counted", || {
         let request = v1::ListPortsRequest { with_vlans: true, ..Default::default() };
         let reply = client.state(|mut c| async move { c.list_ports(request).await }).unwrap();

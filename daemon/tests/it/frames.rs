@@ -1,6 +1,6 @@
 //! The frames that the tests send.
 
-/// The Ethernet type of local experiments (IEEE 802).
+/// The IEEE 802 local experimental ethertype.
 const EXPERIMENT: [u8; 2] = [0x88, 0xb5];
 
 /// The broadcast address.

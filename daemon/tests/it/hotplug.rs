@@ -33,7 +33,7 @@ fn wait_no_interface_condition(client: &Client) {
     });
 }
 
-/// Sets the flag when it is dropped, also by a panic.
+/// Guard that sets a flag when dropped, including during a panic.
 struct Finish<'a>(&'a AtomicBool);
 
 impl Drop for Finish<'_> {
@@ -120,7 +120,7 @@ fn check_recreated(top: &str) {
 }
 
 #[test]
-fn recreated_interface_is_reopened_without_loss_on_others() {
+fn recreated_interface_is_reopened_without_frame_loss_on_other_ports() {
     check_recreated("");
 }
 
@@ -194,7 +194,7 @@ fn stopped_vm_leaves_its_port_down_and_the_host_healthy() {
 }
 
 #[test]
-fn link_watchdog_covers_a_recreated_trunk() {
+fn link_watchdog_takes_a_recreated_trunk_down_when_the_daemon_is_killed() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let (mut gateway, client) = Gateway::start_default();

@@ -36,7 +36,7 @@ fn gateway() -> Gateway {
     gateway
 }
 
-/// Kills the daemon once the link watchdog knows of the trunk.
+/// Starts and kills the daemon, then waits until the link watchdog has taken the trunk down.
 fn crash(gateway: &mut Gateway) {
     gateway.start().wait_forwarding(2);
     gateway.signal(Signal::SIGKILL);
@@ -58,7 +58,7 @@ fn stop_restores_interface_settings_and_start_never_lowers_an_mtu() {
 }
 
 #[test]
-fn settings_from_before_a_crash_are_restored_at_the_next_stop() {
+fn original_interface_settings_are_restored_at_the_first_stop_after_a_crash() {
     let mut gateway = gateway();
     let found = all_settings();
     crash(&mut gateway);
@@ -71,7 +71,7 @@ fn settings_from_before_a_crash_are_restored_at_the_next_stop() {
 }
 
 #[test]
-fn interfaces_unconfigured_after_a_crash_are_restored_at_startup() {
+fn interfaces_removed_from_node_file_after_a_crash_are_restored_at_startup() {
     let mut gateway = gateway();
     let found = all_settings();
     crash(&mut gateway);

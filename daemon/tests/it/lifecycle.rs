@@ -41,14 +41,14 @@ fn frames_pass_between_vlan_and_bridge_and_accounting_balances() {
     assert!(sample.summary.contains(" vlan 99 "), "{}", sample.summary);
     assert_eq!(sample.octets, tagged(99, ALL, test_mac(1), 9));
     let line = client.accounting();
-    // The originated frames are loop probes.
+    // Subtract the frames that the daemon originated itself, which are loop probes.
     let forwarded = line.sent - line.originated;
     assert_eq!((line.received, forwarded, line.dropped, line.difference), (3, 2, 1, 0));
     assert!(gateway.stop().contains("difference=0"));
 }
 
 #[test]
-fn reload_adds_a_vlan_without_loss_on_another() {
+fn reload_adds_a_vlan_without_frame_loss_on_an_existing_vlan() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let (gateway, client) = Gateway::start_default();
@@ -81,7 +81,7 @@ fn reload_adds_a_vlan_without_loss_on_another() {
         expected += 1;
     }
 
-    // The first revision comes from the initial site file.
+    // Expect 21 revisions: one from the initial site file, and one for each of the 20 reloads.
     assert_eq!(client.revisions().len(), 21);
     assert!(sent >= 20);
     gateway.stop();

@@ -20,7 +20,7 @@ fn get(target: &str) -> Option<String> {
 }
 
 #[test]
-fn busy_metrics_port_does_not_stop_forwarding_and_is_served_once_free() {
+fn occupied_metrics_port_does_not_stop_forwarding_and_is_bound_once_free() {
     enter_new_namespaces();
     let (switch, vm) = (Wire::cable("eth1", "sw1"), Wire::cable("vm1", "guest"));
     let other_program = TcpListener::bind(ADDRESS).unwrap();

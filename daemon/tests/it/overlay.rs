@@ -233,7 +233,7 @@ fn site_change_keeps_bfd_sessions_and_learned_macs() {
 }
 
 #[test]
-fn down_peer_is_used_again_when_bfd_is_disabled() {
+fn peer_marked_down_by_bfd_is_used_again_after_disabling_bfd() {
     let before = site("vxlan", "ipv4");
     let mut pair = Pair::start(&before);
     pair.b.signal(Signal::SIGTERM);

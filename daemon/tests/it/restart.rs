@@ -19,7 +19,7 @@ fn apply(client: &Client, text: &str, request_id: &str) -> v1::ApplyResponse {
     client.apply(request).unwrap()
 }
 
-/// A gateway on the null device.
+/// Starts a gateway whose interfaces are null devices, for tests that send no frames.
 fn idle() -> (Gateway, Client) {
     let mut gateway =
         Gateway::new("[interfaces.eth1]\nkind = \"null\"\n[interfaces.vm1]\nkind = \"null\"\n");
@@ -111,11 +111,11 @@ fn acknowledged_changes_survive_a_crash() {
 }
 
 #[test]
-fn store_revision_overrides_the_revision_file() {
+fn cluster_store_revision_overrides_the_number_in_the_revision_file() {
     let (mut gateway, client) = idle();
     let revision = apply(&client, "bridges: [{name: a}]", "").revision;
     kill(&mut gateway);
-    // Simulate a file from another cluster with a higher revision number.
+    // Give the revision file a higher revision number, as if the site file came from another cluster.
     let note = gateway.path("state/revision");
     let fingerprint = fs::read_to_string(&note).unwrap().split_once(' ').unwrap().1.to_owned();
     fs::write(&note, format!("9999 {fingerprint}")).unwrap();

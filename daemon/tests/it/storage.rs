@@ -45,7 +45,7 @@ fn assert_forwards(trunk: &Wire, guest: &Wire, sent: u32) {
 }
 
 #[test]
-fn change_succeeds_with_a_full_site_file_disk_and_the_copy_is_retried() {
+fn change_succeeds_when_site_file_disk_is_full_and_the_write_is_retried() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let mut gateway = Gateway::new(INTERFACES);
@@ -89,7 +89,7 @@ fn read_only_site_file_does_not_block_changes() {
 
     assert!(done.programmed);
     assert!(condition(&client, "STATE_NOT_WRITABLE").is_some());
-    // The change survives a crash in the store, although the file lacks it.
+    // After a crash, the change is recovered from the store, although the site file lacks it.
     gateway.signal(Signal::SIGKILL);
     gateway.wait();
     let client = gateway.start();
@@ -142,7 +142,7 @@ fn full_state_disk_refuses_changes_keeps_forwarding_and_recovers() {
 }
 
 #[test]
-fn read_only_state_folder_at_startup_runs_the_site_file_until_writable() {
+fn daemon_runs_from_the_site_file_while_its_state_folder_is_read_only() {
     enter_new_namespaces();
     let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let mut gateway = Gateway::new(INTERFACES);
@@ -198,7 +198,7 @@ fn damaged_store_falls_back_to_the_site_file_and_reports_a_remedy() {
     let failure = apply(&client, "bridges: [{name: more, vni: 8}]").unwrap_err();
     assert_eq!(failure.reason, ErrorReason::StoreUnavailable, "{}", failure.message);
 
-    // Follow the message's advice for a single host, without a restart.
+    // Recover as the message advises for a single host: move the damaged store away, without a restart.
     fs::rename(&path, gateway.path("damaged.redb")).unwrap();
     wait_for("the store", || condition(&client, "STORE_UNAVAILABLE").is_none().then_some(()));
     wait_for("a change", || apply(&client, "bridges: [{name: more, vni: 8}]").ok());

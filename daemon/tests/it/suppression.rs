@@ -78,7 +78,7 @@ impl Client {
 }
 
 #[test]
-fn s4_repeated_arp_request_finds_the_new_owner_and_flush_clears_it() {
+fn s4_repeated_arp_request_updates_the_cached_mac_and_flush_clears_cache() {
     let (gateway, client, [requester, owner]) = start();
     owner.send(&reply(2));
     assert_eq!(requester.expect(), reply(2));
@@ -113,7 +113,7 @@ fn s4_repeated_arp_request_finds_the_new_owner_and_flush_clears_it() {
 }
 
 #[test]
-fn s8_seeded_address_is_answered_without_learning_and_listed_in_pages() {
+fn s8_arp_for_a_static_mac_address_is_answered_and_entries_are_paged() {
     let (gateway, client, [requester, owner]) = start();
     let mac = Some(v1::StaticMac {
         bridge: "web".into(),

@@ -113,7 +113,7 @@ fn site_file_truncated_while_stopped_is_refused_and_the_site_kept() {
 }
 
 #[test]
-fn site_can_be_shortened_and_emptied_on_purpose() {
+fn truncation_check_allows_deliberately_shortened_or_empty_sites() {
     let (gateway, client) = started_with(SITE);
     fs::write(gateway.site(), first_lines(SITE, 5)).unwrap();
     assert_eq!(reload(&client).unwrap().differences.len(), 1);
@@ -129,7 +129,7 @@ fn site_can_be_shortened_and_emptied_on_purpose() {
 }
 
 #[test]
-fn first_rewrite_backs_up_comments_and_reports_the_backup_path() {
+fn first_site_file_rewrite_backs_up_comments_and_reports_the_backup_path() {
     let commented = format!("# Rack 4, ticket 4711\n{SITE}");
     let (gateway, client) = started_with(&commented);
     let backup = gateway.path("conf/site.yaml.bak.1");

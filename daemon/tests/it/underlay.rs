@@ -1,4 +1,4 @@
-//! One gateway and the kernel as its neighbour on the underlay.
+//! Underlay tests with one gateway and a Linux network namespace as its neighbour.
 
 mod controller;
 
@@ -88,8 +88,8 @@ impl Drop for Machine {
     }
 }
 
-/// A running gateway with a guest, and another machine at its underlay interface with the addresses
-/// `192.0.2.9` and `2001:db8::9`.
+/// Test setup: a running gateway with a guest, and another machine on its underlay link with the addresses `192.0.2.9`
+/// and `2001:db8::9`.
 struct Scene {
     gateway: Gateway,
     client: Client,
@@ -242,7 +242,7 @@ fn tunnel_port_supports_mac_learning_static_macs_and_flush() {
 }
 
 #[test]
-fn tap_shares_the_underlay_with_the_kernel_using_the_links_mac() {
+fn kernel_tap_gets_the_underlay_link_mac_and_answers_pings() {
     let site = SITE.replace("KERNEL", "kernel: tap0, ");
     let with_tap = format!("{INTERFACES}[interfaces.tap0]\nkind = \"tap\"\n");
     let scene = Scene::start(&site, &with_tap);

@@ -94,7 +94,7 @@ fn site_warning_appears_in_the_response_the_status_and_the_object() {
 }
 
 #[test]
-fn the_health_probe_agrees_with_status() {
+fn healthz_endpoint_agrees_with_host_status() {
     let (gateway, client) =
         start("gw-a", "", Some("hosts: [{name: gw-a}]\nbridges: [{name: web}]"));
     wait_for("a healthy probe", || healthz(&gateway).starts_with("HTTP/1.1 200").then_some(()));
@@ -124,7 +124,7 @@ fn change_exceeding_one_hosts_limit_is_refused_by_every_host() {
 }
 
 #[test]
-fn interface_whose_port_exceeds_a_limit_is_refused_until_the_site_fits() {
+fn adding_an_interface_is_refused_while_its_port_would_exceed_a_host_limit() {
     let (gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
     let add = || client.add_interfaces(add_request(&["e7 kind=null"]));
 
@@ -192,7 +192,7 @@ fn site_file_edit_over_a_limit_is_refused_on_reload_and_restart() {
 #[test]
 fn site_file_with_too_many_lags_is_fatal_only_without_a_store() {
     enter_new_namespaces();
-    // Absent devices count towards the limit, and use no memory.
+    // Use 257 absent devices: they count towards the LAG limit, but use no memory.
     let mut gateway = Gateway::named("gw-b", &interfaces(0..257).replace("null", "af_packet"));
     let expected = format!("{}: 257 LAGs are more than the 256", gateway.site().display());
     fs::write(gateway.site(), lags_on_b(257)).unwrap();

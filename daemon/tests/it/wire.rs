@@ -1,4 +1,4 @@
-//! A packet socket on a kernel interface: the other end of a gateway's wire.
+//! A packet socket on a kernel interface, with which tests send frames to the gateway and receive frames from it.
 
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Instant;

@@ -18,12 +18,14 @@ use crate::vty;
 
 /// Pause between iterations, so that the notifications of one change arrive together and other tasks can run.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A dump can skip entries while others change, so such a dump is repeated after this time, with exponential backoff.
+/// Delay before a kernel dump is repeated if entries changed during it, since it may then have skipped some. Doubles
+/// with each repeat.
 const FIRST_REREAD: Duration = Duration::from_secs(5);
 
-/// Keeps the mirror and the host in step. `run_dir` is the folder of FRR's vty sockets.
+/// Keeps the kernel's mirror devices and the host in sync. `run_dir` is the folder of FRR's vty sockets.
 ///
-/// The mirror outlives this future, so that FRR withdraws nothing; the next run adopts it.
+/// The mirror devices are left in place when this future is dropped, so that FRR withdraws no routes; the next run
+/// reuses them.
 pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<Infallible> {
     let (sender, probes) = mpsc::channel(1);
     tokio::select! {
@@ -67,7 +69,8 @@ async fn drive(session: &Session, mut probes: Receiver<Probe>) -> io::Result<Inf
             adapter.notice(notice);
         })?;
         while backlog != Backlog::Overrun && reread_at.is_none_or(|at| started.elapsed() < at) {
-            // Requests are planned only when the effects of the earlier ones are known.
+            // Plan new requests only after all notifications are read, so that the effects of earlier requests are
+            // known.
             if backlog == Backlog::Empty {
                 if adapter.needs_routes(started.elapsed()) {
                     adapter.set_routes(started.elapsed(), client.routes()?);

@@ -6,20 +6,20 @@ use std::net::{IpAddr, Ipv4Addr};
 use bridge_model::types::{IndividualMac, Vni};
 use ipnet::IpNet;
 
-/// The device group of all mirrors ("SL"). A device outside it is never changed.
+/// The kernel device group (ASCII "SL") of all mirror devices. Devices in other groups are never changed.
 pub(crate) const GROUP: u32 = 0x534c;
 /// Address label that marks the anycast address as added by Sluice.
 pub(crate) const ANYCAST_LABEL: &str = "sluice-anycast";
 
 pub(crate) type IfIndex = u32;
 
-/// The role of a device in a mirror.
+/// The role of one of the three kernel devices that mirror a VNI for FRR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     Bridge,
-    /// Holds the local MACs.
+    /// The bridge port that holds the local MACs.
     Port,
-    /// Holds the peers and the remote MACs.
+    /// The VXLAN device, which holds the peers and the remote MACs.
     Vxlan,
 }
 
@@ -36,7 +36,7 @@ impl Role {
     }
 }
 
-/// A device of a mirror. It is displayed as its name in the kernel.
+/// One of the kernel devices that mirror a VNI. `Display` gives its interface name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Device(pub Vni, pub Role);
 
@@ -129,8 +129,8 @@ pub(crate) struct Route {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Create(Device, Endpoint),
-    /// Keeps a device from sending frames of its own, attaches it to this bridge unless it is the bridge, and sets it
-    /// up.
+    /// Stops the device from sending frames of its own, attaches it to the bridge with this index (unless it is that
+    /// bridge), and brings it up.
     Enable(Device, IfIndex),
     Delete(Device),
     DeleteAll,

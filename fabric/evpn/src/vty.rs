@@ -24,7 +24,7 @@ const MAX_ANSWER_LEN: usize = 16 << 20;
 pub(crate) async fn watch(run_dir: &Path, probes: Sender<Probe>) -> Infallible {
     loop {
         let Err(fault) = follow(run_dir, &probes).await;
-        // The receiver ends together with this future.
+        // A send error can be ignored: the receiver is dropped together with this future.
         let _ = probes.send(Err(fault)).await;
         sleep(INTERVAL).await;
     }

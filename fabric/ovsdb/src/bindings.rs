@@ -11,7 +11,7 @@ use crate::replica::Replica;
 /// Description that marks the logical switches which a gateway created, and so may delete.
 pub(crate) const DESCRIPTION: &str = "a bridge of Sluice";
 
-/// The names of logical switches, by port and VID.
+/// Logical switch names, keyed by physical port name and then by VID.
 type Ports<'a> = BTreeMap<String, BTreeMap<u16, &'a str>>;
 
 /// Returns the operations of the next transaction; empty if the database already matches the site.
@@ -37,7 +37,7 @@ fn wanted_ports(site: &Site) -> Ports<'_> {
     for (name, bridge) in &site.bridges {
         for (gateway_bridge, vid) in &bridge.vlans {
             let mut port = gateway_bridge.to_string();
-            // QinQ links share their outer VID, and the schema has no inner one.
+            // QinQ links can share an outer VID, and the schema has no inner VID, so give this link its own port.
             if ports.get(&port).is_some_and(|bindings| bindings.contains_key(&vid.get())) {
                 port = format!("{gateway_bridge}/{name}");
             }
@@ -58,8 +58,8 @@ fn present_ports<'a>(switch: &PhysicalSwitch, replica: &'a Replica) -> Ports<'a>
         .collect()
 }
 
-/// Replaces the ports; the server garbage-collects the old ones. The physical switch is kept, because it is OVN's
-/// chassis.
+/// Returns the operations that replace the physical ports; the server garbage-collects the old ports. An existing
+/// physical switch row is kept, because OVN uses it as the chassis.
 fn bind(site: &Site, wanted: &Ports<'_>, own: Option<Uuid>, replica: &Replica) -> Vec<Value> {
     let mut operations = Vec::new();
     let mut switches: BTreeMap<&str, Value> = (replica.logical_switches.iter())

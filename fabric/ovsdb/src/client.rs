@@ -1,4 +1,5 @@
-//! The state machine: bytes, sites and ticks in, bytes and updates out.
+//! The OVSDB client's state machine. Its inputs are received bytes, site changes and clock ticks; its outputs are bytes
+//! to send and updates for the host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -205,7 +206,8 @@ impl Client {
         if let Some(operation) = self.heartbeat.advance(&self.site.host, replica) {
             self.send(&message::heartbeat(&operation));
         }
-        // A controller that exits deletes the chassis, and the hypervisors then refuse this gateway.
+        // Report down if OVN serves no bridge: a controller that exits deletes the chassis, and the hypervisors then
+        // refuse this gateway.
         let unserved = self.networks.faults().first().filter(|_| !self.networks.follows_any());
         self.set_health(match unserved {
             Some(fault) => Health::Down(fault.clone()),

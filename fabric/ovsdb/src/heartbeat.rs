@@ -22,7 +22,8 @@ pub(crate) const LOST_SECONDS: u32 = 20;
 enum Phase {
     #[default]
     Due,
-    /// The clear is in flight, so the key in the replica is still the previous answer.
+    /// The transaction that clears `tunnel_key` is in flight, so the replica still holds the previous heartbeat's
+    /// answer.
     Clearing,
     Cleared,
     Idle,
@@ -40,7 +41,8 @@ impl Heartbeat {
         self.is_older_than(LATE_SECONDS)
     }
 
-    /// Whether the controller counts as lost. Also true before the first answer, since the database may be of any age.
+    /// Whether the controller counts as lost. Also true before its first answer, since the database contents may then
+    /// be arbitrarily old.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_older_than(LOST_SECONDS)
     }

@@ -38,9 +38,10 @@ impl Key {
 #[derive(Debug, Default)]
 pub(crate) struct Networks {
     reported: BTreeMap<Name, Network>,
-    /// The logical switches whose rows are being followed. Any other network keeps its last state.
+    /// The logical switches whose database changes are reported to the host, each with its bridge name. Other bridges
+    /// keep their last reported state.
     followed: BTreeMap<Uuid, Name>,
-    /// For each bridge that is not followed, the reason.
+    /// One message for each bridge that is missing from `followed`, saying why.
     faults: Vec<String>,
 }
 

@@ -38,7 +38,7 @@ pub(crate) struct Replica {
 /// The remote MACs and VTEPs of one logical switch.
 #[derive(Debug, Default)]
 pub(crate) struct Remotes {
-    /// The VTEP and the IP address, by MAC and row.
+    /// The VTEP and optional IP address of each unicast row, keyed by MAC and row UUID.
     macs: BTreeMap<(IndividualMac, Uuid), (Ipv4Addr, Option<IpAddr>)>,
     /// Number of rows that name each VTEP. Unicast rows count too, as not every controller writes flood lists.
     vteps: BTreeMap<Ipv4Addr, usize>,
@@ -53,7 +53,8 @@ impl Remotes {
         self.macs.keys().map(|(mac, _)| *mac)
     }
 
-    /// Returns the location of a MAC. Of several VTEPs the lowest wins, so that all gateways agree.
+    /// Returns the location of a MAC. If its rows name several VTEPs, the lowest address is used, so that all gateways
+    /// agree.
     pub(crate) fn locate(&self, mac: IndividualMac) -> Option<RemoteMac> {
         let vtep = self.rows(mac).map(|(vtep, _)| vtep).min()?;
         let ips = self.rows(mac).filter_map(|(_, ip)| ip).collect();

@@ -26,9 +26,9 @@ const MAX_UNSENT_LEN: usize = 64 << 20;
 /// The address of the OVSDB server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remote {
-    /// `unix:PATH`.
+    /// A Unix socket, written as `unix:PATH`.
     Unix(PathBuf),
-    /// `tcp:ADDRESS:PORT`.
+    /// A TCP address, written as `tcp:ADDRESS:PORT`.
     Tcp(SocketAddr),
 }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Remote {
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
-/// Serves the session until the future is dropped. It reconnects by itself.
+/// Runs the OVSDB client for `session`, reconnecting as needed, until the future is dropped.
 pub async fn run(session: Session, remote: Remote) -> Infallible {
     let mut client = Client::new(remote.to_string(), next_site(&session).await);
     let mut ticks = interval(Duration::from_secs(1));
@@ -72,7 +72,7 @@ async fn connect(remote: &Remote) -> io::Result<Box<dyn Stream>> {
     })
 }
 
-/// Follows the site and the clock while `work` runs.
+/// Awaits `work` while disconnected, and meanwhile passes site changes and clock ticks to the client.
 async fn offline<T>(
     session: &Session,
     client: &mut Client,

@@ -277,7 +277,7 @@ impl Rig {
 }
 
 #[test]
-fn matching_database_is_used_without_writes() {
+fn database_that_already_matches_the_site_is_not_written() {
     let mut rig = Rig::served();
     assert_eq!(rig.state(), SERVED);
     assert!(!rig.reports_problem(""));
@@ -398,7 +398,7 @@ fn bridge_without_a_usable_tunnel_key_has_no_peers() {
 }
 
 #[test]
-fn pinned_vni_gets_peers_only_if_ovn_has_the_same() {
+fn bridge_with_pinned_vni_gets_peers_only_if_ovn_assigns_that_vni() {
     let mut rig = Rig::served();
     rig.pin("web", 9);
     assert!(rig.state().is_empty() && rig.reports_problem("requested-tnl-key=9"));
@@ -407,7 +407,7 @@ fn pinned_vni_gets_peers_only_if_ovn_has_the_same() {
 }
 
 #[test]
-fn pinning_a_vni_to_another_bridge_drops_its_peers_while_disconnected() {
+fn pinning_a_used_vni_to_another_bridge_drops_old_peers_even_when_disconnected() {
     let mut rig = Rig::served();
     rig.disconnect();
     rig.pin("db", 7);
@@ -433,7 +433,7 @@ fn invalid_rows_are_reported_until_deleted() {
 }
 
 #[test]
-fn a_logical_switch_is_deleted_after_its_binding_and_the_controllers_rows() {
+fn logical_switch_is_deleted_only_after_its_binding_and_remote_macs_are_gone() {
     let mut rig = Rig::served();
     rig.change_site(|site| _ = site.bridges.remove(&name("web")));
     assert_eq!(rig.written(), ["insert Physical_Port", "update Physical_Switch"]);
@@ -478,7 +478,7 @@ fn site_unsupported_by_ovn_is_not_written() {
 }
 
 #[test]
-fn echo_is_answered_and_sent_and_a_silent_server_times_out() {
+fn client_answers_echo_probes_idle_server_and_times_out_on_silence() {
     let mut rig = Rig::served();
     rig.heartbeats = Fate::Unread;
     rig.receive(&json!({"id": "echo", "method": "echo", "params": [1]}));

@@ -21,7 +21,7 @@ pub const CAPTURES: usize = 4;
 /// Bytes of frame data that the ring reserves per record.
 const BYTES_PER_RECORD: usize = 128;
 
-/// The point at which a frame was captured.
+/// The pipeline event at which a frame was captured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// Received from a device.
@@ -36,7 +36,7 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     pub event: Event,
-    /// The port that the frame is counted for.
+    /// The port whose counters include the frame.
     pub port: PortSlot,
     /// The worker's time stamp, in ticks.
     pub ticks: u64,
@@ -150,12 +150,12 @@ impl Missed {
 }
 
 impl Reader {
-    /// The time stamp of the next frame, if one waits.
+    /// Returns the time stamp of the next captured frame, or `None` if the ring is empty.
     pub fn next_ticks(&self) -> Option<u64> {
         self.entries.peek().ok().map(|entry| entry.record.ticks)
     }
 
-    /// The next frame, if one waits.
+    /// Removes and returns the next captured frame, or `None` if the ring is empty.
     pub fn pop(&mut self) -> Option<(Record, Vec<u8>)> {
         let Entry { record, captured_len } = self.entries.pop().ok()?;
         let mut bytes = vec![0; captured_len];

@@ -14,13 +14,15 @@ use crate::counters::PortSlot;
 /// A capture's criteria. A frame must match all of them.
 #[derive(Debug)]
 pub struct Selection {
-    /// Received frames, sent frames, or both; `None`: only dropped ones.
+    /// Whether to capture received frames, sent frames or both. `None` captures only dropped frames.
     pub direction: Option<Direction>,
-    /// Frames that are dropped for these reasons, ascending.
+    /// The drop reasons whose frames are captured, sorted in ascending order.
     pub drops: Vec<DropReason>,
-    /// A frame has to be on one of these ports or of `interfaces`, unless both lists are empty.
+    /// The ports to capture on. A frame must be on one of these ports or on one of `interfaces`, unless both lists are
+    /// empty.
     pub ports: Vec<PortSlot>,
-    /// See `ports`. A dropped frame counts as on its ingress interface, unless a device refused to send it.
+    /// The interfaces to capture on, in addition to `ports`. A dropped frame is matched by its ingress interface, or by
+    /// its egress interface if the device refused to send it.
     pub interfaces: Vec<InterfaceId>,
     /// Only these VLANs.
     pub vids: Option<VlanSet>,
@@ -71,7 +73,7 @@ impl Selection {
 /// capture, for example in a takeover.
 #[derive(Debug, Default)]
 pub struct FidRange(
-    /// `last:16 | first:16`. 0 means none, since no domain has fid 0.
+    /// The first and last fid, packed as `last:16 | first:16`. 0 is the empty range, since no domain has fid 0.
     AtomicU32,
 );
 

@@ -57,7 +57,7 @@ impl Default for PortBlock {
     }
 }
 
-/// Two of these fill a cache line.
+/// The traffic counters of one VID. Two blocks fill a cache line.
 #[derive(Debug, Default)]
 #[repr(align(32))]
 pub(super) struct VidBlock {
@@ -92,7 +92,8 @@ pub struct WorkerCounters {
     pub(super) storms: Box<[StormBlock]>,
     /// Frames dropped as `vlan_unknown`, indexed like `vids`.
     pub(super) unknown: Box<[Counter]>,
-    /// By port slot: a bit per drop reason whose next frame is to be sampled.
+    /// Per port slot, a mask with one bit per drop reason. A set bit requests a sample of the next frame dropped for
+    /// that reason.
     pub(super) armed: Box<[AtomicU64]>,
 }
 

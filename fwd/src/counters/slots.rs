@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bridge_model::types::{Name, SharedMap};
 
-/// The number of a set of port counters, the same in every image and on every worker.
+/// The index of a port's counters. It is the same in every image and on every worker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
 pub struct PortSlot(pub(crate) u16);
@@ -18,7 +18,7 @@ impl PortSlot {
     /// The slot for frames without a port, and for ports added after all slots were taken.
     pub const UNATTRIBUTED: Self = Self(0);
 
-    /// The number used as an index.
+    /// Returns the slot as an array index.
     #[inline]
     pub const fn index(self) -> usize {
         self.0 as usize
@@ -30,13 +30,13 @@ impl PortSlot {
     }
 }
 
-/// The number of a set of 4096 per-VID counters.
+/// The index of a trunk's block of 4096 per-VID counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
 pub struct TrunkBlock(pub(crate) u16);
 
 impl TrunkBlock {
-    /// The block of ports that have no VIDs, and of trunks that came when all blocks were taken.
+    /// The block shared by ports without VIDs and by trunks added after all blocks were taken.
     pub const UNATTRIBUTED: Self = Self(0);
 }
 

@@ -28,10 +28,10 @@ impl Traffic {
 pub struct PortSnapshot {
     pub rx: Traffic,
     pub tx: Traffic,
-    /// Dropped, by [`DropReason::index`]. Drops at the transmit stage count for the egress port,
-    /// all others for the ingress port.
+    /// Dropped frames, indexed by [`DropReason::index`]. Drops at the transmit stage count for the egress port, all
+    /// others for the ingress port.
     pub drops: [u64; DropReason::COUNT],
-    /// Consumed by the control plane, by [`PuntReason::index`].
+    /// Frames consumed by the control plane, indexed by [`PuntReason::index`].
     pub consumed: [u64; PuntReason::COUNT],
 }
 
@@ -108,7 +108,7 @@ impl AddAssign for VidSnapshot {
 /// Messages to the control plane that were lost to a full ring. These are not drops: the frame itself was unaffected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lost {
-    /// Learn events. The MAC's next frame retries.
+    /// Lost learn events. The MAC's next frame triggers a new event.
     pub learn_events: u64,
     /// Copies of relayed control frames for snooping.
     pub snoops: u64,
@@ -119,7 +119,7 @@ pub struct Lost {
 /// All counters of a worker, or of several summed up, at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// By [`PortSlot`], up to the last one that ever counted anything.
+    /// The port counters, indexed by [`PortSlot`], up to the last slot that has counted anything.
     pub ports: Vec<PortSnapshot>,
     /// Frames originated by the control plane.
     pub originated: u64,

@@ -7,7 +7,7 @@ use super::PortSlot;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TxMeta(u64);
 
-/// Flag beside the 28-bit VID counter index: the frame may be sent whichever host is the VID's DF.
+/// Flag stored above the 28-bit VID counter index: the frame may be sent even if this host is not the VID's DF.
 pub(crate) const WITHOUT_LEASE: u32 = 1 << 31;
 
 impl TxMeta {
@@ -41,7 +41,7 @@ impl TxMeta {
         self.0 as u32 & !WITHOUT_LEASE
     }
 
-    /// Whether the frame leaves by a VID of a trunk, and so needs the lease.
+    /// Whether the frame is sent on a trunk VLAN, for which this host must hold the lease.
     #[inline]
     pub const fn needs_lease(self) -> bool {
         self.0 & 0xfff != 0 && self.0 & WITHOUT_LEASE as u64 == 0

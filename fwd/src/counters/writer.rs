@@ -37,7 +37,7 @@ struct Pending {
     tx_bytes: u64,
     drops: [u32; DropReason::COUNT],
     consumed: [u32; PuntReason::COUNT],
-    /// The port is in the list of changed ones.
+    /// Whether the port is in the writer's `changed` list.
     is_listed: bool,
     /// `drops` or `consumed` changed, not only the traffic counts.
     has_drops_or_punts: bool,
@@ -182,7 +182,7 @@ impl CounterWriter {
         VidCounters(self.shared.vids.get(1..).unwrap_or_default())
     }
 
-    /// Counts frames that storm control has refused. Index 0 is that of ports without VIDs.
+    /// Counts frames dropped by storm control for a VID. Ignores index 0, which stands for ports without VIDs.
     #[inline]
     pub(crate) fn count_storm_drops(&self, direction: StormDirection, index: u32, frames: u32) {
         if index != 0
@@ -242,8 +242,8 @@ impl CounterWriter {
     }
 }
 
-/// The per-VID counters by value, so that a loop keeps them in registers. The default value counts nothing, and neither
-/// does index 0 (ports without VIDs).
+/// A reference to the per-VID counters, passed by value so that loops keep it in registers. Counting is a no-op for the
+/// default value and for index 0 (ports without VIDs).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct VidCounters<'w>(&'w [VidBlock]);
 

@@ -14,7 +14,7 @@ use crate::counters::{PortSlot, WITHOUT_LEASE};
 pub(crate) struct BridgePortImage {
     pub(crate) push: Push,
     interface: u16,
-    /// The split-horizon group, [`FLOODS_ELSEWHERE`], or a segment from [`SEGMENTS`] on.
+    /// The split-horizon group, or [`FLOODS_ELSEWHERE`], or [`SEGMENTS`] plus an Ethernet segment ID.
     group: u16,
     /// `MTU:16 | port slot:16 | index of the per-VID counters:32`, and [`WITHOUT_LEASE`], so that a frame's TX metadata
     /// takes one load.
@@ -25,12 +25,12 @@ const _: () = assert!(size_of::<BridgePortImage>() == 16, "four to a cache line"
 
 /// Stored in `group` for a bridge port that has no split-horizon group and that another host floods to.
 const FLOODS_ELSEWHERE: u16 = u16::MAX - 1;
-/// Values of `group` from here on encode the segment of a bridge port without a split-horizon group.
+/// Values of `group` at or above this encode the Ethernet segment of a bridge port that has no split-horizon group.
 const SEGMENTS: u16 = 0xff00;
 
 /// Interface number of an unused bridge port. No interface or peer has it.
 const RETIRED: u16 = u16::MAX;
-/// Interface numbers from here on denote peers, so one comparison detects a local bridge port.
+/// Interface numbers at or above this denote tunnel peers, so one comparison detects a local bridge port.
 const PEER: u16 = 0x8000;
 /// Interface numbers from here up to `PEER` denote LAGs.
 const LAG: u16 = PEER - 0x100;
@@ -83,7 +83,7 @@ impl BridgePortImage {
         segment != SegmentId::NONE && self.group == SEGMENTS | u16::from(segment.0)
     }
 
-    /// Marks a bridge port without a split-horizon group as flooded to by another host.
+    /// Marks a bridge port without a split-horizon group as getting its floods from another host, not from this one.
     pub(super) const fn without_floods(self) -> Self {
         Self { group: FLOODS_ELSEWHERE, ..self }
     }
@@ -154,7 +154,8 @@ impl BridgePortImage {
     /// Returns a tunnel's peer index and VNI. For any other bridge port the index is out of range.
     #[inline]
     pub(crate) const fn as_tunnel(&self) -> (usize, u32) {
-        // There are fewer than 0x7fff peers. A retired bridge port yields 0x7fff, and an interface more.
+        // Peer indices are below 0x7fff. A retired bridge port yields exactly 0x7fff, and a local interface yields a
+        // larger value.
         ((self.interface ^ PEER) as usize, self.push.vni())
     }
 
@@ -210,7 +211,7 @@ impl BridgePortImage {
         (self.counters & 0xfff) as u16
     }
 
-    /// Port and per-VID counters in the low 48 bits.
+    /// Returns the port slot and the per-VID counter index, packed in the low 48 bits.
     #[inline]
     pub(crate) const fn counters(&self) -> u64 {
         self.counters & 0xffff_ffff_ffff
@@ -261,8 +262,9 @@ impl WideBridgePort {
         ((self.0[0] & 0xff_ffff) << 8 | class.mark()).swap_bytes() | VXLAN_FLAG_VNI as u64
     }
 
-    /// Returns a key that is equal for bridge ports that one loop can serve: interfaces that push the same number of
-    /// tags, the same on one LAG, or tunnels with the same MSS clamping. The low 24 bits are 0.
+    /// Returns a key that is equal for bridge ports that one egress loop can process together: plain interfaces that
+    /// push the same number of tags, ports of one LAG that push the same number of tags, or tunnels with the same MSS
+    /// clamping. The low 24 bits are 0.
     #[inline]
     pub(crate) const fn batch_key(self) -> u64 {
         const COUNT: u64 = 3 << 30;
@@ -295,8 +297,8 @@ impl Push {
         Self(one | (inner.get() as u32) << 16 | 2 << 30)
     }
 
-    /// Returns the push of a native VLAN with untagged egress. It counts as two tags, which no fast path handles, until
-    /// it is [resolved](Self::resolve_native) for a frame.
+    /// Returns the `Push` for a native VLAN with untagged egress. Until it is [resolved](Self::resolve_native) for a
+    /// frame it counts as two tags, which keeps it off all fast paths.
     pub(crate) const fn native(tpid: Tpid, vid: VlanId) -> Self {
         Self(Self::one(tpid, vid).0 & 0x1fff | Self::NATIVE | 2 << 30)
     }

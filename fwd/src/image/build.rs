@@ -32,11 +32,12 @@ use crate::storm::StormImage;
 pub struct ImageParts<'a> {
     /// Must be greater than the epoch of any earlier image.
     pub epoch: Epoch,
-    /// An earlier image with the same learner and counter slots, whose unchanged parts are reused.
+    /// An earlier image whose unchanged parts are reused. It must have been built with the same learner and counter
+    /// slots.
     pub previous: Option<Arc<Image>>,
     /// The MAC table that workers look up in.
     pub mac: Arc<MacTable>,
-    /// The age clocks; the same for every image.
+    /// The table of FDB entry ages, shared by all images.
     pub ages: Arc<AgeTable>,
     /// The learner's live state; the same for every image.
     pub live: Arc<LiveState>,
@@ -68,7 +69,7 @@ pub(super) struct Source {
 struct Builder<'a> {
     tables: &'a Tables,
     previous: Option<&'a Image>,
-    /// By fid: whether the domain is re-encoded.
+    /// Whether each learning domain is re-encoded, indexed by fid.
     is_changed: Vec<bool>,
     ports: Vec<PortInfo>,
     exits: EgressMap,
@@ -91,9 +92,9 @@ pub(super) struct UnderlayInputs<'b> {
     pub(super) previous: Option<&'b Image>,
     /// The learning domains. The underlay appends its own egress entries to their bridge ports.
     pub(super) domains: &'b mut Domains,
-    /// By [`PeerId`](bridge_model::types::PeerId).
+    /// The encoded peers, indexed by [`PeerId`](bridge_model::types::PeerId).
     pub(super) peers: &'b [PeerImage],
-    /// By [`InterfaceId`].
+    /// The encoded interfaces, indexed by [`InterfaceId`].
     pub(super) interfaces: &'b [InterfaceImage],
     /// Actions for reserved destinations inside tunnels.
     pub(super) reserved: Option<Box<ReservedImage>>,
@@ -120,7 +121,7 @@ impl Image {
             return Self::encode(tables, None, &mut parts);
         };
         match Self::encode(tables, Some(&previous), &mut parts) {
-            // The tables may fit without the waste.
+            // Retry from scratch: the tables may fit without the previous image's unreferenced bridge ports.
             Err(ImageError::TooMany { .. }) => Self::encode(tables, None, &mut parts),
             image => image,
         }
@@ -234,8 +235,9 @@ impl<'a> Builder<'a> {
         self.tables.fids.changed(&before).filter_map(|at| u16::try_from(at).ok()).map(Fid).collect()
     }
 
-    /// Returns the ports that need per-VID counters, now or after a fail-over, apart from those that already had them.
-    /// An interface with an underlay link parses tags like a trunk whatever its port is, so it is skipped.
+    /// Returns the ports that need per-VID counters, now or after a fail-over. Ports that already had them may be
+    /// omitted. Interfaces with an underlay link are skipped, because they parse tags like a trunk even if their port
+    /// is not one.
     fn trunks(&self, changed: &[Fid]) -> BTreeSet<PortId> {
         let links = &self.tables.underlay.links;
         let interfaces = self.tables.interfaces.iter().enumerate().filter(|(at, interface)| {
@@ -314,7 +316,8 @@ impl<'a> Builder<'a> {
             .ports
             .iter()
             .zip(&self.ports)
-            // Ports without a slot share one MAC count. A limit on that sum would hit ports that are within their own.
+            // Ports without a slot share one MAC count, so a limit on that count would also hit ports that are below
+            // their own limit.
             .filter(|(_, info)| info.slot != PortSlot::UNATTRIBUTED)
             .filter_map(|(port, info)| port.mac_limit.map(|limit| (info.slot, limit)))
             .collect()
@@ -382,7 +385,8 @@ impl<'a> Builder<'a> {
         peers.chain(groups).collect()
     }
 
-    /// Encodes the domains in `changed`, after adding those whose port or interface numbers have been reassigned.
+    /// Adds to `changed` the learning domains whose port or interface numbers were reassigned, then encodes all domains
+    /// in `changed`.
     fn fids(&mut self, changed: &mut Vec<Fid>) -> Result<(), ImageError> {
         let before = self.previous.map(|image| &image.source.exits);
         if let Some(before) = before.filter(|before| !self.exits.extends(before)) {

@@ -15,9 +15,9 @@ use super::BridgePortImage;
 #[repr(transparent)]
 pub(crate) struct ClassWord(u32);
 
-/// A class with the fields of its learning domain and ingress bridge port that the packet path needs. At 16 bytes, a
-/// frame touches one cache line of its trunk's table (64 KiB, of which only the VIDs in use are read) and nothing of
-/// the domain or bridge port.
+/// An ingress class, plus the fields of its learning domain and ingress bridge port that the packet path needs. An
+/// entry is 16 bytes, so classifying a frame reads one cache line of the trunk's 64 KiB table and no domain or bridge
+/// port data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(C, align(16))]
 pub(crate) struct ClassEntry {
@@ -27,9 +27,9 @@ pub(crate) struct ClassEntry {
     pub(crate) vid_counter: u32,
     /// The bridge port's split-horizon group; the tunnel group for decapsulated frames.
     pub(crate) group: u16,
-    /// The mark sent to other hosts. For a decapsulated frame, the mark that its host sent.
+    /// The mark sent to other hosts with the frame. For a decapsulated frame, the mark that it arrived with.
     pub(crate) mark: Mark,
-    /// Always 0. With implicit padding, [`wide`](Self::wide) would not compile to two loads.
+    /// Explicit padding, always 0. With implicit padding, [`wide`](Self::wide) would not compile to two loads.
     pub(crate) spare: u8,
 }
 
@@ -219,7 +219,8 @@ impl ClassWord {
         Self(index as u32 | 2 << KIND_SHIFT)
     }
 
-    /// Whether the frame is to be forwarded, so that [`fid`](Self::fid) and [`bridge_port`](Self::member) are valid.
+    /// Whether the frame is to be forwarded, so that [`fid`](Self::fid) and [`bridge_port`](Self::bridge_port) are
+    /// valid.
     #[inline]
     pub(crate) const fn is_forward(self) -> bool {
         self.0 >> KIND_SHIFT == 0
@@ -234,7 +235,7 @@ impl ClassWord {
         matches!(self.0 >> KIND_SHIFT, 4 | 5)
     }
 
-    /// The underlay link that the frame belongs to.
+    /// Returns the frame's underlay link, or `None` if this is not an underlay class.
     #[inline]
     pub(crate) const fn as_underlay(self) -> Option<UnderlayId> {
         if self.0 >> KIND_SHIFT == 4 { Some(UnderlayId(self.fid().0)) } else { None }

@@ -33,7 +33,7 @@ impl Domains {
         }
         let Some(image) = previous else {
             let (fids, rules, policies, floods) = Default::default();
-            // Index 0 is the target of an empty range.
+            // Index 0 holds an unused bridge port, which every lookup in an empty range resolves to.
             let bridge_ports = vec![BridgePortImage::UNUSED];
             return Self { fids, rules, bridge_ports, policies, floods, waste: 0 };
         };

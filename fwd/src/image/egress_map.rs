@@ -13,18 +13,18 @@ use crate::counters::PortSlot;
 /// The egress data behind each port, interface, peer and flood group number.
 #[derive(Debug, Default)]
 pub(super) struct EgressMap {
-    /// By port: its slot, and the index of the per-VID counter of VID 0.
+    /// Indexed by port ID: the port's counter slot, and the index of its counter for VID 0.
     pub(super) ports: Vec<(PortSlot, u32)>,
-    /// By interface: the interface or LAG number that a bridge port stores, and the MTU.
+    /// Indexed by interface ID: the interface or LAG number to store in a bridge port, and the MTU.
     pub(super) interfaces: Vec<(InterfaceId, u16)>,
-    /// By peer: its counter slot.
+    /// Each peer's counter slot, indexed by peer ID.
     pub(super) peers: Vec<PortSlot>,
-    /// The index of each flood group among the image's peers, and its slot.
+    /// Each flood group's index among the image's peers and its counter slot, keyed by VNI.
     pub(super) groups: BTreeMap<Vni, (u16, PortSlot)>,
 }
 
 impl EgressMap {
-    /// Whether every number in `before` keeps its meaning.
+    /// Whether every port, interface, peer and flood group ID in `before` maps to the same egress data here.
     pub(super) fn extends(&self, before: &Self) -> bool {
         self.ports.starts_with(&before.ports)
             && self.interfaces.starts_with(&before.interfaces)
@@ -32,7 +32,7 @@ impl EgressMap {
             && self.groups == before.groups
     }
 
-    /// Whether `fid` uses a number that stood for something else in `before`.
+    /// Whether `fid` uses a port, interface, peer or flood group whose egress data differs from `before`.
     pub(super) fn differ_for(&self, before: &Self, fid: &FidTable) -> bool {
         let differs = |bridge_port: &BridgePort| match bridge_port.route {
             BridgePortRoute::Retired => false,

@@ -1,9 +1,9 @@
 //! Errors from encoding tables into an image.
 
-/// The tables do not fit the image.
+/// An error in encoding compiled tables into an image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
-    /// An index in the tables points nowhere.
+    /// The tables refer to an element that does not exist.
     #[error(
         "{object} refers to {target}, which the tables do not have: report it with the site file"
     )]
@@ -25,7 +25,7 @@ pub enum ImageError {
     },
 }
 
-/// Returns the error for `object` referring to a `what` with a `number` that the tables lack.
+/// Returns the error for a dangling reference from `object` to the element of kind `what` with ID `number`.
 pub(super) fn dangling(
     object: impl Into<String>,
     what: &str,

@@ -47,7 +47,7 @@ pub(super) fn append(
     Ok([if is_same { all } else { push(&unknown, of_unknown)? }, all])
 }
 
-/// Whether a flood may need copies beyond its list: for a switchover, or for siblings.
+/// Whether flooding may need copies in addition to the flood list, because of a switchover or a sibling gateway.
 pub(super) fn has_extras(tables: &Tables) -> bool {
     !tables.switchovers.is_empty() || tables.underlay.peers.iter().any(|peer| peer.is_sibling)
 }

@@ -32,7 +32,7 @@ impl GroupsImage {
         }
     }
 
-    /// Returns a bridge's group and the link that it is joined on.
+    /// Returns the underlay link and multicast address of the flood group for this VNI.
     pub(crate) fn by_vni(&self, vni: u32) -> Option<(UnderlayId, IpAddr)> {
         self.by_vni.get(&vni).copied()
     }
@@ -48,7 +48,8 @@ impl GroupsImage {
     }
 }
 
-/// Encodes a group as a peer. No protocol updates its state: it is always up, and its MAC is derived from its address.
+/// Encodes a flood group as a peer. No protocol updates this peer's state: it is always up, and its MAC is derived from
+/// the group's multicast address.
 pub(super) fn as_peer(
     underlay: &UnderlayTable,
     group: &PeerTable,

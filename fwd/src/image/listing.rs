@@ -55,7 +55,7 @@ impl Image {
         }
     }
 
-    /// A run of equal classes is one line.
+    /// Lists a class table, with one line per run of equal classes.
     fn list_classes(&self, name: &str, classes: &ClassTable, lines: &mut Vec<String>) {
         for vid in (0..classes.len()).filter(|vid| *vid == 0 || classes[vid - 1] != classes[*vid]) {
             self.list_class(&format!("{name} VID {vid}"), classes[vid], lines);

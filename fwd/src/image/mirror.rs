@@ -11,11 +11,13 @@ use crate::counters::PortSlot;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MirrorImage {
     direction: Direction,
-    /// Copies are counted for the interface itself, which is not a port and so cannot be mirrored again.
+    /// The mirror interface. Copies are counted for the interface, which is not a port, so they cannot be mirrored
+    /// again.
     to: BridgePortImage,
 }
 
-/// The mirrors by [`PortSlot`], up to the last port that has one. `slot_of` takes the index of a port in `tables`.
+/// Builds the mirror destinations, indexed by [`PortSlot`] up to the last mirrored port. `slot_of` maps a port's index
+/// in `tables` to its counter slot.
 pub(super) fn build(
     tables: &Tables,
     interfaces: &[InterfaceImage],

@@ -72,7 +72,7 @@ pub struct Image {
     pub(crate) peers: Arc<[PeerImage]>,
     /// LAGs, indexed by [`BridgePortImage::as_lag`].
     pub(crate) lags: Box<[LagImage]>,
-    /// Indexed by [`InterfaceImage::lag_member`] minus 1.
+    /// The LAG members, indexed by [`InterfaceImage::lag_member`] minus 1.
     pub(crate) lag_members: Box<[LagMemberImage]>,
     /// Transit variants of trunks, which bypass the bridges. Indexed by `InterfaceImage::transit` minus 1.
     transits: Box<[InterfaceImage]>,
@@ -80,12 +80,13 @@ pub struct Image {
     pub(crate) has_suppression: bool,
     /// At least one VLAN is in switchover.
     pub(crate) has_switchover: bool,
-    /// A VLAN is in switchover or the host has a sibling, so a flood may need copies beyond its list.
+    /// Whether flooding may need copies in addition to the flood list, because a VLAN is in switchover or the host has
+    /// a sibling gateway.
     pub(crate) has_flood_extras: bool,
     /// The ingress tables of the underlay.
     pub(crate) underlay: UnderlayImage,
     pub(crate) stacks: Box<[Arc<ClassTable>]>,
-    /// Element 0 is "no limit".
+    /// The storm control limits. Element 0 means "no limit".
     pub(crate) storms: Box<[StormImage]>,
     /// By [`PortSlot`], the index into `storms` for egress storm control.
     storm_index_by_port: Box<[u16]>,
@@ -93,7 +94,7 @@ pub struct Image {
     pub(crate) vid_bases: Box<[(PortSlot, u32)]>,
     fid_rules: Box<[FidRules]>,
     port_limits: Box<[(PortSlot, MacLimit)]>,
-    /// By [`PortSlot`], up to the last port that is mirrored.
+    /// The mirror destinations, indexed by [`PortSlot`] up to the last mirrored port.
     mirrors: Box<[Option<mirror::MirrorImage>]>,
 }
 
@@ -205,7 +206,7 @@ pub(crate) enum Flood {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FidImage {
     pub(crate) bridge_ports: BridgePortRange,
-    /// By [`Flood`]: the first element of that list in `floods`, and its length.
+    /// The start offset in `floods` and the length of each flood list, indexed by [`Flood`].
     flood: [u32; 2],
     flood_count: [u16; 2],
     /// Whether frames from MACs beyond the domain's MAC limit are dropped.
@@ -349,7 +350,7 @@ impl Image {
             .filter(move |bridge_port| !bridge_port.violates_split_horizon(&class))
     }
 
-    /// Returns the drop reason for a frame without [flood targets](Self::flood).
+    /// Returns the drop reason for a frame without [flood targets](Self::flood_targets).
     #[cold]
     pub(crate) fn no_flood_reason(&self, class: ClassEntry) -> DropReason {
         if self.flood_targets(class, Flood::Group).next().is_some() {

@@ -70,8 +70,8 @@ pub(crate) struct PeerImage {
     pub(crate) slot: PortSlot,
     /// The longest inner frame, in bytes.
     pub(crate) max_frame: u16,
-    /// Equals `max_frame` for VXLAN over IPv4 whose headers depend only on the frame's length and flow hash;
-    /// otherwise 0.
+    /// The longest inner frame for the plain encapsulation path: `max_frame` for VXLAN over IPv4 whose headers depend
+    /// only on the frame's length and flow hash, otherwise 0.
     pub(crate) max_plain_frame: u16,
     /// Mask of the DSCP and ECN bits that are copied from the inner packet.
     pub(crate) copied_class: u8,
@@ -81,7 +81,7 @@ pub(crate) struct PeerImage {
     mark_mask: u8,
     /// The sum of the addresses and the protocol of the UDP pseudo header, not folded.
     pub(crate) pseudo_sum: u32,
-    /// Selects the oversized frames that are fragmented. The fields below are read only for those.
+    /// Determines which oversized frames are fragmented. The fields below are read only for oversized frames.
     pub(crate) fragmentation: Fragmentation,
     /// The largest outer packet, in bytes.
     pub(crate) mtu: u16,
@@ -107,7 +107,7 @@ pub(crate) struct PathImage {
     pub(crate) interface: InterfaceId,
     /// The sum of the words of the IPv4 header, not folded.
     pub(crate) ip_sum: u32,
-    /// Provides the destination MAC.
+    /// The next hop, which provides the destination MAC.
     pub(crate) next_hop: Arc<NextHop>,
     pub(crate) format: Format,
     /// The checksum of the template's IPv4 header, as a little-endian word.

@@ -13,8 +13,8 @@ use super::error::{ImageError, dangling, index_u32, too_many};
 use super::{ClassEntry, ClassKind, ClassWord, FidImage, Flood, Image, InterfaceImage};
 
 impl Image {
-    /// Returns the image of [`Tables::failed_over`](bridge_model::compile::Tables::failed_over) for the workers, with
-    /// the same epoch and numbering. The learner keeps `self`, so the next image is built from `self`.
+    /// Returns the workers' image of [`Tables::failed_over`](bridge_model::compile::Tables::failed_over), with the same
+    /// epoch, fids and bridge port IDs as `self`. The learner keeps `self`, so the next image is built from `self`.
     pub fn failed_over(&self, failed_over: &FailedOver) -> Result<Self, ImageError> {
         let (tables, mut image) = (&self.source.tables, self.clone());
         let mut floods = std::mem::take(&mut image.floods).into_vec();
@@ -42,8 +42,8 @@ impl Image {
                 for (interface, _) in trunks.iter().filter(|(_, of)| *of == Some(port)) {
                     image.set_vlan_class(*interface, standby, class)?;
                 }
-                // The rows do not yet map every host to the segment, so check the mark: frames must not return to their
-                // source segment.
+                // The VNI rows do not yet map every host to this Ethernet segment, so workers must check each frame's
+                // mark to avoid sending it back to its source segment.
                 image.underlay.needs_segment_mark = true;
             }
         }
@@ -62,7 +62,8 @@ impl Image {
             (&mut self.interfaces[interface], usize::from(standby.link.vid.get()));
         let before = interface.classes[vid].word;
         if before.is_forward() && before.fid() != class.word.fid() && interface.transit == 0 {
-            // All of the trunk's VLANs were in transit, and will be again without the lease.
+            // All of the trunk's VLANs were forwarded trunk to trunk. Keep those tables as the transit variant, which
+            // applies again if the lease expires.
             let variant = InterfaceImage { is_in_transit: true, ..interface.clone() };
             interface.transit = append(&mut self.transits, variant, "transit trunks")? + 1;
         }
@@ -101,7 +102,7 @@ fn add_to_flood_lists(
     Ok(())
 }
 
-/// Returns the index of the new element.
+/// Appends an element and returns its index.
 fn append<T>(all: &mut Box<[T]>, one: T, what: &'static str) -> Result<u16, ImageError> {
     let at = u16::try_from(all.len()).map_err(|_| too_many(what, all.len()))?;
     *all = std::mem::take(all).into_iter().chain([one]).collect();

@@ -37,9 +37,9 @@ use crate::underlay::AtomicPeer;
 /// The ingress side of the underlay.
 #[derive(Clone, Debug)]
 pub(crate) struct UnderlayImage {
-    /// By [`UnderlayId`].
+    /// The underlay links, indexed by [`UnderlayId`].
     pub(crate) links: Box<[LinkImage]>,
-    /// By [`PeerId`](bridge_model::types::PeerId).
+    /// The peers' ingress data, indexed by [`PeerId`](bridge_model::types::PeerId).
     pub(crate) sources: Box<[SourceImage]>,
     /// Local addresses, ascending.
     local: Box<[IpAddr]>,
@@ -47,8 +47,9 @@ pub(crate) struct UnderlayImage {
     by_v6: Index<u128>,
     vnis: Box<[VniImage]>,
     rows: Rows,
-    /// The segment in a frame's mark is needed beyond selecting its bridge port. This is the case if local trunks are
-    /// separate bridge ports in a segment, or if one has failed and only frames without a segment are redirected.
+    /// Whether the Ethernet segment in a frame's mark is still needed after it has selected the bridge port. True if
+    /// local trunks are separate bridge ports in one segment, or if a trunk has failed and only frames without a
+    /// segment are redirected.
     pub(crate) needs_segment_mark: bool,
     /// Number of segments per row.
     segments: u8,
@@ -71,8 +72,8 @@ pub(crate) struct LinkImage {
     pub(crate) slot: PortSlot,
     /// The link's MAC.
     pub(crate) mac: u64,
-    /// The MAC in wire order, in the upper 48 bits of a little-endian word. If the MAC could be a reserved address, a
-    /// value that matches no frame.
+    /// The link's MAC in wire order, in the upper 48 bits of a little-endian word. If the MAC could be a reserved
+    /// address, this holds a value that matches no frame.
     pub(crate) raw_mac: u64,
     pub(crate) interface: InterfaceId,
     /// The VLAN, or 0.
@@ -106,7 +107,7 @@ pub(crate) struct SourceImage {
     pub(crate) accepts_zero_checksum: bool,
     /// The peer has a BFD session.
     pub(crate) has_bfd: bool,
-    /// The peer is a host, whose segments are known.
+    /// Whether the peer is a Sluice host, so that the segment IDs in its marks are valid.
     pub(crate) is_host: bool,
     /// For an external VTEP, the mark given to all its frames.
     pub(crate) mark: Mark,
@@ -139,13 +140,14 @@ impl VniImage {
     const EMPTY: Self =
         Self { key: 0, row: 0, range: BridgePortRange::EMPTY, fid: Fid(0), clamp_mtu: 0 };
 
-    /// The tags of inner frames are payload, and the outer one selects the learning domain.
+    /// Whether the bridge is transparent: tags of inner frames are payload, and the outer tag selects the learning
+    /// domain.
     #[inline]
     pub(crate) const fn is_transparent(&self) -> bool {
         self.key & TRANSPARENT != 0
     }
 
-    /// The tags of inner frames are payload and select nothing.
+    /// Whether the bridge is an 802.1Q tunnel: tags of inner frames are payload and do not affect the learning domain.
     #[inline]
     pub(crate) const fn is_dot1q_tunnel(&self) -> bool {
         self.key & DOT1Q_TUNNEL != 0
@@ -264,7 +266,7 @@ impl UnderlayImage {
         }
     }
 
-    /// The link of a class; `None` if the image has no such link.
+    /// Returns the underlay link with this ID, or `None` if the image has no such link.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn link(&self, link: UnderlayId) -> Option<&LinkImage> {
@@ -338,7 +340,7 @@ impl UnderlayImage {
         }
     }
 
-    /// Returns the row column for a frame from this peer with this mark.
+    /// Returns the column of a bridge's row that holds the bridge port for a frame from this peer with this mark.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn column(&self, (peer, source): (u16, &SourceImage), mark: Mark) -> u16 {
@@ -360,9 +362,9 @@ impl UnderlayImage {
     }
 }
 
-/// Returns the first slot of a key in a table of `slots` (a power of two), by Fibonacci hashing. Keys come from the
-/// configuration and at least half the slots are empty, so a miss, which an attacker can choose, also ends after a few
-/// steps.
+/// Returns the first slot to probe for a key in a table of `slots` (a power of two), by Fibonacci hashing. The stored
+/// keys come from the configuration and at least half the slots are empty, so even a lookup of an attacker-chosen key
+/// ends after a few steps.
 #[inline]
 fn first_slot(key: u64, slots: usize) -> usize {
     // The upper bits of the product spread consecutive keys without collisions.
@@ -461,7 +463,7 @@ fn link_image(
         }
     };
     let mac = link.mac.to_u64();
-    // A MAC never sets the lower 16 bits, so 1 matches no frame.
+    // The lower 16 bits of a real `raw_mac` are always 0, so the value 1 matches no frame.
     let raw_mac = if is_reserved(mac) { 1 } else { mac.swap_bytes() & !0xffff };
     let (interface, vlan) = (link.interface, link.vlan.map_or(0, VlanId::get));
     Ok(LinkImage { id, slot, mac, raw_mac, interface, vlan, egress: add(out), kernel })

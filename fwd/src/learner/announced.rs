@@ -10,7 +10,8 @@ use super::{LearnCause, Learner, Step, is_local};
 use crate::image::Image;
 use crate::mac::{EntryView, LearnEvent, Learned, Refusal};
 
-/// Idle steps after which an announced entry is refreshed. An entry expires at 7, and is swept twice per step.
+/// Number of idle ageing steps after which an announced entry is refreshed. An entry expires after 7 steps, and is
+/// swept twice per step.
 const REFRESH_AFTER: u8 = 4;
 
 /// The result of applying an announcement.
@@ -99,7 +100,7 @@ impl Learner {
             return AnnounceResult::NoBridgePort;
         };
         if !image.policy(image.fid(fid).bridge_ports, bridge_port).learns() {
-            // The MAC has left the bridge port of any earlier announcement.
+            // This announcement shows that the MAC has moved, so remove the entry from any earlier announcement.
             if let Some(before) = self.announced.remove(fid, mac) {
                 self.remove_at(fid, mac, before);
             }
@@ -138,7 +139,8 @@ impl Learner {
         self.announced.remove(fid, mac.get().to_u64());
     }
 
-    /// Removes an entry [kept](Self::start_ageing) on `bridge_port`, unless the MAC has moved or is announced again.
+    /// Removes the entry that [`start_ageing`](Self::start_ageing) left on `bridge_port`, unless the MAC has moved or
+    /// is announced again.
     pub fn remove_unannounced(&mut self, fid: Fid, mac: IndividualMac, bridge_port: BridgePortId) {
         let mac = mac.get().to_u64();
         if self.announced.bridge_port(fid, mac).is_none() {
@@ -158,7 +160,7 @@ impl Learner {
         }
     }
 
-    /// Reinstalls announced MACs whose entries were removed: static entries, and entries that aged out on another
+    /// Reinstalls announced MACs after a conflicting entry was removed: a static entry, or one that aged out on another
     /// bridge port.
     pub(super) fn restore_announced(&mut self, lapsed: Vec<(Fid, u64)>) {
         for (fid, mac) in lapsed {
@@ -177,7 +179,8 @@ impl Learner {
     /// at. Skips MACs of a shared segment that another host announces. Paging avoids blocking the learner for a walk of
     /// the whole table.
     ///
-    /// Entries displaced between two calls can be missed. In that case [`layout_version`](Self::layout) changes.
+    /// Entries displaced between two calls can be missed. In that case [`layout_version`](Self::layout_version)
+    /// changes.
     pub fn local_entries_in(&self, from: u64, count: u64) -> (Vec<EntryView>, Option<u64>) {
         let is_local = |entry: &EntryView| {
             let image = self.image.as_ref();

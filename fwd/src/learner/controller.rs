@@ -7,7 +7,8 @@ use super::{AnnounceResult, Changes, Learner};
 use crate::mac::EntryView;
 
 impl Learner {
-    /// Like [`apply_announcement`](Self::share), for an external VTEP. This host stops announcing the MAC to the others.
+    /// Installs a MAC behind an external VTEP, as `apply_announcement` does for another host. This host stops
+    /// announcing the MAC to the other hosts.
     pub fn set_remote_mac(
         &mut self,
         fid: Fid,
@@ -22,7 +23,7 @@ impl Learner {
         outcome
     }
 
-    /// Undoes [`place`](Self::place). A later announcement by another host is kept.
+    /// Undoes `set_remote_mac`. Does nothing if another host has announced the MAC since.
     pub fn withdraw(&mut self, fid: Fid, mac: u64) {
         let (Some(bridge_port), Some(image)) = (self.announced.bridge_port(fid, mac), &self.image)
         else {

@@ -16,8 +16,8 @@ use crate::pins::PinTable;
 
 /// Maximum moves per second before a MAC is pinned. No deliberate migration moves a MAC more often.
 pub const MAX_MOVES: u32 = 10;
-/// A pinned MAC moves to another port once its own port has been quiet for this long. Each side of a MAC that reaches
-/// [`MAX_MOVES`] sends at least about this often.
+/// A pinned MAC moves to another port once its own port has seen no frame from it for this long. A MAC that flaps at
+/// [`MAX_MOVES`] sends on each of its two ports at least about this often.
 pub const QUIET: Duration = Duration::from_millis(200);
 /// The window in which moves are counted.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -42,24 +42,24 @@ pub struct PinnedMac {
     conflict: Conflict,
 }
 
-/// Tracks which side of a pinned MAC sent last.
+/// Tracks on which of its two bridge ports a pinned MAC last sent a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Conflict {
     /// The entry is correct and no action is pending.
     Settled,
-    /// Only the other side has sent since `since`.
+    /// Since `since`, the MAC has sent only on the other bridge port.
     MoveRequested { since: Duration },
-    /// The entry's own port sent again at `at`, after a move request.
+    /// After a move request, the MAC sent again on its pinned bridge port at time `at`.
     Defended { at: Duration },
 }
 
 /// An action that the learner takes for a pinned MAC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// Move the entry to the other side.
+    /// Move the entry to the other bridge port.
     Follow,
-    /// Announce the MAC to the other hosts again: some may have followed a move request and missed the own port's later
-    /// frame.
+    /// Announce the MAC to the other hosts again. Some may have moved it on a move request and missed the later frame
+    /// on the pinned port.
     Announce,
 }
 
@@ -121,7 +121,8 @@ impl Flapping {
         other: BridgePortId,
         pins: &PinTable,
     ) -> bool {
-        // The learner moved it on request, or the move was in flight when the MAC was pinned.
+        // Do not count moves of a pinned MAC: either the learner made the move, or it was in flight when the MAC was
+        // pinned.
         if pins.contains(event.fid, event.mac) {
             return false;
         }
@@ -147,7 +148,7 @@ impl Flapping {
         is_pinned
     }
 
-    /// Unpins MACs of which either bridge port was flushed or removed.
+    /// Unpins each MAC whose pinned or other bridge port is no longer in the image.
     pub(super) fn install(&mut self, image: &Image) {
         let is_stale = |pin: &PinnedMac| {
             [pin.at, pin.other].iter().any(|side| image.port_of(pin.fid, *side).is_none())
@@ -161,8 +162,8 @@ impl Flapping {
         self.release(pins, |pin| pin.matches(fid, mac));
     }
 
-    /// Handles another host's announcement, which overrides a move request from a tunnel: if that side did send last,
-    /// its own host announces the MAC.
+    /// Cancels a pinned MAC's pending move to a tunnel when another host announces the MAC. If the MAC did last send
+    /// behind that tunnel, the host there announces it.
     pub(super) fn record_announcement(&mut self, fid: Fid, mac: u64, image: &Image) {
         if image.live.pins.contains(fid, mac)
             && let Some(pin) = self.pinned.iter_mut().find(|pin| pin.matches(fid, mac))
@@ -199,7 +200,7 @@ impl Learner {
         self.flapping.pinned = all;
     }
 
-    /// Returns false if the pin ends.
+    /// Resolves one pinned MAC's move request. Returns false if the pin should be removed.
     fn review_pin(
         &mut self,
         image: &Image,
@@ -223,7 +224,8 @@ impl Learner {
                 pin.conflict = Conflict::MoveRequested { since: now };
             }
         }
-        // If two hosts each pinned the MAC behind the other, neither end host would get its frames.
+        // Move at once if the MAC sends locally but is pinned to a tunnel whose host does not announce it. Otherwise
+        // two hosts could each pin the MAC behind the other, and neither end host would get its frames.
         let is_unannounced = request.is_some()
             && is_local(image, fid, pin.other)
             && !is_local(image, fid, pin.at)
@@ -237,7 +239,8 @@ impl Learner {
                 pin.moved_to(self.writer.get(fid, mac).map_or(pin.at, |entry| entry.bridge_port));
             }
             Some(Action::Announce) if is_local(image, fid, pin.at) => {
-                // A MAC gets a newer version only after a withdrawal. Both changes are sent as one.
+                // Record a withdrawal first, because only that gives the MAC's announcement a newer version. Both
+                // changes are sent as one.
                 self.journal.record(fid, mac, None);
                 self.journal_event(image, &seen_at(pin.at));
             }

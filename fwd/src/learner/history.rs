@@ -13,7 +13,7 @@ use crate::mac::{EntryView, LearnEvent, Learned};
 /// A quarter of the capacity is reserved for moves, so that a storm of new MACs cannot hide them.
 const MOVES_SHARE: usize = 4;
 
-/// The source from which the learner knows a MAC's location.
+/// The kind of event from which a MAC's location was learned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LearnCause {
     /// A frame from the MAC.
@@ -45,7 +45,7 @@ pub enum Step {
     Overridden,
 }
 
-/// One change of one entry. The numbers refer to the image installed at the time.
+/// One change of one MAC table entry. The fid and bridge port IDs refer to the image installed at the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
     /// The time of the learner's latest iteration or image. Never earlier than the previous record.
@@ -58,7 +58,8 @@ pub struct Record {
     pub step: Step,
 }
 
-/// A bridge port with learned entries that a new image no longer has. The numbers refer to the previous image.
+/// A bridge port that had learned entries and is missing from a new image. The fid and bridge port ID refer to the
+/// previous image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlushedBridgePort {
     pub fid: Fid,
@@ -72,11 +73,11 @@ pub struct FlushedBridgePort {
 /// The records since the history was last taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// Oldest first.
+    /// The records, oldest first.
     pub records: Vec<Record>,
-    /// Moves and pins that did not fit.
+    /// Number of move and pin records lost because the history was full.
     pub lost_moves: u64,
-    /// Other steps that did not fit.
+    /// Number of other records lost because the history was full.
     pub lost_others: u64,
 }
 
@@ -170,8 +171,8 @@ impl Learner {
         self.recorder.capacity = capacity;
     }
 
-    /// Returns the records since the last call. Call it before each [`install`](Self::install), which changes the
-    /// meaning of the numbers.
+    /// Returns the records since the last call. Call it before each [`install`](Self::install), which can change what
+    /// the records' fids and bridge port IDs refer to.
     pub fn take_history(&mut self) -> History {
         std::mem::take(&mut self.recorder.history)
     }

@@ -68,7 +68,7 @@ impl Limits {
             .ports
             .get(&slot)
             .is_some_and(|limit| writer.learned_by_port(PortId(slot.0)) >= *limit);
-        // A known MAC does not add to its domain's count, though it may add to another port's.
+        // Moving a known MAC does not raise its domain's count, so only the port limit applies to it.
         !(port_full || fid_full && !known())
     }
 

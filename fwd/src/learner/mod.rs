@@ -5,10 +5,10 @@
 //!
 //! 1. [`Learner::new`], [`Image::build`] with [`Learner::image_parts`], [`Learner::install`], then
 //!    [`publication`](mod@crate::publication) and the workers;
-//! 2. [`Learner::turn`] at least every 50 ms;
+//! 2. [`Learner::poll`] at least every 50 ms;
 //! 3. for a change: compile, build, **install, then publish**; then [`Learner::retire`] what the
 //!    compiler retired;
-//! 4. when [`Publisher::is_quiescent`](crate::Publisher::is_quiescent): [`Learner::quiesced`];
+//! 4. when [`Publisher::is_quiescent`](crate::Publisher::is_quiescent): [`Learner::mark_quiescent`];
 //! 5. return the numbers in [`PollOutcome::released`] to the numbering; on [`PollOutcome::rebuild`] (the MAC table has
 //!    grown), repeat step 3 with the same tables.
 
@@ -64,7 +64,7 @@ const SWEEPS_PER_AGEING: u32 = 12;
 const MAX_REPORTED_MOVES: usize = 64;
 /// Maximum duration of a complete sweep.
 const SLOWEST_SWEEP: Duration = Duration::from_secs(10);
-/// Duration of a complete sweep while retired numbers await release.
+/// Duration of a complete sweep while retired fids or bridge port IDs await release.
 const URGENT_SWEEP: Duration = Duration::from_secs(1);
 
 /// Options for the learner and its MAC table.
@@ -80,7 +80,7 @@ pub struct LearnerOptions {
     pub layout: CounterLayout,
 }
 
-/// The result of one [`Learner::turn`].
+/// The result of one [`Learner::poll`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PollOutcome {
     /// Number of MACs learned.
@@ -93,7 +93,7 @@ pub struct PollOutcome {
     pub refused: u64,
     /// Number of aged or stale entries removed.
     pub removed: u64,
-    /// Numbers that no entry uses any more, and that the numbering may reuse.
+    /// Retired fids and bridge port IDs that no entry uses any more, and that may be reused.
     pub released: Option<Released>,
     /// The MAC table has grown: build an image from the same tables, install and publish it.
     pub rebuild: bool,
@@ -179,7 +179,7 @@ impl Learner {
         })
     }
 
-    /// Takes the learn events of one more worker.
+    /// Adds a worker's ring of learn events.
     pub fn add_ring(&mut self, ring: Consumer<LearnEvent>) {
         self.rings.push(ring);
     }
@@ -296,13 +296,13 @@ impl Learner {
         self.image.clone()
     }
 
-    /// The epoch of the installed image, which the numbers in changes refer to.
+    /// The epoch of the installed image, to which the fids and bridge port IDs in reported changes refer.
     pub fn epoch(&self) -> Option<Epoch> {
         self.image.as_ref().map(|image| image.epoch())
     }
 
-    /// Keeps up to `capacity` changes of local MACs for [`drain_changes`](Self::drain_changes), whose first result
-    /// reports an overflow.
+    /// Starts keeping up to `capacity` changes of local MACs for [`drain_changes`](Self::drain_changes). The first
+    /// drain reports an overflow, so that the caller reads the whole table.
     pub fn keep_changes(&mut self, capacity: usize) {
         self.journal.keep(capacity);
     }
@@ -317,8 +317,9 @@ impl Learner {
         self.journal.drain()
     }
 
-    /// Retires numbers that no image will use again. Pass all retired numbers, not only the latest. Entries with these
-    /// numbers are stale at once. They are removed, and the numbers released, when no worker can write them again.
+    /// Retires bridge port IDs and fids that no image will use again. Pass all retired IDs, not only the latest.
+    /// Entries with these IDs are stale at once. The entries are removed, and the IDs released, when no worker can
+    /// write them again.
     pub fn retire(&mut self, bridge_ports: Vec<(Fid, BridgePortId)>, fids: Vec<Fid>) {
         self.announced.retire(&bridge_ports, &fids);
         self.retired.retire(bridge_ports, fids);
@@ -391,8 +392,8 @@ impl Learner {
     ) {
         // A worker that still runs an older image may report a removed bridge port.
         let Some(slot) = image.port_of(event.fid, event.bridge_port) else {
-            // The worker has moved the entry anyway. The sweep will remove it as stale, so it must be counted for the
-            // bridge port that it is removed from.
+            // The worker has already moved the entry to the removed bridge port. Count the move, because the sweep will
+            // subtract the stale entry from that bridge port's count.
             if event.moved_from.is_some() {
                 self.writer.learn(event);
                 self.restore_static(event);
@@ -406,7 +407,7 @@ impl Learner {
         let learned = self.writer.learn(event);
         self.recorder.record_learned(image, event, learned, evidence);
         let learned = match learned {
-            // A flush leaves stale entries until the sweep, and a worker reuses them. This does not count as a move.
+            // A worker moved a stale entry that a flush left for the sweep. Count this as a new MAC, not as a move.
             Learned::Moved { from } if image.port_of(event.fid, from).is_none() => Learned::New,
             learned => learned,
         };
@@ -478,8 +479,8 @@ impl Learner {
         if progress.completed {
             self.clock.sweep_completed();
             if self.retired.is_waiting() {
-                // Drain all events before releasing numbers, or an old event would be attributed to a number's next
-                // owner.
+                // Drain all events before releasing IDs, or an old event could be attributed to the bridge port or
+                // domain that reuses the ID.
                 self.drain(usize::MAX, now, outcome);
             }
             outcome.released = self.retired.sweep_completed();

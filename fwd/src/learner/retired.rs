@@ -1,10 +1,10 @@
 //! Tracks retired bridge port numbers and fids until they can be reused.
 //!
-//! A retired number may be reused when no entry holds it or can acquire it: after all workers have quiesced on an image
+//! A retired ID may be reused when no entry holds it or can acquire it: after all workers have quiesced on an image
 //! without it, and a sweep that began later has visited every entry.
 //!
-//! Each number advances independently. A publication adds only the numbers that it retired itself. If it restarted the
-//! others, a site that changes once a second would never get a number back.
+//! Each ID passes through the stages independently: publishing an image starts the wait only for the IDs that this
+//! image retired. If it restarted the wait for all IDs, a site that changes once a second would never release any.
 
 #[cfg(test)]
 mod tests;
@@ -13,14 +13,14 @@ use std::collections::BTreeSet;
 
 use bridge_model::types::{BridgePortId, Fid};
 
-/// Numbers that no entry of the MAC table holds any more.
+/// Retired bridge port IDs and fids that no MAC table entry holds any more.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Released {
     pub bridge_ports: Vec<(Fid, BridgePortId)>,
     pub fids: Vec<Fid>,
 }
 
-/// Retired numbers that are at the same stage.
+/// Retired bridge port IDs and fids that are at the same stage of release.
 #[derive(Debug, Default)]
 struct Batch {
     bridge_ports: BTreeSet<(Fid, BridgePortId)>,
@@ -37,28 +37,28 @@ impl Batch {
         self.fids.append(&mut other.fids);
     }
 
-    /// Removes this batch's numbers from `whole`, and drops from this batch those that `whole` lacks.
+    /// Keeps in this batch only the IDs that are also in `whole`, and removes those IDs from `whole`.
     fn take_from(&mut self, whole: &mut Self) {
         self.bridge_ports.retain(|bridge_port| whole.bridge_ports.remove(bridge_port));
         self.fids.retain(|fid| whole.fids.remove(fid));
     }
 }
 
-/// Retired numbers by stage. One batch per stage is enough: quiescence covers every number retired earlier, and one
-/// sweep serves all waiting numbers.
+/// Retired bridge port IDs and fids, by stage of release. One batch per stage is enough: quiescence covers every ID
+/// retired earlier, and one sweep serves all waiting IDs.
 #[derive(Debug, Default)]
 pub(super) struct Retired {
-    /// Some worker may still write these.
+    /// IDs that a worker on an older image may still write to the MAC table.
     in_use: Batch,
-    /// These wait for the sweep in progress to end.
+    /// IDs that no worker uses any more, waiting for the next sweep to begin.
     quiesced: Batch,
-    /// Quiesced before the current sweep began.
+    /// IDs that no worker used when the current sweep began. They are released when it ends.
     sweeping: Batch,
 }
 
 impl Retired {
-    /// Sets all numbers that are retired and not yet released; the latest image lacks them. Numbers that were already
-    /// tracked keep their stage.
+    /// Sets the complete list of IDs that are retired and not yet released. IDs that were already tracked keep their
+    /// stage.
     pub(super) fn retire(&mut self, bridge_ports: Vec<(Fid, BridgePortId)>, fids: Vec<Fid>) {
         let mut new = Batch {
             bridge_ports: bridge_ports.into_iter().collect(),
@@ -81,7 +81,7 @@ impl Retired {
         !(self.in_use.is_empty() && self.quiesced.is_empty() && self.sweeping.is_empty())
     }
 
-    /// Records the end of a sweep and the start of the next. Returns the numbers that can be released.
+    /// Records the end of a sweep and the start of the next. Returns the IDs that can be released.
     pub(super) fn sweep_completed(&mut self) -> Option<Released> {
         let next = std::mem::take(&mut self.quiesced);
         let done = std::mem::replace(&mut self.sweeping, next);

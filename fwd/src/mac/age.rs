@@ -22,7 +22,7 @@ use bridge_model::types::Fid;
 use super::table::Hashed;
 use crate::sync::{AtomicU16, Ordering};
 
-/// The number of a step, modulo 8.
+/// An ageing step number, modulo 8.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AgeEpoch(u8);
 
@@ -30,7 +30,7 @@ impl AgeEpoch {
     /// Steps after which an entry is expired.
     pub(super) const EXPIRED: u8 = 7;
 
-    /// The number modulo 8.
+    /// Creates an epoch from a step number, reduced modulo 8.
     #[inline]
     pub const fn new(number: u8) -> Self {
         Self(number & 7)
@@ -85,7 +85,7 @@ impl AgeTable {
         Self { clocks: (0..fids).map(|_| AtomicU16::new(0)).collect() }
     }
 
-    /// The current step of a key of `fid`.
+    /// Returns the current ageing step for a key in the learning domain `fid`.
     #[inline]
     pub fn epoch(&self, fid: Fid, key: Hashed) -> AgeEpoch {
         #[expect(clippy::cast_possible_truncation, reason = "three bits")]
@@ -149,8 +149,8 @@ impl AgeClock {
         Arc::clone(&self.table)
     }
 
-    /// Sets the ageing time of a domain, or `None` to stop ageing. Entries keep the steps that they
-    /// are behind: from now on they age at the new rate.
+    /// Sets the ageing time of a domain, or `None` to stop ageing. Entries keep their current age in steps, and
+    /// continue ageing at the new rate.
     pub fn set_ageing(&mut self, fid: Fid, ageing: Option<Duration>, now: Duration) {
         let Some(clock) = self.fids.get_mut(fid.index()) else { return };
         let step = ageing.map(|ageing| ageing * 65 / (6 * 64));
@@ -166,7 +166,7 @@ impl AgeClock {
         clock.rate = step.map(|step| Rate { step, since: now, start_units: clock.units });
     }
 
-    /// Publishes the time. Call it often: at least every 1/64 of the shortest ageing time.
+    /// Advances the age clocks that workers read to `now`. Call it at least every 1/64 of the shortest ageing time.
     pub fn advance(&mut self, now: Duration) {
         for fid in &self.running {
             let clock = &mut self.fids[fid.index()];
@@ -176,8 +176,8 @@ impl AgeClock {
             let target = rate.start_units.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX));
             let limit = clock.complete_sweep + (UNITS_PER_STEP - 1);
             if target > limit {
-                // The sweep is late. Catching up later would expire entries stamped while the clock was stopped, so the
-                // time is discarded.
+                // The sweep is late, so stop the clock and discard the excess time. Catching up later would expire
+                // entries refreshed while the clock was stopped.
                 *rate = Rate { step: rate.step, since: now, start_units: limit };
             }
             clock.units = clock.units.max(target.min(limit));

@@ -18,7 +18,7 @@ use crate::sync::{Ordering, fence};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Identity(u64);
 
-/// The word of a slot that may be the entry of a key. The default is an empty slot.
+/// The contents of a slot that may hold a key's entry. The default is an empty slot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Candidate(u64);
 
@@ -39,12 +39,12 @@ pub(crate) struct FreshEntry(u64);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyHasher {
     pub(super) seed: Seed,
-    /// The bits of a key that its entry holds.
+    /// Mask of the key bits that are stored in an entry.
     pub(super) identity: u64,
 }
 
 impl KeyHasher {
-    /// The key of an address in a learning domain.
+    /// Hashes a MAC and its learning domain into a lookup key.
     #[inline(always)]
     pub(crate) fn hash(&self, fid: Fid, mac: u64) -> Hashed {
         Hashed::new(&self.seed, fid, mac)
@@ -71,7 +71,7 @@ impl KeyHasher {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HomeBuckets<'t> {
     pub(super) lines: Lines<'t>,
-    /// The bits of a key that its entry holds.
+    /// Mask of the key bits that are stored in an entry.
     pub(super) identity: u64,
 }
 
@@ -113,7 +113,7 @@ impl HomeBucket<'_> {
         kernel.contains(BucketRef(self.0), fresh_entry.0)
     }
 
-    /// Returns the slot with this identity, or else the last slot, which avoids a branch.
+    /// Returns the slot with this identity. If there is none, returns the last slot, which avoids a branch.
     #[inline(always)]
     pub(crate) fn candidate<K: Kernel>(self, kernel: K, identity: Identity) -> Candidate {
         let slots = kernel.probe(BucketRef(self.0), identity.0) >> 1 | 1 << (LANES - 2);

@@ -51,7 +51,7 @@ impl Bucket {
         Self { words: std::array::from_fn(|_| AtomicU64::new(0)) }
     }
 
-    /// The words as memory, for the kernels: lane 0 is the meta word.
+    /// Returns the bucket's raw words, for the search kernels. Lane 0 is the meta word.
     #[inline]
     pub(super) fn words(&self) -> &[AtomicU64; LANES] {
         &self.words
@@ -69,7 +69,7 @@ impl Bucket {
         Meta(self.words[0].load(Ordering::Acquire))
     }
 
-    /// The lane and word of an entry, by reading one word at a time.
+    /// Finds the entry with this identity by a scalar search, and returns its lane and word.
     #[inline]
     pub(super) fn position(&self, identity: u64) -> Option<(usize, Word)> {
         (1..LANES).find_map(|lane| {
@@ -90,21 +90,22 @@ impl Bucket {
         (1..LANES).find(|lane| self.word(*lane).is_none())
     }
 
-    /// Writer only: signals to readers that a key with this home is about to leave its old bucket. Its copy is already
-    /// in the other one.
+    /// Writer only: tells readers that a key whose home is this bucket is being displaced. Call it after writing the
+    /// copy and before clearing the original.
     pub(super) fn bump_version(&self) {
         let meta = self.words[0].load(Ordering::Relaxed);
         self.words[0].store(meta.wrapping_add(VERSION_STEP), Ordering::Release);
     }
 
-    /// Writer only: one more key of `class` lives in its alternate bucket.
+    /// Writer only: increments the count of keys of `class` that are stored in their alternate bucket.
     pub(super) fn count_overflow(&self, class: u32) {
         let meta = self.words[0].load(Ordering::Relaxed);
         let step = if Meta(meta).is_saturated(class) { 0 } else { 1 << (2 * class) };
         self.words[0].store(meta.wrapping_add(VERSION_STEP + step), Ordering::Release);
     }
 
-    /// Writer only: one key of `class` fewer lives in its alternate bucket.
+    /// Writer only: decrements the count of keys of `class` that are stored in their alternate bucket, unless the count
+    /// is saturated.
     pub(super) fn uncount_overflow(&self, class: u32) {
         let meta = self.words[0].load(Ordering::Relaxed);
         if Meta(meta).overflows(class) && !Meta(meta).is_saturated(class) {

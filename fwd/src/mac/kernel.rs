@@ -129,7 +129,7 @@ impl Isa {
     }
 }
 
-/// Seven compares, no vector instructions: every target, loom and Miri.
+/// The portable search kernel: seven scalar compares. Works on every target, and under loom and Miri.
 #[derive(Clone, Copy, Debug)]
 pub struct Scalar;
 

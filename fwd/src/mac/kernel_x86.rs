@@ -22,7 +22,7 @@ use super::bucket::Bucket;
 use super::kernel::{BucketRef, Burst, Kernel, Probe};
 use super::word::IDENTITY;
 
-/// Lane 0 is the meta word and never a match.
+/// Mask of the lanes that hold entries. Lane 0 is the meta word and never matches.
 const SLOTS: u32 = 0xfe;
 
 /// The AVX2 kernel: two 32-byte loads per bucket.
@@ -76,7 +76,7 @@ impl Kernel for Avx2 {
 pub struct Avx512(());
 
 impl Avx512 {
-    /// The kernel, if this processor has AVX-512 F, BW, DQ and VL, and what [`Avx2`] asks for.
+    /// Returns the kernel if this processor has AVX-512 F, BW, DQ and VL, and the features that [`Avx2`] requires.
     pub fn detect() -> Option<Self> {
         let present = Avx2::detect().is_some()
             && is_x86_feature_detected!("avx512f")
@@ -123,7 +123,7 @@ impl Kernel for Avx512 {
     }
 }
 
-/// The identities in the line of a bucket, in two halves.
+/// Loads the identity bits of a bucket's eight words into two 256-bit vectors.
 #[inline]
 #[target_feature(enable = "avx2")]
 fn identities(bucket: &Bucket) -> (__m256i, __m256i) {

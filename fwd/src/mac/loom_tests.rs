@@ -104,7 +104,7 @@ fn mac_move_survives_concurrent_displacement() {
 }
 
 #[test]
-fn racing_moves_of_a_displaced_entry_keep_counts_consistent() {
+fn racing_moves_of_a_displaced_entry_keep_mac_counts_consistent() {
     for before in 0..2 {
         let mut builder = Builder::new();
         builder.preemption_bound = Some(2);

@@ -21,7 +21,7 @@ mod mapped {
     #[derive(Debug)]
     pub(in super::super) struct Buckets {
         first: NonNull<Bucket>,
-        /// The number of buckets minus one: all ones.
+        /// The index mask: the number of buckets minus one.
         mask: u64,
         /// The whole mapping, which is longer than the buckets so that they can start at a huge page boundary.
         mapping: NonNull<libc::c_void>,
@@ -65,7 +65,7 @@ mod mapped {
         }
     }
 
-    /// The buckets, borrowed: two words that a loop keeps in registers.
+    /// A borrowed view of the buckets: a pointer and a mask, which a loop can keep in registers.
     #[derive(Clone, Copy, Debug)]
     pub(in super::super) struct Lines<'b> {
         first: NonNull<Bucket>,
@@ -74,7 +74,7 @@ mod mapped {
     }
 
     impl<'b> Lines<'b> {
-        /// The bucket in the low bits of `index`.
+        /// Returns the bucket selected by the low bits of `index`.
         #[inline(always)]
         #[expect(clippy::inline_always, reason = "one add on the lookup path")]
         pub(in super::super) fn get(self, index: u64) -> &'b Bucket {
@@ -105,8 +105,8 @@ mod plain {
     pub(in super::super) struct Buckets(Box<[Bucket]>);
 
     impl Buckets {
-        /// Empty buckets: under loom a handful, since each of its atomics is a tracked object. The
-        /// layout of words stays that of `log2`; keys of a loom test must differ in their remainders.
+        /// Allocates 2^`log2` empty buckets, or only four under loom, which tracks every atomic. The entry layout still
+        /// follows `log2`, so keys in a loom test must differ in their remainders.
         pub(in super::super) fn new(log2: u32) -> Option<Self> {
             let count = if cfg!(loom) { 4 } else { 1_usize.checked_shl(log2)? };
             Some(Self((0..count).map(|_| Bucket::empty()).collect()))
@@ -117,12 +117,12 @@ mod plain {
         }
     }
 
-    /// The buckets, borrowed.
+    /// A borrowed view of the buckets.
     #[derive(Clone, Copy, Debug)]
     pub(in super::super) struct Lines<'b>(&'b [Bucket]);
 
     impl<'b> Lines<'b> {
-        /// The bucket in the low bits of `index`.
+        /// Returns the bucket selected by the low bits of `index`.
         #[expect(clippy::cast_possible_truncation, reason = "masked to the bucket count")]
         pub(in super::super) fn get(self, index: u64) -> &'b Bucket {
             &self.0[index as usize & (self.0.len() - 1)]

@@ -29,7 +29,7 @@
 #[derive(Clone, Copy)]
 pub struct Seed([Round; 4]);
 
-/// `a` in halves, since vector units multiply 32 bits by 32, and `b`.
+/// The keys `a` and `b` of one Feistel round. `a` is split in halves, since vector units multiply 32 bits by 32.
 #[derive(Clone, Copy)]
 struct Round {
     a_low: u32,

@@ -19,8 +19,8 @@ use super::table::{Hashed, MacTable};
 use super::word::{ALTERNATE, Word};
 use crate::sync::Ordering;
 
-/// Buckets that are examined for a chain before the table counts as full. At the documented load
-/// chains are one or two steps long.
+/// Maximum number of buckets searched for a cuckoo displacement chain before the table counts as full. At the
+/// documented load, chains are one or two steps long.
 const SEARCH_BUCKETS: usize = 512;
 
 /// No room: no chain within the search bound leads to a free slot.
@@ -54,7 +54,7 @@ pub(super) struct Store {
     pub(super) displacements: u64,
     /// Number of saturated overflow counters.
     pub(super) saturated: u64,
-    /// Lost moves that must be subtracted from the counts.
+    /// Moves that lost a race with another worker's move, and must be subtracted from the MAC counts.
     pub(super) lost_moves: Vec<LostMove>,
     /// The bucket that the sweep visits next. `skipped` holds the entries that were displaced from ahead of the cursor
     /// to behind it.
@@ -184,7 +184,8 @@ impl Store {
         self.alternates -= 1;
     }
 
-    /// A free slot in one of the two buckets of a key, at home if possible.
+    /// Returns a free slot in one of the key's two buckets, preferring the home bucket. Displaces other entries if both
+    /// are full.
     fn make_room(&mut self, key: Hashed) -> Result<Location, Full> {
         let buckets = [self.table.home_index(key), self.table.alternate_index(key)];
         for bucket in buckets {
@@ -270,8 +271,8 @@ impl Store {
         }
     }
 
-    /// Applies to a copy what a worker did to its original (`before` -> `after`), field by field.
-    /// A field that another worker changed in the copy meanwhile stays: the two were concurrent.
+    /// Applies a worker's change to a displaced entry (`before` -> `after`) to the entry's new copy, field by field. A
+    /// field that another worker has concurrently changed in the copy keeps its value.
     fn carry_over(&mut self, key: Hashed, copy: Location, before: Word, after: Word) {
         let slot = self.table.bucket(copy.bucket).slot(copy.lane);
         let moved = after.bridge_port() != before.bridge_port();

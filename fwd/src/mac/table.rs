@@ -38,14 +38,14 @@ impl Hashed {
 /// An error in creating or growing a MAC table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
-    /// Outside of [`MacTable::LOG2_MIN`]..=[`MacTable::LOG2_MAX`].
+    /// The requested size is outside [`MacTable::LOG2_MIN`]..=[`MacTable::LOG2_MAX`].
     #[error("a MAC table of 2^{log2} buckets is not possible: choose from 2^{min} to 2^{max}",
         min = MacTable::LOG2_MIN, max = MacTable::LOG2_MAX)]
     Size {
         /// Base-2 logarithm of the requested number of buckets.
         log2: u32,
     },
-    /// The operating system gave no memory.
+    /// The table's memory could not be allocated.
     #[error("no memory for a MAC table of {octets} bytes: free some, or ask for fewer buckets")]
     Memory {
         /// The requested size in bytes.
@@ -175,8 +175,8 @@ impl MacTable {
         key.0 & self.mask
     }
 
-    /// The number of the other bucket that a key may live in. Computed from the remainder only, and
-    /// its own inverse; never the home bucket.
+    /// Returns the index of a key's alternate bucket, which is never its home bucket. The offset between the two
+    /// depends only on the key's remainder, so the mapping is its own inverse.
     #[inline]
     pub(super) fn alternate_index(&self, key: Hashed) -> u64 {
         let offset = key.0 >> (u64::BITS - self.log2) ^ key.0 >> self.log2;
@@ -238,8 +238,8 @@ fn probe<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<Hit<'_>
     recheck(bucket, identity)
 }
 
-/// The entry changed between the vector load and the atomic one, or the identity is 0 (one key in
-/// 2^47) and an empty slot looked like it.
+/// Repeats a probe with scalar loads. Needed if the entry changed between the vector load and the atomic load, or if
+/// the identity is 0 (one key in 2^47) and matched an empty slot.
 #[cold]
 fn recheck(bucket: &Bucket, identity: u64) -> Option<Hit<'_>> {
     let (lane, word) = bucket.position(identity)?;
@@ -265,7 +265,7 @@ impl Hit<'_> {
         self.word.is_static()
     }
 
-    /// The step of the MAC's last frame. Meaningless for a static entry.
+    /// The ageing step in which the MAC last sent a frame. Meaningless for a static entry.
     #[inline]
     pub fn age(&self) -> AgeEpoch {
         self.word.age()

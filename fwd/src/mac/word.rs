@@ -82,12 +82,12 @@ impl Word {
         Self(self.0 & !BRIDGE_PORT | u64::from(bridge_port.0) & BRIDGE_PORT)
     }
 
-    /// The same key as a static entry.
+    /// Returns a static entry for the same key, on `bridge_port`.
     pub(super) fn made_static(self, bridge_port: BridgePortId) -> Self {
         Self::new_static(self.0 & (IDENTITY | ALTERNATE), bridge_port)
     }
 
-    /// The same entry as it reads in its other bucket.
+    /// Returns the entry with its alternate bit toggled, as it would be stored in its other bucket.
     pub(super) fn flipped(self) -> Self {
         Self(self.0 ^ ALTERNATE)
     }

@@ -52,7 +52,7 @@ pub enum Learned {
 /// The reason why a MAC is not inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A static entry has another bridge port.
+    /// The MAC has a static entry on another bridge port.
     #[error("a static entry places this MAC on another port")]
     Static,
     /// The table is full.
@@ -95,7 +95,7 @@ pub struct Statistics {
     pub statics: u64,
     /// The number of entries at which learning stops.
     pub capacity: u64,
-    /// Entries outside of their home bucket: they cost two cache lines a lookup.
+    /// Number of entries outside their home bucket. Looking one up reads two cache lines.
     pub alternates: u64,
     /// Total number of entries moved to make room.
     pub displacements: u64,
@@ -236,7 +236,7 @@ impl MacWriter {
         }
     }
 
-    /// Checks that the domain and the bridge port's port may learn one more MAC.
+    /// Checks that the learning domain, and the port that `bridge_port` belongs to, may learn one more MAC.
     fn admit(&mut self, fid: Fid, bridge_port: BridgePortId) -> Result<(), Refusal> {
         let free = self.capacity().saturating_sub(self.newest().entries);
         if free == 0 {
@@ -356,15 +356,15 @@ impl MacWriter {
         self.counts.of_fid(fid)
     }
 
-    /// Learned entries of a bridge port, without static ones. After a growth it can be off by the MACs that moved
-    /// during the switch to the new table, so use it only for limits and display. A retired bridge port is known to
-    /// have no entries only after a complete sweep that began after its last event.
+    /// Returns the number of learned (non-static) entries on a bridge port. After the table grows, the count can be off
+    /// by the MACs that moved during the switch, so use it only for limits and display. A retired bridge port is known
+    /// to have no entries only after a complete sweep that began after its last event.
     pub fn learned_by_bridge_port(&self, fid: Fid, bridge_port: BridgePortId) -> u64 {
         self.counts.of_bridge_port(fid, bridge_port)
     }
 
-    /// Learned entries of a port (see [`assign_port`](Self::assign_port)), as exact as
-    /// [`learned_by_bridge_port`](Self::learned_by_member).
+    /// Returns the number of learned entries on a port (see [`assign_port`](Self::assign_port)). It has the same
+    /// accuracy as `learned_by_bridge_port`.
     pub fn learned_by_port(&self, port: PortId) -> u64 {
         self.counts.of_port(port)
     }
@@ -443,7 +443,7 @@ impl MacWriter {
         }
     }
 
-    /// [`newest`](Self::newest), and the other table if it is in use.
+    /// Returns the [`newest`](Self::newest) table and, during growth, the other table if it must still receive changes.
     fn pair_mut(&mut self) -> (&mut Store, Option<&mut Store>) {
         match &mut self.growth {
             None => (&mut self.live, None),

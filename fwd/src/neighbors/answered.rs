@@ -1,7 +1,7 @@
 //! Remembers recently answered ARP/ND requests, so that a repeated request is flooded (rule S4).
 //!
-//! All workers write without a lock. If two take the same slot at once, one request is forgotten and is answered once
-//! more.
+//! All workers write without a lock. If two take the same slot at once, one record is overwritten, and a repeat of that
+//! request is answered instead of flooded.
 
 use bridge_model::suppression::REPEAT_SECONDS;
 

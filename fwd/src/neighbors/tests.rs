@@ -19,7 +19,7 @@ fn mac(number: u64) -> MacAddr {
 }
 
 #[test]
-fn address_is_known_in_its_domain_until_removed() {
+fn neighbor_is_found_only_in_its_domain_and_until_removed() {
     let table = table();
     assert!(table.insert(Fid(1), v4(1), mac(1), false));
     assert!(table.insert(Fid(1), v6(1), mac(2), true));

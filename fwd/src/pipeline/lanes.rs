@@ -12,7 +12,7 @@ pub(super) struct Lanes(u64);
 
 const _: () = assert!(BURST <= u64::BITS as usize);
 
-/// The bit of each lane. Vector code loads it in fewer steps than it shifts.
+/// The mask bit of each lane. In vector code, loading it from this table is cheaper than shifting.
 const BITS: &[u64; BURST] = &{
     let (mut bits, mut index) = ([0; BURST], 0);
     while index < BURST {
@@ -151,7 +151,7 @@ pub(super) fn for_lanes(count: usize, mut step: impl FnMut(usize)) {
     }
 }
 
-/// Sets the first `count` lanes and maybe more, without a loop.
+/// Sets at least the first `count` lanes to `value`, using fixed-size fills instead of a loop.
 #[inline(always)]
 pub(super) fn fill<T: Copy>(lanes: &mut [T; BURST], count: usize, value: T) {
     let (few, others) = lanes.split_at_mut(8);
@@ -176,7 +176,8 @@ pub(super) fn fold<T: Copy, A>(
     }
 }
 
-/// Whether the first `count` lanes have the same `part`. The loop has no early exit, so that it vectorises.
+/// Whether `part` returns the same value for each of the first `count` lanes. The loop has no early exit, so that it
+/// vectorises.
 #[inline(always)]
 pub(super) fn all_equal<T: Copy, W>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> W) -> bool
 where
@@ -186,7 +187,7 @@ where
     fold(lanes, count, W::default(), |differ, lane| differ | (part(lane) ^ first)) == W::default()
 }
 
-/// The sum of a `part` of the first `count` lanes.
+/// Returns the sum of `part` over the first `count` lanes.
 #[inline(always)]
 pub(super) fn sum<T: Copy>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> u64) -> u64 {
     fold(lanes, count, 0, |sum, lane| sum + part(lane))

@@ -15,7 +15,7 @@ use crate::mac::{Candidate, Clock, FreshEntry, Hashed, Identity};
 /// A control frame that is removed from the burst before the lookup stages.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Punted {
-    /// To a reserved destination.
+    /// A frame to a reserved destination MAC.
     Control(Control),
     /// A packet of an underlay protocol.
     Packet(PuntReason, UnderlayId),
@@ -63,7 +63,7 @@ impl Action {
     }
 }
 
-/// Two words of each frame, a column each.
+/// Two 64-bit words per frame, stored as two columns.
 #[derive(Debug)]
 pub(super) struct Pairs(pub(super) [[u64; BURST]; 2]);
 
@@ -106,7 +106,7 @@ pub(super) struct Scratch {
     pub(super) clocks: [Clock; BURST],
     pub(super) sources: [Hashed; BURST],
     pub(super) destinations: [Hashed; BURST],
-    /// The words that the source entries hold if they need no update.
+    /// For each frame, the word that its source MAC's entry holds if the entry needs no move or refresh.
     pub(super) fresh_entries: [FreshEntry; BURST],
     /// The identities of the destination keys. `candidates` holds the slots that may match them.
     pub(super) identities: [Identity; BURST],
@@ -185,7 +185,7 @@ impl Scratch {
     #[inline(always)]
     pub(super) fn common_class(&self, frames: usize) -> Option<ClassEntry> {
         let [first, second] = &self.classes.0;
-        // The second frame usually differs already, so check it first.
+        // Compare the first two frames as an early exit: in a mixed burst they usually differ.
         let is_one = (frames == 1 || first[0] == first[1])
             && all_equal(first, frames, |word| word)
             && all_equal(second, frames, |word| word);
@@ -196,7 +196,8 @@ impl Scratch {
     /// transfer. One lookup then serves them all.
     #[inline(always)]
     pub(super) fn is_single_mac_pair(&self, frames: usize) -> bool {
-        // The second frame usually differs already. Frames that need no lookup have zero addresses.
+        // Compare the first two frames as an early exit. Exclude a zero source MAC, which marks frames that need no
+        // lookup.
         (frames == 1 || self.destination_macs[0] == self.destination_macs[1])
             && self.source_macs[0] != 0
             && all_equal(&self.destination_macs, frames, |mac| mac)

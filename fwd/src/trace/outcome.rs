@@ -1,4 +1,4 @@
-//! The result of a trace. Its numbers refer to the traced image.
+//! The result of a trace. Its fids and its bridge port, peer and link IDs refer to the traced image.
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::ReservedAction;
@@ -65,10 +65,11 @@ pub enum Step {
     /// The destination is known.
     Destination {
         mac: MacAddr,
-        /// The destination's entry; `None` if it is known only as the frame's own source.
+        /// The destination's MAC table entry; `None` if there is none and the frame is addressed to its own source.
         entry: Option<Entry>,
     },
-    /// The trunk to the destination's segment has failed, and the frame goes from its tunnel into another.
+    /// The frame arrived in a tunnel and is redirected into another, because the trunk to the destination's Ethernet
+    /// segment has failed.
     Redirected,
     /// The frame is an ARP/ND request for a known address, and is replaced by the reply.
     Answered {
@@ -77,7 +78,7 @@ pub enum Step {
     },
     /// The frame repeats a recently answered request, so it goes to the address's owner (rule S4).
     RepeatedRequest,
-    /// The destination is a group or unknown.
+    /// The frame is flooded, because its destination is a group address or unknown.
     Floods { destination: MacAddr },
 }
 

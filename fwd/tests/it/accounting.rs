@@ -97,7 +97,7 @@ fn soak(seed: u64, isa: Isa, frames: u64, spans: bool) -> Snapshot {
             let topology = any_topology(&mut random, seed, spans);
             bench.reconfigure(topology, generate::random_view(&mut random), now);
             pool = frame_pool(&mut random, &bench);
-            // Wait for retired numbers to be released, or the fids run out.
+            // Wait for retired fids and bridge port IDs to be released, or the fids run out.
             let later = now + Duration::from_secs(3);
             bench.wait(now, later, Duration::from_millis(500));
             now = later;

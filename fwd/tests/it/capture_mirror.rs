@@ -156,7 +156,7 @@ fn bridge_capture_includes_tunnels_and_filters_on_the_inner_frame() {
     let mut db = start(&mut bench, db, RING);
 
     let seen = bench.frame(NOW, A2, &frame(None));
-    // The packet to h2 comes back with its MACs and its IP addresses swapped.
+    // Turn the packet sent to h2 into a reply, by swapping its outer MACs and IP addresses.
     let to_h2 = |(to, packet): &(InterfaceId, Vec<u8>)| *to == tunnels::UP && packet[37] == 2;
     let (_, mut packet) = seen.sent.into_iter().find(to_h2).unwrap();
     packet[..12].rotate_left(6);
@@ -198,7 +198,7 @@ fn worker_refuses_captures_beyond_the_limit() {
 }
 
 #[test]
-fn a_mirror_gets_the_frames_of_its_direction_as_they_are_on_the_wire() {
+fn mirror_gets_on_wire_copies_of_frames_in_its_configured_direction() {
     let (tagged, plain) = (frame(Some(10)), frame(None));
     for (direction, rx, tx) in [("rx", 1, 0), ("tx", 0, 1), ("both", 1, 1)] {
         let mut bench = bench(&format!("mirrorTo: eth5, mirrorDirection: {direction}"));
@@ -222,7 +222,7 @@ fn frames_received_on_a_mirror_port_are_dropped() {
 }
 
 #[test]
-fn a_mirror_that_is_full_down_or_without_buffers_loses_only_its_copies() {
+fn full_down_or_bufferless_mirror_port_does_not_affect_forwarding() {
     type Fault = fn(&mut Bench);
     let faults: [(Fault, DropReason); 3] = [
         (|bench| bench.io.tx_room.extend([(MONITOR, 0)]), DropReason::TxFull),

@@ -171,7 +171,8 @@ fn run_random_bursts(seed: u64, isa: Isa) -> usize {
     let mut bench = Bench::new(topology, view, isa);
     // The oracle has no flap damping.
     bench.learner.set_max_moves(u32::MAX);
-    // MAC limits are also updated only when the learner is polled.
+    // The pipeline applies MAC limits only after the learner is polled, so with a limit any table change ends the
+    // burst.
     let limited = bench.topology.trunks.values().any(|trunk| trunk.mac_limit.is_some())
         || bench.topology.access_ports.values().any(|port| port.mac_limit.is_some());
     let mut now = Duration::from_millis(1);

@@ -80,7 +80,7 @@ fn full_tx_ring_counts_drops_for_the_egress_port() {
 }
 
 #[test]
-fn link_down_drops_only_that_devices_copies() {
+fn flood_drops_only_the_copies_for_an_interface_that_is_down() {
     let mut bench = bench();
     bench.io.down.push(A3);
     let seen = bench.frame(NOW, A2, &frame(BROADCAST, ANN, None));
@@ -171,7 +171,7 @@ fn chained_buffer_is_dropped_and_freed() {
 }
 
 #[test]
-fn full_learn_ring_is_counted_and_the_next_frame_retries() {
+fn learn_event_lost_to_a_full_ring_is_counted_and_the_next_frame_retries() {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut bench = Bench::with_rings(topology, generate::view(), Isa::detect(), 1, 64);
     let (one, two) = (frame(BROADCAST, ANN, None), frame(BROADCAST, BOB, None));
@@ -198,7 +198,7 @@ fn mac_does_not_move_while_the_learn_ring_is_full() {
 }
 
 #[test]
-fn a_full_punt_ring_drops_consumed_frames_and_not_relayed_ones() {
+fn full_punt_ring_drops_consumed_control_frames_but_still_relays_bpdus() {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut bench = Bench::with_rings(topology, generate::view(), Isa::detect(), 16, 1);
     let (lldp, bpdu) = (frame(LLDP, ANN, None), frame(BPDU, ANN, None));
@@ -296,7 +296,7 @@ fn frames_are_counted_for_their_port_and_vid() {
 }
 
 #[test]
-fn each_unknown_vlan_is_counted_for_its_trunk() {
+fn frames_with_unknown_vids_are_counted_per_trunk_and_vid() {
     let mut bench = bench_of(&SITE.replace(", transit: true", ""));
     let priority = 5 << 13;
     for tci in [300, 300 + priority, 10, 4094] {
@@ -350,7 +350,7 @@ fn m4_static_macs_only_applies_to_frames_relayed_in_a_switchover() {
 }
 
 #[test]
-fn flush_removes_a_ports_macs_and_releases_its_number_after_a_sweep() {
+fn flush_removes_a_ports_macs_and_releases_its_bridge_port_id_after_a_sweep() {
     let mut bench = bench();
     bench.frame(NOW, A2, &frame(BROADCAST, ANN, None));
     bench.flush(&Scope::Port(name("a2")), NOW);
@@ -399,7 +399,7 @@ fn bridge_port_number_is_not_reused_while_learn_events_refer_to_it() {
         reports.push(LearnEvent { mac, fid, bridge_port, moved_from: None }).unwrap();
     }
     bench.flush(&Scope::Port(name("a2")), NOW);
-    // A learner that is rarely scheduled sweeps the whole table in each poll.
+    // Poll at long intervals, so that each poll sweeps the whole table.
     let mut polls =
         (1..8).map(|outcome| bench.learner.poll(NOW + Duration::from_secs(2 * outcome)));
     assert!(polls.any(|outcome| outcome.released.is_some()));

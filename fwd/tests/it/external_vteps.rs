@@ -127,13 +127,14 @@ fn anycast_frame_is_delivered_once_by_either_gateway() {
                 assert_eq!(pair.tunnelled(host, [9, own], to), [""; 0]);
             }
         }
-        // The first gateway has not learned the sender on its sibling's tunnel.
+        // The first gateway must have learned the sender behind the external VTEP, not behind the sibling gateway that
+        // redirected its frames.
         assert_eq!(pair.deliver(0, VM, &frame(FAR, GUEST, None)), ["100 to 9"]);
     }
 }
 
 #[test]
-fn frames_move_no_mac_between_multihomed_vteps() {
+fn mac_does_not_move_between_multihomed_vteps_on_data_frames() {
     for (is_multihomed, expected) in [(false, "100 to 9"), (true, "1 to 8")] {
         let mut pair = Pair::new(LEASE);
         for vtep in ["k8", "k9"] {

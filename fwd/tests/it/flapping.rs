@@ -143,7 +143,7 @@ fn m6_pinned_mac_moves_once_its_port_is_quiet() {
 }
 
 #[test]
-fn m6_frames_from_the_other_port_do_not_delay_the_move() {
+fn m6_repeated_frames_on_a_new_port_do_not_delay_moving_a_pinned_mac() {
     let mut fixture = Fixture::pinned();
     for _ in 0..=QUIET.as_millis() {
         fixture.send_from(A1);
@@ -220,7 +220,8 @@ fn m8_pinned_mac_follows_an_announcement_and_returns_on_a_local_frame() {
     fixture.announce_from_peer();
     assert_eq!(fixture.learned_port(), "@h2");
     fixture.send_from(A2);
-    // An announcement does not cancel a local move request, since no other host would repeat it.
+    // The peer's announcement must not cancel the pending move to a local port, since no other host would request that
+    // move again.
     fixture.announce_from_peer();
     assert_eq!(fixture.learned_port(), "@h2");
     fixture.wait(QUIET);

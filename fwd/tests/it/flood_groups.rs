@@ -155,7 +155,7 @@ fn g4_multicast_from_a_vtep_is_learned_and_not_retunnelled() {
 }
 
 #[test]
-fn g4_hosts_ignore_group_packets_from_other_hosts() {
+fn g4_hosts_ignore_flood_group_packets_from_other_hosts() {
     // The two hosts tunnel over IPv4, whatever the group is.
     for group in [GROUP, "ff05::100"] {
         let site = SITE.replace(GROUP, group);
@@ -184,7 +184,7 @@ fn g2_flood_group_uses_one_link_and_moves_on_carrier_loss() {
 }
 
 #[test]
-fn g5_group_unknown_is_reported_only_for_a_known_vtep_and_vni() {
+fn g5_drop_reason_group_unknown_needs_a_known_vtep_and_vni() {
     let without = SITE.replace(", floodGroup: '239.0.19.137'", "");
     for (site, from, group, vni, reason) in [
         (without.as_str(), "192.0.2.9", GROUP, 5001, DropReason::GroupUnknown),
@@ -201,7 +201,7 @@ fn g5_group_unknown_is_reported_only_for_a_known_vtep_and_vni() {
 }
 
 #[test]
-fn group_fragments_are_reassembled_only_from_external_vteps() {
+fn fragments_to_a_flood_group_are_reassembled_only_from_external_vteps() {
     let site = SITE.replace("hosts: [gw, h2]}", "hosts: [gw, h2], fragmentation: all}");
     let mut long = frame(BROADCAST, FAR, None);
     long.resize(1514, 0x5a);

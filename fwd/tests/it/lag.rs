@@ -136,7 +136,7 @@ fn each_flow_uses_one_lag_member_and_flows_spread_over_all() {
 
 #[test]
 fn unicast_and_flooded_frames_of_a_flow_use_the_same_lag_member() {
-    // From an access port, and from another trunk.
+    // Test with frames from an access port, and from another trunk.
     for (by, tag, tag_len) in [(A, None, 0), (U, Some(0x6014), 4)] {
         let mut bench = bench(&MEMBERS);
         bench.reconfigure(site::parse("site.yaml", &with_another_trunk()).unwrap(), view(), NOW);
@@ -155,7 +155,7 @@ fn unicast_and_flooded_frames_of_a_flow_use_the_same_lag_member() {
         assert_eq!(flooded.len(), 24);
         bench.frame(NOW, MEMBERS[0], &frame(BROADCAST, BOB, Some(10), 64));
         assert_eq!(by_members(&mut bench, &frames), flooded);
-        // Without those that are too long, the burst is distributed as a whole.
+        // Without the oversized frames, the burst takes the bulk path, which must pick the same members.
         let fitting: Vec<_> =
             frames.iter().copied().filter(|frame| frame.len() <= 1414 + tag_len).collect();
         assert_eq!(by_members(&mut bench, &fitting), flooded);
@@ -200,7 +200,7 @@ fn case_84_bpdu_flood_does_not_starve_lacp() {
 }
 
 #[test]
-fn lag_without_members_counts_drops_for_the_trunk() {
+fn lag_without_distributing_members_counts_drops_for_the_trunk() {
     let mut bench = bench(&[]);
     let seen = bench.frame(NOW, A, &frame(BROADCAST, ANN, None, 64));
     assert_eq!(seen.dropped, [DropReason::TxLinkDown]);

@@ -99,7 +99,7 @@ fn l2_trunk_ingress_is_dropped_and_not_learned_after_lease_expiry() {
     assert_eq!(bench.learned(), []);
     let t0 = bench.slots.find(&Owner::Port(name("t0"))).unwrap();
     assert_eq!(bench.counters.snapshot().port(t0).drops[STANDBY.index()], 2);
-    // The lease is valid one tick before its deadline, and always without one.
+    // Frames pass if the lease ends one tick later, or never.
     for until in [NOW + 1, u64::MAX] {
         bench.learner.live().set_lease(SHARED, until);
         let seen = run_iteration(&mut bench, (NOW, NOW), SHARED, std::slice::from_ref(&data));
@@ -123,7 +123,7 @@ fn l2_lease_expiry_blocks_only_trunk_vlans_on_a_shared_interface() {
         sorted(&run_iteration(&mut bench, (NOW, NOW), A2, std::slice::from_ref(&flood))),
         all
     );
-    // The time of the flush counts, not that of the burst.
+    // The egress lease is checked at the time of the flush, not at the time of the burst.
     bench.learner.live().set_lease(SHARED, NOW + 5);
     assert_eq!(
         sorted(&run_iteration(&mut bench, (NOW, NOW + 4), A2, std::slice::from_ref(&flood))),

@@ -127,7 +127,7 @@ fn journal_records_changes_of_local_macs() {
 }
 
 #[test]
-fn unread_journal_reports_overflow() {
+fn mac_change_journal_reports_overflow_if_not_drained() {
     let mut bench = bench();
     for mac in 0..40 {
         send_from(&mut bench, NOW, 0x0200_0000_0100 + mac, A2);
@@ -163,7 +163,7 @@ fn announced_mac_does_not_age_until_withdrawn() {
 }
 
 #[test]
-fn local_frame_overrides_an_announcement() {
+fn local_frame_overrides_another_hosts_mac_announcement() {
     let mut bench = bench();
     let (_, a2) = port(&bench, "a2");
     announce(&mut bench, FAR, "h2");
@@ -188,7 +188,7 @@ fn newer_announcement_moves_a_local_mac() {
 }
 
 #[test]
-fn announced_mac_is_restored_after_a_stray_entry_ages_out() {
+fn announced_mac_is_restored_after_a_locally_learned_entry_ages_out() {
     let mut bench = bench();
     let (_, h2) = host(&bench, "h2");
     announce(&mut bench, FAR, "h2");
@@ -222,7 +222,7 @@ fn announced_mac_is_restored_when_its_static_entry_is_removed() {
     assert_ne!(learned_on(&bench, AWAY), Some(h3));
     bench.reconfigure(without.clone(), view.clone(), NOW);
     assert_eq!(learned_on(&bench, AWAY), Some(h3));
-    // A MAC that is withdrawn while hidden is not restored.
+    // An announcement that is withdrawn while a static entry overrides it is not restored.
     bench.reconfigure(site::parse("site.yaml", SITE).unwrap(), view.clone(), NOW);
     withdraw(&mut bench, AWAY);
     bench.reconfigure(without, view, NOW);

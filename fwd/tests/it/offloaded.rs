@@ -81,7 +81,7 @@ accessPorts: [{name: vm, bridge: web, host: gw, interface: eth1}]";
 }
 
 #[test]
-fn tso_frame_is_returned_for_segmentation_unless_on_the_fast_path() {
+fn tso_frame_that_cannot_be_forwarded_whole_is_returned_for_segmentation() {
     let full = segment(2, 1, &[], 1500);
     assert!(forward_whole(&mut bench(""), VM, &full, true).is_some());
     for (why, keys, segment, is_supported) in [

@@ -120,8 +120,8 @@ impl Pair {
         self.sync_neighbors();
     }
 
-    /// Reinserts all neighbours, since the table is keyed by fid and fids may have changed. Each entry is then new, for
-    /// the oracle too.
+    /// Reinserts all neighbours, since the table is keyed by fid and fids may have changed. Reinserting also resets
+    /// repeat detection, in both the pipeline and the oracle.
     fn sync_neighbors(&mut self) {
         let table = self.bench.learner.live().neighbors();
         for (fid, address) in self.installed.drain(..) {
@@ -144,7 +144,7 @@ impl Pair {
         self.catch_up();
     }
 
-    /// Updates the shared state after the image has caught up with the oracle.
+    /// Updates peer states and neighbour entries once the image matches the oracle's configuration again.
     fn catch_up(&mut self) {
         self.image_is_stale = false;
         self.set_peer_states();
@@ -240,7 +240,8 @@ impl Pair {
         (InterfaceId(random.below(usize::from(INTERFACES) + 1) as u16), inner::frame(random))
     }
 
-    /// Expires incomplete packets on both sides, checks that the counts match, and returns the count.
+    /// Expires incomplete reassemblies in the pipeline and the oracle, checks that both expired the same number, and
+    /// returns it.
     fn expire(&mut self) -> usize {
         let Self { oracle, bench, now, .. } = self;
         let ticks = u64::try_from(now.as_nanos()).unwrap();
@@ -501,7 +502,8 @@ fn run_random_bursts(seed: u64, isa: Isa) -> usize {
 fn tunnel_burst_matches_frame_by_frame_forwarding_and_keeps_order() {
     let mut uniform_bursts = 0;
     for seed in 0..cases() * 2 + 40 {
-        // Few sites forward a uniform burst, so a short run continues until some have.
+        // Few generated sites forward a full burst of identical frames, so try extra seeds until more than two such
+        // bursts were forwarded.
         if seed >= cases() * 2 && uniform_bursts > 2 {
             break;
         }

@@ -50,7 +50,7 @@ fn frame(to: u64, from: u64, tags: &[u32], len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn f11_and_3_7_tagging_padding_and_mtu_match_the_oracle() {
+fn f11_and_3_7_tagging_padding_and_mtu_match_the_oracle_in_all_port_modes() {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut oracle = Oracle::new(topology.clone(), generate::view());
     let mut bench = Bench::new(topology, generate::view(), Isa::detect());

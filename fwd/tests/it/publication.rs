@@ -44,8 +44,8 @@ fn frame(worker: u64, count: u64) -> Vec<u8> {
     frame
 }
 
-/// Bridge b10 stays as it is in every image, so each of its broadcasts arrives at both access
-/// ports, in order, whatever is published meanwhile.
+/// Bridge b10 is the same in every image, so each of its broadcasts must reach both access ports, in order, while other
+/// images are published.
 #[test]
 fn image_swaps_lose_no_frame_and_free_old_images() {
     let mut learner = Learner::new(&LearnerOptions {
@@ -115,7 +115,7 @@ fn image_swaps_lose_no_frame_and_free_old_images() {
             learner.mark_quiescent();
         }
     }
-    // Every worker has run bursts under the last image.
+    // Wait until every worker has installed the last image.
     while publisher.applied().any(|applied| applied.0 < epoch) {
         publisher.poll();
         thread::yield_now();

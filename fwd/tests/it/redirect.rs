@@ -112,6 +112,6 @@ fn external_vtep_frames_are_not_redirected_to_a_plain_trunk() {
         let lines = site.lines().filter(|line| !line.starts_with("lags"));
         redirected(&lines.collect::<Vec<_>>().join("\n").replace("mlag", "lease"), Isa::detect())
     };
-    // With one pair of trunk names h2's trunk is elected; with the other the segment has no forwarder.
+    // Try both orders of trunk names. In one, h2's trunk is elected DF; in the other, the segment has no forwarder.
     assert_eq!([plain("s", "t"), plain("t", "s")].concat(), [(1, 0, 0)]);
 }

@@ -45,7 +45,7 @@ fn frame(to: u64, from: u64, vid: u16) -> Vec<u8> {
 }
 
 #[test]
-fn each_of_4094_links_forwards_into_its_own_bridge_and_no_other() {
+fn each_of_4094_vlan_links_forwards_into_its_own_bridge_and_no_other() {
     let mut bench = all_vlans();
     // Use the same two MACs in every VLAN: the bridges must keep them apart.
     for vid in 1..=4094 {

@@ -200,7 +200,7 @@ fn unresolved_next_hop_drops_only_its_flood_copy_and_uses_no_buffer() {
     assert_eq!(bench.io.copied, 3);
 }
 
-/// The routers that 32 flows to `far` use.
+/// Sends 32 flows to the tunnel `far`, and returns the MACs of the routers that they use.
 fn routers(bench: &mut Bench) -> BTreeSet<Vec<u8>> {
     let flows = (0..32).map(|flow| {
         let mut data = frame(FAR, None, 100);
@@ -213,7 +213,7 @@ fn routers(bench: &mut Bench) -> BTreeSet<Vec<u8>> {
 }
 
 #[test]
-fn flows_use_only_resolved_routers() {
+fn ecmp_flows_use_only_routers_with_a_resolved_mac() {
     let mut bench = bench();
     assert_eq!(routers(&mut bench).len(), 1);
     let other = (UP, Some(vid(40)), "192.0.2.251".parse().unwrap());
@@ -223,7 +223,7 @@ fn flows_use_only_resolved_routers() {
 }
 
 #[test]
-fn peer_without_a_route_counts_tunnel_no_route() {
+fn frame_for_a_peer_without_a_route_is_dropped_as_tunnel_no_route() {
     let topology =
         site::parse("site.yaml", &SITE.replace("198.51.100.0/24", "10.0.0.0/8")).unwrap();
     let mut bench = Bench::new(topology, generate::view(), Isa::detect());
@@ -324,7 +324,7 @@ fn mss_is_clamped_for_tunnels_but_not_for_local_ports() {
         .iter()
         .map(|(to, frame)| (*to, mss(if *to == UP { &frame[54..] } else { frame })))
         .collect();
-    // 1500 bytes minus 50 of tunnel headers and 40 of IP and TCP.
+    // The clamped MSS is 1410: the 1500-byte MTU minus 50 bytes of tunnel headers and 40 of IP and TCP headers.
     assert_eq!(announced, [(TRUNK, 1460), (A3, 1460), (UP, 1410), (UP, 1410), (UP, 1410)]);
     // The bridge `db` does not clamp.
     resolve(&bench, "192.0.2.3", true);
@@ -359,7 +359,7 @@ fn injected_frame_is_tagged_or_encapsulated_like_a_forwarded_one() {
 }
 
 #[test]
-fn undeliverable_injected_frame_is_dropped_without_a_report() {
+fn undeliverable_injected_frame_is_dropped_without_a_too_big_report() {
     let mut bench = bench();
     let data = frame(ANN, None, 60);
     let (fid, _) = bridge_port(&bench, &name("a2"));

@@ -75,7 +75,8 @@ fn arriving(bench: &Bench, from: &str, protocol: u8, payload: &[u8]) -> Vec<u8> 
     ethernet::build(own, ROUTER, &[], 0x0800, &header.packet(payload).unwrap())
 }
 
-/// The encapsulation of a test packet. The last two miss the bulk VXLAN path.
+/// The encapsulation of a test packet. `WithChecksum` and `WithOptions` are VXLAN variants that the bulk path does not
+/// handle.
 #[derive(Clone, Copy)]
 enum Encap {
     Vxlan,
@@ -204,7 +205,7 @@ fn u10_packets_from_a_down_peer_are_dropped_at_once() {
 }
 
 #[test]
-fn other_underlay_traffic_passes_to_and_from_the_kernel() {
+fn non_tunnel_underlay_traffic_passes_to_and_from_the_kernel() {
     let mut bench = bench();
     let ssh = arriving(&bench, "203.0.113.9", 6, &[0; 40]);
     assert_eq!(bench.frame(NOW, UP, &ssh).sent, [(KERNEL, ssh.clone())]);

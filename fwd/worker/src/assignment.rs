@@ -22,7 +22,8 @@ struct WorkerDevices {
 #[derive(Debug)]
 pub struct DeviceAssignment {
     workers: Vec<WorkerDevices>,
-    /// The changes that some worker has not completed, oldest first. A detach holds its interface.
+    /// The changes that some worker has not completed, oldest first: `Some(interface)` for a detach, `None` for an
+    /// attach.
     pending: VecDeque<Option<InterfaceId>>,
     /// Number of changes that all workers have completed.
     completed: u64,

@@ -17,7 +17,7 @@ pub enum Sharing {
 const SPIN_ITERATIONS: u32 = 512;
 
 /// The initial sleep time. The kernel adds its wake-up latency: 20 to 25 us in a virtual machine, without timer slack.
-/// So on a free core a frame waits about 45 us at most, and longer only after an idle period (see [`nap`]).
+/// So on a free core a frame waits about 45 us at most, and longer only after an idle period (see `sleep_time`).
 const MIN_SLEEP: Duration = Duration::from_micros(20);
 
 /// Sleeps after which the sleep time doubles, up to [`MAX_SLEEP`]: about 20 ms without frames. Frequent useless
@@ -46,14 +46,14 @@ fn sleep_time(sleeps: u32) -> Duration {
 pub(crate) struct Backoff {
     sharing: Sharing,
     empty: u32,
-    /// The remaining number of [`CONTENDED_SLEEPS`].
+    /// Number of contended sleeps still to do, counting down from [`CONTENDED_SLEEPS`].
     contended: u32,
 }
 
 impl Backoff {
     pub(crate) fn new(sharing: Sharing) -> Self {
         if sharing != Sharing::Dedicated {
-            // By default the kernel adds up to 50 us to every sleep to save wake-ups.
+            // Minimise timer slack: by default the kernel adds up to 50 us to every sleep to save wake-ups.
             rte_rs::minimize_timer_slack();
         }
         Self { sharing, empty: 0, contended: 0 }
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_sleep_follows_only_empty_iterations() {
+    fn worker_with_a_fixed_sleep_time_sleeps_only_after_empty_iterations() {
         let sleep = Duration::from_millis(1);
         let mut backoff = Backoff::new(Sharing::Sleeping(sleep));
         assert_eq!(

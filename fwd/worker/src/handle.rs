@@ -95,7 +95,7 @@ impl Shared {
         }
     }
 
-    /// Returns true once after a sweep was requested.
+    /// Returns whether a poll of all queues, including idle ones, was requested, and clears the request.
     #[inline]
     pub(crate) fn take_sweep(&self) -> bool {
         self.sweep.load(Ordering::Relaxed) && self.sweep.swap(false, Ordering::Relaxed)
@@ -161,8 +161,8 @@ pub struct Progress {
 const BACKLOG: u64 = 8;
 
 impl Progress {
-    /// Whether the worker has forwarded the frames that were queued at `before`: a later iteration found the queues
-    /// empty, or enough iterations have passed.
+    /// Whether the worker has forwarded the frames that were queued when `before` was read: a later iteration found the
+    /// queues empty, or enough iterations have passed.
     pub const fn is_past(self, before: Self) -> bool {
         // The first empty iteration may have begun before the reading, so require two.
         self.empty_iterations >= before.empty_iterations + 2
@@ -211,7 +211,7 @@ pub struct WorkerHandle {
     changes_made: u64,
 }
 
-/// The remains of a stopped worker. Dropping its queues lets their devices stop.
+/// The queues and final statistics of a stopped worker. Dropping the queues lets their devices stop.
 #[derive(Debug)]
 pub struct Stopped {
     /// The worker's RX and TX queues.

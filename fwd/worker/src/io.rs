@@ -76,11 +76,12 @@ impl Unsent {
     }
 }
 
-/// Hand-over rings preallocated per worker, besides two per interface: 32 ethdevs times 32 other workers.
+/// Number of hand-over rings for which each worker preallocates room, in addition to two per interface: 32 ethdevs
+/// times 32 other workers.
 const INBOUND: usize = 1024;
 
-/// Idle hand-over rings polled per idle VM. Polling a ring costs only one cache line of local memory, and its frames
-/// hold mbufs.
+/// Number of idle hand-over rings polled in the interval in which one idle VM is polled. Polling a ring costs only one
+/// cache line of local memory, and frames waiting in it hold mbufs.
 const RINGS_PER_VM: usize = 8;
 
 /// Ring occupancy above which no chained TSO frame is handed over. This many chains hold as many mbufs as a full ring.
@@ -141,8 +142,8 @@ impl DpdkIo {
         }
     }
 
-    /// If the worker that owns an interface's TX queue has exited, counts the frames left in the ring to it and returns
-    /// true.
+    /// If the worker that owns an interface's TX queue has exited, counts the frames left in the hand-over ring as lost
+    /// and returns true.
     fn count_abandoned(&self, interface: InterfaceId, worker: &mut Worker<MbufFrame>) -> bool {
         match self.transmit.get(interface.index()) {
             Some(Some(Transmit::HandOver(ring))) if ring.is_abandoned() => {
@@ -166,8 +167,8 @@ impl DpdkIo {
         self.inbound.poll(iteration, |inbound| {
             let interface = inbound.interface;
             let Some(unsent) = self.unsent.get_mut(interface.index()) else { return false };
-            // Frames that the device does not accept stay here and back up the ring, so that its producer counts the
-            // drops.
+            // Frames that the device does not accept stay in `unsent`. The hand-over ring then fills up, and the
+            // sending worker counts the drops.
             unsent.fill(inbound);
             if unsent.frames.is_empty() {
                 return false;
@@ -284,7 +285,7 @@ impl Io for DpdkIo {
             Some(Some(Transmit::Own(queue))) => {
                 queue.transmit_by_flow(frames, flow_hash);
             }
-            // Frames that `hand_over` left did not fit in the ring.
+            // Nothing to send without an own TX queue. Any frames left after `hand_over` did not fit in the ring.
             Some(Some(Transmit::HandOver(_)) | None) | None => {}
         }
     }
@@ -319,7 +320,8 @@ impl Io for DpdkIo {
         }
     }
 
-    /// Always false for handed-over frames: the device may be replaced while they wait in the ring.
+    /// Whether this worker owns a TX queue with checksum offload. False if frames are handed over, because the device
+    /// may be replaced while they wait in the ring.
     #[inline]
     fn has_checksum_offload(&self, interface: InterfaceId) -> bool {
         let transmit = self.transmit.get(interface.index());

@@ -46,7 +46,7 @@ pub struct LinkChange {
     pub to: LinkState,
 }
 
-/// Polls the link state of devices and publishes it to the workers. A control thread calls [`poll`](Self::turn) about
+/// Polls the link state of devices and publishes it to the workers. A control thread calls [`poll`](Self::poll) about
 /// every 10 ms, which bounds how long frames are sent into a dead link.
 #[derive(Debug)]
 pub struct LinkMonitor {

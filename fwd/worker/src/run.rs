@@ -216,7 +216,7 @@ impl Loop {
             std::thread::yield_now();
         }
         self.io.clear(&mut self.worker);
-        // This is the last publication, so retry until no reader is active.
+        // Publish the final counters, retrying while a reader blocks publication.
         while !self.worker.publish() {
             std::thread::yield_now();
         }

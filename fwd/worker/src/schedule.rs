@@ -34,8 +34,8 @@ impl Pace {
 /// Selects how many idle queues an iteration polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sweep {
-    /// The due queues, at most [`BATCH`], for a busy worker. It does not catch up after being descheduled, since its
-    /// NIC rings are fullest then.
+    /// For a busy worker: poll the due queues, capped at [`BATCH`]. The worker does not catch up after being
+    /// descheduled, since its NIC rings are fullest then.
     Due,
     /// All due queues, at least [`BATCH`], after an iteration without work.
     Spare,
@@ -56,7 +56,7 @@ pub(crate) struct Iteration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Polling {
     Always,
-    /// Less often while it is idle.
+    /// Poll in every iteration while the queue is active, and less often while it is idle.
     Paced,
 }
 
@@ -75,9 +75,9 @@ pub(crate) struct Schedule<Q> {
     active: Vec<Active<Q>>,
     /// The idle queues, least recently polled first.
     idle: VecDeque<Q>,
-    /// The time up to which idle polling intervals have been used.
+    /// The time, in ticks, up to which elapsed intervals have been spent on polling idle queues.
     swept_until: u64,
-    /// Number of these queues that can be polled for the cost of one VM.
+    /// Number of idle queues polled per interval: as many as cost the same as polling one VM.
     per_interval: usize,
 }
 
@@ -135,8 +135,8 @@ impl<Q> Schedule<Q> {
         self.always.iter().chain(active).chain(&self.idle)
     }
 
-    /// Calls `poll` at most once for each due queue. `poll` returns whether the queue had frames, and so does this
-    /// function for any queue.
+    /// Calls `poll` at most once for each due queue. `poll` returns whether its queue had frames. Returns whether any
+    /// queue had frames.
     #[inline]
     pub(crate) fn poll(
         &mut self,

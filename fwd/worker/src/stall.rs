@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(classifier.classify(counted(0, 0), || unreachable!()), Stalls::default());
         let first = classifier.classify(counted(5, 1), || Some(3));
         assert_eq!(first, Stalls { preempted: 3, changed: 1, driver: 1 });
-        // There are more switches than stalls, since most switches are short.
+        // Context switches beyond the number of new stalls are ignored, since most are too short to cause one.
         let second = classifier.classify(counted(6, 1), || Some(90));
         assert_eq!(second, Stalls { preempted: 4, ..first });
         // The switch count is unavailable.

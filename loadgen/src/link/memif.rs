@@ -19,11 +19,11 @@ use super::is_quiet;
 
 /// Timeout for each handshake message.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to delay confirming a zero-copy client while other links connect. A DPDK client closes its buffer file when
-/// its first link is up, so the others must get that file before.
+/// Milliseconds to delay confirming a zero-copy client while other links connect. A DPDK client closes its buffer file
+/// once its first link is up, so its other links must have passed that file by then.
 const HOLD_MS: u16 = 300;
 
-/// The packet loop's side of a server.
+/// The packet loop's port for a memif server. It gets each new client's rings from the listener thread.
 #[derive(Debug)]
 pub(super) struct ServerPort {
     rings: Option<MemifServer>,

@@ -73,7 +73,7 @@ fn configure(
         device.set_vring_call(index, call)?;
         device.set_vring_kick(index, kick)?;
     }
-    // None of the messages above has a reply. This request has one, which shows that the device has processed them.
+    // Wait until the device has processed the messages above. They have no replies, so send a request that has one.
     device.get_features().map(drop)
 }
 

@@ -16,7 +16,7 @@ use toml::{Table, Value};
 
 pub use self::stream::Stream;
 
-/// Maximum number of streams. Each has a window and a histogram that should stay in the cache.
+/// Maximum number of streams. Each has a sequence window and a latency histogram, which should stay in the CPU cache.
 pub const STREAMS_MAX: usize = 16;
 
 /// A parsed profile of interfaces and streams.
@@ -115,8 +115,8 @@ const fn is_memif_client(interface: &Interface) -> bool {
     matches!(interface.kind, Kind::Memif { role: Role::Client, .. })
 }
 
-/// Returns an interface's number in default MACs. Devices may have those MACs as static entries, so the numbers stay as
-/// in release 0.1.0, which also counted loop-back interfaces of these names.
+/// Returns the number from which an interface's default MACs are derived. Devices under test may have those MACs as
+/// static entries, so the numbering matches release 0.1.0, which also counted its internal loopback interfaces.
 fn mac_number(interfaces: &[Interface], index: usize) -> u64 {
     let has_memif = interfaces.iter().any(|one| matches!(one.kind, Kind::Memif { .. }));
     let reserved: &[_] = if has_memif {

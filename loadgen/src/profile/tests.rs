@@ -25,7 +25,7 @@ fn stream_needs_only_from_and_to() {
 }
 
 #[test]
-fn default_macs_are_those_of_release_0_1_0() {
+fn default_stream_macs_are_unchanged_since_release_0_1_0() {
     let numbers = |keys: fn(&str) -> String| {
         let text = format!(
             "interfaces.access = {{{}}}\ninterfaces.trunk = {{{}}}\n\

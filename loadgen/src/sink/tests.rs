@@ -55,7 +55,7 @@ fn wrong_port_or_vlan_is_not_counted_as_received() {
     let expected = Tally { wrong_port: 1, wrong_vlan: 1, ..Tally::default() };
     assert_eq!(count_frames(&stream(), &frames), (expected, 0, 0));
 
-    // A frame with the VID of another VLAN of the stream is in a wrong VLAN too.
+    // A frame whose VID belongs to the stream, but differs from the VID it was sent with, also counts as `wrong_vlan`.
     let tagged = Stream { arrives: TAGGED, ..stream() };
     let mut other = frame(TAGGED, 64, 1);
     other[15] = 1;
@@ -94,7 +94,7 @@ fn batch_verification_matches_frame_by_frame() {
 }
 
 #[test]
-fn length_is_verified_even_without_payload() {
+fn frame_length_is_verified_even_if_payload_is_not_written() {
     let stream = Stream { frame_lens: vec![500], payloads: 0.5, arrives: TAGGED, ..stream() };
     let mut frames = [(); 4].map(|()| vec![0xee; 500]);
     Source::new(&stream, 0, 7, 4, 1).fill(&mut frames.each_mut().map(Vec::as_mut_slice), 0);
@@ -158,7 +158,7 @@ fn padding_is_accepted_only_in_minimum_length_frames() {
 }
 
 #[test]
-fn stale_frames_are_ignored_and_unrelated_ones_counted() {
+fn frames_of_earlier_run_are_ignored_and_unrelated_ones_counted() {
     let mut sink = Sink::new(&[stream()], 8, 1_000_000).unwrap();
     let _ = sink.verify(1, &[&frame(Tagging::Untagged, 60, 0)], 100);
     assert_eq!((sink.tallies[0], sink.corrupt, sink.foreign), (Tally::default(), 0, 0));

@@ -122,7 +122,7 @@ fn every_frame_crosses_between_our_virtio_rings_and_the_vhost_library() {
     let socket = folder.path().join("link.sock");
     let [guest, host] = ["guest:kind=virtio-user", "host:kind=vhost-user,role=server"]
         .map(|end| format!("--interface={end},socket={}", socket.display()));
-    // Learning this many MACs wraps every ring twice.
+    // With this many MACs, the learning phase wraps around every ring twice.
     let up = "--stream=up:from=guest,to=host,vlan=7,octets=imix,stations=1100";
     let down = "--stream=down:from=host,to=guest,octets=imix,stations=1100";
     let arguments =
@@ -138,7 +138,7 @@ fn every_frame_crosses_between_our_virtio_rings_and_the_vhost_library() {
 }
 
 #[test]
-fn search_reports_rates_and_latency_loads() {
+fn rate_search_reports_sustainable_rates_and_latency_per_load() {
     let folder = tempfile::tempdir().unwrap();
     let ring = ["--interface", "r:kind=ring", "--stream", "loop:from=r,to=r", "--search"];
     let arguments = [&ring[..], &["--seconds", "0.1", "--warm-up", "0"]].concat();
@@ -190,7 +190,7 @@ fn sigint_ends_run_with_partial_results() {
 }
 
 #[test]
-fn peer_death_fails_run_but_keeps_counts() {
+fn killing_memif_peer_fails_run_but_result_keeps_frame_counts() {
     let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let socket = ours.path().join("link.sock");
     let start = |folder: &Path, role: &str, seconds: &str| {

@@ -53,12 +53,12 @@ pub(crate) enum Failure {
     Print(#[from] io::Error),
 }
 
-/// Number of functions listed per scene with `--functions`.
+/// Number of functions listed per benchmark scenario with `--functions`.
 const FUNCTIONS_SHOWN: usize = 25;
 
 impl Instructions {
-    /// Counts each scene and prints a table. The last line has the "N passed, M failed" form that all test suites
-    /// print.
+    /// Counts the instructions of each benchmark scenario and prints a table. The last line has the "N passed, M
+    /// failed" form that all test suites print.
     pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         let mut budget = match Budget::read(&self.budget) {
             Err(BudgetError::File { error, .. })
@@ -135,7 +135,7 @@ fn per_frame(instructions: u64, frames: u64) -> f64 {
 }
 
 impl Counted {
-    /// Runs the scene and prints the number of frames sent.
+    /// Runs the benchmark scenario and prints the number of frames sent.
     pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         let Some(isa) = Isa::available().find(|isa| isa.name() == self.kernel) else {
             return Ok(ExitCode::from(instructions::NO_SUCH_KERNEL));

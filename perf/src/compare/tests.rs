@@ -40,7 +40,7 @@ fn check(unit: Unit, old: Summary, new: Summary, expected: Verdict) -> Compariso
 }
 
 #[test]
-fn newly_failing_row_is_a_regression_and_skipped_row_is_inconclusive() {
+fn newly_failing_benchmark_is_a_regression_and_skipped_one_is_inconclusive() {
     let old = run(vec![Figure::new("push", "1 station", Unit::CyclesPerFrame, samples(100.0))]);
     for (status, is_worse) in
         [(Status::Failed(String::new()), true), (Status::NotRun(String::new()), false)]
@@ -68,7 +68,7 @@ fn lower_throughput_is_a_regression() {
 }
 
 #[test]
-fn shift_within_wide_spread_is_not_significant() {
+fn small_shift_in_widely_scattered_samples_is_not_significant() {
     let wide = |around: f64| Summary::of((0..11).map(|n| around + 10.0 * f64::from(n)).collect());
     check(Unit::CyclesPerFrame, wide(100.0), wide(110.0), Verdict::Same);
 }

@@ -1,6 +1,6 @@
 //! Ablation benchmarks: cycles per pipeline stage, and the effect of changing one design choice at a time.
 //!
-//! The speed of a shared machine varies within seconds, so the variants are interleaved, one run each.
+//! The speed of a shared machine varies within seconds, so the variants are measured round-robin, one run at a time.
 
 use bridge_model::types::InterfaceId;
 use fwd::frame::{BURST, FrameBurst, Io, Stage};
@@ -138,7 +138,7 @@ fn run(
 pub struct Cost {
     /// Name of the stage or variant.
     pub name: String,
-    /// A sample for each run.
+    /// Cycles per frame, with one sample per run.
     pub cycles: Summary,
 }
 
@@ -163,7 +163,8 @@ pub fn stages(
     Ok(all)
 }
 
-/// Measures each stage, and also the total without per-stage time stamps, which keep the stages from overlapping.
+/// Measures the cycles of each stage. Also measures the total without per-stage time stamps, because those stop the CPU
+/// from overlapping the stages.
 fn staged(
     effort: Effort,
     mut batch: impl FnMut(Mode) -> Result<Ticks, SceneError>,
@@ -179,10 +180,10 @@ fn staged(
     Ok(stages.into_iter().chain([cost("all, without a clock in between", wholes)]).collect())
 }
 
-/// The design with one thing changed.
+/// A variant of the forwarder with one design choice changed.
 struct Variant {
     name: String,
-    /// Index of the scene to use; 0 is the unmodified design.
+    /// Index of the benchmark scenario to use; 0 is the unmodified design.
     scene: usize,
     burst: usize,
     forward: fn(Batch<'_>, Mode) -> Result<Ticks, SceneError>,
@@ -199,7 +200,8 @@ pub fn variants(macs: usize, isa: Isa, effort: Effort) -> Result<Vec<Cost>, Scen
     }
     scenes
         .push(("table 8 times as large".to_owned(), scene(isa, TableSize::fixed(room.log2 + 3))?));
-    // Disable THP last, and until the measurement ends, or the kernel would merge the small pages in the background.
+    // Create this scenario last, and keep transparent huge pages disabled until the measurement ends. Otherwise the
+    // kernel would merge its small pages in the background.
     let _small = SmallPages::enable()?;
     scenes.push(("table in pages of 4 KiB".to_owned(), scene(isa, room)?));
 

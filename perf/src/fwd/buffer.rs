@@ -128,7 +128,7 @@ impl Frame for PoolFrame {
 /// An `Io` that counts transmitted frames and returns their buffers to the source's pool.
 #[derive(Debug, Default)]
 pub(super) struct Sink {
-    /// Returned bursts, oldest first. The entries from index `filled` on are empty.
+    /// The pool of returned buffers, in bursts, oldest first. The entries from index `filled` on are empty.
     pub(super) pool: Vec<FrameBurst<PoolFrame>>,
     pub(super) filled: usize,
     pub(super) sent: [u64; 2],

@@ -125,7 +125,7 @@ fn forward(
         }
         shared.batches.fetch_add(1, Ordering::Release);
     }
-    // The bridge has two ports, so a flooded frame leaves once and is not copied.
+    // The bridge has only two ports, so even a flooded frame is sent exactly once. Any shortfall is therefore loss.
     let sent: u64 = traffic.sink.sent.iter().sum();
     (as_float(offered - sent.min(offered)), clock.seconds(longest))
 }

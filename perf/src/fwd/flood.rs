@@ -82,7 +82,7 @@ pub fn count(target: Target, copies: u16, isa: Isa, bursts: usize) -> Result<u64
     Ok(scene.devices.sent)
 }
 
-/// Storm control is disabled, so that it does not limit the measurement.
+/// Storm control settings without any limit, so that they do not affect the measurement.
 const UNLIMITED: &str = "{broadcast: unlimited, multicast: unlimited, unknownUnicast: unlimited}";
 
 fn site(target: Target, copies: u16) -> (String, Vec<String>) {
@@ -272,7 +272,7 @@ impl Scene {
         self.per_copy(cycles)
     }
 
-    /// Cycles per copy, from those of each burst.
+    /// Converts the cycle counts of all bursts into cycles per copy sent.
     fn per_copy(&self, bursts: Vec<u64>) -> f64 {
         undisturbed(bursts) / as_float(BURST as u64 * u64::from(self.copies))
     }

@@ -22,7 +22,7 @@ const GOOD: InterfaceId = InterfaceId(0);
 const HOSTILE: InterfaceId = InterfaceId(1);
 /// Number of end hosts behind each port.
 const MACS_PER_PORT: u32 = 1000;
-/// Bursts of each port in a run.
+/// Number of bursts per port in one run.
 const BURSTS: usize = 8192 / BURST;
 
 /// The traffic on the second port.
@@ -35,10 +35,10 @@ pub enum Neighbor {
     RandomSources,
     /// Random sources, with storm control on the port.
     LimitedRandomSources,
-    /// Random sources with storm control, and the port is skipped for as many polls as the forwarder requests, as
-    /// workers do for an access port. The other cases poll it every time, like a trunk.
+    /// Random source MACs with storm control and back-pressure: the port is skipped for as many polls as the forwarder
+    /// requests, as workers do for an access port. The other cases poll the port every time, like a trunk.
     PausedRandomSources,
-    /// Without storm control, and with addresses that a table hashed by CRC32 would put into one bucket.
+    /// Source and destination MACs that a table hashed by CRC32 would put into one bucket, without storm control.
     Colliding,
     /// Broadcasts.
     Broadcasts,
@@ -109,7 +109,7 @@ pub fn measure(isa: Isa, runs: usize) -> Result<Vec<HostilePoint>, SceneError> {
 /// Sends `bursts` bursts on each port for instruction counting. Returns the number of frames sent.
 pub fn count(neighbor: Neighbor, isa: Isa, bursts: usize) -> Result<u64, SceneError> {
     let mut scene = Scene::new(neighbor, isa)?;
-    // This run exhausts the storm control tokens.
+    // An uncounted first run uses up the storm control tokens.
     scene.run()?;
     let before = scene.devices.sent;
     scene.run_by(bursts, Scene::counted_forwarding)?;

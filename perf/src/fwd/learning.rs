@@ -154,8 +154,8 @@ fn send(
     Ok(Trial { rate: sent, flooded: traffic.sink.copies })
 }
 
-/// Waits for three learner iterations. A MAC that is not learned by then arrived too fast, even if the ring had room
-/// for it.
+/// Waits for three learner iterations. A MAC that is still not learned then counts as missed, even if its learn event
+/// fitted into the ring.
 fn settle(iterations: &AtomicU64, clock: &Clock) -> Result<(), SceneError> {
     const TIMEOUT: f64 = 10.0;
     let (seen, begin) = (iterations.load(Ordering::Acquire), clock.ticks());

@@ -28,13 +28,13 @@ pub use rig::SceneError;
 pub use scene::Scene;
 pub use traffic::{Direction, Order};
 
-/// Number of MACs in the scenes that count instructions.
+/// Number of MACs in the benchmark scenarios that count instructions.
 pub(crate) const COUNTED_MACS: usize = 200;
 
 /// Number and length of the measurement runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
-    /// Runs of each point.
+    /// Number of runs per measurement.
     pub runs: usize,
     /// Bursts in a run.
     pub bursts: usize,
@@ -50,16 +50,16 @@ impl Effort {
 /// Result of one VLAN forwarding measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct Point {
-    /// Number of MACs in the table, half of them on each side.
+    /// Number of MACs in the table, half behind the trunk and half behind the access port.
     pub macs: usize,
     /// Size of the MAC table in bytes.
     pub table_octets: u64,
-    /// The order in which the MACs send.
+    /// The order in which the end hosts send frames.
     pub order: Order,
     /// The instruction set.
     pub kernel: &'static str,
     pub direction: Direction,
-    /// Cycles per packet of the forwarder: burst and transmission.
+    /// Cycles per packet spent in the forwarder: processing the burst and transmitting it.
     pub forward: Summary,
     /// Cycles per packet of the whole loop, source and sink included.
     pub whole: Summary,

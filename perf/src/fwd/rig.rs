@@ -19,7 +19,7 @@ use rtrb::{Producer, RingBuffer};
 
 use super::buffer::PoolFrame;
 
-/// A benchmark scene could not be set up, or did not forward as expected.
+/// A benchmark scenario could not be set up, or did not forward as expected.
 #[derive(Debug, thiserror::Error)]
 pub enum SceneError {
     /// The site document is invalid.
@@ -34,10 +34,10 @@ pub enum SceneError {
     /// No memory for the MAC table.
     #[error(transparent)]
     Table(#[from] TableError),
-    /// A name in the scene is invalid.
+    /// A name in the benchmark scenario is invalid.
     #[error(transparent)]
     Name(#[from] InvalidName),
-    /// A frame of the scene cannot be built.
+    /// A test frame of the benchmark scenario cannot be built.
     #[error("a frame of the scene cannot be built: {0}")]
     Frame(&'static str),
     /// Frame or copy counts differ from the expected ones, so the measurement is invalid.
@@ -67,7 +67,7 @@ pub enum SceneError {
         /// MACs that sent frames.
         stations: u64,
     },
-    /// A thread of the scene died.
+    /// A thread of the benchmark scenario died.
     #[error("a thread of the scene ended before its time")]
     Thread,
     /// A wait timed out after seconds, although it normally takes microseconds.

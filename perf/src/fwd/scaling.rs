@@ -67,7 +67,7 @@ fn forward(workers: &mut [(Forwarder, Traffic)], batches: usize) -> Result<Vec<f
     })
 }
 
-/// Cycles per packet of a worker.
+/// Forwards `batches` batches on one worker, and returns its cycles per packet.
 fn cost(
     forwarder: &mut Forwarder,
     traffic: &mut Traffic,

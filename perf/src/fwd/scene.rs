@@ -1,4 +1,4 @@
-//! The basic benchmark scene: a trunk and an access port, with end hosts behind both.
+//! The basic benchmark scenario: a trunk and an access port, with end hosts behind both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) fn interfaces() -> [String; 2] {
     ["trunk", "access"].map(String::from)
 }
 
-/// A forwarder with everything learned, ready to be measured.
+/// A benchmark scenario: a forwarder that has learned all MACs, and its traffic source.
 #[derive(Debug)]
 pub struct Scene {
     rig: Rig,
@@ -36,7 +36,8 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// Creates a forwarder that has learned `macs` MACs, half on each side (at least one).
+    /// Creates a forwarder that has learned `macs` MACs, half behind the trunk and half behind the access port (at
+    /// least one each).
     pub fn new(macs: usize, order: Order, isa: Isa) -> Result<Self, SceneError> {
         Self::with_table_size(macs, order, isa, TableSize::for_macs(macs))
     }

@@ -12,7 +12,7 @@ fn every_isa_forwards_both_directions_and_reports_cycles() {
 }
 
 #[test]
-fn scene_learns_more_macs_than_the_learn_ring_holds() {
+fn benchmark_setup_learns_more_macs_than_fit_in_the_learn_ring() {
     assert_eq!(Scene::new(40_000, Order::Incremental, Isa::detect()).unwrap().macs(), 40_000);
 }
 

@@ -60,9 +60,9 @@ impl Direction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
-    /// At random, but the same in every run.
+    /// A pseudo-random order that is the same in every run.
     Random,
-    /// One address after another.
+    /// Ascending order of MAC address.
     Incremental,
 }
 
@@ -84,7 +84,8 @@ impl Order {
     }
 }
 
-/// Returns the header and length of a frame from end host `from` to end host `to` on the other side.
+/// Returns the header and length of a frame from end host `from` on the ingress port to end host `to` on the egress
+/// port.
 #[inline]
 fn head(direction: Direction, from: u32, to: u32) -> ([u8; 18], u16) {
     let (trunk, access) = (0x02_u8, 0x06_u8);
@@ -141,7 +142,7 @@ impl Times {
 /// The pattern of source and destination pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pairs {
-    /// Each end host sends to another one, as far away in the order as possible.
+    /// Each end host sends to the host at the mirrored position in the sending order: first to last, and so on.
     Spread,
     /// All end hosts send to one.
     ToOne,
@@ -158,14 +159,14 @@ pub(super) struct Traffic {
     pub(super) sink: Sink,
     /// Frames that are received but not yet forwarded.
     waiting: Vec<FrameBurst<PoolFrame>>,
-    /// The end host numbers of each side, in sending order.
+    /// The end host numbers in sending order. The same numbers are used behind the trunk and behind the access port.
     pub(super) order: Arc<[u32]>,
     pub(super) next: usize,
     pub(super) pairs: Pairs,
 }
 
 impl Traffic {
-    /// Creates traffic between the end hosts that have these numbers on each side.
+    /// Creates traffic between end hosts with the numbers in `order`, behind both the trunk and the access port.
     pub(super) fn new(order: Arc<[u32]>) -> Self {
         let waiting = (0..BATCH).map(|_| FrameBurst::new()).collect();
         Self { sink: Sink::new(BATCH), waiting, order, next: 0, pairs: Pairs::Spread }

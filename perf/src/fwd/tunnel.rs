@@ -108,15 +108,15 @@ impl Operation {
 /// Result of one tunnel measurement.
 #[derive(Clone, Debug, Serialize)]
 pub struct TunnelPoint {
-    /// VLANs, and as many bridges and VNIs.
+    /// Number of VLANs. Each has its own bridge and VNI.
     pub vlans: u16,
-    /// Number of MACs in the table, half of them on each side.
+    /// Number of MACs in the table, half behind the trunk and half behind the tunnel.
     pub macs: usize,
     pub wrapping: Encap,
     pub way: Operation,
     /// The instruction set.
     pub kernel: &'static str,
-    /// Cycles per packet of the forwarder: burst and transmission.
+    /// Cycles per packet spent in the forwarder: processing the burst and transmitting it.
     pub forward: Summary,
     /// Cycles per packet of the whole loop, source and sink included.
     pub whole: Summary,
@@ -226,7 +226,8 @@ fn plain(number: u32, operation: Operation, tag: Option<VlanTag>) -> Result<Vec<
         Operation::Decapsulate => ([pair[1], pair[0]], ["10.0.0.2", "10.0.0.1"]),
     };
     let ends = ends(addresses)?;
-    // Always subtract the tag along with the headers, so that both directions carry the same payload.
+    // Size the payload for a tagged frame (18 bytes of Ethernet, 28 of IP and UDP) even if untagged, so that both
+    // directions carry the same payload.
     let payload = vec![0; TAGGED_BYTES - 18 - 28];
     let datagram = Datagram::build(ends, (7000, 7000), &payload, true);
     let packet = datagram
@@ -265,7 +266,7 @@ fn encapsulated(number: u32, vid: u16, encap: Encap, ours: MacAddr) -> Result<Ve
     Ok(ethernet::build(ours, NEIGHBOR, &[], header.ether_type(), &packet))
 }
 
-/// A gateway with everything learned, ready to be measured.
+/// A tunnel benchmark scenario: a gateway that has learned all MACs, and its prebuilt frames.
 #[derive(Debug)]
 pub(super) struct Scene {
     rig: Rig,
@@ -274,7 +275,7 @@ pub(super) struct Scene {
     waiting: Vec<FrameBurst<PoolFrame>>,
     /// Prebuilt frames, indexed by [`Operation`].
     frames: [Frames; 2],
-    /// The end host numbers of each side, in random order.
+    /// The end host numbers in random sending order. The same numbers are used behind the trunk and behind the tunnel.
     order: Box<[u32]>,
     next: usize,
 }

@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Allowed instructions per sent frame, by instruction set and scene.
+/// Allowed instructions per sent frame, keyed by instruction set and then by benchmark scenario.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Budget(BTreeMap<String, BTreeMap<String, f64>>);
 
@@ -32,7 +32,7 @@ pub enum Verdict {
     Below,
     /// Above the budget by more than the tolerance.
     Above,
-    /// The budget has no entry for this scene.
+    /// The budget has no entry for this benchmark scenario.
     Unknown,
 }
 
@@ -63,12 +63,12 @@ impl Budget {
         fs::write(file, text).map_err(|error| BudgetError::File { file: file.to_owned(), error })
     }
 
-    /// Returns the allowed instructions per frame for a scene.
+    /// Returns the allowed instructions per frame for an instruction set and a benchmark scenario.
     pub fn get(&self, kernel: &str, scene: &str) -> Option<f64> {
         self.0.get(kernel)?.get(scene).copied()
     }
 
-    /// Makes this count the budget, to a tenth of an instruction.
+    /// Sets a benchmark scenario's budget to `instructions`, rounded to one decimal.
     pub fn set(&mut self, kernel: &str, scene: &str, instructions: f64) {
         let scenes = self.0.entry(kernel.to_owned()).or_default();
         scenes.insert(scene.to_owned(), (instructions * 10.0).round() / 10.0);

@@ -1,8 +1,8 @@
 //! Instructions per packet, counted by callgrind. The count does not depend on machine load, so a test can enforce a
 //! budget. It ignores cache misses, which the cycle benchmarks cover.
 //!
-//! Each scene runs in a process of its own under valgrind. That process calls the forwarder by functions named
-//! `counted_forwarding`, and callgrind counts only what runs inside.
+//! Each benchmark scenario runs in a process of its own under valgrind. That process calls the forwarder through
+//! functions named `counted_forwarding`, and callgrind counts only what runs inside them.
 
 mod budget;
 mod callgrind;
@@ -50,7 +50,7 @@ pub enum Scene {
     StormSources,
 }
 
-/// Number of destinations in the flood scenes.
+/// Number of destinations in the flooding benchmarks.
 const COPIES: u16 = 8;
 /// Number of bursts counted: enough to amortise one-time costs, and few enough for valgrind.
 const BURSTS: usize = 2048 / ::fwd::BURST;
@@ -61,7 +61,7 @@ impl Scene {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// Runs the scene, and returns the number of frames sent while instructions were counted.
+    /// Runs the benchmark scenario, and returns the number of frames sent while instructions were counted.
     pub fn run(self, isa: Isa) -> Result<u64, SceneError> {
         let vlan = |direction, macs| {
             fwd::count(fwd::Scene::new(macs, Order::Random, isa)?, direction, BURSTS)
@@ -86,7 +86,7 @@ impl Scene {
     }
 }
 
-/// Result of counting one scene.
+/// Result of counting the instructions of one benchmark scenario.
 #[derive(Clone, Debug)]
 pub enum Count {
     /// The instructions executed, and the number of frames to divide them by.
@@ -96,21 +96,21 @@ pub enum Count {
         /// Number of frames sent.
         frames: u64,
     },
-    /// The scene cannot be counted on this machine, for the given reason.
+    /// The benchmark scenario cannot be counted on this machine, for the given reason.
     Skipped(String),
 }
 
-/// Errors in counting a scene.
+/// Errors in counting the instructions of a benchmark scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum CountError {
-    /// Valgrind ran and the scene failed.
+    /// Valgrind ran, but the benchmark scenario failed.
     #[error("{scene}, {kernel}: {said}")]
     Scene {
-        /// The scene's name.
+        /// The benchmark scenario's name.
         scene: String,
         /// The instruction set.
         kernel: String,
-        /// The stderr of valgrind and the scene.
+        /// The stderr output of valgrind and the benchmark process.
         said: String,
     },
     /// An I/O error in running valgrind.
@@ -118,7 +118,7 @@ pub enum CountError {
     System(#[from] io::Error),
 }
 
-/// Counts a scene's instructions by running `program`, this executable, under valgrind.
+/// Counts a benchmark scenario's instructions by running `program`, this executable, under valgrind.
 pub fn count(program: &Path, scene: Scene, kernel: &str) -> Result<Count, CountError> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("callgrind.out");
@@ -152,10 +152,10 @@ pub fn count(program: &Path, scene: Scene, kernel: &str) -> Result<Count, CountE
     }
 }
 
-/// Exit code of a scene whose instruction set is unavailable.
+/// Exit code of the benchmark process if the requested instruction set is unavailable.
 pub const NO_SUCH_KERNEL: u8 = 3;
 
-/// Returns a reason to skip the scene if valgrind's emulated CPU lacks its instructions.
+/// Returns a reason to skip the benchmark scenario if valgrind's emulated CPU lacks its instructions.
 fn skip_reason(output: &Output, kernel: &str) -> Option<String> {
     if output.status.code() == Some(NO_SUCH_KERNEL.into()) {
         return Some(format!("valgrind has no {kernel} on this processor"));

@@ -47,7 +47,7 @@ fn instructions_are_attributed_to_their_source_function() {
 }
 
 #[test]
-fn budget_flags_counts_more_than_five_percent_above_or_below() {
+fn instruction_count_more_than_five_percent_off_budget_is_flagged() {
     let mut budget = Budget::default();
     budget.set("avx2", "vlan-pop", 100.04);
     let judge = |instructions| budget.judge("avx2", "vlan-pop", instructions);
@@ -69,7 +69,7 @@ fn budget_file_round_trips() {
 }
 
 #[test]
-fn recorded_budget_covers_every_scene() {
+fn checked_in_instruction_budget_covers_every_benchmark_scenario() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("instructions.toml");
     let budget = Budget::read(&file).unwrap();
     for scene in Scene::value_variants() {
@@ -80,7 +80,7 @@ fn recorded_budget_covers_every_scene() {
 }
 
 #[test]
-fn every_scene_sends_the_expected_number_of_frames() {
+fn every_benchmark_scenario_sends_the_expected_number_of_frames() {
     for scene in Scene::value_variants() {
         assert_eq!(scene.run(Isa::detect()).unwrap(), 64 * 32, "{}", scene.name());
     }

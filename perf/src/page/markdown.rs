@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::text::number;
 use crate::suite::figure::{Figure, RunResult};
 
-/// A table for each row that has figures.
+/// Renders one Markdown table for each benchmark (row) that produced results.
 pub fn tables(result: &RunResult) -> String {
     let mut text =
         format!("# Sluice benchmarks\n\n{}\n", result.manifest.line(result.ticks_per_second));

@@ -43,7 +43,8 @@ pub fn report(result: &RunResult) -> String {
     )
 }
 
-/// Renders the main figures as SVG: the gateway against its peers, or else the pipeline alone.
+/// Renders the main results as SVG: the gateway's rate compared with other switches or, if that was not measured, the
+/// pipeline's cycles per frame.
 pub fn summary(result: &RunResult) -> String {
     let mut beside = figures(result, "P1", Unit::MillionFramesPerSecond);
     beside.retain(|figure| figure.at.starts_with("1 VLAN"));
@@ -103,7 +104,7 @@ fn headline(result: &RunResult) -> String {
     }
 }
 
-/// The names of the rows that have figures.
+/// The IDs of the benchmarks (rows) that were measured.
 fn measured(result: &RunResult) -> Vec<&str> {
     let rows = result.rows.iter().filter(|row| row.status == Status::Measured);
     rows.map(|row| row.id.as_str()).collect()
@@ -181,7 +182,7 @@ fn kind(figure: &Figure) -> (Unit, bool, Option<&str>) {
     (figure.unit, plot::percentile(&figure.at).is_some(), ratio)
 }
 
-/// Appends a row's section: its heading, one plot per unit, and collapsed details.
+/// Appends the HTML section of one benchmark (row): its heading, one plot per unit, and collapsed details.
 fn section(text: &mut String, row: &Row) {
     let id = escaped(&row.id);
     let _ = writeln!(
@@ -240,7 +241,7 @@ fn table(text: &mut String, figures: &[Figure]) {
     text.push_str("</table></div>\n");
 }
 
-/// Appends the list of rows that were not measured, with the reasons.
+/// Appends the list of benchmarks (rows) that were not measured, with the reasons.
 fn missing(text: &mut String, result: &RunResult) {
     let rows: Vec<&Row> = result.rows.iter().filter(|row| row.status != Status::Measured).collect();
     if rows.is_empty() {

@@ -83,8 +83,8 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
     (drawing, y + 6.0)
 }
 
-/// Returns the suffix for a value that the generator limited: "or more" for the gateway's rate, "or less" if its
-/// baseline was limited.
+/// Returns the suffix for a value that the load generator limited: "or more" for a rate that is understated, "or less"
+/// for a ratio whose baseline was understated.
 pub(super) fn bound(figure: &Figure) -> &'static str {
     match figure.note.as_deref() {
         Some(Figure::GENERATOR_LIMITED) => " or more",
@@ -98,7 +98,8 @@ pub(super) fn percentile(name: &str) -> Option<f64> {
     if name == "max" { Some(100.0) } else { name.strip_prefix('p')?.parse().ok() }
 }
 
-/// Maps a percentile to its number of nines, an axis that shows the tail as well as the median.
+/// Maps a percentile to its number of nines (p99 is 2, p99.9 is 3), so that the axis shows the tail as well as the
+/// median.
 fn nines(percentile: f64) -> f64 {
     const MOST: f64 = 6.0;
     if percentile >= 100.0 { MOST } else { -(1.0 - percentile / 100.0).log10() }

@@ -64,7 +64,8 @@ pub struct Device {
 }
 
 impl Device {
-    /// The built-in device scripts in running order, which puts the gateway between its closest competitors.
+    /// Names of the built-in device scripts, in running order. The gateway runs between its closest competitors, so
+    /// that they are measured close in time.
     pub const SCRIPTS: [&str; 5] = ["testpmd", "sluice", "vpp", "open-vswitch", "linux-bridge"];
 
     /// Returns the built-in devices named in `only` (all if it is empty), followed by those of the programs in

@@ -139,7 +139,7 @@ pub fn measure(
     Ok(runs.map(|(device, case)| point(&samples, device, case)).collect())
 }
 
-/// Fails if the gateway forwarded nothing or forwarded incorrectly. A failing peer is only left out.
+/// Fails if Sluice forwarded nothing or forwarded incorrectly. Failures of the other switches are not errors.
 pub fn check_gateway(points: &[PeerPoint]) -> Result<(), PeersError> {
     let mut ours = points.iter().filter(|point| point.part == Role::Gateway);
     let failed = ours.find(|point| point.verified == 0 || point.wrong > 0);

@@ -3,7 +3,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::*;
 
 #[test]
-fn ratios_use_the_best_peer_of_the_same_round() {
+fn throughput_ratio_uses_the_fastest_competitor_of_the_same_round() {
     let devices = Device::all(&[], &[]).unwrap();
     let [drivers, gateway, one, other, _] = &devices[..] else { panic!("{devices:?}") };
     let case = Case::new(Work::Access, 1);
@@ -35,7 +35,7 @@ fn ratios_use_the_best_peer_of_the_same_round() {
 }
 
 #[test]
-fn custom_device_defaults_to_peer_and_invalid_description_is_rejected() {
+fn custom_benchmark_device_defaults_to_peer_role_and_needs_valid_description() {
     let folder = tempfile::tempdir().unwrap();
     let ask = |name: &str, says: &str| {
         let program = folder.path().join(name);

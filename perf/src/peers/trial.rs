@@ -62,7 +62,7 @@ pub struct SearchResult {
     pub poll_gap: Option<Duration>,
 }
 
-/// Latencies at a load.
+/// The latencies measured at one offered load.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Load {
     /// The load, as a fraction of the zero-loss rate.
@@ -102,13 +102,13 @@ const ENDS: [&str; 2] = ["near", "far"];
 /// Minimum and maximum warm-up time of a device, in seconds.
 const WARM_UP: (f64, f64) = (0.2, 6.0);
 
-/// The share of long frames whose payload is written and verified. With all of them, the generator would
-/// touch 24 cache lines where a device with zero copy touches one.
+/// The fraction of long frames whose payload is written and verified. Doing so for all would make the generator the
+/// bottleneck: it would touch 24 cache lines per frame, and a zero-copy device only one.
 const PAYLOADS: f64 = 0.01;
 
 impl Trial {
-    /// Returns the number of passes. Several passes need memif loopback links, and a host cannot have a tunnel or LAG
-    /// to itself.
+    /// Returns how many times each frame passes through the device. Always 1 without memif, which the loopback links
+    /// need, and for tunnels and MLAG, which a host cannot loop back to itself.
     pub(super) fn passes(&self, device: &Device, case: Case) -> u32 {
         if case.work.has_tunnel()
             || case.work == Work::Mlag
@@ -202,7 +202,7 @@ impl Trial {
         if case.work.has_tunnel() {
             command.arg("--tunnel=far:kind=vxlan,local=192.0.2.2,remote=192.0.2.1");
         }
-        // A new cluster still has about a second of work to do when it starts forwarding.
+        // With MLAG, warm up for longer: a new cluster is still busy for about a second after it starts forwarding.
         let least = if case.work == Work::Mlag { 1.0 } else { WARM_UP.0 };
         let warm_up = least + device.warm_up_us * f64::from(case.macs) / 1e6;
         command.args([

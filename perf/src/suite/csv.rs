@@ -7,7 +7,7 @@ use super::figure::RunResult;
 const HEAD: &str =
     "row,series,at,unit,median,min,max,samples,target,reached,beside,beside_median,note";
 
-/// One line for each figure.
+/// Formats the results as CSV, with one line per measured figure.
 pub fn table(result: &RunResult) -> String {
     let mut text = format!("{HEAD}\r\n");
     for (row, figure) in result.figures() {

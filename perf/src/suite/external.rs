@@ -1,4 +1,4 @@
-//! Rows measured by other programs of this repository, with real daemons, alone or in network namespaces.
+//! Benchmarks (rows) that other programs of this repository measure, with real daemons, alone or in network namespaces.
 //!
 //! Such a program appends its figures to the file named by `SLUICE_FIGURES`, one JSON object per line. The object has
 //! the fields of [`Figure`], with samples but no summary, and the `row` that it belongs to.

@@ -1,4 +1,4 @@
-//! The result of a suite run: its rows, their figures, and the `result.json` format.
+//! The result of a suite run: its benchmarks (rows), their measured figures, and the `result.json` format.
 
 use std::fmt;
 use std::io;
@@ -162,15 +162,15 @@ impl Figure {
     }
 }
 
-/// The outcome of a row.
+/// The outcome of one benchmark of the suite.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", content = "why", rename_all = "snake_case")]
 pub enum Status {
-    /// The row ran and produced figures.
+    /// The benchmark ran and produced results.
     Measured,
-    /// The row was not selected, or this machine cannot run it.
+    /// The benchmark was not selected, or this machine cannot run it.
     NotRun(String),
-    /// The row failed, with this error.
+    /// The benchmark failed, with this error.
     Failed(String),
 }
 
@@ -189,7 +189,7 @@ impl fmt::Display for Status {
 pub struct Row {
     /// The row's identifier, such as `P1`.
     pub id: String,
-    /// The question that the row answers, used as its heading.
+    /// The question that the benchmark answers, used as its heading.
     pub question: String,
     /// Description of the measurement method.
     pub method: String,
@@ -204,14 +204,14 @@ pub struct Row {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
-    /// The run is in progress or was killed; the file holds the rows measured so far.
+    /// The run is in progress or was killed; the file holds the benchmarks measured so far.
     #[default]
     Unfinished,
-    /// Every selected row was attempted.
+    /// Every selected benchmark was attempted.
     Complete,
 }
 
-/// The extent of a run.
+/// How thorough a benchmark run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Size {
@@ -229,7 +229,7 @@ pub struct RunResult {
     /// The version of this format.
     pub format: u32,
     pub ending: Ending,
-    /// The extent of the run.
+    /// How thorough the run was: smoke, quick or full.
     pub size: Size,
     /// Start time of the run.
     pub begun: String,
@@ -237,7 +237,7 @@ pub struct RunResult {
     pub manifest: Manifest,
     /// Ticks per second of the time stamp counter.
     pub ticks_per_second: f64,
-    /// The rows, in running order.
+    /// The benchmarks, in running order.
     pub rows: Vec<Row>,
 }
 
@@ -250,7 +250,7 @@ impl RunResult {
         replace(file, &(serde_json::to_string_pretty(self)? + "\n"))
     }
 
-    /// All figures with their rows.
+    /// Iterates over all measured figures, each with its benchmark.
     pub fn figures(&self) -> impl Iterator<Item = (&Row, &Figure)> {
         self.rows.iter().flat_map(|row| row.figures.iter().map(move |figure| (row, figure)))
     }

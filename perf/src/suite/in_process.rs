@@ -1,4 +1,4 @@
-//! Rows that run in this process, without a device.
+//! The suite's benchmarks that run in this process, without a device.
 
 use ::fwd::mac::Isa;
 

@@ -1,4 +1,4 @@
-//! Rows that measure the whole daemon, over shared memory.
+//! The suite's benchmarks that measure the whole daemon, over shared-memory (memif) links.
 
 use std::path::PathBuf;
 
@@ -67,7 +67,7 @@ pub(super) fn redundant(context: &Context<'_>) -> Figures {
     let cases = [Work::Access, Work::Mlag].map(|work| Case::new(work, 1000));
     let points = measure(context, &[Device::gateway()?], &cases)?;
     let mut all: Vec<Figure> = points.iter().flat_map(|point| figures(point, &points)).collect();
-    // Rates pair up only if no round was left out.
+    // The two cases' rates can be compared round by round only if no round was skipped.
     if let [plain, redundant] = &points[..]
         && points.iter().all(|point| point.rates.len() == rounds(context))
     {
@@ -87,7 +87,7 @@ fn measure(
     devices: &[Device],
     cases: &[Case],
 ) -> Result<Vec<PeerPoint>, RowError> {
-    // A little more than a whole number of the generator's intervals.
+    // Run for slightly more than a whole number of the generator's 100 ms intervals.
     let trial = trial(context, as_float(context.size(11, 51, 91) as u64) / 100.0)?;
     let points = peers::measure(&trial, devices, cases, rounds(context), context.progress)?;
     peers::check_gateway(&points)?;
@@ -100,7 +100,7 @@ fn compare(context: &Context<'_>, cases: &[Case]) -> Figures {
     Ok(points.iter().flat_map(|point| figures(point, &points)).collect())
 }
 
-/// Returns the figures of `point`, which is one of `all`.
+/// Converts one device's result, `point`, into report figures. `all` holds the results of all devices.
 fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
     let PeerPoint { device, case, .. } = point;
     let figure = |series: String, unit, summary: &Summary| Figure {

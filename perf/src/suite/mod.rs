@@ -28,9 +28,9 @@ use crate::peers::{self, PeersError};
 /// Options of a suite run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The extent of the run.
+    /// How thorough the run is: smoke, quick or full.
     pub size: Size,
-    /// The rows to run; empty means all.
+    /// IDs of the benchmarks to run, such as `P1`; empty means all.
     pub rows: Vec<String>,
     /// The built-in devices to measure; empty means all.
     pub devices: Vec<String>,
@@ -47,13 +47,13 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Whether the row with this name is to be run.
+    /// Whether the benchmark with this ID is selected.
     pub fn includes(&self, id: &str) -> bool {
         self.rows.is_empty() || self.rows.iter().any(|row| row == id)
     }
 }
 
-/// The reason why a row produced no figures.
+/// The reason why a benchmark produced no results.
 #[derive(Debug, thiserror::Error)]
 enum RowError {
     /// Something is missing on this machine.
@@ -70,7 +70,7 @@ enum RowError {
 
 type Figures = Result<Vec<Figure>, RowError>;
 
-/// Definition of a row.
+/// Definition of one benchmark (row) of the suite.
 struct Spec {
     id: &'static str,
     question: &'static str,
@@ -78,7 +78,7 @@ struct Spec {
     run: fn(&Context<'_>) -> Figures,
 }
 
-/// Settings passed to each row.
+/// Settings passed to each benchmark.
 struct Context<'a> {
     plan: &'a Plan,
     isa: Isa,
@@ -86,7 +86,7 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// One of three numbers, by the size of the run.
+    /// Returns `smoke`, `quick` or `full`, according to the kind of run.
     const fn size(&self, smoke: usize, quick: usize, full: usize) -> usize {
         match self.plan.size {
             Size::Smoke => smoke,
@@ -225,7 +225,7 @@ const SPECS: [Spec; 16] = [
     },
 ];
 
-/// The names of all rows.
+/// The IDs of all benchmarks of the suite.
 pub fn rows() -> impl Iterator<Item = &'static str> {
     SPECS.iter().map(|spec| spec.id)
 }

@@ -21,7 +21,7 @@ fn read(folder: &Path) -> RunResult {
 
 /// Runs the whole suite at smoke size, without any external program.
 #[test]
-fn in_process_rows_produce_figures_and_others_report_missing_programs() {
+fn in_process_benchmarks_produce_results_and_others_report_missing_programs() {
     let folder = tempfile::tempdir().unwrap();
     let result = run(&plan(&[]), folder.path(), &|_| ()).unwrap();
     // Compare only the counts, because floats may lose their last digit in the JSON round trip.

@@ -1,5 +1,5 @@
-//! DPDK's packet buffer. Written by hand, because each release nests the same fields in other
-//! anonymous unions, and bindgen numbers those.
+//! DPDK's packet buffer. The binding is written by hand, because each DPDK release nests the same fields in different
+//! anonymous unions, so bindgen's generated field paths differ between releases.
 
 use core::ffi::c_void;
 use core::mem::{offset_of, size_of};

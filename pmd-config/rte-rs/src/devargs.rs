@@ -136,8 +136,8 @@ impl DeviceSpec {
         })
     }
 
-    /// A kernel interface of the caller's network namespace, opened through a packet socket: a veth,
-    /// or a NIC without a DPDK driver. It has one queue pair, and is no ethdev.
+    /// A kernel interface in the caller's network namespace, opened through a packet socket: a veth, or a NIC without a
+    /// DPDK driver. The device has one queue pair and is not a DPDK ethdev.
     pub fn af_packet(interface: &str) -> Result<Self, InvalidSpec> {
         let interface = validate_arg("interface", interface, INTERFACE_NAME_MAX)?;
         let spec = Self::vdev("packet", interface, String::new())?;
@@ -228,7 +228,8 @@ impl DeviceSpec {
         Self::vdev("net_ring", name, String::new())
     }
 
-    /// Receives the frames of one capture file, once, and writes what is sent to another.
+    /// A pcap device: replays the capture file `receive` once, and writes transmitted frames to the capture file
+    /// `transmit`.
     pub fn pcap(
         name: &str,
         receive: Option<&Path>,

@@ -1,4 +1,4 @@
-//! Devices: plugged at run time, configured, started, watched, stopped, unplugged.
+//! Device life cycle: hot-plugging, configuration, start, link monitoring, stop and unplugging.
 
 mod kinds;
 mod nic;
@@ -173,7 +173,7 @@ pub enum DeviceError {
     #[error("NIC {device} does not take this `{key}` ({errno}): {diagnosis}")]
     Setting {
         device: String,
-        /// The field of [`NicSettings`](crate::NicSettings).
+        /// Name of the rejected field of [`NicSettings`](crate::NicSettings).
         key: &'static str,
         errno: Errno,
         /// DPDK's log lines and a suggested remedy.
@@ -185,7 +185,7 @@ pub enum DeviceError {
     )]
     Offload {
         device: String,
-        /// The field of [`NicSettings`](crate::NicSettings).
+        /// Name of the field of [`NicSettings`](crate::NicSettings) that requests the offload.
         key: &'static str,
         /// DPDK's name of the driver.
         driver: String,
@@ -211,7 +211,7 @@ pub enum DeviceError {
         /// Suggested fix, shown to the user.
         remedy: &'static str,
     },
-    /// A kernel interface with jumbo frames takes no XDP program.
+    /// An XDP program cannot be attached because the kernel interface has a jumbo MTU.
     #[error(
         "cannot attach an XDP program to kernel interface {interface}, whose MTU is {mtu} ({errno}): run \
          `ip link set {interface} mtu 1500` (on a veth, at both ends), or use kind = \"af_packet\""

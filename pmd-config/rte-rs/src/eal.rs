@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The kind of memory for packet buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Memory {
-    /// Hugepages, taken at start; nothing stays in hugetlbfs when the process ends.
+    /// Hugepages, allocated at start. No files remain in hugetlbfs after the process exits.
     Hugepages {
         /// Amount in MiB.
         mebibytes: u32,
     },
-    /// Ordinary pages: works everywhere, slower, and no device can do DMA.
+    /// Ordinary pages. They work on any host, but are slower and cannot be used for DMA.
     Ordinary {
         /// Amount in MiB, a hard limit: it cannot grow later.
         mebibytes: u32,
@@ -32,10 +32,10 @@ pub enum Pci {
     OnDemand,
 }
 
-/// The addresses by which NICs reach packet buffers.
+/// The IOVA mode: the kind of address that NICs use for DMA to packet buffers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DmaAddresses {
-    /// DPDK chooses, before it has seen any NIC: virtual addresses if the host has an IOMMU.
+    /// DPDK chooses before any NIC is probed. It uses virtual addresses if the host has an IOMMU.
     Automatic,
     /// Physical addresses, for a NIC that is not behind an IOMMU. Needs hugepages and `CAP_SYS_ADMIN`.
     Physical,
@@ -49,7 +49,7 @@ pub struct EalOptions {
     /// Workers are pinned separately.
     pub control_cpus: Vec<u16>,
     pub pci: Pci,
-    /// The addresses by which NICs reach packet buffers.
+    /// The IOVA mode: the kind of address that NICs use for DMA to packet buffers.
     pub dma: DmaAddresses,
     /// Prefix that separates this process's files from those of other DPDK processes. `None` derives it from the
     /// process ID.
@@ -170,7 +170,8 @@ fn arguments(options: &EalOptions) -> Result<Vec<CString>, EalError> {
         "--no-telemetry".to_owned(),
     ];
     match options.memory {
-        // Use one file instead of one per page: virtio-user can share at most eight with its peer.
+        // Back the hugepages with one file instead of one per page: virtio-user can share at most eight files with its
+        // peer.
         Memory::Hugepages { mebibytes } => args.extend([
             "--in-memory".to_owned(),
             "--single-file-segments".to_owned(),

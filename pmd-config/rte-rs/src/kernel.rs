@@ -43,7 +43,7 @@ fn empty_request() -> libc::ifreq {
 }
 
 impl KernelInterface {
-    /// The interface with this index, as `if_nametoindex` gives it; 0 names none.
+    /// Opens the interface with this index, as returned by `if_nametoindex`. Index 0 matches no interface.
     pub(crate) fn open(index: u32) -> Result<Self, Errno> {
         // SAFETY: `socket` takes only integers, no pointers.
         let socket =
@@ -96,7 +96,7 @@ impl KernelInterface {
         self.index.unsigned_abs()
     }
 
-    /// Whether frames can cross the interface.
+    /// Returns the link state: up only if the interface is both administratively up and running.
     pub(crate) fn link(&self) -> LinkState {
         const READY: c_int = libc::IFF_UP | libc::IFF_RUNNING;
         match self.flags() {

@@ -109,7 +109,7 @@ pub fn minimize_timer_slack() {
 pub enum Scheduling {
     /// `SCHED_FIFO`: runs ahead of every ordinary thread.
     RealTime,
-    /// Negative nice value: runs ahead of most threads.
+    /// A negative nice value: the thread gets more CPU time than default threads.
     Preferred,
     /// Default scheduling.
     #[default]

@@ -31,7 +31,7 @@ pub struct LogLine {
 
 /// Maximum number of buffered lines. An EAL start logs about ten, a rejected device about three.
 const LINES_MAX: usize = 256;
-/// Longer lines are truncated. Driver messages are at most about two terminal lines long.
+/// Maximum line length in bytes; longer lines are truncated. Driver messages are at most about two terminal lines long.
 const LINE_BYTES_MAX: usize = 512;
 
 struct Lines {

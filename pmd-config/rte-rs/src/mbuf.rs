@@ -112,7 +112,7 @@ impl Mbuf {
         let version = if ip_len == IPV4_HEADER_LEN { SLUICE_TX_IPV4 } else { SLUICE_TX_IPV6 };
         let head = self.head_mut();
         head.ol_flags |= SLUICE_TX_UDP | version;
-        // `l4_len:8 | l3_len:9 | l2_len:7`, as vhost.c asserts.
+        // Bit-field layout of `tx_offload`: `l4_len:8 | l3_len:9 | l2_len:7`, as asserted in vhost.c.
         head.tx_offload = (UDP_HEADER_LEN << 16 | ip_len << 7 | ethernet_len) as u64;
     }
 

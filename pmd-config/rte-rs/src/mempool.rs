@@ -21,7 +21,7 @@ pub struct PoolOptions {
     pub data_room: u16,
     /// Size of each lcore's cache in buffers, at most 512 and two thirds of `mbufs`.
     pub cache: u16,
-    /// NUMA node of the memory; `None`: any.
+    /// NUMA node to allocate the memory on, or `None` for any node.
     pub numa_node: Option<u16>,
 }
 
@@ -48,8 +48,8 @@ pub enum PoolError {
     },
 }
 
-/// A pool of equal buffers, for any thread; threads with an
-/// [`LcoreThread`](crate::LcoreThread) have a cache in it. It lives as long as the process.
+/// A pool of equal-sized packet buffers, usable from any thread. Threads with an [`LcoreThread`](crate::LcoreThread)
+/// get a per-thread cache. The pool lives as long as the process.
 #[derive(Clone, Debug)]
 pub struct Mempool {
     raw: NonNull<rte_mempool>,
@@ -68,8 +68,8 @@ unsafe impl Sync for Mempool {}
 /// Bytes that a frame adds to its layer-3 packet: addresses, length or type, and two tags.
 pub(crate) const FRAME_OVERHEAD: u16 = 14 + 8;
 
-/// The data room with which every driver here delivers a frame of this MTU and two tags in one
-/// buffer. A multiple of 512: 2048 for an MTU of 1500, 9728 for 9600.
+/// Returns the buffer data size that every supported driver needs to receive a double-tagged frame of this MTU in one
+/// buffer. The result is a multiple of 512: 2048 for an MTU of 1500, 9728 for 9600.
 pub const fn data_room_for_mtu(mtu: u16) -> u16 {
     // Some drivers also store a header or the FCS in the buffer.
     let wanted = mtu as u32 + FRAME_OVERHEAD as u32 + 80;

@@ -11,7 +11,7 @@ use std::ops::{Deref, DerefMut};
 /// With an ordinary mutex, a real-time thread waits until a preempted owner is scheduled again, which takes tens of
 /// milliseconds on a busy host.
 pub struct PriorityMutex<T> {
-    /// Boxed, because the kernel identifies the mutex by its address.
+    /// The pthread mutex. It is boxed, because the kernel identifies a mutex by its address.
     lock: Box<UnsafeCell<libc::pthread_mutex_t>>,
     value: UnsafeCell<T>,
 }
@@ -50,7 +50,7 @@ impl<T> PriorityMutex<T> {
     pub fn lock(&self) -> PriorityGuard<'_, T> {
         // SAFETY: the mutex was initialized in `new`, and is boxed, so it does not move.
         if unsafe { libc::pthread_mutex_lock(self.lock.get()) } != 0 {
-            // A guard without the lock would allow a data race.
+            // Abort, because returning a guard without holding the lock would allow a data race.
             std::process::abort();
         }
         PriorityGuard { mutex: self, not_send: PhantomData }

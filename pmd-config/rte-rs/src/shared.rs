@@ -10,7 +10,7 @@ use std::ptr::{self, NonNull};
 use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 
-/// The start of a file, mapped for reading and writing until this is dropped.
+/// A shared read-write mapping of the first bytes of a file, unmapped on drop.
 #[derive(Debug)]
 pub struct SharedMemory {
     base: NonNull<u8>,

@@ -38,8 +38,8 @@ pub(crate) fn folder(path: &Path, user: u32) -> String {
     tmpfiles(name.trim_matches('-'), &format!("d \"{escaped}\" - {user} - -"))
 }
 
-/// Advice for a directory that the service may not write to. Not a command, because another directory is usually the
-/// better fix.
+/// Returns advice for a directory that the service may not write to. The advice is prose instead of a command, because
+/// choosing another directory is usually the better fix.
 pub(crate) fn writable_for_service(folder: &Path) -> String {
     format!(
         "choose a place in /run/sluice-vm or /var/lib/sluice, or add ReadWritePaths={} with \

@@ -98,7 +98,7 @@ impl Findings {
         self.0.iter().filter(|finding| finding.severity == Severity::Fail).count()
     }
 
-    /// Replaces the fix of every warning and failure about `subject`.
+    /// Replaces the suggested fix of every warning and failure about the checked item `subject`.
     pub(crate) fn replace_fix(&mut self, subject: &str, fix: &str) {
         let about = self.0.iter_mut().filter(|finding| finding.subject == subject);
         for old in about.filter_map(|finding| finding.fix.as_mut()) {

@@ -97,7 +97,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// The host does not fit the node file.
+/// Error for a host that does not meet the node file's requirements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotReady {
     /// The failures; at least one.
@@ -126,8 +126,8 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Returns the fix for a permission that this process lacks. The service has its own permissions, so a non-root
-    /// operator must not be advised to take over its files.
+    /// Returns the suggested fix for a permission that this process lacks. A non-root operator is told to rerun the
+    /// check with sudo, and not to take over the service's files: the service has its own permissions.
     fn permission_fix(&self, for_this_user: String) -> String {
         let host = self.host;
         let is_operator = host.process.user != 0 && !host.environment.is_service();
@@ -179,7 +179,7 @@ pub(crate) fn hugepage_needs(
         if severity != Severity::Fail || nics.contains(&subject) {
             continue;
         }
-        // A failure that still allows a plan can be fixed after the setup.
+        // If a plan could still be made, report the failure as a warning: it can be fixed after `sluice host setup`.
         if plan.is_some() {
             findings.warn(subject, text, fix.unwrap_or_default());
         } else {
@@ -238,7 +238,7 @@ fn advise_persistent_hugepages(context: &Context<'_>, findings: &mut Findings) {
     }
 }
 
-/// The subject of findings about an interface.
+/// Returns the label of findings about an interface, such as `interface eth1`.
 pub(crate) fn subject(interface: &Interface) -> String {
     format!("interface {}", interface.name)
 }
@@ -301,7 +301,8 @@ fn folders(context: &Context<'_>, findings: &mut Findings) {
         let Some(missing) = unwritable(context.host, folder) else { continue };
         let message = format!("cannot create files in {}: {missing}", folder.display());
         let fix = context.folder_fix(folder);
-        // Only a warning if the directory was used before: being read-only prevents changes, but not forwarding.
+        // An unwritable directory that the daemon has used before gets only a warning: it prevents configuration
+        // changes, but not forwarding.
         if context.host.root.exists(folder.join("lock")) {
             findings.warn(
                 subject,

@@ -50,7 +50,7 @@ fn ice_profile(host: &Host, device: &PciDevice, subject: &str, findings: &mut Fi
         let mut paths = ICE_FOLDERS.iter().map(|folder| format!("{folder}/{name}"));
         paths.find(|path| host.root.exists(path))
     };
-    // A profile for one NIC has the NIC's serial number in its name.
+    // A DDP profile for a specific NIC has that NIC's serial number in its file name.
     let has_own = ICE_FOLDERS.iter().flat_map(|folder| host.root.names(folder)).any(|name| {
         let serial = name.strip_prefix("ice-").and_then(|rest| rest.strip_suffix(".pkg"));
         serial.is_some_and(|serial| u64::from_str_radix(serial, 16).is_ok())
@@ -75,8 +75,8 @@ fn ice_profile(host: &Host, device: &PciDevice, subject: &str, findings: &mut Fi
     findings.fail(subject, format!("{device} needs the firmware file ice.pkg: {cause}"), fix);
 }
 
-/// Warns that a virtual function must be trusted by its physical function. Neither sysfs nor the virtual function shows
-/// whether it is.
+/// Warns that a virtual function must be trusted by its physical function. The trust setting cannot be read from sysfs
+/// or from the virtual function.
 fn virtual_function(
     host: &Host,
     device: &PciDevice,

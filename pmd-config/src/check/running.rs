@@ -1,4 +1,5 @@
-//! The daemon's own checks. It starts without unusable interfaces, and checks each one when it opens it.
+//! The host checks that the daemon runs itself. The daemon starts even if some interfaces are unusable, and checks each
+//! interface when opening it.
 
 use super::{Context, Findings, NotReady, Severity};
 use crate::hotplug::{Difference, admit};
@@ -25,14 +26,15 @@ pub fn at_start(node: &NodeFile, host: &Host) -> Result<Plan, NotReady> {
     plan.filter(|_| !findings.has_failed()).ok_or_else(|| not_ready(findings))
 }
 
-/// Makes the plan for the interfaces before `first_added`, if a daemon with that plan would accept the others.
+/// Makes a plan for only the interfaces before index `first_added`. Returns `None` unless a daemon running with that
+/// plan would accept the remaining interfaces as run-time additions.
 ///
-/// An interface that a daemon has accepted must not prevent its next start, because only a running daemon can remove
-/// it.
+/// An interface added at run time must not prevent the daemon's next start, because only a running daemon can remove
+/// that interface.
 pub fn without_added(node: &NodeFile, first_added: usize, host: &Host) -> Option<Plan> {
     let (own, added) = node.interfaces.split_at_checked(first_added)?;
     let plan = at_start(&NodeFile { interfaces: own.to_vec(), ..node.clone() }, host).ok()?;
-    // Without hugepages a NIC stays absent, and needs no room.
+    // Without hugepages a NIC is never opened, so it needs no buffers or port ID.
     let opens = |one: &&Interface| {
         plan.memory.pages == Pages::Hugepages || !matches!(one.kind, Kind::Pci(_))
     };

@@ -165,9 +165,9 @@ fn is_capture(path: &Path) -> Result<(), String> {
     file.read_exact(&mut magic)
         .map_err(|_| "it is shorter than a capture file's header".to_owned())?;
     let known = [
-        0xa1b2_c3d4_u32, // microseconds
-        0xa1b2_3c4d,     // nanoseconds
-        0xd4c3_b2a1,     // the same two in the other byte order
+        0xa1b2_c3d4_u32, // pcap with microsecond timestamps
+        0xa1b2_3c4d,     // pcap with nanosecond timestamps
+        0xd4c3_b2a1,     // both pcap magic numbers, byte-swapped
         0x4d3c_b2a1,
         0x0a0d_0d0a, // pcapng
     ];

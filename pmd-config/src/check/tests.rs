@@ -64,7 +64,7 @@ fn finding_displays_as_one_line_with_fix() {
 }
 
 #[test]
-fn report_lists_findings_then_counts() {
+fn report_lists_findings_then_problem_and_warning_totals() {
     let fake = FakeHost::bare();
     let report = check(&node("[interfaces.eth1]\nkind = \"af_packet\"\n"), &fake.probe());
     let text = report.to_string();
@@ -321,7 +321,7 @@ fn server_socket_needs_existing_directory_and_free_path() {
 }
 
 #[test]
-fn socket_state_distinguishes_live_from_stale_for_any_type() {
+fn socket_state_distinguishes_live_from_stale_for_any_socket_type() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("s");
     assert_eq!(socket_state(&path), SocketState::Absent);

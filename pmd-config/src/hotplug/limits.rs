@@ -11,7 +11,7 @@ use crate::plan::{Pages, Plan};
 /// Reasons for rejecting a set of interfaces.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// There are more interfaces than slots.
+    /// There are more interfaces than `MAX_INTERFACES`.
     #[error(
         "interface {0}: a host has at most {MAX_INTERFACES} interfaces; remove another one first"
     )]

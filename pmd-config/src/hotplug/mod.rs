@@ -68,7 +68,7 @@ impl OpenFailure {
 /// An action for the daemon. Actions must be executed in the order returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Take the slot's device from the workers, close it, and report it as [closed](Slots::closed).
+    /// Take the slot's device away from the workers, close it, and report it as [closed](Slots::closed).
     Close(InterfaceId),
     /// Assign the slot to this interface, which has no device yet.
     Assign(InterfaceId, Box<Interface>),
@@ -84,7 +84,8 @@ pub enum Action {
 pub enum Verdict {
     /// The outcome applies to the slot's current interface.
     Current,
-    /// The interface was changed or removed meanwhile. If its device was opened, close it and report that.
+    /// The interface was changed or removed during the attempt. If its device was opened, the caller must close it and
+    /// call `Slots::closed`.
     Outdated,
 }
 
@@ -123,12 +124,13 @@ struct Slot {
     phase: Phase,
     /// Number of consecutive failures.
     failures: u32,
-    /// The request that is waiting for the first attempt, or for the device to be closed.
+    /// The `set_wanted` request that is waiting for this slot's first open attempt, or for its device to be closed.
     request: Option<Request>,
 }
 
 impl Slot {
-    /// Moves a slot without a device on: to a retry if its interface is wanted, otherwise to `Vacated`.
+    /// Advances a slot that has no open device: schedules a retry if its interface is still wanted, and otherwise marks
+    /// it `Vacated`.
     fn retry_or_vacate(&mut self, now: Duration, failure: OpenFailure) {
         if self.wanted.is_some() {
             self.phase = Phase::Waiting(now + failure.backoff(self.failures));

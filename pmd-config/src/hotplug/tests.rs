@@ -83,7 +83,7 @@ fn a_changed_interface_keeps_its_slot_and_is_closed_before_it_is_opened() {
 }
 
 #[test]
-fn slot_is_reused_only_after_device_closes_and_workers_settle() {
+fn slot_is_reused_only_after_device_closes_and_workers_switch_tables() {
     let mut slots = running(&[null("a")]);
     slots.set_wanted(NOW, &[]);
     assert_eq!(slots.settled(NOW), []);

@@ -76,14 +76,14 @@ fn node_file_overrides_added_interface_while_they_conflict() {
 }
 
 #[test]
-fn an_overridden_interface_keeps_its_socket() {
+fn socket_of_interface_overridden_by_node_file_stays_reserved() {
     let refusal = interface_list("a:8", "a:1").add(&defined("b:1"), Existing::Keep).unwrap_err();
 
     assert!(matches!(refusal, Refusal::Taken { .. }), "{refusal}");
 }
 
 #[test]
-fn remove_affects_only_added_interfaces() {
+fn only_interfaces_added_through_api_can_be_removed() {
     let before = interface_list("n:1 a:8", "a:2 b:3");
 
     let after = before.remove(&names("a b unknown")).unwrap();
@@ -108,7 +108,7 @@ fn limits_count_node_file_and_added_interfaces_together() {
 }
 
 #[test]
-fn added_vms_are_limited_so_stored_text_still_parses() {
+fn added_vhost_interfaces_are_capped_so_stored_list_still_parses() {
     let servers: Vec<_> = (0..rte_rs::VHOST_SLOTS / 2).map(|at| format!("vm{at}:{at}")).collect();
     let full = interface_list("", &servers.join(" "));
 
@@ -117,7 +117,7 @@ fn added_vms_are_limited_so_stored_text_still_parses() {
 }
 
 #[test]
-fn stored_text_round_trips_and_truncation_is_detected() {
+fn stored_interface_list_round_trips_and_truncation_is_detected() {
     let text = interface_list("a:8", "a:1 b").stored_text();
     let read = |text: &str| InterfaceList::default().with_stored("interfaces.toml", text);
 

@@ -75,7 +75,7 @@ impl Allow {
         control_socket: &Path,
     ) -> Result<(), NotAllowed> {
         if !interface.nic.driver_args.is_empty() {
-            // A driver may interpret its arguments as paths.
+            // Reject `driver_args`, because a driver may interpret its arguments as file paths.
             return Err(NotAllowed::NodeFileOnly("`driver_args`"));
         }
         match &interface.kind {
@@ -83,7 +83,7 @@ impl Allow {
             Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
                 self.device(interface, requester)
             }
-            // A zero-copy peer can access the frames of every interface.
+            // Reject zero copy, because a zero-copy peer can access the frames of every interface.
             Kind::Memif { zero_copy: true, .. } => Err(NotAllowed::NodeFileOnly("`zero_copy`")),
             Kind::Memif { socket, .. }
             | Kind::VhostUser { socket, .. }
@@ -105,7 +105,7 @@ impl Allow {
     }
 
     fn socket(&self, socket: &Path, control_socket: &Path) -> Result<(), NotAllowed> {
-        // Compare bytes, so that each socket has one spelling and `name/.` cannot follow a symlink.
+        // Compare the paths byte by byte, so that each socket has one spelling and `name/.` cannot follow a symlink.
         let is_inside = |folder: &PathBuf| {
             socket
                 .file_name()
@@ -116,8 +116,8 @@ impl Allow {
             let folders = if folders.is_empty() { "none".to_owned() } else { folders.join(", ") };
             return Err(NotAllowed::Socket { socket: socket.to_owned(), folders });
         }
-        // Compare file names only, because a directory can have several paths. The lock file and the temporary socket
-        // add a suffix to the name.
+        // Reject the control socket's name, and that name with a suffix (its lock file and temporary socket). Compare
+        // file names only, because a directory can have several paths.
         let ours = control_socket.file_name();
         if socket.file_name() == ours || socket.file_stem() == ours {
             return Err(NotAllowed::ControlSocket(socket.to_owned()));

@@ -52,7 +52,7 @@ impl Definition {
     }
 }
 
-/// The definitions of the document `text`, whose top level is `top`.
+/// Reads the interface definitions of the TOML document `text`, whose top-level table is `top`.
 pub(super) fn read(top: &Fields<'_, '_>, text: &str) -> Vec<Definition> {
     let mut claims = Claims::default();
     let interfaces = read_interfaces(top, &mut claims);

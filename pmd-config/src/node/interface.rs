@@ -284,9 +284,10 @@ const MAX_MTU: u32 = 9600;
 /// The smallest MTU that carries IPv4 (RFC 791).
 const MIN_MTU: u32 = 68;
 const DEFAULT_MTU: u16 = 1500;
-/// DPDK's tap driver blocks on longer frames.
+/// The largest MTU of a tap. DPDK's tap driver blocks on longer frames.
 const MAX_TAP_MTU: u16 = 1500;
-/// An XDP frame must fit into one page, of which kernel drivers leave about three quarters for data.
+/// The largest MTU of an `af_xdp` interface. An XDP frame must fit into one page, of which kernel drivers leave about
+/// three quarters for data.
 const MAX_XDP_MTU: u16 = 3000;
 
 pub(super) fn read(
@@ -427,7 +428,8 @@ impl Section<'_, '_, '_> {
                 self.fields.parsed("interface", KERNEL_NAME_HELP, kernel_name)?;
             (value, span)
         } else {
-            // Read the absent key anyway, so that it counts as known.
+            // Read the absent key anyway, so that it is registered as a valid key and can be suggested for a misspelt
+            // one.
             let _ = self.fields.text("interface", KERNEL_NAME_HELP);
             match kernel_name(self.name.as_str()) {
                 Ok(interface) => (interface, self.fields.span()),
@@ -502,7 +504,8 @@ impl Section<'_, '_, '_> {
         let access = vhost::read_access(self.fields, role);
         let tso = super::nic::read_bool(self.fields, "tso").unwrap_or(false);
         let (role, At { value: socket, span }) = (role?, socket?);
-        // virtio-user makes a different claim, so it can connect to our own vhost-user socket.
+        // Claim only the device side of the socket. A virtio-user interface claims the driver side, so it can connect
+        // to our own vhost-user socket.
         self.claim(format!("the socket {}", socket.display()), span);
         Some(Kind::VhostUser { role, socket, access, tso })
     }
@@ -539,7 +542,7 @@ impl Section<'_, '_, '_> {
 const KERNEL_NAME_HELP: &str =
     "write the kernel's name as `ip link` shows it: at most 15 characters, no spaces, no '/'";
 
-/// `IFNAMSIZ` minus the terminating NUL.
+/// Maximum length of a kernel interface name: `IFNAMSIZ` minus the terminating NUL.
 const MAX_KERNEL_NAME: usize = 15;
 
 fn kernel_name(text: &str) -> Result<String, String> {
@@ -550,7 +553,7 @@ fn kernel_name(text: &str) -> Result<String, String> {
             Quoted(text)
         ));
     }
-    // The kernel's rule, and also no characters that separate DPDK's device arguments.
+    // Reject the characters that the kernel forbids, and those that separate DPDK's device arguments.
     let bad =
         |c: char| !c.is_ascii_graphic() || matches!(c, '/' | ':' | ',' | '=' | '[' | ']' | '"');
     if text.is_empty() || text == "." || text == ".." || text.contains(bad) {

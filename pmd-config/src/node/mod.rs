@@ -56,7 +56,7 @@ pub struct NodeFile {
     pub name: Option<ObjectName>,
     /// The CPUs that the workers run on.
     pub cores: Cores,
-    /// How long a worker that shares its CPU sleeps when idle; `None`: it adapts to the traffic.
+    /// How long an idle worker sleeps if it shares its CPU. If `None`, the sleep time adapts to the traffic.
     pub idle_sleep: Option<Duration>,
     /// Memory for packets and queues.
     pub memory: Memory,
@@ -197,7 +197,7 @@ fn parse_with<T>(
     let (document, errors) = DeTable::parse_recoverable(text);
     if !errors.is_empty() {
         syntax::report(&reader, text, &errors);
-        // The rest of a malformed document would only cause misleading errors.
+        // Stop at syntax errors, because validating a malformed document would only add misleading errors.
         return reader.finish(None);
     }
     let top = Fields::new(&reader, String::new(), 0..0, document.get_ref());
@@ -278,7 +278,7 @@ fn read_metrics(
     let listen = address(&section, "listen", "10.0.0.1:7480");
     section.reject_unknown_keys();
     let listen = listen?;
-    // The listener that binds first would make the other one fail.
+    // Reject a metrics address that overlaps the cluster or API listener: whichever binds second would fail.
     let collides = |other: SocketAddr| {
         let is_wildcard = other.ip().is_unspecified() || listen.ip().is_unspecified();
         other.port() == listen.port() && (is_wildcard || other.ip() == listen.ip())

@@ -14,7 +14,7 @@ use super::error::{NodeError, NodeErrors};
 /// Maximum number of errors shown. The rest are only counted.
 const LISTED_MAX: usize = 20;
 
-/// An error without its line number, whose lookup needs a pass over the text.
+/// An error with only its byte range. The line number is computed later, because that needs a pass over the text.
 struct RawError {
     span: Range<usize>,
     message: String,
@@ -316,10 +316,10 @@ impl<'r, 'a> Fields<'r, 'a> {
     }
 }
 
-/// `PATH_MAX` minus the terminating NUL.
+/// Maximum path length in bytes: `PATH_MAX` minus the terminating NUL.
 const MAX_PATH: usize = 4095;
 
-/// `sun_path` holds 108 bytes, including the terminating NUL.
+/// Maximum length of a socket path: `sun_path` holds 108 bytes, including the terminating NUL.
 pub(super) const MAX_SOCKET_PATH: usize = 107;
 
 fn kind_of(value: &DeValue<'_>) -> &'static str {

@@ -45,8 +45,8 @@ impl NodeText {
 
     /// Checks that this file is complete, and so may replace `active`.
     ///
-    /// Deleting the last interface on purpose gives the same bytes as truncation before its section. This is accepted,
-    /// unless the end marker disappeared too.
+    /// Deliberately deleting the last interface gives the same text as truncating the file before that section. Such a
+    /// file is accepted, unless the active file had an end marker and this one has none.
     ///
     /// # Errors
     /// Fails if the file is empty or truncated, and would change the configuration.
@@ -75,7 +75,8 @@ impl NodeText {
 impl NodeFile {
     /// Returns the keys that differ from `started` and take effect only after a restart.
     pub fn restart_keys(&self, started: &Self) -> Vec<&'static str> {
-        // No `..`, so that adding a key forces a decision on whether a reload applies it.
+        // Destructure without `..`, so that a new field does not compile until it is decided whether a reload applies
+        // it.
         let Self {
             source: _,
             name,
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_accepted_truncation_is_deleting_last_interface() {
+    fn reload_rejects_truncated_file_unless_only_last_interface_is_missing() {
         assert_eq!(accepted_truncations(&format!("{FIRST}{LAST}")), [FIRST.trim_end(), FIRST]);
     }
 

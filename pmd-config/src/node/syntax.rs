@@ -18,7 +18,8 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
         (deep_key(text), format!("values are nested more than {DEPTH_MAX} deep"));
     for (number, error) in errors.iter().enumerate() {
         let span = error.span().or_else(|| deep_key.clone()).unwrap_or(0..0);
-        // The library reports an unquoted `tap` as a misspelt `true`, and a PCI address as a bad time of day.
+        // Report missing quotes instead of the TOML parser's message, which calls an unquoted `tap` a misspelt `true`,
+        // and a PCI address a bad time of day.
         if number < EXAMINED
             && let Some(value) = bare_text(text, span.start)
         {

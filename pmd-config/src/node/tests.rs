@@ -76,7 +76,7 @@ fn cluster_and_api_addresses_are_parsed() {
 }
 
 #[test]
-fn a_member_has_one_to_four_different_cluster_addresses() {
+fn cluster_address_list_needs_one_to_four_distinct_entries() {
     let file = good("cluster.listen = ['10.0.0.1:7400', '[fd00::1]:7400']");
     assert_eq!(file.cluster.unwrap().advertise, ["10.0.0.1:7400", "[fd00::1]:7400"]);
     let advertising = |list| format!("[cluster]\nlisten = '[::]:1'\nadvertise = [{list}]");
@@ -134,7 +134,7 @@ fn ovsdb_remote_is_unix_or_tcp_socket() {
 }
 
 #[test]
-fn metrics_need_a_port_of_their_own() {
+fn metrics_listener_may_not_overlap_api_listener() {
     let file = good("metrics.listen = '127.0.0.1:7443'\napi.listen = '10.0.0.1:7443'");
     assert_eq!(file.metrics, Some("127.0.0.1:7443".parse().unwrap()));
     refused(
@@ -158,7 +158,7 @@ fn every_top_level_key_is_read() {
 }
 
 #[test]
-fn interfaces_keep_the_order_of_the_text() {
+fn interfaces_are_parsed_in_file_order() {
     let file = good(
         "interfaces.z.kind = \"null\"\n[interfaces.b]\nkind = \"ring\"\nmtu = 9000\n[interfaces.a]\nkind = \"null\"\n",
     );
@@ -233,7 +233,7 @@ fn all_errors_are_reported_in_file_order() {
 const LIST: &str = "write \"auto\", or the CPUs that workers run on as a list such as \"2,4-7\"";
 
 #[test]
-fn bad_cores_are_refused() {
+fn invalid_cores_setting_is_refused() {
     for (value, message) in [
         ("\"0xf0\"", "\"0xf0\" is a mask: expected a list of CPU numbers such as \"2,4-7\""),
         ("\"-l 2\"", "\"-l 2\" is not a CPU number or a range: expected a list such as \"2,4-7\""),
@@ -269,7 +269,7 @@ fn mac_table_capacity_is_range_checked() {
 }
 
 #[test]
-fn bad_memory_is_refused() {
+fn invalid_memory_setting_is_refused() {
     const HELP: &str = "write \"auto\", or an amount such as \"512MiB\"";
     for (value, message) in [
         ("\"512\"", "\"512\" has no unit: write \"512MiB\" or \"512GiB\""),
@@ -285,7 +285,7 @@ fn bad_memory_is_refused() {
 }
 
 #[test]
-fn bad_names_and_paths_are_refused() {
+fn invalid_names_and_paths_in_node_file_are_refused() {
     let name = "write 1 to 63 letters, digits, '-', '_' or '.', starting with a letter or digit";
     refused("name = \"gw a\"", &[&format!("1:8 name: \"gw a\" is not a name; {name}")]);
     refused(
@@ -432,7 +432,7 @@ fn invalid_interface_values_are_rejected() {
 }
 
 #[test]
-fn too_long_default_kernel_name_is_rejected() {
+fn section_name_too_long_for_kernel_interface_name_is_rejected() {
     refused(
         "[interfaces.a-name-of-17-char]\nkind = \"tap\"",
         &[
@@ -442,7 +442,7 @@ fn too_long_default_kernel_name_is_rejected() {
 }
 
 #[test]
-fn two_interfaces_cannot_share_a_resource() {
+fn two_interfaces_cannot_share_a_device_socket_or_file() {
     for (first, second, what) in [
         (
             "kind = \"af_packet\"\ninterface = \"e\"",
@@ -565,12 +565,12 @@ fn toml_syntax_error_reports_its_line() {
 
 proptest! {
     #[test]
-    fn arbitrary_text_never_panics(text in "\\PC{0,200}") {
+    fn node_file_parser_never_panics_on_arbitrary_text(text in "\\PC{0,200}") {
         let _ = NodeFile::parse("sluice.toml", &text).map_err(|errors| errors.to_string());
     }
 
     #[test]
-    fn a_damaged_file_never_panics(at in 0usize..200, junk in "\\PC{0,3}") {
+    fn node_file_parser_never_panics_on_corrupted_file(at in 0usize..200, junk in "\\PC{0,3}") {
         let mut text = "name = \"gw-a\"\ncores = \"2,4-7\"\nmemory = \"512MiB\"\n[control]\nsocket = \"/c\"\n\
             [interfaces.a]\nkind = \"memif\"\nsocket = \"/m\"\nid = 3\nmtu = 9000\n".to_owned();
         let at = at.min(text.len());

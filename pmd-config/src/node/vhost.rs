@@ -45,8 +45,8 @@ fn read_mode(fields: &Fields<'_, '_>) -> Option<u32> {
     let mode = match value.get_ref() {
         DeValue::String(text) => octal(text.strip_prefix("0o").unwrap_or(text)),
         DeValue::Integer(digits) if digits.radix() == 8 => octal(digits.as_str()),
-        // 660 means 0660. A lower number may be a template's decimal value: 432 is 0660, whereas 0432 is
-        // world-writable.
+        // Read a bare 660 as octal 0660. Reject numbers below 600, which may be a template's decimal value: decimal 432
+        // means 0660, but octal 0432 is world-writable.
         DeValue::Integer(digits) if digits.radix() == 10 => {
             octal(digits.as_str()).filter(|mode| *mode >= 0o600)
         }

@@ -32,7 +32,7 @@ pub struct PlannedWorker {
 pub(crate) struct Demand {
     /// Whether any interface is fast enough to justify a dedicated CPU.
     pub(crate) is_fast: bool,
-    /// Number of NICs; each justifies one worker.
+    /// Number of NICs. With `cores = "auto"`, one worker is planned per NIC.
     pub(crate) nic_count: usize,
     /// The NUMA node with the most NICs.
     pub(crate) numa: Option<u32>,
@@ -44,7 +44,7 @@ pub(crate) struct CorePlan {
     pub(crate) workers: Vec<PlannedWorker>,
 }
 
-/// With fewer CPUs than this, a busy-polling worker would starve the rest of the host.
+/// Minimum number of CPUs for busy polling. With fewer, a busy-polling worker would starve the rest of the host.
 const FEW_CPUS: usize = 4;
 
 /// Debian's DPDK has lcore IDs 0 to 127, and the main thread uses one.
@@ -152,13 +152,14 @@ fn listed(
         }
     }
     let left = cpus.allowed.difference(list);
-    // Busy polling does not make kernel interfaces faster.
+    // Dedicate CPUs only if there is a fast interface: busy polling does not make kernel interfaces faster.
     let dedicated = demand.is_fast && !left.is_empty();
     let share = if dedicated { Share::Dedicated } else { Share::Shared };
     Some(split(&workers, share, cpus))
 }
 
-/// Assigns `workers` their CPUs and the control threads the rest, if possible without the workers' sibling threads.
+/// Assigns the CPUs in `workers` to the workers and the remaining CPUs to the control threads. The control threads
+/// avoid the workers' sibling hardware threads if possible.
 fn split(workers: &[&Cpu], share: Share, cpus: &Cpus) -> CorePlan {
     let taken: CpuSet = workers.iter().map(|cpu| cpu.id).collect();
     let twins: CpuSet = workers.iter().flat_map(|cpu| cpu.siblings.iter()).collect();

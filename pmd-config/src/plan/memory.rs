@@ -57,7 +57,7 @@ pub struct PlannedMemory {
     pub has_control_buffers: bool,
 }
 
-/// Size of a worker's mempool cache in buffers. It may grow by half before it is flushed.
+/// Size of a worker's mempool cache in buffers. DPDK lets the cache grow to 1.5 times this size before flushing it.
 pub const CACHE: u32 = 256;
 /// Frames per burst, and per transmit buffer of a (worker, device) pair.
 const BURST: u64 = rte_rs::BURST as u64;
@@ -81,16 +81,18 @@ const ROOM_MIN: u64 = 2048;
 const BASE: ByteSize = ByteSize::mib(8);
 /// Fixed overhead of a pool: an 8 KiB cache for each of DPDK's 128 lcores, used or not.
 const PER_POOL: u64 = 2 << 20;
-/// Maximum number of devices for which a worker holds full transmit bins. Beyond that it flushes early.
+/// Maximum number of devices for which a worker holds a full burst of pending transmit frames. With more devices, the
+/// worker flushes early.
 const FLOODED: u64 = 32;
 /// Number of VMs for which buffers are planned. A VM holds none between bursts, so all VMs share these.
 const BUSY_VMS: usize = 4;
-/// Buffers in one NIC's rings per worker, including its [`extra_ring_buffers`]. The unit of spare buffers.
+/// Number of buffers in one NIC's rings per worker, including its [`extra_ring_buffers`]. Spare buffers are reserved in
+/// multiples of this.
 const NIC_RINGS: u64 = 2048 + 1536;
 /// Number of additional NICs to reserve buffers for, if there are spare hugepages.
 const SPARE_NICS: u64 = 4;
-/// Extra heap for a thousand more VMs and DPDK's 32 ports, because ordinary memory cannot grow. It costs nothing until
-/// touched.
+/// Extra DPDK heap for up to a thousand VMs and 32 ports added later, because ordinary memory cannot grow. Untouched
+/// pages use no RAM.
 const SPARE_HEAP: ByteSize = ByteSize::mib(192);
 
 /// Returns the number of buffers that can be in an interface's rings or in transit to its queues.
@@ -117,11 +119,12 @@ fn with_buffers(interfaces: &[PlannedInterface]) -> impl Iterator<Item = &Planne
     others.chain(interfaces.iter().filter(is_vm).take(BUSY_VMS))
 }
 
-/// Whether the pools of `plan` can fill the rings of `wanted` instead of those they were planned for.
+/// Whether the pools of `plan` have enough buffers for the rings of the interfaces `wanted`, which replace the planned
+/// interfaces.
 pub(super) fn has_buffers_for(plan: &Plan, wanted: &[PlannedInterface]) -> bool {
     let rings = |one: &PlannedInterface| ring_buffers(one, plan.workers.len());
     let planned: u64 = with_buffers(&plan.interfaces).map(rings).sum();
-    // Use the smallest spare, because all new interfaces may be on one NUMA node.
+    // Use the smallest spare count of any pool, because all new interfaces may be on one NUMA node.
     let spare = plan.pools.iter().map(|pool| u64::from(pool.spare)).min().unwrap_or_default();
     let beside = |one| if plan.memory.has_control_buffers { extra_ring_buffers(one) } else { 0 };
     let keeping = wanted.iter().filter(|one| one.device.keeps_buffers());
@@ -143,9 +146,9 @@ pub(super) fn pools(
     let mtu = interfaces.iter().map(|interface| u64::from(interface.mtu)).max().unwrap_or(1500);
     let room = (mtu + FRAME_OVERHEAD).next_multiple_of(ROOM_UNIT).max(ROOM_MIN);
     let devices = (interfaces.len() as u64).min(FLOODED);
-    // A flood copies a frame to every device at once, so each worker can hold a burst per device. The burst in progress
-    // counts half, because bins and cache are never all full at once; a larger figure would stop hosts that reserved
-    // exactly what release 0.1.0 advised.
+    // Buffers per worker: its cache, the burst in progress, and one burst per device, because a flood copies a frame to
+    // every device at once. The burst in progress counts half, because the transmit buffers and the cache are never all
+    // full at once; a larger figure would stop hosts that reserved exactly the hugepages that release 0.1.0 advised.
     let per_worker = u64::from(CACHE) * 3 / 2 + BURST / 2 + BURST * devices;
     let transit: u64 = per_worker * workers.len() as u64 + CONTROL_BUFFERS;
     // Frames received on one node can wait in the transmit rings of interfaces on other nodes.

@@ -46,7 +46,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Plans an interface within this plan, at start-up or later. `numa` is the device's NUMA node.
+    /// Plans the queues and descriptors of one interface, at start-up or later. `numa` is the device's NUMA node.
     pub fn interface(
         &self,
         interface: &Interface,
@@ -217,7 +217,7 @@ impl PlannedDevice {
     const fn bytes_per_queue(&self) -> u64 {
         match self {
             Self::Pci { .. } | Self::Tap { .. } => 2 << 20,
-            // The vhost library's copy of the rings of a VM with a few queues.
+            // Memory for the vhost library's shadow rings, assuming a VM with a few queues.
             Self::VhostUser { .. } => 128 << 10,
             // The rings and staging areas of packet and XDP sockets are not in DPDK's memory.
             Self::AfPacket { .. } | Self::AfXdp { .. } => 0,
@@ -234,7 +234,8 @@ impl PlannedDevice {
         match self {
             Self::Pci { .. } | Self::Memif { .. } => (1024, 1024),
             Self::VhostUser { .. } | Self::VirtioUser { .. } => (256, 256),
-            // The kernel holds the queue: the driver reads each frame into its first descriptor.
+            // A tap needs few descriptors: the kernel queues the frames, and the driver reads each into its first
+            // descriptor.
             Self::Tap { .. } => (32, 32),
             Self::AfPacket { .. }
             | Self::AfXdp { .. }
@@ -259,7 +260,8 @@ pub(crate) fn plan(
         plan_for(node, host, name.clone(), devices.clone(), nic_count, &mut Findings::default())
             .is_some()
     };
-    // Release 0.1.0 gave such a host one worker and advised hugepages for one, so fall back to that.
+    // If memory does not suffice for one worker per NIC, fall back to one worker. Release 0.1.0 ran one worker on hosts
+    // with both NICs and other interfaces, and advised hugepages for only one.
     let is_mixed = matches!(node.cores, Cores::Auto) && (2..node.interfaces.len()).contains(&nics);
     if is_mixed && !fits(nics) && fits(1) {
         findings.warn(

@@ -40,7 +40,7 @@ fn cores(plan: &Plan) -> String {
 }
 
 const NULL: &str = "[interfaces.a]\nkind = \"null\"\n";
-/// An interface that justifies a dedicated CPU, and works on a fake host.
+/// A memif interface: fast enough to get a dedicated CPU, and usable on a fake host.
 const FAST: &str = "[interfaces.a]\nkind = \"memif\"\nsocket = \"/run/m.sock\"\n";
 
 #[test]
@@ -191,7 +191,7 @@ fn vms_with_tso_share_the_memory_for_super_frames() {
 }
 
 #[test]
-fn release_0_1_0_hugepages_suffice_and_more_enable_control_queues() {
+fn hugepages_advised_by_0_1_0_suffice_and_extra_enable_control_queues() {
     let nic = |n: u32| format!("[interfaces.n{n}]\nkind = \"pci\"\naddress = \"3b:00.{n}\"\n");
     let vm = "[interfaces.vm]\nkind = \"vhost-user\"\nrole = \"client\"\nsocket = \"/run/vm\"\n";
     for (text, pages) in [(nic(0), 11), (nic(0) + vm, 12), (nic(0) + &nic(1), 15)] {
@@ -367,13 +367,13 @@ fn plan_exceeding_available_memory_is_rejected() {
 }
 
 #[test]
-fn a_host_without_interfaces_has_a_plan() {
+fn host_without_interfaces_gets_one_worker_and_one_pool() {
     let plan = planned(&FakeHost::bare(), "");
     assert_eq!((plan.interfaces.len(), plan.workers.len(), plan.pools.len()), (0, 1, 1));
 }
 
 #[test]
-fn planned_data_room_covers_every_mtu() {
+fn planned_buffer_size_fits_every_mtu() {
     for mtu in 68..=9600 {
         let fake = placeholder(&"a".parse().unwrap(), 0);
         let interface = PlannedInterface { mtu, ..fake };

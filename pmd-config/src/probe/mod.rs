@@ -109,7 +109,8 @@ impl Host {
 
     /// Resolves `selector` to a PCI address, using the setup's record for NICs that `sluice host setup` has bound.
     pub fn nic(&self, selector: &PciSelector) -> Option<PciAddress> {
-        // A NIC that was moved to another slot is in the record twice.
+        // Prefer a recorded address at which a device is present: a NIC that was moved to another PCI slot is in the
+        // setup record twice.
         let recorded = |is_it: &dyn Fn(&RecordedNic) -> bool| {
             let addresses = self.setup.nics.iter().filter(|nic| is_it(nic)).map(|nic| nic.address);
             addresses.min_by_key(|address| self.pci_device(*address).is_none())
@@ -119,7 +120,8 @@ impl Host {
         };
         match selector {
             PciSelector::Address(address) => Some(*address),
-            // Check the record first: the kernel reuses a name like eth1 for the next NIC once it is free.
+            // Check the setup record first: once a NIC is bound to DPDK, the kernel may give its name, such as eth1, to
+            // another NIC.
             PciSelector::Kernel(name) => {
                 recorded(&|nic| nic.binding.is_some() && nic.names.contains(name))
                     .or_else(|| seen(&|device| device.kernel_names.contains(name)))

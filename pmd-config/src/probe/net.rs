@@ -42,7 +42,7 @@ pub struct InterfaceAddress {
     pub address: IpAddr,
 }
 
-/// The interfaces that the administrator's access depends on, which must not be taken.
+/// The interfaces that the administrator's access to the host depends on. Sluice must not take them over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Management {
     /// Interfaces that carry a default route, including lower interfaces.
@@ -69,7 +69,8 @@ pub(super) fn interfaces(root: &Root) -> Vec<KernelInterface> {
     let text = root.text("/proc/thread-self/net/dev").unwrap_or_default();
     let names: BTreeSet<String> =
         text.lines().filter_map(|line| Some(line.split_once(':')?.0.trim().to_owned())).collect();
-    // sysfs shows the namespace in which it was mounted, whereas procfs shows the current one.
+    // Use sysfs details only if sysfs lists the same interfaces as procfs: sysfs shows the network namespace in which
+    // it was mounted, and procfs the current one.
     let in_sysfs: BTreeSet<String> = root
         .names("/sys/class/net")
         .into_iter()
@@ -97,7 +98,8 @@ fn detail(root: &Root, name: &str) -> InterfaceDetail {
     }
 }
 
-/// Lists the addresses of the kernel's interfaces. No file lists IPv4 addresses, so a fake host has none.
+/// Lists the addresses of the kernel's interfaces. They come from `getifaddrs` instead of from files, so the list is
+/// empty for a fake host.
 pub(super) fn addresses(root: &Root) -> Vec<InterfaceAddress> {
     let address = |entry: nix::ifaddrs::InterfaceAddress| {
         let socket = entry.address?;
@@ -241,7 +243,7 @@ fn route_v6(line: &str) -> Option<Route> {
     let [network, prefix, _, _, _, metric, _, _, flags, interface] = words[..] else { return None };
     let flags = u32::from_str_radix(flags, 16).ok()?;
     let network = u128::from_str_radix(network, 16).ok()?;
-    // The kernel keeps an "unreachable" default on the loopback interface.
+    // Skip routes on the loopback interface, where the kernel keeps an "unreachable" default route.
     (flags & RTF_UP != 0 && interface != "lo").then_some(Route {
         network: Ipv6Addr::from(network).into(),
         prefix: u32::from_str_radix(prefix, 16).ok()?,

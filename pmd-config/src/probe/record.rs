@@ -13,7 +13,7 @@ use super::root::Root;
 use crate::nic::Binding;
 use crate::node::PciAddress;
 
-/// The setup's changes, and the previous state.
+/// The changes made by `sluice host setup`, and the host's state before them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
@@ -83,7 +83,8 @@ pub struct RecordedPages {
 pub struct RecordError(String);
 
 impl Record {
-    /// Path of the record. It is outside the state directory, which the daemon can write and a restore replaces.
+    /// Path of the setup record. It is outside the state directory, because the daemon can write to that directory and
+    /// restoring a backup replaces it.
     pub const PATH: &str = "/var/lib/sluice-host/setup.toml";
 
     /// The record of the host below `root`; `None` if the host was never set up.

@@ -258,7 +258,7 @@ fn hugepages_are_counted_per_node_and_page_size() {
 }
 
 #[test]
-fn only_daemons_own_hugepages_count_as_released() {
+fn only_hugepages_of_dpdk_segments_count_as_freed_on_daemon_exit() {
     let fake = FakeHost::bare();
     fake.hugepages(0, 2048, 100, 0).hugepages(1, 2048, 50, 0);
     fake.write(

@@ -10,7 +10,7 @@ use crate::probe::{Record, RecordedPages};
 /// Spare memory on each used NUMA node, for interfaces that are added later. A NIC takes about 8 MiB per worker, and
 /// three times as much with jumbo frames.
 const ROOM: ByteSize = ByteSize::mib(512);
-/// On a small host, the spare memory is at most the total divided by this.
+/// Caps the spare memory on a small host at the host's total memory divided by this.
 const ROOM_DIVISOR: u64 = 16;
 
 /// Stores the page counts in `record`, and returns the steps that apply them now. Sluice's pages are added to the
@@ -40,7 +40,7 @@ pub(super) fn reserve(
         let coming = count.saturating_sub(pages.total) * pages.page.0;
         let free = memory.free_hugepages(numa).0;
         if free + coming < need.0 {
-            // Other programs are using the pages that were reserved.
+            // Other programs are using the reserved pages, so reserve more.
             count = pages.total + count_of(need.0 + room - free);
         }
         let file = memory.count_file(pages);

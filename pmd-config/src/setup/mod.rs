@@ -121,7 +121,7 @@ fn steps(survey: &Survey, request: &Request<'_>, findings: &mut Findings) -> Opt
     let pages = hugepages::reserve(survey, &node, &mut record, findings)?;
 
     let binds = nics::binds(host, &record.nics);
-    // The kernel does not release a NIC that the daemon has open.
+    // Stop the daemon before rebinding a NIC that DPDK uses: the kernel does not release a NIC that is open.
     let must_stop = binds.iter().any(Step::takes_from_dpdk) && survey.may_stop(findings);
     let mut steps = modules(host, &record.nics);
     steps.extend(pages);
@@ -157,8 +157,8 @@ fn steps(survey: &Survey, request: &Request<'_>, findings: &mut Findings) -> Opt
     Some(steps)
 }
 
-/// Returns the steps that load missing modules. Those of absent NICs are included, because DPDK looks for vfio only at
-/// start.
+/// Returns the steps that load missing kernel modules. The modules of absent NICs are loaded too, because DPDK looks
+/// for vfio only at start.
 fn modules(host: &Host, nics: &[RecordedNic]) -> Vec<Step> {
     let is_loaded =
         |name: &str| host.root.exists(format!("/sys/module/{}", name.replace('-', "_")));
@@ -166,7 +166,8 @@ fn modules(host: &Host, nics: &[RecordedNic]) -> Vec<Step> {
     missing.map(|name| Step::LoadModule(name.to_owned())).collect()
 }
 
-/// Returns the steps that write the `wanted` files and restore the setup's other files.
+/// Returns the steps that write the `wanted` files, and that revert files written by an earlier setup but no longer
+/// wanted.
 fn writes(host: &Host, wanted: Vec<File>, record: &mut Record) -> Vec<Step> {
     let is_wanted = |old: &&RecordedFile| wanted.iter().any(|file| file.path == old.path);
     let unwanted = record.files.iter().filter(|old| !is_wanted(old));

@@ -216,7 +216,8 @@ fn write_temp(path: &Path, text: &str) -> io::Result<Draft> {
         fs::create_dir(folder)?;
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
     }
-    // The daemon may write to /etc/sluice. A draft follows no symlink, which could redirect root to another file.
+    // Write through `Draft`, which follows no symlink: the daemon may write to /etc/sluice, and a symlink there could
+    // make root overwrite another file.
     Draft::write(&path.with_file_name(".sluice-host-setup"), Mode::Exact(0o644), text.as_bytes())
 }
 

@@ -55,7 +55,7 @@ pub enum SurveyError {
     Program(String),
 }
 
-/// A host as the setup sees it.
+/// The host state from which the setup is planned: the probe result and the state of the systemd units.
 #[derive(Clone, Debug)]
 pub struct Survey {
     /// The result of the probe.

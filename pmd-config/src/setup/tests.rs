@@ -156,7 +156,7 @@ fn node_file_created_after_planning_is_not_overwritten() {
 }
 
 #[test]
-fn default_route_nic_is_refused_even_if_named() {
+fn default_route_nic_is_refused_even_if_requested_explicitly() {
     let refusal = "is ens1, which carries the default route: refusing to take it";
     assert_refused(
         &mut Machine::with_iommu(),
@@ -183,7 +183,7 @@ fn default_route_nic_is_refused_even_if_named() {
 }
 
 #[test]
-fn nic_with_ip_address_is_bound_only_if_named() {
+fn nic_with_ip_address_is_bound_only_if_requested_explicitly() {
     let addressed = || {
         let mut machine = Machine::with_iommu();
         machine.addresses =
@@ -350,7 +350,7 @@ fn undo_is_refused_while_daemon_runs_outside_systemd() {
 }
 
 #[test]
-fn a_damaged_record_stops_the_setup() {
+fn corrupt_setup_record_aborts_host_setup() {
     let mut machine = Machine::with_iommu();
     machine.fake.write("var/lib/sluice-host/setup.toml", "[[nics]]\naddress = 'x'\n");
     let host = machine.fake.probe();

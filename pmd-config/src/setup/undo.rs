@@ -72,7 +72,7 @@ fn node_file(host: &Host, findings: &mut Findings) -> Option<Step> {
 
 fn release(host: &Host, nic: &RecordedNic) -> Option<Step> {
     let (device, ours) = (host.pci_device(nic.address)?, nic.binding?.driver());
-    // An interrupted bind leaves a NIC without a driver.
+    // Also release a NIC that has no driver, which is the state after an interrupted bind.
     let is_ours = device.driver.as_deref().is_none_or(|driver| driver == ours);
     (is_ours && device.is_network && device.driver != nic.driver_before)
         .then(|| Step::Release { address: nic.address, to: nic.driver_before.clone() })

@@ -15,7 +15,7 @@ use crate::wire::Wire;
 #[test]
 fn af_packet_carries_frames_between_two_kernel_interfaces() {
     enter_new_netns();
-    // The gateway's ends stay down, because bring-up sets them up.
+    // Leave the gateway's ends of the veth pairs down: bring-up must set them up.
     ip("link add gw1 type veth peer name host1");
     ip("link add gw2 type veth peer name host2");
     ip("link set host1 up");

@@ -27,7 +27,7 @@ fn sections(folder: &Path) -> String {
     )
 }
 
-/// Re-executes itself in a child process, which acts as the daemon that is killed.
+/// The test re-executes itself in a child process, which acts as the daemon that is killed.
 #[test]
 fn a_killed_daemon_does_not_keep_the_next_one_from_starting() {
     if let Some(folder) = env::var_os(VICTIM) {

@@ -1,4 +1,4 @@
-//! A packet socket on a kernel interface: the other end of the wire.
+//! A packet socket through which tests send and receive frames on the far end of a veth or tap.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};

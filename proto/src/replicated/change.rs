@@ -20,7 +20,7 @@ impl From<&Change> for cluster::Change {
             object: object.to_string(),
             changed: etag.0.0,
         };
-        // Saturate at a value that exceeds any commit-confirmed timeout.
+        // Convert to milliseconds, saturating at `u64::MAX`, which exceeds any commit-confirmed timeout.
         let ms = |trial: Duration| u64::try_from(trial.as_millis()).unwrap_or(u64::MAX);
         Self {
             edits: change.edits.iter().map(Into::into).collect(),

@@ -11,7 +11,7 @@ use crate::failure::BadField;
 use crate::field::{bad, name};
 use crate::v1;
 
-/// The key of a member that has none yet.
+/// The all-zero key digest that stands for a member without a key yet.
 const NO_KEY: [u8; 32] = [0; 32];
 
 /// Returns the protobuf enum number of a member role.

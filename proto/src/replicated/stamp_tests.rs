@@ -11,7 +11,7 @@ use prost_types::{DescriptorProto, FileDescriptorSet};
 
 use crate::{cluster, testing};
 
-/// Each message in a command of release 0.1.0, with its field numbers. Frozen.
+/// The frozen list of the messages in a release 0.1.0 command, each with its field numbers.
 const V1_FIELDS: &str = include_str!("v1_fields.txt");
 
 /// Newer fields that have no effect on the state, so that an older member may drop them.
@@ -62,12 +62,13 @@ proptest! {
     })]
 
     #[test]
-    fn a_command_needs_version_2_exactly_if_it_holds_newer_content(command in testing::command()) {
+    fn command_needs_a_newer_log_version_exactly_if_release_0_1_0_lacks_its_content(command in testing::command()) {
         let message = cluster::Command::from(&command);
         let mut newer = BTreeSet::new();
         find_newer_fields("cluster.v1.Command", &message.encode_to_vec(), &mut newer);
         newer.retain(|field| !DROPPABLE.contains(&field.as_str()));
-        // A removal or an etag guard names its object as a string, so a newer kind shows in no field number.
+        // Also look for a newer object kind in the strings: a removal or an etag precondition names its object as text,
+        // which no field number reveals.
         let names_newer_kind = format!("{message:?}").contains("object: \"failover/");
         prop_assert_eq!(
             message.version > 1,

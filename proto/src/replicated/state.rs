@@ -44,7 +44,7 @@ pub fn site(path: &str, site: &cluster::Site) -> Result<Topology, BadField> {
 
 impl From<&Replicated> for cluster::State {
     fn from(state: &Replicated) -> Self {
-        // This fallback is never used, because the state has a stamp for every object.
+        // A fallback revision stamp. It is never used, because the state has a stamp for every object.
         let none = Stamp { created: Revision(0), changed: Revision(0) };
         let stamp = |object: ObjectRef| {
             let stamp = state.stamps.get(&object).unwrap_or(&none);
@@ -181,7 +181,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
     })
 }
 
-/// Decodes the stamps, one per object and in the order of the objects.
+/// Decodes each object's creation and change revisions, which are listed in the order of the objects.
 fn stamps(
     path: &str,
     topology: &Topology,

@@ -101,7 +101,7 @@ fn at_fault<T: std::fmt::Debug>(result: Read<T>) -> String {
 }
 
 #[test]
-fn a_command_of_a_newer_version_stops_the_reader() {
+fn decoding_a_command_or_state_of_a_newer_log_version_fails() {
     let message = cluster::Command { version: VERSION + 1, ..begin() };
     let error = command("command", &message).unwrap_err();
     assert_eq!(error, DecodeError::Newer { field: "command".into(), version: VERSION + 1 });
@@ -111,7 +111,7 @@ fn a_command_of_a_newer_version_stops_the_reader() {
 }
 
 #[test]
-fn an_action_of_a_newer_version_is_never_skipped() {
+fn unknown_action_from_a_newer_version_is_a_decode_error() {
     let mut bytes = cluster::Command { action: None, ..begin() }.encode_to_vec();
     assert!(matches!(decode_command(&bytes), Err(DecodeError::Newer { .. })));
     // Field 99, an empty message.

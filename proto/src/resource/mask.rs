@@ -15,7 +15,7 @@ use crate::field::bad;
 use crate::messages::{self, Field};
 use crate::v1;
 
-/// The field path that errors in the mask report.
+/// The request field that errors about the update mask refer to.
 const PATH: &str = "update_mask";
 
 /// Returns `current` with the fields that `mask` names taken from `update`. Those that `update` does not set are

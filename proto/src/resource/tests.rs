@@ -7,7 +7,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing;
 
-/// A site with every key of the site file at a non-default value. The overlay tests have their own.
+/// A site with every key of the site file at a non-default value, except the overlay keys, which the overlay tests
+/// cover.
 const SITE: &str = r#"
 hosts: [{name: gw-a}, {name: gw-b}]
 bridges:
@@ -237,7 +238,7 @@ fn resource_name_is_optional_only_if_the_spec_contains_it() {
 }
 
 #[test]
-fn a_name_that_contradicts_the_spec_is_refused() {
+fn resource_name_that_contradicts_its_spec_is_refused() {
     let check = |of: &str, name: &str| {
         let wire = v1::Resource { name: name.to_owned(), ..resource(of) };
         let bad = read("resource", &wire).unwrap_err();

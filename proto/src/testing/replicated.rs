@@ -107,7 +107,7 @@ fn table() -> impl Strategy<Value = DfTable> {
         backup: backup.map(NodeId),
     });
     let vid = (1..=VlanId::MAX).prop_filter_map("a VID", |raw| VlanId::new(raw).ok());
-    // With at most eight entries, `Table::new` never runs out of lines.
+    // With at most eight entries, `DfTable::new` never exceeds its limit on distinct DF and backup pairs.
     btree_map(vid, line, 0..9).prop_filter_map("a table", |lines| DfTable::new(lines).ok())
 }
 

@@ -87,7 +87,7 @@ fn outcome(answer: &Answer) -> String {
 }
 
 #[test]
-fn script_violates_every_site_rule_at_least_once() {
+fn v1_log_fixture_violates_every_site_validation_rule_at_least_once() {
     let answers: Vec<String> = script::items().iter().map(|item| text(&item["is"])).collect();
     let broken: BTreeSet<&str> = answers.iter().flat_map(|answer| answer.split(' ')).collect();
     let untested: Vec<_> = rules::ALL.iter().filter(|rule| !broken.contains(*rule)).collect();
@@ -95,7 +95,7 @@ fn script_violates_every_site_rule_at_least_once() {
 }
 
 #[test]
-fn script_replays_to_the_state_of_release_0_1_0() {
+fn v1_log_fixture_replays_to_the_same_state_as_in_release_0_1_0() {
     let mut replay = Replay::of_script();
     assert_eq!(decode_state(&encode_state(&replay.state)).as_ref(), Ok(&replay.state));
     assert_eq!(
@@ -104,8 +104,8 @@ fn script_replays_to_the_state_of_release_0_1_0() {
     );
 }
 
-/// The script breaks one rule at a time. This test mixes its objects at random, which also covers the fast paths that
-/// validate small changes.
+/// Replays random combinations of the objects in `entries.yaml`, whose own entries break only one rule at a time. This
+/// also covers the fast paths that validate small changes.
 #[test]
 fn random_changes_replay_to_the_state_of_release_0_1_0() {
     let items = script::items();
@@ -136,9 +136,10 @@ fn random_changes_replay_to_the_state_of_release_0_1_0() {
     );
 }
 
-/// No host can run this site, but refusing it is up to the checks before a proposal.
+/// Applies a site that is too large for any host. The state machine must accept it, because capacity is checked before
+/// a change is proposed.
 #[test]
-fn the_log_does_not_limit_the_number_of_objects() {
+fn applying_a_log_entry_does_not_enforce_object_count_limits() {
     let mut site = json!({"hosts/a": {}, "hosts/b": {}, "bridges/one": {"vni": 1}});
     for n in 1..=300 {
         let (gateway, interface) = (format!("g{n}"), format!("e{n}"));

@@ -21,7 +21,7 @@ macro_rules! rules {
                 })*
                 // Only content of log version 2 can break this rule.
                 TopologyError::MlagNeedsLacp { .. } => "MlagNeedsLacp",
-                // The key that can break this rule needs log version 2.
+                // Only a site key that needs log version 2 can break this rule.
                 TopologyError::ProbesNeedMode { .. } => "ProbesNeedMode",
                 // Only `mirrorTo`, which needs log version 2, can break this rule.
                 TopologyError::MirrorTaken { .. } => "MirrorTaken",

@@ -157,7 +157,7 @@ fn upward_imports(file: &File) -> Vec<String> {
     })
 }
 
-/// Names declared in a closed list: lines such as `Malformed = "malformed", Admission, Attack,`.
+/// Extracts the drop reason names from source lines such as `Malformed = "malformed", Admission, Attack,`.
 fn declared_reasons(source: &str) -> impl Iterator<Item = &str> {
     source.lines().filter_map(|line| {
         let (variant, rest) = line.trim().split_once(" = \"")?;

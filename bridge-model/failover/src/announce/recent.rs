@@ -1,7 +1,8 @@
 //! The MACs that a new forwarder announces although its MAC table lacks them.
 //!
-//! Switches and VTEPs remember an end host for minutes, while a gateway forgets it with the host that had learned it, or
-//! with a restart. Unannounced, such an end host gets no unicast until it sends. The list never affects forwarding.
+//! Switches and VTEPs keep a learned MAC for minutes, but a gateway loses it on a restart, or when the host that
+//! learned it fails. Unless its MAC is announced, such an end host gets no unicast until it sends. The list never
+//! affects forwarding.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,14 +12,15 @@ use bridge_model::compile::Location;
 use bridge_model::topology::Topology;
 use bridge_model::types::{IndividualMac, Name, VlanId};
 
-/// The side of the gateway on which an end host is.
+/// The location of an end host relative to the gateway: in the overlay or in the physical network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MacSide {
     /// Behind an access port or an external VTEP.
     Overlay,
     /// In this VLAN of the physical network.
     Vlan(VlanId),
-    /// Behind another gateway, so the side is unknown. Announcing the MAC on its own side would divert its traffic.
+    /// Behind another gateway, so the MAC may be in the overlay or in the physical network. Announcing it into the
+    /// network where it resides would divert its traffic.
     Uncertain,
 }
 
@@ -40,7 +42,7 @@ pub struct RecentMac {
     /// The bridge on which the MAC was learned.
     pub bridge: Name,
     pub mac: IndividualMac,
-    /// The side of the gateway on which the MAC was learned.
+    /// Whether the MAC was learned from the overlay or from the physical network.
     pub side: MacSide,
     /// Time after which the MAC is no longer announced.
     pub expires: Duration,
@@ -56,8 +58,8 @@ impl RecentMacs {
     /// Time for which a MAC stays after it has left the MAC table: twice the usual ageing time of a switch.
     pub const LIFETIME: Duration = Duration::from_secs(600);
 
-    /// Whether the MACs of a bridge are kept. Without a VNI, a backup forwarder would not learn that a MAC has changed
-    /// sides.
+    /// Whether recent MACs are recorded for a bridge: it needs a VLAN link and a VNI. Without a VNI, a backup forwarder
+    /// would not learn that a MAC has moved between the overlay and the physical network.
     pub fn covers(site: &Topology, bridge: &Name) -> bool {
         site.bridges.get(bridge).is_some_and(|bridge| bridge.vni.is_some())
             && site.index().links_of_bridge(bridge).next().is_some()

@@ -12,7 +12,7 @@ use bridge_model::types::{Name, VlanId};
 
 use crate::lease::PeerView;
 
-/// A trunk that could forward.
+/// A trunk whose host could become DF or backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// The trunk's name, or the host's name if several hosts share the trunk.
@@ -36,7 +36,8 @@ pub struct Inputs {
     pub view: BTreeMap<NodeId, PeerView>,
     /// Members fenced by a majority of arbiters ([`crate::lease::LeaseMachine::fenced`]).
     pub fenced: BTreeSet<NodeId>,
-    /// Members that at least one arbiter has fenced and hears again ([`crate::lease::LeaseMachine::doubted`]).
+    /// Members that at least one arbiter has fenced but receives heartbeats from again
+    /// ([`crate::lease::LeaseMachine::doubted`]).
     pub doubted: BTreeSet<NodeId>,
 }
 
@@ -46,8 +47,9 @@ pub struct Inputs {
 /// The choice is non-revertive: the current DF keeps its VID, as does a backup that took over from a fenced DF. A
 /// vacant DF or backup role goes to a member that has been steady for a while.
 ///
-/// Any new generation ends the lease of a detached host. While one is DF or backup, the assignment therefore changes
-/// only if some VID needs that and none would be left without a forwarder.
+/// Any new generation ends the lease of a detached host, which no longer follows the Raft log. While such a host is DF
+/// or backup, the assignment therefore changes only if some VID needs a new DF and no VID would be left without a
+/// forwarder.
 pub fn propose(
     present: Option<&Assignments>,
     wanted: &Inputs,
@@ -101,7 +103,7 @@ pub fn final_assignment(
         segments.insert(name.clone(), DfTable::new(lines)?);
     }
     let members = wanted.members(old);
-    // The old timers are kept because they bound how long the last leases can run.
+    // Keep the old fail-over timers, because they bound how long the last leases can run.
     let failover = old.failover;
     Ok(Assignment {
         generation: old.generation.next(),
@@ -113,8 +115,9 @@ pub fn final_assignment(
 }
 
 impl Inputs {
-    /// Whether `next` justifies a new generation after `old`. Identical tables do if a member needs a new generation to
-    /// take part again: it has restarted, was fenced, or gave up a segment whose trunk has recovered.
+    /// Whether `next` justifies a new assignment generation after `old`. Even with identical DF tables, a new
+    /// generation is needed to readmit a member that has restarted, was fenced, or gave up a segment whose trunk has
+    /// since recovered.
     pub fn needs_new_generation(&self, old: &Assignment, next: &Assignment) -> bool {
         let differs = next.arbiters != old.arbiters
             || next.failover != old.failover
@@ -143,11 +146,12 @@ impl Inputs {
     }
 }
 
-/// The effect of a new generation on a VID. The greatest over all VIDs decides.
+/// The effect of a new assignment generation on a VID. The greatest effect over all VIDs decides whether the assignment
+/// is proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Impact {
     Nothing,
-    /// A working DF or backup is detached.
+    /// A working DF or backup is detached from the Raft log, and would lose its role.
     LosesHolder,
     /// The VID's DF has failed or is draining, and a host that follows the log can replace it.
     NeedsForwarder,

@@ -36,7 +36,8 @@ pub(crate) fn next_assignment(
         // A host that does not know of leases yet forwards without one, so all hosts must be up.
         return Ok(None);
     }
-    // Likewise, no backup may be assigned until every host has the newest assignment.
+    // Assign no backup until every host has the newest assignment, because a host without it may still forward without
+    // a lease.
     let generation = old.map(|old| old.generation);
     let has_it =
         |id: NodeId| is_steady(id) && wanted.view.get(&id).map(|view| view.claimed) >= generation;
@@ -72,7 +73,7 @@ pub(crate) fn next_assignment(
     };
     let table = |(name, table): (&Name, &DfTable)| {
         let lines = table.iter().map(|(vid, one)| (vid, line(name, vid, one)));
-        // `Table::new` cannot fail here, because the number of distinct entries does not grow.
+        // `DfTable::new` cannot fail here, because the number of distinct entries does not grow.
         Some((name.clone(), DfTable::new(lines).ok()?))
     };
     let assignment =
@@ -118,7 +119,8 @@ fn last_assignment(
 /// Selects three arbiters, or five if there are that many voters: live current arbiters first, then steady members.
 /// Returns an empty set if there are fewer than three voters.
 ///
-/// Only gateways have the underlay as a second path, so they displace witnesses if that makes them a majority.
+/// Only gateways have the underlay as a second heartbeat path, so they are preferred to witnesses if they can form a
+/// majority of the arbiters.
 fn arbiters(state: &Replicated, overview: &Overview, old: Option<&Assignment>) -> Arbiters {
     let rank = |id: NodeId| {
         let view = overview.view.get(&id);
@@ -159,8 +161,8 @@ fn segments(state: &Replicated) -> BTreeMap<Name, Vec<Candidate>> {
     segments
 }
 
-/// Makes a force-drained host give up even the VIDs that no undrained host carries. After a normal drain the host keeps
-/// those VIDs.
+/// Restricts a force-drained host to the VIDs that an undrained host also carries, so that it stops forwarding the
+/// rest. After a normal drain the host keeps forwarding VIDs that no other host can take.
 fn without_forced(state: &Replicated, mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     let is_forced = |one: &Candidate| state.drained.get(&one.host).is_some_and(|one| one.forced);
     if candidates.iter().any(is_forced) {
@@ -174,8 +176,7 @@ fn without_forced(state: &Replicated, mut candidates: Vec<Candidate>) -> Vec<Can
     candidates
 }
 
-/// Returns one candidate for a trunk, or one per host if hosts share its LAG. Those candidates are named after their
-/// hosts.
+/// Returns one candidate for a trunk, or, if several hosts share its LAG, one candidate per host, named after the host.
 fn candidates(state: &Replicated, trunk: &TrunkPort) -> Vec<Candidate> {
     let links = state.topology.links_of_trunk(trunk).iter();
     let hosts: BTreeSet<&Name> = links.map(|link| &link.host).collect();
@@ -329,7 +330,7 @@ trunks:
     }
 
     #[test]
-    fn host_with_the_only_trunk_needs_no_lease_until_it_learns_of_a_second() {
+    fn host_with_the_only_trunk_needs_no_lease_until_it_learns_of_a_second_trunk() {
         let mut state = state(&TRIO);
         let both = Arc::clone(&state.topology);
         let mut one = Topology::clone(&both);

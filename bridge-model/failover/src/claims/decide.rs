@@ -17,7 +17,7 @@ use super::{Basis, Context};
 pub(super) enum Presence {
     /// A live member that can forward.
     Ready,
-    /// A live member that gives its VIDs up.
+    /// A live member that has resigned, and hands its VIDs over on request.
     Resigned,
     /// Known, or declared, to forward nothing (rule CL5).
     Absent,
@@ -191,8 +191,8 @@ impl Segment {
         vids
     }
 
-    /// Ends, without a gap, the adoption of VIDs to which this host is entitled (rule CL6). An adoption that replaces
-    /// the need for a lease stays.
+    /// Ends the adoption of VIDs to which this host is now entitled, without a forwarding gap (rule CL6). A VID stays
+    /// adopted if it would otherwise need a lease while all siblings that carry it are absent.
     fn end_adoptions(&mut self, context: &Context<'_>) {
         if self.adopted.is_empty() {
             return;

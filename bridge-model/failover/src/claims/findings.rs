@@ -1,4 +1,4 @@
-//! Conflicts between forwarders, as status reports them.
+//! Detects conflicts between forwarders, and describes them for the status report.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -42,7 +42,7 @@ pub enum Cause {
 }
 
 impl Conflict {
-    /// The condition to raise.
+    /// Returns the status condition to raise for this conflict.
     pub fn reason(&self) -> Reason {
         if self.cause == Cause::Unverified {
             Reason::ClaimUnverified

@@ -35,7 +35,7 @@ const _: () = assert!(
 pub struct Run(pub u64);
 
 impl Run {
-    /// Orders runs by their start on the wall clock. A wrong clock only changes who wins a tie.
+    /// Creates a run ID that sorts by the wall-clock start time. A wrong clock only changes which gateway wins a tie.
     pub const fn new(since_epoch: Duration, random: u64) -> Self {
         Self(since_epoch.as_secs() << 30 | random >> 34)
     }
@@ -47,9 +47,9 @@ pub enum Basis {
     /// The static election.
     #[default]
     Static,
-    /// An assignment, but the arbiters have not acknowledged this run yet.
+    /// The host has an assignment, but the arbiters have not yet acknowledged this run of its process.
     AwaitingLease,
-    /// Leases.
+    /// The host holds a lease from the arbiters.
     Leased,
 }
 
@@ -59,13 +59,13 @@ pub enum Basis {
 pub struct Flags {
     /// The sender keeps shared VIDs closed while it listens (rule CL2).
     pub is_listening: bool,
-    /// The sender's workers obey every claim that it echoes.
+    /// The sender's workers already run tables that reflect every claim echoed in this one.
     pub is_settled: bool,
     /// The sender gives up any VID that a member requests.
     pub has_resigned: bool,
     /// The sender's process is about to exit and opens no more VIDs.
     pub is_leaving: bool,
-    /// This copy goes to a host that the sender counts as a sibling.
+    /// This copy of the claim is addressed to a host that the sender counts as a sibling.
     pub is_for_sibling: bool,
 }
 
@@ -73,7 +73,7 @@ pub struct Flags {
 /// conflicts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Overlay {
-    /// The VLAN that is described.
+    /// The sender's VLAN whose overlay this describes.
     pub vid: Option<VlanId>,
     /// The VNI of the VLAN's bridge; zero if it has none.
     pub vni: u32,
@@ -90,9 +90,9 @@ pub struct Claim {
     pub vtep: Option<IpAddr>,
     /// Identifies this run of the sender's process.
     pub run: Run,
-    /// The sender's clock, which orders the claims of one run.
+    /// The send time on the sender's clock, which orders the claims of one run.
     pub stamp: Duration,
-    /// The silence after which the sender counts as gone.
+    /// How long the sender may be silent before it is considered down.
     pub hold_time: Duration,
     /// A digest of the gateway bridge's name.
     pub segment: u32,

@@ -74,7 +74,7 @@ pub enum Setting {
 /// The gateway's lease, link and heartbeat state, as input to one poll.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
-    /// The VIDs that the assignment gives this host now; `None`: the static election decides.
+    /// The VIDs that the assignment currently gives this host, or `None` if the static election applies.
     pub(crate) leased: Option<Vids>,
     /// A majority of the arbiters acknowledges this host.
     pub(crate) has_lease: bool,
@@ -142,8 +142,8 @@ impl Claims {
         claims
     }
 
-    /// Records that the tables of `host` are about to be published. Returns the VIDs that the static election moves to
-    /// this host with them.
+    /// Records that the tables of `host` are about to be published. Returns the VIDs that this host gains by static
+    /// election in those tables.
     pub(crate) fn publish(&mut self, now: Duration, host: Host<'_>) -> Vids {
         let mut gained = Vids::new();
         let Some(verdicts) = &host.view.verdicts else { return gained };
@@ -251,7 +251,8 @@ impl Claims {
         std::mem::take(&mut self.has_changed)
     }
 
-    /// Returns the VIDs that a second forwarder has stopped forwarding since the last call.
+    /// Returns the VIDs that both this host and another gateway forwarded, and that the other gateway has given up
+    /// since the last call.
     pub(crate) fn take_regained(&mut self) -> Vids {
         let segments = self.segments.values_mut().filter(|one| !one.regained.is_empty());
         segments.map(|one| (one.name.clone(), std::mem::take(&mut one.regained))).collect()
@@ -282,13 +283,13 @@ impl Claims {
         adopting.map(|(name, segment)| (name.clone(), segment.adopted.clone())).collect()
     }
 
-    /// The segments on which this host would take no VID over.
+    /// Returns the segments on which this host has resigned, and so would not take over any VID.
     pub fn resigned(&self) -> BTreeSet<Name> {
         let resigned = self.segments.values().filter(|segment| segment.has_resigned);
         resigned.map(|segment| segment.name.clone()).collect()
     }
 
-    /// Whether the workers run the newest decisions.
+    /// Whether the workers run tables that reflect the newest verdicts.
     pub fn is_settled(&self) -> bool {
         self.segments.values().all(|segment| !segment.is_dirty && segment.is_settled())
     }
@@ -304,7 +305,7 @@ impl Claims {
         self.is_alone
     }
 
-    /// Whether another host carries a linked VLAN of this one.
+    /// Whether another host carries one of this host's linked VLANs.
     pub fn has_siblings(&self) -> bool {
         self.segments.keys().any(|segment| self.is_shared(segment))
     }

@@ -23,10 +23,10 @@ pub(super) enum Trust {
     Member,
 }
 
-/// The higher rank keeps a contested VID (rule CL7).
+/// A gateway's priority in a conflict: the gateway with the higher rank keeps a contested VID (rule CL7).
 pub(super) type Rank = (bool, Basis, Reverse<Run>);
 
-/// One run of another gateway's process.
+/// The state of another gateway that sends claims. Each run of its process is a separate peer.
 #[derive(Debug)]
 pub(super) struct Peer {
     /// The peer's newest claim.
@@ -70,7 +70,8 @@ impl Peer {
         self.trust == Trust::Member
     }
 
-    /// Whether the peer and this host both hold leases of one cluster, which keep them apart.
+    /// Whether the peer and this host both hold leases from the same cluster, so that they cannot forward the same VID
+    /// at once.
     pub(super) fn shares_leases(&self, context: &Context<'_>) -> bool {
         self.is_member() && [context.basis, self.claim.basis] == [Basis::Leased; 2]
     }
@@ -145,7 +146,7 @@ impl Segment {
                 && claim.vtep == site.vtep(&claim.host);
         let is_other_segment = claim.segment != self.digest;
         if is_of_site && is_other_segment {
-            // Two segments of one site on the same VLAN are left to loop detection.
+            // Ignore the claim: loop detection handles two segments of one site that share a VLAN.
             return;
         }
         let vni = claim.overlay.vid.and_then(|vid| site.vni(&self.name, vid));
@@ -182,7 +183,8 @@ impl Segment {
             _ => is_new || claim.stamp > peer.claim.stamp,
         };
         if is_newer {
-            // A clone is reached only through the trunk. Waiting a round for each echo could outlast its listening.
+            // Answer a cloned host at once in the same VLAN, because it is reachable only through the trunk. If each
+            // echo waited for the next round, the clone could finish listening before it got one.
             let needs_echo = received.is_authentic
                 && (is_new || !peer.is_verified())
                 && !self.layout.siblings.contains_key(&claim.host);
@@ -260,7 +262,8 @@ impl Segment {
         }
     }
 
-    /// Silence counts only while this host runs and its trunk is up.
+    /// Whether the peer has been silent for its hold time. Silence counts only while this host runs and its trunk is
+    /// up.
     pub(super) fn is_silent(&self, now: Duration, peer: &Peer) -> bool {
         now >= peer.last_heard.max(self.listening_since) + peer.claim.hold_time
     }

@@ -23,7 +23,7 @@ pub(super) struct Segment {
     pub(super) name: Name,
     pub(super) digest: u32,
     pub(super) layout: Layout,
-    /// By run, and by the digest of the peer's gateway bridge.
+    /// The other gateways that send claims, keyed by run ID and by the digest of their gateway bridge's name.
     pub(super) peers: BTreeMap<(Run, u32), Peer>,
     pub(super) transmitter: Transmitter,
     /// An input has changed since the last `update`.
@@ -32,10 +32,10 @@ pub(super) struct Segment {
     starting_since: Option<Duration>,
     /// Since when the trunk has been up and this host has run without a stall.
     pub(super) listening_since: Duration,
-    /// This host has listened long enough since `listening_since`.
+    /// This host has listened for claims long enough since `listening_since` to know what its siblings forward.
     pub(super) is_informed: bool,
-    /// The deadline has passed. It is renewed only once this host has listened again and the workers run the resulting
-    /// verdict.
+    /// The forwarding deadline has expired. It is renewed only once this host has listened for claims again and the
+    /// workers run the resulting verdict.
     is_suspended: bool,
     pub(super) has_resigned: bool,
     /// Forwarding deadline for the VIDs that a sibling would open if this host went silent.
@@ -51,11 +51,11 @@ pub(super) struct Segment {
     pub(super) adopted: VlanSet,
     pub(super) requested: Tracked,
     pub(super) forwarded: Tracked,
-    /// Since when VIDs have waited for a lease.
+    /// Since when some shared VIDs have been without a forwarder while waiting for a lease.
     pub(super) vacant_since: Option<Duration>,
-    /// The VIDs that a peer forwards too (rule CL7).
+    /// The VIDs that both this host and a peer forward (rule CL7).
     pub(super) doubled: VlanSet,
-    /// The VIDs whose conflict has ended in this host's favour, until the gateway announces their MACs.
+    /// The VIDs whose conflict has ended in this host's favour. They stay here until the gateway announces their MACs.
     pub(super) regained: VlanSet,
 }
 
@@ -133,7 +133,7 @@ impl Segment {
             .difference(&self.forwarded.vids)
     }
 
-    /// Hands the verdict to the compiler.
+    /// Returns the verdict to compile into the next tables, and records that workers may run it.
     pub(super) fn issue_verdict(&mut self) -> Verdict {
         if self.in_tables.last() != Some(&self.verdict) {
             self.in_tables.push(self.verdict.clone());
@@ -158,7 +158,8 @@ impl Segment {
         entitled.union(&verdict.adopted_by(host))
     }
 
-    /// Returns the entitled and the adopted VIDs that a worker may forward, now or with the next tables (rule CL1).
+    /// Returns two sets of VIDs that a worker may forward now or with the next tables: those that this host is entitled
+    /// to, and those that it has adopted (rule CL1).
     pub(super) fn exposed(&self, host: &Name) -> (VlanSet, VlanSet) {
         let (mut entitled, mut adopted) = (VlanSet::default(), self.adopted.clone());
         let candidates = self.entitled.union(&self.elected_before);

@@ -12,7 +12,7 @@ use bridge_model::types::{Name, VlanId};
 use super::{Claim, Overlay};
 use crate::gateway::{Host, is_connected};
 
-/// The site of the newest tables, for addresses and VNIs.
+/// The site configuration from which the newest tables were compiled. Used to look up VTEP addresses and VNIs.
 #[derive(Debug)]
 pub(super) struct Site {
     pub(super) host: Name,
@@ -131,7 +131,8 @@ impl Site {
         tunnels.map(|tunnel| tunnel.remote).chain(hosts)
     }
 
-    /// Whether `address` belongs to the sender of a claim, and to the underlay. End hosts may have a route to the underlay.
+    /// Whether a claim from source `address` is trusted: the address must be the sender's VTEP and a known underlay
+    /// address. The check is needed because end hosts may have a route to the underlay.
     pub(super) fn trusts(&self, claim: &Claim, address: IpAddr) -> bool {
         let links = self.topology.hosts.get(&self.host).into_iter().flat_map(|host| &host.underlay);
         let mut subnets = links.flat_map(|link| &link.addresses);
@@ -141,7 +142,7 @@ impl Site {
                     || self.all_vteps().any(|vtep| vtep == address))
     }
 
-    /// Returns the VNI that a VLAN is linked to; for QinQ, that of its first VID pair.
+    /// Returns the VNI that a VLAN is linked to; for QinQ, the VNI of the VLAN's first VID pair.
     pub(super) fn vni(&self, gateway: &Name, vid: VlanId) -> Option<u32> {
         let key = |inner_vid| LinkKey { gateway_bridge: gateway.clone(), vid, inner_vid };
         let pairs = key(None)..=key(VlanId::new(VlanId::MAX).ok());

@@ -15,7 +15,7 @@ fn name(text: &str) -> Name {
     text.parse().unwrap()
 }
 
-/// Gateways `gw-N` with VLANs 1 to 8, whose VNIs count from `vni`.
+/// Returns a site with the gateways `gw-N` and VLANs 1 to 8. Each VLAN's VNI is `vni` plus its VID.
 fn site(gateways: &[u8], vni: usize, keys: &str) -> Topology {
     let each = |line: &dyn Fn(u8) -> String| gateways.iter().map(|n| line(*n)).collect::<String>();
     let hosts = each(&|n| {
@@ -198,7 +198,7 @@ fn longest_claim_round_trips_and_is_authentic_only_with_its_key() {
 }
 
 #[test]
-fn cl2_gateway_forwards_at_once_if_alone_and_after_hold_time_if_sibling_is_silent() {
+fn cl2_lone_gateway_forwards_at_once_but_one_with_silent_sibling_waits_hold_time() {
     let share = Net::pair("").counts()[0];
     for (gateways, before, after) in [(&[1][..], ALL, ALL), (&[1, 2], 0, share)] {
         let mut net = Net::default();
@@ -292,7 +292,7 @@ fn cl5_last_gateway_needs_no_lease_after_sibling_stops_cleanly() {
 }
 
 #[test]
-fn cl5_forward_alone_can_be_undone_and_ends_when_the_cluster_recovers() {
+fn cl5_forward_alone_mode_can_be_undone_and_ends_when_the_cluster_recovers() {
     let mut net = Net::pair("");
     net.nodes.remove(&2);
     net.lease(1, None);
@@ -310,7 +310,7 @@ fn cl5_forward_alone_can_be_undone_and_ends_when_the_cluster_recovers() {
 }
 
 #[test]
-fn cl5_forward_alone_overrides_drain_and_ends_when_last_sibling_is_removed() {
+fn cl5_forward_alone_mode_overrides_drain_and_ends_when_last_sibling_is_removed() {
     let mut net = Net::pair("");
     net.set(1, Setting::Drained(true));
     net.run(1);
@@ -356,7 +356,7 @@ fn cl7_later_started_site_yields_vlans_only_if_it_has_the_same_overlay() {
 }
 
 #[test]
-fn cl7_only_the_winner_of_a_conflict_announces_again() {
+fn cl7_only_the_winner_of_a_vlan_conflict_reannounces_macs() {
     let mut net = Net { allows_overlap: true, ..Net::default() };
     net.start(2, site(&[2], 100, ""), Some(2));
     net.start(1, site(&[1], 100, ""), Some(1));

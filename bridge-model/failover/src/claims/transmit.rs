@@ -11,8 +11,8 @@ use super::{Claim, Context, Destination, Flags, Outgoing, Overlay, Run};
 
 /// Number of claim rounds per hold time.
 const ROUNDS: u8 = 5;
-/// Number of VLANs that one round covers in the cycle through all VLANs: normally, and while listening or next to a
-/// gateway of another site.
+/// Number of VLANs on which each round sends a claim, cycling through all VLANs. The first value is the normal one; the
+/// second applies while listening, or while a gateway of another site is present.
 const LAP_STEPS: (usize, usize) = (1, 16);
 /// Number of rounds that notify the site's other hosts that an adoption has begun or ended.
 const REPEATS: u8 = 3;
@@ -24,11 +24,11 @@ pub(super) struct Transmitter {
     /// Number of claims sent; used to rotate their echoes and VTEP digests.
     sequence: usize,
     valid_until: Duration,
-    /// The last claim, and since when its state has been announced.
+    /// The last claim sent, and the time at which its state was first announced.
     last: Option<(Claim, Duration)>,
     /// A peer waits for an echo.
     owes_answer: bool,
-    /// VLANs in which a gateway that is no sibling has not heard this one yet.
+    /// VLANs on which a claim must be sent at once, because a non-sibling gateway there has not heard this host yet.
     unanswered: VlanSet,
     /// The VLAN in which a peer was last heard.
     preferred: Option<VlanId>,
@@ -136,8 +136,8 @@ impl Segment {
             basis: context.basis,
             flags: Flags {
                 is_listening: !self.verdict.has_listened,
-                // A host that has left opens no more VIDs. Clearing the flag would end the adoption that it is
-                // compiling.
+                // Once this host has announced its departure, keep `is_settled` set: it opens no more VIDs, and
+                // clearing the flag would cancel the adoption that a sibling is compiling.
                 is_settled: self.is_settled() || self.transmitter.left_at().is_some(),
                 has_resigned: self.has_resigned || context.is_leaving,
                 is_leaving: context.is_leaving,

@@ -18,7 +18,7 @@ pub struct DataPlane<'a> {
     pub failed_over: &'a FailedOver,
     /// The interfaces whose worker has stalled.
     pub stalled: &'a [InterfaceId],
-    /// See [`Gateway::is_cut_off`](crate::gateway::Gateway::is_cut_off).
+    /// Whether the host has lost its underlay; see [`Gateway::is_cut_off`](crate::gateway::Gateway::is_cut_off).
     pub is_cut_off: bool,
 }
 

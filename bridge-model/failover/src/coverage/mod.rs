@@ -19,26 +19,27 @@ pub use self::data_plane::DataPlane;
 pub use self::evidence::{Evidence, Sightings, trunk_hosts};
 use crate::{Timing, Vids, vids};
 
-/// Maximum age of a report that counts as evidence. Members report every second.
+/// Maximum age of a member's forwarding report; older reports are ignored. Members report every second.
 pub const FRESH: Duration = Duration::from_millis(2500);
 
 /// Time that a fault must last before it is reported, on the default timers. It exceeds [`FRESH`], so that a dead
 /// forwarder's last report cannot make its successor look like a duplicate.
 pub const HOLD: Duration = Duration::from_secs(3);
 
-/// One member's verdict on the linked VLANs.
+/// One member's finding of which linked VLANs have no forwarder, or several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// The VLANs that no host forwards.
     pub unforwarded: Vids,
     /// The VLANs that several hosts forward.
     pub duplicated: Vids,
-    /// The reports on which the verdict is based.
+    /// The forwarding state of each host, from which these findings were computed.
     pub evidence: Evidence,
 }
 
 impl Coverage {
-    /// Computes the verdict for one instant. Reports differ in age, so it can be wrong while VLANs move.
+    /// Computes the VLAN coverage at one instant. The members' reports differ in age, so the result can be wrong while
+    /// VLANs move.
     pub fn of(site: &Topology, evidence: Evidence) -> Self {
         let (mut forwarded, mut duplicated) = (Vids::new(), Vids::new());
         for of_host in evidence.forwarding.values() {
@@ -111,7 +112,8 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Returns the faults that every call has found for at least [`HOLD`] plus the slack of the site's timers.
+    /// Returns the VLANs that have had no forwarder, or several, in every call for at least [`HOLD`] plus the slack of
+    /// the site's timers.
     pub fn evaluate(&mut self, now: Duration, site: &Topology, evidence: Evidence) -> Coverage {
         let hold = HOLD + Timing::of(site.failover_timers()).slack;
         let Coverage { unforwarded, duplicated, evidence } = Coverage::of(site, evidence);
@@ -123,8 +125,8 @@ impl Monitor {
     }
 }
 
-/// Faulty VLANs by the start of their fault. Each has its own timer, so a stream of new VLAN links neither raises an
-/// alarm nor delays one.
+/// Faulty VLANs, keyed by the time at which their fault began. Each VLAN is timed separately, so a stream of new VLAN
+/// links neither raises an alarm nor delays one.
 #[derive(Debug, Default)]
 struct Onsets(BTreeMap<Duration, Vids>);
 

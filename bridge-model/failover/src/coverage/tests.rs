@@ -11,7 +11,8 @@ use bridge_model::types::{InterfaceId, MacAddr, VlanId};
 use super::*;
 use crate::gateway::Host;
 
-/// Both hosts carry VLANs 10 and 20, and only `a` carries 30. The bridge of 40 is down, and no trunk carries 50.
+/// A site in which both hosts carry VLANs 10 and 20, and only `a` carries VLAN 30. The bridge of VLAN 40 is down, and
+/// no trunk carries VLAN 50.
 const SITE: &str = "
 hosts:
 - {name: a, vtep: 192.0.2.1, underlay: [{interface: up, addresses: [192.0.2.1/24]}]}
@@ -90,7 +91,7 @@ fn minority_member_does_not_report_vlans_of_silent_hosts_as_unforwarded() {
 }
 
 #[test]
-fn each_vlan_fails_after_its_own_hold_time_and_recovers_at_once() {
+fn each_unforwarded_vlan_is_reported_after_its_own_hold_time_and_cleared_at_once() {
     let (mut monitor, step) = (Monitor::default(), Duration::from_millis(1));
     let mut unforwarded = |now, forwarded: &[u16]| {
         monitor.evaluate(now, &site(), evidence(&[("a", "a", Some(forwarded))], false)).unforwarded
@@ -102,7 +103,7 @@ fn each_vlan_fails_after_its_own_hold_time_and_recovers_at_once() {
     assert_eq!(unforwarded(HOLD * 3, &[30]), vlans(&[20]));
 }
 
-/// Host `a` as DF of VLANs 10, 30 and 40, and backup of 20.
+/// The worker state of host `a`, which is DF of VLANs 10, 30 and 40, and backup of VLAN 20.
 struct Workers {
     view: HostView,
     failed_over: FailedOver,
@@ -135,13 +136,13 @@ fn forwarded(change: impl FnOnce(&mut Workers)) -> Vids {
 }
 
 #[test]
-fn forwarded_vlans_include_tables_and_active_standby_entries() {
+fn forwarded_vlans_come_from_compiled_tables_and_active_standby_entries() {
     assert_eq!(forwarded(|_| ()), vlans(&[10, 30]));
     assert_eq!(forwarded(|a| a.failed_over.taken = vlans(&[20])), vlans(&[10, 20, 30]));
 }
 
 #[test]
-fn vlan_is_not_forwarded_if_expired_down_stalled_or_blocked() {
+fn vlan_is_not_forwarded_on_expired_lease_link_down_worker_stall_or_block() {
     assert_eq!(forwarded(|a| a.is_open = false), vlans(&[]));
     assert_eq!(forwarded(|a| a.view.interfaces[0].link = Link::Down), vlans(&[]));
     assert_eq!(forwarded(|a| a.stalled.push(InterfaceId(0))), vlans(&[]));

@@ -12,11 +12,11 @@ use crate::{Timing, Vids, vids};
 pub struct Round {
     /// VIDs that this host has begun to forward.
     pub gained: Vids,
-    /// VIDs whose new forwarder may have forgotten this host's VMs.
+    /// VIDs whose new forwarder may have flushed the MACs of this host's VMs.
     pub lost: Vids,
     /// The number of earlier rounds since VIDs last moved.
     pub number: usize,
-    /// Whether to skip MACs that have received a frame since the first round.
+    /// Whether to skip MACs to which a frame has been sent since the first round.
     pub skips_reached: bool,
 }
 
@@ -36,8 +36,8 @@ impl Watch {
 }
 
 impl Gateway {
-    /// Starts the watch as soon as a change is reported, because the first copy of a duplicated frame may arrive before
-    /// any VID opens.
+    /// Starts the workers' watch for duplicate frames as soon as a change is reported, because the first copy of a
+    /// duplicated frame may arrive before any VID opens.
     pub(super) fn begin_watch(&mut self, now: Duration) -> &mut Watch {
         self.actions.push(Action::BeginWatch);
         let end = now + self.timing().takeover_watch();
@@ -58,12 +58,14 @@ impl Gateway {
         (watch.next.number, watch.next.skips_reached, watch.due) = (0, false, now);
     }
 
-    /// Sends the first round for VIDs that workers already forward. The control thread sends the others.
+    /// Sends the first announcement round for VIDs that workers already forward. The control thread sends the later
+    /// rounds.
     pub(super) fn announce_at_once(&mut self, now: Duration, gained: Vids) {
         if gained.is_empty() {
             return;
         }
-        // VIDs that moved earlier may still be waiting for their tables, and must not miss a round.
+        // Count this round only if no other VIDs are pending: those may still be waiting for their tables, and must not
+        // miss a round.
         let is_alone = !self.watch.as_ref().is_some_and(Watch::has_moved);
         let [wait, ..] = self.timing().announcement_waits();
         let skips_reached = self.is_switchover_complete(now);
@@ -110,8 +112,8 @@ impl Gateway {
             None => watch.next.gained.clear(),
         }
         self.actions.push(Action::Announce(watch.next.clone()));
-        // While other hosts still send to the old forwarder, the frames that it relays move their MACs back to its
-        // trunk.
+        // Skip no MACs until the switchover is complete: while other hosts still send to the old forwarder, the frames
+        // that it relays make the switch relearn their MACs on its trunk.
         watch.next.skips_reached = self.is_switchover_complete(now);
         (watch.next.number, watch.due) = (watch.next.number + 1, now + *wait);
         self.watch = Some(watch);

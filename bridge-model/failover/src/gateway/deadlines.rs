@@ -25,7 +25,7 @@ pub enum DeadlineSlot {
     Bum(Name),
 }
 
-/// The VLAN groups whose leases one set of tables needs for one deadline slot.
+/// The VLAN groups whose leases determine one forwarding deadline in one set of tables.
 #[derive(Debug)]
 pub(super) struct Need {
     slot: DeadlineSlot,
@@ -48,8 +48,8 @@ impl Need {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Requirement {
     Lease,
-    /// A lease, but only once the host has had one. The first assignment with arbiters has no backups, and the second
-    /// waits for every host, so the previous forwarder may continue until then.
+    /// A lease is required, but only once the host has held one. The first assignment with arbiters has no backups, and
+    /// the second waits for every host, so the previous forwarder may continue until then.
     LeaseOnceHeld,
     /// The VLAN group must have had a running deadline once. The site has no other trunk for these VIDs, but had one
     /// before.
@@ -98,7 +98,7 @@ impl Gateway {
 
     /// Returns the leases and claims that the tables of `host` need, per deadline slot.
     pub(super) fn needs_of(&self, Host { topology, view }: Host<'_>) -> Vec<Need> {
-        // A slot that needs no lease must not keep a deadline from earlier tables.
+        // Creates an entry that requires no lease, so that its slot does not keep a deadline from earlier tables.
         let free = |slot| Need {
             slot,
             generation: Generation(0),

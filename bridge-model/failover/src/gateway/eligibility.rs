@@ -34,7 +34,7 @@ pub struct Underlay<'a> {
 pub struct Peer<'a> {
     /// The name of the host or tunnel.
     pub name: &'a Name,
-    /// BFD monitors the peer.
+    /// Whether BFD monitors the peer.
     pub is_watched: bool,
     /// The peer is not known to be down.
     pub is_up: bool,
@@ -78,7 +78,7 @@ pub(super) struct Uplink {
     pub(super) unusable: BTreeSet<Name>,
     /// Since when this host has been isolated and no other gateway could use its segment.
     all_unusable_since: Option<Duration>,
-    /// The gateways with lower IDs have had their time to resume forwarding.
+    /// The time allowed for gateways with lower IDs to resume forwarding has passed.
     is_overdue: bool,
     hold: Option<LagHold>,
     /// The detected state: down while the host is isolated.
@@ -129,7 +129,8 @@ impl Gateway {
         let is_lost = carrier == Link::Down || is_unanswered;
         let lost_since = is_lost.then(|| self.uplink.lost_since.unwrap_or(now));
         let is_certain = lost_since.is_some_and(|at| now >= at + self.timing().underlay_lost());
-        // A lost carrier is far more often a local fault than the death of the host at the other end.
+        // Without carrier, do not wait for the timeout: a lost carrier is far more often a local fault than a failure
+        // of the host at the other end.
         let is_isolated = (is_certain || carrier == Link::Down)
             && self.is_isolated(conclusive.map(|peer| peer.name), carrier);
         // If this host reaches other peers, an unreachable peer is the one that is cut off.
@@ -153,7 +154,7 @@ impl Gateway {
         }
     }
 
-    /// Returns each other gateway with the index of each segment in which it is DF or backup.
+    /// Returns a (member ID, segment index) pair for each segment on which another gateway is DF or backup.
     fn other_gateways(&self) -> BTreeSet<(NodeId, u16)> {
         let mut parts: BTreeSet<(NodeId, u16)> = match &self.assignments {
             Some(known) => {
@@ -247,7 +248,8 @@ impl Gateway {
         let parts = self.other_gateways();
         let is_gateway =
             |peer: &Name| parts.iter().any(|(gateway, _)| Some(*gateway) == self.member(peer));
-        // Gateways that have lost only each other are equally cut off, so all keep forwarding.
+        // If the gateways have lost only their tunnels to each other, none is better placed than another, so all keep
+        // forwarding.
         parts.iter().any(|part| self.keeps_forwarding(part))
             && (carrier == Link::Down || lost.any(|peer| !is_gateway(peer)))
     }

@@ -37,8 +37,9 @@ impl Change {
 }
 
 impl Gateway {
-    /// Returns the leases for a site that has arbiters before the heartbeat thread knows of them, because this host has
-    /// just joined or leases have just begun. The host keeps those of its unleased VIDs that no other host can take.
+    /// Returns the initial leases when the site has arbiters that the heartbeat thread does not know of yet, because
+    /// this host has just joined or leases have just been enabled. The host keeps forwarding those of its unleased VIDs
+    /// that no other host can take.
     pub fn first_leases(&self, running: Option<&Leases>) -> Option<Leases> {
         let assignments = self.of_site.clone().filter(|_| !self.has_arbiters())?;
         if let Some(running) = running {
@@ -69,7 +70,8 @@ impl Gateway {
         }
         let is_replaceable = leases.as_ref().is_some_and(|new| self.is_replaceable(new, topology));
         self.is_irreplaceable &= !is_replaceable;
-        // With only the site file, a host that is passed over would forward the same VIDs as other hosts.
+        // A host that the static election skips must wait for a lease after a restart: going by the site file alone, it
+        // would forward the same VIDs as other hosts.
         let needs_lease = is_replaceable
             || passed_over.contains(&self.host)
             || !self.knows_assignments && self.restart_needs_lease;
@@ -88,8 +90,8 @@ impl Gateway {
         }
     }
 
-    /// Returns the VIDs that siblings have adopted. This host must announce its VMs there: an adopter may lack the
-    /// cluster's MACs, and its recent MACs exclude the VMs of other gateways.
+    /// Returns the VIDs that siblings have adopted. This host must announce its VMs on those VIDs, because the adopter
+    /// may lack the cluster's MACs, and the adopter's recent-MAC list excludes VMs on other gateways.
     fn adopted_by_siblings(&self, verdicts: Option<&Verdicts>) -> Vids {
         let mut adopted = Vids::new();
         for (segment, verdict) in verdicts.into_iter().flatten() {
@@ -102,9 +104,9 @@ impl Gateway {
         adopted
     }
 
-    /// Whether other hosts may have flushed the MACs of this host's VMs. They relearn them only after the fence has
-    /// ended, so the end of a fence counts too. A host may never learn of its fence if it has missed a generation, or
-    /// has lost VIDs along with its leases.
+    /// Whether other hosts may have flushed the MACs of this host's VMs because this host was fenced. The end of a
+    /// fence counts too, because only then do they relearn the MACs. A missed assignment generation, or VIDs lost along
+    /// with the leases, also count, because the host may never learn of its fence.
     fn was_fenced(&self, old: &Leases, new: &Leases) -> bool {
         let has_missed_one = new.assignments.generation() > old.assignments.generation().next();
         let is_replaced = self.had_lost_leases && !vids::without(&old.open, &new.open).is_empty();

@@ -57,7 +57,7 @@ pub enum Event<'a> {
     Report(Report),
     /// A site is about to be installed, with these members and assignments.
     Site(BTreeMap<NodeId, Name>, Option<Arc<Assignments>>),
-    /// The control thread checks for changes to compile.
+    /// The control thread polls for pending changes that need a compile.
     Poll,
     /// The control thread has checked the workers, which it does while the gateway [waits](Gateway::is_waiting).
     Workers {
@@ -75,7 +75,7 @@ pub enum Event<'a> {
     Running(Epoch, Option<&'a Leases>),
     /// A link has gone down or come up.
     Links(Host<'a>),
-    /// The protocol thread has checked the underlay.
+    /// The protocol thread has checked the underlay's carrier and peers.
     Underlay(Underlay<'a>),
     /// The control thread has received [`Action::Uplink`].
     Uplink(Link, Host<'a>),
@@ -88,7 +88,7 @@ pub enum Event<'a> {
     Announce(Option<&'a Leases>),
     /// The last announcement round sent this many frames.
     Announced(usize),
-    /// The relay has received these frames and not forwarded them.
+    /// The switchover relay has received these frames and has not forwarded them.
     NotForwarded(Vec<FrameDigest>),
     /// The claims thread polls with the claims that it has received: on every arrival, and when a poll [is
     /// due](Claims::due).
@@ -108,8 +108,8 @@ pub enum Action {
     SendOrder(Order),
     /// Wake the takeover thread and the control thread.
     Wake,
-    /// Record each worker's progress through its queues. Frames that another host has forwarded may still be queued,
-    /// and must not leave on a trunk that is about to open.
+    /// Record each worker's position in its queues, to detect when they have drained. Frames that another host has
+    /// forwarded may still be queued, and must not leave on a trunk that is about to open.
     MarkQueues,
     /// Publish the newest tables again, with these standby entries in force.
     FailOver(FailedOver),
@@ -117,7 +117,7 @@ pub enum Action {
     Compile(Box<Change>),
     /// Record a takeover.
     TookOver(Box<Takeover>),
-    /// Have workers watch for duplicates, and for frames to announced MACs.
+    /// Have workers start watching for duplicate frames, and for frames addressed to announced MACs.
     BeginWatch,
     /// Send a round of announcements, and answer with [`Event::Announced`].
     Announce(Round),
@@ -125,7 +125,7 @@ pub enum Action {
     EndWatch,
     /// Notify the control thread that the host is isolated (`Down`) or is no longer isolated (`Up`).
     Uplink(Link),
-    /// Stay out of shared LAGs, or join them.
+    /// Keep this host's links out of shared LAGs for the given reason, or let them join if `None`.
     HoldLags(Option<LagHold>),
     /// Seal and send a claim.
     SendClaim(Box<Outgoing>),
@@ -146,7 +146,7 @@ pub struct Gateway {
     is_attached: bool,
     /// The Raft log has reported whether there are assignments.
     knows_assignments: bool,
-    /// Since before this start, no other host could forward in place of this one.
+    /// No other host has been able to forward in place of this one at any time since before this process started.
     is_irreplaceable: bool,
     /// The stored restart marker says that a restart must wait for a lease.
     restart_needs_lease: bool,
@@ -156,7 +156,7 @@ pub struct Gateway {
     /// Every worker runs the newest tables.
     is_quiescent: bool,
     assignments: Option<Arc<Assignments>>,
-    /// The assignments that the newest site came with, if they have arbiters.
+    /// The assignments installed with the newest site; `None` if they have no arbiters.
     of_site: Option<Arc<Assignments>>,
     hosts: BTreeMap<NodeId, Name>,
     /// Like `hosts`, but including the members removed since this process started.
@@ -164,7 +164,7 @@ pub struct Gateway {
     overview: Arc<Overview>,
     overview_at: Duration,
     claims: Claims,
-    /// VIDs that the static election has moved here, until the workers forward them.
+    /// VIDs that this host has gained by static election and that the workers do not forward yet.
     newly_elected: Vids,
     /// The forwarding deadline of each VLAN group.
     deadlines: BTreeMap<(Generation, VlanGroupId), Duration>,
@@ -182,7 +182,7 @@ pub struct Gateway {
     unusable: BTreeSet<(NodeId, u16)>,
     /// Segments that this host has given up in the running generation.
     given_up: BTreeSet<Name>,
-    /// When the static election resumes, because all leases have ended by then.
+    /// When the static election resumes, which is after all leases have ended.
     static_from: Option<Duration>,
     /// Since when a change has been waiting for a compile.
     waiting_since: Option<Duration>,
@@ -251,7 +251,8 @@ impl Gateway {
             Event::Report(report) => self.handle_report(now, report),
             Event::Site(hosts, assignments) => {
                 let of_site = assignments.filter(|of_site| of_site.current().has_arbiters());
-                // The heartbeat thread may have reported the last assignment first, and `first_leases` held it back.
+                // Compile again when the site loses its arbiters: if the heartbeat thread reported the final assignment
+                // first, `first_leases` has held it back.
                 self.needs_compile |= self.of_site.is_some() && of_site.is_none();
                 self.of_site = of_site;
                 if self.hosts != hosts {
@@ -295,7 +296,8 @@ impl Gateway {
                 if !elected.is_empty() {
                     self.announce_rerouted(now, &elected);
                 }
-                // A backup is named once this host claims the generation, so the restart marker must be stored first.
+                // Store the restart marker before reporting the generation as applied, because a backup is assigned as
+                // soon as this host claims the generation.
                 if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
                     self.send_order(Order::Applied(leases.assignments.generation()));
                     self.record_takeovers(now, leases);
@@ -383,7 +385,8 @@ impl Gateway {
                 self.fenced.extend(failed.members);
                 self.unusable = failed.trunks;
                 self.is_switchover_disturbed |= self.has_participant_failed();
-                // The trunk may be up again before the next compile, but the switch has still flushed its MACs.
+                // Record the lost segments now. The trunk may be up again before the next compile, but the switch has
+                // still flushed the MACs learned on it.
                 self.given_up.extend(self.own_unusable_segments());
             }
             Report::Overview(overview) => {
@@ -432,7 +435,7 @@ impl Gateway {
     fn poll(&mut self, now: Duration) {
         if self.static_from.take_if(|from| now >= *from).is_some() {
             self.needs_compile = true;
-            // The next assignment with arbiters waits for this confirmation.
+            // Report the generation as applied, because the next assignment with arbiters waits for that.
             if let Some(generation) = self.generation() {
                 self.send_order(Order::Applied(generation));
             }

@@ -14,7 +14,8 @@ pub enum Cover {
     None,
     /// The host can take over after a new assignment.
     Possible,
-    /// The host is DF or backup on the segment, needs no assignment, or is this host.
+    /// The host can take over without a new assignment: it is DF or backup on the segment, the site has no arbiters, or
+    /// it is this host.
     Assigned,
 }
 

@@ -45,7 +45,7 @@ pub(super) struct Standby {
     in_force: StandbyGroups,
     /// The groups that come into force once the workers have emptied their queues.
     marked: Option<StandbyGroups>,
-    /// VIDs that were taken over, until the workers forward them.
+    /// VIDs that were taken over and are not announced yet, because the workers do not forward them yet.
     unannounced: Vids,
 }
 
@@ -117,8 +117,8 @@ impl Gateway {
         self.require_taken_groups();
     }
 
-    /// Returns the VLAN groups that have standby entries under `leases`. A group in switchover is left to the compiler,
-    /// because the relay is involved.
+    /// Returns the VLAN groups that have standby entries under `leases`. A group in switchover has none: it needs a
+    /// compile, because the switchover relay is involved.
     fn held_by(&self, leases: &Leases) -> StandbyGroups {
         let mut held = StandbyGroups::default();
         for (index, segment) in leases.assignments.current().segments.keys().enumerate() {
@@ -236,8 +236,8 @@ impl Gateway {
         };
         let running = self.standby.widened(Some(compiled)).unwrap_or_else(|| compiled.clone());
         vids::keep(&mut gained, &running.open);
-        // If no other VLAN group is forwarded, this round covers any lease lapse, and the compile need not restart the
-        // announcements.
+        // If these are the only forwarded VIDs, this announcement round also covers any lease lapse, so the next
+        // compile need not restart the announcements.
         self.has_lapsed &= gained != running.open;
         self.announce_at_once(now, gained);
         self.record_takeovers(now, &running);

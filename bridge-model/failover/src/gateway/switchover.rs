@@ -22,7 +22,7 @@ use crate::switchover::Switch;
 use crate::switchover::digest::FrameDigest;
 use crate::{Timing, Vids, vids};
 
-/// The VIDs that the current assignment takes from hosts that still work.
+/// A planned switchover: the VIDs that the current assignment moves away from hosts that still work.
 #[derive(Debug)]
 pub(super) struct Switchover {
     vids: Vids,
@@ -30,7 +30,7 @@ pub(super) struct Switchover {
     new_forwarders: BTreeSet<NodeId>,
     begin: Duration,
     pub(super) end: Duration,
-    /// When all new forwarders were first known to keep copies.
+    /// When all new forwarders were first known to keep copies of BUM frames.
     copying_since: Option<Duration>,
 }
 
@@ -81,7 +81,7 @@ impl Gateway {
         if self.is_switchover_disturbed { Switch::Floods } else { Switch::KnowsMacs }
     }
 
-    /// Whether `running` is from before the current assignment.
+    /// Whether the `running` leases belong to a generation older than the current assignment.
     fn is_outdated(&self, running: &Leases) -> bool {
         Some(running.assignments.generation()) < self.generation()
     }
@@ -187,7 +187,8 @@ impl Gateway {
     }
 
     pub(super) fn send_digests(&mut self, frames: Vec<FrameDigest>) {
-        // The tables may still be those of an earlier switchover, whose frames another host has forwarded.
+        // Send digests only if this host is an old forwarder in the current switchover. The tables may still be those
+        // of an earlier one, whose frames another host has forwarded.
         if let Some(switchover) = self.own_switchover() {
             self.send_order(Order::SendDigests(switchover.new_forwarders.clone(), frames));
         }

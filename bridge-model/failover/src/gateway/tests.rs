@@ -58,7 +58,7 @@ fn open(leases: &Leases) -> Vec<u16> {
     leases.open.values().flat_map(VlanSet::iter).map(VlanId::get).collect()
 }
 
-/// A gateway whose last run needed leases, and its control thread.
+/// Test fixture: a gateway whose previous run needed leases, with a simulated control thread.
 struct Bench {
     gateway: Gateway,
     topology: Topology,
@@ -216,7 +216,7 @@ fn case_63_backup_with_lease_and_empty_queues_takes_over_without_compile() {
 }
 
 #[test]
-fn takeover_survives_older_tables_and_ends_with_its_generation() {
+fn standby_takeover_survives_republished_tables_and_ends_with_next_assignment() {
     let mut bench = Bench::leased();
     bench.publish();
     bench.set_lease(20, LEASE / 2);
@@ -378,7 +378,7 @@ fn old_forwarder_stops_relaying_before_other_hosts_stop_accepting_relayed_frames
 }
 
 #[test]
-fn takeover_is_reported_once_if_next_generation_arrives_before_its_tables() {
+fn takeover_is_reported_once_if_next_assignment_arrives_before_tables_are_compiled() {
     let mut bench = Bench::leased();
     let old = bench.gateway.assignments.clone().unwrap();
     let group = old.vlan_group(&name("gw"), vid(20)).unwrap();
@@ -418,7 +418,7 @@ fn vlans_lost_to_a_trunk_failure_count_as_gained_in_the_next_generation() {
     };
     let steps = [7, 7, 8, 9].map(leases);
     let mut bench = Bench::leased();
-    // The trunk is back before any compile has seen it down.
+    // The trunk fails and recovers before any compile has seen it down.
     bench.report(Report::Failed(Failed { trunks: [(HERE, 0)].into(), ..Failed::default() }));
     bench.report(Report::Failed(Failed::default()));
 
@@ -451,7 +451,7 @@ fn with_overview(host: &str, change: impl FnOnce(&mut Overview)) -> Gateway {
 }
 
 #[test]
-fn gateway_without_peers_is_isolated_unless_it_is_the_last_one() {
+fn gateway_that_lost_all_peers_is_isolated_unless_it_is_the_last_gateway() {
     let kill = |overview: &mut Overview| overview.view.get_mut(&THERE).unwrap().is_alive = false;
     let (last, well) = (with_overview("gw-a", kill), with_overview("gw-a", |_| {}));
     let deaf = with_overview("gw-a", |overview| {
@@ -483,7 +483,7 @@ fn one_gateway_keeps_forwarding_when_all_lose_the_underlay() {
 }
 
 #[test]
-fn host_that_refused_its_site_can_use_no_segment() {
+fn host_that_refused_the_site_config_reports_its_segments_unusable() {
     let Bench { topology: refused, mut view, .. } = Bench::new();
     let topology = &Topology::default();
     view.left_out.add_refused(&refused, topology, &view.host);

@@ -38,7 +38,7 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
-    /// Whether lists of these lengths fit, in the order of the datagram.
+    /// Whether lists of these lengths fit in one heartbeat. `lengths` follows the order of the lists in the datagram.
     pub(super) fn holds(self, lengths: [usize; 5]) -> bool {
         let most = [self.fences, self.missing, self.segments, self.segments, self.lags];
         lengths.into_iter().zip(most).all(|(length, most)| length <= most)
@@ -71,11 +71,11 @@ impl Format {
 /// hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage {
-    /// The range of member IDs.
+    /// The range of member IDs for which the `missing` list is complete.
     pub missing: RangeInclusive<u64>,
-    /// The range of segment indices.
+    /// The range of segment indices for which the `unusable` list is complete.
     pub unusable: RangeInclusive<u64>,
-    /// The range of LAG name digests.
+    /// The range of LAG name digests for which the `lags` list is complete.
     pub lags: RangeInclusive<u64>,
 }
 

@@ -86,7 +86,7 @@ pub struct Ack {
     pub high: Generation,
 }
 
-/// An arbiter has fenced a member in a generation.
+/// A record that an arbiter has fenced a member in one assignment generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fence {
     /// The fenced member.
@@ -151,19 +151,19 @@ pub struct Heartbeat {
     pub incarnation: Incarnation,
     /// The sequence number within the sender's incarnation.
     pub sequence: u64,
-    /// The sender's clock.
+    /// The send time on the sender's clock.
     pub stamp: Duration,
-    /// The newest generation that the sender knows.
+    /// The newest assignment generation that the sender knows.
     pub committed: Generation,
-    /// The generation that the sender claims: the newest that its data plane runs.
+    /// The newest assignment generation that the sender's data plane runs.
     pub claimed: Generation,
     /// As an arbiter, the sender acknowledges no member that claims an older generation than this.
     pub floor: Generation,
     /// The sender's state.
     pub flags: Flags,
-    /// Counts the changes of the sender's fences.
+    /// The version of the sender's fence list, incremented at each change.
     pub version: u32,
-    /// The version of the receiver's fences that the sender has.
+    /// The newest version of the receiver's fence list that the sender has seen.
     pub seen: u32,
     /// The acknowledgement of a heartbeat that requested one.
     pub ack: Option<Ack>,
@@ -293,7 +293,7 @@ impl Heartbeat {
             floor: Generation(word(62)?),
             version: half(70)?,
             seen: half(74)?,
-            // No arbiter acknowledges generation 0.
+            // A zero generation means that there is no ack, because no arbiter acknowledges generation 0.
             ack: Some(ack).filter(|ack| ack.high > Generation(0)),
             fences: (0..fences).map(fence).collect::<Option<_>>()?,
             missing: (0..missing).map(absent).collect::<Option<_>>()?,

@@ -36,11 +36,12 @@ pub(super) struct Arbiter {
     me: NodeId,
     incarnation: Incarnation,
     assignments: Option<Arc<Assignments>>,
-    /// Whether this incarnation was an arbiter in the previous generation, and so knows its acks and fences from then.
+    /// Whether this process was also an arbiter in the previous assignment generation, and so knows the acks and fences
+    /// that it issued then.
     remembers: bool,
     /// When the arbiter stops acknowledging hosts that have not applied the current generation.
     grace_end: Duration,
-    /// Hosts of generations before this one are not acknowledged.
+    /// The oldest assignment generation whose hosts are still acknowledged.
     floor: Generation,
     /// The running timers, keyed by the fence that their expiry causes.
     dead_timers: BTreeMap<Fence, DeadTimer>,
@@ -137,8 +138,8 @@ impl Arbiter {
         assignments.previous().map_or(present, |old| present.blended((self.derive)(old.failover)))
     }
 
-    /// Restarts a member's dead timers. A member that does not know the current assignment yet sends heartbeats and
-    /// holds its lease by the previous timers.
+    /// Restarts a member's dead timers. A member that does not know the current assignment yet still uses the previous
+    /// assignment's timers, so it gets the longer dead interval.
     fn restart_dead_timers(
         &mut self,
         now: Duration,

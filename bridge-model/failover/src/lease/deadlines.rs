@@ -40,7 +40,7 @@ impl Holder {
         deadlines
     }
 
-    /// Records the start time of each VLAN group that waits only for the skew.
+    /// Records when forwarding may start for each VLAN group that only has to wait out the skew delay.
     fn update_start_times(
         &mut self,
         now: Duration,
@@ -79,7 +79,8 @@ impl Holder {
         let is_retained = self.retained.get(index) == Some(&true) && !is_given_up;
         let opens_at = self.opens_at.get(index).copied().flatten();
         let is_open = opens_at.is_some_and(|at| now >= at);
-        // A retained group needs no skew wait, because no other host's frames can be in flight.
+        // A VLAN group that this host already forwarded skips the skew delay, because no other host's frames can be in
+        // flight.
         let is_own = is_retained && opens_at.is_some();
         let lease = lease.filter(|_| is_open || is_own);
         lease.max(bridge.filter(|_| is_retained))

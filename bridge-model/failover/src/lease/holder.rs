@@ -30,7 +30,7 @@ pub(super) struct Evidence<'a> {
 #[derive(Debug)]
 pub(super) struct Holder {
     derive: DeriveTiming,
-    /// The timers in use. The length of a lease comes from its assignment instead.
+    /// The timers in use. The lease duration is not taken from here, but from the lease's assignment.
     pub(super) timing: Timing,
     pub(super) me: NodeId,
     pub(super) incarnation: Incarnation,
@@ -39,14 +39,15 @@ pub(super) struct Holder {
     /// The assignments that all workers of the data plane run.
     pub(super) applied: Option<Arc<Assignments>>,
     applied_at: Duration,
-    /// When this host learned of each generation that still matters.
+    /// When this host learned of each assignment generation, from the applied one onwards.
     learned_at: BTreeMap<Generation, Duration>,
     /// The newest acknowledged time stamp of this host, by generation and arbiter.
     stamps: BTreeMap<(Generation, NodeId), Duration>,
     /// For each VLAN group of the applied assignment, whether this host already forwarded its VIDs under the previous
     /// one.
     pub(super) retained: Vec<bool>,
-    /// For each VLAN group of the applied assignment that waits only for the skew, when forwarding may start.
+    /// When forwarding may start for each VLAN group of the applied assignment; `None` if more than the skew delay is
+    /// outstanding.
     pub(super) opens_at: Vec<Option<Duration>>,
     /// This host has held a lease of the applied generation.
     has_held: bool,
@@ -62,8 +63,8 @@ pub(super) struct Holder {
     unusable: BTreeSet<Name>,
     /// Hosts that can no longer forward under the generation before the applied one.
     cleared: BTreeSet<NodeId>,
-    /// For each host that a majority of the previous generation's arbiters no longer acknowledges, when its last lease
-    /// of that generation ends.
+    /// When the last lease of the previous generation ends, for each host that a majority of that generation's arbiters
+    /// no longer acknowledges.
     unacknowledged: BTreeMap<NodeId, Duration>,
 }
 
@@ -354,8 +355,8 @@ impl Holder {
         }
     }
 
-    /// Whether any member knows of an assignment after the applied one. That is proposed only once all generations
-    /// before the applied one are over.
+    /// Whether any member knows of an assignment newer than the applied one. Such an assignment is proposed only once
+    /// all generations before the applied one have ended.
     pub(super) fn is_outdated(&self, evidence: Evidence<'_>) -> bool {
         let claimed = self.claimed();
         let committed =

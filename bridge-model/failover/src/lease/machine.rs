@@ -78,7 +78,7 @@ struct Repeating {
     end: Duration,
 }
 
-/// Since when a generation has been settled with this number of other members running it.
+/// Records since when an assignment generation has been settled with the same number of other members running it.
 #[derive(Clone, Copy, Debug)]
 struct Settled {
     generation: Generation,
@@ -114,8 +114,8 @@ pub struct LeaseMachine {
     repeated: u32,
     repeating: Option<Repeating>,
     settled: Option<Settled>,
-    /// The generation that the data plane runs. The first one comes with the site, and may run before this machine
-    /// knows it.
+    /// The assignment generation that the data plane runs. The first assignment is installed with the site, so it may
+    /// run before this state machine learns of it.
     running: Generation,
 }
 
@@ -167,7 +167,8 @@ impl LeaseMachine {
         if self.urgent_state() != urgent_state
             && self.timing.interval > Failover::DEFAULT.heartbeat_interval()
         {
-            // Other members are waiting for this change, and the next heartbeat may be seconds away.
+            // Send a heartbeat at once: other members are waiting for this change, and the next regular one may be
+            // seconds away.
             self.next_heartbeat = now;
         }
         let is_due = now >= self.next_heartbeat;
@@ -248,8 +249,8 @@ impl LeaseMachine {
         self.holder.is_settled(Evidence { arbiter: &self.arbiter, peers: &self.peers })
     }
 
-    /// Whether the next generation may be proposed: the committed one is settled, and its VLAN groups have had time to
-    /// start forwarding. A group that still waits for the skew would have to wait again in the next generation.
+    /// Whether the next assignment may be proposed: the committed one is settled, and its VLAN groups have had time to
+    /// start forwarding. A group that is still in its skew delay would have to wait again under the next assignment.
     pub fn may_propose(&self, now: Duration) -> bool {
         self.settled.is_some_and(|settled| now >= settled.since + self.timing.skew * 2)
     }
@@ -308,8 +309,8 @@ impl LeaseMachine {
         self.committed().map_or(Generation(0), |assignments| assignments.generation())
     }
 
-    /// Releases the lease of a detached host once others know a newer generation. Its successors would otherwise wait
-    /// out the grace time.
+    /// Releases the lease of a detached host once other members know a newer assignment generation. The hosts that
+    /// replace it would otherwise have to wait out the grace period.
     fn release_if_left_behind(&mut self, now: Duration) {
         let is_behind = self.is_detached && self.peers.newest() > self.generation();
         self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
@@ -463,7 +464,8 @@ impl LeaseMachine {
 
     fn note_hearing(&mut self, now: Duration) {
         let missing = self.missing(now, self.timing.gone);
-        // Without arbiters this is always true, so that members can become steady and be chosen as the next arbiters.
+        // Without arbiters, every member counts as hearing a majority, so that members can become steady and be chosen
+        // as the next arbiters.
         let hears = self.committed().is_none_or(|assignments| {
             let assignment = assignments.current();
             !assignment.has_arbiters()
@@ -503,7 +505,7 @@ impl LeaseMachine {
             self.repeating = Some(Repeating { next: now, end: now + self.timing.repeat_fence_for });
         }
         if is_due {
-            // A regular heartbeat counts as a repeat.
+            // A regular heartbeat also carries the fences, so postpone their next retransmission.
             let next = now + self.timing.repeat_fence;
             self.repeating = self.repeating.map(|known| Repeating { next, ..known });
             let flags = Flags { asks: true, ..self.flags() };

@@ -32,25 +32,27 @@ pub(super) struct Peer {
     /// Anti-replay window: bit n is set if the heartbeat n before the newest was received.
     window: u64,
     pub(super) last_heard: Duration,
-    /// Since when the member has heard the others, and has been heard without a break longer than [`Timing::gone`].
+    /// Since when the peer has continuously heard a majority of the arbiters, and has been heard here without a break
+    /// longer than [`Timing::gone`].
     steady: Option<Duration>,
     pub(super) committed: Generation,
     pub(super) claimed: Generation,
     pub(super) floor: Generation,
     pub(super) flags: Flags,
-    /// The version of this member's fences that the peer has seen. `version` is that of the peer's own fences.
+    /// The version of this member's fence list that the peer has seen. The `version` field is the version of the peer's
+    /// own list.
     pub(super) seen: u32,
     pub(super) version: u32,
-    /// Every fence that the peer has issued in the generations that still matter.
+    /// Every fence that the peer has issued, except those of assignment generations that have ended.
     pub(super) fences: BTreeSet<Fence>,
     /// The members that the peer does not hear now.
     missing: BTreeSet<NodeId>,
     pub(super) given_up: BTreeSet<u16>,
     unusable: BTreeSet<u16>,
     lags: Vec<SharedLag>,
-    /// When the peer last claimed each of its two newest generations without having released it.
+    /// When the peer last reported an unreleased lease, for each of its two newest assignment generations.
     held: BTreeMap<Generation, Duration>,
-    /// When the peer was last heard before it gave up a segment in one of those generations.
+    /// When the peer was last heard before it gave up a segment, keyed by assignment generation and segment index.
     until: BTreeMap<(Generation, u16), Duration>,
 }
 
@@ -129,7 +131,7 @@ impl Peers {
         self.0.values().filter(|peer| peer.claimed == generation).count()
     }
 
-    /// Forgets fences of generations that are over.
+    /// Removes the fences of all assignment generations before `generation`.
     pub(super) fn forget_before(&mut self, generation: Generation) {
         for peer in self.0.values_mut() {
             peer.fences.retain(|fence| fence.generation >= generation);
@@ -166,7 +168,8 @@ impl Peers {
         })
     }
 
-    /// Whether `member` has been silent here since `since`, while another member in `generation` hears it.
+    /// Whether this member has not heard `member` since `since`, although another member that knows `generation` still
+    /// hears it.
     pub(super) fn is_hidden(
         &self,
         member: NodeId,
@@ -232,8 +235,8 @@ impl Peer {
         Freshness::Newest
     }
 
-    /// Returns when the peer was last known to hold its VIDs of a segment in a generation. If it fell silent before
-    /// that generation, the time is from an earlier one.
+    /// Returns when the peer was last known to hold its VIDs on `segment` in `generation`. If the peer fell silent
+    /// before that generation, the time comes from an earlier generation.
     pub(super) fn held(&self, generation: Generation, segment: u16) -> Option<Duration> {
         let held = self.held.range(..=generation).next_back().map(|(_, at)| *at)?;
         Some(self.until.get(&(generation, segment)).map_or(held, |until| held.min(*until)))

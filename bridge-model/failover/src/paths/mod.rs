@@ -1,5 +1,5 @@
-//! Tracks the heartbeat paths and which of them are lost. Leases do not depend on this: they use the first copy that
-//! arrives.
+//! Tracks the heartbeat paths and which of them are lost. Leases do not depend on this tracking: they use whichever
+//! copy of a heartbeat arrives first.
 
 mod duplicates;
 pub mod notice;
@@ -20,9 +20,9 @@ pub use duplicates::Duplicates;
 /// A path between this member and another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Path {
-    /// UDP through the kernel, by this cluster address of the other member.
+    /// UDP through the kernel, to this cluster address of the other member.
     Cluster(SocketAddr),
-    /// Host messages through the workers.
+    /// Host messages that the workers send over the underlay.
     Underlay,
 }
 
@@ -44,7 +44,7 @@ pub enum Health {
     Lost,
 }
 
-/// The paths to the members that are heard.
+/// The health of each heartbeat path to the members that are heard, keyed by member and path.
 pub type PathView = BTreeMap<(NodeId, Path), Health>;
 
 /// Returns the VTEP address at which `from` reaches `to`, if they share a tunnel zone.

@@ -30,7 +30,7 @@ pub const HEAD: [u8; 5] = *b"SLFN\x01";
 /// Maximum number of hosts notified per poll, so that notices leave room for heartbeats and announcements.
 const BATCH: usize = 128;
 
-/// The key of one gateway's notices.
+/// The key that authenticates one gateway's failure notices.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Secret(pub [u8; 32]);
 
@@ -47,7 +47,7 @@ pub struct Notice {
     pub from: NodeId,
     /// Incremented with each change of `failed`.
     pub sequence: u64,
-    /// The sender's generation, and the failures in it.
+    /// The sender's assignment generation, and the members and trunks that have failed in it.
     pub failed: (Generation, Failed),
 }
 

@@ -49,7 +49,7 @@ fn path_is_lost_after_three_silent_seconds_while_another_works() {
 }
 
 #[test]
-fn a_member_that_is_down_or_starting_has_no_lost_path() {
+fn no_heartbeat_path_is_reported_lost_for_a_down_or_starting_member() {
     let paths = &mut expecting(&[FIRST, Path::Underlay]);
     assert_eq!(lost_after(paths, 0..100, &[FIRST, Path::Underlay]), []);
     assert_eq!(lost_after(paths, 100..9000, &[]), []);
@@ -74,7 +74,7 @@ fn second_cluster_address_is_monitored_only_after_its_first_heartbeat() {
 }
 
 #[test]
-fn loss_of_all_cluster_addresses_is_reported_until_raft_can_detect_it() {
+fn heartbeat_loss_on_all_cluster_addresses_is_flagged_until_raft_can_detect_it() {
     let paths = &mut expecting(&[FIRST, Path::Underlay]);
     lost_after(paths, 0..5, &[FIRST]);
     for (during, is_detected) in [(0..20, false), (20..25, true), (25..3000, false)] {
@@ -85,7 +85,7 @@ fn loss_of_all_cluster_addresses_is_reported_until_raft_can_detect_it() {
 }
 
 #[test]
-fn duplicate_filter_passes_as_many_copies_as_the_better_path_delivered() {
+fn duplicate_filter_passes_the_larger_of_the_two_paths_message_counts() {
     for order in 0..1_u32 << 6 {
         let mut duplicates = Duplicates::default();
         let paths = (0..6).map(|bit| if order >> bit & 1 == 1 { FIRST } else { Path::Underlay });
@@ -100,7 +100,7 @@ fn failed(generation: u64, segments: &[u16]) -> (Generation, Failed) {
 }
 
 #[test]
-fn a_host_keeps_the_newest_authentic_notice() {
+fn host_keeps_the_newest_authentic_failure_notice() {
     let mut newest = Notice { from: PEER, sequence: 2, failed: failed(7, &[0, 7, 8, 999]) };
     newest.failed.1.members = [PEER, NodeId(9)].into();
     let other = |sequence| Notice { from: PEER, sequence, failed: failed(7, &[]) };
@@ -114,7 +114,7 @@ fn a_host_keeps_the_newest_authentic_notice() {
 }
 
 #[test]
-fn failure_notice_is_repeated_to_every_host_until_the_next_generation() {
+fn failure_notice_is_repeated_to_every_host_until_the_next_assignment() {
     let hosts: Vec<IpAddr> = (0..200).map(|host| [10, 0, 0, host].into()).collect();
     let mut notifier = Notifier::new(PEER, 0);
     let mut notified = |during: Range<u64>, generation, segments: &[u16]| {

@@ -46,9 +46,9 @@ const WITHDRAWN: u8 = 4;
 /// Identifies the round in which a message was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
-    /// The run of the sender's process.
+    /// Identifies the run of the sender's process; changes at each restart.
     pub run: u64,
-    /// The round in that run.
+    /// The number of the probing round within that run.
     pub round: u64,
 }
 
@@ -68,7 +68,7 @@ pub struct Probe {
 /// Whether one trunk receives the probes of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hearing {
-    /// Too early to say.
+    /// Too few rounds have passed to tell whether the probes arrive.
     Unsure,
     /// The probes arrive.
     Yes,
@@ -83,8 +83,8 @@ pub struct Evidence {
     pub hearing: Hearing,
     /// The other trunk's probes do not arrive, but other frames recently have, so this trunk can receive.
     pub receives: bool,
-    /// The other trunk does not hear this one, which has recently received a flooded frame that should have reached
-    /// both.
+    /// The other trunk does not receive this trunk's probes, and this trunk has recently received a flooded frame that
+    /// should have reached both.
     pub sees_floods: bool,
 }
 
@@ -101,9 +101,9 @@ pub struct Report {
     pub echo: Stamp,
     /// The sender's observations of the path.
     pub evidence: Evidence,
-    /// The sender is withdrawn, and can take no VLAN.
+    /// Whether the sending trunk is withdrawn, and so cannot take over any VLAN.
     pub is_withdrawn: bool,
-    /// VLANs in which the sender receives frames, and no probes of the receiver.
+    /// VLANs in which the sending trunk receives other frames, but no probes from the receiving trunk.
     pub lacking: VlanSet,
 }
 

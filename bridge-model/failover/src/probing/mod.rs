@@ -39,8 +39,8 @@ pub enum Event<'a> {
     Probe(&'a Name, Probe),
     /// An authentic report has arrived.
     Report(Report),
-    /// A trunk has received a data frame. A sample is enough, and only while the machine [is in
-    /// doubt](Prober::is_in_doubt).
+    /// A trunk has received a data frame. Sampled frames are enough, and they are needed only while the prober [is
+    /// trying to locate a fault](Prober::is_in_doubt).
     Frame(&'a Name, Sighting),
     /// A round [is due](Prober::is_due). Pass in any queued probes and reports first.
     Round(&'a Readings),
@@ -63,7 +63,7 @@ pub struct Readings {
     pub timing: Timing,
     /// The counters of each trunk of this host.
     pub counters: BTreeMap<Name, Counters>,
-    /// The result of [`Prober::covers`].
+    /// Whether each peer trunk could take over this host's VLANs, as returned by [`Prober::covers`].
     pub covers: BTreeMap<Name, Cover>,
 }
 

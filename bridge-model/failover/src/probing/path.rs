@@ -6,17 +6,18 @@ use super::vlans::Vlans;
 use super::{Direction, Evidence, Fault, Hearing, Probe, Report, Sighting, Stamp};
 use crate::Timing;
 
-/// Number of reports without a probe after which received frames count as evidence. The first report may have overtaken
-/// its probe.
+/// Number of reports without a probe after which other received frames count as proof that this trunk can receive. One
+/// is not enough, because the first report may have overtaken its probe.
 const DOUBTFUL: u32 = 2;
 /// Number of reports without a probe after which the peer counts as not heard.
 const BROKEN: u32 = 4;
-/// Number of reports that must support a finding, so that the evidence of both ends covers the same period.
+/// Number of consecutive reports that must support a finding, so that the observations of both trunks cover the same
+/// period.
 const CONFIRMED: u32 = 3;
 /// Number of rounds after which a report or a probe is stale.
 const STALE: u64 = 8;
 
-/// The conclusion from the evidence of both ends.
+/// The diagnosis of a probe path, combined from the observations of both trunks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Finding {
     /// The peer does not report.
@@ -34,7 +35,8 @@ pub(super) enum Finding {
 }
 
 impl Finding {
-    /// Combines the evidence of both ends; `None` while either is unsure. The peer computes the mirror image.
+    /// Combines the observations of both trunks into a finding; `None` while either is unsure. The peer reaches the
+    /// same finding with the two ends swapped.
     fn of(here: Evidence, there: Evidence) -> Option<Self> {
         Some(match (here.hearing, there.hearing) {
             (Hearing::Unsure, _) | (_, Hearing::Unsure) => return None,
@@ -68,7 +70,7 @@ pub(super) struct Path {
     pub(super) vlans: Vlans,
     /// The stamp of the peer's newest report.
     pub(super) stamp: Stamp,
-    /// The state that is discarded when the peer stops reporting.
+    /// The probing state of the path; discarded when the peer stops sending reports.
     session: Option<Session>,
 }
 
@@ -80,11 +82,12 @@ struct Session {
     has_probe: bool,
     /// Reports since the last probe; `None` before the first probe and the first loss.
     missed: Option<u32>,
-    /// Reports that may still come without a probe, while the peer searches for a VLAN that works.
+    /// Number of further reports that may arrive without a probe and not count as losses, while the peer searches for a
+    /// working VLAN.
     grace: usize,
-    /// When this trunk last received anything while it missed the peer.
+    /// When this trunk last received any frame while the peer's probes were not arriving.
     received_at: Option<Duration>,
-    /// When this trunk last received a flooded frame while the peer missed its probes.
+    /// When this trunk last received a flooded frame while its own probes were not reaching the peer.
     flooded_at: Option<Duration>,
     evidence: Evidence,
     candidate: Option<Finding>,
@@ -220,8 +223,8 @@ impl Session {
                 _ => Hearing::Unsure,
             },
             receives: self.received_at.is_some_and(|at| now < at + memory),
-            // This evidence expires in half the time: a flood that reached both trunks must be forgotten here first, or
-            // the peer would be blamed.
+            // `sees_floods` expires in half the time of `receives`. For a flood that reached both trunks it must expire
+            // first, or the peer would wrongly be found unable to receive.
             sees_floods: self.flooded_at.is_some_and(|at| now < at + memory / 2),
         };
     }

@@ -51,7 +51,7 @@ pub enum Problem {
     Silent {
         /// The kind of failure.
         fault: Fault,
-        /// The peer whose evidence identified the fault.
+        /// The peer trunk whose reports identified the fault.
         peer: Name,
         /// The action taken.
         outcome: Outcome,
@@ -63,7 +63,7 @@ pub enum Problem {
         /// The direction in which probes are lost.
         direction: Direction,
     },
-    /// Probes are lost, although both trunks work with others.
+    /// Probes between two trunks are lost, although both trunks pass other traffic.
     Split {
         /// The other trunk.
         peer: Name,

@@ -221,7 +221,7 @@ fn r8_faulty_trunk_in_idle_network_is_withdrawn_only_after_a_broadcast() {
 }
 
 #[test]
-fn r8_only_floods_from_the_physical_network_prove_a_receive_fault() {
+fn r8_frames_other_than_physical_network_floods_do_not_prove_a_receive_fault() {
     let mut bench = Bench::settled(&[0, 1], None);
     bench.ports[0].fault = Some(Fault::Mute);
     for _ in 0..5 * SECOND {
@@ -253,7 +253,7 @@ fn r8_host_stall_or_rx_overrun_withdraws_no_trunk() {
         bench.stalled = None;
         bench.run(rounds);
     }
-    // To the second host, the first appears unable to transmit.
+    // Simulate receive overruns on the second host, which make the first host appear unable to transmit.
     bench.ports[0].fault = Some(Fault::Mute);
     for _ in 0..5 * SECOND {
         bench.ports[1].counters.overruns += 1;
@@ -290,7 +290,7 @@ fn r8_trunk_with_an_unshared_vlan_is_never_withdrawn() {
 }
 
 #[test]
-fn r8_hold_down_doubles_and_ends_early_if_no_other_trunk_is_assigned() {
+fn r8_withdrawal_hold_down_doubles_and_ends_early_if_no_other_trunk_is_assigned() {
     let mut bench = Bench::settled(&[0, 1], Some(frames(true)));
     let fail_and_repair = |bench: &mut Bench| {
         bench.ports[0].fault = Some(Fault::Dead);

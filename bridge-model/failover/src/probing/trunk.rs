@@ -33,7 +33,7 @@ pub(super) struct Trunk {
 #[derive(Debug)]
 struct Withdrawal {
     fault: Fault,
-    /// The peer whose evidence identified the fault.
+    /// The peer trunk whose reports identified the fault.
     peer: Name,
     /// For how long probes must pass before the trunk is used again.
     hold_down: Duration,
@@ -102,7 +102,7 @@ impl Trunk {
         if !self.paths[sender].record_probe(probe) {
             return;
         }
-        // For the other paths, this peer's probe counts as a flood from an end host.
+        // On the paths to the other peers, count this probe as a flooded frame from an end host.
         for (_, path) in self.paths.iter_mut().enumerate().filter(|(at, _)| *at != sender) {
             path.record_frame(now, Sighting { vid: probe.vid, is_physical_flood: true });
         }
@@ -146,8 +146,7 @@ impl Trunk {
         self.paths.iter().any(|path| path.finding() == Finding::Passing)
     }
 
-    /// Returns the peers whose evidence shows this trunk to be at fault; none if any peer still exchanges probes with
-    /// it.
+    /// Returns the peers whose reports show this trunk to be at fault; none if any peer still exchanges probes with it.
     fn fault_reports(&self) -> impl Iterator<Item = (&Peer, &Path, Fault)> {
         let is_passing = self.is_passing();
         self.peers().filter_map(move |(peer, path)| match path.finding() {
@@ -168,8 +167,9 @@ impl Trunk {
         Some(Withdrawal { fault, peer, hold_down, passing_since: None })
     }
 
-    /// Returns the withdrawal if it continues. It outlasts its evidence, and ends once probes have passed for the
-    /// hold-down or no peer could replace the trunk.
+    /// Returns the withdrawal if the trunk must stay withdrawn. A withdrawal continues after the observations that
+    /// caused it have expired. It ends once probes have passed for the hold-down time, or no peer could replace the
+    /// trunk.
     fn review_withdrawal(
         &self,
         now: Duration,
@@ -230,7 +230,8 @@ impl Trunk {
         let mut problems = self.vlan_problems();
         problems.extend(self.peers().filter_map(|(peer, path)| {
             let peer = peer.name.clone();
-            // A withdrawn peer has a condition of its own, also after the evidence has aged.
+            // Skip a withdrawn peer: it raises its own status condition, even after the observations that caused the
+            // withdrawal have expired.
             if path.report()?.is_withdrawn {
                 return None;
             }

@@ -7,16 +7,17 @@ use bridge_model::types::VlanId;
 
 use super::Probe;
 
-/// VLANs that the sweep visits in one round: 4094 take 17 s on the default timers.
+/// Number of VLANs probed in one round. At this rate, 4094 VLANs take 17 s on the default timers.
 pub(super) const PER_ROUND: usize = 12;
 /// Minimum duration of a lap through all VLANs, which gives every host time to learn of a new VLAN.
 const LAP: Duration = Duration::from_secs(1);
 /// Number of laps without a probe after which a VLAN counts as missing.
 const LAPS: u8 = 3;
-/// A prime, so that consecutive rounds pick VLANs that are far apart, and in time all of them.
+/// The step between the VLANs picked in consecutive rounds. It is a large prime, so that the picks are far apart and
+/// eventually cover every VLAN.
 const STRIDE: u64 = 2_654_435_761;
 
-/// A trunk's walk through all its VLANs.
+/// A trunk's position in the cycle that probes each of its VLANs in turn.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
     next: usize,

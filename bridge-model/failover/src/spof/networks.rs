@@ -19,7 +19,8 @@ pub(super) fn shared(state: &Replicated, view: &View, paths: &PathView) -> Optio
             })
         })
     };
-    // This member has no paths to itself.
+    // Whether at least `count` cluster addresses of `member` are up. True if no paths to it are listed, as for this
+    // member itself.
     let has_addresses = |member: &Member, count: usize| {
         let own =
             paths.iter().filter(|((id, path), _)| *id == member.id && *path != Path::Underlay);

@@ -23,7 +23,8 @@ const _: () = assert!(
     "it is read into the buffer of a heartbeat"
 );
 
-/// Identifies one frame on one side of one VLAN, identically on every host.
+/// A hash that identifies a frame by its content, its VLAN, and whether it came from the bridge or the physical
+/// network. It is the same on every host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FrameDigest(u64);
 

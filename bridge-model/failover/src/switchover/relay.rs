@@ -35,7 +35,8 @@ struct QueuedFrame {
 #[derive(Debug)]
 struct Vlan {
     table: SwitchoverTable,
-    /// This host's roles in the VLAN's switchover, each with the first image in which it applies, oldest first.
+    /// This host's roles in the VLAN's switchover, oldest first, each with the epoch of the first table image in which
+    /// it applies.
     roles: Vec<(Epoch, SwitchoverRole)>,
     /// When the VLAN's switchover began.
     since: Duration,
@@ -74,7 +75,7 @@ pub enum Switch {
 pub struct Relay {
     timing: Timing,
     switch: Switch,
-    /// The newest image whose tables are known here.
+    /// The epoch of the newest table image that the relay has been configured with.
     image: Epoch,
     vlans: Vec<Vlan>,
     /// Frames from workers that already run a newer image than `image`.
@@ -83,7 +84,8 @@ pub struct Relay {
     received: VecDeque<(Duration, FrameDigest)>,
     /// When the queues were last checked.
     last_tick: Duration,
-    /// Per digest, how many copies the old forwarders did not forward, minus those that this host has forwarded.
+    /// For each digest, the number of such frames that the old forwarders did not forward, minus the number that this
+    /// host has forwarded.
     unforwarded: DigestCounts,
     /// Digests of the frames that this host, as old forwarder, did not forward.
     own: Vec<FrameDigest>,
@@ -317,8 +319,8 @@ impl Vlan {
         self.queue.push_back(QueuedFrame { side, digest, since: now, frame: frame.to_vec() });
     }
 
-    /// Uses up the digests of a frame that this host forwards. A frame sent to the physical network may reach the old
-    /// forwarder a second time, on its trunk.
+    /// Decrements the unforwarded counts for a frame that this host forwards. A frame from the bridge is also counted
+    /// on the physical side, because the old forwarder may receive it a second time on its trunk.
     fn count_forwarded(&self, unforwarded: &mut DigestCounts, from: Side, frame: &[u8]) {
         *unforwarded.entry(self.digest(Side::Fabric, frame)).or_default() -= 1;
         if from == Side::Bridge {
@@ -338,7 +340,8 @@ impl Vlan {
         if self.table.role != SwitchoverRole::NewDf || !self.is_running {
             return steps;
         }
-        // Once this host's lease has ended, the next forwarder may pick them up too.
+        // Replay nothing once this host's lease has ended, because the next forwarder may also pick up the replayed
+        // frames.
         if !leased.get(&self.table.gateway_bridge).is_some_and(|vids| vids.contains(self.table.vid))
         {
             return steps;

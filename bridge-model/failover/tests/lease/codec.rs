@@ -131,7 +131,7 @@ fn newest_fence_is_in_every_page_of_a_heartbeat() {
 }
 
 #[test]
-fn format_3_is_format_2_with_the_coverage_before_the_lists() {
+fn heartbeat_format_3_is_format_2_with_key_ranges_before_the_lists() {
     let coverage = Coverage { missing: 1..=2, unusable: 3..=4, lags: 5..=6 };
     let (old, new) = (heartbeat().seal(&key()), Heartbeat { coverage, ..heartbeat() }.seal(&key()));
     let keys: Vec<u8> = (1..=6_u64).flat_map(u64::to_be_bytes).collect();

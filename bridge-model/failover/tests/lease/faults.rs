@@ -34,7 +34,7 @@ pub(crate) enum Fault {
     Mixture,
     /// The forwarder is isolated while an arbiter restarts, so no majority can fence it.
     IsolateAndRestart,
-    /// The last arbiter that a lease depends on answers late.
+    /// The forwarder is isolated, and the witness is paused at about the same time.
     IsolateAndPause,
     /// The forwarder's trunk fails, and may come back.
     TrunkOfForwarder,
@@ -101,7 +101,8 @@ pub(crate) struct Plan {
     pub(crate) trunks: Vec<(u64, Range<u64>)>,
     /// The packet loss per 1000, until [`Self::loss`] falls to the background level.
     loss: u64,
-    /// When too few members are left for arbiters. From then on member 1 must forward all VIDs permanently.
+    /// The time from which too few members are left for arbiters. From then on member 1 must forward all VIDs
+    /// permanently.
     pub(crate) retire: Option<u64>,
     /// The timers of the first assignment.
     pub(crate) timers: Failover,

@@ -103,7 +103,7 @@ fn every_fence_arrives_when_a_hundred_members_have_failed() {
     for newest in [Format::V2, Format::V3] {
         let mut pair = Pair::new(with_silent_members(100), newest);
         pair.run(16);
-        // Member 3 is silent too, and each fence needs both remaining arbiters.
+        // Expect 101 fences, because member 3 is silent too. Each fence needs both remaining arbiters.
         assert_eq!(pair.nodes[1].fenced().len(), 101, "{newest:?}");
     }
 }
@@ -116,7 +116,7 @@ fn no_failed_member_appears_recovered_when_a_hundred_have_failed() {
 }
 
 #[test]
-fn format_3_is_sent_only_when_it_is_needed_and_every_member_reads_it() {
+fn heartbeat_format_3_is_sent_only_if_needed_and_readable_by_every_member() {
     for (count, newest, expected) in
         [(9, Format::V3, vec![2]), (10, Format::V2, vec![2]), (10, Format::V3, vec![2, 3])]
     {
@@ -146,7 +146,7 @@ fn site_with(lags: usize, trunks: usize) -> Topology {
 }
 
 #[test]
-fn a_change_overflows_format_2_only_if_it_takes_a_host_further_past_a_limit() {
+fn site_change_overflows_heartbeat_format_2_only_if_a_count_grows_beyond_a_limit() {
     let overflow = |before: &Topology, after| Overflow::of(before, &after).map(|it| it.to_string());
     let empty = Topology::default();
     assert_eq!(overflow(&empty, site_with(9, 64)), None);

@@ -16,7 +16,7 @@ use crate::world::{first_assignment, line, segment, vid};
 
 const MS: Duration = Duration::from_millis(1);
 
-/// A member with the first assignments applied, at one second of its clock.
+/// A cluster member under test. It starts with the first assignment applied and its clock at one second.
 struct Member {
     me: u64,
     node: LeaseMachine,
@@ -116,7 +116,7 @@ impl Member {
 }
 
 #[test]
-fn there_are_three_or_five_arbiters() {
+fn arbiter_set_must_have_three_or_five_members() {
     for count in 0..8_u64 {
         let arbiters = Arbiters::new((0..count).map(NodeId));
         let is_good = count == 3 || count == 5;
@@ -260,7 +260,7 @@ fn a_fenced_member_that_is_still_silent_is_fenced_in_the_next_assignment_at_once
 }
 
 #[test]
-fn generation_is_claimed_even_if_applied_before_it_is_committed() {
+fn assignment_applied_before_its_commit_arrives_is_claimed_after_the_commit() {
     let now = Duration::ZERO;
     let mut node = LeaseMachine::new(now, NodeId(1), Incarnation(1), Timing::of);
     node.handle(now, Event::Applied(Generation(1)));

@@ -11,7 +11,7 @@ use crate::world::{VIDS, World};
 
 /// Number of seeds per class, unless `SLUICE_LEASE_SEEDS` overrides it.
 const SEEDS: u64 = 3;
-/// The start of the measured period, when all members are running. `END` is its end.
+/// The start of the measured period, when all members are running. The period lasts until `END`.
 const BEGIN: u64 = 60 * MS;
 const END: u64 = 1400 * MS;
 /// Limit for the 99th percentile of the takeover time.

@@ -82,7 +82,7 @@ fn no_two_hosts_forward_one_vlan_when_the_timers_change_amid_faults() {
 }
 
 #[test]
-fn timer_change_without_faults_interrupts_and_moves_no_vlan() {
+fn timer_change_without_faults_neither_interrupts_nor_moves_any_vlan() {
     const END: u64 = 900 * MS;
     let lab = [(Failover::DEFAULT, timers(100, 10)), (timers(100, 10), Failover::DEFAULT)];
     for (from, to) in changes().into_iter().chain(lab) {

@@ -45,7 +45,7 @@ struct Entry {
     at: u64,
     number: u64,
     member: u64,
-    /// The run of the member that the event belongs to; `None` if it survives a restart.
+    /// The run of the member's process that the event belongs to; `None` if the event survives a restart.
     run: Option<u64>,
     what: SimEvent,
 }

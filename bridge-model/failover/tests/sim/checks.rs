@@ -172,7 +172,8 @@ fn check_probes(world: &mut World) -> Verdict {
 
 pub(crate) fn check_run(world: &mut World) -> Verdict {
     if world.plan.class == Class::WhileCompiling {
-        // Hosts without heartbeats learn of the failure at their next tick.
+        // Wait for the dead interval, the skew and one more tick, because hosts without heartbeats learn of the failure
+        // only at their next tick.
         let timing = world.plan.timing();
         let dead = u64::try_from((timing.dead_interval + timing.skew).as_nanos()).unwrap();
         world.run_until(world.plan.faults[0].begin + dead + world.plan.scaled(40));
@@ -181,7 +182,7 @@ pub(crate) fn check_run(world: &mut World) -> Verdict {
     if world.plan.class == Class::Silent {
         a_silent_port_loses_its_vlans_in_time(world)?;
     }
-    // A trigger adds faults during the run.
+    // Recompute the end time in a loop, because a trigger may add faults during the run.
     while let Some(end) = Some(world.plan.end()).filter(|end| world.now < *end) {
         world.run_until(end);
     }

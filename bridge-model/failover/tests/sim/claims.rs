@@ -17,7 +17,7 @@ const PAUSE: u64 = 2 * MS;
 
 #[derive(Debug)]
 pub(crate) struct ClaimsThread {
-    /// Only gateways and witnesses have the cluster's key.
+    /// The cluster key, which only gateways and witnesses have.
     key: Option<ClusterKey>,
     received: Vec<(Source, Received)>,
     last_iteration: u64,

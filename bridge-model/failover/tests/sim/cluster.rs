@@ -68,7 +68,7 @@ impl World {
             && self.cluster_of(one).is_some_and(|cluster| self.cluster_of(other) == Some(cluster))
     }
 
-    /// Whether `host` can write the log. A full disk can, because the log has reserved space.
+    /// Whether `host` can write the Raft log. This holds even with a full disk, because the log has reserved space.
     fn can_store(&self, host: usize) -> bool {
         !self.has(host, &[Kind::HungDisk])
     }
@@ -125,7 +125,7 @@ impl World {
         Some((leader, state))
     }
 
-    /// Commits a proposal of `host` if that reaches a leader, and returns its index.
+    /// Commits a proposal from `host` if the host can reach a leader, and returns the entry's log index.
     pub(crate) fn propose(&mut self, host: usize, action: Action) -> Option<u64> {
         let cluster = self.cluster_of(host)?;
         self.elect(cluster).filter(|leader| self.connects(host, site::index(*leader)))?;
@@ -142,7 +142,7 @@ impl World {
         Some(self.clusters[cluster].index)
     }
 
-    /// Admits `host` to the original cluster under a new number, in place of any member of its name.
+    /// Admits `host` to the original cluster under a new member ID, replacing any member of the same name.
     pub(crate) fn admit(&mut self, host: usize) -> Option<Identity> {
         let leader = site::index(self.elect(ORIGINAL)?);
         if !(self.management_passes(host, leader) && self.management_passes(leader, host)) {

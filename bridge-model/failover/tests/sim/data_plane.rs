@@ -37,11 +37,11 @@ pub(crate) struct DataPlane {
     pub(crate) relay: Relay,
     pub(crate) workers: Workers,
     pub(crate) probes: Probes,
-    /// Trunk probes have asked for announcements, which follow the next tables.
+    /// Trunk probes have requested MAC announcements, which are sent once the workers run the next tables.
     is_rerouted: bool,
     /// The newest image as compiled, without standby entries applied.
     pub(crate) published: Rc<Image>,
-    /// The number of publications so far. `running` has the one that each worker runs.
+    /// The number of table publications so far. `running` holds the publication number that each worker runs.
     publications: u64,
     running: [u64; 2],
     is_takeover_due: bool,

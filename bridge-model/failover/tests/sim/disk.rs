@@ -8,7 +8,7 @@ use bridge_model::topology::Topology;
 use crate::faults::Kind;
 use crate::world::World;
 
-/// The keys and the member number of a host.
+/// A host's cluster identity: its cluster, which determines its keys, and its member ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// An index into [`World::clusters`].
@@ -23,16 +23,16 @@ pub(crate) struct Disk {
     pub(crate) site: Arc<Topology>,
     /// The host's cluster identity; `None` if the next start founds a cluster.
     pub(crate) identity: Option<Identity>,
-    /// The state in the Raft store; `None`: the store is damaged.
+    /// The state in the Raft store, or `None` if the store is damaged.
     pub(crate) store: Option<Arc<Replicated>>,
     pub(crate) needs_lease: bool,
     pub(crate) is_alone: bool,
-    /// The stored list of recent MACs has the VMs of the compute host.
+    /// Whether the stored list of recent MACs includes the VMs of the compute host.
     pub(crate) has_recent_macs: bool,
 }
 
 impl Disk {
-    /// A node file and a site file, without a state folder.
+    /// Creates a disk with a node file and a site file, but no state folder.
     pub(crate) const fn new(name: usize, site: Arc<Topology>) -> Self {
         Self {
             name,
@@ -46,7 +46,7 @@ impl Disk {
     }
 }
 
-/// A write of a file beside the Raft store.
+/// A write to one of the files that are kept outside the Raft store.
 #[derive(Debug)]
 pub(crate) enum Write {
     Site(Arc<Topology>),

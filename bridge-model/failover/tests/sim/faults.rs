@@ -9,7 +9,7 @@ use crate::scenarios::Script;
 use crate::site::{Arbitration, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
 
-/// A fault of one host. When it ends, the host is started, repaired or undrained.
+/// A kind of fault on one host. When the fault ends, the host is started, repaired or undrained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Crash,
@@ -43,13 +43,13 @@ pub(crate) enum Kind {
     PortDeaf,
     /// The port lacks one of the two VLANs.
     Pruned,
-    /// The port reaches the server, and no other trunk.
+    /// The host's switch port reaches the server, but no other trunk.
     Apart,
     /// The host's controller is down.
     Controller,
     /// The host's management link is cut.
     Management,
-    /// A switch that all hosts share is off.
+    /// The management switch, which all hosts share, is off. The next two variants are the other shared switches.
     ManagementSwitch,
     UnderlaySwitch,
     TrunkSwitch,
@@ -71,11 +71,11 @@ pub(crate) enum Kind {
     HungDisk,
     /// The operator stops the host, and moves `state/cluster` aside.
     Refound,
-    /// `sluice cluster forward-alone`, and at the end `--undo`.
+    /// The operator runs `sluice cluster forward-alone`, and runs it with `--undo` when the fault ends.
     ForwardAlone,
     /// The host joins the original cluster.
     Join,
-    /// `sluice cluster remove`.
+    /// The operator removes the host with `sluice cluster remove`.
     Remove,
     DeleteTrunk,
     /// The operator deletes the trunks of all other hosts from the site of this host's cluster.
@@ -156,7 +156,7 @@ pub(crate) enum Class {
     Drills,
     /// The new forwarder's trunk flaps just after a drain.
     FlapAfterDrain,
-    /// One gateway is out, and the other's trunk flaps.
+    /// One gateway is crashed, drained or without its trunk, and the other gateway's trunk flaps.
     LastGateway,
     /// All gateways lose the underlay.
     NoUnderlay,
@@ -180,7 +180,7 @@ pub(crate) enum Class {
     PortsAndOther,
     /// Any two faults other than those of switch ports, on a site with trunk probes.
     ProbedTwo,
-    /// The controller of one gateway fails, or those of two.
+    /// One or two gateways lose their controller.
     NoController,
     /// A controller fails, with any other fault.
     ControllerAndOther,
@@ -198,7 +198,7 @@ pub(crate) enum Class {
     Switches,
     /// A gateway boots from an empty, old, torn or cloned disk, with or without management.
     WrongDisk,
-    /// A gateway boots from a wrong disk between two other faults.
+    /// A gateway boots from an empty, old, torn or cloned disk between two other faults.
     WrongDiskAndOther,
     /// Two faults while a disk is full or hung.
     FullDisk,
@@ -212,7 +212,7 @@ pub(crate) enum Class {
     Alone,
     /// Without a witness, a gateway gives its VLANs up.
     TwoBoxes,
-    /// Without a witness, any three faults come and go.
+    /// Without a witness, any three temporary faults occur.
     TwoBoxesAndThree,
     /// A gateway stops cleanly while the witness is down.
     WitnessDown,
@@ -220,7 +220,7 @@ pub(crate) enum Class {
     Forgery,
     /// An end host replays and forges claims during two faults.
     ForgeryAndOther,
-    /// Any three faults come and go while the witness or the management switch stays off.
+    /// Any three temporary faults occur while the witness or the management switch stays off.
     Degraded,
 }
 
@@ -229,13 +229,14 @@ pub(crate) enum Class {
 pub(crate) enum Expectation {
     /// The gateways that reach a majority of the original cluster.
     Majority,
-    /// All such gateways.
+    /// Every gateway that runs, has a trunk and is not drained.
     Survivor,
     /// No gateway is required to forward.
     Nothing,
 }
 
-/// Faults whose times count from a step of the cluster: a commit, or a gateway's decision to compile.
+/// Faults that are scheduled relative to the n-th cluster step. A step is a log commit, or a gateway's decision to
+/// compile.
 #[derive(Clone, Debug)]
 pub(crate) struct Trigger {
     /// The time from which cluster steps are counted.
@@ -277,8 +278,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Draws a plan. Every fourth seed has slow timers. Heartbeats take most of the CPU time, so in classes that depend
-    /// little on their rate, every second seed sends a quarter as many.
+    /// Creates a random fault plan. Every fourth seed has slow timers. Heartbeats take most of the CPU time, so in
+    /// classes that depend little on the heartbeat rate, half of the seeds send heartbeats at a quarter of the default
+    /// rate.
     pub(crate) fn new(class: Class, seed: u64, random: &mut Random) -> Self {
         let timers = match seed % 4 {
             0 => Failover::DEFAULT,
@@ -493,7 +495,7 @@ impl Plan {
         faults
     }
 
-    /// One fault from each list, close together or far apart.
+    /// Draws one random fault from each list of kinds. The faults may begin close together or far apart.
     fn several(&self, lists: &[&[Kind]], start: u64, random: &mut Random) -> Vec<Fault> {
         let fault = |kinds: &&[Kind]| {
             let spread = random.pick(&[30, 300, 1500]);

@@ -31,7 +31,7 @@ pub(crate) struct Forwarders {
     pub(crate) outage: Option<String>,
     /// When each VLAN was last seen to have a working forwarder.
     up_at: [u64; 2],
-    /// For each pair of gateways: until when they may not know of each other.
+    /// For each pair of gateways, the time until which they may be unaware of each other's claims.
     apart_until: [[u64; HOSTS]; HOSTS],
 }
 
@@ -101,7 +101,7 @@ impl World {
         } else if let Some(last) = split_brains.last_mut().filter(|last| last.contains(&now)) {
             last.end = now + 11 * MS;
         } else {
-            // Allow for frames in flight, and for the next check being a tick away.
+            // Extend the split-brain period to allow for frames in flight, and for the tick until the next check.
             split_brains.push(now - 2 * MS..now + 11 * MS);
         }
     }
@@ -115,7 +115,8 @@ impl World {
         }
     }
 
-    /// Gives running gateways that regain contact one round of claims and a few compiles to end a conflict.
+    /// Records which running gateways `host` has no contact with. After contact returns, they get one round of claims
+    /// and a few compiles to resolve a conflict.
     pub(crate) fn note_contacts(&mut self, host: usize) {
         let round = u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap() / 5;
         for other in self.plan.layout.gateways() {

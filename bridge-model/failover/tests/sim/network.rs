@@ -18,7 +18,7 @@ use crate::world::{SimEvent, World};
 const BFD_DETECTION: u64 = 300 * MS;
 
 impl World {
-    /// A clone uses the addresses of the original, so nothing reaches it by IP.
+    /// Whether `host` is reachable by IP. A cloned host is not, because it uses the addresses of the original.
     fn has_own_address(&self, host: usize) -> bool {
         self.hosts[host].disk.name == host
     }
@@ -115,7 +115,8 @@ impl World {
         }
     }
 
-    /// The underlay routes the anycast address to any gateway that it reaches and that is not drained.
+    /// Sends a frame from the external VTEP to the anycast address, which the underlay routes to a random gateway that
+    /// is reachable and not drained.
     pub(crate) fn send_to_anycast(&mut self, frame: Frame) {
         let is_next_hop = |host: &usize| self.has_underlay(*host) && !self.is_drained(*host);
         let next_hops: Vec<usize> = self.plan.layout.gateways().filter(is_next_hop).collect();
@@ -186,7 +187,7 @@ impl World {
         }
     }
 
-    /// In mode `mlag` all trunks are one port of the switch, which is numbered 0.
+    /// Returns the switch port of a location. In mode `mlag` all trunks share port 0.
     fn switch_port(&self, location: usize) -> usize {
         if self.plan.layout == Layout::Mlag && location != FABRIC { 0 } else { location }
     }

@@ -25,7 +25,7 @@ pub(crate) enum Message {
 #[derive(Debug)]
 pub(crate) struct Datagram {
     pub(crate) path: Path,
-    /// Stands for the authentication tag, which is the same in both copies.
+    /// A stand-in for the authentication tag, which is the same in the copies sent on both paths.
     tag: u64,
     pub(crate) message: Message,
 }
@@ -44,7 +44,8 @@ fn management(member: NodeId) -> Path {
     Path::Cluster(SocketAddr::from(([10, 0, 0, u8::try_from(site::index(member)).unwrap()], 7400)))
 }
 
-/// A gateway has a secret for each run, which hosts learn over the cluster connection.
+/// Returns the secret that authenticates a gateway's failure notices. It changes with each run, and hosts learn it over
+/// the cluster connection.
 fn secret(state: &Replicated, member: NodeId) -> Option<Secret> {
     Some(Secret([state.members.get(member)?.incarnation.to_le_bytes()[0]; 32]))
 }

@@ -11,7 +11,7 @@ use crate::site;
 use crate::traffic::{BROADCAST, Frame, SERVER};
 use crate::world::World;
 
-/// The VLAN that [`Kind::Pruned`] takes from a port.
+/// The index of the VLAN that [`Kind::Pruned`] removes from a switch port.
 pub(crate) const PRUNED: usize = 1;
 
 #[derive(Debug)]

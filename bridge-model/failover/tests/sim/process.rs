@@ -33,7 +33,8 @@ pub(crate) enum Task {
     Heartbeat,
     Datagram(Box<Datagram>),
     Notice(Vec<u8>),
-    /// The log has answered a proposal. Carries the log index if the proposal registered this run.
+    /// The Raft log has answered a proposal. Carries the log index if the proposal was the registration of this run of
+    /// the process.
     Answer(Option<u64>),
     /// An iteration of the control thread.
     Control,
@@ -43,9 +44,9 @@ pub(crate) enum Task {
     Change(u64),
     /// A compile has ended.
     Publish,
-    /// A worker takes the tables of the publication with this number.
+    /// A worker switches to new tables. Carries the worker index, the publication number and the tables.
     Switch(usize, u64, Rc<Image>),
-    /// The relay is due.
+    /// The switchover relay is due to replay its queued frames.
     Replay,
     Frame(Ingress, Frame),
     Probe(Probe),
@@ -59,7 +60,7 @@ pub(crate) enum Task {
     Joined(Identity),
     /// The process receives SIGTERM.
     Stop,
-    /// The leases are handed over, and the claims follow.
+    /// The leases have been handed over; the host now announces its departure in its claims.
     Leave,
     Exit,
 }
@@ -92,7 +93,7 @@ pub(crate) enum Output {
     Note(String),
 }
 
-/// The world as a task sees it.
+/// A task's access to the simulated world: time, randomness and outputs.
 #[derive(Debug)]
 pub(crate) struct Io<'a> {
     pub(crate) now: u64,
@@ -122,7 +123,7 @@ pub(crate) struct Process {
     pub(crate) overview: Arc<Overview>,
     coordinator: Coordinator,
     state: Option<Arc<Replicated>>,
-    /// The state at the last tick.
+    /// The replicated state that the process saw at its last tick.
     followed: Option<Arc<Replicated>>,
     is_registering: bool,
     incarnation: Option<Incarnation>,

@@ -58,7 +58,7 @@ enum Step {
 
 struct Host {
     view: HostView,
-    /// Release 0.2.0 has no quarantine, and names no revision in BFD packets.
+    /// Whether the host runs release 0.2.0, which has no quarantine and sends no revision in BFD packets.
     is_old_release: bool,
     has_management: bool,
     running: Replicated,
@@ -159,7 +159,8 @@ impl Host {
     }
 }
 
-/// Returns leases in which the two gateways forward alternating VIDs. They keep them without management.
+/// Returns leases in which the two gateways forward alternating VIDs. The gateways keep these leases even without the
+/// management network.
 fn leases(host: &str) -> Leases {
     let hosts: BTreeMap<_, _> = (1..).map(NodeId).zip(HOSTS.map(name)).collect();
     let lines = NUMBERS.map(|vid| {
@@ -178,7 +179,7 @@ struct World {
     now: Duration,
     mode: Mode,
     encapsulation: &'static str,
-    /// The bridge of each of [`NUMBERS`]. A bridge without a VNI does not exist.
+    /// The bridge that owns each VNI in [`NUMBERS`]. A bridge without a VNI does not exist.
     vnis: [Option<&'static str>; 4],
     vids: [Option<&'static str>; 4],
     state: Replicated,

@@ -1,4 +1,5 @@
-//! The plans of the classes that go beyond the leases: shared switches, disks, membership, and sites without a majority.
+//! Fault plans for the classes that test more than leases: shared switches, disks, membership, and sites without a
+//! majority.
 
 use crate::faults::Kind::{
     Blackhole, ClonedDisk, ClonedState, Crash, Dark, DeleteOtherTrunks, DeleteTrunk, Drain,
@@ -44,7 +45,8 @@ impl<'a> Script<'a> {
             Class::Forgery | Class::ForgeryAndOther => script.forgery(),
             _ => {}
         }
-        // The clone replaces a gateway that stays silent, and nothing shows which of the two is the original.
+        // Expect no forwarding from a full clone without a witness: the clone replaces a gateway that stays silent, and
+        // nothing shows which of the two is the original.
         if script.plan.has(&[ClonedDisk]) && script.plan.arbitration != Arbitration::Majority {
             script.plan.expectation = Expectation::Nothing;
         }
@@ -183,7 +185,8 @@ impl<'a> Script<'a> {
         self.then_any(&[Trunk, Crash, Management]);
     }
 
-    /// A voter crashes after one of the next `steps`. It may boot without the management network.
+    /// Schedules the crash of a voter after a random one of the next `steps` cluster steps. The voter may reboot
+    /// without the management network.
     fn crash_at_any_step(&mut self, steps: u64) {
         let host = self.random.pick(&[0, 0, 1, 1, WITNESS]);
         let begin = self.random.pick(&[0, 0, MS, 10 * MS]);
@@ -238,7 +241,7 @@ impl<'a> Script<'a> {
             self.begin(&[DeleteOtherTrunks], self.one);
         } else {
             if self.plan.arbitration != Arbitration::Majority {
-                // The command is refused while the sibling's last claim is live.
+                // Wait one hold time, because `forward-alone` is refused while the sibling's last claim is live.
                 self.now += u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap();
             }
             alone = Some(self.begin(&[ForwardAlone], self.one));
@@ -263,7 +266,8 @@ impl<'a> Script<'a> {
         }
     }
 
-    /// One gateway gives its VLANs up. After its return the other may do so.
+    /// Scenario without a witness: one gateway gives up its VLANs, in some runs after the other gateway has done so and
+    /// recovered.
     fn two_boxes(&mut self) {
         self.without_witness();
         let kinds = [Trunk, Drain, Stop, Dark, Crash];

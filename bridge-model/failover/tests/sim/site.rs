@@ -41,7 +41,7 @@ pub(crate) enum Layout {
 pub(crate) enum Arbitration {
     /// A majority of three voters.
     Majority,
-    /// Nothing: the site has no witness.
+    /// No mechanism, because the site has no witness.
     None,
     /// The site has no witness, and sets `failoverWithoutWitness`.
     Silence,

@@ -6,7 +6,7 @@ use bridge_model::types::VlanId;
 
 use crate::site::HOSTS;
 
-/// MACs are one byte. Each VLAN has the server and [`VMS`] VMs on each host.
+/// The server's MAC. Simulated MACs are one byte; each VLAN has the server, and [`VMS`] VMs on each host.
 pub(crate) const SERVER: u8 = 0xf0;
 pub(crate) const BROADCAST: u8 = 0xff;
 const VMS: u8 = 3;

@@ -70,7 +70,7 @@ pub(crate) struct Workers {
     pub(crate) images: [Rc<Image>; 2],
     pub(crate) deadlines: BTreeMap<DeadlineSlot, Duration>,
     pub(crate) macs: BTreeMap<(Fid, u8), BridgePortId>,
-    /// The MACs for which a frame has come by the trunk since they were announced.
+    /// The MACs to which a frame has arrived on the trunk since they were announced.
     pub(crate) reached: BTreeSet<(Fid, u8)>,
     pub(crate) copies: Vec<FrameCopy>,
     pub(crate) vids: [VlanId; 2],

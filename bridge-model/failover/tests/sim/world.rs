@@ -25,7 +25,7 @@ use crate::workers::Ingress;
 /// The environment as a process observes it at a tick.
 #[derive(Debug)]
 pub(crate) struct Surroundings {
-    /// The leader and its state, if it is reached.
+    /// The Raft leader and its replicated state; `None` if the host cannot reach a leader.
     pub(crate) log: Option<(NodeId, Arc<Replicated>)>,
     /// The other reachable members. `gossip` has the failures that they report.
     pub(crate) members: Vec<usize>,
@@ -64,7 +64,7 @@ pub(crate) struct Host {
     /// Every earlier content of the disk.
     pub(crate) backups: Vec<Disk>,
     pub(crate) faults: Vec<Kind>,
-    /// For each peer, the BFD state and when it will follow a pending change.
+    /// For each peer, whether its BFD session is up, and when a pending change of that state takes effect.
     pub(crate) bfd: [(bool, Option<u64>); HOSTS],
     /// Until when the host forwards each VLAN, unless that changes.
     pub(crate) forwards_until: [u64; 2],
@@ -83,7 +83,7 @@ pub(crate) struct World {
     pub(crate) trunk_claims: Vec<(usize, Rc<[u8]>)>,
     pub(crate) switch: Switch,
     pub(crate) ledger: Ledger,
-    /// Each VM, and when it falls silent.
+    /// The MAC of each VM, and the time at which the VM stops sending.
     vms: Vec<(u8, u64)>,
     pub(crate) forwarders: Forwarders,
     pub(crate) takeovers: Vec<(usize, Takeover)>,
@@ -282,7 +282,7 @@ impl World {
             self.kill(host);
             return self.start(host);
         }
-        // Most tasks only hand a packet to a thread.
+        // Tasks that only hand a packet to a thread are passive: they need no claims poll and no forwarding check.
         let is_passive = matches!(task, Task::Datagram(_) | Task::Frame(..));
         let around = matches!(task, Task::Tick).then(|| self.surroundings(host));
         let Host { clock, process: Some(process), .. } = &mut self.hosts[host] else { return };
@@ -359,7 +359,8 @@ impl World {
         let (source, destination) =
             self.random.pick(&directions[..if self.now < silent_from { 4 } else { 2 }]);
         self.send(vlan, source, destination);
-        // Trunk probes need traffic as evidence for as long as a port is at fault.
+        // With trunk probes, keep sending for longer: locating a faulty switch port needs other traffic for as long as
+        // the fault lasts.
         let lasts = if self.plan.class.has_probes() { 4400 } else { 2600 };
         if self.now < self.plan.last_change() + self.plan.scaled(lasts) {
             let pause = if self.plan.class.is_about_leases() { 2 } else { 6 };

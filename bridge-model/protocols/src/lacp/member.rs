@@ -18,7 +18,7 @@ const MARKERS: usize = 5;
 /// slow rate.
 const HEARD_FOR: Duration = Duration::from_secs(90);
 
-/// How long frames may still arrive from a partner that knows that this port is out of sync.
+/// How long a port keeps collecting frames after its partner has learned that the port is out of sync.
 const LINGER: Duration = Duration::from_millis(500);
 
 /// A port of the LAG.
@@ -46,7 +46,7 @@ pub(super) struct Member {
     pub(super) refusal: Option<WhyNot>,
     /// The data frame state that was last reported to the caller.
     pub(super) data: Data,
-    /// The port has carried data with its current partner.
+    /// Whether the port has carried data since its current partner was first heard.
     has_worked: bool,
     /// Until when the port still collects frames after it has signalled the partner that it is leaving.
     lingers_until: Option<Duration>,
@@ -161,7 +161,7 @@ impl Member {
         self.has_worked = false;
     }
 
-    /// Handles a timeout of the partner.
+    /// Runs the receive timers: the partner's timeout, and the expiry of looped or unexpected PDUs.
     pub(super) fn tick(&mut self, now: Duration) {
         self.own_heard.take_if(|until| *until <= now);
         self.unwanted_heard.take_if(|until| *until <= now);

@@ -62,7 +62,7 @@ pub const EXPIRED_AFTER: Duration = Duration::from_secs(3);
 pub const AGGREGATE_WAIT: Duration = Duration::from_secs(2);
 /// `Actor_Churn_Time` and `Partner_Churn_Time`.
 pub const CHURN_DETECTION: Duration = Duration::from_secs(60);
-/// The delay before a PDU that could not be sent is retried: the highest rate allowed.
+/// The delay before a PDU that could not be sent is retried. It matches the limit of three PDUs per second.
 pub const RETRY_AFTER: Duration = Duration::from_millis(334);
 
 /// An input to the LACP state machines of a LAG.
@@ -245,7 +245,8 @@ impl Group {
         }
     }
 
-    /// Forgets a partner port that is heard on `here` on all members whose link is down (`port_moved`).
+    /// Implements `port_moved`: when a partner port is heard on `here`, clears it from every other member whose link is
+    /// down.
     fn handle_port_moved(&mut self, here: InterfaceId, partner: &lacpdu::Participant) {
         for (id, member) in &mut self.members {
             let old = &member.receiver.partner;

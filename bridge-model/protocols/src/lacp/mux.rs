@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn aggregate_wait_restarts_on_each_selection() {
+    fn aggregate_wait_timer_restarts_each_time_the_port_is_selected() {
         let mut mux = Mux::default();
         let input = Input { verdict: Selected, is_ready: false, partner_in_sync: true };
         mux.run(Duration::ZERO, input);

@@ -8,8 +8,8 @@
 //!       '-- (any)           '-----------'
 //! ```
 //!
-//! `INITIALIZE` is not a state here: the partner is simply forgotten. `LACP_DISABLED` does not
-//! exist, since the member of a static LAG hands this machine no PDU.
+//! `INITIALIZE` is not a state here: the partner information is simply reset. `LACP_DISABLED` does not exist, since the
+//! member of a static LAG passes no PDU to this machine.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub enum ReceiveState {
     Expired,
     /// No PDU has arrived for so long that the port has no partner.
     Defaulted,
-    /// The partner has been heard.
+    /// A PDU from the partner has arrived within the timeout.
     Current,
 }
 

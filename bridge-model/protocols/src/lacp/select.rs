@@ -43,16 +43,16 @@ pub(super) struct Selection {
     pub(super) chosen: Option<LagId>,
     /// The number of usable links on this host.
     pub(super) usable: usize,
-    /// There are enough links, those of other hosts included.
+    /// Whether the LAG has its minimum number of links, counting those on other hosts.
     pub(super) is_in_service: bool,
-    /// The port that works without a partner.
+    /// The port that carries traffic without an LACP partner (fallback), if any.
     pub(super) fallback: Option<InterfaceId>,
 }
 
 /// The inputs of the selection logic, beside the state of the ports.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SelectionInputs {
-    /// The hold on the whole host.
+    /// Why all of this host's LAG members are held out of sync, if they are.
     pub(super) hold: Option<Hold>,
     pub(super) elsewhere: RemoteLagState,
 }
@@ -133,7 +133,8 @@ impl Selection {
         }
     }
 
-    /// If no port has a partner, the first may work alone, and keeps that role as long as it can.
+    /// Applies LACP fallback: if no port has a partner, the port with the lowest ID may carry traffic alone, and keeps
+    /// that role as long as it can.
     fn fall_back(&mut self, config: &GroupConfig, inputs: SelectionInputs, members: &mut Members) {
         let is_allowed =
             config.fallback == Fallback::OneLink && inputs.hold.is_none() && self.chosen.is_none();
@@ -169,8 +170,8 @@ fn own_refusal(member: &Member) -> Option<WhyNot> {
     }
 }
 
-/// The order in which ports are used: first those that need no aggregate wait, then by the port priorities of the
-/// numerically lower system.
+/// The sort key for choosing ports: ports that need no aggregate wait come first, then ports are ordered by the port ID
+/// on the system with the lower system ID.
 type Rank = (bool, Port);
 
 fn rank(now: Duration, config: &GroupConfig, member: &Member) -> Rank {
@@ -194,8 +195,8 @@ impl WhyNot {
             | Self::NoPartner
             | Self::OwnSystem
             | Self::OtherPartner { .. } => Verdict::Unselected,
-            // Sync is cleared, or the partner would keep sending on a link on which we do not hear
-            // it.
+            // Put these ports on standby, which clears Sync. Otherwise the partner would keep sending on a link on
+            // which we do not hear it.
             Self::Silent | Self::Held(_) | Self::Spare { .. } | Self::TooFewLinks { .. } => {
                 Verdict::Standby
             }

@@ -68,12 +68,12 @@ impl Transmitter {
         }
     }
 
-    /// Forgets the last PDU sent. Recent PDUs still count towards the rate limit.
+    /// Resets the transmit machine, except that recent PDUs still count towards the rate limit.
     pub(super) fn reset(&mut self) {
         *self = Self { limit: self.limit, ..Self::new() };
     }
 
-    /// The periodic machine. A change to the fast rate takes effect at once.
+    /// Sets the interval of periodic PDUs (the periodic machine). A change to the fast rate takes effect at once.
     pub(super) fn set_period(&mut self, now: Duration, period: Option<Duration>) {
         if self.period == period {
             return;
@@ -120,11 +120,11 @@ impl Transmitter {
     }
 }
 
-/// The churn machine of one side.
+/// The churn detection machine for the actor or the partner of a port.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Churn {
     state: ChurnState,
-    /// How often churn was detected.
+    /// The number of times that churn was detected.
     pub(super) count: u64,
 }
 
@@ -140,7 +140,8 @@ enum ChurnState {
 }
 
 impl Churn {
-    /// Checks whether the side is out of sync although it should be in sync.
+    /// Advances churn detection. `lacks_sync` says that the actor or partner is out of sync although it should be in
+    /// sync.
     pub(super) fn run(&mut self, now: Duration, lacks_sync: bool) {
         self.state = match self.state {
             _ if !lacks_sync => ChurnState::Quiet,
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn case_20_churn_is_found_after_a_minute_and_ends_with_sync() {
+    fn case_20_churn_is_detected_after_a_minute_out_of_sync_and_clears_on_sync() {
         let mut churn = Churn::default();
         churn.run(Duration::ZERO, true);
         churn.run(Duration::from_millis(59_999), true);

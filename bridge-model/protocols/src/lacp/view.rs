@@ -48,7 +48,7 @@ pub enum Hold {
     Draining,
     /// The host has no underlay path to the other hosts.
     UplinkLost,
-    /// Most ports of the LAG on other hosts have another partner.
+    /// Most of the LAG's links on other hosts have a different LACP partner.
     PartnerElsewhere,
 }
 
@@ -69,7 +69,7 @@ impl Hold {
 pub enum WhyNot {
     /// The link is down.
     LinkDown,
-    /// The link has just come up.
+    /// The link has just come up, and no LACPDU has arrived yet.
     NotHeard,
     /// The partner has fallen silent.
     Silent,
@@ -84,7 +84,7 @@ pub enum WhyNot {
     },
     /// The host holds the member out of sync.
     Held(Hold),
-    /// The LAG has enough other links.
+    /// The member is on standby, because the LAG already uses its maximum number of links.
     Spare {
         /// The maximum number of links in use.
         max: u16,
@@ -149,18 +149,18 @@ pub struct Counters {
     pub own: u64,
     /// Marker requests.
     pub markers: u64,
-    /// How often the partner fell silent.
+    /// The number of times that the partner timed out.
     pub expired: u64,
-    /// How often the partner was defaulted.
+    /// The number of times that the partner stayed silent until its information was reset to the defaults.
     pub defaulted: u64,
 }
 
-/// Whether a side stays out of sync for no known reason.
+/// The churn state of the actor or the partner: whether it stays out of sync for no known reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChurnView {
-    /// The side has been out of sync for more than a minute.
+    /// Whether the actor or partner has been out of sync for more than a minute.
     pub is_found: bool,
-    /// How often churn was detected.
+    /// The number of times that churn was detected.
     pub count: u64,
 }
 
@@ -183,9 +183,9 @@ pub struct MemberView {
     pub partner: Option<Participant>,
     /// The LAG is static, and the other end has sent an LACPDU lately.
     pub hears_unwanted_lacp: bool,
-    /// Churn on our side.
+    /// The churn state of this port (the actor).
     pub actor_churn: ChurnView,
-    /// Churn on the partner's side.
+    /// The churn state of the partner port.
     pub partner_churn: ChurnView,
     /// The member's LACP counters.
     pub counters: Counters,
@@ -198,7 +198,7 @@ pub struct GroupView {
     pub mode: Mode,
     /// The LAG's partner, if it has one.
     pub partner: Option<Partner>,
-    /// The member that works without a partner.
+    /// The member that carries traffic without an LACP partner (fallback), if any.
     pub fallback: Option<InterfaceId>,
     /// The number of members that could carry frames, ignoring the minimum number of links.
     pub usable: usize,

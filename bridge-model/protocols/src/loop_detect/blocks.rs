@@ -29,7 +29,7 @@ impl Block {
     }
 }
 
-/// The blocks of this host.
+/// The bridge ports of this host that are blocked because of a loop.
 #[derive(Debug, Default)]
 pub(super) struct Blocks {
     blocks: BTreeMap<Origin, Block>,
@@ -78,7 +78,7 @@ impl Blocks {
         });
     }
 
-    /// Forgets bridge ports that no longer exist.
+    /// Removes the state of bridge ports that no longer exist.
     pub(super) fn retain(&mut self, is_there: impl Fn(&Origin) -> bool) {
         self.blocks.retain(|origin, _| is_there(origin));
         self.backoff.retain(is_there);

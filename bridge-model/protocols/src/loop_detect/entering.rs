@@ -1,5 +1,4 @@
-//! VLANs that a change links to a bridge. They are probed for an existing path between the two
-//! before any data passes.
+//! Newly linked VLANs. Before such a VLAN passes data, it is probed for an existing path to its bridge.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,20 +8,22 @@ use bridge_model::types::{Name, Revision, VlanId};
 
 use super::{GAP, Origin};
 
-/// How long a new link waits for a probe: a round trip through two control threads.
+/// How long a newly linked VLAN stays blocked while waiting for a loop probe to return: a round trip through two
+/// control threads.
 const WAIT: Duration = Duration::from_millis(100);
 /// Maximum number of VLANs in one change that are probed before they pass data. More would delay the change too long,
 /// so they are probed in rotation while data passes.
 const VLANS_MAX: usize = 256;
 
-/// The VLANs on trunks of `host` that a change links to bridges which have another port as well.
+/// Returns the VLANs on `host`'s trunks that the change from `before` to `after` newly links to a bridge that has at
+/// least one other port.
 pub fn entering(before: &Topology, after: &Topology, host: &Name) -> Vec<(Name, VlanId)> {
     let is_new = |link: &&VlanLink| {
         let old = before.vlan_links.get(&link.key);
         let gateway = after.gateway_bridges.get(&link.key.gateway_bridge);
         link.key.inner_vid.is_none()
             && old.is_none_or(|old| old.bridge != link.bridge)
-            // With transit the VLAN already passes from trunk to trunk, and must not stop.
+            // Skip transit gateway bridges: there the VLAN already passes from trunk to trunk, and must not be blocked.
             && !gateway.is_some_and(GatewayBridge::transits)
     };
     let changed = before.vlan_links.diff(&after.vlan_links).into_iter();
@@ -53,7 +54,7 @@ pub fn entering(before: &Topology, after: &Topology, host: &Name) -> Vec<(Name, 
 struct Pending {
     port: Name,
     vid: VlanId,
-    /// The last revision without the link.
+    /// The last site revision that did not have this VLAN link.
     before: Revision,
     until: Duration,
     probe_at: Duration,
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_revision_waits_only_for_probes_of_its_own_new_vlan_links() {
+    fn each_site_revision_waits_only_for_loop_probes_of_its_own_new_vlan_links() {
         let trunk: Name = "t".parse().unwrap();
         let mut detector = LoopDetector::new(&"gw-a".parse().unwrap(), 1);
         for step in 1..10_u16 {

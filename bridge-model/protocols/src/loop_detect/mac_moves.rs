@@ -9,7 +9,7 @@ use super::Origin;
 const MANY: u32 = 5;
 const SPAN: Duration = Duration::from_secs(1);
 
-/// Recent moves by pair of bridge ports, the lesser first: when counting began, and the count.
+/// The start time and count of recent MAC moves, keyed by the sorted pair of bridge ports.
 #[derive(Debug, Default)]
 pub(super) struct MacMoves(BTreeMap<[Option<Origin>; 2], (Duration, u32)>);
 

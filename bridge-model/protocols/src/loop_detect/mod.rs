@@ -13,7 +13,7 @@
 //! * A VLAN that a change links to a bridge probes before it passes data. If a path already joins
 //!   the two, it stays blocked.
 //! * Ports of one Ethernet segment never forward to each other, so probes between them are ignored.
-//! * Suspicious MAC moves ([`LoopDetector::moved`]) trigger probes at once. Otherwise ports probe in
+//! * Suspicious MAC moves ([`LoopDetector::record_mac_move`]) trigger probes at once. Otherwise ports probe in
 //!   rotation, at most [`PER_SECOND`] times a second in all.
 //! * A port whose probes are turned off only answers: it sends none until one arrives that shows a
 //!   loop. Otherwise a block at the other end would expire while the loop still exists.
@@ -64,7 +64,7 @@ const FRESH: Duration = Duration::from_secs(5);
 const URGENT: usize = 32;
 /// Maximum number of new bridge ports in one change that probe at once.
 const NEW: usize = 256;
-/// How much of the rotation a busy host catches up on. Probes that are later than this are skipped.
+/// Maximum backlog of routine probes that a busy host catches up on. Probes that are later than this are skipped.
 const LATE: Duration = Duration::from_millis(100);
 
 /// A probe to send.
@@ -217,7 +217,8 @@ impl LoopDetector {
         }
     }
 
-    /// The newest revision that is wholly in force, while an entering VLAN of a later one is still blocked.
+    /// While a newly linked VLAN is still being probed, returns the last site revision before it was linked; otherwise
+    /// `None`.
     pub fn held_at(&self) -> Option<Revision> {
         self.entering.oldest()
     }
@@ -314,7 +315,8 @@ impl LoopDetector {
         if is_stale || is_aside || probe.bridge != watch.bridge {
             return;
         }
-        // Two blocked ports must not keep each other blocked.
+        // A probe from another blocked port does not count as proof of a loop, or two blocked ports would keep each
+        // other blocked.
         let is_evidence = !probe.is_passive || here == there;
         if self.blocks.contains(&here) {
             if is_evidence {
@@ -404,7 +406,7 @@ impl LoopDetector {
         let (port, host) = (NameHash::of(location.port), self.host);
         let MacLocation { vid, inner_vid, .. } = *location;
         let trunk = Origin { is_access: false, port, vid, inner_vid, host };
-        // Behind an access port, the VID is payload.
+        // An access port is looked up without a VID, because tags behind it are payload.
         let access = Origin { is_access: true, port, vid: None, inner_vid: None, host };
         [trunk, access].into_iter().find(|origin| self.watch(origin).is_some())
     }

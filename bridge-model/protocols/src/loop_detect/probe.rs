@@ -49,7 +49,8 @@ pub enum Unreadable {
 
 /// The bridge port that sent a probe: a VLAN of a trunk, or an access port, on any host.
 ///
-/// The greater end of a loop is blocked. An access port orders above a VLAN, because more end hosts depend on a VLAN.
+/// Loop detection blocks the end of a loop that has the greater `Origin`. An access port sorts above a trunk VLAN,
+/// because more end hosts depend on a VLAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     /// Whether the port is an access port.
@@ -106,9 +107,9 @@ impl fmt::Display for Described<'_> {
 pub struct Probe {
     /// The sender's cluster.
     pub cluster: ClusterId,
-    /// The run of the sender's process.
+    /// Identifies the run of the sender's process; changes at each restart.
     pub run: u64,
-    /// The probe's number in that run.
+    /// The probe's sequence number within that run.
     pub sequence: u64,
     /// The bridge port that sent the probe.
     pub origin: Origin,

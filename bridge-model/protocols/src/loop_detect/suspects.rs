@@ -33,7 +33,7 @@ struct Suspicion {
     newest: (u64, u64),
 }
 
-/// Suspicions, by the receiving and the sending bridge port.
+/// The suspected loops, keyed by the receiving and the sending bridge port.
 #[derive(Debug, Default)]
 pub(super) struct Suspects(BTreeMap<(Origin, Origin), Suspicion>);
 
@@ -73,7 +73,7 @@ impl Suspects {
         }
     }
 
-    /// Forgets the suspicions about a bridge port that is now blocked.
+    /// Removes the suspected loops that involve a bridge port which is now blocked.
     pub(super) fn forget(&mut self, origin: &Origin) {
         self.0.retain(|(here, there), _| here != origin && there != origin);
     }

@@ -63,7 +63,7 @@ impl Violation {
     }
 }
 
-/// A port, and its VLAN if only that is blocked.
+/// Identifies what is blocked: a port, and a VID if only that VLAN of the port is blocked.
 type PortVlan = (Name, Option<VlanId>);
 
 /// The root bridge last announced on a trunk for one spanning tree.

@@ -44,7 +44,7 @@ impl Inconsistencies {
         seen.frames += 1;
     }
 
-    /// Forgets the inconsistencies that have ended by `now`.
+    /// Removes the PVID inconsistencies that have expired by `now`.
     pub fn tick(&mut self, now: Duration) {
         self.0.retain(|_, seen| now.saturating_sub(seen.last) < QUIET);
     }

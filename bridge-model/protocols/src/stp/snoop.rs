@@ -19,8 +19,8 @@ pub struct Signal {
     pub topology_change: bool,
 }
 
-/// The signal in `frame`, which arrived on a trunk with native VLAN `native`. `None` if it is no
-/// spanning tree frame.
+/// Parses the topology change information in `frame`, which arrived on a trunk with native VLAN `native`. Returns
+/// `None` if the frame is not a BPDU.
 pub fn signal(frame: &[u8], native: Option<VlanId>) -> Option<Signal> {
     let header = Header::parse(frame).ok()?;
     let bpdu = Bpdu::parse(frame, &header).ok()?;
@@ -42,14 +42,15 @@ pub fn topology_change(
     signal.topology_change.then_some(Scope::GatewayBridge { name, vid: signal.vid })
 }
 
-/// Turns the topology change flags that a trunk receives into flushes: one when the flag of a tree
-/// goes up, none while it stays up, at most one per second and (gateway bridge, VLAN).
+/// Turns the topology change flags in received BPDUs into MAC flushes. A flush happens when a spanning tree's flag
+/// becomes set, not while it stays set, and at most once per second for each gateway bridge and VLAN.
 ///
-/// A flag that goes up too early after the last flush is not lost: its flush is due when the second
-/// is over, see [`Snooper::due`].
+/// If the flag becomes set within a second of the last flush, the flush is deferred until the second is over; see
+/// [`Snooper::due`].
 #[derive(Clone, Debug, Default)]
 pub struct Snooper {
-    /// Trees whose flag is up, by (trunk, VLAN), with the time of the last frame that said so.
+    /// The spanning trees whose topology change flag is set, keyed by trunk and VLAN, with the time of the last BPDU
+    /// that had the flag.
     raised: BTreeMap<(Name, Option<VlanId>), Duration>,
     /// When each (gateway bridge, VLAN) was flushed last, and whether another flush is waiting.
     flushed: BTreeMap<(Name, Option<VlanId>), Flushed>,
@@ -64,7 +65,8 @@ struct Flushed {
 impl Snooper {
     /// Minimum time between two flushes of one (gateway bridge, VLAN).
     pub const HOLD: Duration = Duration::from_secs(1);
-    /// A flag that was not seen for this long is down: three hellos at the default of 2 s.
+    /// A topology change flag that was not seen for this long counts as cleared: three hello times at the default of 2
+    /// s.
     pub const FORGET: Duration = Duration::from_secs(6);
 
     /// Handles a frame that arrived on `interface` of `host` at `now`. Returns the scope to flush at once.

@@ -14,7 +14,8 @@ pub(super) struct Known {
     pub(super) is_seeded: bool,
     /// When `mac` last sent a message about the address.
     heard: Option<Duration>,
-    /// When `mac` last confirmed everything that a reply needs; `None` if that has been in doubt since.
+    /// When `mac` last sent a message with everything that a reply needs; `None` if the entry has become unconfirmed
+    /// since.
     confirmed: Option<Duration>,
     /// When an unanswered request was forwarded to `mac`.
     asked: Option<Duration>,
@@ -45,7 +46,7 @@ impl Known {
         }
     }
 
-    /// Replaces the entry's state with a seed (rule S8).
+    /// Replaces the entry's state with a configured (seeded) binding (rule S8).
     pub(super) const fn seed(&mut self, seed: &Seeded) {
         let (is_router, published) = (seed.is_router, self.published);
         *self = Self { is_router, is_seeded: true, published, ..Self::new(seed.mac) };

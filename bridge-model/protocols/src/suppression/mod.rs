@@ -47,8 +47,8 @@ pub enum Action {
     Answer(Key, Owner),
     /// Let the workers flood requests for an address.
     Flood(Key),
-    /// Forward this frame as if it had arrived on the bridge port of the frame just handled. It is that request,
-    /// unicast to the owner.
+    /// Forward this frame as if it had arrived on the same bridge port as the request just handled. The frame is a copy
+    /// of that request, unicast to the address's owner.
     Pass(Vec<u8>),
 }
 
@@ -191,7 +191,8 @@ impl Cache {
             return known.published.map(|_| Action::Flood(key));
         };
         match is_seeded {
-            // Keep some room for the end hosts that no controller knows.
+            // Refuse a new binding when the cache is nearly full, to keep room for learning the end hosts that no
+            // controller knows.
             None if self.entries.len() >= Self::CAPACITY - Self::CAPACITY_OF_DOMAIN => return None,
             Some(false) => uncount(&mut self.learned, key.fid),
             None | Some(true) => {}

@@ -40,7 +40,8 @@ impl Seeds {
             return;
         }
         if self.0.len() == Cache::CAPACITY {
-            // Seeds of other domains that were left out may fit now.
+            // The seed list was full, so rebuild it from the whole site: seeds of other domains that were left out may
+            // fit now.
             *self = Self::of_site(site, fid_of);
             return;
         }

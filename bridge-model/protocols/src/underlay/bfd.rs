@@ -57,7 +57,7 @@ pub(super) struct Reaction {
     pub(super) left: Option<State>,
 }
 
-/// One side of a session.
+/// The local end of a BFD session.
 #[derive(Clone, Debug)]
 pub(super) struct Session {
     state: State,

@@ -1,6 +1,6 @@
 //! Applies new tables without disturbing the state that the old and new ones share.
 //!
-//! Links, peers and paths are matched by their identity, not by their numbers.
+//! Links, peers and paths are matched by their identity, not by their index in the tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -132,7 +132,7 @@ impl Machine {
             let neighbor = match known {
                 Some(neighbor) if stays => neighbor,
                 known => {
-                    // A link that was down may now lead to another network.
+                    // Discard the known MAC, because a link that was down may now lead to another network.
                     if known.is_some_and(|known| known.mac().is_some()) {
                         let (link, next_hop) = key;
                         self.net.actions.push_back(Action::Unresolved { link, next_hop });

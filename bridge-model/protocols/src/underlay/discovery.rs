@@ -90,8 +90,8 @@ const fn advertisement(link: &Link, ip: Ipv6Addr, to: Ipv6Addr, flags: u8) -> Di
 /// The contents of a received ARP or ND message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NeighborMessage {
-    /// The address that the message gives information about, and that information; `None` for an ARP probe or duplicate
-    /// address detection.
+    /// The IP address that the message describes, and what it says about that neighbour; `None` for an ARP probe or
+    /// duplicate address detection.
     pub(super) about: Option<(IpAddr, NeighborInfo)>,
     /// The requested address, and the reply to send if it is ours.
     pub(super) request: Option<(IpAddr, Vec<u8>)>,

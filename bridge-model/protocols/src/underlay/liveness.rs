@@ -18,7 +18,7 @@ use super::view::{BfdView, Hops};
 
 /// The TTL of BFD packets. A received packet with a lower one has passed a router (RFC 5881 section 5).
 pub(super) const TTL: u8 = 255;
-/// CS6, network control (RFC 4594 section 3.1): liveness must not depend on how full the network is.
+/// The DSCP of BFD packets: CS6, network control (RFC 4594 section 3.1), so that congestion does not affect liveness.
 const DSCP: u8 = 48;
 /// The number of detection times without an established session after which a peer is declared down.
 const STARTUP_DETECTION_TIMES: u32 = 3;
@@ -37,7 +37,7 @@ pub(super) struct Watch {
     /// Our UDP source port, which is constant and unique to the session (RFC 5881 section 4).
     source_port: u16,
     pub(super) hops: Hops,
-    /// The trailer that was last reported to the caller.
+    /// The BFD packet trailer from this peer that was last reported to the caller.
     pub(super) trailer: Option<Trailer>,
     peer_is_up: bool,
     /// When a session that never came up counts as failed.

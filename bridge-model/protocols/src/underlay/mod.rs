@@ -97,7 +97,7 @@ pub enum Action {
         /// The BFD diagnostic code.
         diagnostic: Diagnostic,
     },
-    /// The trailer of a host's BFD packets has changed. [`Action::PeerDown`] resets it to `None`.
+    /// The trailer that a peer host appends to its BFD packets has changed. [`Action::PeerDown`] resets it to `None`.
     Trailer {
         /// The name of the peer host.
         name: Name,
@@ -148,16 +148,17 @@ pub struct Machine {
     by_address: BTreeMap<IpAddr, usize>,
     /// Removed sessions that still signal `AdminDown`, by remote address.
     leaving: BTreeMap<IpAddr, Leaving>,
-    /// See [`Self::set_idle`].
+    /// The hosts with which no frames are exchanged; see [`Self::set_idle`].
     idle: BTreeSet<Name>,
     messages: Messages,
     schedule: Schedule<Timer>,
 }
 
-/// Identifies a timer. Indices refer to the current configuration; each new one resets all timers.
+/// Identifies a timer. Indices refer to the current configuration; each new configuration reschedules all timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// The next membership report. It sorts first, so that the solicitations which an announcement causes can arrive.
+    /// The next IGMP or MLD report. This variant sorts first, so that groups are joined before an announcement causes
+    /// solicitations to them.
     Membership(UnderlayId, IpFamily),
     /// The next announcement of an address.
     Announce(UnderlayId, IpAddr),

@@ -46,8 +46,9 @@ const FAILED_RETRANS: Duration = Duration::from_millis(800);
 const MAX_FAILED_RETRANS: Duration = Duration::from_secs(30);
 /// Minimum average gap between solicitations of failed next hops on one link: about 40 per second.
 const SOLICIT_GAP: Duration = Duration::from_millis(25);
-/// The gap per next hop of the link, used if the total is longer. All next hops may be hosts that solicit too, and
-/// together they must stay below the 2,000 solicitations per second that a worker passes on.
+/// The gap between solicitations for each next hop on the link; the sum applies if it exceeds `SOLICIT_GAP`. All next
+/// hops may be hosts that solicit too, and together they must stay below the 2,000 solicitations per second that a
+/// worker passes on.
 const SOLICIT_GAP_PER_NEXT_HOP: Duration = Duration::from_micros(800);
 /// `MAX_MULTICAST_SOLICIT`: the number of multicast solicitations before the neighbour fails.
 const MULTICAST_SOLICIT: u32 = 3;

@@ -17,7 +17,7 @@ use super::discovery::{self, Recipient};
 use super::neighbor::{LinkLoad, Neighbor, NeighborInfo};
 use super::random::Random;
 
-/// The identity of a link, independent of its number in a table.
+/// Identifies a link by its interface and VLAN, independent of its index in a table.
 pub(super) type LinkKey = (InterfaceId, Option<VlanId>);
 
 /// The stack that answers for the addresses of a link.
@@ -88,12 +88,12 @@ impl Link {
 pub(super) struct Net {
     /// The links, indexed by [`UnderlayId`].
     pub(super) links: Vec<Link>,
-    /// Only the next hops of the peers' paths, so that received traffic cannot grow the table.
+    /// The neighbour cache. It holds only the next hops of the peers' paths, so that received traffic cannot grow it.
     pub(super) neighbors: BTreeMap<(UnderlayId, IpAddr), Neighbor>,
     /// The next hops that are routers: they lead to a peer with another address.
     pub(super) routers: BTreeSet<(UnderlayId, IpAddr)>,
     pub(super) actions: VecDeque<Action>,
-    /// Appended to BFD packets for hosts.
+    /// The trailer to append to BFD packets sent to other Sluice hosts.
     pub(super) trailer: Option<Trailer>,
 }
 

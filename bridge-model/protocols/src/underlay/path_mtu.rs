@@ -58,10 +58,10 @@ struct Search {
     hi: u16,
     /// The failed size that started the search.
     from: u16,
-    /// `hi` is being retried after the search has converged, because pings are also lost for other reasons. If it
-    /// passes now, the search continues between it and `from`.
+    /// Whether `hi` is being probed again after the search has converged, in case its pings were lost for another
+    /// reason. If `hi` passes now, the search continues between `hi` and `from`.
     is_retrying: bool,
-    /// The number of such retries left.
+    /// The number of times that `hi` may still be probed again.
     retries_left: u8,
 }
 
@@ -75,7 +75,7 @@ impl Search {
 #[derive(Clone, Debug)]
 struct SizeProbe {
     size: u16,
-    /// Identifier and time of each ping of this size, and of the short ones.
+    /// The identifier and send time of each ping of this size. `short` holds the same for the short control pings.
     long: Vec<(u32, Duration)>,
     short: Vec<(u32, Duration)>,
     short_passed: bool,

@@ -38,7 +38,7 @@ pub(super) struct Peer {
     pub(super) watch: Option<Watch>,
     /// Since when no frames have been exchanged with the peer.
     pub(super) idle_since: Option<Duration>,
-    /// The path MTU last reported to the caller, or else the link MTU, which the caller knows.
+    /// The path MTU last reported to the caller; the link MTU if none has been reported yet.
     pub(super) reported_mtu: u16,
 }
 

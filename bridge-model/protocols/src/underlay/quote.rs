@@ -10,7 +10,7 @@ use wire::ip::{
 
 use super::peer::Peer;
 
-/// A packet of ours as an error quotes it.
+/// The start of one of our packets, as quoted in an ICMP error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Quote<'p> {
     pub(super) source: IpAddr,
@@ -27,7 +27,7 @@ pub(super) struct Quote<'p> {
 pub(super) enum Quoted {
     /// A ping with this identifier.
     Ping(u32),
-    /// A tunnel or BFD packet to that peer.
+    /// A tunnel or BFD packet that we sent to the peer.
     Traffic,
 }
 

@@ -29,7 +29,7 @@ impl Random {
         }
     }
 
-    /// Returns a uniformly random `percent` % of `base`, both ends included.
+    /// Returns a uniformly random fraction of `base`, within the inclusive percentage range `percent`.
     pub(super) fn share(
         &mut self,
         base: Duration,

@@ -23,8 +23,8 @@ use super::net::Owner;
 use super::quote::{Quote, Quoted};
 use super::{Action, Machine, Timer, discovery};
 
-/// A packet shorter than both this and its length field is malformed. A longer one may have been truncated before it
-/// reached this machine.
+/// Minimum length in bytes of a packet that may have been truncated before it reached this machine. A shorter packet
+/// that falls short of its length field is malformed.
 const WHOLE: usize = 1500;
 
 impl Machine {
@@ -88,7 +88,8 @@ impl Machine {
                 if mac != us.mac {
                     self.conflict(now, link, ip, mac);
                 }
-                // A sender that uses one of our addresses gets no reply other than the defence.
+                // Send no ARP or ND reply to a sender that uses one of our addresses; it gets only the announcement
+                // that defends the address.
                 return;
             }
             if let Some(mac) = info.mac {
@@ -134,8 +135,8 @@ impl Machine {
         }
     }
 
-    /// Solicits all failed next hops of a link early. One has recovered without announcing itself, so the fault was in
-    /// the network, and the others may be back too.
+    /// Solicits all failed next hops of a link early. Called when one has recovered without announcing itself, which
+    /// suggests that the fault was in the network and the others are back too.
     fn retry_all(&mut self, now: Duration, link: UnderlayId) {
         for ((on, ip), neighbor) in &mut self.net.neighbors {
             if *on == link && neighbor.has_failed() {
@@ -243,7 +244,8 @@ impl Machine {
         if !is_ours || !watch.admits(port, packet.hop_limit) {
             return;
         }
-        // Report the trailer before the verdict, so that the revision is known when the tunnel comes up.
+        // Report the trailer before the peer-up event, so that the caller knows the peer's site revision when the
+        // tunnel comes up.
         let trailer = Trailer::parse(datagram.payload).filter(|_| peer.is_host);
         if std::mem::replace(&mut watch.trailer, trailer) != trailer {
             self.net.actions.push_back(Action::Trailer { name: peer.name.clone(), trailer });

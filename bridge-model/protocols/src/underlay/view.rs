@@ -118,7 +118,8 @@ pub struct PathMtuView {
     pub mtu: u16,
     /// The smallest link MTU of the paths, in bytes; 0 without a path.
     pub link_mtu: u16,
-    /// The least certain state of any path.
+    /// The combined discovery state: `Searching` if any path is searching, `Confirmed` if all are confirmed, otherwise
+    /// `Unknown`.
     pub state: PathMtuState,
 }
 

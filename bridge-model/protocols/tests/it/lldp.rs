@@ -59,7 +59,7 @@ fn read(frame: &[u8]) -> Neighbor {
 }
 
 #[test]
-fn each_lag_link_advertises_host_port_vlans_and_lag_without_a_partner() {
+fn each_lag_link_advertises_host_port_vlans_and_lag_even_without_lacp_partner() {
     let frames = Bench::new().run("lag: b, allowed: [10, 11], native: 10", 1).concat();
     let [first, second] = &frames[..] else { panic!("{frames:?}") };
     assert_eq!((first.interface, second.interface), (InterfaceId(1), InterfaceId(2)));
@@ -87,7 +87,7 @@ fn link_sends_four_frames_after_a_change_then_one_every_30_seconds() {
 }
 
 #[test]
-fn disabled_link_sends_one_shutdown_frame() {
+fn disabling_lldp_or_the_trunk_sends_one_shutdown_frame() {
     for key in ["lldp: false", "admin: down"] {
         let mut bench = Bench::new();
         bench.run(PLAIN, 1);

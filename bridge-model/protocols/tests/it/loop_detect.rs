@@ -20,7 +20,8 @@ use world::{Directions, End, MS, World, key};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Two hosts, two bridges. `web` is in VLAN 10 of both gateway bridges, and has a port on each host.
+/// A site with two hosts and two bridges. Bridge `web` is linked to VLAN 10 of both gateway bridges, and has an access
+/// port on each host.
 const SITE: &str = "
 hosts: [{name: a, vtep: 192.0.2.1}, {name: b, vtep: 192.0.2.2}]
 bridges: [{name: web}, {name: db}]
@@ -46,7 +47,7 @@ fn world(networks: &[&[End]]) -> World {
     world
 }
 
-/// The fabric, with VLAN 10 and 20 on both trunks of `gw`.
+/// The physical network, with VLANs 10 and 20 on both trunks of `gw`.
 const FABRIC: [&[End]; 2] =
     [&[("a", "eth1", 10), ("a", "eth2", 10)], &[("a", "eth1", 20), ("a", "eth2", 20)]];
 
@@ -116,13 +117,13 @@ fn loop_is_found_between_hosts_with_different_probe_encapsulations() {
 }
 
 #[test]
-fn port_with_probes_off_only_replies_and_keeps_a_loop_blocked() {
-    // In one case the port without probes is the end to block, and in the other it is not.
+fn port_with_probes_off_still_answers_probes_so_a_loop_stays_blocked() {
+    // Test both ports: the one with probes turned off is the end to block in one case, but not in the other.
     for (host, port) in [("a", "pa"), ("b", "pb")] {
         let site =
             SITE.replace(&format!("name: {port},"), &format!("name: {port}, loopProbes: false,"));
         let mut w = World::new(&site, INTERFACES);
-        // Any probe from the port would arrive in another bridge, where it is recorded but shows no loop.
+        // Connect the port to another bridge, where any probe from it would be recorded without forming a loop.
         w.networks.push((vec![(host, "vm1", 0), ("a", "vm2", 0)], Directions::Forward));
         let there = MacLocation { port: &name(port), vid: None, inner_vid: None };
         for _ in 0..50 {
@@ -173,7 +174,7 @@ fn port_facing_a_reflecting_network_is_blocked() {
 }
 
 #[test]
-fn a_block_lasts_as_long_as_its_loop_and_thirty_seconds_at_least() {
+fn port_stays_blocked_while_its_loop_exists_and_longer_after_a_repeat() {
     let mut w = world(&[&[("a", "vm1", 0), ("b", "vm1", 0)]]);
     w.run_until(1, SECOND);
     w.run(300 * SECOND);
@@ -260,7 +261,7 @@ fn new_vlan_link_without_a_loop_passes_data_after_probing() {
 }
 
 #[test]
-fn a_port_that_is_administratively_down_is_not_blocked_any_more() {
+fn setting_a_port_admin_down_clears_its_loop_block() {
     let mut w = world(&[&[("a", "vm1", 0), ("a", "eth3", 10)]]);
     w.run_until(1, SECOND);
     w.change(&SITE.replace("interface: vm1}", "interface: vm1, admin: down}"));
@@ -336,7 +337,7 @@ fn forged_or_replayed_probes_block_nothing() {
         let detector = w.host("a");
         assert_eq!(detector.frame(now, access, &forged), Err(Unreadable::Seal));
         assert_eq!(detector.frame(now, access, &other_cluster), Err(Unreadable::Seal));
-        // A recorded probe is too old, and repeating the same probe confirms nothing.
+        // A replayed probe must block nothing: it is too old, and repeats of one probe do not confirm a loop.
         detector.frame(now, access, &untagged(&frame)).unwrap();
         w.run(100 * MS);
         assert_eq!(w.blocks(), [""; 0], "round {round}");
@@ -375,7 +376,7 @@ proptest! {
 
 /// All hosts use the same order to choose the bridge port to block.
 #[test]
-fn an_access_port_is_blocked_before_any_vlan_of_a_trunk() {
+fn loop_blocking_prefers_an_access_port_to_a_trunk_vlan() {
     let mut w = world(&FABRIC);
     let (_, _, probe) = probe(&mut w);
     let access = Origin { is_access: true, vid: None, ..probe.origin };

@@ -1,4 +1,4 @@
-//! Sites, hosts and bytes for tests.
+//! Test helpers that build sites, host views and byte strings.
 
 use bridge_model::compile::{HostView, InterfaceView, Link};
 use bridge_model::site;

@@ -154,7 +154,7 @@ fn check(frames: &[Vec<u8>], address: &str, expected: Option<(u8, bool)>) {
 }
 
 #[test]
-fn s5_any_arp_message_confirms_its_sender_and_the_latest_wins() {
+fn s5_any_arp_message_confirms_its_senders_binding_and_the_latest_mac_wins() {
     check(&[reply(1)], V4, Some((1, false)));
     check(&[arp(Arp::REQUEST, mac(1), V4, "10.0.0.9")], V4, Some((1, false)));
     check(&[reply(1), arp(Arp::REQUEST, mac(2), V4, V4)], V4, Some((2, false)));
@@ -218,7 +218,7 @@ fn s5_address_probe_or_group_mac_stops_replies_until_an_owner_confirms() {
 }
 
 #[test]
-fn s6_confirmation_lasts_30_seconds_and_the_entry_the_ageing_time() {
+fn s6_entry_becomes_unconfirmed_after_30_seconds_and_expires_after_ageing_time() {
     let mut host = Host::with_frames(&[reply(1), advertisement(1, HOST)]);
     host.wait(Cache::CONFIRMED_FOR.saturating_sub(INSTANT));
     host.receive(&solicitation(1, V6, "fe80::99"));
@@ -271,7 +271,7 @@ fn s6_request_from_a_sender_with_a_new_mac_is_forwarded_to_the_owner() {
 }
 
 #[test]
-fn s7_flapping_address_is_flooded_until_it_is_stable() {
+fn s7_requests_for_an_address_that_flaps_between_macs_are_flooded_until_it_is_stable() {
     let mut host = Host::with_frames(&[1, 2, 1, 2, 1].map(reply));
     assert_eq!(host.answer(V4), Some((1, false)));
     host.receive(&reply(2));
@@ -322,7 +322,7 @@ fn s8_a_seeded_ipv6_address_is_answered_for_once_its_router_flag_is_known() {
 }
 
 #[test]
-fn s8_an_address_of_two_static_macs_is_learned() {
+fn s8_address_configured_on_two_static_macs_is_learned_instead_of_seeded() {
     let mut host = Host::default();
     host.seed(&[(1, "addresses: [10.0.0.1, 10.0.0.2]"), (2, "addresses: 10.0.0.1")]);
     assert_eq!((host.answer(V4), host.answer("10.0.0.2")), (None, Some((1, false))));
@@ -389,7 +389,7 @@ fn any_frame() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn workers_table_always_matches_the_entries_listed_as_answered(
+    fn workers_reply_table_always_matches_the_cache_entries_in_state_answered(
         steps in proptest::collection::vec((any_frame(), 0..16_u8), 1..40),
     ) {
         let mut host = Host::default();

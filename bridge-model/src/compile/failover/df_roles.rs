@@ -1,4 +1,5 @@
-//! Determines the DF of each VLAN: from leases or, without them, by election over the site. Claims overrule both.
+//! Determines the designated forwarder (DF) of each VLAN: from the cluster's leases or, without leases, by static
+//! election from the site. Gateways' claims override both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ pub(crate) struct DfRoles<'a> {
     claimed: BTreeMap<&'a Name, Claimed<'a>>,
 }
 
-/// The effect of claims on one gateway bridge.
+/// The effect of gateways' VLAN claims on the DF roles of one gateway bridge.
 #[derive(Debug, Default)]
 struct Claimed<'a> {
     /// VIDs that this host must not forward, even as their DF.
@@ -69,9 +70,9 @@ struct Granted<'a> {
     hosts: &'a BTreeMap<NodeId, Name>,
     /// The VIDs that this host currently forwards.
     open: Option<&'a VlanSet>,
-    /// Hosts that are fenced or whose trunk is down, and so are tried last.
+    /// Hosts that are fenced or whose trunk is down. They are the last choice as forwarder.
     failed: BTreeSet<&'a Name>,
-    /// The VIDs in a switchover, and the previous generation's table.
+    /// The VIDs in a switchover, and the DF table of the previous assignment.
     switchover: Option<(&'a VlanSet, &'a DfTable)>,
 }
 
@@ -126,7 +127,7 @@ impl<'a> Granted<'a> {
             // If this host forwards again, as the backup of a new DF that failed, it hands nothing over.
             return (!self.is_open(vid)).then_some(SwitchoverRole::OldDf);
         }
-        // Only a backup has received all flooded frames.
+        // A host counts as the new DF only if it was the backup, because only a backup has received all flooded frames.
         let is_new_df = is_here(now.designated) && before.backup.is_some_and(is_here);
         let role =
             if self.is_open(vid) { SwitchoverRole::NewDf } else { SwitchoverRole::PendingDf };
@@ -178,8 +179,8 @@ impl<'a> DfRoles<'a> {
         df_roles
     }
 
-    /// By gateway bridge, the VIDs whose DF roles differ from `old`, which must have the same trunks. Returns `None` if
-    /// a whole gateway bridge has moved to another host.
+    /// Returns the VIDs whose DF roles differ from `old`, keyed by gateway bridge. `old` must have the same trunks.
+    /// Returns `None` if a whole gateway bridge has moved to another host.
     pub(crate) fn changes_since(&self, old: &Self) -> Option<BTreeMap<Name, VlanSet>> {
         let [was, is] =
             [old, self].map(|df_roles| df_roles.elected.trees.values().map(|tree| tree.host));
@@ -213,7 +214,8 @@ impl<'a> DfRoles<'a> {
         self.claimed.get(gateway).is_some_and(|claimed| claimed.closed.contains(vid))
     }
 
-    /// Whether claims decide a VLAN, so that a fail-over by leases must not change it.
+    /// Whether gateways' claims override the assigned DF of a VLAN. A lease-based fail-over must not change such a
+    /// VLAN.
     pub(crate) fn is_overruled(&self, gateway: &Name, vid: VlanId) -> bool {
         self.is_closed(gateway, vid) || self.adopter(gateway, vid).is_some()
     }
@@ -224,7 +226,7 @@ impl<'a> DfRoles<'a> {
     }
 
     /// The host that forwards `vid` of a gateway bridge, as far as this host knows. If this host is the DF but is not
-    /// forwarding, returns the backup, which is about to.
+    /// forwarding, returns the backup, which is about to take over.
     pub(crate) fn forwarder(&self, gateway: &'a Name, vid: VlanId) -> Option<&'a Name> {
         let may_open = !self.is_closed(gateway, vid);
         self.adopter(gateway, vid).or_else(|| match self.granted.get(gateway) {
@@ -248,8 +250,8 @@ impl<'a> DfRoles<'a> {
     }
 
     /// The hosts that receive frames flooded to `vid` of a gateway bridge. Includes the backup, so that a takeover
-    /// changes nothing on other hosts. Also includes each host that shares a LAG, which may receive a frame from it for
-    /// an end host that has moved.
+    /// changes nothing on other hosts. Also includes each host that shares an MLAG, because the MLAG may hand it a
+    /// frame for an end host that has moved.
     pub(crate) fn receivers(
         &self,
         gateway: &'a Name,

@@ -16,7 +16,7 @@ pub(super) type Trunks<'a> = Vec<(&'a TrunkPort, &'a Name)>;
 pub(super) struct Elected<'a> {
     /// Candidates by gateway bridge. VIDs are elected on demand, so a compile pays only for those it needs.
     candidates: BTreeMap<&'a Name, Vec<Candidate<'a>>>,
-    /// By gateway bridge in mode `stp-transparent`.
+    /// The election result of each gateway bridge in mode `stp-transparent`, keyed by gateway bridge.
     pub(super) trees: BTreeMap<&'a Name, StpElection<'a>>,
 }
 

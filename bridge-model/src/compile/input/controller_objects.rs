@@ -25,9 +25,9 @@ pub struct Learned {
     pub tunnels: BTreeMap<Name, Tunnel>,
     /// The VNIs of bridges that have none in the site.
     pub vnis: BTreeMap<Name, Vni>,
-    /// For each bridge of `tunnels`, the VNI for which the controller named its peers.
+    /// The VNI under which the controller listed each bridge's peers, for the bridges in `tunnels`.
     pub peer_vnis: BTreeMap<Name, Vni>,
-    /// The routes that cover a peer.
+    /// The routes whose prefix contains the address of a tunnel peer.
     pub routes: BTreeMap<IpNet, Vec<NextHop>>,
 }
 
@@ -47,7 +47,8 @@ impl Learned {
             let of_hosts = site.hosts.values().flat_map(|host| host.vtep.addresses());
             let taken: BTreeSet<IpAddr> =
                 of_hosts.chain(site.tunnels.values().map(|tunnel| tunnel.remote)).collect();
-            // If a bridge's VNI has changed, its old peers may use the new VNI for another tenant.
+            // Remove bridges whose VNI has changed from the controller's tunnels: the old peers may use the new VNI for
+            // another tenant.
             let renumbered = self.peer_vnis.iter().filter(|(name, vni)| {
                 merged.bridges.get(*name).is_some_and(|bridge| bridge.vni != Some(**vni))
             });

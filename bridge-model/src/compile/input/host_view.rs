@@ -32,7 +32,7 @@ pub struct InterfaceView {
     pub mtu: u16,
     /// The source MAC of frames that this host originates on the interface.
     pub mac: MacAddr,
-    /// Whether it has carrier.
+    /// Whether the interface has carrier.
     pub link: Link,
 }
 
@@ -56,7 +56,7 @@ pub struct Leases {
     /// (Gateway bridge, host) pairs where the host has no working trunk. Its MACs are reached through other hosts.
     pub trunk_down: BTreeSet<(Name, Name)>,
     /// The VIDs in a switchover, by gateway bridge. The old DF may still forward them, so their frames go to both hosts
-    /// until the new DF does.
+    /// until the new DF starts forwarding.
     pub switchover: BTreeMap<Name, VlanSet>,
 }
 
@@ -96,7 +96,7 @@ pub struct HostView {
     pub system_id: MacAddr,
     /// Names of hosts and tunnels known to be unreachable. Nothing is sent to them, and their learned MACs are invalid.
     pub peers_down: BTreeSet<Name>,
-    /// Hosts that are left out of some bridges, because a VNI or VID may have its old meaning there.
+    /// Hosts that are excluded from some bridges, because they may still map a reused VNI or VID to its old bridge.
     pub quarantine: Quarantine,
     /// The discovered path MTU of each peer, in bytes, where it is below the link MTU.
     pub path_mtus: BTreeMap<Name, u16>,
@@ -105,7 +105,8 @@ pub struct HostView {
     /// Hosts that are elected only where no other host carries a VLAN: see
     /// [`Assignment::passed_over`](crate::assignment::Assignment::passed_over).
     pub passed_over: BTreeSet<Name>,
-    /// The exceptions that gateways' claims make to the DF roles. `None` for a compile that no worker runs.
+    /// The overrides of DF roles that result from gateways' claims. `None` if the compiled tables will not be loaded
+    /// into workers.
     pub verdicts: Option<Verdicts>,
     /// The LAGs that can send frames. A trunk on any other LAG counts as having no carrier.
     pub lags_up: BTreeSet<Name>,

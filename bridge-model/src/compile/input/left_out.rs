@@ -31,7 +31,7 @@ impl LeftOut {
         self.gateway_bridges.contains(&trunk.gateway_bridge)
     }
 
-    /// Whether a trunk that `host` runs lacks the bridge of a linked VLAN.
+    /// Whether a bridge is left out that has a VLAN link to a gateway bridge running on `host`.
     pub fn has_linked_bridge(&self, site: &Topology, host: &Name) -> bool {
         let (index, gateways) = (site.index(), gateways_of(site, host));
         let links = self.bridges.iter().flat_map(|bridge| index.links_of_bridge(bridge));

@@ -12,8 +12,8 @@ pub enum Scope {
     /// One access port, one trunk with all its VIDs, or one peer by the name of its port ([`Name::of_peer`]). A trunk's
     /// scope also covers its segments on every other host with a trunk into the same physical network.
     Port(Name),
-    /// All MACs behind the trunks of a gateway bridge. In mode `stp-transparent`, MACs learned behind peers stay even
-    /// if the peers reach them through such trunks, because only the peers know which MACs those are.
+    /// All MACs behind the trunks of a gateway bridge. In mode `stp-transparent`, MACs learned on tunnel peers are kept
+    /// even if they are behind a peer's trunks, because only that peer knows which MACs those are.
     GatewayBridge {
         name: Name,
         /// Limits the flush to one VID (the outer VID of QinQ pairs).

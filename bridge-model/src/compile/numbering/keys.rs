@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::topology::{GatewayBridge, LinkKey, Topology};
 use crate::types::{Fid, Name, VlanId};
 
-/// Fids of one transparent bridge.
+/// Number of fids that one transparent bridge occupies.
 pub(super) const TRANSPARENT_WIDTH: u16 = 4096;
 
 /// Identifies a learning domain by name. A transparent bridge's domain has one [`Fid`] for each VID, including 0
@@ -28,7 +28,7 @@ impl Domain {
         }
     }
 
-    /// The indices of its tables, if its first fid is `first`.
+    /// The range of fid table indices that the domain occupies, given its first fid.
     pub(in crate::compile) fn indices(&self, first: Fid) -> Range<usize> {
         first.index()..first.index() + usize::from(self.width())
     }

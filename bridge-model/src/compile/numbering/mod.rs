@@ -38,7 +38,7 @@ pub struct Location {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReroutedSegment<'a> {
     pub gateway_bridge: &'a Name,
-    /// The VID of its outer tag.
+    /// The segment's outer VID.
     pub vid: VlanId,
     /// The previous port.
     pub from: &'a Name,
@@ -76,7 +76,7 @@ impl Pool {
     }
 }
 
-/// The IDs allocated within one fid, or within the first fid of a transparent bridge.
+/// The bridge port IDs allocated in one learning domain. A transparent bridge keeps them under its first fid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct DomainIds {
     domain: Domain,
@@ -124,14 +124,14 @@ pub struct Numbering {
     unswept: SharedMap<Fid, ()>,
     plain_pool: Pool,
     ports: Ports,
-    /// By [`PeerId`](crate::types::PeerId).
+    /// Peer names, indexed by [`PeerId`](crate::types::PeerId).
     peers: Arc<[Name]>,
 }
 
 impl Numbering {
     /// Maximum number of transparent bridges on one host.
     pub const TRANSPARENT_BRIDGES_MAX: u16 = TRANSPARENT_MAX;
-    /// Maximum number of other bridges and transit VLANs on one host.
+    /// Maximum number of non-transparent bridges and transit VLANs on one host.
     pub const BRIDGES_MAX: u16 = LAST_PLAIN_FID;
 
     /// The fid of a domain. For a transparent bridge, the fid of untagged frames.
@@ -293,7 +293,7 @@ impl Numbering {
         self.domains.keys()
     }
 
-    /// The domains in which bridge ports were [retired](Self::retire) since the compile that left `before`.
+    /// The domains in which bridge ports were [retired](Self::retire) since the compile that produced `before`.
     pub(super) fn flushed_since<'a>(
         &'a self,
         before: &'a Self,
@@ -343,7 +343,7 @@ impl Numbering {
     /// retired. `port` returns the port through which each is reached.
     ///
     /// A bridge port loses its ID, and so its MAC entries, when its port has `moved` or its learning is disabled
-    /// (`unlearned`). It also does when learning is re-enabled, which makes MAC sync repeat the other hosts'
+    /// (`unlearned`). It also loses its ID when learning is re-enabled, which makes MAC sync repeat the other hosts'
     /// announcements.
     pub(super) fn assign<P>(
         &mut self,

@@ -8,7 +8,7 @@ use crate::types::{Name, PortId, SharedMap, SharedVec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ports {
-    /// By [`PortId`].
+    /// Port names, indexed by [`PortId`].
     names: SharedVec<Name>,
     /// The IDs of existing ports.
     ids: SharedMap<Name, PortId>,
@@ -76,8 +76,8 @@ impl Numbering {
         Ok(moved)
     }
 
-    /// Orders exactly these peers. New ones are appended, and the last one fills a removed peer's slot, so the others
-    /// keep their IDs and their bridges need no recompile.
+    /// Assigns peer IDs to exactly these peers, and returns the names in ID order. New peers are appended, and the last
+    /// peer fills a removed peer's slot, so the others keep their IDs and their bridges need no recompile.
     pub(in crate::compile) fn assign_peers(&mut self, mut names: BTreeSet<&Name>) -> &[Name] {
         let mut order = self.peers.to_vec();
         let gone: Vec<usize> = (0..order.len()).filter(|at| !names.remove(&order[*at])).collect();

@@ -11,8 +11,8 @@ pub struct BridgePort {
     /// Bridge ports in the same group never send to each other, known unicast included; 0 is no group. The trunks of
     /// one VLAN link form a group unless the gateway bridge has transit.
     pub split_horizon: u16,
-    /// The segment mark on tunnelled frames that entered here, or [`SegmentId::NONE`] for no mark. Frames with this
-    /// mark never leave through this bridge port.
+    /// The segment ID with which frames that entered here are marked in tunnels, or [`SegmentId::NONE`] for no mark.
+    /// Frames with this mark never leave through this bridge port.
     pub segment: SegmentId,
     /// Selects the frames from other tunnels that may leave here despite split horizon.
     pub redirect: Redirect,
@@ -26,7 +26,7 @@ pub struct BridgePort {
 pub enum BridgePortRoute {
     /// The ID is not in use, so MAC entries that name it are invalid.
     Retired,
-    /// Out of a local port.
+    /// Frames leave through a local port.
     Port {
         /// The egress interface.
         interface: InterfaceId,
@@ -37,7 +37,7 @@ pub enum BridgePortRoute {
         /// The tags to push.
         push: PushTags,
     },
-    /// In a tunnel.
+    /// Frames leave through a tunnel.
     Tunnel {
         /// The remote end of the tunnel.
         peer: PeerId,
@@ -73,9 +73,10 @@ pub enum PushTags {
 pub enum Redirect {
     /// No redirection: no local trunk to the segment has failed.
     Never,
-    /// Frames from Sluice hosts only. An external VTEP does not mark flooded frames, so they would be duplicated; it
-    /// follows the new DF's announcements instead.
+    /// Redirects frames from Sluice hosts only. An external VTEP does not mark flooded frames, so redirecting its
+    /// frames would duplicate them. Such a VTEP relearns the MACs from the new DF's announcements instead.
     FromHosts,
-    /// Frames from external VTEPs too. All hosts that share a LAG forward them anyway, and there is no takeover.
+    /// Redirects frames from external VTEPs too. Used for an MLAG, where all hosts forward anyway and there is no
+    /// takeover.
     FromAll,
 }

@@ -15,7 +15,7 @@ pub struct Compiled {
     pub tables: Tables,
     /// Static MACs that are in force on this host.
     pub static_macs: StaticMacs,
-    /// The ports on which loop detection probes.
+    /// The ports on which loop detection sends and receives probes.
     pub watched: Vec<ProbedPort>,
     /// Remarks for the operator.
     pub notes: Vec<Note>,

@@ -5,7 +5,7 @@ use crate::types::{BridgePortId, Name};
 /// The topology needs something that this host or this release cannot do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompileError {
-    /// Each transparent bridge takes 4096 learning domains.
+    /// The host has too many transparent bridges. Each one takes 4096 fids.
     #[error(
         "bridges/{bridge}: a host carries at most {limit} transparent bridges; move its ports to \
          another host, or remove `transparent` from a bridge that does not need it (a bridge \

@@ -12,11 +12,11 @@ pub struct InterfaceTable {
     /// The largest layer 3 packet that the interface may send, in bytes. The frame may be 14 bytes longer, plus 4 for
     /// each tag.
     pub mtu: u16,
-    /// Untagged and priority-tagged frames.
+    /// The class of untagged and priority-tagged frames.
     pub untagged: Class,
     /// The port that untagged frames are counted for.
     pub untagged_port: Option<PortId>,
-    /// Tagged frames.
+    /// The classes of tagged frames.
     pub tagged: TaggedClasses,
     /// The port that tagged frames are counted for.
     pub tagged_port: Option<PortId>,
@@ -29,9 +29,9 @@ pub struct InterfaceTable {
 /// The classes of frames that pass from trunk to trunk without entering a bridge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransitClasses {
-    /// Untagged and priority-tagged frames.
+    /// The class of untagged and priority-tagged frames.
     pub untagged: Class,
-    /// Tagged frames.
+    /// The classes of tagged frames.
     pub tagged: TaggedClasses,
 }
 
@@ -53,12 +53,11 @@ pub enum TaggedClasses {
     Trunk {
         /// The TPID that this trunk uses.
         tpid: Tpid,
-        /// By VID.
+        /// The class of each outer VID.
         classes: VidClasses,
     },
-    /// An access port of a transparent bridge: the tags are payload. The VID of the outer tag, of
-    /// either TPID, selects the learning domain `base + VID`, so that one address in two tags does
-    /// not flap.
+    /// An access port of a transparent bridge: the tags are payload. The VID of the outer tag, of either TPID, selects
+    /// the learning domain `base + VID`, so a MAC that appears in two VLANs does not flap.
     Transparent {
         /// The fid of VID 0; those of VIDs 1..=4094 follow.
         base: Fid,

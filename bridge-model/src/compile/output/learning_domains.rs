@@ -17,7 +17,7 @@ pub struct FidTable {
     pub ageing: Duration,
     /// Maximum number of MACs learned in this domain.
     pub mac_limit: Option<MacLimit>,
-    /// By [`BridgePortId`]; element 0 is [`BridgePortRoute::Retired`].
+    /// The bridge ports, indexed by [`BridgePortId`]. Element 0 is [`BridgePortRoute::Retired`].
     ///
     /// [`BridgePortRoute::Retired`]: crate::compile::BridgePortRoute::Retired
     pub bridge_ports: Vec<BridgePort>,
@@ -27,7 +27,8 @@ pub struct FidTable {
     ///
     /// [`BridgePortKey`]: crate::compile::BridgePortKey
     pub flood: Vec<BridgePortId>,
-    /// One more copy goes to the group of its bridge, unless the frame came by a tunnel.
+    /// The bridge's underlay multicast group. It gets one more copy of each flooded frame that did not come from a
+    /// tunnel.
     pub flood_group: Option<FloodGroup>,
     /// Whether ARP and ND requests for known neighbours are answered locally (`neighborSuppression`).
     pub suppress: bool,
@@ -38,7 +39,7 @@ pub struct FidTable {
     pub clamp_mss: bool,
     /// Whether frames pass from trunk to trunk without entering a bridge, which needs no DF role.
     pub is_transit: bool,
-    /// The replacements for bridge ports in a fail-over. They are not in force.
+    /// The precomputed replacements for bridge ports, which take effect only in a fail-over.
     pub standby: Vec<Standby>,
 }
 

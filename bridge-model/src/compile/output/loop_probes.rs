@@ -4,7 +4,7 @@ use crate::election;
 use crate::topology::LinkKey;
 use crate::types::{InterfaceId, MacAddr, Name, SharedMap, Tpid, VlanId};
 
-/// A port of this host on which loop detection probes.
+/// A port of this host that takes part in loop detection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbedPort {
     pub port: Name,
@@ -39,10 +39,10 @@ pub struct ProbedBridgePort {
     pub inner_vid: Option<VlanId>,
     /// The hash of the bridge's name.
     pub bridge: NameHash,
-    /// The Ethernet segment. Its trunks receive each other's probes, and do not forward to each
+    /// The hash of the Ethernet segment. Trunks of one segment receive each other's probes, and do not forward to each
     /// other.
     pub segment: Option<NameHash>,
-    /// Whether the trunk has transit, and so does forward to the other trunks of its host.
+    /// Whether the trunk has transit, and so forwards to the other trunks of its host.
     pub transits: bool,
     /// Whether tagged frames enter the bridge here as untagged ones do (`dot1qTunnel`).
     pub takes_tags: bool,
@@ -68,9 +68,9 @@ impl NameHash {
     }
 }
 
-/// Derives a locally administered probe source MAC from an interface's own. Some NICs (i40e, ice) drop a frame that
-/// arrives with their own MAC as its source, which would hide a loop back into the same port. A kernel bridge logs such
-/// a frame from a tap.
+/// Derives a locally administered source MAC for probes from an interface's own MAC. Some NICs (i40e, ice) drop a frame
+/// that arrives with their own MAC as its source, which would hide a loop back into the same port. A kernel bridge logs
+/// such a frame from a tap.
 pub fn probe_source(own: MacAddr) -> MacAddr {
     let [first, b, c, d, e, f] = own.octets();
     MacAddr::new([(first | 0x02) ^ 0x80, b, c, d, e, f])

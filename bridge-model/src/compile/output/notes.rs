@@ -12,14 +12,14 @@ pub enum Note {
     /// The host is not in the site.
     #[error("hosts/{host} is not in the site, so no port is bound here")]
     HostUnknown { host: Name },
-    /// A port waits for its interface.
+    /// A port is bound to an interface that this host does not have yet.
     #[error("{port}: this host has no interface {interface}, so the port waits")]
     Waiting {
         port: ObjectRef,
-        /// The interface it is bound to.
+        /// The interface that the port is bound to.
         interface: Name,
     },
-    /// A mirror waits for its interface.
+    /// A port is mirrored to an interface that this host does not have yet.
     #[error("{port}: this host has no interface {interface}, so the port is not mirrored")]
     MirrorWaiting {
         /// The mirrored port.
@@ -80,7 +80,7 @@ pub enum Note {
         /// The trunk's native VID.
         vid: VlanId,
     },
-    /// An underlay link waits for its interface.
+    /// An underlay link is on an interface that this host does not have yet.
     #[error("hosts/{host}: this host has no interface {interface}, so its underlay link waits")]
     UnderlayWaiting { host: Name, interface: Name },
     /// An underlay link shares its addresses with the kernel, but the tap interface is missing.
@@ -170,7 +170,8 @@ impl fmt::Display for Hosts {
     }
 }
 
-/// One difference between transit and a cable. The message names the key that causes it.
+/// One way in which trunk-to-trunk transit behaves differently from a cable. The message names the configuration key
+/// that causes it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransitGap {
     /// Some trunk does not carry these VLANs.
@@ -179,7 +180,7 @@ pub enum TransitGap {
     /// Some trunk has no native VLAN, or does not carry it.
     #[error("it does not pass untagged frames (`native`, `nativeEgress`)")]
     Untagged,
-    /// Untagged frames of one trunk are tagged ones of another.
+    /// The trunks have different native VLANs, so untagged frames from one trunk leave another with a tag.
     #[error("its trunks have different native VLANs (`native`)")]
     NativesDiffer,
     /// Some trunk tags the native VLAN.
@@ -188,13 +189,13 @@ pub enum TransitGap {
     /// Frames leave with another TPID than they came with.
     #[error("its trunks have different TPIDs (`tpid`)")]
     TpidsDiffer,
-    /// The designated forwarder drops the pairs of tags that have no link.
+    /// The designated forwarder drops QinQ pairs that have no VLAN link.
     #[error("the designated forwarder of {} passes only linked pairs of tags (`innerVid`)", Vlans(.0))]
     Pairs(VlanSet),
     /// The designated forwarder drops the VLANs of a bridge that is down.
     #[error("the designated forwarder does not pass {} while the linked bridge is down (`admin`)", Vlans(.0))]
     BridgeDown(VlanSet),
-    /// One trunk takes larger packets than another sends.
+    /// The trunks have different MTUs, so one accepts packets that another cannot send.
     #[error("it does not pass packets above {0} bytes (`mtu` in the node file)")]
     Mtu(u16),
 }

@@ -24,7 +24,7 @@ pub struct PortTable {
 pub struct LagTable {
     /// The LAG's name in the topology.
     pub name: Name,
-    /// The trunk that it carries.
+    /// The trunk that runs on the LAG.
     pub port: PortId,
     /// Whether other hosts also have links in the LAG. If so, any host sends known unicast to it, but only the DF
     /// floods.
@@ -43,11 +43,11 @@ impl LagTable {
 /// Limits on flooded traffic, each a token bucket; `None` is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StormLimits {
-    /// Destination ff:ff:ff:ff:ff:ff.
+    /// The limit for broadcast frames (destination ff:ff:ff:ff:ff:ff).
     pub broadcast: Option<StormRate>,
-    /// Other group destinations.
+    /// The limit for multicast frames other than broadcast.
     pub multicast: Option<StormRate>,
-    /// Individual destinations that are not in the MAC table.
+    /// The limit for unicast frames whose destination is not in the MAC table.
     pub unknown_unicast: Option<StormRate>,
 }
 
@@ -55,9 +55,9 @@ impl StormLimits {
     /// No limit.
     pub const NONE: Self = Self { broadcast: None, multicast: None, unknown_unicast: None };
 
-    /// The default limits of a port: far above the broadcast rate of a segment with thousands of end hosts, and far
-    /// below that of a loop. Multicast is higher to allow streams. Unknown unicast allows a large burst, because every
-    /// MAC is unknown after a fail-over or flush until it transmits.
+    /// The default limits of a port. The broadcast limit is far above the rate of a segment with thousands of end
+    /// hosts, and far below the rate of a loop. Multicast is higher to allow streams. Unknown unicast allows a large
+    /// burst, because every MAC is unknown after a fail-over or flush until it transmits.
     pub const STANDARD: Self = Self {
         broadcast: Some(StormRate::per_second(10_000)),
         multicast: Some(StormRate::per_second(100_000)),
@@ -85,7 +85,7 @@ impl StormRate {
 /// A limit on the number of learned MACs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MacLimit {
-    /// Learned entries; static ones do not count.
+    /// Maximum number of learned entries; static ones do not count.
     pub entries: u32,
     /// The action for a frame whose source can no longer be learned.
     pub over: OverLimit,

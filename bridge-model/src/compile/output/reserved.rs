@@ -9,16 +9,16 @@ use crate::types::{InterfaceId, PortId};
 /// The action for each reserved destination on one interface (forwarding rules section 5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReservedTable {
-    /// 01:80:c2:00:00:00 to :0f, by last byte. A frame to :00 or :08 that would be consumed or relayed and is tagged
-    /// with a VID other than 0 is [`DropReason::BpduTagged`].
+    /// The actions for 01:80:c2:00:00:00 to :0f, indexed by last byte. A frame to :00 or :08 that would be consumed or
+    /// relayed and is tagged with a VID other than 0 is [`DropReason::BpduTagged`].
     pub link_local: [ReservedAction; 16],
-    /// 01:80:c2:00:00:20 to :2f, by the low nibble of the last byte.
+    /// The actions for 01:80:c2:00:00:20 to :2f, indexed by the low nibble of the last byte.
     pub registration: [ReservedAction; 16],
-    /// 01:00:0c:cc:cc:cd with SNAP protocol 0x010b.
+    /// The action for PVST+ frames: 01:00:0c:cc:cc:cd with SNAP protocol 0x010b.
     pub pvst: ReservedAction,
-    /// Every other control address of a vendor (see `wire::reserved`).
+    /// The action for all other vendor-specific control addresses (see `wire::reserved`).
     pub vendor: ReservedAction,
-    /// A probe for loops, of this cluster or another.
+    /// The action for loop probes, from this cluster or another.
     pub probe: ReservedAction,
     /// The targets of [`ReservedAction::Relay`]: the other trunks of the gateway bridge.
     pub relay: Vec<Relay>,

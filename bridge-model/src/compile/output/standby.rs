@@ -26,7 +26,7 @@ pub struct Standby {
 /// The VIDs whose [`Standby`] entries are in force, by gateway bridge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailedOver {
-    /// VIDs that this host has taken over. Only these open a trunk.
+    /// VIDs that this host has taken over. Only these start forwarding on a local trunk.
     pub taken: BTreeMap<Name, VlanSet>,
     /// VIDs that another host has taken over.
     pub rerouted: BTreeMap<Name, VlanSet>,

@@ -24,7 +24,7 @@ use crate::types::{Fid, SharedVec};
 /// Everything that the workers of one host read. A clone shares all large parts.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Tables {
-    /// By [`InterfaceId`].
+    /// The interface tables, indexed by [`InterfaceId`].
     ///
     /// [`InterfaceId`]: crate::types::InterfaceId
     pub interfaces: Vec<InterfaceTable>,
@@ -33,7 +33,7 @@ pub struct Tables {
     ///
     /// [`PortId`]: crate::types::PortId
     pub ports: SharedVec<PortTable>,
-    /// By [`Fid`]; element 0 is unused and empty.
+    /// The learning domains, indexed by [`Fid`]. Element 0 is unused and empty.
     pub fids: SharedVec<FidTable>,
     /// The LAGs whose trunk is up. As an egress interface, a LAG member represents the whole LAG, and carries nothing
     /// else.
@@ -47,8 +47,8 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// Returns these tables with standby entries applied. This is the reference for what the data plane does to its own
-    /// encoding.
+    /// Returns these tables with standby entries applied. This is the reference implementation of the fail-over that
+    /// the data plane applies to its own encoding of the tables.
     #[must_use]
     pub fn failed_over(&self, failed_over: &FailedOver) -> Self {
         let mut tables = self.clone();

@@ -15,20 +15,20 @@ use crate::types::{
 /// The underlay links, tunnel peers and VNIs of one host. Empty on a host without an underlay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnderlayTable {
-    /// By [`UnderlayId`].
+    /// The underlay links, indexed by [`UnderlayId`].
     pub links: Vec<UnderlayLinkTable>,
     /// Every underlay address of this host: link and VTEP addresses. Packets to any other address are not local,
     /// whichever link they arrive on.
     pub local: Vec<IpAddr>,
     /// This host's VTEP addresses, without the anycast address.
     pub vteps: Vec<IpAddr>,
-    /// Static routes, used for host messages to addresses that are not peers.
+    /// Static routes, used for control-plane messages to hosts that are not tunnel peers.
     pub routes: Vec<Route>,
-    /// By [`PeerId`].
+    /// The tunnel peers, indexed by [`PeerId`].
     pub peers: SharedVec<PeerTable>,
     /// The bridges that this host has, by VNI.
     pub vnis: SharedMap<Vni, VniTable>,
-    /// The multicast groups that bridges flood by.
+    /// The underlay multicast groups to which bridges send flooded frames.
     pub groups: FloodGroups,
     /// UDP ports at which VXLAN is expected, ascending.
     pub vxlan_ports: Vec<u16>,
@@ -42,13 +42,13 @@ pub struct UnderlayLinkTable {
     /// The port that counts the link's non-tunnel packets, named by [`Name::of_underlay`].
     pub port: PortId,
     pub interface: InterfaceId,
-    /// The tag (0x8100, priority 0) of everything on it; `None` is untagged.
+    /// The VLAN tag (TPID 0x8100, priority 0) of all frames on the link; `None` if untagged.
     pub vlan: Option<VlanId>,
     /// The source MAC of all frames sent on the link.
     pub mac: MacAddr,
     /// The largest IP packet, in bytes.
     pub mtu: u16,
-    /// This host's addresses on it, with the prefix.
+    /// This host's addresses on the link, with their prefix lengths.
     pub addresses: Vec<IpNet>,
     /// The tap that receives packets that Sluice does not handle itself. With `None` they are dropped.
     pub kernel: Option<InterfaceId>,
@@ -75,7 +75,7 @@ pub struct PeerTable {
     pub encapsulation: Encapsulation,
     /// The outer DSCP.
     pub dscp: TunnelDscp,
-    /// The outer ECN field is that of the inner packet; otherwise it is 0.
+    /// Whether the inner packet's ECN field is copied to the outer header. Otherwise the outer field is 0.
     pub ecn: bool,
     /// The outer TTL or hop limit.
     pub ttl: u8,
@@ -122,42 +122,42 @@ pub enum Encapsulation {
     Vxlan {
         /// The UDP destination port.
         port: u16,
-        /// The outer UDP checksum is computed; otherwise it is zero.
+        /// Whether the outer UDP checksum is computed. Otherwise it is zero.
         checksum: bool,
-        /// Over IPv6, a zero checksum that arrives is accepted (RFC 6935).
+        /// Whether a zero UDP checksum is accepted over IPv6 (RFC 6935).
         accept_zero: bool,
     },
-    /// GRE with a key and without checksum or sequence number (RFC 2784, RFC 2890); both are accepted.
+    /// GRE with a key (RFC 2784, RFC 2890). Checksum and sequence number are accepted on receive, but never sent.
     Gre,
 }
 
 /// The bridge that a VNI maps to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VniTable {
-    /// The learning domain. For a transparent bridge, that of untagged frames.
+    /// The learning domain. For a transparent bridge, the domain of untagged frames.
     pub fid: Fid,
-    /// The tag stack of the inner frame is payload and its outer VID selects `fid + VID`.
+    /// Whether the inner frame's tags are payload whose outer VID selects the learning domain `fid + VID`.
     pub transparent: bool,
-    /// The tag stack of the inner frame is payload and selects nothing. With neither this nor `transparent`, a
-    /// tagged inner frame is [`DropReason::TunnelTagged`].
+    /// Whether the inner frame's tags are payload that does not affect the learning domain. With neither this nor
+    /// `transparent`, a tagged inner frame is [`DropReason::TunnelTagged`].
     ///
     /// [`DropReason::TunnelTagged`]: crate::catalog::reason::DropReason::TunnelTagged
     pub dot1q_tunnel: bool,
-    /// The bridge is administratively up.
+    /// Whether the bridge is administratively up.
     pub is_up: bool,
     /// The bridge port of each peer in this domain. Frames from other peers are not accepted.
     pub bridge_ports: BTreeMap<PeerId, BridgePortId>,
-    /// The segments that hosts name in their marks.
+    /// The bridge's Ethernet segments, keyed by the segment ID with which hosts mark tunnelled frames.
     pub segments: BTreeMap<SegmentId, SegmentTable>,
 }
 
-/// A segment, as the source of marked frames from tunnels.
+/// An Ethernet segment, as seen by tunnelled frames that are marked with its segment ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentTable {
     /// The segment's bridge port.
     pub bridge_port: BridgePortId,
-    /// The hosts whose marked frames are learned on the segment; all hosts if this one forwards it. Marked frames from
-    /// any other host are learned on that host's tunnel, so MACs follow a takeover before it is announced.
+    /// The hosts whose marked frames are learned on the segment; all hosts if this host forwards the segment. Marked
+    /// frames from any other host are learned on that host's tunnel, so MACs follow a takeover before it is announced.
     pub sources: SegmentSources,
 }
 
@@ -171,7 +171,8 @@ pub enum SegmentSources {
 }
 
 impl SegmentTable {
-    /// The ingress bridge port for a frame that `peer` marked with this segment, or `None` if it is the peer's own.
+    /// The ingress bridge port for a frame that `peer` marked with this segment, or `None` if the peer's own tunnel
+    /// bridge port applies.
     pub fn ingress_port(&self, peer: PeerId) -> Option<BridgePortId> {
         let is_source = match &self.sources {
             SegmentSources::All => true,
@@ -198,6 +199,6 @@ pub struct FloodGroups {
 pub struct FloodGroup {
     /// The group's key in [`FloodGroups::by_vni`].
     pub vni: Vni,
-    /// The bridge floods unknown unicast to its tunnels.
+    /// Whether the bridge floods unknown unicast to its tunnels.
     pub takes_unknown_unicast: bool,
 }

@@ -12,7 +12,7 @@ use crate::compile::resolve::{Lease, Local, LocalAccess, LocalLink, LocalTrunk, 
 use crate::topology::{LinkKey, VlanLink, VlanSet};
 use crate::types::{InterfaceId, Name, PortId, Tpid, VlanId};
 
-/// The classes of each trunk that is up, with and without its lease.
+/// The VID classes of each trunk that is up, keyed by trunk name and lease state (valid or expired).
 pub(crate) type TrunkClasses = BTreeMap<(Name, Lease), VidClasses>;
 
 const UNKNOWN: Class = Class::Drop(DropReason::VlanUnknown);
@@ -116,7 +116,7 @@ impl Builder<'_> {
         })
     }
 
-    /// The port of the untagged underlay link on an interface, and that of the first link.
+    /// The port IDs of an interface's untagged underlay link and of its first underlay link.
     fn link_ports(&self, id: InterfaceId) -> (Option<PortId>, Option<PortId>) {
         let links = || self.local.underlay.links_on(id).map(|(_, link)| link);
         let number = |link: &LocalLink<'_>| self.numbering.port_id(&link.port);
@@ -254,7 +254,7 @@ impl Builder<'_> {
         let transit = trunk.transits(&self.local.topology.linked_vids(gateway), self.lease);
         for vid in extent.intersect_vids(gateway, &transit).iter() {
             let domain = Domain::Transit(trunk.gateway.name.clone(), vid);
-            // An unusable trunk is not a bridge port.
+            // An unusable trunk has no bridge port, so its frames are dropped as `TrunkStandby`.
             let class = self.forward_class(&domain, trunk, vid, None);
             classes.set(vid, class.unwrap_or(Class::Drop(DropReason::TrunkStandby)));
         }
@@ -281,7 +281,7 @@ impl Builder<'_> {
             return Class::Drop(DropReason::AdminDown);
         }
         let domain = bridge_domain(self.local, &link.bridge);
-        // A trunk that may not forward this VID is not a bridge port.
+        // A trunk that may not forward this VID has no bridge port, so its frames are dropped as `TrunkStandby`.
         let takes = trunk.accepts.contains(link.key.vid);
         let bridge_port = || self.forward_class(&domain, trunk, link.key.vid, link.key.inner_vid);
         takes.then(bridge_port).flatten().unwrap_or(Class::Drop(DropReason::TrunkStandby))

@@ -69,9 +69,9 @@ fn host_index(view: &HostView, lag: &Lag) -> Option<u8> {
     u8::try_from(at).ok()
 }
 
-/// The LACP system MAC. Like a switch, a host uses one for all of its own LAGs. Hosts that share a LAG must agree on
-/// one, so they derive a locally administered address (bit 1 of the first byte, IEEE 802 clause 8.4) from the LAG's
-/// name and first member.
+/// The LACP system MAC. Like a switch, a host uses one system MAC for all LAGs that only it has. Hosts that share a LAG
+/// must agree on the MAC, so they derive a locally administered address (bit 1 of the first byte, IEEE 802 clause 8.4)
+/// from the LAG's name and first member.
 fn system_mac(view: &HostView, lag: &Lag) -> MacAddr {
     if lag.hosts().len() > 1 {
         let first = lag.members.first().map(ToString::to_string).unwrap_or_default();

@@ -1,11 +1,11 @@
-//! Lists the ports and bridge ports on which loop detection probes.
+//! Lists the ports and bridge ports that take part in loop detection.
 
 use crate::compile::output::{BridgePorts, NameHash, ProbedBridgePort, ProbedPort, probe_source};
 use crate::compile::resolve::{Local, LocalTrunk};
 use crate::types::{InterfaceId, MacAddr, Tpid};
 
-/// The ports of this host that are up, each with its bridge ports that forward or are blocked.
-/// Loops in VLANs that only pass from trunk to trunk are left to the fabric.
+/// The ports of this host that are up, each with its bridge ports that forward or are blocked. VLANs that only pass
+/// from trunk to trunk are not probed: the physical network must prevent their loops.
 pub(crate) fn build(local: &Local<'_>, previous: &[ProbedPort]) -> Vec<ProbedPort> {
     let mac = |interface: InterfaceId| {
         local

@@ -12,7 +12,7 @@ const IPV6_MIN_MTU: u16 = 1280;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notes {
-    /// Only bridges that have a note.
+    /// The notes of each bridge. Bridges without a note have no entry.
     bridges: SharedMap<Name, BridgeNotes>,
     pub(crate) transit: LinkGaps,
 }
@@ -100,7 +100,7 @@ impl Local<'_> {
 }
 
 /// The note for a bridge that is also on other hosts that no tunnel reaches. Hosts that may later forward a VLAN count
-/// too: leases are granted after a change, and its author should be warned before that.
+/// too, because leases are granted only after a change, and the operator should be warned before then.
 fn partition_note(local: &Local<'_>, bridge: &Name) -> Option<Note> {
     let bridge = local.topology.bridges.get(bridge).filter(|bridge| bridge.admin.is_up())?;
     let mut hosts =

@@ -7,7 +7,8 @@ use crate::compile::output::{PortTable, StormLimits};
 use crate::compile::resolve::Local;
 use crate::types::{InterfaceId, Name, PortId, SharedVec};
 
-/// Rewrites the ports whose ID has a new name, and the old and new `local_ports` (ports other than peers).
+/// Updates the port table entries whose ID has a new name, and the entries of all previous and current `local_ports`
+/// (ports other than peers).
 pub(crate) fn update(
     local: &Local<'_>,
     numbering: &Numbering,

@@ -20,7 +20,8 @@ pub(crate) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<SwitchoverT
             _ => return None,
         }
         if trunks.next().is_some() {
-            // With several trunks, each would receive the physical network's flooded frames.
+            // No switchover table if several local trunks carry the VLAN: each would receive the physical network's
+            // flooded frames.
             return None;
         }
         let domain = bridge_domain(local, &link.bridge);

@@ -10,7 +10,8 @@ use crate::compile::resolve::{Local, LocalTrunk};
 use crate::topology::{GatewayBridge, VlanSet};
 use crate::types::{Name, VlanId};
 
-/// By gateway bridge with transit on this host, the VIDs whose links keep frames from passing.
+/// The VIDs whose VLAN links keep frames from passing between trunks, keyed by gateway bridge with transit on this
+/// host.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LinkGaps(BTreeMap<Name, GapVids>);
 

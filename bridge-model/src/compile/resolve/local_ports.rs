@@ -27,11 +27,11 @@ pub(crate) struct LocalTrunk<'a> {
     /// The ingress interfaces.
     pub(crate) interfaces: Vec<InterfaceId>,
     pub(crate) lag: Option<&'a Lag>,
-    /// The VIDs in its allowed list, by default those with a link.
+    /// The VIDs in the trunk's allowed list; by default, all VIDs with a VLAN link.
     pub(crate) carried: VlanSet,
     /// Whether the trunk and its gateway bridge are administratively up.
     pub(crate) is_up: bool,
-    /// Whether it is up, has carrier and is not withdrawn.
+    /// Whether the trunk is up, has carrier and is not withdrawn by trunk probes.
     pub(crate) is_usable: bool,
     /// The VIDs that the trunk may forward between the physical network and their bridges.
     pub(crate) forwards: VlanSet,
@@ -88,15 +88,15 @@ pub(crate) struct LocalAccess<'a> {
 pub(crate) struct Local<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) view: &'a HostView,
-    /// Sorted by name.
+    /// This host's trunks, sorted by name.
     pub(crate) trunks: Vec<LocalTrunk<'a>>,
-    /// Sorted by name.
+    /// This host's access ports, sorted by name.
     pub(crate) accesses: Vec<LocalAccess<'a>>,
     /// Underlay links, peers and the paths to them.
     pub(crate) underlay: Underlay<'a>,
     pub(crate) df_roles: DfRoles<'a>,
     pub(crate) index: Arc<Index>,
-    /// The parts being compiled.
+    /// The bridges and VIDs being compiled.
     pub(crate) extent: &'a Extent,
     /// The VLAN links of the bridges being compiled.
     pub(crate) links: BTreeMap<&'a LinkKey, &'a VlanLink>,
@@ -105,7 +105,8 @@ pub(crate) struct Local<'a> {
 }
 
 impl<'a> Local<'a> {
-    /// `elected` holds the VIDs that each trunk won in the previous compile, and is updated.
+    /// Resolves this host's ports and DF roles. `elected` holds the VIDs that each trunk was elected for in the
+    /// previous compile, and is updated.
     pub(crate) fn new(
         topology: &'a Topology,
         view: &'a HostView,
@@ -267,8 +268,8 @@ impl<'a> Local<'a> {
         self.trunks.iter().any(forwards)
     }
 
-    /// Whether a VLAN link's segment is a single bridge port on this host. Where spanning tree may have split it
-    /// between local trunks, each trunk is a separate bridge port while it forwards.
+    /// Whether a VLAN link's segment is a single bridge port on this host. If spanning tree may have split the segment
+    /// between local trunks, each trunk is a separate bridge port while this host forwards the VLAN.
     pub(crate) fn is_single_bridge_port(&self, key: &LinkKey) -> bool {
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge);
         gateway.is_some_and(GatewayBridge::has_segments)
@@ -285,7 +286,7 @@ impl<'a> Local<'a> {
     }
 
     /// Assigns the VIDs for which this host is DF to its usable trunks: to one trunk per VID in mode `lease`, otherwise
-    /// to all. In mode `mlag` this only governs flooding.
+    /// to all. In mode `mlag` the result only decides which VIDs a trunk floods to.
     fn elect(&mut self, elected: &mut BTreeMap<Name, VlanSet>) {
         let mut df_vids: Vec<VlanSet> = Vec::with_capacity(self.trunks.len());
         for local in &self.trunks {
@@ -324,7 +325,8 @@ impl<'a> Local<'a> {
                 true => (local.carried.clone(), df_vids),
                 false => (df_vids.clone(), df_vids),
             };
-            // The LACP partner may keep sending for some milliseconds after this host stops.
+            // Keep accepting frames on an MLAG that this host is leaving: the LACP partner may keep sending for some
+            // milliseconds.
             let lingers = is_shared && is_left && local.is_up;
             local.accepts = if lingers { local.carried.clone() } else { local.forwards.clone() };
             // A blocked trunk stays elected, because another trunk would close the same loop.

@@ -25,7 +25,8 @@ pub(crate) struct Extent {
     pub(crate) is_whole: bool,
     /// Bridges that this host participates in, or did before the change.
     pub(crate) bridges: BTreeSet<Name>,
-    /// By gateway bridge, VIDs that trunks may treat differently now. The bridges of their links are in `bridges`.
+    /// The VIDs whose handling on trunks may have changed, keyed by gateway bridge. The bridges of their VLAN links are
+    /// in `bridges`.
     pub(crate) vids: BTreeMap<Name, VlanSet>,
     /// VLAN links that no longer exist.
     pub(crate) removed_links: Vec<LinkKey>,

@@ -39,13 +39,13 @@ pub(crate) struct LocalPeer {
     pub(crate) table: PeerTable,
 }
 
-/// All peers of this host. Compiles share them until one changes.
+/// All tunnel peers of this host. Successive compiles share this value until a peer changes.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
-    /// By [`PeerId`].
+    /// The peers, indexed by [`PeerId`].
     pub(crate) list: Vec<LocalPeer>,
     ids: BTreeMap<Name, PeerId>,
-    /// The hosts that share this host's anycast address, and so may hand on frames of any bridge.
+    /// The hosts that share this host's anycast address, and so may relay frames of any bridge.
     pub(crate) siblings: Vec<Name>,
     /// The remote address of each peer's port.
     bindings: SharedMap<Name, String>,
@@ -81,11 +81,11 @@ impl Peers {
     }
 }
 
-/// The overlay as this host sees it.
+/// This host's underlay links, tunnel zones and tunnel peers.
 #[derive(Debug, Default)]
 pub(crate) struct Underlay<'a> {
     host: Option<&'a Host>,
-    /// In the order of the site; the index is the [`UnderlayId`].
+    /// The underlay links in site order, indexed by [`UnderlayId`].
     pub(crate) links: Vec<LocalLink<'a>>,
     pub(crate) peers: Arc<Peers>,
     /// The zones that this host is in.
@@ -97,7 +97,8 @@ pub(crate) struct Underlay<'a> {
 }
 
 impl<'a> Underlay<'a> {
-    /// Finds and numbers the peers, unless they are `known`.
+    /// Resolves this host's underlay links. Reuses the `known` peers if given, and otherwise finds the peers and
+    /// assigns their IDs.
     pub(crate) fn new(
         topology: &'a Topology,
         view: &'a HostView,
@@ -238,8 +239,8 @@ impl<'a> Underlay<'a> {
         best.map(|(_, paths)| paths).unwrap_or_default()
     }
 
-    /// The link with carrier whose prefix holds an address: of several the longest prefix, then the
-    /// first in the site's order.
+    /// The link with carrier whose subnet contains `address`. If several do, the longest prefix wins, then the first
+    /// link in site order.
     fn link_to(&self, address: IpAddr) -> Option<UnderlayId> {
         let numbered = self.links.iter().zip((0..).map(UnderlayId));
         let prefixes = numbered.filter(|(link, _)| link.has_carrier()).flat_map(|(link, id)| {

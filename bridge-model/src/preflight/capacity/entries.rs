@@ -5,11 +5,12 @@ use granit_parser::{Event, Parser};
 use super::{COUNT_LIMITS, DOCUMENT_VALUES, Excess};
 use crate::topology::Topology;
 
-/// A shorter document cannot exceed a limit, because an entry takes at least ten bytes.
+/// Documents shorter than this are not scanned. They cannot exceed a count limit, because an entry takes at least ten
+/// bytes.
 const SHORT_DOCUMENT_BYTES: usize = 40_000;
 
-/// Checks that no list in the document has more entries than a site may have after `before`, and that the document does
-/// not have too many values. Stops at the first excess, and leaves syntax errors to the parser.
+/// Checks that no list in the document exceeds its count limit (or its length in `before`, if that is greater), and
+/// that the document does not have too many values. Stops at the first excess, and leaves syntax errors to the parser.
 pub fn check_entries(before: &Topology, text: &str) -> Result<(), Excess> {
     if text.len() < SHORT_DOCUMENT_BYTES {
         return Ok(());

@@ -4,7 +4,7 @@ use super::{DOCUMENT_BYTES, DOCUMENT_VALUES, FRAME_BYTES, OBJECT_BYTES, separato
 use crate::site;
 use crate::topology::Topology;
 
-/// Upper bound on the bytes, and on the values, of an export that belong to no object.
+/// Upper bound on the export's overhead outside any object. Used both as a byte count and as a value count.
 const HEADINGS: usize = 256;
 /// Bytes that a line adds to its object: `  - ` and the newline.
 const LINE_BYTES: usize = 5;
@@ -15,7 +15,7 @@ pub struct Meter {
     site: Topology,
     bytes: usize,
     values: usize,
-    /// Objects that may be too long.
+    /// Number of objects that may exceed `OBJECT_BYTES`.
     long_objects: usize,
 }
 

@@ -27,7 +27,7 @@ fn linked(count: usize, bridge: &str) -> Topology {
     parse(&format!("bridges: [{bridge}]\ngatewayBridges: [{{name: gw}}]\nvlanLinks: [{links}]"))
 }
 
-/// Tunnels that each list `bridges` bridges with the longest names.
+/// A site with `count` tunnels, each listing `bridges` bridge names of maximum length.
 fn tunnels(count: usize, bridges: usize) -> Topology {
     let mut site = parse(
         "tunnelZones: [{name: z, kind: vxlan}]\ntunnels: [{name: t, zone: z, remote: 192.0.2.1}]",

@@ -14,9 +14,9 @@ use crate::compile::{HostView, Numbering};
 use crate::topology::{Index, Kind, Lag, Topology, VlanSet};
 use crate::types::{BridgePortId, Name, SharedMap};
 
-/// Access ports beyond this count cannot have an interface, so they use no table space.
+/// Maximum number of access ports counted per host. Further ports cannot have an interface, so they use no table space.
 pub(super) const ACCESS_PORTS_MAX: usize = HostView::INTERFACES_MAX;
-/// A peer's number has 15 bits in the data plane.
+/// Maximum number of tunnel peers per host. A peer ID has 15 bits in the data plane.
 const PEERS_MAX: usize = 0x7fff;
 
 /// A limit of one host.
@@ -26,7 +26,7 @@ pub enum Limit {
     TransparentBridges,
     /// Transparent bridges during a change. A removed one keeps its fids until its MACs are swept.
     TransparentBridgesDuringChange,
-    /// Other bridges, and transit VLANs.
+    /// Non-transparent bridges and transit VLANs.
     Bridges,
     /// Access ports, VLAN links and tunnel peers of this bridge.
     BridgePorts(Name),
@@ -109,20 +109,20 @@ pub(super) fn check_bridge_ports(bridge: &Name, span: &Span<'_>) -> Vec<Warning>
     overfull.collect()
 }
 
-/// The problem of a host whose zones have too many other hosts and external VTEPs.
+/// Returns a problem if a host's tunnel zones contain too many other hosts and external VTEPs.
 pub(super) fn check_peers(site: &Topology, index: &Index, host: &Name) -> Option<Problem> {
     let others = |zone: &Name| site.tunnel_zones[zone].hosts.len() - 1 + index.tunnel_count(zone);
     exceeded(Limit::Peers, index.zones_of_host(host).map(others).sum())
 }
 
-/// The learning domains and LAGs of all hosts.
+/// The number of learning domains and LAGs that each host uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Loads {
-    /// The bridge load of each host that has a bridge.
+    /// The bridges in use on each host. Hosts without a bridge have no entry.
     by_host: SharedMap<Name, Load>,
     /// Each bridge's contribution to `by_host`.
     by_bridge: SharedMap<Name, Arc<BTreeSet<(Name, Class)>>>,
-    /// The trunk load of each host that has a LAG or a transit VLAN.
+    /// The LAG and transit VLAN counts of each host that has any.
     trunk_loads: Arc<BTreeMap<Name, TrunkLoad>>,
 }
 
@@ -133,7 +133,7 @@ struct TrunkLoad {
     lags: usize,
 }
 
-/// The bridges of one host.
+/// The bridges in use on one host: the names of transparent ones, and counts of the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Load {
     transparent: BTreeSet<Name>,
@@ -149,7 +149,7 @@ enum Class {
 }
 
 impl Loads {
-    /// Records a bridge's span, and returns the hosts whose load changes.
+    /// Records the hosts that a bridge spans, and returns the hosts whose load changes.
     pub(super) fn set_bridge(&mut self, bridge: &Name, span: &Span<'_>) -> Vec<Name> {
         let class = |links| match links {
             _ if span.bridge.is_some_and(|bridge| bridge.transparent) => Class::Transparent,

@@ -34,9 +34,9 @@ impl Findings {
         self.refs_of(object).into_iter().map(|entry| self.at(entry)).collect()
     }
 
-    /// Summarises the warnings: a few of each problem, and a count of the rest. Warnings that `before` lacks come
-    /// first, so that older ones never hide them. For the `noted` objects, warnings that duplicate a compiler note are
-    /// omitted.
+    /// Summarises the warnings: a few of each problem, and a count of the rest. Warnings that are new since `before`
+    /// come first, so that older ones never hide them. For the `noted` objects, warnings that duplicate a compiler note
+    /// are omitted.
     pub fn fold<'a>(&self, before: &Self, noted: impl IntoIterator<Item = &'a str>) -> Vec<Line> {
         let noted = noted.into_iter().filter_map(|name| {
             let (collection, id) = name.split_once('/')?;

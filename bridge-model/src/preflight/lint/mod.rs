@@ -25,12 +25,12 @@ use self::span::Spans;
 use self::stale::Stale;
 use crate::topology::Topology;
 
-/// The warnings of a valid site, problem by problem, in the order of names.
+/// Returns the lint warnings of a valid site, ordered by rule and then by object name.
 pub fn warnings(site: &Topology) -> Vec<Warning> {
     Lint::of(site).warnings.iter().cloned().collect()
 }
 
-/// The hints of a site, in the same order.
+/// Returns the lint hints of a valid site, ordered by rule and then by object name.
 pub fn hints(site: &Topology) -> Vec<Warning> {
     Lint::of(site).hints.iter().cloned().collect()
 }

@@ -7,10 +7,10 @@ use super::Warning;
 /// How many objects with the same problem are named before the rest are only counted.
 pub const SHOWN_PER_PROBLEM: usize = 5;
 
-/// One warning, or the count of those that are left out.
+/// One line of a lint report: a warning, or the count of omitted warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// The resource name of the object; in a count, the name of the collection.
+    /// The resource name of the object or, for a count of omitted warnings, the name of the collection.
     pub object: String,
     /// A description of the problem.
     pub message: String,
@@ -36,7 +36,7 @@ pub(super) fn fold_group<'a>(
     mut group: impl Iterator<Item = &'a Warning>,
     count: usize,
 ) -> Vec<Line> {
-    // A count of one would take as much room as the warning.
+    // If only one warning would be omitted, show it: a "1 more" line takes as much room.
     let shown = if count > SHOWN_PER_PROBLEM + 1 { SHOWN_PER_PROBLEM } else { count };
     let mut lines: Vec<_> = group.by_ref().take(shown).map(Line::from).collect();
     lines.extend(group.next().map(|next| Line {

@@ -9,7 +9,7 @@ use crate::topology::{
 };
 use crate::types::Name;
 
-/// A rule and the object that it looks at, in the order in which findings are shown.
+/// A lint rule and the object that it checks. The variants are in the order in which warnings are shown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Check {
     /// Checks a bridge's port count. Its warnings are about hosts.
@@ -41,7 +41,7 @@ impl Check {
         matches!(self, Self::NativeEgress(_) | Self::LagFallback(_) | Self::Seeds(_))
     }
 
-    /// The checks of an object that has a name.
+    /// All checks that apply to the object of this kind and name.
     pub(super) fn all_of(kind: Kind, name: &Name) -> impl Iterator<Item = Self> {
         let checks: &[fn(Name) -> Self] = match kind {
             Kind::Host => &[Self::Load, Self::Peers, Self::Underlay, Self::Controller],
@@ -243,7 +243,8 @@ pub fn unused_seeds(site: &Topology, bridge: &Name) -> Option<Warning> {
     is_off.then(|| Warning::new(Kind::Bridge, bridge, Problem::SeedsWithoutSuppression))
 }
 
-/// Whether a host has a controller that serves a bridge with or without a VNI.
+/// Whether a host has a controller that can serve a bridge. An EVPN controller serves only bridges with a VNI
+/// (`has_vni`).
 pub(super) fn is_controlled(site: &Topology, index: &Index, host: &Name, has_vni: bool) -> bool {
     index.zones_of_host(host).any(|zone| match site.tunnel_zones[zone].control_plane {
         ControlPlane::None => false,

@@ -17,7 +17,7 @@ pub(super) struct Span<'a> {
     is_edge: bool,
 }
 
-/// One bridge on one host.
+/// The resources that one bridge uses on one host.
 #[derive(Default)]
 pub(super) struct OnHost<'a> {
     /// Number of VLAN links that the host's trunks carry.
@@ -109,7 +109,7 @@ impl<'a> Spans<'a> {
 
     /// Adds tunnel peers to a span. Two hosts share at most one zone, so counting per zone suffices.
     fn add_tunnels(&self, bridge: &Name, span: &mut Span<'a>, carried_links: usize) {
-        // Per zone, the number of hosts and of external VTEPs.
+        // The number of the bridge's hosts and of its external VTEPs, per zone.
         let mut in_zones: BTreeMap<&Name, (usize, usize)> = BTreeMap::new();
         for (host, on_host) in &mut span.hosts {
             on_host.zones = self.index.zones_of_host(host).collect();

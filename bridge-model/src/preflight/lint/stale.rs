@@ -11,7 +11,7 @@ pub(super) struct Stale<'a> {
     pub(super) checks: BTreeSet<Check>,
     /// Bridges whose spans may have changed.
     pub(super) bridges: BTreeSet<&'a Name>,
-    /// The LAGs or transit VLANs of some host may differ.
+    /// Whether the LAG or transit VLAN count of some host may have changed.
     pub(super) has_trunks: bool,
 }
 
@@ -39,9 +39,9 @@ struct Search<'a> {
     site: &'a Topology,
     index: &'a Index,
     stale: Stale<'a>,
-    /// Gateway bridges whose VLANs may be carried elsewhere.
+    /// Gateway bridges whose VLANs may have moved to other trunks or hosts.
     gateways: BTreeSet<&'a Name>,
-    /// Gateway bridges whose trunks are stale.
+    /// Gateway bridges whose trunks must be checked again.
     trunks_of: BTreeSet<&'a Name>,
 }
 
@@ -129,7 +129,8 @@ impl<'a> Search<'a> {
         self.stale.add(Kind::Host, moved);
     }
 
-    /// Must run last, because the other steps collect the gateway bridges that it expands.
+    /// Collects the checks affected by changed gateway bridges, trunks and LAGs. Must run last, because it also expands
+    /// the gateway bridges that the other steps collect.
     fn trunks(&mut self) {
         let Self { before, site, index, .. } = *self;
         let gateways = versions(&before.gateway_bridges, &site.gateway_bridges);

@@ -37,7 +37,7 @@ fn unbound_and_unused_objects_get_warnings() {
 }
 
 #[test]
-fn port_that_needs_static_macs_warns_without_one() {
+fn port_that_depends_on_static_macs_warns_if_it_has_none() {
     for (after, object, entry) in [
         ("interface: vm1", "accessPorts/p1", "port: p1"),
         ("{name: web", "accessPorts/p1", "port: p1"),
@@ -56,7 +56,7 @@ fn port_that_needs_static_macs_warns_without_one() {
 }
 
 #[test]
-fn bridge_served_by_controller_is_not_a_dead_end() {
+fn bridge_served_by_controller_gets_no_dead_end_warning() {
     let site = |plane: &str, vni: &str| {
         objects(&format!(
             "hosts:
@@ -128,7 +128,7 @@ tunnels: [{name: far, zone: dc, remote: 192.0.2.9, bridges: [web]}]
 #[test]
 fn connected_overlay_has_no_warnings() {
     assert!(objects(OVERLAY).is_empty());
-    // A port and an external VTEP are enough to keep the bridge from being a dead end.
+    // A VLAN link and an external VTEP are enough to avoid the warning that the bridge is a dead end.
     let document = OVERLAY
         .replace("accessPorts: [{name: p1, bridge: web, host: cn-1, interface: vm1}]", "")
         .replace("[gw-a, cn-1]", "[gw-a]");
@@ -163,7 +163,7 @@ fn empty_allowed_list_warns_on_trunk_and_vlan_links() {
 }
 
 #[test]
-fn bridge_spans_hosts_of_its_trunks_lag() {
+fn zone_check_includes_hosts_of_trunk_lag_members() {
     let document = OVERLAY
         .replace("host: gw-a, interface: eth1}]", "lag: bond0}]")
         .replace("[gw-a, cn-1]", "[cn-1]");

@@ -84,7 +84,7 @@ pub enum Incompatibility {
 }
 
 impl Problem {
-    /// Whether the compiler of a host that is affected reports this too, in more detail.
+    /// Whether the compiler on an affected host also reports this problem, in more detail.
     pub const fn is_also_compiler_note(&self) -> bool {
         matches!(self, Self::NoVni(..) | Self::NoCommonZone(..) | Self::NoUnderlay)
     }

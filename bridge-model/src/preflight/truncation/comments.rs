@@ -16,7 +16,7 @@ pub(super) fn split(line: &str) -> (&str, Option<&str>) {
     while let Some((at, c)) = chars.next() {
         match (quote, c) {
             (Some('"'), '\\') => _ = chars.next(),
-            // Two single quotes are one, and read as closing and opening again.
+            // An escaped quote (two single quotes) is handled as closing the string and opening it again.
             (Some(open), _) if c == open => (quote, may_open_quote) = (None, true),
             (Some(_), _) | (None, ' ' | '\t') => {}
             (None, '#') if follows_space => {

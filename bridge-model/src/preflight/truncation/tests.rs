@@ -95,7 +95,7 @@ fn trailing_empty_key_is_refused_only_if_objects_are_lost() {
 }
 
 #[test]
-fn prefix_of_last_document_is_refused_beyond_tolerance() {
+fn truncated_last_document_is_refused_if_it_loses_too_many_objects() {
     let accepted = |tolerance| -> Vec<usize> {
         let is_accepted =
             |lines: &usize| check(&first_lines(WRITTEN, *lines), Some(WRITTEN), tolerance).is_ok();

@@ -92,7 +92,7 @@ fn ca_rotation_waits_for_all_members_and_operator_finish() {
 }
 
 #[test]
-fn ca_rotation_ignores_done_for_other_phase_or_rotation() {
+fn ca_rotation_ignores_done_step_from_other_phase_or_rotation() {
     let mut state = started();
     done(&mut state, Trust, &[1, 2, 3]);
     let before = state.clone();

@@ -51,7 +51,7 @@ enum Content {
 #[derive(Default)]
 struct Mapping {
     entries: Vec<Entry>,
-    /// The values of its merge keys.
+    /// The values of the mapping's merge keys (`<<`).
     merged: Vec<Node>,
     /// The key whose value comes next.
     key: Option<Key>,
@@ -101,14 +101,14 @@ impl Builder {
         tag: Option<&Tag>,
         anchor: usize,
     ) -> Built<()> {
-        // A scalar may later be split at commas into a list.
+        // Count each comma-separated part as a value, because a scalar may later be split into a list.
         let values = 1 + text.matches(',').count();
         self.count(&location, values)?;
         let is_tagged = |name: &str| tag.is_some_and(|tag| is_standard_tag(tag, name));
         let is_plain = style == ScalarStyle::Plain && !is_tagged("str");
         let mapping = self.innermost_mapping();
         let is_key = mapping.as_ref().is_some_and(|mapping| mapping.key.is_none());
-        // A mapping's value may be free text, so check only keys and list items.
+        // Check only keys and list items for stray pasted content, because a mapping's value may be free text.
         if is_plain
             && (is_key || mapping.is_none())
             && let Some(stray) = Stray::in_plain(&text)
@@ -164,7 +164,8 @@ impl Builder {
         self.finish(Node { location, value }, size, anchor)
     }
 
-    /// A mapping's own entries, then those that it merges: of equal keys the first wins.
+    /// Returns a mapping's own entries, followed by those merged with `<<`. If a merged key repeats, the first
+    /// occurrence wins.
     fn entries(&mut self, mapping: Mapping) -> Built<Vec<Entry>> {
         let Mapping { mut entries, merged, .. } = mapping;
         let mut keys = BTreeSet::new();
@@ -195,7 +196,7 @@ impl Builder {
     }
 
     fn alias(&mut self, location: Location, anchor: usize) -> Built<()> {
-        // The parser refuses unknown anchors, so one that is missing here is still open.
+        // The parser refuses unknown anchors, so a missing anchor belongs to a collection that has not ended yet.
         let Some((value, size)) = self.anchors.get(&anchor).cloned() else {
             let message = "this alias is inside the value that it refers to".to_owned();
             return Err(syntax::error(
@@ -217,7 +218,7 @@ impl Builder {
     }
 
     fn finish(&mut self, node: Node, size: Size, anchor: usize) -> Built<()> {
-        // The parser numbers anchors from 1.
+        // Anchor 0 means no anchor: the parser numbers anchors from 1.
         if anchor != 0 {
             self.anchors.insert(anchor, (node.value.clone(), size));
         }
@@ -263,7 +264,7 @@ impl Builder {
     }
 }
 
-/// Whether `tag` is `!!name`. A lone `!` makes a scalar text, as `!!str` does.
+/// Whether `tag` is `!!name`. A lone `!` counts as `!!str`.
 fn is_standard_tag(tag: &Tag, name: &str) -> bool {
     tag.suffix_in_namespace("tag:yaml.org,2002:").is_some_and(|suffix| suffix == name)
         || (name == "str" && tag.original() == "!")

@@ -42,7 +42,8 @@ fn long_key<'t>(text: &'t str, location: &Location) -> Option<&'t str> {
     (is_key && key.len() > builder::KEY_BYTES_MAX).then_some(key)
 }
 
-/// Pasted content that YAML reads as text, so that parsing fails only later, or not at all.
+/// Content pasted by mistake, such as a `//` comment. YAML reads it as text, so parsing fails only later, or not at
+/// all.
 #[derive(Clone, Copy)]
 pub(super) enum Stray {
     Comment,

@@ -106,7 +106,7 @@ fn ports_like_the_first(storm_control: &str) -> String {
 }
 
 #[test]
-fn one_anchor_serves_thousands_of_objects() {
+fn yaml_anchor_can_be_reused_by_thousands_of_objects() {
     let ports = accepted(&ports_like_the_first("{broadcast: 7}")).access_ports;
     assert_eq!(ports.len(), 12_001);
     let rates = ports.values().map(|port| port.storm_control.port.broadcast.unwrap());
@@ -114,7 +114,7 @@ fn one_anchor_serves_thousands_of_objects() {
 }
 
 #[test]
-fn error_in_anchor_is_reported_once() {
+fn error_in_reused_yaml_anchor_is_reported_once() {
     assert_eq!(error_locations(&ports_like_the_first("{broadcats: 7}")), ["3:56 unknown_key"]);
 }
 

@@ -33,7 +33,8 @@ impl<K: Ord + Clone, V: Ord + Clone> Relation<K, V> {
         self.0.get(key).map_or(0, RedBlackTreeSetSync::size)
     }
 
-    /// Replaces the `pairs` of an object's old version by those of its new one. No two objects may share a pair.
+    /// Replaces the (key, value) pairs of an object's old version with those of its new version. `pairs` lists the
+    /// pairs of a version. No two objects may share a pair.
     pub(super) fn update<'a, T, I: IntoIterator<Item = (&'a K, V)>>(
         &mut self,
         (old, new): (Option<&'a T>, Option<&'a T>),

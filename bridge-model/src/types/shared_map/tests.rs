@@ -34,7 +34,7 @@ proptest! {
 }
 
 #[test]
-fn only_written_keys_are_compared_until_the_journal_is_full() {
+fn map_diff_compares_only_written_keys_until_journal_is_full() {
     let old: SharedMap<usize, bool> = (0..2 * JOURNAL_CAPACITY).map(|key| (key, false)).collect();
     let mut new = old.clone();
     new.extend((0..JOURNAL_CAPACITY).map(|key| (key, true)));

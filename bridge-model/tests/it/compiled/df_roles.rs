@@ -73,7 +73,7 @@ fn c5_lease_mode_elects_one_df_per_vlan_and_others_tunnel_to_it() {
         }
     }
     assert!(wins[0] > 5 && wins[1] > 5, "{wins:?}");
-    // Hosts do not know each other's carrier state, so the DF does not change.
+    // Losing carrier does not change the DF, because hosts do not know each other's carrier state.
     let without = compiled(&site, &down("eth1"));
     for vid in 1..=40 {
         let bridge = format!("v{vid}");
@@ -81,7 +81,7 @@ fn c5_lease_mode_elects_one_df_per_vlan_and_others_tunnel_to_it() {
         let expected = if mine { vec![] } else { vec![format!("@a/{vid}")] };
         assert_eq!(flood(&without, &bridge), expected);
     }
-    // All hosts know the administrative state, so it does move the DF.
+    // Setting a trunk administratively down does move the DF, because all hosts know the administrative state.
     let mut other_down = site.clone();
     other_down.trunks.get_mut("t2").unwrap().admin = AdminState::Down;
     let all = compiled(&other_down, &here());
@@ -89,7 +89,7 @@ fn c5_lease_mode_elects_one_df_per_vlan_and_others_tunnel_to_it() {
 }
 
 #[test]
-fn c5_elected_df_picks_among_its_usable_trunks() {
+fn c5_elected_df_moves_vlans_to_its_trunk_with_carrier() {
     let mut site = gateways("lease");
     let second = TrunkPort {
         name: name("t3"),
@@ -215,7 +215,7 @@ fn t_takeover_leaves_tunnel_flood_lists_unchanged() {
 }
 
 #[test]
-fn l2_leased_df_picks_among_its_usable_trunks() {
+fn l2_df_with_lease_spreads_vlans_over_its_trunks_with_carrier() {
     let mut site = gateways("lease");
     let attachment = Binding { host: name("h"), interface: name("tap0") };
     let second = TrunkPort {
@@ -319,7 +319,8 @@ fn c6_static_mac_on_trunk_follows_elected_df() {
             assert_eq!(matches!(route, BridgePortRoute::Port { .. }), is_mine, "{port} {vid}");
             assert_eq!(matches!(route, BridgePortRoute::Tunnel { .. }), !is_mine, "{port} {vid}");
         }
-        // An unreachable static MAC gives a note: the DF is this host without carrier, or a peer that is down.
+        // An unreachable static MAC gives a compiler note. Its DF is either this host, which has no carrier, or a peer
+        // that is down.
         let mut view = down("eth1");
         view.peers_down.insert(name("a"));
         let found = compiled(&site, &view);
@@ -336,7 +337,8 @@ fn c6_static_mac_on_trunk_follows_lease_holder() {
     pairs[1] = ("a", Some("h"));
     pairs[2] = ("b", Some("a"));
     pairs[3] = ("h", None);
-    // This host is the DF of VLAN 1 and forwards it, is the DF of 5 but does not, and has taken over 6.
+    // This host is the DF of VLAN 1 and forwards it, is the DF of VLAN 5 but does not forward it, and has taken over
+    // VLAN 6.
     pairs[5] = ("a", Some("h"));
     let found = compiled(&site, &leased("h", &pairs, &[1, 6]));
     let location = |last: u8| {
@@ -399,7 +401,7 @@ fn c6_remote_static_mac_is_reached_through_its_peer() {
 }
 
 #[test]
-fn c8_missing_vni_is_noted_before_leases_are_granted() {
+fn c8_compiler_reports_missing_vni_before_leases_are_granted() {
     let mut site = gateways("lease");
     site.bridges.get_mut(&name("v1")).unwrap().vni = None;
     let notes = |view: &HostView| notes(&compiled(&site, view)).join("\n");

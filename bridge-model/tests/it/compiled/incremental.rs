@@ -42,7 +42,7 @@ impl Dice {
         map.keys().nth(self.below(map.len())).cloned()
     }
 
-    /// Removes an object, or takes one from `donor`.
+    /// Removes a random object from `map`, or copies a random one from `donor`.
     fn edit<K: Ord + Clone, V: Clone>(
         &mut self,
         map: &mut SharedMap<K, V>,
@@ -192,7 +192,7 @@ fn add_port(site: &mut Topology, host: &str) {
 }
 
 #[test]
-fn change_recompiles_only_its_bridge() {
+fn incremental_compile_rebuilds_only_the_affected_bridge() {
     let mut pairs = [("h", Some("a")); 40];
     pairs[6] = ("a", Some("h"));
     let changes = [

@@ -36,7 +36,7 @@ fn compiled(site: &Topology, view: &HostView) -> Compiled {
 }
 
 #[test]
-fn lag_members_share_trunk_classes_and_forward_when_up() {
+fn lag_members_classify_frames_alike_and_forward_only_if_lag_is_up() {
     for is_up in [true, false] {
         let tables = compiled(&site(""), &here(is_up)).tables;
         let class = |interface: usize| match &tables.interfaces[interface].tagged {
@@ -109,7 +109,7 @@ fn switchover_leases() -> Leases {
 }
 
 #[test]
-fn switchover_table_lists_all_lag_members_in_both_modes() {
+fn switchover_table_lists_all_lag_members_in_lease_and_mlag_modes() {
     let view = HostView { leases: Some(switchover_leases()), ..here(true) };
     let mut site = site("");
     for mode in [RedundancyMode::Lease, RedundancyMode::Mlag] {
@@ -143,7 +143,7 @@ fn case_75_bpdu_from_lag_member_is_relayed_only_to_other_trunks() {
 }
 
 #[test]
-fn missing_lag_member_gets_note_and_others_work() {
+fn missing_lag_member_is_reported_and_remaining_members_are_used() {
     let view = HostView { lags_up: here(true).lags_up, ..view(&["eth1"]) };
     let compiled = compiled(&site(""), &view);
     assert_eq!(compiled.tables.lags[0].config.members.len(), 1);
@@ -167,7 +167,7 @@ fn lag_of_admin_down_trunk_is_not_compiled() {
     assert_eq!(compiled(&site, &here(true)).tables.lags, []);
 }
 
-/// `bond0` over two hosts, which both have an access port of `web`.
+/// A site with the MLAG `bond0` across hosts `h` and `i`, whose VLAN 10 is linked to bridge `web`.
 const SHARED: &str = "
 hosts:
 - {name: h, vtep: 192.0.2.1, underlay: [{interface: eth0, addresses: [192.0.2.1/24]}]}
@@ -222,7 +222,7 @@ fn host_leaving_mlag_still_receives_but_sends_via_peers() {
     };
     assert_eq!(found(&here(true)), Some(false));
     let lags_left = BTreeSet::from([name("bond0")]);
-    // The LACP partner may keep sending briefly after this host stops.
+    // The leaving host still accepts frames, because the LACP partner may keep sending briefly.
     for is_up in [true, false] {
         let view = HostView { lags_left: lags_left.clone(), ..here(is_up) };
         assert_eq!(found(&view), Some(true), "{is_up}");

@@ -118,7 +118,7 @@ fn c1_peers_are_zone_hosts_and_vteps_with_common_ip_version() {
     assert!(peers(&site(&v6)).contains(&"b 2001:db8::1->2001:db8::3".into()));
     let only = with("['198.51.100.3', '2001:db8::3']", "'2001:db8::3'");
     assert!(peers(&site(&only)).contains(&"b 2001:db8::1->2001:db8::3".into()));
-    // A tunnel is no peer if this host is not in its zone or lacks its IP version.
+    // An external VTEP is not a peer if this host is not in the tunnel's zone or lacks its IP version.
     let elsewhere =
         with("zone: dc, remote", "zone: old, remote").replace("hosts: [h, b]", "hosts: [b]");
     assert_eq!(peers(&site(&elsewhere)), ["a 192.0.2.1->192.0.2.2"]);
@@ -142,7 +142,7 @@ fn c1_peers_are_zone_hosts_and_vteps_with_common_ip_version() {
 }
 
 #[test]
-fn c1_udp_checksum_follows_zone_and_defaults_to_ipv6_only() {
+fn c1_udp_checksum_follows_zone_and_by_default_is_computed_only_for_ipv6() {
     let encapsulation = |checksum: &str, family: &str| {
         let text = with(
             "kind: vxlan, hosts: [h, a]",
@@ -212,8 +212,8 @@ fn c2_peer_mtu_is_minimum_of_link_and_path_mtu() {
         [paths(&found, "a").1, paths(&found, "b").1, paths(&found, "far").1],
         [1400, 9000, 9000]
     );
-    // The bridge's MTU is less by the tunnel headers (36 bytes for VXLAN over IPv4, 28 for GRE) and the inner Ethernet
-    // header.
+    // The bridge's MTU is the path MTU minus the tunnel headers (36 bytes for VXLAN over IPv4, 28 for GRE) and the
+    // inner Ethernet header.
     let mtu = |bridge: &str| {
         let fid = found.tables.fids.iter().find(|fid| fid.owner == Some(name(bridge)));
         fid.unwrap().tunnel_mtu
@@ -252,7 +252,7 @@ fn c3_bridge_floods_to_hosts_with_ports_and_vteps_that_list_it() {
 }
 
 #[test]
-fn c3_down_peer_leaves_all_bridges_but_keeps_its_port_id() {
+fn c3_down_peer_is_removed_from_all_bridges_but_keeps_its_port_id() {
     let mut view = here();
     view.peers_down.extend([name("a"), name("far")]);
     let found = compiled(&topology(SITE), &view);
@@ -320,7 +320,7 @@ fn c4_suppression_and_mss_clamp_are_per_bridge() {
 }
 
 #[test]
-fn large_site_adds_peers_only_to_bridges_with_their_ports() {
+fn in_large_site_bridge_has_only_peers_with_a_port_in_it() {
     use bridge_model::topology::{AccessPort, Binding, Bridge, Host, TunnelKind, TunnelZone, Vtep};
     use bridge_model::types::Vni;
 

@@ -26,7 +26,7 @@ fn all_hosts(site: &Topology) -> BTreeMap<Name, Compiled> {
     HOSTS.iter().map(compiled).collect()
 }
 
-/// Every class of every interface.
+/// Collects the ingress classes of all interfaces, including those of QinQ inner VIDs.
 fn classes(tables: &Tables) -> Vec<&Class> {
     let mut all = Vec::new();
     for interface in &tables.interfaces {
@@ -62,7 +62,8 @@ fn check_bridge_ports(tables: &Tables, down: &BTreeSet<Name>) {
             assert_eq!(bridge_port.split_horizon == TUNNEL_GROUP, is_tunnel);
             if let BridgePortRoute::Tunnel { peer, vni } = bridge_port.route {
                 assert!(!is_flooded_to || seen.insert(peer), "a peer is in a flood list twice");
-                // A tunnel outside the flood list is a segment behind a host, which gets its own copy.
+                // A tunnel bridge port that is not in the flood list must be a segment behind a Sluice host. That host
+                // gets flooded frames through its own bridge port.
                 assert!(is_flooded_to || peers[peer.index()].is_host);
                 assert!(
                     !down.contains(&peers[peer.index()].name),

@@ -40,7 +40,7 @@ fn notes(compiled: &Compiled) -> Vec<String> {
     others.map(ToString::to_string).collect()
 }
 
-/// The trunks that frames of a class pass between, if the class is transit.
+/// The trunks between which a transit class forwards frames, or `None` if the class is not transit.
 fn transit_trunks(compiled: &Compiled, class: &Class) -> Option<Vec<String>> {
     let Class::Forward { fid, .. } = class else { panic!("{class:?}") };
     let table = &compiled.tables.fids[fid.index()];
@@ -69,7 +69,7 @@ fn f7_transit_works_without_a_lease_and_after_it_expires() {
         assert_eq!(transit_trunks(&found, classes.get(vlan(vid))), trunks, "{vid}");
     }
     assert_eq!(classes.get(vlan(41)), &Class::Drop(DropReason::VlanUnknown));
-    // There are no fallback classes if the host is DF of nothing, or if transit is off.
+    // There are no classes for an expired lease if the host is not the DF of any VLAN, or if transit is off.
     let none = compiled(&ring(), &view("h", &[]));
     assert!(none.tables.interfaces.iter().all(|one| one.transit.is_none()));
     let closed = compiled(&gateways("stp-transparent"), &view("h", &[1]));
@@ -117,7 +117,7 @@ fn transit_trunks_share_segment_mark_and_survive_one_link_down() {
 }
 
 #[test]
-fn note_warns_of_no_takeover_without_arbiters() {
+fn compiler_warns_that_takeover_is_impossible_without_arbiters() {
     assert_eq!(notes(&compiled(&ring(), &view("h", &[1]))).len(), 0);
     let [note] = &*notes(&compiled(&ring(), &here())) else { panic!() };
     assert!(note.contains("forwards only on hosts/") && note.contains("witness"), "{note}");

@@ -36,7 +36,7 @@ fn on_vlan(interface: &str) -> String {
 }
 
 #[test]
-fn c7_underlay_only_interface_classifies_its_link_and_consumes_lldp() {
+fn c7_underlay_only_interface_accepts_underlay_frames_and_consumes_lldp() {
     let drop = Class::Drop;
     let underlay = Class::Underlay(UnderlayId(0));
     let [lldp, reserved] =
@@ -83,7 +83,7 @@ fn c7_tagged_underlay_link_coexists_with_access_port_or_trunk() {
     assert_eq!(forty, underlay);
     assert!(matches!(nine, Class::Forward { .. }));
     assert_eq!(reserved[1], ReservedAction::Consume(PuntReason::Bpdu));
-    // Disabling the trunk leaves the underlay link up; losing carrier does not.
+    // Disabling the trunk leaves the underlay link up. Losing carrier takes the link down too.
     topology.trunks.get_mut("t").unwrap().admin = AdminState::Down;
     let found = compiled(&topology, &here());
     let (_, forty, nine, _) = interface(&found, "eth1");
@@ -142,7 +142,7 @@ fn u0_priority_tag_counts_as_untagged_on_underlay_interface() {
 }
 
 #[test]
-fn c8_notes_report_missing_links_routes_vnis_and_zones() {
+fn c8_compiler_reports_missing_links_routes_vnis_and_zones() {
     let of = |text: &str, view: &HostView| notes(&compiled(&topology(text), view)).join("\n");
     assert_eq!(of(SITE, &here()), "");
     let no_link = with("[{interface: up0, addresses: [192.0.2.1/24, '2001:db8::1/64']}]", "[]")
@@ -178,7 +178,7 @@ fn c8_notes_report_missing_links_routes_vnis_and_zones() {
 }
 
 #[test]
-fn c8_note_explains_effect_of_missing_kernel_tap() {
+fn c8_compiler_note_explains_effect_of_missing_kernel_tap() {
     let kernel = with("'2001:db8::1/64']}]", "'2001:db8::1/64'], kernel: tap0}]");
     let found = compiled(&topology(&kernel), &view(&["up0", "vm1", "vm2"]));
     assert_eq!(
@@ -190,7 +190,7 @@ fn c8_note_explains_effect_of_missing_kernel_tap() {
 }
 
 #[test]
-fn tunnel_mtu_below_ipv6_minimum_gets_one_note() {
+fn tunnel_mtu_below_ipv6_minimum_is_reported_once() {
     let mut view = here();
     // VXLAN over IPv4 adds 50 bytes.
     for (probed, expected) in [(1330, 0), (1329, 1)] {
@@ -286,7 +286,7 @@ fn peer_address_change_flushes_its_macs() {
 }
 
 #[test]
-fn port_flush_covers_peer_but_gateway_bridge_flush_does_not() {
+fn peer_macs_are_flushed_by_port_flush_but_not_gateway_bridge_flush() {
     let mut numbering = Numbering::default();
     let mut site = gateways("stp-transparent");
     site.trunks.get_mut("t2").unwrap().admin = AdminState::Down;

@@ -51,7 +51,8 @@ enum Fault {
 /// The recipe for a packet. The frame is built later, for a given site and interface.
 #[derive(Clone, Debug)]
 pub(super) struct Outer {
-    /// Indices of a peer and a link whose addresses, encapsulation and VLAN the packet adopts. Usually set.
+    /// The indices of a peer and of an underlay link. If set, as is usual, the packet uses that peer's addresses and
+    /// encapsulation, and that link's VLAN.
     fits: Option<(usize, usize)>,
     /// The destination MAC, or `None` for that of the ingress interface.
     to: Option<MacAddr>,

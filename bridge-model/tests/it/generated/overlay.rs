@@ -66,7 +66,7 @@ pub(super) struct Overlay {
 }
 
 impl Overlay {
-    /// Adds each piece that keeps the site valid.
+    /// Adds the overlay objects to `site` one by one, skipping any that would make it invalid.
     pub(super) fn add_to(self, site: &mut Topology) {
         for host in self.hosts {
             let id = host.name.clone();
@@ -105,7 +105,8 @@ fn vtep(last: usize) -> impl Strategy<Value = Vtep> {
     })
 }
 
-/// An underlay link, mostly on the last port interface, otherwise sharing one with a trunk or access port.
+/// Generates an underlay link. It is usually on interface `i4`, and otherwise on one that a trunk or access port may
+/// also use.
 fn link(addresses: &'static [&'static str]) -> impl Strategy<Value = UnderlayLink> {
     let interface = prop_oneof![4 => Just(INTERFACES[4]), 3 => select(&INTERFACES[..5])];
     let vlan = prop::option::weighted(0.4, select(&LINK_VLANS[..]));

@@ -65,7 +65,8 @@ fn storm() -> BoxedStrategy<StormControl> {
     prop::option::weighted(0.5, both).prop_map(Option::unwrap_or_default).boxed()
 }
 
-/// A binding, mostly to interface `home`, on host `h` in `here` cases out of ten, and rarely absent.
+/// Generates a port binding. It is usually to the interface with index `home`, is on host `h` in `here` cases out of
+/// ten, and is rarely absent.
 fn binding(home: usize, here: u32) -> impl Strategy<Value = Option<Binding>> {
     let interface = prop_oneof![6 => Just(INTERFACES[home]), 4 => select(&INTERFACES[..5])];
     let host = prop_oneof![here => Just("h"), 10 - here => select(&HOSTS[1..])];
@@ -149,7 +150,7 @@ fn trunk(index: usize) -> impl Strategy<Value = TrunkPort> {
 }
 
 fn access(index: usize) -> impl Strategy<Value = AccessPort> {
-    // The last two are mostly on other hosts.
+    // The last two access ports are usually on other hosts.
     let binding = if index < 4 { binding(index + 1, 8) } else { binding(1, 1) };
     (0..3_usize, binding, admin(), mac_limit(), storm(), mac_policy()).prop_map(
         move |(bridge, binding, admin, mac_limit, storm_control, mac_policy)| AccessPort {
@@ -208,7 +209,7 @@ fn static_mac() -> impl Strategy<Value = StaticMac> {
 
 /// A valid site. Generated objects that would make it invalid are left out.
 pub(crate) fn site() -> BoxedStrategy<Topology> {
-    // Boxed, because the trees of values are too large for a test's stack otherwise.
+    // The strategies are boxed, because proptest's value trees would otherwise be too large for a test's stack.
     let bridges = (bridge(0), bridge(1), bridge(2)).boxed();
     let gateways = (gateway(0), gateway(1)).boxed();
     let trunks = (trunk(0).boxed(), trunk(1).boxed(), trunk(2).boxed()).boxed();

@@ -42,7 +42,7 @@ impl InFlight<'_> {
     }
 }
 
-/// The sent and refused copies of a frame.
+/// The copies of a frame that were sent, and those that were dropped on egress.
 #[derive(Default)]
 pub(super) struct Egress {
     copies: Vec<Copy>,
@@ -69,7 +69,7 @@ impl Egress {
         }
     }
 
-    /// Takes the notices for the protocols.
+    /// Takes the pending notifications for the control plane.
     pub(super) fn take_notices(&mut self) -> Vec<Notice> {
         self.notices.sort();
         std::mem::take(&mut self.notices)
@@ -218,7 +218,7 @@ pub(super) fn clamp_mss(fid: &FidTable, frame: &mut [u8]) {
         return;
     }
     let tcp = ip.offset + ip.header_len;
-    // The 16-bit words that contain the option's two bytes.
+    // Find the 16-bit checksum words that contain the two bytes of the MSS value.
     let first = at - (at - tcp) % 2;
     let last = (at + 1) - (at + 1 - tcp) % 2 + 2;
     let words = |frame: &[u8]| -> Vec<u16> {
@@ -226,7 +226,7 @@ pub(super) fn clamp_mss(fid: &FidTable, frame: &mut [u8]) {
     };
     let before = words(frame);
     frame[at..at + 2].copy_from_slice(&most.to_be_bytes());
-    // HC' = ~(~HC + ~m + m') (RFC 1624).
+    // Update the checksum incrementally: HC' = ~(~HC + ~m + m') (RFC 1624).
     let field = tcp + 16;
     let old = u16::from_be_bytes([frame[field], frame[field + 1]]);
     let mut sum = Sum::default().word(!old);

@@ -14,7 +14,8 @@ use wire::tunnel::Mark;
 use super::egress::{Egress, InFlight};
 use super::{Ingress, Interpreter};
 
-/// The owner of an address, whether it is a router, and the second at which each requester was answered.
+/// A suppression entry: the MAC that owns an IP address, whether it is a router, and when (in seconds) each requester
+/// was last answered.
 pub(super) type Known = (MacAddr, bool, BTreeMap<MacAddr, u64>);
 
 impl Interpreter {

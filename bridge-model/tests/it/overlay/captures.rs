@@ -45,8 +45,9 @@ fn ends(bytes: &[u8]) -> Option<Ends> {
     Some(Ends { to_mac: bytes[..6].try_into().unwrap(), from, to, kind, port, vni })
 }
 
-/// A site whose host is the packet's destination, with its sender as an external VTEP and its VNI and UDP port (some
-/// captures do not use 4789). A packet without a valid VNI gets a host with a different one.
+/// Builds a site that accepts a captured packet: its host is the packet's destination, the sender is an external VTEP,
+/// and the VNI and UDP port are the packet's (some captures do not use 4789). If the packet's VNI is invalid, the site
+/// uses VNI 77.
 fn site_for(ends: &Ends) -> Option<Topology> {
     let kind = ends.kind.name();
     let port = if ends.kind == TunnelKind::Vxlan {
@@ -72,7 +73,7 @@ tunnels: [{{name: far, zone: z, remote: \"{}\", bridges: [web]}}]
     bridge_model::site::parse("capture.yaml", &text).ok()
 }
 
-/// Replays packets at a host made for each. Returns how often each outcome was seen.
+/// Replays each packet on a host configured to accept it. Returns how often each outcome was seen.
 fn replay(frames: &[Vec<u8>]) -> BTreeMap<String, usize> {
     let mut outcomes: BTreeMap<String, usize> = BTreeMap::new();
     let mut worlds: BTreeMap<String, World> = BTreeMap::new();

@@ -34,7 +34,7 @@ fn u10_bad_header_unknown_vtep_and_unknown_vni_are_dropped() {
         (from("192.0.2.2", reserved), FLOODED),
         (from("192.0.2.2", vxlan_payload(77, &inner)), "drop vni_unknown"),
         (from("192.0.2.2", vxlan_payload(0, &inner)), "drop vni_unknown"),
-        // A peer without a port in the bridge: o2 has none in db, leaf does not carry it.
+        // These peers are not in the bridge: host `o2` has no port in `db`, and the VTEP `leaf` does not carry `raw`.
         (from("192.0.2.2", vxlan_payload(5002, &inner)), "drop vtep_unknown"),
         (from("192.0.2.9", vxlan_payload(5003, &inner)), "drop vtep_unknown"),
     ];
@@ -151,7 +151,8 @@ fn u10_gre_optional_fields_are_parsed_and_validated() {
             ("up0", from(gre_payload(0, 5001, &inner)), "drop tunnel_bad_header"),
             ("up0", from(gre_payload(0x6000, 5001, &inner)), "drop tunnel_bad_header"),
             ("up0", from(gre_payload(0x2001, 5001, &inner)), "drop tunnel_bad_header"),
-            // A key's top byte makes it unknown from an external VTEP, but is a segment mark from a host.
+            // A GRE key with a non-zero top byte is an unknown VNI if it comes from an external VTEP. From a Sluice
+            // host, that byte is a segment mark.
             ("up0", gre("192.0.2.5", 0x0100_138a, &inner), "drop vni_unknown"),
             ("up0", gre("192.0.2.5", 0x138a, &inner), "vm3[]"),
             ("up0", gre("192.0.2.4", 0x0700_1389, &inner), FLOODED),
@@ -315,7 +316,8 @@ fn outer_ce_mark_is_propagated_or_drops_non_ect_packets() {
                 assert_eq!(outcome, Outcome::Dropped(DropReason::TunnelCongested));
                 continue;
             }
-            // RFC 6040 figure 4.
+            // The inner packet takes the outer ECN value if that is CE, or ECT(1) over an inner ECT(0) (RFC 6040 figure
+            // 4).
             let is_handed_on = outer == 3 || (outer, inner) == (1, 2);
             let wanted = packet_with(version, if is_handed_on { outer } else { inner });
             assert_eq!(sent_by(&w, "vm1", &outcome), [wanted.bytes], "{version} {outer} {inner}");

@@ -47,7 +47,7 @@ fn vxlan_over_ipv4_headers_are_byte_exact() {
     assert_eq!(outer[14..24], hex("45 00 0088 0000 4000 40 11"));
     assert_eq!(outer[26..34], hex("c0000201 c0000202"));
     assert_eq!(ones_sum(&outer[14..34]), 0xffff);
-    // Source port of the flow, 4789, length, no checksum.
+    // The UDP header has the flow's source port, destination port 4789, the length, and no checksum.
     assert_eq!(be16(&outer, 34), 49_152 + hash % 16_384);
     assert_eq!(outer[36..42], hex("12b5 0074 0000"));
     assert_eq!(outer[42..50], hex("08000000 00138900"));
@@ -200,7 +200,7 @@ fn teach_tagged(w: &mut World) {
 }
 
 #[test]
-fn rule_60_popped_frame_is_padded_before_encapsulation() {
+fn rule_60_short_frame_is_padded_after_tag_removal_before_encapsulation() {
     let mut w = world();
     teach(&mut w, "192.0.2.2", 5001, "B");
     let wrapped =
@@ -225,7 +225,7 @@ fn routed() -> String {
         )
 }
 
-/// The next hop that each of many flows to `B` behind `o2` takes, by its hash.
+/// Sends many flows to MAC `B` behind host `o2`, and returns the next hop of each, keyed by flow hash.
 fn next_hops_by_hash(w: &mut World) -> BTreeMap<u16, u8> {
     teach_routed(w);
     let flow = |number: u16| {
@@ -388,7 +388,8 @@ fn frame_over_tunnel_mtu_is_dropped_with_too_big_notice() {
     let text = "eth1[10] vm2[] !@leaf:mtu_exceeded !@o2:mtu_exceeded !@o3:mtu_exceeded";
     assert_eq!(shown(&mut w, "vm1", &long), text);
     assert!(too_big_mtus(&w).is_empty());
-    // Unknown unicast raises no notice either: the destination may have got a copy that did leave.
+    // Unknown unicast raises no too-big notice either, because the destination may have received one of the copies that
+    // fit.
     assert_eq!(shown(&mut w, "vm1", &frame("A", "X").grown(1465)), text);
     assert!(too_big_mtus(&w).is_empty());
 }
@@ -421,7 +422,7 @@ fn mtu_overhead_depends_on_ip_version_and_encapsulation() {
         Outcome::Sent { refused, .. } => refused.len(),
         other => panic!("{other:?}"),
     };
-    // VXLAN over IPv6, GRE over IPv6, GRE over IPv4.
+    // The longest frames that fit VXLAN over IPv6, GRE over IPv6 and GRE over IPv4, in that order.
     for (narrower, longest) in (0..).zip([1500 - 40 - 16, 1500 - 40 - 8, 1500 - 20 - 8]) {
         assert_eq!(refused(longest), narrower);
         assert_eq!(refused(longest + 1), narrower + 1);

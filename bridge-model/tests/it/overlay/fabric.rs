@@ -29,8 +29,8 @@ struct Plan {
 
 #[derive(Clone, Debug)]
 struct HostPlan {
-    /// The VIDs of each of two trunks. With an MLAG, a non-empty first list gives the host a LAG member, which carries
-    /// all VIDs.
+    /// The VIDs allowed on each of the host's two trunks. With an MLAG, a non-empty first list gives the host a LAG
+    /// member, which carries all VIDs.
     trunks: [Vec<u16>; 2],
     /// The bridge of each of three access ports.
     ports: [Option<usize>; 3],
@@ -41,7 +41,7 @@ struct HostPlan {
 enum Location {
     /// At an interface of a host.
     Port(usize, usize),
-    /// On the physical segment of a VID, which every trunk that carries it leads to.
+    /// On the physical Ethernet segment of a VID, reachable through every trunk that carries the VID.
     Segment(u16),
 }
 

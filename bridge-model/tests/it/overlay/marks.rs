@@ -35,7 +35,7 @@ fn site(here: &str, there: &str) -> World {
 /// A tunnelled frame from a host, with a segment mark.
 fn marked(from: &str, segment: u8, inner: &Frame) -> Frame {
     let mut frame = vxlan(from, 5001, inner);
-    // Ethernet 14, IPv4 20, UDP 8, and the last byte of VXLAN.
+    // The mark is the last byte of the VXLAN header, after the Ethernet (14 bytes), IPv4 (20) and UDP (8) headers.
     frame.bytes[14 + 20 + 8 + 7] = segment;
     frame
 }
@@ -59,7 +59,7 @@ fn segment_mark_is_sent_to_hosts_but_not_external_vteps() {
 #[test]
 fn f8_marked_frame_never_returns_to_its_segment() {
     let mut w = site("10, 20", "30");
-    // As after a takeover: o2 sent it while it still forwarded VLAN 10.
+    // Simulates a frame in flight during a takeover: the sender marked it while it still forwarded VLAN 10.
     check(&mut w, &[("up0", marked("192.0.2.3", 1, &frame("S", "*")), "eth1[20] vm1[]")]);
     assert_eq!(w.learned(), ["web:S@t/10"], "by our trunk, as it is ours now");
     check(
@@ -89,7 +89,7 @@ fn segment_is_one_bridge_port_whichever_host_forwards_it() {
         &[
             ("vm1", frame("A", "S"), "up0[]>192.0.2.2/5001"),
             ("eth1", frame("T", "S").tag(20), "up0[]>192.0.2.2/5001"),
-            // One copy to each host, not one more to the segment.
+            // Each host gets one copy, and the remote segment gets no extra copy.
             (
                 "vm1",
                 frame("A", "*"),
@@ -127,7 +127,7 @@ fn gre_carries_segment_mark_in_top_byte_of_key() {
 
 #[test]
 fn case_66_host_with_failed_trunk_redirects_unicast_once() {
-    // Pick a name with which the trunk of o2 wins VLAN 10, so the local one stands by.
+    // Pick a name for the trunk of `o2` that wins the election for VLAN 10, so that the local trunk stands by.
     let names = ('a'..='z').filter(|letter| *letter != 't').map(|letter| name(&letter.to_string()));
     let vid = VlanId::new(10).unwrap();
     let mut names = names.filter(|theirs| forwarder(vid, [&name("t"), theirs]) == Some(theirs));
@@ -149,7 +149,7 @@ fn case_66_host_with_failed_trunk_redirects_unicast_once() {
         &[
             ("up0", marked("192.0.2.3", 0x7f, &to("C")), "drop split_horizon"),
             ("up0", marked("192.0.2.3", 9, &to("C")), "drop split_horizon"),
-            // A frame that was or may have been flooded is not redirected: o2 has its own copy.
+            // A frame that was or may have been flooded is not redirected, because `o2` has received its own copy.
             ("up0", vxlan("192.0.2.9", 5001, &to("L")), "drop split_horizon"),
             ("up0", marked("192.0.2.3", 0x80, &to("C")), "drop split_horizon"),
             ("up0", vxlan("192.0.2.2", 5001, &to("B")), "drop split_horizon"),

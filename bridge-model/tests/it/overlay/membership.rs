@@ -22,7 +22,7 @@ fn c3_floods_reach_hosts_with_active_ports_and_listed_vteps() {
     assert_eq!(flooded_to(&unplugged), ["192.0.2.2/5001", "192.0.2.9/5001"]);
     let other = SITE.replace("bridges: [web]", "bridges: [db, raw]");
     assert_eq!(flooded_to(&other), ["192.0.2.2/5001", "192.0.2.3/5001"]);
-    // One of two ports is enough.
+    // A host still gets floods if only one of its two ports in the bridge is up.
     let one = SITE.replace("host: o2, interface: vm1}", "host: o2, interface: vm1, admin: down}");
     assert_eq!(flooded_to(&one), all);
     // A bridge without a VNI is not tunnelled.
@@ -36,7 +36,7 @@ fn c1_peers_need_common_zone_and_use_one_ip_version() {
     assert_eq!(flooded_to(&apart), ["192.0.2.3/5001", "192.0.2.9/5001"]);
     let outside = SITE.replace("hosts: [h, o2, o3]", "hosts: [o2, o3]");
     assert!(flooded_to(&outside).is_empty());
-    // IPv4 if both have it, else IPv6.
+    // Two hosts use IPv4 if both have an IPv4 VTEP, and otherwise IPv6.
     let six = SITE.replace("vtep: 192.0.2.3", "vtep: \"2001:db8::3\"");
     assert_eq!(flooded_to(&six), ["192.0.2.2/5001", "2001:db8::3/5001", "192.0.2.9/5001"]);
     let only = six.replace("kind: vxlan,", "kind: vxlan, ipVersion: ipv6,");
@@ -50,7 +50,7 @@ fn c1_peers_need_common_zone_and_use_one_ip_version() {
 }
 
 #[test]
-fn c3_a_peer_that_is_down_gets_nothing() {
+fn c3_down_peer_gets_no_flooded_frames() {
     let mut w = world_of(SITE);
     let mut view = w.view.clone();
     view.peers_down.extend([name("o2"), name("leaf")]);
@@ -146,7 +146,7 @@ fn c5_election_ignores_carrier_and_skips_admin_down_trunks() {
         text.replace("host: o2, interface: eth1}]", "host: o2, interface: eth1, admin: down}]");
     for vid in 10..20 {
         let vid_of = |text: &str| text.replace("vid: 10", &format!("vid: {vid}"));
-        // With the only trunk that is up, this host forwards whatever the trunk's name.
+        // This host has the only trunk that is up, so it forwards every VID, whatever the election hash.
         let mut w = world_of(&vid_of(&down));
         assert_eq!(shown(&mut w, "vm3", &frame("A", "*")), format!("eth1[{vid}]"));
         // A host without carrier may still be elected, because hosts do not know each other's carrier state.

@@ -164,11 +164,11 @@ fn unreachable_peer_does_not_lower_mss() {
 }
 
 proptest! {
-    // Each case builds a site.
+    // Use few cases, because each one builds a site.
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn mss_clamp_preserves_tcp_checksum_error(
+    fn mss_clamp_does_not_repair_a_wrong_tcp_checksum(
         version in prop::sample::select(vec![4_u8, 6]),
         mss in any::<u16>(),
         pad in 0..4_usize,

@@ -14,8 +14,8 @@ use crate::world::{Frame, World, frame, mac};
 const FLOODED: &str =
     "eth1[10] vm2[] up0[]>192.0.2.2/5001 up0[]>192.0.2.3/5001 up0[]>192.0.2.9/5001";
 
-/// A world with `B` behind a peer and `C` on `vm2`, at addresses .2 and .3. `Z` has a known address, but its MAC is not
-/// learned.
+/// A test host with suppression on. MAC `B` (IP address .2) is behind a peer, and `C` (.3) is on `vm2`. `Z` has a known
+/// IP address, but its MAC is not learned.
 fn suppressing() -> World {
     let text =
         SITE.replace("{name: web, vni: 5001}", "{name: web, vni: 5001, neighborSuppression: true}");
@@ -200,7 +200,7 @@ fn s2_announcements_probes_and_unknown_targets_are_flooded() {
 }
 
 #[test]
-fn s2_a_solicitation_that_its_target_would_discard_is_not_answered() {
+fn s2_solicitation_with_bad_hop_limit_or_checksum_is_not_answered() {
     let mut w = suppressing();
     let mut routed = solicitation(2);
     routed.bytes[21] = 254;
@@ -211,7 +211,7 @@ fn s2_a_solicitation_that_its_target_would_discard_is_not_answered() {
 }
 
 #[test]
-fn s3_no_suppression_if_disabled_tunnelled_or_owner_on_same_port() {
+fn s3_arp_is_not_answered_if_disabled_from_tunnel_or_target_on_same_port() {
     let mut w = suppressing();
     let from_c = arp(1, ("D", "10.0.0.4"), "*", "10.0.0.3");
     // C is on the ingress port, and receives the request itself.
@@ -225,13 +225,13 @@ fn s3_no_suppression_if_disabled_tunnelled_or_owner_on_same_port() {
     teach(&mut off, "192.0.2.2", 5001, "B");
     off.set_neighbor("web", "10.0.0.2", Some((mac("B"), false)));
     assert_eq!(shown(&mut off, "vm1", &request("10.0.0.2")), FLOODED);
-    // Requests for a forgotten address are flooded again.
+    // After an address is removed from the suppression table, requests for it are flooded again.
     w.set_neighbor("web", "10.0.0.2", None);
     assert_eq!(shown(&mut w, "vm1", &request("10.0.0.2")), FLOODED);
 }
 
 #[test]
-fn s3_no_suppression_if_owner_is_in_same_vlan_on_another_trunk() {
+fn s3_arp_is_not_answered_if_target_is_in_same_vlan_on_another_trunk() {
     let mut w = world_of(
         "
 hosts: [{name: h}]
@@ -252,7 +252,7 @@ accessPorts: [{name: p1, bridge: web, host: h, interface: vm1}]
 
 #[test]
 fn s3_request_for_own_address_is_never_answered() {
-    // D fills the port's MAC limit, so A stays learned behind the peer.
+    // MAC D fills the port's MAC limit, so MAC A cannot move here and stays learned behind the peer.
     let text = SITE
         .replace("{name: web, vni: 5001}", "{name: web, vni: 5001, neighborSuppression: true}")
         .replace("host: h, interface: vm1}", "host: h, interface: vm1, macLimit: 1}");
@@ -270,7 +270,7 @@ fn s3_request_for_own_address_is_never_answered() {
 #[test]
 fn s2_request_inside_payload_tag_is_not_suppressed() {
     let mut w = suppressing();
-    // A customer tag that is payload.
+    // A request inside a customer tag that is payload is flooded.
     let tagged = request("10.0.0.2").tag(33).tag(10);
     assert!(shown(&mut w, "eth1", &tagged).starts_with("vm1[33] vm2[33] "));
     // A priority tag counts as untagged.

@@ -50,7 +50,7 @@ fn f5_a_flood_goes_once_to_every_host_however_many_ports_it_has_there() {
             ],
         );
     }
-    // Another port and a forwarding trunk on the same host add no copy.
+    // A host still gets one copy if it has another access port and a forwarding trunk.
     let more = SITE
         .replace("vlanLinks:", "vlanLinks:\n- {gatewayBridge: g2, vid: 7, bridge: web}\n#")
         .replace("[{name: gw}]", "[{name: gw}, {name: g2}]")
@@ -68,7 +68,7 @@ fn f5_flood_copies_carry_identical_inner_frames() {
     let copies = sent_by(&w, "up0", &outcome);
     assert_eq!(copies.len(), 3);
     for copy in copies {
-        // Ethernet 14, IPv4 20, UDP 8, VXLAN 8.
+        // The inner frame follows the Ethernet (14 bytes), IPv4 (20), UDP (8) and VXLAN (8) headers.
         assert_eq!(copy[50..], frame("A", "*").bytes);
     }
 }
@@ -257,7 +257,7 @@ fn section_4_peer_down_or_address_change_flushes_its_macs() {
 }
 
 #[test]
-fn section_4_entries_behind_a_peer_age() {
+fn section_4_macs_learned_from_a_tunnel_age_out() {
     let text = SITE.replace("vni: 5001}", "vni: 5001, ageing: 10s}");
     let mut w = world_of(&text);
     teach(&mut w, "192.0.2.2", 5001, "B");

@@ -10,12 +10,12 @@ use crate::world::{Frame, World, check, frame, payload};
 
 pub(super) const FLOODED: &str = "eth1[10] vm1[] vm2[]";
 
-/// The site with the kernel behind `tap0`.
+/// A test host whose underlay link is shared with the kernel through `tap0`.
 fn shared() -> World {
     world_of(&SITE.replace("{interface: up0,", "{interface: up0, kernel: tap0,"))
 }
 
-/// The site with peers by GRE: zone `old`.
+/// A test host with additional GRE peers, in zone `old`.
 pub(super) fn with_gre() -> World {
     let text = SITE
         .replace("- {name: o3,", "- {name: o4, vtep: 192.0.2.4}\n- {name: o3,")
@@ -87,7 +87,7 @@ fn u0_reserved_destinations_are_dropped_except_lldp() {
         ("01:00:0c:cc:cc:cd", "drop reserved"),
     ] {
         both(&frame("S", destination), expected, expected);
-        // The kernel takes no part in link protocols either.
+        // Frames from the kernel to reserved addresses are dropped too.
         assert_eq!(shown(&mut shared(), "tap0", &frame("S", destination)), "drop reserved");
     }
 }
@@ -139,7 +139,7 @@ fn u0_one_interface_carries_a_trunk_and_the_underlay() {
 }
 
 #[test]
-fn u0_a_link_on_a_vlan_shares_an_interface_with_an_access_port() {
+fn u0_tagged_underlay_link_can_share_interface_with_access_port() {
     let mut w = world_of(&SITE.replace("interface: up0", "interface: vm1, vlan: 40"));
     let mut f = good();
     f.bytes[..6].copy_from_slice(&[6, 0, 0, 0, 0, 1]);
@@ -165,8 +165,9 @@ fn u0_a_link_on_a_vlan_shares_an_interface_with_an_access_port() {
 }
 
 #[test]
-fn u0_vlan_link_cannot_share_interface_with_transparent_port() {
-    // End hosts on the port could send into the underlay VLAN, with or without a trunk beside it.
+fn u0_tagged_underlay_link_cannot_share_interface_with_transparent_port() {
+    // The site is refused because end hosts on the port could send into the underlay VLAN, whether or not a trunk
+    // shares the interface.
     for interface in ["vm4", "eth1"] {
         let text = SITE
             .replace("interface: up0", &format!("interface: {interface}, vlan: 40"))
@@ -204,7 +205,7 @@ fn u2_arp_goes_to_control_plane_and_kernel() {
     let mut to_us = arp();
     to_us.bytes[..6].copy_from_slice(&[6, 0, 0, 0, 0, 5]);
     copied(&to_us, PuntReason::UnderlayNeighbor);
-    // Even a truncated ARP frame goes to the protocol.
+    // Even a truncated ARP frame goes to the control plane.
     copied(&arp().cut(20), PuntReason::UnderlayNeighbor);
 }
 
@@ -219,7 +220,7 @@ fn u3_non_ip_frame_goes_to_kernel_or_is_dropped() {
 }
 
 #[test]
-fn u3_a_broken_ip_header_is_a_drop_even_with_a_kernel() {
+fn u3_invalid_ip_header_is_dropped_even_with_a_kernel_tap() {
     let broken = |at: usize, value: u8| {
         let mut f = good();
         f.bytes[14 + at] = value;
@@ -254,7 +255,7 @@ fn u4_nd_goes_to_control_plane_but_other_multicast_does_not() {
 }
 
 #[test]
-fn u5_a_packet_to_another_address_is_unexpected() {
+fn u5_packet_to_non_local_address_goes_to_kernel_or_is_dropped() {
     let to = |address: &str| vxlan_packet("192.0.2.2", 5001, &frame("B", "*")).to(address).frame();
     both(&to("192.0.2.77"), "drop tunnel_unexpected", "tap0[]");
     both(&to("224.0.0.5"), "drop tunnel_unexpected", "tap0[]");
@@ -313,7 +314,7 @@ fn u7_icmp_goes_to_control_plane_and_kernel() {
 }
 
 #[test]
-fn u8_udp_to_unused_port_is_unexpected() {
+fn u8_udp_to_unused_port_goes_to_kernel_or_is_dropped() {
     let to = |port: u16| Packet::new("192.0.2.2", 17, udp(port, &[0; 24])).frame();
     for port in [53, 4788, 8472] {
         both(&to(port), "drop tunnel_unexpected", "tap0[]");

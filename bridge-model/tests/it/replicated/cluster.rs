@@ -105,7 +105,7 @@ fn expired_token_is_refused() {
     assert_eq!(cluster.refused(late), Refusal::Token(BadToken::Expired));
     let stale = Action::Mint(token(3, viewer));
     assert_eq!(cluster.refused(stale), Refusal::Token(BadToken::Expired));
-    // The names of expired tokens are free, and minting a token removes them.
+    // An expired token's name can be reused, and adding a token removes all expired tokens.
     let fresh = Token { name: "t1".to_owned(), expires: WallTime(20_000), ..token(3, viewer) };
     assert_eq!(cluster.apply(Action::Mint(fresh.clone())), Answer::Done);
     assert!(cluster.state.tokens.iter().eq([&fresh]));

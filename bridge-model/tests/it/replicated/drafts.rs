@@ -1,4 +1,5 @@
-//! Strategies for commands, whose indices are resolved against the site when each is applied.
+//! Proptest strategies for commands. A generated command selects objects by index, and the indices are resolved against
+//! the site when the command is applied.
 
 use bridge_model::replicated::{Edit, Object, Presence, Refusal};
 use bridge_model::topology::{Seed, StaticKey, StaticMac, Topology, TopologyError};
@@ -13,7 +14,7 @@ use crate::world::name;
 /// A generated edit, whose indices are resolved against the current site.
 #[derive(Clone, Debug)]
 pub(super) enum Draft {
-    /// Puts an object of the pool.
+    /// Puts an object from the pool of generated objects.
     Pool(Index, Presence),
     /// Updates an object of the site with the properties of a pool object of the same kind.
     Mixed(Index, Index),
@@ -21,9 +22,9 @@ pub(super) enum Draft {
     Remove(Index),
     /// Removes an object of the pool, which may be absent from the site.
     RemoveFromPool(Index, bool),
-    /// Replaces the site by one of the pool.
+    /// Replaces the site with one of the generated sites.
     Whole(Index),
-    /// Puts a static MAC, since pools have few.
+    /// Puts a static MAC. These are generated separately, because the generated sites have few.
     Static(StaticMac),
 }
 
@@ -44,7 +45,7 @@ pub(super) enum Step {
     Again,
 }
 
-/// Sites, and all of their objects.
+/// A pool of generated sites, and all of their objects.
 #[derive(Clone, Debug)]
 pub(super) struct Pool {
     pub(super) sites: Vec<Topology>,
@@ -176,7 +177,7 @@ impl Draft {
     }
 }
 
-/// The result of the full check on a site changed from `before`.
+/// Runs the full validation on `after`, and reports errors as the state machine would for a change from `before`.
 pub(super) fn full_check(before: &Topology, after: &Topology) -> Result<(), Refusal> {
     let of_change = |errors: Vec<TopologyError>| {
         Refusal::Limits(errors.into_iter().map(|error| error.relative_to(before)).collect())

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use super::drafts::{Draft, Pool, draft, edited, full_check, pool};
 use super::{Cluster, change};
 
-/// Whether an edit is of a kind that is provisioned by the thousand.
+/// Whether an edit is of a bridge, VLAN link, access port or static MAC: the kinds that have fast validation.
 fn is_common(edit: &Edit) -> bool {
     let kind = match edit {
         Edit::Put(object, _) => object.reference().kind,
@@ -87,7 +87,7 @@ fn edit_generator_covers_every_validation_error() {
         "vlan_taken",
         "vni_taken",
     ];
-    // Some errors are rare, and any new generator key changes what the seed yields, so allow many rounds.
+    // Allow many rounds: some errors are rare, and any change to the generators changes what the fixed seed produces.
     for _ in 0..1000 {
         let (pool, drafts) = (pool(), drafts()).new_tree(&mut runner).unwrap().current();
         let seen = decide(&pool, &drafts);

@@ -18,7 +18,7 @@ fn changes() -> impl Strategy<Value = Changes> {
     vec(vec((draft(), 0..12_u8), 1..3), 60..80)
 }
 
-/// Gives some objects the keys that generated sites lack.
+/// Sets `mirrorTo` or `router` on the object of an edit, because generated sites lack these keys.
 fn varied(edit: Edit, variant: u8, site: &Topology) -> Edit {
     let Edit::Put(mut object, _) = edit else { return edit };
     let mut bindings = site.access_ports.values().filter_map(|port| port.binding.as_ref());

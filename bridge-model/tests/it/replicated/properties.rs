@@ -17,7 +17,7 @@ use proptest::sample::Index;
 use super::drafts::{Pool, Step, edited, full_check, pool, step};
 use super::{author, change, link, small};
 
-/// A state, with its expected past sites and the commands applied so far.
+/// A replicated state under test, with its expected past sites and the commands applied so far.
 struct Model {
     state: Replicated,
     commands: Vec<(u64, Command)>,
@@ -206,7 +206,7 @@ impl Model {
             let expected = revisions.iter().copied().filter(|revision| revision.0 >= from);
             prop_assert!(records.iter().map(|record| record.revision).eq(expected));
         }
-        // Each object's stamps match the history records.
+        // Each object's created and changed revisions match the history records.
         let mut stamps: BTreeMap<&ObjectRef, (Revision, Revision)> = BTreeMap::new();
         for record in state.history.records() {
             for change in &record.objects {

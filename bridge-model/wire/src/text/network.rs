@@ -124,7 +124,8 @@ fn transport(protocol: IpNumber, bytes: &[u8]) -> String {
     name.to_owned()
 }
 
-/// The ports come first in all three protocols, so the rest of the header may be missing.
+/// Describes a TCP, UDP or SCTP packet by its ports. The ports come first in all three headers, so the rest may be
+/// missing.
 fn with_ports(name: &str, bytes: &[u8]) -> String {
     let &[a, b, c, d, ..] = bytes else { return name.to_owned() };
     let [source, destination] = [[a, b], [c, d]].map(u16::from_be_bytes);

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// The physical side of one VLAN link of a bridge, counted from 1 among the links of that bridge. It
-/// travels in a [`Mark`](crate::tunnel::Mark).
+/// Identifies the Ethernet segment behind one of a bridge's VLAN links, numbered from 1 within that bridge. It is
+/// carried in a [`Mark`](crate::tunnel::Mark).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
 pub struct SegmentId(pub u8);
@@ -11,7 +11,7 @@ pub struct SegmentId(pub u8);
 impl SegmentId {
     /// No segment: an access port, or a tunnel.
     pub const NONE: Self = Self(0);
-    /// The largest number that fits in a mark. The next one marks a redirected frame.
+    /// The largest segment ID that fits in a tunnel mark. The next value, 0x7f, denotes a redirected frame.
     pub const MAX: Self = Self(0x7e);
 }
 

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::num::NonZeroU32;
 
-/// A VXLAN network identifier (RFC 7348 section 5) that names a bridge: 1 to 16777215. The same
-/// number is the key of a GRE tunnel. 0 is not allotted, so that a missing number is never a bridge.
+/// A VXLAN network identifier (RFC 7348 section 5) that names a bridge: 1 to 16777215. The same number is the key of a
+/// GRE tunnel. 0 is excluded, so that an unset field never matches a bridge.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
 pub struct Vni(NonZeroU32);

@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn parsed_arbitrary_bytes_serialize_identically(
+    fn any_accepted_bfd_packet_serializes_to_the_same_bytes(
         bytes in prop::collection::vec(any::<u8>(), 0..40),
         version in any::<bool>(),
     ) {

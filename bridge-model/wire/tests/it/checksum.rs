@@ -18,7 +18,7 @@ fn checksum_matches_rfc_1071_example() {
 }
 
 #[test]
-fn only_a_sum_of_all_ones_is_correct() {
+fn checksum_verifies_only_if_the_folded_sum_is_all_ones() {
     assert!(Sum::default().bytes(&hex("0001 f203 f4f5 f6f7 220d")).is_correct());
     assert!(!Sum::default().bytes(&hex("0001 f203 f4f5 f6f7 220c")).is_correct());
     assert!(!Sum::default().bytes(&[0; 20]).is_correct(), "nothing sums up to nothing");

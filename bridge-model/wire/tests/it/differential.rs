@@ -1,6 +1,7 @@
 //! Compares this crate's parsers, builders and checksums with etherparse.
 //!
-//! The oracle and the packet path both use this crate, so comparing those two cannot find a bug in it.
+//! The reference implementation (the oracle) and the data plane both use this crate, so comparing those two cannot find
+//! a bug in it.
 
 use std::net::IpAddr;
 
@@ -35,7 +36,7 @@ fn payload() -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 0..100)
 }
 
-/// An untagged frame up to its IP header.
+/// A packet builder with the Ethernet and IP headers of an untagged frame filled in.
 fn builder(ends: Ends) -> PacketBuilderStep<etherparse::IpHeaders> {
     let ethernet = PacketBuilder::ethernet2([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]);
     match ends {

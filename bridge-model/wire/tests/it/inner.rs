@@ -144,9 +144,9 @@ fn mss(bytes: &[u8]) -> Option<(usize, u16)> {
 #[test]
 fn mss_is_found_among_syn_options() {
     assert_eq!(mss(&syn("020405b4")), Some((56, 1460)));
-    // After padding, at an odd offset.
+    // The MSS option follows one byte of padding, so it is at an odd offset.
     assert_eq!(mss(&syn("01 020405b4 010101")), Some((57, 1460)));
-    // After window scale, SACK permitted and a timestamp.
+    // The MSS option follows the window scale, SACK-permitted and timestamp options.
     assert_eq!(mss(&syn("030307 01 0402 080a 0000000100000000 020405b4")), Some((72, 1460)));
     let v6 = frame(&[
         "86dd 60000000 0018 06 40 20010db8000000000000000000000001 20010db8000000000000000000000002",

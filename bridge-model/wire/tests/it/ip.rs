@@ -171,7 +171,7 @@ fn computed_udp_checksum_is_never_zero() {
         let ends = (addr(from), addr(to));
         let built = |word: u16| Datagram::build(ends, (1, 2), &word.to_be_bytes(), true).unwrap();
         let field = |datagram: &[u8]| u16::from_be_bytes([datagram[6], datagram[7]]);
-        // Varying one payload word produces every checksum, so 0xffff also stands for a computed 0.
+        // One payload word takes all values, so some checksum computes to 0. That one must be sent as 0xffff.
         let all: Vec<u16> = (0..=u16::MAX).map(|word| field(&built(word))).collect();
         assert!(!all.contains(&0));
         let twice = (0..=u16::MAX).filter(|word| field(&built(*word)) == 0xffff);
@@ -241,7 +241,7 @@ proptest! {
     }
 
     #[test]
-    fn ip_parsing_stays_within_arbitrary_input(
+    fn ip_parsing_of_arbitrary_bytes_stays_in_bounds(
         mut bytes in prop::collection::vec(any::<u8>(), 0..90),
         like in prop::sample::select(vec!["", V4, V6]),
     ) {

@@ -88,7 +88,7 @@ fn ending(version: u8, tlvs: &str) -> Vec<u8> {
 }
 
 #[test]
-fn case_4_unknown_tlvs_are_skipped_and_have_to_fit() {
+fn case_4_unknown_tlvs_are_skipped_unless_their_length_is_invalid() {
     let v2 = ending(2, "04 06 00 00 00 01 05 14 0000 00000000000000000000000000000000 00 00");
     assert_eq!(read(&v2), Ok(SlowPdu::Lacp(Lacpdu { version: 2, ..captured() })));
     assert!(read(&ending(2, "04 34")).is_ok(), "up to the last octet");
@@ -100,7 +100,7 @@ fn case_4_unknown_tlvs_are_skipped_and_have_to_fit() {
 }
 
 #[test]
-fn case_5_retry_counts_are_read_in_the_version_that_has_them() {
+fn case_5_retry_count_tlvs_are_parsed_only_in_version_0xf1() {
     let tlvs = "80 04 05 00 81 04 03 00 00 00";
     let retry = Some(RetryCounts { actor: 5, partner: 3 });
     let expected = Lacpdu { version: 0xf1, retry, ..captured() };

@@ -38,7 +38,7 @@ fn rfc_2890_gre_requires_key_and_ethernet_payload() {
     let read = |text: &str| gre(&hex(text)).map(|inner| (inner.vni, inner.frame.to_vec()));
     let found = Ok((5001, vec![0xaa, 0xbb]));
     assert_eq!(read("2000 6558 00001389 aabb"), found);
-    // With a sequence number after the key.
+    // A GRE header may have a sequence number after the key.
     assert_eq!(read("3000 6558 00001389 00000007 aabb"), found);
     assert_eq!(read("0000 6558 aabb"), Err(TunnelError::Header), "no key");
     assert_eq!(read("1000 6558 00000007 aabb"), Err(TunnelError::Header), "no key");
@@ -47,7 +47,7 @@ fn rfc_2890_gre_requires_key_and_ethernet_payload() {
 }
 
 #[test]
-fn rfc_2784_bits_6_to_12_of_gre_are_ignored_and_the_others_refused() {
+fn rfc_2784_gre_ignores_flag_bits_6_to_12_and_rejects_other_unknown_bits() {
     for bit in 0..16 {
         let flags = 0x2000_u16 | 0x8000 >> bit;
         let mut bytes = hex("0000 6558 00001389 00000007 00000008 aabb");

@@ -17,7 +17,7 @@ const LISTED_MAX: usize = 10;
 pub(super) struct Omissions {
     /// Lines for stderr.
     pub(super) warning: String,
-    /// A port loses its interface or LAG, and gets no other.
+    /// Whether the reset leaves a port without its interface or LAG.
     pub(super) unbinds: bool,
 }
 
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn explicit_keys_are_not_omissions() {
+    fn explicitly_set_keys_cause_no_reset_warning() {
         assert!(found("host: h, interface: e, native: null, admin: down").is_none());
         assert!(found("lag: bond0, native: 5").is_none());
         assert!(!found("host: h, interface: e").unwrap().unbinds);

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn large_mac_table_is_skipped() {
+    fn support_bundle_skips_a_large_mac_table() {
         let is_asked = |entries| {
             let mac_table = Some(proto::v1::MacTableStatus { entries, ..Default::default() });
             let status = Some(Status { mac_table, ..Status::default() });

@@ -79,7 +79,7 @@ fn run_len(text: &str, belongs: impl Fn(char) -> bool) -> usize {
     text.find(|c| !belongs(c)).unwrap_or(text.len())
 }
 
-/// The value in `= value` or `": "value"`.
+/// Returns the range of the value if `text`, which follows a key, has the form `= value` or `": "value"`.
 fn assigned(text: &str) -> Option<Range<usize>> {
     let rest = text.trim_start_matches(['\\', '"', '\'', ' ']).strip_prefix(['=', ':'])?;
     let rest = rest.trim_start_matches([' ', '\t']);

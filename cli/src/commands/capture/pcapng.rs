@@ -19,17 +19,17 @@ use proto::v1::{CapturedFrame, TrafficDirection};
 
 /// `if_tsresol`: time stamps are nanoseconds.
 const NANOSECONDS: u8 = 9;
-/// The direction in `epb_flags`.
+/// The direction bits of pcapng's `epb_flags` option, for received and for sent frames.
 const INBOUND: u32 = 1;
 const OUTBOUND: u32 = 2;
-/// The option `epb_verdict`.
+/// The code of pcapng's `epb_verdict` option, which carries the drop reason.
 const VERDICT: u16 = 7;
 /// Verdict type "hardware", whose payload is free-form.
 const HARDWARE_VERDICT: u8 = 0;
 /// Upper bound on the bytes that a frame adds besides its data: its block, a comment, and its port's interface
 /// description.
 const FRAME_OVERHEAD: usize = 1024;
-/// The length of one port's statistics.
+/// Bytes reserved for one port's interface statistics block.
 const STATISTICS_LEN: usize = 64;
 
 /// Builds a pcapng section. Blocks are buffered in memory until they are [taken](Self::take).
@@ -67,7 +67,7 @@ impl Pcapng {
         })
     }
 
-    /// The blocks that were added since the last call.
+    /// Removes and returns the bytes of the blocks that were added since the last call.
     pub(super) fn take(&mut self) -> Vec<u8> {
         let bytes = std::mem::take(self.writer.get_mut());
         self.room = self.room.saturating_sub(bytes.len());
@@ -98,7 +98,7 @@ impl Pcapng {
         Ok(true)
     }
 
-    /// Adds the statistics of each port; `missed` is by port.
+    /// Appends a statistics block for each port. `missed` counts the frames that were not captured, keyed by port name.
     pub(super) fn finish(&mut self, missed: &BTreeMap<String, u64>) -> PcapResult<()> {
         for port in missed.keys() {
             self.count(port, 0)?;
@@ -107,7 +107,7 @@ impl Pcapng {
         if self.ports.is_empty() {
             self.count(&self.host.clone(), 0)?;
         }
-        // The format stores the high 32 bits first, but pcap-file writes a single `u64`.
+        // pcapng stores a timestamp's high 32 bits first, but pcap-file writes a plain `u64`, so swap the halves.
         let timestamp = u64::try_from(self.last_time.as_nanos()).unwrap_or(0).rotate_left(32);
         for (name, &Port { interface_id, frames }) in &self.ports {
             let missed = missed.get(name).copied().unwrap_or(0);
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn size_limit_holds_for_long_names_and_every_drop_reason() {
+    fn pcapng_stays_within_size_limit_with_long_names_and_any_drop_reason() {
         const SIZE: usize = 16 << 10;
         for reason in DropReason::ALL {
             let mut pcapng = Pcapng::new(&"h".repeat(63), SIZE as u64).unwrap();

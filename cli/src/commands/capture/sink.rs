@@ -17,7 +17,7 @@ use crate::output::{Colour, Format, Output, Report, Tone, enum_word, utc_time};
 /// Buffers frames, and writes them out once per stream message.
 pub(super) struct Sink {
     form: Form,
-    /// `None` is stdout.
+    /// The output file and its path; `None` for stdout.
     file: Option<(PathBuf, File)>,
 }
 
@@ -94,7 +94,8 @@ impl Sink {
         }
     }
 
-    /// Ends a pcapng with its statistics; `missed` is by port.
+    /// Flushes the output, after appending the port statistics to a pcapng. `missed` counts the frames that were not
+    /// captured, keyed by port name.
     pub(super) fn close(mut self, missed: &BTreeMap<String, u64>) -> Result<(), Failure> {
         if let Form::Pcapng(pcapng) = &mut self.form {
             pcapng.finish(missed).map_err(unencodable)?;

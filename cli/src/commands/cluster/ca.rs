@@ -65,7 +65,7 @@ pub(super) async fn ca<W: Write>(client: &Client, out: &mut Output<W>) -> Result
     Ok(Exit::Ok)
 }
 
-/// Asks before the step that can lock clients out.
+/// Asks for confirmation before the `finish` step of a CA rotation, which can lock API clients out.
 pub(super) fn confirm_step(step: Step) -> Result<(), Failure> {
     if step != Step::Finish {
         return Ok(());

@@ -84,7 +84,7 @@ pub(super) async fn certificate<W: Write>(
 ) -> Result<Exit, Failure> {
     let files = ClientFiles::lock(&given.directory, &given.name)?;
     let ClientFiles { certificate, key, ca, .. } = &files;
-    // An overwritten key or certificate cannot be recovered.
+    // Refuse to overwrite an existing key or certificate without `--replace`: it could not be recovered.
     let existing = [key, certificate].into_iter().find(|path| path.exists());
     if let (Some(path), false) = (existing, given.replace) {
         return Err(Failure::Exists { path: path.clone() });

@@ -11,7 +11,7 @@ fn objects(document: &str) -> Vec<Object> {
 }
 
 #[test]
-fn name_expands_to_identifying_keys() {
+fn create_derives_identifying_keys_from_the_object_name() {
     for (kind, name, arguments, expected) in [
         (Kind::Bridge, Some("010"), "vni=7", "bridges: [{name: '010', vni: 7}]"),
         (Kind::Bridge, None, "name=web", "bridges: [{name: web}]"),
@@ -40,7 +40,7 @@ fn name_expands_to_identifying_keys() {
 }
 
 #[test]
-fn invalid_arguments_are_rejected_locally() {
+fn create_rejects_invalid_arguments_without_calling_the_daemon() {
     for (kind, name, arguments, words) in [
         (Kind::Bridge, "web", "name=db", "the name gives `name`"),
         (Kind::Bridge, "web", "vin=7", "bridges/web: a bridge has no key `vin`"),

@@ -13,7 +13,8 @@ pub(super) fn to_site(text: &str) -> Option<Result<String, String>> {
     if !text.contains("resources") && !text.contains("etag") {
         return None;
     }
-    // The text's size already bounds these counts. The limits on depth and aliases still apply.
+    // Lift the YAML parser's limits on events, nodes and documents, which the text's size already bounds. The limits on
+    // depth and aliases still apply.
     let budget = serde_saphyr::budget! {
         max_events: usize::MAX,
         max_nodes: usize::MAX,
@@ -39,7 +40,7 @@ fn convert(documents: Vec<Value>) -> Result<String, String> {
             add(&mut site, resource).map_err(|why| format!("{name}: {why}"))?;
         }
     }
-    // With --prune, `{}` would remove every object, while an empty document is refused.
+    // Return empty text for an empty site. `apply --prune` refuses empty text, whereas `{}` would remove every object.
     Ok(if site == Topology::default() { String::new() } else { site::to_yaml(&site) })
 }
 

@@ -16,7 +16,8 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Format, Output, Report, Tone, print_note};
 
-/// Poll interval for other hosts, whose streams are not relayed, and for an unreachable daemon.
+/// Interval between polls for events. Used for other hosts, whose event streams are not relayed, and while the daemon
+/// is unreachable.
 const PERIOD: Duration = Duration::from_millis(500);
 /// Fixed column widths, since streamed rows cannot be measured in advance.
 const WIDTHS: [usize; 7] = [23, 8, 8, 19, 20, 30, 0];
@@ -32,7 +33,7 @@ struct Gap<'a> {
     restarted: bool,
 }
 
-/// A host that is followed.
+/// A host whose events are being followed.
 struct Source {
     /// Host name; empty for the host that the command is connected to.
     host: String,

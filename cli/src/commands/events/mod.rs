@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mac_as_object_becomes_mac_filter() {
+    fn mac_given_as_object_argument_filters_by_mac() {
         let mac = Some(MacAddr::from_u64(0x5254_0000_0077));
         assert_eq!(subject(Some("52:54:00:00:00:77"), None), (None, mac));
         assert_eq!(subject(Some("trunk0"), None), (Some("trunk0"), None));

@@ -23,13 +23,13 @@ fn check(document: &str, heading: &str, values: &[(&str, &str)]) {
 }
 
 #[test]
-fn vlan_list_cells_round_trip() {
+fn vlan_list_in_table_cell_parses_back_to_the_same_list() {
     let values = [("[]", "none"), ("null", "linked"), ("[10, 20-30]", "10,20-30")];
     check("trunks: [{name: t, gatewayBridge: gw, allowed: @}]", "ALLOWED", &values);
 }
 
 #[test]
-fn duration_cells_round_trip_without_rounding() {
+fn duration_in_table_cell_parses_back_without_rounding() {
     let values = [("300s", "5m"), ("3661s", "3661s"), ("86400s", "24h")];
     check("bridges: [{name: web, ageing: @}]", "AGEING", &values);
     let zone = cells("tunnelZones: [{name: dc, kind: gre, bfd: {interval: 1500ms}}]");
@@ -37,7 +37,7 @@ fn duration_cells_round_trip_without_rounding() {
 }
 
 #[test]
-fn keyword_name_address_and_label_cells_round_trip() {
+fn table_cells_of_keywords_names_addresses_and_labels_parse_back() {
     let bridge = "bridges: [{name: web, transparent: @}]";
     check(bridge, "TRANSPARENT", &[("true", "yes"), ("false", "no")]);
     check("bridges: [{name: web, admin: @}]", "ADMIN", &[("down", "down")]);
@@ -60,7 +60,7 @@ fn keyword_name_address_and_label_cells_round_trip() {
 }
 
 #[test]
-fn trunk_table_prefixes_lag_and_escapes_description() {
+fn trunk_table_shows_lag_as_resource_name_and_escapes_description() {
     let trunk = cells(r#"trunks: [{name: t, gatewayBridge: gw, lag: b0, description: "a\nb\e"}]"#);
 
     assert_eq!(trunk("INTERFACE"), "lags/b0");

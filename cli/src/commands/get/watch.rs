@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn resync_reports_only_differences() {
+    fn watch_resync_reports_only_added_changed_and_deleted_objects() {
         let mut tracker = Tracker::default();
         changes_from(&mut tracker, listing(&[("a", "1"), ("b", "1"), ("c", "1")]));
 

@@ -21,7 +21,7 @@ fn set(current: &Object, arguments: &[&str]) -> Result<Object, Failure> {
 }
 
 #[test]
-fn update_mask_has_no_lacp_only_for_static_lags() {
+fn update_mask_includes_the_no_lacp_field_only_for_static_lags() {
     let lag = |mode: &str| {
         object(&format!("lags: [{{name: l, lacp: {mode}, members: [{{host: h, interface: e}}]}}]"))
     };
@@ -74,7 +74,7 @@ fn allowed_vlans_can_be_set_to_list_none_or_default() {
 }
 
 #[test]
-fn value_none_clears_a_key_unless_key_holds_a_name() {
+fn setting_none_clears_a_key_unless_the_key_refers_to_an_object_by_name() {
     let trunk = |keys: &str| object(&format!("trunks: [{{name: t, gatewayBridge: gw, {keys}}}]"));
     let current = trunk("native: 10, nativeEgress: untagged, macLimit: 5");
     let cleared = set(&current, &["native=none", "nativeEgress=none", "macLimit=none"]);
@@ -84,7 +84,7 @@ fn value_none_clears_a_key_unless_key_holds_a_name() {
 }
 
 #[test]
-fn null_clears_a_name_and_error_explains_clearing() {
+fn setting_null_unbinds_a_trunk_and_binding_conflict_explains_how_to_clear() {
     let trunk = |keys: &str| object(&format!("trunks: [{{name: t, gatewayBridge: gw, {keys}}}]"));
     let bound = trunk("host: h, interface: e");
 
@@ -162,7 +162,7 @@ fn describe_output_round_trips_through_set() {
 }
 
 #[test]
-fn invalid_assignments_are_rejected_locally() {
+fn set_rejects_invalid_assignments_without_sending_them() {
     let port = object("accessPorts: [{name: p1, bridge: web, host: h, interface: vm1}]");
     for (argument, words, exit) in [
         ("admin", "expected KEY=VALUE", Exit::Usage),

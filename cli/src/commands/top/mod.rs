@@ -1,7 +1,7 @@
 //! `sluice top`: rates by port and VLAN, workers and drops, live.
 //!
-//! `source` reads counters, `sample` turns two readings into rates, and `panel` turns rates into rows. On a
-//! terminal, `state` takes the keys and `screen` draws; only `source` and `terminal` do I/O.
+//! `source` reads counters, `sample` turns two readings into rates, and `panel` turns rates into rows. On a terminal,
+//! `state` handles key presses and `screen` draws; only `source` and `terminal` do I/O.
 
 mod panel;
 mod sample;
@@ -47,7 +47,8 @@ pub(super) async fn run<W: Write>(
         let names = sample.ports.iter().map(|port| port.name.clone()).collect();
         out.report(&Report { value: &sample, names, text: text(&sample) })?;
     } else {
-        // Fail normally on a wrong host or role before entering the screen. Later failures are shown on it.
+        // Take the first sample before entering full-screen mode, so that a wrong host or role is an ordinary error.
+        // Later failures are shown on the screen.
         let first = source.next(given.interval.min(FIRST_INTERVAL)).await?;
         terminal::run(source, State::new(first, order, given.interval), out.colour).await?;
     }
@@ -59,7 +60,7 @@ fn has_screen() -> bool {
     io::stdout().is_terminal() && io::stdin().is_terminal() && !is_dumb
 }
 
-/// Every panel that has rows, as plain tables.
+/// Formats every panel that has rows as a plain text table.
 fn text(sample: &Sample) -> String {
     let totals = totals(&sample.total).join("   ");
     let mut text = format!("host {}   over {:.1}s   {totals}\n", sample.host, sample.seconds);

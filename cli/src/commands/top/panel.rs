@@ -20,7 +20,7 @@ pub(super) struct Column {
     pub(super) is_number: bool,
     /// Priority on a narrow screen: the highest rank is hidden first, and rank 0 never.
     pub(super) rank: u8,
-    /// The keys that sort by this column.
+    /// The sort orders under which this column is marked as the sort column.
     pub(super) sorts: &'static [Sort],
 }
 
@@ -94,7 +94,7 @@ impl Panel {
         }
     }
 
-    /// The rows with `filter` in a name, in any letter case.
+    /// Returns the panel's rows whose names contain `filter`, ignoring case.
     pub(super) fn rows<'a>(self, sample: &'a Sample, filter: &str) -> Vec<&'a dyn Row> {
         fn matching<'a, R: Row>(rows: &'a [R], filter: &str) -> Vec<&'a dyn Row> {
             let matches =

@@ -38,13 +38,13 @@ pub(super) struct PortRow {
     pub(super) name: String,
     pub(super) role: String,
     pub(super) state: String,
-    /// Empty for a tunnel.
+    /// The port's bridge; empty for a tunnel.
     pub(super) bridge: String,
     #[serde(flatten)]
     pub(super) traffic: Traffic,
 }
 
-/// One VLAN of one trunk. Its drops are those of storm control.
+/// The traffic of one VLAN on one trunk. The drop rate counts only storm control drops.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct VlanRow {
     pub(super) vid: u32,

@@ -20,7 +20,7 @@ use crate::output::{Colour, Tone, duration, grouped, span};
 /// Minimum screen size for the graphs. A smaller screen shows the totals in one line.
 const GRAPHS_AREA_MIN: Rect = Rect::new(0, 0, 80, 28);
 const GRAPH_HEIGHT: u16 = 5;
-/// Minimum height for sharing the lines among all panels. Below it, the selected panel has priority.
+/// Minimum screen height at which all panels share the lines. On a shorter screen, the selected panel has priority.
 const ALL_PANELS_HEIGHT_MIN: u16 = 16;
 
 const ACCENT: Style = Style::new().fg(Color::Cyan);
@@ -151,7 +151,8 @@ fn alert(state: &State) -> Option<Line<'static>> {
     Some(Line::styled(Escaped(&text).to_string(), tinted(tone)))
 }
 
-/// Bits received and sent, and frames dropped; the newest on the right, each scaled to its own peak.
+/// Draws three graphs: bits received, bits sent and frames dropped. The newest value is on the right, and each graph is
+/// scaled to its own peak.
 fn graphs(frame: &mut Frame<'_>, state: &State, area: Rect) {
     let values: [fn(&Traffic) -> f64; 3] =
         [|total| total.rx_bps, |total| total.tx_bps, |total| total.drop_pps];
@@ -189,7 +190,8 @@ fn panels(frame: &mut Frame<'_>, state: &mut State, area: Rect) {
     }
 }
 
-/// Gives the panel `first` its wanted height, and the remaining lines to the following panels while a row fits.
+/// Computes panel heights. The panel at index `first` gets its wanted height, and the following panels get the
+/// remaining lines as long as one row fits.
 fn heights_by_priority<const N: usize>(wanted: [usize; N], first: usize, lines: u16) -> [u16; N] {
     let mut heights = [0; N];
     let mut left = lines;

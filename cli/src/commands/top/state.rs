@@ -12,7 +12,7 @@ use crate::args::Sort;
 /// Number of samples kept for the graphs: one per column in a third of a very wide terminal.
 const HISTORY_MAX: usize = 300;
 const FILTER_LEN_MAX: usize = 64;
-/// Extra time beyond two intervals after which the data counts as stale.
+/// Data counts as stale after two update intervals plus this time without a sample.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Input mode, which determines how keys are handled.
@@ -37,7 +37,7 @@ pub(super) struct Scroll {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) sample: Sample,
-    /// Totals, newest first.
+    /// The total rates of recent samples, newest first, for the graphs.
     pub(super) history: VecDeque<Traffic>,
     /// The error of the last reading, if it failed.
     pub(super) error: Option<String>,

@@ -26,7 +26,7 @@ enum Event {
     ReadFailed(String),
     Key(KeyEvent),
     Resize,
-    /// A signal, or the terminal is gone.
+    /// A termination signal arrived, or the terminal was closed.
     End,
 }
 
@@ -48,7 +48,7 @@ impl Drop for Screen {
     }
 }
 
-/// Shows the host until the user or a signal ends it.
+/// Runs the full-screen view until the user quits or a signal arrives.
 pub(super) async fn run(source: Source, mut state: State, colour: Colour) -> Result<(), Failure> {
     let _no_spinners = Progress::silent();
     let (sender, mut events) = mpsc::channel(16);

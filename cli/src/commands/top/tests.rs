@@ -148,7 +148,7 @@ fn rate_of_cleared_counter_counts_from_zero() {
 }
 
 #[test]
-fn no_sample_across_daemon_restart() {
+fn rates_are_not_computed_across_a_daemon_restart() {
     for (before, uptime) in [(100, 1), (1, 5)] {
         let restarted = Reading { at: Duration::from_secs(before + 10), ..reading(uptime) };
 
@@ -222,7 +222,7 @@ fn key_s_cycles_sort_order_and_key_r_reverses_it() {
 }
 
 #[test]
-fn filter_input_captures_command_keys_and_escape_clears_it() {
+fn filter_prompt_takes_shortcut_keys_as_text_and_escape_clears_the_filter() {
     let mut state = state();
 
     press(&mut state, "/q");

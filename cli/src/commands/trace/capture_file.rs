@@ -46,7 +46,7 @@ impl Record {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         match link {
             DataLink::ETHERNET if len > FRAME_BYTES_MAX => Err(Problem::TooLong(len)),
-            // A simple packet block counts its padding as data.
+            // Truncate to the frame's length: the data of a pcapng simple packet block includes its padding.
             DataLink::ETHERNET => Ok(Self { bytes: bytes[..len.min(bytes.len())].into(), len }),
             other => Err(Problem::LinkType(other.into())),
         }

@@ -15,7 +15,7 @@ pub(super) struct TraceOutput {
     pub(super) hops: Vec<Hop>,
 }
 
-/// The frame, or a copy of it, on one host.
+/// The trace of the frame, or of a tunnelled copy of it, on one host.
 #[derive(Debug, Serialize)]
 pub(super) struct Hop {
     pub(super) host: String,
@@ -41,7 +41,7 @@ pub(super) enum Verdict {
     Consumed,
     /// Every copy is dropped.
     Dropped,
-    /// No copy is known to leave, and a host could not be queried.
+    /// No copy is known to be forwarded, and some host on the path could not be queried.
     Incomplete,
 }
 

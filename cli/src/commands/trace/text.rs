@@ -9,7 +9,8 @@ use proto::v1::{FrameTrace, TraceCopy, TraceDrop};
 use super::hops::{Hop, TraceOutput, Verdict};
 use crate::output::{Colour, Tone, grouped, rate, span};
 
-/// Limits without `-o wide`: copies per host, and lines of each kind below the verdict.
+/// Limits that apply without `-o wide`: the frame copies shown per host, and the drops, notes or list items shown in
+/// the verdict.
 const COPIES_SHOWN: usize = 20;
 const LINES_SHOWN: usize = 4;
 
@@ -17,7 +18,7 @@ const LINES_SHOWN: usize = 4;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Style {
     pub(super) colour: Colour,
-    /// Every copy is shown, with its bytes.
+    /// Whether to show every copy of the frame, with its bytes (`-o wide`).
     pub(super) is_wide: bool,
 }
 
@@ -78,7 +79,7 @@ fn stages(text: &mut String, hop: &Hop, style: Style) {
     lines.copies(trace);
 }
 
-/// The numbered lines of one host.
+/// Writes the numbered stage lines of one host's trace.
 struct Lines<'t> {
     text: &'t mut String,
     style: Style,

@@ -7,7 +7,8 @@ const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const NOW: Duration = Duration::ZERO;
 
-/// A has one MAC in `blue`, which B shares, and five in `red`.
+/// Returns two synchronised registries. A has one MAC in bridge `blue`, which it shares with B, and five in the
+/// unshared bridge `red`.
 fn pair() -> (Registry, Registry) {
     let limits = Limits { batch: 2, ..Limits::default() };
     let (mut a, mut b) = (registry(1, &[2], limits), registry(2, &[1], limits));
@@ -64,7 +65,7 @@ fn bridge_shared_again_within_linger_time_sends_no_message() {
 }
 
 #[test]
-fn withdrawal_is_not_lost_when_its_bridge_is_unshared() {
+fn mac_withdrawal_is_not_lost_when_its_bridge_is_unshared() {
     let (mut a, mut b) = pair();
     a.unshare(NOW, B, &name("blue"));
     let blue = domain(&mut a, "blue");

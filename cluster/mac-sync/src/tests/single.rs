@@ -58,7 +58,7 @@ fn mac_is_announced_to_the_peer_and_later_withdrawn() {
 }
 
 #[test]
-fn a_mac_that_moved_a_thousand_times_between_two_messages_is_one_entry() {
+fn many_moves_of_a_mac_between_two_messages_are_sent_as_one_entry() {
     let (mut a, mut b) = pair();
     for round in 0..1000 {
         learn(&mut a, START, 0x11, if round % 2 == 0 { "p1" } else { "p2" });
@@ -104,7 +104,7 @@ fn newer_learn_event_wins_and_the_old_owner_withdraws() {
 }
 
 #[test]
-fn next_best_announcement_takes_over_when_the_winner_withdraws() {
+fn mac_falls_back_to_the_next_newest_owner_when_the_newest_withdraws() {
     let mut a = registry(1, &[1, 2, 3], limits());
     let (mut b, mut c) = (registry(2, &[1, 2, 3], limits()), registry(3, &[1, 2, 3], limits()));
     learn(&mut b, START, 0x11, "p1");
@@ -120,7 +120,7 @@ fn next_best_announcement_takes_over_when_the_winner_withdraws() {
 }
 
 #[test]
-fn removed_port_withdraws_all_its_macs_with_one_entry() {
+fn removing_a_port_withdraws_all_its_macs_with_one_message_entry() {
     let (mut a, mut b) = pair();
     for mac in 1..=50 {
         learn(&mut a, START, mac * 2, if mac <= 40 { "p1" } else { "p2" });
@@ -152,7 +152,7 @@ fn mac_is_withdrawn_if_its_new_port_is_removed_before_the_move_is_sent() {
 }
 
 #[test]
-fn a_port_with_a_hundred_thousand_macs_does_not_delay_ten_of_another() {
+fn large_mac_backlog_on_one_port_does_not_delay_macs_of_another_port() {
     let (mut a, mut b) = pair();
     for mac in 0..100_000 {
         learn(&mut a, START, 0x1_0000_0000 + mac, "big");
@@ -186,7 +186,7 @@ fn late_or_duplicate_message_is_ignored() {
 }
 
 #[test]
-fn digest_mismatch_triggers_a_full_set() {
+fn digest_mismatch_triggers_a_full_mac_resync() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
     assert!(deliver(START, &mut a, &mut b));
@@ -207,7 +207,7 @@ fn digest_mismatch_triggers_a_full_set() {
 }
 
 #[test]
-fn restarted_host_gets_a_full_set_and_supersedes_its_old_macs() {
+fn restarted_host_receives_all_peer_macs_and_its_old_macs_are_withdrawn() {
     let (mut a, mut b) = pair();
     learn(&mut a, START, 2, "p1");
     learn(&mut b, START, 4, "p1");
@@ -311,7 +311,7 @@ fn new_domain_and_port_names_are_limited_per_peer() {
 }
 
 #[test]
-fn implausible_versions_are_refused_and_resent_later() {
+fn implausible_mac_versions_are_refused_until_the_receiver_catches_up() {
     let (mut a, mut b) = pair();
     b.set_applied(1000);
     learn(&mut a, START, 2, "p1");
@@ -362,7 +362,7 @@ fn removing_a_peer_removes_its_macs() {
 }
 
 #[test]
-fn removed_and_re_added_peer_gets_a_full_set() {
+fn removed_and_re_added_peer_gets_a_full_mac_resync() {
     let (mut a, mut b) = pair();
     for mac in 1..=20 {
         learn(&mut a, START, mac * 2, "p1");
@@ -377,7 +377,7 @@ fn removed_and_re_added_peer_gets_a_full_set() {
 }
 
 #[test]
-fn own_macs_can_be_read_in_slices() {
+fn local_macs_can_be_listed_in_bounded_batches() {
     let (mut a, mut b) = pair();
     for mac in 1..=3 * u64::from(SLICE) {
         learn(if mac % 3 == 0 { &mut b } else { &mut a }, START, mac * 2, "p1");
@@ -459,7 +459,7 @@ fn silent_host_does_not_mask_another_owner_of_the_same_mac() {
 }
 
 #[test]
-fn macs_received_while_silenced_are_installed_after_unsilencing() {
+fn macs_received_from_a_silenced_peer_are_installed_once_it_is_unsilenced() {
     let (mut a, mut b) = pair();
     let blue = domain(&mut b, "blue");
     // Queue the silent host's sweep behind a replay, at a time when the host has no MACs.

@@ -21,7 +21,7 @@ struct Inner {
     followed: BTreeMap<NodeId, Instant>,
     /// Time at which this node last accepted a leader's message or granted a vote.
     leader: Option<Instant>,
-    /// A member of another leader's majority has refused this node's log.
+    /// Whether a member that follows another leader, which has a majority, has refused this node's log.
     has_rival: bool,
 }
 
@@ -48,9 +48,9 @@ impl Contact {
         self.inner.lock().has_rival = true;
     }
 
-    /// Whether this node is the only voter and has a rival leader. With several voters the flag is
-    /// cleared: the majority decides then, and this node may become the only voter once the
-    /// diverged member is removed.
+    /// Whether this node is the only voter and another leader exists. With several voters, clears the flag: the
+    /// majority decides then, and a stale flag would apply if removing the diverged member left this node as the only
+    /// voter.
     pub(crate) fn check_rival(&self, voter_count: usize) -> bool {
         let mut inner = self.inner.lock();
         inner.has_rival &= voter_count == 1;

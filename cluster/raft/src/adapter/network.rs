@@ -182,10 +182,10 @@ impl Link {
         }
     }
 
-    /// Converts the vote in a response to `own`. A vote for this member in a later term is one that a
-    /// reverted disk has lost. openraft does not step down for its own vote: it would resume that
-    /// term without the entries, or keep sending heartbeats in the old term and never commit. The
-    /// vote is therefore replaced by one for no member (id 0) in the same term.
+    /// Converts the vote in a peer's response; `own` is the vote sent in the request. If the peer voted for this member
+    /// in a later term, this member lost that term when its disk was reverted. openraft does not step down for its own
+    /// vote: it would resume that term without the entries, or keep sending heartbeats in the old term and never
+    /// commit. The vote is therefore replaced by one for no member (id 0) in the same term.
     fn convert_response_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
         let is_lost = answered.node == self.links.node.0 && answered.term > own.leader_id.term;
         if is_lost { Vote::new(answered.term, 0) } else { vote_from_proto(answered) }

@@ -71,7 +71,7 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
             RotationStep::Done { member, .. } => member == from,
             _ => role.is_some_and(MemberRole::may_vote),
         },
-        // Only the leader itself writes these.
+        // These actions are never accepted from another member: the leader creates them itself.
         Action::Found { .. } | Action::RewindClock => false,
         Action::Admit { .. }
         | Action::Expel(_)

@@ -1,4 +1,4 @@
-//! Sets the clock of the log back if an earlier command has left it in the future.
+//! Rewinds the log clock (the replicated state's time) if an earlier command's timestamp has left it in the future.
 //!
 //! This needs log version 3. It is therefore done only ahead of an operator's command that uses the time, so that
 //! starting a new release never raises the version by itself.
@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use super::propose::Attempt;
 use super::shared::Shared;
 
-/// A log clock that is less far ahead than this is left for the wall clock to catch up with.
+/// How far the log clock may be ahead of the wall clock without being rewound.
 const MAX_LEAD: Duration = Duration::from_secs(60);
 
-/// Delay before retrying after a refusal. Each attempt delays the operator's command while it waits
-/// for the version of members that are down.
+/// Delay before retrying a refused rewind. Each attempt delays the operator's command, because it waits for unreachable
+/// members to report their log version.
 const RETRY: Duration = Duration::from_secs(10);
 
 impl Shared {

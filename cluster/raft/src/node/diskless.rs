@@ -22,7 +22,7 @@ use crate::transport::{Callee, Lane, Transport};
 use crate::types::entry::{entry_from_proto, entry_to_proto};
 use crate::types::{Payload, codec};
 
-/// How long a member holds a fetch request for entries that it does not have yet.
+/// Long-poll time: how long a member delays its reply to a fetch request while it has no new entries.
 const FETCH_HOLD: Duration = Duration::from_secs(1);
 /// Timeout of a call. The response may carry the whole state.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ impl Diskless {
     /// Waits for a committed state newer than `known`. Returns `None` if there is no other gateway
     /// or witness.
     pub async fn next(&self, known: &StateAt) -> Option<StateAt> {
-        // Poll all peers at once: any of them may be the one whose failure the next entry records.
+        // Poll all peers at once, because any one of them may have failed.
         let polls = self.peers(known).map(|peer| async move {
             loop {
                 let request = peer_request::Message::Fetch(FetchRequest { after: known.index });
@@ -121,7 +121,7 @@ impl Shared {
     /// Serves the fetch requests of [`Diskless::next`].
     pub(super) async fn fetch(&self, after: u64) -> Result<FetchResponse, StoreError> {
         let first = after.saturating_add(1);
-        // A member that has refused a leader cannot tell whether its history is the cluster's.
+        // After refusing a leader, this member's log may have diverged from the cluster's, so it serves no entries.
         if !self.wait_until_applied(first, Instant::now() + FETCH_HOLD).await
             || self.has_refused_leader()
         {

@@ -19,10 +19,10 @@ use crate::store::LeaderLog;
 /// The leaders that this member has refused.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// The refused term of each leader, and an index at which its log differs. Remembered because
-    /// the leader's other messages in that term may not reveal the difference.
+    /// For each refused leader: its term, and an index at which its log differs. Stored because the leader's other
+    /// messages in that term may not reveal the difference.
     terms: BTreeMap<NodeId, (u64, u64)>,
-    /// The first refusal since this member last agreed with a leader.
+    /// The first refusal since this member's log last matched a leader's log.
     unresolved: Option<Refusal>,
 }
 
@@ -89,7 +89,7 @@ impl Shared {
         }
     }
 
-    /// Whether this member has refused a leader and has agreed with none since.
+    /// Whether this member has refused a leader, and its log has not matched any leader's log since.
     pub(super) fn has_refused_leader(&self) -> bool {
         self.refusals.lock().unresolved.is_some()
     }
@@ -127,11 +127,11 @@ impl Shared {
     }
 }
 
-/// The index of the newest local change up to `last_index`, if the snapshot's history reaches back
-/// that far and lacks it. Changes are compared by revision and time, which all releases agree on.
+/// The index of the newest local site change up to `last_index`, if the snapshot's history covers that index but lacks
+/// the change. Changes are compared by revision and time, which are the same in all releases.
 fn find_missing_change(own: &History, snapshot: &[u8], last_index: u64) -> Option<u64> {
     let newest = own.records().rfind(|record| record.revision.0 <= last_index)?;
-    // The state machine reports a snapshot that cannot be decoded.
+    // An undecodable snapshot is ignored here: the state machine reports that error.
     let state = cluster::State::decode(snapshot).ok()?;
     let (revision, at_ms) = (newest.revision.0, newest.at.0);
     let is_present =

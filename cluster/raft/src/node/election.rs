@@ -70,7 +70,7 @@ enum Eligibility {
     Ineligible,
     /// The member is the only voter and needs no pre-vote.
     SoleVoter,
-    /// The member may start one after the election timeout.
+    /// The member may start an election after the election timeout.
     AfterTimeout,
 }
 

@@ -97,7 +97,7 @@ impl PeerHandler {
             return Err(error(Reason::WrongSender, format!("{from} does not vote")));
         }
         shared.contact.record_contact(from);
-        // openraft blocks on the disk, and would queue consensus messages without bound.
+        // Reject consensus messages while the disk hangs: openraft is blocked and would queue them without bound.
         if request.message.as_ref().is_some_and(authorisation::is_voter_only)
             && shared.is_disk_hung()
         {
@@ -169,8 +169,8 @@ impl PeerHandler {
         Ok(Response::Append(response))
     }
 
-    /// The error for a leader whose log has diverged. It names the current leader if a majority of
-    /// several voters follows that one.
+    /// The error returned to a leader whose log has diverged. The error names this member's own leader, if that leader
+    /// is live and the cluster has several voters.
     fn divergence_error(&self, from: u64, why: &str) -> PeerError {
         let has_majority = self.has_live_leader() && self.shared.voter_count() > 1;
         let leader = self.shared.metrics().current_leader.filter(|id| has_majority && *id != from);

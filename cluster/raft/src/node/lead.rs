@@ -55,7 +55,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let sets = metrics.membership_config.membership().get_joint_config().clone();
         if is_quorum(&sets, &followers) {
             heard_at = Instant::now();
-            // Only a commit in its own term shows that the majority has this leader's log.
+            // Only a commit in the leader's current term shows that the majority has its log.
             if metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id) {
                 shared.record_agreement(shared.applied());
             }

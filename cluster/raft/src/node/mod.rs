@@ -50,8 +50,7 @@ pub use crate::adapter::state_machine::StateAt;
 use crate::store::{Store, StoreError};
 use crate::transport::{Handler, Transport};
 
-/// Describes the shortage if the disk is so full that only commands allowed to use the reserve are
-/// accepted. May block.
+/// A disk space check, which may block. Returns a description of the shortage if only the reserved space is left.
 pub type NearlyFull = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// Reads the wall clock.
@@ -86,9 +85,9 @@ impl Default for Timing {
 
 /// The arguments of [`Node::start`].
 pub struct NodeOptions {
-    /// An empty store is initialised with `identity`.
+    /// The member's durable store. If empty, it is initialised with `identity`.
     pub store: Store,
-    /// Used only if the store is empty. Otherwise the stored identity applies.
+    /// The cluster and node ids to write to an empty store. Ignored if the store already has an identity.
     pub identity: crate::store::Identity,
     /// The first member of a new cluster. Set only if the store is empty and no leader will
     /// replicate to it.
@@ -234,7 +233,7 @@ impl Node {
         self.shared.status()
     }
 
-    /// [`NodeStatus::applied_index`], at a cost that does not grow with the members.
+    /// Returns [`NodeStatus::applied_index`] in constant time, without building the whole status.
     pub fn applied_index(&self) -> u64 {
         self.shared.raft.metrics().borrow().last_applied.map_or(0, |id| id.index)
     }
@@ -247,7 +246,7 @@ impl Node {
         self.shared.transfer(to).await
     }
 
-    /// SHA-256 of the state of every member at one index, or why it did not answer.
+    /// Returns a log index and, for each member, the SHA-256 of its state at that index or the reason why it gave none.
     ///
     /// # Errors
     /// `NO_LEADER`.

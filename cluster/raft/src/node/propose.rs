@@ -206,8 +206,8 @@ fn refusal_to_error(answer: Answer) -> Result<Answer, Failure> {
     }
 }
 
-/// Whether the action grows the state. Other actions may use the disk's reserve, because fail-over
-/// needs them, or an operator does to deal with the full disk.
+/// Whether the action grows the state and so needs free disk space. Other actions may use the reserved space, because
+/// they are needed for fail-over or to recover from a full disk.
 fn needs_free_space(action: &Action) -> bool {
     matches!(
         action,

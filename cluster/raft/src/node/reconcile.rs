@@ -21,7 +21,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Change(ChangeMembers<u64, Peer>),
-    /// The leader is about to lose its vote, and must first transfer the leadership to this member.
+    /// The leader is about to stop being a voter, and must first transfer the leadership to this member.
     Leave(NodeId),
 }
 
@@ -160,7 +160,8 @@ fn next_voters(view: &View<'_>) -> Option<Step> {
         return None;
     }
     if !target.contains(&view.leader) {
-        // A leader that loses its vote transfers to a remaining voter, which then demotes it.
+        // A leader that is no longer to be a voter first transfers the leadership to a remaining voter, which then
+        // demotes it.
         let successor = target.iter().find(|id| current.contains(id) && view.ready.contains(id));
         return successor.copied().map(Step::Leave);
     }

@@ -50,7 +50,7 @@ pub(super) struct Shared {
     pub(super) is_transferring: AtomicBool,
     /// Allows one leadership transfer at a time.
     pub(super) transfers: tokio::sync::Mutex<()>,
-    /// Held while a member is admitted or the log version is raised: each depends on the other.
+    /// Held while a member is admitted or the log version is raised, so that the two cannot race.
     pub(super) version_change: tokio::sync::Mutex<()>,
     /// Held while the whole state is encoded for another member.
     pub(super) encoding: Arc<tokio::sync::Mutex<()>>,
@@ -65,7 +65,7 @@ pub(super) struct Shared {
     pub(super) leader_known_at: Mutex<Instant>,
     /// The revision that awaits confirmation, and its deadline.
     pub(super) confirm_deadline: Mutex<Option<(Revision, Instant)>>,
-    /// Held while the clock of the log is set back; the earliest time for the next attempt.
+    /// The earliest time for the next attempt to rewind the log clock. Locked during an attempt.
     pub(super) next_rewind: tokio::sync::Mutex<Instant>,
     /// The snapshot being received.
     pub(super) incoming: Mutex<IncomingSnapshot>,
@@ -138,7 +138,7 @@ impl Shared {
         }
     }
 
-    /// How long a leader may go without a quorum before it counts as lost.
+    /// How long a leader may go without hearing from a majority before it is considered to have lost its quorum.
     pub(super) fn quorum_timeout(&self) -> Duration {
         self.timing.election_max * 2 + self.slack()
     }
@@ -174,7 +174,8 @@ impl Shared {
         is_quorum(metrics.membership_config.membership().get_joint_config(), &followers)
     }
 
-    /// The current leader, unless the last sign of it is too old to rely on.
+    /// The current leader; `None` if it has not been heard from recently, or if it is this node and has lost its
+    /// quorum.
     pub(super) fn leader(&self) -> Option<NodeId> {
         let metrics = self.metrics();
         if metrics.running_state.is_err() {

@@ -39,7 +39,8 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// openraft's timers serve only its leases. The node triggers heartbeats and elections itself.
+/// Builds openraft's configuration. Its timeouts are used only for leader leases: the node triggers heartbeats and
+/// elections itself.
 fn build_config(timing: &Timing, cluster: ClusterId) -> Config {
     let lease = millis(timing.election_min).max(2);
     Config {

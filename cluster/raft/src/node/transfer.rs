@@ -118,8 +118,8 @@ impl Shared {
             if metrics.state != ServerState::Leader || metrics.last_log_index == Some(last.index) {
                 break last;
             }
-            // A membership change has appended an entry meanwhile, which the successor needs to
-            // win.
+            // A membership change appended an entry meanwhile. Replicate it first, or the successor cannot win the
+            // election.
             guard.set_muted(false);
         };
         let Some(callee) = self.callee(target, Lane::Control) else {

@@ -111,8 +111,8 @@ impl Shared {
         Err(upgrade_required(needed, &outdated, &silent))
     }
 
-    /// A host cannot respond between its admission and its first start, so the version in its join
-    /// request counts.
+    /// Whether the member has never started and its join request declared support for `needed`. Such a member cannot be
+    /// queried yet.
     fn is_joining_with(&self, member: &Member, needed: LogVersion) -> bool {
         member.incarnation == 0
             && self.admission(member.id).is_some_and(|admission| admission.supported >= needed)
@@ -140,8 +140,8 @@ impl Shared {
     }
 }
 
-/// Leaves out edits that spell out the default timers, if nothing else in the change needs log version 2.
-/// They have no effect while version 1 is in use, which only the leader knows for certain.
+/// Removes edits that set the fail-over timers to their defaults, if nothing else in the change needs log version 2.
+/// Such edits have no effect at log version 1, and only the leader knows the version in use for certain.
 fn drop_default_timers(action: &mut Action) {
     let Action::Change(change) = &*action else { return };
     let reset = Edit::Put(Object::Failover(Failover::DEFAULT), Presence::Any);
@@ -156,7 +156,8 @@ fn drop_default_timers(action: &mut Action) {
     }
 }
 
-/// Uses an error reason that release 0.1.0 can decode.
+/// The error for a joining host whose release does not support the cluster's log version. Its reason code is one that
+/// release 0.1.0 can decode.
 fn too_old_to_join(host: &Member, supported: LogVersion, in_use: LogVersion) -> Failure {
     let message = format!(
         "the cluster uses log version {in_use}, and the release on {} supports only {supported}: \
@@ -166,9 +167,8 @@ fn too_old_to_join(host: &Member, supported: LogVersion, in_use: LogVersion) -> 
     Failure::new(ErrorReason::NotInThisRelease, message)
 }
 
-/// The host, if any, for which `action` exceeds the capacity of release 0.1.0's heartbeats, while a
-/// member may still run that release. Rollbacks are exempt, because the cluster has run their site
-/// before.
+/// Finds a host whose heartbeat would no longer fit release 0.1.0's format after `action`, while a member may still run
+/// that release. Rollbacks are exempt, because they restore a site that the cluster has already run.
 fn heartbeat_overflow(state: &Replicated, action: &Action) -> Option<Overflow> {
     if Format::of(state.log_version) != Format::V2 {
         return None;

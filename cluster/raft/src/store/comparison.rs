@@ -40,7 +40,7 @@ impl LeaderLog {
         Self { vote, committed: last, entries: Vec::new() }
     }
 
-    /// The newest entry that the message carries or follows.
+    /// The id of the message's last entry, or the previous log id if the message has no entries.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.entries.last().map(|(id, _)| *id)
     }

@@ -226,8 +226,8 @@ impl Store {
         self.inner.faults.write_age()
     }
 
-    /// Holds back the writes of an [`Execution::Inline`] store, or lets them through. A backend that blocked
-    /// would stop the whole simulation.
+    /// Simulates a hung disk by holding back the writes of an [`Execution::Inline`] store; `false` releases them. A
+    /// backend that really blocked would stop the whole simulation.
     #[cfg(any(test, feature = "simulation"))]
     pub fn set_hung(&self, hangs: bool) {
         self.inner.queue.writer.set_hung(hangs);
@@ -256,7 +256,7 @@ impl Store {
         Ok(())
     }
 
-    /// The last entry that was purged, and the last entry.
+    /// The log ids of the last purged entry and of the newest entry.
     pub(crate) fn ends(&self) -> Result<(Option<LogId>, Option<LogId>), StoreError> {
         self.read(|memory| (memory.purged, memory.last()))
     }
@@ -437,7 +437,7 @@ fn load_contents(database: &Database) -> Result<Contents, Damage> {
     disk::load(database)
 }
 
-/// A new file is durable only after its directory has been synced.
+/// Syncs the file's parent directory, which makes a newly created file durable.
 fn sync_folder(path: &Path) -> std::io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     std::fs::File::open(folder.unwrap_or_else(|| Path::new(".")))?.sync_all()

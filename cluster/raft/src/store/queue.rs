@@ -27,9 +27,10 @@ pub(super) struct Queue {
 struct Waiting {
     /// The last log id of the newest snapshot that is stored or queued.
     snapshot: Option<LogId>,
-    /// A purge that awaits its snapshot and leaves later entries in the log.
+    /// A deferred purge that waits for its snapshot and removes only part of the log.
     purge: Option<LogId>,
-    /// A purge that awaits its snapshot and empties the log, followed by all later log operations.
+    /// A deferred purge that waits for its snapshot and removes the whole log, followed by the log operations queued
+    /// behind it.
     behind: VecDeque<(Op, Option<Done>)>,
 }
 

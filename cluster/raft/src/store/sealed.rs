@@ -35,7 +35,7 @@ const STRIDE: usize = 64 * 1024;
 pub(super) struct Findings {
     /// The reason why the file is unusable, if it is.
     pub(super) damage: Option<String>,
-    /// Repairs of the remains of a crash.
+    /// Descriptions of the repairs that were made after a crash.
     pub(super) repairs: Vec<String>,
 }
 
@@ -55,7 +55,7 @@ impl Report {
     }
 }
 
-/// A backend whose first sector is sealed.
+/// A storage backend that keeps a checksum of redb's header in the first sector.
 pub(super) struct Sealed<B> {
     inner: B,
     report: Report,
@@ -68,7 +68,7 @@ impl<B> fmt::Debug for Sealed<B> {
 }
 
 impl<B: StorageBackend> Sealed<B> {
-    /// Reads nothing: the inspection waits for redb's first access, when redb holds the file lock.
+    /// Wraps a backend without reading it. The header is checked on redb's first access, when redb holds the file lock.
     pub(super) fn new(inner: B) -> (Self, Report) {
         let report = Report::default();
         (Self { inner, report: report.clone() }, report)

@@ -83,7 +83,7 @@ impl SimDisk {
         let drive = &mut *self.drive.lock();
         drive.run += 1;
         let pending = std::mem::take(&mut drive.pending);
-        // Draw the shares from a few values, so that "all kept" and "all lost" both occur.
+        // Draw the probabilities from a few fixed values, so that some crashes keep all writes and others lose all.
         let keep_share = f64::from(rng.random_range(0..=4_u8)) / 4.0;
         let tear_share = f64::from(rng.random_range(0..=2_u8)) / 4.0;
         for change in pending {
@@ -198,7 +198,8 @@ impl Drive {
 }
 
 impl Pending {
-    /// Data beyond the end of the file is dropped, because the file system has lost the resize.
+    /// Applies the write or resize to `file`. Data beyond the end of the file is dropped, as happens when a crash loses
+    /// the preceding resize.
     fn apply(&self, file: &mut Vec<u8>) {
         match self {
             Self::Resize(length) => file.resize(usize::try_from(*length).unwrap_or(0), 0),

@@ -14,7 +14,7 @@ use super::*;
 use crate::types::Peer;
 use crate::types::convert::{Membership, MembershipAt};
 
-/// The header and its seal.
+/// Size in bits of redb's header plus its checksum.
 const HEADER_BITS: u64 = 324 * 8;
 const PATH: &str = "simulated";
 
@@ -184,7 +184,7 @@ async fn older_snapshot_does_not_replace_queued_one() {
 
 #[test]
 fn purge_is_written_after_its_snapshot() {
-    // One log extends past the snapshot, and the other ends before it.
+    // Test a log that extends past the snapshot, and a log that ends before the snapshot's last entry.
     for length in [20, 5] {
         let disk = SimDisk::new();
         let store = open(disk.attach()).unwrap();
@@ -293,7 +293,7 @@ fn bit_flips_are_detected_or_harmless() {
             }
         }
     }
-    // Some bits lie in unused space.
+    // Some flips are harmless because they hit unused space.
     assert!(noticed > 600 && harmless > 0, "{noticed} noticed, {harmless} harmless");
 }
 
@@ -368,7 +368,8 @@ fn run_step(store: &Store, kind: u8, amount: u64) -> Result<(), StoreError> {
     }
 }
 
-/// The snapshot step takes two transactions. Returns the snapshot of the valid state between them.
+/// The snapshot that `run_step` would save, if any. That step takes two transactions, so a crash may leave only this
+/// snapshot written.
 fn intermediate_snapshot(store: &Store, kind: u8, amount: u64) -> Option<Arc<Snapshot>> {
     let (purged, last) = store.ends().unwrap();
     let at = purged.map_or(0, |id| id.index + 1);

@@ -79,7 +79,7 @@ impl Writer {
         }
     }
 
-    /// See [`Store::set_hung`](super::Store::hang).
+    /// See [`Store::set_hung`](super::Store::set_hung).
     #[cfg(any(test, feature = "simulation"))]
     pub(super) fn set_hung(&self, hangs: bool) {
         let Self::Inline(inline) = self else { return };

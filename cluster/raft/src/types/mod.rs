@@ -38,7 +38,7 @@ pub struct Applied {
 /// A member's entry in the Raft membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
-    /// `host:port`
+    /// The member's address, as `host:port`.
     pub address: String,
     pub name: String,
 }

@@ -1,6 +1,7 @@
 //! Scenarios with one disk fault each, which check the behaviour *during* the fault.
 //!
-//! Reverted disks are here and not among the random faults, because they void Raft's own invariants.
+//! Restarts from an older disk image are tested here and not among the random faults, because they break Raft's own
+//! invariants.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,11 +24,11 @@ use crate::run::{all_agree, create_cluster, run_scenario, wait_until};
 use crate::world::{CLUSTER, Ending, World, author};
 use crate::{env_number, faults, repair};
 
-/// Enough for each of three faults on a leader and on a follower.
+/// Number of seeds per scenario: enough to run each of the three disk faults on a leader and on a follower.
 const SEEDS: u64 = 6;
 
-/// Regression seeds of the reverted-majority scenario. With 15 the keeper is elected and sends a
-/// snapshot. With 22 the majority's leader learns of a later term that it led itself.
+/// Regression seeds of the reverted-majority scenario. With seed 15, the member that kept its disk is elected and sends
+/// a snapshot. With seed 22, the majority's leader learns of a later term in which it was itself the leader.
 const REGRESSION_SEEDS: [u64; 2] = [15, 22];
 
 fn for_each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
@@ -45,8 +46,8 @@ fn for_each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
     }
 }
 
-/// Discards violations of election safety and log matching. A reverted voter has lost votes and
-/// entries, so neither can hold.
+/// Discards violations of election safety and log matching. A voter restarted from an older disk has lost votes and
+/// entries, so neither invariant can hold.
 fn ignore_raft_violations(world: &World) {
     world.violations.lock().retain(|(name, _)| ![ELECTION_SAFETY, LOG_MATCHING].contains(name));
 }
@@ -101,7 +102,7 @@ async fn assert_recovers(world: &World) {
 }
 
 #[test]
-fn cluster_commits_and_member_follows_with_low_full_or_hung_disk() {
+fn member_with_low_space_or_failed_disk_still_follows_committed_entries() {
     for_each_seed(async |world| {
         let (faulty, healthy) = (voters(world)[0], voters(world)[1]);
         make_leader(world, if world.seed.is_multiple_of(2) { faulty } else { healthy }).await;
@@ -144,7 +145,7 @@ fn cluster_commits_and_member_follows_with_low_full_or_hung_disk() {
 }
 
 #[test]
-fn reverted_member_catches_up_without_data_loss() {
+fn member_restarted_from_old_disk_catches_up_without_data_loss() {
     for_each_seed(async |world| {
         let mut rng = rng(world.seed, Stream::Faults);
         let reverted = world.runs().choose(&mut rng).unwrap().id;
@@ -164,7 +165,7 @@ fn reverted_member_catches_up_without_data_loss() {
 }
 
 #[test]
-fn member_detects_reverted_majority_and_keeps_its_data() {
+fn member_reports_divergence_and_keeps_data_if_majority_restarts_from_old_disks() {
     for_each_seed(async |world| {
         let mut rng = rng(world.seed, Stream::Faults);
         let mut voters = voters(world);
@@ -172,7 +173,8 @@ fn member_detects_reverted_majority_and_keeps_its_data() {
         let (keeper, other) = (voters[0], voters[1]);
         let others = world.runs().into_iter().map(|run| run.id).filter(|id| *id != keeper);
         let images: Vec<_> = others.map(|id| (id, image(world, id))).collect();
-        // The keeper's term ends up below, at or above the majority's.
+        // Random leader changes leave the term of `keeper`, the member that keeps its disk, below, at or above the
+        // majority's.
         for _ in 0..rng.random_range(0..4) {
             make_leader(world, *voters.choose(&mut rng).unwrap()).await;
         }
@@ -191,7 +193,7 @@ fn member_detects_reverted_majority_and_keeps_its_data() {
         for (id, image) in images {
             boot_from(world, id, image).await;
         }
-        // With frequent snapshots the majority's log stays short, so the keeper may win an election.
+        // With frequent snapshots, keep the majority's log short. `keeper` may then win an election.
         let most = if world.plan.timing.snapshot_after > 1000 { 60 } else { 8 };
         add_bridges(world, other, "later", rng.random_range(1..most)).await;
         if rng.random_bool(0.5) {

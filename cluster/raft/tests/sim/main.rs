@@ -93,7 +93,8 @@ fn no_seed_violates_an_invariant() {
     assert!(acknowledged > count * 20, "only {acknowledged} writes: the runs show nothing");
 }
 
-/// tokio wakes multiple waiters in random order, which only its unstable build lets a seed control.
+/// Checks that runs are deterministic. Needs tokio's unstable build, the only one in which a seed controls the order in
+/// which waiters are woken.
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "needs RUSTFLAGS='--cfg tokio_unstable': ./scripts/sim")]
 fn a_seed_has_one_trace() {

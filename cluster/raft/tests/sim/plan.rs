@@ -6,8 +6,7 @@ use cluster_raft::node::Timing;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-/// Independent random streams, so that a change to one component does not shift the numbers of the
-/// others.
+/// Independent random streams, so that changing one component does not alter the random numbers that the others draw.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stream {
     Plan,

@@ -75,7 +75,7 @@ pub(crate) fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> Outcome {
     run_scenario(seed, bug, verbose, run_phases)
 }
 
-/// Runs a scenario in the world of a seed.
+/// Runs a scenario in a simulated cluster that is built from `seed`.
 pub(crate) fn run_scenario(
     seed: u64,
     bug: Option<Bug>,
@@ -248,7 +248,7 @@ pub(crate) fn all_agree(world: &World, voters: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// The liveness phase.
+/// The liveness phase: checks that the cluster recovers after the faults have ended.
 async fn await_recovery(world: &Arc<World>) {
     let voters = world.plan.voters;
     if !wait_until(world, "all agree", |world| all_agree(world, voters)).await {
@@ -281,8 +281,8 @@ async fn check_macs_converge(world: &Arc<World>) {
         }
         macs_converge::owners(&runs).map(drop)
     };
-    // A MAC that moved too often is held down until the next second, and then announced as newer
-    // than any other member's entry.
+    // Check again after a delay: a MAC that moved too often is dampened until the next second, and its announcement
+    // then supersedes all other members' entries.
     for held in [Duration::ZERO, Duration::from_secs(2)] {
         tokio::time::sleep(held).await;
         if let Err(why) = poll_until(settled, world).await {

@@ -61,7 +61,7 @@ impl Trace {
 }
 
 impl Inner {
-    /// FNV-1a.
+    /// Adds an event's bytes to the digest, an FNV-1a hash.
     fn add(&mut self, bytes: &[u8]) {
         self.events += 1;
         for byte in bytes {

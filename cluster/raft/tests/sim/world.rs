@@ -52,7 +52,7 @@ pub(crate) struct Machine {
     pub(crate) role: MemberRole,
     /// Clock skew in milliseconds.
     pub(crate) skew: Arc<AtomicI64>,
-    /// The disk has only its reserve left.
+    /// Whether the disk is nearly full: only the reserved space is left.
     pub(crate) is_low: Arc<AtomicBool>,
     pub(crate) run: Option<Run>,
     /// Time of the next automatic restart; `None` if the scenario restarts the process itself.

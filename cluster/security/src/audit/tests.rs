@@ -51,7 +51,7 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<String>)) {
 }
 
 #[test]
-fn audit_log_records_caller_and_method_and_verifies() {
+fn audit_log_records_caller_and_method_and_passes_verification() {
     let (_directory, path) = written_log(3);
 
     let found = verify(&path).unwrap();
@@ -190,7 +190,7 @@ fn client_input_cannot_split_or_bloat_an_audit_line() {
 }
 
 #[test]
-fn longest_audit_line_counts_omitted_objects_and_verifies() {
+fn audit_line_of_maximum_size_counts_omitted_objects_and_passes_verification() {
     use proto::v1::batch_change_request::{Step, step};
     let delete = |number| {
         let name = format!("{number}{}", "\u{1}".repeat(1000));
@@ -212,7 +212,7 @@ fn longest_audit_line_counts_omitted_objects_and_verifies() {
 }
 
 #[test]
-fn a_log_of_release_0_1_0_is_continued_and_verifies() {
+fn audit_log_from_release_0_1_0_can_be_appended_to_and_verified() {
     let directory = TempDir::new().unwrap();
     let old = r#"{"sequence":1,"previous":"","time":"2026-11-21T21:50:00.000Z","who":"local:root","method":"/sluice.v1.GatewayCluster/InitCluster","arguments_sha256":"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855","result":"OK","revision_before":0,"revision_after":0}"#;
     fs::write(directory.path().join("audit.log"), format!("{old}\n")).unwrap();

@@ -11,7 +11,7 @@ use super::{Head, LINE_LIMIT, Line, NO_DIGEST, digest, numbered};
 pub struct Verified {
     /// Number of lines.
     pub lines: u64,
-    /// The sequence number of the oldest line. Earlier ones were removed with their files.
+    /// The sequence number of the oldest remaining line. Earlier lines were deleted by log rotation.
     pub first: u64,
     /// The last line.
     pub head: Head,

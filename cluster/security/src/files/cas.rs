@@ -129,7 +129,8 @@ impl KeyDirectory {
     }
 
     fn key_for(&self, root: Root, certificate: &[u8]) -> Result<Option<PrivateKey>, FileError> {
-        // Try the new CA's key file first, because it may be renamed to the second path at any moment.
+        // Try the new CA's key file first, because a rotation may rename it to the established key's path at any
+        // moment.
         for path in [self.next_key_path(root, ca_id(certificate)), self.ca_key_path(root)] {
             match read_key(&path) {
                 Err(FileError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => {}

@@ -54,7 +54,7 @@ async fn peer_without_certificate_completes_handshake_but_is_not_a_member() {
 }
 
 #[tokio::test]
-async fn a_joining_host_refuses_a_cluster_that_did_not_make_its_token() {
+async fn joining_host_refuses_a_cluster_that_did_not_issue_its_token() {
     let (site, other) = (Site::new(CLUSTER), Site::new(ClusterId([2; 16])));
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
 
@@ -66,7 +66,7 @@ async fn a_joining_host_refuses_a_cluster_that_did_not_make_its_token() {
 }
 
 #[tokio::test]
-async fn server_that_only_presents_the_pinned_ca_is_refused() {
+async fn server_that_presents_the_pinned_ca_but_is_not_signed_by_it_is_refused() {
     let (site, thief) = (Site::new(CLUSTER), Site::new(CLUSTER));
     // The impostor appends the real CA's certificate to one that this CA did not issue.
     let keys = thief.admit(1, now());
@@ -279,7 +279,7 @@ async fn tls_1_2_is_refused_with_a_protocol_version_alert() {
 }
 
 #[tokio::test]
-async fn silent_connection_does_not_delay_other_handshakes() {
+async fn idle_tcp_connection_does_not_delay_other_tls_handshakes() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let _silent = TcpStream::connect(server.address).await.unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use crate::identity::{self, BadIdentity};
 
 #[test]
-fn certificate_has_the_issuers_identity_choice_and_the_requests_key() {
+fn certificate_takes_its_identity_from_the_issuer_and_its_key_from_the_csr() {
     let site = Site::new(CLUSTER);
     let key = PrivateKey::generate().unwrap();
     let request = key.signing_request().unwrap();
@@ -37,7 +37,7 @@ fn names_and_ca_flag_in_a_signing_request_are_ignored() {
 }
 
 #[test]
-fn a_request_that_is_not_signed_by_its_key_is_refused() {
+fn csr_that_is_forged_malformed_or_oversized_is_refused() {
     let site = Site::new(CLUSTER);
     let mut request = PrivateKey::generate().unwrap().signing_request().unwrap();
     *request.last_mut().unwrap() ^= 1;
@@ -52,7 +52,7 @@ fn a_request_that_is_not_signed_by_its_key_is_refused() {
 }
 
 #[test]
-fn member_and_client_cas_issue_only_their_own_kind() {
+fn member_and_client_cas_refuse_to_issue_each_others_certificates() {
     let site = Site::new(CLUSTER);
     let request = PrivateKey::generate().unwrap().signing_request().unwrap();
     let client = ClientIdentity { cluster: CLUSTER, name: "a".into(), role: ApiRole::Admin };
@@ -68,7 +68,7 @@ fn member_and_client_cas_issue_only_their_own_kind() {
 }
 
 #[test]
-fn certificate_of_one_kind_yields_no_identity_of_another() {
+fn identity_parsing_refuses_a_certificate_of_the_wrong_kind() {
     let site = Site::new(CLUSTER);
     let keys = site.admit(1, now());
     let member = keys.load_member_certificate().unwrap().unwrap();
@@ -102,7 +102,7 @@ fn ambiguous_client_names_and_invalid_host_names_are_refused() {
 }
 
 #[test]
-fn certificates_are_due_for_renewal_after_two_thirds_of_their_time() {
+fn certificates_are_due_for_renewal_after_two_thirds_of_their_lifetime() {
     let site = Site::new(CLUSTER);
     let certificate = site.client_of("a", ApiRole::Viewer, now()).certificate;
     let after = |days: u64| WallTime(now().0 + days * 24 * 3600 * 1000);
@@ -175,7 +175,7 @@ fn cas_round_trip_through_files_with_owner_only_keys() {
 }
 
 #[test]
-fn a_key_that_others_can_read_is_refused_with_the_remedy() {
+fn key_file_readable_by_others_is_refused_with_a_chmod_hint() {
     let site = Site::new(CLUSTER);
     let paths = site.admit(1, now()).member_paths();
     for mode in [0o644, 0o640, 0o604, 0o660] {
@@ -202,7 +202,7 @@ fn same_ca_for_members_and_clients_is_refused() {
 }
 
 #[test]
-fn a_key_of_another_ca_is_refused() {
+fn loading_a_ca_fails_with_a_mismatched_key_or_a_non_ca_certificate() {
     let site = Site::new(CLUSTER);
 
     let refused =

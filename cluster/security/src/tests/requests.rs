@@ -48,7 +48,7 @@ fn anonymous() -> Origin {
     Origin::Anonymous("192.0.2.9:1".parse().unwrap())
 }
 
-/// Serves the health service behind the layer.
+/// Serves the gRPC health service behind the authentication layer, and returns its address.
 async fn serve(site: &Site, authenticator: &Authenticator) -> SocketAddr {
     let config = tls::api_server(&site.api(1)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -272,7 +272,7 @@ async fn a_refused_request_is_read_to_its_end_so_that_http2_delivers_the_answer(
 }
 
 #[tokio::test]
-async fn method_missing_from_the_role_table_is_unimplemented() {
+async fn grpc_method_missing_from_the_method_table_returns_unimplemented() {
     let inner = tower::service_fn(|_: Request<Body>| async {
         Ok::<_, std::convert::Infallible>(Response::new(Body::empty()))
     });

@@ -7,7 +7,7 @@ use bridge_model::text::{Escaped, abridge};
 use proto::v1;
 use proto::v1::condition::Severity;
 
-/// Maximum number of errors that get a note.
+/// Maximum number of member errors listed as notes in the cluster status.
 const MAX_NOTES: usize = 10;
 
 /// Maximum number of members named in one note.

@@ -144,7 +144,7 @@ impl View<'_> {
         known.map_or_else(|| member.to_string(), |member| member.name.to_string())
     }
 
-    /// Whether this member has a key, which it gets with its certificates.
+    /// Whether the replicated state holds a key for this member. A member gets its key together with its certificates.
     fn is_initialised(&self) -> bool {
         self.state.members.get(self.status.node).is_some_and(|member| member.key != [0; 32])
     }
@@ -161,7 +161,8 @@ impl View<'_> {
         let version = heard.map(|heard| heard.report.version.clone()).unwrap_or_default();
         let leads = self.status.leader == Some(self.status.node);
         let reachable = is_self || last_heard.is_some_and(|age| age < SILENCE);
-        // A silent member's last report does not show what it forwards at present.
+        // An unreachable member's last report may be out of date, so its VLAN count and findings are used only while it
+        // is reachable.
         let forwarded = report.as_ref().and_then(|report| report.forwarded);
         let findings = report.as_ref().and_then(|report| report.findings.clone());
         let findings = findings.filter(|_| reachable);
@@ -201,7 +202,8 @@ impl View<'_> {
         }
         let mut notes = self.time_notes();
         let has_time_notes = !notes.is_empty();
-        // Count the voters as well: Raft takes longer to notice that the leader is isolated.
+        // Check for a majority of voters as well as for a leader, because Raft takes longer to notice that the leader
+        // is isolated.
         let is_stuck = self.status.leader.is_none() || !votes.has_majority();
         if is_stuck {
             notes.push(votes.unavailable_note());

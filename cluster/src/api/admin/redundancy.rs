@@ -47,7 +47,8 @@ pub(super) async fn drain(
     let unforwarded = unforwarded_without(backend, &state, &member);
     let action = Action::Drain { member: member.id, forced: request.force };
     let index = backend.propose(action, author, None).await?.index;
-    // The response is built from the host's copy of the state, which trails the Raft node's.
+    // Wait until the drain appears in the host's copy of the state, which trails the Raft node's copy and is used for
+    // the response.
     let mut states = backend.follow();
     let is_shown = states.wait_for(|state| state.drained.contains_key(&member.id));
     drop(tokio::time::timeout(Timing::BACKUP_READY, is_shown).await);
@@ -153,7 +154,8 @@ pub(super) async fn drill(
     }
     backend.propose(Action::Drill { member: member.id, gateway }, author, None).await?;
     if vlans.is_empty() {
-        // The caller has no takeover to wait for, and its next drill must not overlap this one.
+        // The host forwards no VLANs, so the caller has no takeover to wait for. Wait here instead, so that its next
+        // drill does not overlap this one.
         let timing = timing(&state);
         tokio::time::sleep((timing.drill() + timing.lease).min(Timing::DRAIN_ANSWER)).await;
     }
@@ -376,7 +378,8 @@ fn without_backup(backend: &dyn Backend, member: NodeId) -> Vlans {
     linked(&state, |position, line| failed.leaves_unbacked(member, position, line))
 }
 
-/// For a cluster without arbiters: returns the member's VLANs for which every other gateway has resigned.
+/// Returns the member's VLANs that no other gateway can take over, because each is unreachable or has resigned. Used in
+/// a cluster without arbiters.
 fn without_adopter(backend: &dyn Backend, state: &Replicated, member: NodeId) -> Vlans {
     let Some(Member { name, .. }) = state.members.get(member) else { return Vlans::new() };
     let of_gateway = |gateway: &Name| {

@@ -111,8 +111,8 @@ pub(super) struct Changer {
 }
 
 impl Changer {
-    /// Whether the request was already answered. If so, the state machine holds the answer, and no other check may
-    /// refuse the request.
+    /// Whether the request ID was already answered. If so, the state machine holds the original answer, and local
+    /// checks must not refuse the retry.
     pub(super) fn is_repeated(&self, request: Option<&RequestId>) -> bool {
         let Some(request) = request else { return false };
         let state = self.backend.state();

@@ -63,7 +63,7 @@ impl Draft {
         Ok(draft)
     }
 
-    /// Returns the edits and their guards as one change.
+    /// Returns the edits and their preconditions (revision and etags) as one change.
     pub(super) fn change(&self, expected: Option<Revision>) -> Change {
         let preconditions = Preconditions { revision: expected, etags: self.etags.clone() };
         Change { edits: self.edits.clone(), preconditions, confirm_timeout: None }
@@ -80,8 +80,8 @@ impl Draft {
     /// Returns the failure, annotated with the index of the failing step if this is a batch.
     pub(super) fn blame(&self, rejected: Rejected) -> Failure {
         let steps = rejected.objects.iter().filter_map(|object| self.steps.get(object));
-        // A conflict with an existing object is blamed on the first step that creates it. Limits apply to the site
-        // after all steps, so a violation is blamed on the last step.
+        // A conflict with an existing object is attributed to the first step that creates the object. Limits apply to
+        // the site after all steps, so a violation is attributed to the last step.
         let is_limit = rejected.failure.reason == ErrorReason::SiteInvalid;
         let mut at = steps.filter_map(|steps| if is_limit { steps.last() } else { steps.first() });
         match at.next() {

@@ -239,8 +239,8 @@ impl ConfigService {
                 options.text = (is_whole && !is_suspect).then(|| request.document.clone());
                 options.overwrites = request.prune;
                 change.edits = edits(document, request.prune);
-                // The possibly truncated document was checked against this revision only, and this member may lag
-                // behind.
+                // Require the current revision for a document that looks truncated: it was checked only against that
+                // revision, and this member may lag behind the leader.
                 let harmless_at = is_suspect && request.prune && !request.allow_empty;
                 change.preconditions.revision = wire::revision(request.expected_revision)
                     .or(harmless_at.then_some(state.revision));
@@ -252,9 +252,10 @@ impl ConfigService {
     async fn load_file(&self, options: ChangeOptions) -> Result<Outcome, Failure> {
         let state = self.backend().state();
         let (site, text) = self.host().site_file(Arc::clone(&state.topology)).await?;
-        // A site file that matches the current site needs no revision guard.
+        // Require the revision from which the file was edited, unless the file already matches the current site.
         let revision = self.host().site_file_revision(&text).filter(|_| *state.topology != site);
-        // The possibly truncated file was checked against this revision only, and this member may lag behind.
+        // Require the current revision for a file that looks truncated: it was checked only against that revision, and
+        // this member may lag behind the leader.
         let harmless_at = Truncation::of(&text).map(|_| state.revision);
         let preconditions = Preconditions { revision: revision.or(harmless_at), etags: Vec::new() };
         let options = ChangeOptions { overwrites: true, text: Some(text), ..options };

@@ -23,8 +23,8 @@ const REVISIONS_DEFAULT: usize = 50;
 const REVISIONS_LIMIT: usize = 1000;
 /// Maximum number of hosts in a brief status.
 const BRIEF_HOSTS: usize = 3;
-/// Each page sorts all index matches of its filter. Beyond this many pages, scanning all objects of the kind is
-/// cheaper.
+/// Maximum number of pages of matches for which a filter's index is used. Each page sorts all index matches, so with
+/// more pages it is cheaper to scan all objects of the kind.
 const INDEXED_PAGES: usize = 8;
 
 /// How far a host has applied the site, as known to the local member.
@@ -69,7 +69,7 @@ impl<'a> Statuses<'a> {
 
     /// Limits each status to a few hosts that have not applied the object.
     pub(super) fn brief(mut self) -> Self {
-        // If any host lacks an object, the hosts that are furthest behind lack it too.
+        // Keep the hosts that are furthest behind: if any host has not applied an object, they have not either.
         self.hosts.sort_by_key(|host| host.applied);
         let (refusing, others): (Vec<_>, Vec<_>) =
             self.hosts.into_iter().partition(|host| !host.refusal.is_empty());
@@ -106,7 +106,7 @@ impl<'a> Statuses<'a> {
         });
     }
 
-    /// Returns a page of the leading `names` with their status: at most `len`, and only as many as fit.
+    /// Returns a page with the first objects in `names` and their status, limited to `len` objects and to `budget`.
     pub(super) fn page(
         &self,
         names: &[ObjectRef],
@@ -245,7 +245,8 @@ pub(super) fn revisions(
     let listing = format!("revisions of {}", request.object);
     let (records, next_page_token) =
         page(records, key, &listing, (request.page_token.as_str(), len))?;
-    // Every revision of the page is included. The newest get the remaining budget for their differences first.
+    // Reserve room for every revision of the page, then spend the rest of the size budget on their differences, newest
+    // revision first.
     let mut revisions: Vec<_> = records.iter().map(|record| summary(state, record)).collect();
     for revision in &revisions {
         budget.spend(revision.encoded_len() + ELEMENT_BYTES + OMITTED_BYTES);

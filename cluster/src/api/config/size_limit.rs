@@ -25,7 +25,7 @@ const TOKEN_PREFIX: &str = "differences:";
 pub(in crate::api) struct SizeBudget(usize);
 
 impl SizeBudget {
-    /// For REST, whose clients have no such limit. It is passed as an extension of the request.
+    /// The budget for REST, whose clients have no message size limit. It is passed as an extension of the request.
     pub(in crate::api) const UNLIMITED: Self = Self(usize::MAX);
 
     /// Returns the budget for the response size that the sender of `request` accepts.
@@ -87,7 +87,7 @@ pub(super) struct Listed {
 }
 
 impl Listed {
-    /// `differences` must be a prefix of `all`.
+    /// Creates a list of `differences`, which must be a prefix of `all`, and counts the rest of `all` as omitted.
     pub(super) fn new(
         differences: Vec<v1::Difference>,
         all: &[Difference],

@@ -33,7 +33,7 @@ pub(super) struct Local {
 }
 
 impl Local {
-    /// Must be called within the API's runtime.
+    /// Creates the handler of relayed calls. Must be called within the API's runtime.
     pub(super) fn new(routes: Routes, options: &Options) -> Self {
         Self {
             routes: routes.prepare(),

@@ -41,7 +41,7 @@ pub(super) fn message<T: DeserializeOwned + Name>(
 ) -> Result<T, BadField> {
     Canonical { objects }.message(&T::full_name(), &mut written, "")?;
     serde_json::from_value(written).map_err(|why| {
-        // The serde error quotes the whole value, however long, before it says what was expected.
+        // Shorten the serde error, which quotes the whole value, however long, before it says what was expected.
         let why = why.to_string();
         let why = match why.rsplit_once(", expected ") {
             Some((found, expected)) => {

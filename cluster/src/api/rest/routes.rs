@@ -52,7 +52,8 @@ pub(super) enum Input {
     Resource,
 }
 
-/// Builds the route of one `rest` column: with the handler that it names, or as a read of one host's state.
+/// Builds the route for one `rest` entry of the method table. The route either calls the named handler or reads one
+/// host's state.
 macro_rules! rpc_route {
     ($method:literal, ($verb:ident $path:literal, $input:ident, $handler:ident)) => {
         route(Verb::$verb, $path, Operation::Rpc($method, Input::$input), super::$handler)

@@ -163,7 +163,7 @@ async fn a_snapshot_restores_the_site_and_a_damaged_one_is_refused() {
 }
 
 #[tokio::test]
-async fn an_unknown_token_and_a_bad_name_are_refused() {
+async fn unknown_token_and_invalid_member_name_are_refused() {
     let served = serve().await;
     let mut cluster = served.cluster.clone();
 

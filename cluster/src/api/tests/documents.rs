@@ -27,7 +27,7 @@ fn with_confirm_timeout(text: &str, seconds: i64) -> v1::ApplyRequest {
 }
 
 #[tokio::test]
-async fn apply_adds_prune_removes_and_no_op_creates_no_revision() {
+async fn apply_merges_or_prunes_and_creates_no_revision_if_unchanged() {
     let served = serve().await;
 
     let first = served.apply(document(WEB)).await.unwrap();

@@ -15,7 +15,7 @@ use tonic::{Code, Request};
 use super::super::Backend as _;
 use super::super::testing::{TestServer, document, failure, name, serve};
 
-/// A receive limit that a thousand objects exceed.
+/// A response size limit, in bytes, that is too small for a thousand objects.
 const SMALL: usize = 16 << 10;
 
 fn small<T>(message: T) -> Request<T> {

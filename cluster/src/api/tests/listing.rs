@@ -101,7 +101,7 @@ async fn invalid_filter_error_lists_the_valid_keys() {
 }
 
 #[tokio::test]
-async fn brief_status_lists_few_lagging_hosts_and_prefers_refusing_ones() {
+async fn brief_status_caps_lagging_hosts_and_prefers_those_refusing_the_revision() {
     let served = serve().await;
     let revision =
         Revision(served.apply(document("bridges: [{name: web}]")).await.unwrap().revision);

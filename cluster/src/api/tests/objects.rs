@@ -67,7 +67,7 @@ async fn refused_change_error_includes_a_remedy() {
 }
 
 #[tokio::test]
-async fn object_create_get_update_delete() {
+async fn object_can_be_created_read_updated_and_deleted() {
     let served = serve().await;
     let mut config = served.config.clone();
 

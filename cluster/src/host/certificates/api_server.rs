@@ -48,8 +48,8 @@ impl Cluster {
         tls::api_server(&material).map_err(|error| unusable(&tls::explain(&error)))
     }
 
-    /// Opens the audit log. On failure, logs the error and returns `None`, so that a full disk does not prevent an
-    /// operator from fixing it.
+    /// Opens the audit log. On failure, logs the error and returns `None`, so that an operator can still use the API
+    /// when the disk is full.
     pub fn audit(&self) -> Option<Audit> {
         let path = self.options().directory.join("audit.log");
         match Audit::open(&path, Bounds::default(), Arc::clone(&self.options().wall)) {
@@ -98,14 +98,14 @@ pub(crate) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool,
     reload(shared).map(|()| true)
 }
 
-/// Reissues a server certificate of a retired CA from the new CA, with the same names, and reloads the listener's TLS
-/// material.
+/// If a retired CA issued the API server's certificate, reissues it from the new CA with the same names. Then reloads
+/// the listener's TLS material.
 pub(crate) fn leave_retired_ca(
     shared: &Shared,
     keys: &KeysLock,
     retired: &BTreeSet<CaId>,
 ) -> Result<(), Failure> {
-    // A file that is missing or unreadable is not from a retired CA.
+    // Treat a missing or unreadable certificate file as not issued by a retired CA.
     let chain =
         files::read_certificates(&keys.files.server_paths().certificate).unwrap_or_default();
     if let Some(own) = chain.first().filter(|own| retired.contains(&issuer_id(own)))

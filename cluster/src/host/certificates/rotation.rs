@@ -148,8 +148,8 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
     }
 }
 
-/// Whether `state` has caught up with this member's current run. A starting member replays its log, and acting on old
-/// entries would bring retired CAs back.
+/// Whether `state` includes this member's current incarnation. A starting member replays its log, and acting on older
+/// entries would reinstall retired CAs.
 fn is_current(shared: &Shared, state: &Replicated, me: Identity) -> bool {
     let member = state.members.get(me.node).filter(|_| state.cluster == me.cluster);
     member.zip(shared.begun(me)).is_some_and(|(member, begun)| member.incarnation >= begun)

@@ -10,7 +10,7 @@ use crate::host::{ReceivedReport, Report};
 
 /// Maximum number of hosts that are listed with their full report.
 pub(super) const DETAILED: usize = 16;
-/// A host whose last report is this old has missed one.
+/// Report age at which a host counts as having missed a report.
 const LATE: Duration = Duration::from_millis(1500);
 
 /// A host's last report and its age, if it was ever heard.
@@ -60,7 +60,8 @@ fn outline(report: &Report) -> Report {
     Report { version, log_version, programmed, applied, forwarded, findings, ..Report::default() }
 }
 
-/// Reduces `common` to what also holds for `other`.
+/// Reduces the report `common` to what is also true of `other`: the lower progress values, and other fields only where
+/// both agree.
 fn intersect(mut common: Report, other: &Report) -> Report {
     if common.version != other.version {
         common.version.clear();

@@ -63,7 +63,7 @@ struct Contact {
     member: Member,
     called: Option<Duration>,
     not_before: Duration,
-    /// Since when calls have failed without any report from the member.
+    /// The time of the first failed call since the member last reported, if any.
     unreachable: Option<Duration>,
     /// Whether the member's MACs are withdrawn until it reports again.
     is_silenced: bool,
@@ -111,7 +111,8 @@ impl Gossip {
 
     fn choose_contacts(&mut self, macs: &mut Registry) {
         let members = self.members.clone();
-        // A renamed member has different bridges, so its contact is recreated.
+        // Recreate the contact of a member that was removed or whose name or address changed. A renamed member has
+        // different bridges.
         let is_outdated = |known: &&Member| {
             let is_same = |now: &Member| (&now.name, &now.address) == (&known.name, &known.address);
             !members.get(known.id).is_some_and(is_same)
@@ -171,7 +172,7 @@ impl Gossip {
         self.generation
     }
 
-    /// Returns the hosts with which this one needs no BFD session; they reach the same result. A host with a trunk
+    /// Returns the hosts with which this one needs no BFD session; the relation is symmetric. A host with a trunk
     /// monitors all others, because that is how it detects the loss of its underlay.
     pub(crate) fn unrelated_hosts(&self) -> BTreeSet<Name> {
         let trunk_hosts = self.sharing.trunk_hosts();
@@ -283,13 +284,14 @@ impl Gossip {
         macs.unsilence(member);
     }
 
-    /// Checks the members' releases, and silences members that have stopped reporting.
+    /// Checks whether any member runs release 0.1.0, and withdraws the MACs of members that have stopped reporting.
     pub(crate) fn review(&mut self, now: Duration, macs: &mut Registry) {
         let has_old_release = self.reports.has_old_release(&self.members);
         if std::mem::replace(&mut self.has_old_release, has_old_release) != has_old_release {
             self.choose_contacts(macs);
         }
-        // If this host has stalled, the missing reports are its own fault, so restart the silence timer.
+        // If this host itself has stalled, missing reports say nothing about the other members, so restart the silence
+        // timer.
         if now >= std::mem::replace(&mut self.reviewed, now) + REVIEW + INTERVAL {
             self.listening_since = now;
         }
@@ -303,7 +305,8 @@ impl Gossip {
             return;
         }
         for (id, contact) in &mut self.contacts {
-            // Silence an unreachable member even if a hub still hears it, because its MACs go stale here.
+            // Withdraw an unreachable member's MACs even if a hub still gets its reports, because this host receives no
+            // updates for them.
             let unreachable = contact.unreachable.map(|since| now.saturating_sub(since));
             if self.reports.age(now, &contact.member).max(unreachable) >= Some(SILENCE) {
                 contact.is_silenced = true;

@@ -16,13 +16,13 @@ pub(super) struct Sharing {
     /// This host's name and the last site that was processed.
     followed: Option<(Name, Arc<Topology>)>,
     trunk_hosts_by_gateway: Groups,
-    /// The other hosts of each bridge that this one has.
+    /// The other hosts on each of this host's bridges, keyed by bridge name.
     hosts_by_bridge: Groups,
     bridges_by_host: Groups,
 }
 
 impl Sharing {
-    /// Returns the hosts and bridges for which [`Self::shares`] has changed.
+    /// Updates the shared bridges from `site`. Returns the (host, bridge) pairs for which [`Self::shares`] has changed.
     pub(super) fn follow(&mut self, me: &Name, site: &Arc<Topology>) -> Vec<(Name, Name)> {
         let index = site.index();
         let mut changed = Vec::new();

@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn join_token_lifetime_is_one_second_to_one_day() {
+    fn join_token_lifetime_must_be_between_one_second_and_one_day() {
         assert_eq!(checked_lifetime(None, &JOIN_LIFETIME), Ok(HOUR));
         assert_eq!(
             checked_lifetime(Some(proto_duration(1, 0)), &JOIN_LIFETIME),

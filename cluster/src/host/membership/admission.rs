@@ -42,7 +42,7 @@ const MAX_CONCURRENT: usize = 4;
 /// be too new to have reached this member.
 const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
-/// Tolerance for a join token that was dated by a clock running ahead.
+/// Margin on the maximum lifetime of a join token, in case the clock that set its expiry time was running ahead.
 const CLOCK_MARGIN: Duration = Duration::from_secs(60 * 60);
 
 /// Maximum length of a cluster address, in bytes.
@@ -105,8 +105,8 @@ impl Admission {
             None => self.redeem(&node, &state, &secret, candidate, supported).await?,
         };
         if !request.further_addresses.is_empty() {
-            // The host registers its further addresses itself, but only after the leader has reached it, which may
-            // require one of them.
+            // Register the host's additional addresses on its behalf. It can do so itself only after the leader has
+            // reached it, which may require one of those addresses.
             let further = request.further_addresses.clone();
             let action = Action::Advertise { member: admitted.id, further };
             if let Err(error) = node.propose(action, registration::author(&self.shared), None).await
@@ -203,8 +203,8 @@ fn is_host_and_port(address: &str) -> bool {
         && address.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// Returns the member that this host already is, if the response to its first request was lost. The host must present
-/// the token that admitted that member, and the member must never have started, so that its ID cannot be used with two
+/// Returns the member entry from an earlier admission of this host whose response was lost. The host must present the
+/// token that admitted that member, and the member must never have started, so that its ID cannot be used with two
 /// stores.
 fn admitted_before(
     node: &Node,
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_ca_keys_error_says_where_to_ask() {
+    fn missing_ca_keys_error_refers_to_other_members() {
         let state = Replicated::default();
 
         assert!(no_ca_keys(&state, "admit hosts").message.contains("to admit hosts: ask"));

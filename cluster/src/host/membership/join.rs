@@ -166,7 +166,8 @@ async fn request_admission(
                 None => return Ok(response),
                 Some(refused) => {
                     let failure = proto::replicated::failure(&refused);
-                    // Another member may have the CA keys or know a leader.
+                    // Try the next address only if the refusal is specific to this member: another one may have the CA
+                    // keys or know the leader.
                     if !may_differ_elsewhere(failure.reason) {
                         return Err(failure);
                     }
@@ -314,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn join_discards_a_site_only_with_discard_site() {
+    fn joining_with_a_non_empty_site_requires_the_discard_site_flag() {
         let empty = Topology::default();
         let site = site::parse("t", "bridges:\n- name: web\n").unwrap();
 

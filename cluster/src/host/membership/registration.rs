@@ -15,7 +15,7 @@ use crate::host::state::Shared;
 /// Initial and maximum backoff after a failed proposal.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 
-/// Interval between two proposals of the further addresses.
+/// Interval between two attempts to register this member's additional cluster addresses.
 const ADVERTISE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Publishes each state of the Raft node, for as long as it runs.
@@ -63,7 +63,8 @@ pub(crate) async fn register(shared: Arc<Shared>, node: Node, me: Identity) {
     }
 }
 
-/// Keeps this member's further addresses in the log. They are refused while a member runs an older release.
+/// Keeps this member's additional cluster addresses up to date in the replicated state. The command is refused while
+/// any member runs an older release.
 pub(crate) async fn advertise(shared: Arc<Shared>, node: Node, me: Identity) {
     let further: Vec<_> = shared.addresses().into_iter().skip(1).collect();
     let differs = |state: &Arc<Replicated>| {

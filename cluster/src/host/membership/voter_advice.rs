@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_the_third_voter_warns_that_one_is_left() {
+    fn removing_one_of_three_voters_warns_that_only_one_still_votes() {
         let two = members(&[MemberRole::Gateway; 2]);
 
         let notes = after_removal(&two, &ids(&[1]));

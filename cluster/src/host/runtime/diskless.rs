@@ -10,8 +10,8 @@ use crate::host::state::Shared;
 
 /// Interval at which the store's health is checked.
 const POLL: Duration = Duration::from_millis(100);
-/// A store write that takes this long is bypassed. Well below the time that arbiters give a host to apply a new
-/// assignment.
+/// Duration of a store write after which the log is fetched from other members instead. Well below the time that
+/// arbiters give a host to apply a new assignment.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
 /// Interval between two attempts to obtain an incarnation.
 const RETRY: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ async fn follow(shared: &Shared, log: &Diskless) {
     }
 }
 
-/// Gets an incarnation for a process whose store failed before it had one.
+/// Obtains an incarnation number for this process if its store failed before one was assigned.
 async fn begin(shared: &Shared, log: &Diskless) {
     loop {
         tokio::time::sleep(RETRY).await;

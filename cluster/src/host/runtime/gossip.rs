@@ -91,7 +91,7 @@ impl ContactTask {
         }
     }
 
-    /// While this member considers itself removed, waits until it is time to check again.
+    /// Waits while this member considers itself removed from the cluster, for at most `REMOVED_INTERVAL`.
     async fn wait_while_removed(&self) {
         let until = self.shared.now() + REMOVED_INTERVAL;
         while self.shared.is_removed() && self.shared.now() < until {

@@ -36,8 +36,8 @@ impl PeerHandler for HostHandler {
         else {
             return Ok(());
         };
-        // For other messages, an unknown member is assumed to be newly admitted. A holder of the old CA's key could
-        // exploit that, so a request for CA keys is checked against the latest member list.
+        // Check a request for CA keys against the latest member list. Other messages from an unknown member are
+        // accepted on the assumption that it was just admitted, which a holder of the old CA's key could exploit.
         let state = self.0.node()?.read().await?;
         let listed = state.members.get(sender.identity.node);
         if listed.is_some_and(|member| member.key == sender.key && member.role.may_vote()) {

@@ -1,4 +1,5 @@
-//! The cluster side of relayed reads: the connection to another member, and how far a relayed role is trusted.
+//! Relayed reads between members: calls the other member, and caps the API role that a relaying member may claim for
+//! its client.
 //!
 //! Relayed reads use separate connections, and the API's threads do the work at both ends. The cluster's threads only
 //! move the bytes on the responding member.
@@ -64,8 +65,8 @@ fn too_old(member: &Member) -> Failure {
     Failure::new(ErrorReason::UpgradeRequired, message).with("member", name)
 }
 
-/// Returns the highest API role that a member may relay, which matches what it could do by itself. `role` is `None` for
-/// a member that this one does not know yet.
+/// Returns the highest API role that a member may claim for a relayed call, which matches the member's own privileges.
+/// `role` is `None` for a member that this one does not know yet.
 const fn max_relayed_role(role: Option<MemberRole>) -> ApiRole {
     match role {
         Some(MemberRole::Gateway | MemberRole::Witness) => ApiRole::Admin,

@@ -341,8 +341,9 @@ impl Supervisor {
         Ok((identity, self.founder_entry(identity)))
     }
 
-    /// Returns the founder's entry, in case the log does not have it yet: the identity is stored before the first
-    /// entries, and the process may have exited in between. A joining host never gets the founder's ID.
+    /// Returns the founder's member entry if `identity` is the founder's. The log may not have the entry yet, because
+    /// the process can exit after storing its identity and before writing the first log entries. A joining host never
+    /// gets the founder's ID.
     fn founder_entry(&self, identity: Identity) -> Option<Member> {
         let options = &self.shared.options;
         (identity.node == FOUNDER).then(|| Member {

@@ -98,7 +98,7 @@ impl Shared {
         }
     }
 
-    /// Whether a host with a certificate of this cluster, and with `key` if known, is not a member.
+    /// Whether the holder of a certificate of this cluster is not a member. `key` is the certificate's key, if known.
     ///
     /// A certificate is invalid once the member list lacks its ID, or has a different key for it. But member IDs are
     /// log indices, so an ID beyond the applied index belongs to a member that this one does not know yet, and that may

@@ -30,7 +30,8 @@ impl Shared {
             *shown = state.clone();
             true
         });
-        // An unpublished, older state may lack members whose MACs are known, so gossip must not follow it.
+        // Update gossip only from a state that was published: an older state may lack members whose MACs are already
+        // known.
         if !is_shown {
             return;
         }

@@ -13,7 +13,8 @@ use crate::host::{FaultKind, ReceivedReport, Report};
 impl Shared {
     pub(crate) fn set_report(&self, report: Report) {
         let before = std::mem::replace(&mut *self.report.lock(), report.clone());
-        // A drain or drill may be waiting for these fields, so report at once.
+        // Report a change of the forwarded VLAN count or of the takeovers at once, because a drain or drill may be
+        // waiting for it.
         if (before.forwarded, before.takeovers) != (report.forwarded, report.takeovers) {
             self.announce();
         }
@@ -42,23 +43,26 @@ impl Shared {
         report.log_version = LogVersion::NEWEST;
         report.storage = self.storage_fault();
         if report.storage.as_ref().is_some_and(|fault| fault.kind == FaultKind::Diverged) {
-            // After a divergence, these numbers refer to different entries in the cluster's log.
+            // Clear the revision, applied index and failures: once this member's log has diverged, they refer to
+            // different entries than in the cluster's log.
             (report.programmed, report.applied, report.failed) = Default::default();
         }
         report
     }
 
-    /// Records the failures in this generation, as detected by heartbeats.
+    /// Records the failures that heartbeats have detected in this assignment generation.
     pub(crate) fn set_failed(&self, generation: Generation, failed: &Failed) {
         let now = (generation, failed.clone());
         let before = std::mem::replace(&mut *self.failed.lock(), now.clone());
-        // A new generation alone needs no announcement, because every member gets it from the log.
+        // Report to other members at once only if there are failures. Every member learns of a new assignment
+        // generation from the log anyway.
         if before != now && *failed != Failed::default() {
             self.announce();
         }
     }
 
-    /// Returns the failures in `generation` according to other members' reports, given those already `known`.
+    /// Returns the failures in the assignment `generation` according to other members' reports, given those already
+    /// `known`.
     pub(crate) fn failed_by_others(&self, generation: Generation, known: &Failed) -> Failed {
         known.merge_reports(
             generation,

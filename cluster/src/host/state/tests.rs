@@ -85,7 +85,7 @@ fn replayed_older_state_does_not_withdraw_a_members_macs() {
 }
 
 #[test]
-fn lagging_member_accepts_newer_ids_and_refuses_removed_ones() {
+fn lagging_member_accepts_newly_admitted_members_and_refuses_removed_ones() {
     let state = state(1, 60, &[1, 5], &[3, 9]);
 
     assert!(!is_non_member_in(&state, 6, NodeId(7), Some([8; 32])), "admitted since");

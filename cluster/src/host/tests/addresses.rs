@@ -18,7 +18,7 @@ async fn half_silent(label: &str) -> (Host, TcpListener) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_works_when_every_first_address_is_unresponsive() {
+async fn cluster_works_when_each_members_first_address_is_unresponsive() {
     let ((a, _silent_a), (b, _silent_b)) = (half_silent("gw-a").await, half_silent("gw-b").await);
     a.cluster().init().await.unwrap();
 

@@ -70,7 +70,7 @@ async fn join_token_created_with_a_future_clock_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_with_a_wrong_clock_is_reported_and_overridden() {
+async fn wrong_leader_clock_is_reported_and_overridden_by_cluster_time() {
     let hosts = three_gateways().await;
     let a = &hosts["gw-a"];
     a.cluster().api_tls(API).unwrap();

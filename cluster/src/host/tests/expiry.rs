@@ -30,7 +30,7 @@ async fn switch_off_for_years(host: &Host, issuer: &Host) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn expiry_warns_a_year_ahead_for_cas_but_not_for_renewed_certificates() {
+async fn cas_get_an_expiry_warning_a_year_ahead_but_renewed_certificates_do_not() {
     let mut a = founder().await;
     a.cluster().api_tls(API).unwrap();
     assert_eq!(expiring(&a), []);

@@ -140,7 +140,7 @@ async fn admission_can_be_retried_only_with_the_original_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn join_replaces_a_site_only_with_discard_site_and_keeps_a_copy() {
+async fn join_needs_the_discard_site_flag_and_backs_up_the_old_site() {
     let a = founder().await;
     let b = Host::with("gw-b", |options| options.first_site = site_with("mine")).await;
     b.settled().await;
@@ -193,7 +193,7 @@ async fn a_host_that_joined_is_still_a_member_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn init_and_join_tokens_need_a_cluster_address() {
+async fn cluster_init_and_join_token_creation_fail_without_a_cluster_address() {
     let alone = Host::with("gw-a", |options| options.listen.clear()).await;
     alone.settled().await;
 

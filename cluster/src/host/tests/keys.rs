@@ -64,7 +64,7 @@ fn is_refused(response: Option<&peer_response::Message>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_certificate_is_valid_only_with_the_listed_key() {
+async fn member_certificate_is_accepted_only_if_its_key_is_in_the_member_list() {
     let a = founder().await;
     let b = member(&a, v1::MemberRole::Host, "gw-b").await;
     let state = a.cluster().state();
@@ -175,7 +175,7 @@ async fn callers_that_race_for_the_server_certificate_all_get_a_matching_pair() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn racing_inits_make_one_set_of_keys() {
+async fn concurrent_cluster_inits_create_one_set_of_keys() {
     let a = Host::new("gw-a").await;
     a.settled().await;
 
@@ -214,7 +214,7 @@ async fn broken_cluster_issued_server_certificate_is_reissued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mismatched_operator_certificate_is_reported_and_kept() {
+async fn operator_certificate_with_a_wrong_key_is_reported_and_not_replaced() {
     let (a, other) = (founder().await, founder().await);
     other.cluster().api_tls(API).unwrap();
     let (theirs, ours) = (files(&other).server_paths(), files(&a).server_paths());

@@ -155,7 +155,7 @@ async fn offline_member_blocks_each_rotation_phase_until_it_returns() {
     c.restart().await;
     until("the end of the rotation", || a.cluster().state().rotation_progress().is_none()).await;
     assert_eq!(trusted(&c), trusted(a));
-    // The heartbeat thread must have the same key whether it was restarted or rekeyed.
+    // All members must hear each other's heartbeats, whether they got the new key by a restart or while running.
     let hears_all = |host: &Host| {
         let seen = host.cluster().leases().unwrap().overview();
         seen.view.values().filter(|peer| peer.is_alive).count() == 3
@@ -164,7 +164,7 @@ async fn offline_member_blocks_each_rotation_phase_until_it_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn finished_rotation_locks_out_only_clients_that_did_not_update() {
+async fn finished_ca_rotation_locks_out_only_clients_with_old_credentials() {
     let a = founder().await;
     let remote = Remote::of(&a).await;
     let is_served = async |issued: &v1::IssueCertificateResponse| {
@@ -287,7 +287,7 @@ async fn only_listed_voters_get_new_ca_keys_and_retired_certificates_fail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rotation_resumes_after_a_crash_in_last_phase_and_keeps_operator_ca() {
+async fn ca_rotation_resumes_after_a_crash_in_last_phase_and_keeps_operator_ca() {
     let mut a = founder().await;
     let theirs = Ca::generate(Root::Peer, a.cluster().state().cluster, a.clock.now()).unwrap();
     let ours = files(&a).trusted(Root::Client).unwrap().remove(0);

@@ -45,7 +45,7 @@ async fn leadership_is_transferred_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removed_member_is_refused_reports_it_and_keeps_its_site() {
+async fn removed_member_reports_its_removal_refuses_changes_and_keeps_its_site() {
     let mut hosts = three_gateways().await;
     add(hosts["gw-a"].cluster(), "kept").await.unwrap();
     until("the site on the one to go", || has(&hosts["gw-c"].cluster().state(), "kept")).await;
@@ -87,7 +87,7 @@ async fn self_removal_reports_the_remaining_voters() {
     let hosts = three_gateways().await;
     // With an even number of members left, the leader keeps its vote.
     let handed_over = tokio::time::timeout(TIMEOUT, async {
-        // On a busy machine a member may not take over in time.
+        // Retry the leadership transfer, which can time out on a busy machine.
         while hosts["gw-a"].cluster().transfer(Some(&name("gw-c"))).await.is_err() {}
     });
     handed_over.await.unwrap();

@@ -50,7 +50,7 @@ async fn second_process_reports_a_locked_store_and_opens_it_once_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn obstructed_store_path_is_retried_until_it_opens() {
+async fn store_open_is_retried_until_a_file_blocking_its_directory_is_removed() {
     let directory = tempfile::tempdir().unwrap();
     // A file where the directory of the store should be.
     std::fs::write(directory.path().join("store"), b"in the way").unwrap();
@@ -70,7 +70,7 @@ async fn obstructed_store_path_is_retried_until_it_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn interrupted_founding_resumes_at_next_start() {
+async fn interrupted_cluster_creation_resumes_at_next_start() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir(directory.path().join("store")).unwrap();
     let path = directory.path().join("store").join("cluster.redb");
@@ -144,7 +144,7 @@ async fn a_full_disk_refuses_changes_stops_the_store_and_recovers_with_space() {
     assert!(!refused.message.contains("transfer-leader"), "nobody else could lead: {refused}");
     assert_eq!(host.outage_reason(), None);
 
-    // Commands that are exempt from the reserve use up the remaining space.
+    // Fill the disk completely, then propose commands that are exempt from the free-space check until the store fails.
     disk.fill(0);
     let filled = tokio::time::timeout(TIMEOUT, async {
         while host.outage_reason().is_none() {

@@ -15,7 +15,7 @@ use crate::status::HOST;
 #[derive(Clone, Debug)]
 pub struct Configured {
     node_path: PathBuf,
-    /// The node file as it was at the start.
+    /// The node file as read at daemon startup.
     pub(super) started: NodeFile,
     /// The node file as it was last applied.
     pub(super) node: NodeText,
@@ -28,7 +28,7 @@ pub struct Configured {
 }
 
 impl Configured {
-    /// Reads the added interfaces that go with `node`, the node file at `node_path`.
+    /// Builds the startup configuration from `node`, the node file at `node_path`, and from the added-interfaces file.
     pub fn at_start(node_path: &Path, node: NodeText) -> Self {
         let mut configured = Self {
             node_path: node_path.to_owned(),

@@ -27,12 +27,12 @@ pub use self::service::InterfaceService;
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
-/// The owner of the set of interfaces.
+/// Owns this host's interface list and serializes changes to it.
 #[derive(Debug)]
 pub struct Registry {
     shared: Arc<Shared>,
     control: ControlHandle,
-    /// Held for the whole of a change.
+    /// The interface definitions. The lock is held for the duration of a change.
     configured: tokio::sync::Mutex<Configured>,
     /// Snapshot for readers, so that they do not wait for a change in progress.
     published: Mutex<Arc<InterfaceList>>,
@@ -69,7 +69,7 @@ impl Registry {
         let defined: BTreeMap<_, _> =
             list.in_use().map(|entry| (entry.1.name().as_str(), entry)).collect();
         for interface in interfaces {
-            // Only an interface that is being added is open and not yet published.
+            // Skip an interface that is still being added: it is open, but not yet in the published list.
             let Some((source, definition)) = defined.get(interface.name.as_str()) else { continue };
             interface.settings.clone_from(&definition.settings);
             interface.set_source(match source {

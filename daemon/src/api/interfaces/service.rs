@@ -29,7 +29,7 @@ pub struct InterfaceService {
 }
 
 impl InterfaceService {
-    /// The service of `registry`; `config` checks roles and keeps the audit log.
+    /// Creates the service for `registry`. `config` checks roles and keeps the audit log.
     pub fn new(registry: Arc<Registry>, config: ConfigService) -> Self {
         Self { registry, config }
     }

@@ -14,7 +14,7 @@ const OBJECTS_PER_CODE: usize = 100;
 /// The `object` label of the series that counts objects beyond the limit.
 const OTHERS: &str = "others";
 
-/// For each code, how many conditions have the same labels.
+/// Number of conditions, keyed by condition code and then by label set.
 #[derive(Debug)]
 pub(super) struct Sample(BTreeMap<Reason, BTreeMap<Labels, u64>>);
 

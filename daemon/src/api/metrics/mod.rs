@@ -1,4 +1,4 @@
-//! The metrics of a host that forwards. Those of the cluster, and the listener, are in [`cluster::metrics`].
+//! Prometheus metrics of a forwarding host. The cluster metrics and the HTTP listener are in [`cluster::metrics`].
 //!
 //! Each submodule has a `Sample`, copied from the shared state, and the metric families that read it. A scrape queries
 //! no driver, walks no MAC table and derives no condition. It loops only under the learner's lock, which it yields

@@ -69,7 +69,8 @@ impl Sample {
     }
 }
 
-/// The owners of counters that are part of the site in force. Removed ports keep their slots for a while.
+/// Returns the ports, tunnels and interfaces of the running site that have a counter slot. Removed ports, which keep
+/// their slots for a while, are omitted.
 fn owners(site: &SiteView) -> Vec<Counted> {
     let bound: BTreeMap<&Name, &PortView> =
         site.ports.iter().map(|port| (&port.name, port)).collect();

@@ -80,7 +80,7 @@ fn condition_labels_omit_macs_and_cap_object_count() {
     );
 }
 
-/// Every family, under its heading in the reference.
+/// Returns all metric families, grouped by their heading on the metrics reference page.
 fn sections() -> [(&'static str, Vec<Description>); 7] {
     fn described<S>(families: &[Family<S>]) -> Vec<Description> {
         families.iter().map(|family| family.description).collect()
@@ -122,7 +122,8 @@ fn metrics_reference_page_is_current() {
     }
 }
 
-/// Checks a selector without its quotes, such as `sluice_condition{code=~A|B}`, and what follows it.
+/// Checks that the Prometheus selector at the start of `text`, such as `sluice_condition{code=~A|B}` (quotes removed),
+/// uses an existing metric, labels and values. Returns the family's name.
 fn check_selector(text: &str, families: &[Description]) -> &'static str {
     let is_in_name = |c: char| c.is_ascii_lowercase() || c == '_';
     let (name, rest) = text.split_at(text.find(|c| !is_in_name(c)).unwrap());
@@ -172,7 +173,7 @@ fn alerts_and_dashboard_use_only_existing_metrics_labels_and_codes() {
     let families: Vec<_> = sections().into_iter().flat_map(|(_, families)| families).collect();
     for file in ["alerts.yml", "alerts.test.yml", "dashboard.json"] {
         let text = std::fs::read_to_string(format!("{ROOT}/packaging/monitoring/{file}")).unwrap();
-        // The tests of the rules also give series the labels that Prometheus adds.
+        // Strip the `job` and `instance` labels, which Prometheus adds and the alert rule tests therefore include.
         let text = text.replace(['\\', '"'], "").replace("job=sluice, instance=a, ", "");
         let text = text.replace("job=sluice, instance=b, ", "");
 

@@ -45,7 +45,7 @@ impl GatewayCounters for CounterService {
         let (_, extensions, request) = request.into_parts();
         let (shared, names) = (Arc::clone(&self.shared), request.names.clone());
         let work = |_| async move {
-            // A driver may take seconds to read its counters.
+            // Run on the blocking pool, because a driver may take seconds to read its counters.
             let cleared = tokio::task::spawn_blocking(move || clear(&shared, &names)).await;
             cleared.map_err(|error| Failure::new(v1::ErrorReason::Internal, error.to_string()))?
         };
@@ -119,7 +119,7 @@ fn resolve_owners(site: &SiteView, interfaces: &Interfaces, text: &str) -> Optio
     if let Some((_, interface)) = interfaces.iter().find(|(_, one)| one.name.as_str() == bare) {
         return Some(vec![Owner::Interface(interface.name.clone())]);
     }
-    // Tunnel peers, underlay links, and ports that are gone but still have drops.
+    // Remaining cases: tunnel peers, underlay links, and removed ports that still have drop counts.
     let bare = text.strip_prefix("ports/").unwrap_or(text);
     let is_match = |owner: &&Owner| matches!(owner, Owner::Port(name) if name.as_str() == bare);
     site.slots.owners().iter().find(is_match).map(|owner| vec![owner.clone()])

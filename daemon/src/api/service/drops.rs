@@ -26,7 +26,7 @@ const fn severity_rank(severity: Severity) -> u8 {
     }
 }
 
-/// One line of `ListDrops` for `slot`, without the counts.
+/// Builds the `ListDrops` entry for one counter slot and drop reason, without the counts.
 fn drop_line(
     shared: &Shared,
     observed: &Observed,

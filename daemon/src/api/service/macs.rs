@@ -14,7 +14,7 @@ use crate::state::{Shared, SiteView};
 
 /// Resolution of an entry's idle time: the data plane tracks it in sixths of the ageing time.
 const IDLE_STEPS: u32 = 6;
-/// Lookups per hold of the learner's lock, so that a takeover is not blocked for long.
+/// Maximum number of lookups while the learner's lock is held, so that a takeover is not blocked for long.
 const LOOKUPS_AT_ONCE: usize = 256;
 
 /// Error for a page token that this listing did not issue.
@@ -148,7 +148,7 @@ impl Order {
         at.map(|(owner, vid)| format!("macs:{owner}/{vid}/{mac:012x}")).unwrap_or_default()
     }
 
-    /// Returns the last rank before the page that `token` starts. The token's domain may no longer exist.
+    /// Returns the sort key after which the page for `token` starts. The token's learning domain may no longer exist.
     fn before(&self, token: &str) -> Result<Option<Rank>, BadField> {
         if token.is_empty() {
             return Ok(None);

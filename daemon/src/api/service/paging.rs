@@ -26,7 +26,7 @@ impl Page {
         Ok(Self { len, after: page_token.to_owned() })
     }
 
-    /// Leaves only this page in `entries`. Returns the token of the next one, if there is one.
+    /// Trims `entries` to this page. Returns the next page's token, which is empty on the last page.
     pub(super) fn select<T: Message>(&self, entries: &mut Vec<T>, name: fn(&T) -> &str) -> String {
         let Some(len) = self.len else { return String::new() };
         entries.retain(|entry| name(entry) > self.after.as_str());

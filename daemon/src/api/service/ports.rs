@@ -131,7 +131,7 @@ fn port(
     }
 }
 
-/// One interface of `ListInterfaces`; `all` adds every counter of the driver.
+/// Builds one entry of `ListInterfaces`. If `all` is set, it includes every driver counter.
 pub(super) fn interface(
     site: &SiteView,
     (id, interface): (InterfaceId, &Interface),
@@ -145,7 +145,8 @@ pub(super) fn interface(
     };
     let bound = site.ports.iter().filter(is_bound);
     let bound = bound.map(|port| port.object().to_string());
-    // An underlay link counts on its own interface and is reached by the kernel through another.
+    // An underlay link uses up to two interfaces: the one that carries its traffic, and the one that connects it to the
+    // kernel.
     let links = site.tables.underlay.links.iter();
     let links = links.filter(|link| link.interface == id || link.kernel == Some(id));
     let links = links.filter_map(|link| site.tables.ports.get(link.port.index()));

@@ -36,7 +36,7 @@ impl Announcer {
         self.live.takeover_monitor().begin(keeper.ticks(Timing::DUPLICATE_WINDOW));
     }
 
-    /// Sends one round, and returns the number of its frames.
+    /// Sends one round of RARP announcements, and returns the number of frames sent.
     pub(super) fn announce(&self, round: &Round) -> usize {
         let site = self.shared.site();
         let plan = Plan::new(compiled(&site), round);
@@ -52,8 +52,8 @@ impl Announcer {
         count + self.announce_recent(&plan)
     }
 
-    /// Announces the recent MACs that are not in the MAC table. They may no longer exist, so takeover records do not
-    /// count them.
+    /// Announces the recently seen MACs that are not in the MAC table. Their end hosts may be gone, so takeover records
+    /// do not count them.
     fn announce_recent(&self, plan: &Plan<'_>) -> usize {
         let recent = Arc::clone(&self.shared.recent_macs.lock());
         let wanted =

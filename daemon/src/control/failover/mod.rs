@@ -27,7 +27,8 @@ use crate::state::takeovers::Takeover;
 
 pub(super) struct FailoverDriver {
     pub(super) keeper: Arc<LeaseKeeper>,
-    /// Each worker's progress at the time of the change that is waiting to be compiled.
+    /// Snapshot of each worker's progress, taken while a DF change waits to be compiled. It shows when the workers have
+    /// emptied their queues.
     marks: Option<Marks>,
     common: Arc<Common>,
     takeover: Option<JoinHandle<()>>,
@@ -147,7 +148,8 @@ impl Control {
 }
 
 impl Common {
-    /// Executes an action that either thread may receive. `marks` belongs to the calling thread.
+    /// Executes an action that may reach either the control thread or the takeover thread. `marks` is the calling
+    /// thread's snapshot of worker progress.
     fn execute(&self, action: Action, marks: &mut Option<Marks>) {
         match action {
             Action::MarkQueues => *marks = Some(Marks::new(&self.workers)),
@@ -157,7 +159,8 @@ impl Common {
                 self.keeper.handle(Event::Announced(self.announcer.announce(&round)));
             }
             Action::EndWatch => self.announcer.finish_monitor(),
-            // The caller or `LeaseKeeper` has executed the first five. The rest result only from other threads' events.
+            // Nothing to do: the caller or `LeaseKeeper` has already executed the first five actions, and the rest
+            // arise only from events of other threads.
             Action::Compile(_)
             | Action::FailOver(_)
             | Action::Deadlines(_)

@@ -26,11 +26,11 @@ pub(super) struct Copier {
     store: SiteStore,
     /// The file's fingerprint when it was last a copy of a committed revision.
     fingerprint: Option<Fingerprint>,
-    /// The file's stamp at the last check.
+    /// The file's stamp (time, length, inode) at the last check.
     stamp: Option<Stamp>,
-    /// An author's text that could not be written to the file.
+    /// Source text submitted by the user, kept for a retry because writing it to the site file failed.
     uncopied: Option<String>,
-    /// The file's fingerprint and site, if it was written as or found to be a copy.
+    /// Fingerprint and parsed site of the file, from when it was last written or found to match a revision.
     copied: Option<(Fingerprint, Arc<Topology>)>,
 }
 
@@ -43,12 +43,12 @@ impl Copier {
         Self { shared, stamp: store.stamp(), store, fingerprint, uncopied: None, copied: None }
     }
 
-    /// Whether the file has ever been a copy of a revision.
+    /// Whether the site file has ever matched a committed revision.
     pub(super) const fn was_copy(&self) -> bool {
         self.fingerprint.is_some()
     }
 
-    /// Whether the file holds the last copy.
+    /// Whether the site file is unchanged since it last matched a committed revision.
     pub(super) fn is_loaded(&self) -> bool {
         self.store.read().is_ok_and(|text| Some(Fingerprint::of(&text)) == self.fingerprint)
     }
@@ -134,7 +134,8 @@ impl Copier {
         self.copy(&running.topology, running.revision, text);
     }
 
-    /// Accepts a site file that matches the running site, or replaces a refused file with `text`, which matches it.
+    /// Accepts the site file if it matches the running site. If the file was refused, replaces it with `text`, a
+    /// document equal to the running site.
     pub(super) fn adopt(&mut self, running: &SiteView, text: &str) {
         let on_disk = self.store.read().ok().map(|disk| Fingerprint::of(&disk));
         if on_disk.is_none() || on_disk != self.fingerprint || self.is_refused() {

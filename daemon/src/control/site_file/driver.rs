@@ -25,14 +25,15 @@ const TICK: Duration = Duration::from_millis(10);
 /// Work on the site file. Each job carries its own site, because the running one may be newer when the job runs.
 struct Job {
     kind: Kind,
-    /// For a copy: the revision that ran before it.
+    /// For a job that writes a revision to the site file: the revision that was running before that one.
     before: Option<Revision>,
     work: Box<dyn FnOnce(&mut SiteFile) + Send>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// A copy without an author's text, which the next copy may replace.
+    /// Writes text generated from the site rather than the user's own text. A later copy may replace this job in the
+    /// queue.
     Export,
     Other,
 }
@@ -42,7 +43,8 @@ struct Backlog {
     jobs: VecDeque<Job>,
     /// Start time of the job in progress, and its [`Job::before`].
     running: Option<(Duration, Option<Revision>)>,
-    /// Defers large copies, which would compete for CPU with workers that an operation is waiting for.
+    /// Whether an operation is waiting for the workers. If so, large copies are deferred, since they would compete with
+    /// the workers for CPU.
     are_workers_awaited: bool,
     /// The thread to wake after a copy.
     control: Option<Thread>,
@@ -88,7 +90,7 @@ impl SiteFileDriver {
         self.thread.thread().unpark();
     }
 
-    /// Copies the running site only if the file has never been a copy.
+    /// Writes the running site to the site file, but only if the file has never matched a revision.
     pub(in crate::control) fn copy_first(&self, text: Option<&str>) {
         let schedule = self.schedule(text);
         self.submit_unless_slow(move |file| {
@@ -116,8 +118,8 @@ impl SiteFileDriver {
         running.or_else(|| backlog.jobs.iter().find_map(|job| job.before))
     }
 
-    /// Replies with `verdict`, unless a change to `site` would bypass an edit of the file. The check is skipped while
-    /// the disk is slow, which is safe because no copy overwrites an edit.
+    /// Replies with `verdict`, or with an error if changing to `site` would ignore an unloaded edit of the site file.
+    /// The check is skipped while the disk is slow, which is safe because no copy overwrites an edit.
     pub(in crate::control) fn protect_edit(
         &self,
         site: Arc<Topology>,

@@ -1,7 +1,7 @@
 //! Converts the learner's numeric records into events with names.
 //!
-//! A flush only retires numbers, and the sweep finds their entries a second or two later. The names of retired numbers,
-//! and the time and cause of their retirement, are kept until then.
+//! A flush only retires bridge port IDs, and the sweep finds their MAC entries a second or two later. Until then, this
+//! module keeps each retired ID's names, and the time and cause of the flush.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use crate::state::events::{
 };
 use crate::state::ports::PortState;
 
-/// How long a flush is remembered. The sweep needs two seconds, and pauses while the MAC table grows.
+/// How long the names, time and cause of a flush are kept. The MAC table sweep needs two seconds, and pauses while the
+/// table grows.
 const FLUSH_MEMORY: Duration = Duration::from_secs(60);
 
 /// The daemon's start time on the wall clock, in milliseconds. Updated only when the wall clock is stepped, so that
@@ -71,7 +72,7 @@ impl MacNamer {
         }
     }
 
-    /// Adds `history`, whose numbers are those of `site`, to the log.
+    /// Adds the MAC changes in `history` to the log, resolving their fids and bridge port IDs with `site`.
     pub(super) fn record(&mut self, site: &SiteView, history: &History, log: &RwLock<Log>) {
         if *history == History::default() {
             return;
@@ -79,7 +80,8 @@ impl MacNamer {
         self.origin.follow(&self.clock);
         let events: Vec<_> =
             history.records.iter().filter_map(|record| self.event(site, record)).collect();
-        // Records without a name: a worker moved these MACs to a port just as it was flushed.
+        // Count the records whose port could not be resolved: a worker moved these MACs to a port just as it was
+        // flushed.
         let nameless = (history.records.len() - events.len()) as u64;
         let (now, mut log) = (self.clock.wall(), log.write());
         for (time, event) in events {
@@ -130,7 +132,8 @@ impl MacNamer {
         Some(location)
     }
 
-    /// Switches to the numbering of new tables. Returns one event per cause for which they flush MACs.
+    /// Switches to the bridge port IDs of newly published tables. Returns one event for each cause of the MAC flushes
+    /// that they imply.
     pub(super) fn follow(&mut self, publication: &Publication) -> Vec<Event> {
         let now = self.clock.now();
         self.flushes.retain(|_, flush| flush.at + FLUSH_MEMORY > now);

@@ -69,7 +69,7 @@ fn run_once(shared: &Shared, macs: &mut MacNamer) {
         }
     }
     let mut learning = shared.learning.lock();
-    // If the learner has a newer epoch, its records use numbers that `site` does not know. Leave them for the next
+    // If the learner has a newer epoch, its records use IDs that `site` cannot resolve. Leave them for the next
     // iteration.
     let is_current = learning.learner.epoch() == Some(site.epoch);
     let history = is_current.then(|| learning.learner.take_history());

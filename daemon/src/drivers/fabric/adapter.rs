@@ -15,7 +15,7 @@ use crate::state::Shared;
 /// Delay before restarting a failed adapter.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs one session.
+/// Runs one session of the adapter for the control plane `source`. Returns only on failure.
 async fn run(
     source: ControlPlane,
     session: Session,
@@ -25,7 +25,7 @@ async fn run(
         ControlPlane::Evpn => fabric_evpn::run(session, shared.host.frr_run_dir.clone())
             .await
             .map_err(|why| why.to_string()),
-        // These two have no adapter.
+        // The control planes `none` and `api` have no adapter.
         ControlPlane::None | ControlPlane::Api => std::future::pending().await,
         ControlPlane::Ovsdb => {
             let remote = match &shared.host.ovsdb {

@@ -201,7 +201,7 @@ impl Driver {
     /// Syncs one batch of MACs. Returns true if more are pending.
     fn follow_macs(&mut self, site: &SiteView, fabric: &mut Fabric) -> bool {
         let (mut learning, run) = (self.shared.learning.lock(), &mut self.run);
-        // The learner briefly has a newer image than the published site.
+        // Skip this iteration if the learner already has a newer image than the published site, which happens briefly.
         if learning.learner.epoch() != Some(site.epoch) {
             return false;
         }

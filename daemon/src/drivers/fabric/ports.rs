@@ -24,7 +24,7 @@ pub(super) struct Bridge {
 pub(super) struct Ports {
     pub(super) bridges: BTreeMap<Vni, Bridge>,
     pub(super) vnis: BTreeMap<Fid, Vni>,
-    /// Whether this host has a local port, or reaches a sibling.
+    /// Whether this host can deliver frames from external VTEPs: it has a local port, or a tunnel to a sibling gateway.
     pub(super) can_deliver: bool,
 }
 

@@ -9,7 +9,7 @@ use fwd::{AnnounceResult as Outcome, Learner};
 
 use super::ports::Ports;
 
-/// Buckets scanned per hold of the lock.
+/// Number of MAC table buckets scanned each time the learner's lock is taken.
 const BUCKETS: u64 = 4096;
 /// Maximum number of passes over the table, if entries move between buckets during a scan.
 const WALKS: u32 = 3;

@@ -14,7 +14,7 @@ use nix::sys::socket::{
     UnixAddr, getpeername, getsockname, recvmsg, sendmsg, shutdown, socketpair,
 };
 
-/// The line sent with connection descriptors, which replace all earlier ones.
+/// The line that accompanies a set of connection descriptors. Each set replaces the previous one.
 const CONNECTIONS: &str = "connections";
 /// Maximum number of descriptors that the kernel passes in one message (`SCM_MAX_FD`).
 const MAX_FDS: usize = 253;
@@ -37,8 +37,8 @@ impl Channel {
         Ok(self.send(line, &[])?)
     }
 
-    /// Sends the watchdog duplicates of this process's connections at `paths`. DPDK does not expose their descriptors,
-    /// so all open ones are checked.
+    /// Sends the watchdog duplicates of this process's Unix socket connections at `paths`. DPDK does not expose their
+    /// descriptors, so every open descriptor is examined.
     pub(super) fn send_connections(&self, paths: &BTreeSet<PathBuf>) -> io::Result<()> {
         // If no descriptor is free, retry at the next rescan.
         let Ok(open) = std::fs::read_dir("/proc/self/fd") else { return Ok(()) };

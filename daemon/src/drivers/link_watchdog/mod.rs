@@ -48,7 +48,8 @@ const OPTION: &str = "--guard-carrier";
 
 /// Interval between heartbeats to the watchdog.
 const BEAT: Duration = Duration::from_millis(5);
-/// Heartbeats between rescans of the connections. A peer may reconnect before its link is seen down.
+/// Number of heartbeats between rescans of the connections. Rescans are periodic because a peer may reconnect before
+/// its link is seen to be down.
 const RESCAN_BEATS: u32 = 200;
 /// Time after which a heartbeat is overdue. From then on the daemon is checked every `POLL`.
 const OVERDUE: Duration = Duration::from_millis(7);
@@ -157,7 +158,7 @@ const SHUTDOWN: &str = "bye";
 #[derive(Debug)]
 pub struct LinkWatchdog {
     process: Child,
-    /// Held until the heartbeat thread takes it.
+    /// The channel to the watchdog process, kept here until the thread that sends heartbeats takes it.
     channel: Option<Channel>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -180,7 +181,8 @@ impl LinkWatchdog {
     /// A thread cannot be spawned.
     pub fn follow(&mut self, shared: Arc<Shared>, leases: Arc<LeaseKeeper>) -> std::io::Result<()> {
         let Some(channel) = self.channel.take() else { return Ok(()) };
-        // The watchdog started before CPUs were assigned, and would interrupt a worker at every heartbeat.
+        // Move the watchdog off the workers' CPUs. It started before CPUs were assigned, and would otherwise interrupt
+        // a worker at every heartbeat.
         if shared.workers.iter().any(|worker| worker.is_dedicated)
             && let Err(error) = share_affinity(self.process.id())
         {
@@ -305,10 +307,10 @@ impl StallDetector {
 
 /// Main loop of the watchdog process. Runs until the daemon shuts down cleanly or dies.
 pub fn watch() {
-    // Without a name, `top` shows the process as "exe".
+    // Set the process name, or `top` shows it as "exe".
     let _ = nix::sys::prctl::set_name(c"sluice-guard");
-    // Terminals and service managers send these signals to the whole process group, but the watchdog must outlive the
-    // daemon.
+    // Block the termination signals. Terminals and service managers send them to the whole process group, but the
+    // watchdog must outlive the daemon.
     let ends: SigSet = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP].into_iter().collect();
     let _ = ends.thread_block();
     // Lock the code in memory, so that reacting to the daemon's death needs no disk read. The daemon warns if locking
@@ -353,7 +355,7 @@ pub fn watch() {
         }
     }
     let has_connections = far_end.shut_connections();
-    // After a failed start no link is watched yet, and the daemon reports its own error.
+    // Act and log only if something is watched. After a failed start nothing is, and the daemon reports its own error.
     if has_connections || !watched.all.is_empty() {
         set(&watched.all, KernelLink::set_down);
         tracing::error!(process = daemon, "sluiced is gone: the links of its trunks are down");
@@ -381,7 +383,7 @@ impl ProcessState {
     fn parse(stat: &str) -> Self {
         /// `PF_EXITING`, and `PF_SIGNALED`, which is set during a core dump.
         const EXITING: u64 = 0x404;
-        /// SIGKILL, which stays pending until the process is scheduled.
+        /// The SIGKILL bit in the mask of pending signals. The signal stays pending until the process is scheduled.
         const KILLED: u64 = 1 << (Signal::SIGKILL as u64 - 1);
         // The fields after the name, which may contain spaces: state, five numbers, flags, 21 numbers, pending signals.
         let mut rest = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
@@ -472,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_failover_timers_keep_links_up_through_a_longer_stall() {
+    fn failover_timer_slack_extends_the_watchdog_stall_timeout() {
         let slack = Duration::from_secs(1);
         let watched = WatchedLinks { shared: Links::from([1]), slack, ..WatchedLinks::default() };
         assert_eq!(watched.links_to_drop(slack, Timing::WATCHDOG_STOPPED), Links::new());

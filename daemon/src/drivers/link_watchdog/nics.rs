@@ -31,12 +31,12 @@ impl NicLinks {
         Ok(Self { down: Links::new(), orders, thread })
     }
 
-    /// Holds the links in `down` down and restores all others. Does not block.
+    /// Takes the links in `down` down, and brings all others back up. Does not block.
     pub(super) fn hold_down(&mut self, down: Links) {
         let lost = down.difference(&self.down).map(|nic| (*nic, Link::Down));
         let back = self.down.difference(&down).map(|nic| (*nic, Link::Up));
         for order in lost.chain(back) {
-            // The thread lives as long as `orders`.
+            // The send cannot fail: the receiving thread runs until `orders` is dropped.
             let _ = self.orders.send(order);
         }
         self.down = down;
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_link_is_set_once_per_change_and_is_up_at_the_end() {
+    fn nic_link_is_set_once_per_change_and_restored_on_stop() {
         let (sender, receiver) = channel();
         let mut nics = NicLinks::start(move |nic, link| sender.send((nic, link)).unwrap()).unwrap();
         for down in [&[][..], &[1], &[1], &[1, 2], &[2]] {

@@ -13,7 +13,7 @@ use super::Exchange;
 use super::driver::MacSync;
 use super::routes::Route;
 
-/// Buckets scanned per hold of the lock. Each has at most seven MACs.
+/// Number of MAC table buckets scanned each time the learner's lock is taken. A bucket holds at most seven MACs.
 const BUCKETS: u64 = 512;
 /// Chunks processed per iteration.
 const CHUNKS: usize = 16;
@@ -24,11 +24,11 @@ const WALKS: u32 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     has_begun: bool,
-    /// The next bucket.
+    /// Index of the next MAC table bucket to scan.
     at: u64,
     /// Number of completed passes.
     walks: u32,
-    /// The table's layout when this pass began.
+    /// The MAC table's layout version when this pass began.
     layout: (u64, u64),
     /// MACs found behind this host's ports.
     here: BTreeSet<(DomainId, u64)>,
@@ -40,7 +40,7 @@ struct Chunk {
     entries: Vec<EntryView>,
     /// The next bucket, or `None` at the end of the table.
     next: Option<u64>,
-    /// The table's layout during the scan.
+    /// The MAC table's layout version during the scan.
     layout: (u64, u64),
 }
 
@@ -48,7 +48,8 @@ struct Chunk {
 enum Step {
     /// More chunks remain.
     Continue,
-    /// The routes and the table briefly belong to different images; retry shortly.
+    /// The cached ID mappings and the MAC table belong to different images, as happens briefly on a change. Retry
+    /// shortly.
     Wait,
     /// The registry was replaced; start over.
     Restart,

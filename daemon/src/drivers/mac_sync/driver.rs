@@ -16,11 +16,11 @@ use super::routes::{Route, Routes};
 use super::{Exchange, JOURNAL};
 use crate::state::Shared;
 
-/// Maximum effects applied per hold of the lock.
+/// Maximum number of remote MAC installs and removals applied each time the learner's lock is taken.
 const BATCH: usize = 2048;
-/// Maximum MACs passed to the registry per hold of the lock.
+/// Maximum number of MACs passed to the registry each time its lock is taken.
 const SLICE: usize = 4096;
-/// Interval for checking what rarely changes: the members, and MACs that had no bridge port.
+/// Interval at which the cluster members are reread, and remote MACs that had no bridge port are retried.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval for logging MACs that a limit refused.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,7 +55,7 @@ pub(super) struct MacSync<E> {
     over_limit: BTreeSet<DomainId>,
     /// Number of remote MACs that a limit refused.
     pub(super) refused: u64,
-    /// The value of `refused` when it was last logged, and the time.
+    /// The value of `refused` at the last log message, and the time of that message.
     reported: (u64, Duration),
 }
 
@@ -169,8 +169,8 @@ impl<E: Exchange> MacSync<E> {
         }
     }
 
-    /// Whether the table and the routes belong to the same image. They briefly differ between installing an image and
-    /// publishing its site.
+    /// Whether the MAC table and the cached ID mappings belong to the same image. They briefly differ between
+    /// installing an image and publishing its site.
     pub(super) fn is_in_step(&self, learner: &Learner) -> bool {
         learner.epoch() == Some(self.routes.site().epoch)
     }
@@ -182,7 +182,8 @@ impl<E: Exchange> MacSync<E> {
         if let Some(comparison) = self.comparison.take() {
             let (rest, did_something) = self.compare(now, comparison);
             self.comparison = rest;
-            // A local change can uncover a remote announcement, so check for effects again.
+            // A local change can make another host's announcement of the same MAC take effect, so poll the registry's
+            // effects again.
             self.effects_seen = None;
             return did_something;
         }

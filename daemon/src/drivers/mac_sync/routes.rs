@@ -12,7 +12,7 @@ use cluster::macs::{DomainId, MacDomain, PortId, Registry};
 
 use crate::state::SiteView;
 
-/// An ID that no bridge port has.
+/// Sentinel ID that matches no bridge port.
 const NOWHERE: BridgePortId = BridgePortId(0);
 
 /// The registry IDs of one learning domain.
@@ -29,8 +29,8 @@ pub(super) struct Inward {
     pub(super) fid: Option<Fid>,
     /// The bridge port of each host that has announced a MAC in this domain.
     host_ports: BTreeMap<NodeId, Option<BridgePortId>>,
-    /// The segment behind each trunk that leads to exactly one. MACs behind such a trunk belong to that segment,
-    /// whichever host announces them.
+    /// For each trunk that leads to exactly one Ethernet segment, that segment's bridge port. MACs behind such a trunk
+    /// are installed there, whichever host announces them.
     segments: BTreeMap<Name, BridgePortId>,
 }
 
@@ -45,9 +45,9 @@ impl Inward {
 /// The registry's view of a bridge port in the MAC table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
-    /// A port of this host, in a bridge that is shared.
+    /// A port of this host, in a bridge that spans hosts.
     Here(DomainId, PortId),
-    /// The bridge is shared, but the bridge port is not local.
+    /// The bridge spans hosts, but the bridge port is not on this host.
     Elsewhere(DomainId),
     /// The bridge exists only on this host, or no longer exists.
     Private,
@@ -183,7 +183,7 @@ impl Routes {
         Some(inward)
     }
 
-    /// Whether `bridge_port` is a segment. The domain must already be cached.
+    /// Whether `bridge_port` stands for an Ethernet segment. The domain must already be cached.
     pub(super) fn is_segment(&self, domain_id: DomainId, bridge_port: BridgePortId) -> bool {
         self.inward
             .get(&domain_id)

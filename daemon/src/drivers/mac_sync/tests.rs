@@ -231,7 +231,7 @@ fn with_server() -> (World, PortId) {
 }
 
 #[test]
-fn only_withdrawn_trunk_macs_are_kept_and_only_during_a_takeover() {
+fn withdrawn_mac_is_kept_only_if_behind_a_trunk_during_a_takeover() {
     const GUEST: u64 = 0x0200_0000_0001;
     for is_takeover in [false, true] {
         let (mut world, trunk) = with_server();
@@ -292,7 +292,7 @@ fn remote_mac_is_installed_during_a_full_table_scan() {
 }
 
 #[test]
-fn remote_mac_is_installed_on_its_host_or_its_trunks_segment() {
+fn remote_trunk_mac_is_installed_on_the_segment_and_vm_mac_on_the_host() {
     let gateway = "\
 gatewayBridges: [{name: gw}]
 trunks: [{name: t1, gatewayBridge: gw, host: gw-b, interface: eth1}]
@@ -390,7 +390,7 @@ fn remote_mac_beyond_the_mac_limit_is_refused() {
 }
 
 #[test]
-fn flapping_mac_is_rate_limited_on_the_registry_clock() {
+fn flapping_mac_announcements_are_rate_limited_by_the_registry_clock() {
     let mut world = World::new(&SITE.replace(
         "  - {name: p2, bridge: own, host: gw-a, interface: vm2}",
         "  - {name: p2, bridge: blue, host: gw-a, interface: vm2}",

@@ -19,7 +19,7 @@ use super::{MemberChange, Report};
 pub struct Outgoing {
     /// The egress interface.
     pub interface: InterfaceId,
-    /// The counter slot that it is counted in.
+    /// The counter slot in which the frame is counted.
     pub slot: PortSlot,
     /// The frame with all its tags.
     pub frame: Vec<u8>,
@@ -156,7 +156,8 @@ impl Lags {
         }
     }
 
-    /// Sets or clears the hold on all MLAGs. While it is set, partners send through the other hosts.
+    /// Holds this host's MLAG links out of use, or releases them if `hold` is `None`. While they are held, LACP
+    /// partners send through the other hosts.
     pub(super) fn hold_shared(&mut self, now: Duration, hold: Option<Hold>) {
         for name in self.shared() {
             self.handle(now, &name, Event::HoldHost(hold));

@@ -74,7 +74,7 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// Extracts the facts from compiled tables and the epoch of their image.
+    /// Extracts the protocol thread's inputs from compiled tables and the epoch of their image.
     pub fn new(
         (tables, image): (&Tables, Epoch),
         slots: &CounterSlots,
@@ -116,8 +116,8 @@ impl Facts {
     }
 }
 
-/// Copies the part of the table that the state machines read. It omits the per-VNI bridges, which for a large site take
-/// longer than a BFD interval to free.
+/// Copies the parts of the underlay table that the protocol state machines read. The per-VNI bridges are omitted,
+/// because freeing them takes longer than a BFD interval on a large site.
 fn protocol_table(table: &UnderlayTable) -> UnderlayTable {
     UnderlayTable {
         links: table.links.clone(),
@@ -141,7 +141,7 @@ enum Order {
     Site(Box<Facts>),
     /// All workers run the tables of the newest site.
     Runs,
-    /// The new trailer of BFD packets.
+    /// Set the trailer that is appended to BFD packets to announce this host's revision.
     Trailer(Option<Trailer>),
     /// Send these frames, each to a bridge port.
     Announce(Vec<Announcement>),
@@ -149,7 +149,8 @@ enum Order {
     Probe(Vec<Outgoing>),
     /// Send these frames unchanged, each on exactly its interface.
     Send(Vec<Outgoing>),
-    /// Set or clear the hold that makes MLAG partners send through the other hosts.
+    /// Hold this host's MLAG links out of use, so that LACP partners send through the other hosts. `None` releases
+    /// them.
     Hold(Option<Hold>),
     /// The other hosts' state of each MLAG, by name.
     Elsewhere(BTreeMap<Name, RemoteLagState>),
@@ -269,7 +270,7 @@ impl ProtocolHandle {
         self.orders.put(Order::Runs);
     }
 
-    /// Sets the revision that BFD packets name. Does not wait.
+    /// Sets the site revision that this host announces in its BFD packets. Does not block.
     pub fn announce_revision(&self, runs: Option<(ClusterId, Revision)>) {
         let trailer =
             runs.map(|(ClusterId(cluster), Revision(revision))| Trailer { cluster, revision });

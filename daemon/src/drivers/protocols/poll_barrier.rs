@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-/// Maximum wait for a stalled worker. Its stall is reported elsewhere, and must not affect the other workers' peers.
+/// Maximum time that a deadline waits for a stalled worker. The stall is reported elsewhere, and must not hold up the
+/// timers of peers that other workers serve.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Iterations that each worker must complete.
 const ITERATIONS: u64 = 2;

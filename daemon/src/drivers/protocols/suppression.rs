@@ -22,7 +22,8 @@ impl Suppression {
         Self { cache: Cache::default(), live, requests }
     }
 
-    /// Takes the seeds of a new site, and forgets what was learned in domains that have lost MACs.
+    /// Loads the static IP-to-MAC bindings of a new site, and clears the entries learned in domains whose MACs were
+    /// flushed.
     pub(super) fn configure(&mut self, now: Duration, facts: &mut Facts) {
         let withdrawn = std::mem::take(&mut facts.withdrawn);
         let mut actions = Vec::new();

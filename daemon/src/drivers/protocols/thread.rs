@@ -177,7 +177,8 @@ impl Thread {
 
     fn install(&mut self, facts: Facts) {
         let now = self.clock.now();
-        // Most changes do not affect the underlay, and must not cost a pass over all peers.
+        // Reconfigure the underlay only if its table changed, because that walks all peers and most site changes do not
+        // affect it.
         let is_underlay_new = facts.table != self.facts.table;
         let is_view_new = is_underlay_new || facts.lags != self.facts.lags;
         self.facts = facts;
@@ -300,7 +301,8 @@ impl Thread {
             self.act(now);
             self.lags.tick(now);
             self.act_for_lags(now);
-            // A later digest may name a frame that a worker has not processed yet.
+            // Advance the relay only to `met`, not to `now`: a digest received after `met` may refer to a frame that a
+            // worker has not processed yet.
             self.replay(met);
         }
         if now.saturating_sub(self.expired) >= EXPIRE_INTERVAL {

@@ -13,7 +13,7 @@ const PER_SECOND: u32 = 100;
 /// A token bucket.
 #[derive(Clone, Copy, Debug)]
 struct TokenBucket {
-    /// Available tokens, expressed as the time that earned them.
+    /// Available tokens, stored as accumulated time. Each ICMP error spends `COST`.
     earned: Duration,
     at: Duration,
 }

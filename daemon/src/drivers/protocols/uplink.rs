@@ -22,7 +22,7 @@ pub(super) struct Uplink {
     was_answered: bool,
     /// Whether the last report to the gateway was of a healthy underlay.
     is_healthy: bool,
-    /// The peers at the last check. `has_bfd` says whether BFD monitors any of them.
+    /// The tunnel peers at the last check. `has_bfd` says whether BFD monitors any of them.
     peers: SharedVec<PeerTable>,
     has_bfd: bool,
 }

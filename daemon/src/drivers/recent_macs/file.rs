@@ -21,7 +21,7 @@ use crate::state::clock::{Clock, duration};
 
 /// Time after which an unchanged list is written again, so that its entries do not expire on disk.
 const REFRESH: Duration = Duration::from_secs(60);
-/// Pause after a write, for each entry. It limits the writes to about 10 kB a second.
+/// Pause after writing the file, per entry written. It limits disk writes to about 10 kB a second.
 const PAUSE_PER_ENTRY: Duration = Duration::from_millis(4);
 
 /// Spawns a thread that sends the previous run's MACs to `loaded`, and then writes each list that it receives.

@@ -32,7 +32,7 @@ const BUCKETS: u64 = 512;
 /// MACs from the file and from other gateways, queued until the next scan.
 type Arrivals = Arc<Inbox<Vec<RecentMac>>>;
 
-/// Keeps the list up to date until the current runtime ends, with a copy in the folder `state`.
+/// Keeps the list of recent MACs up to date until the current runtime ends, and saves it in the folder `state`.
 ///
 /// # Errors
 /// The writer thread cannot be spawned.
@@ -42,14 +42,15 @@ pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Resul
     let copies = file::spawn(state, shared.clock, load)?;
     tokio::spawn(peers::poll(Arc::clone(&shared), cluster.clone(), Arc::clone(&arrivals)));
     tokio::spawn(async move {
-        // The first takeover can come within a second of the start, and needs the MACs of the file.
+        // Load the saved MACs before the first scan, because a takeover can come within a second of startup and needs
+        // them.
         if let Ok(Ok(macs)) = tokio::time::timeout(LOAD, loaded).await {
             arrivals.put(macs);
         }
         loop {
             let (host, arrivals) = (Arc::clone(&shared), Arc::clone(&arrivals));
             if let Ok(Some(recent)) = spawn_blocking(move || refresh(&host, &arrivals)).await {
-                // If the writer is busy, drop this list. It gets a later one.
+                // If the writer thread is busy, skip this list: a later one will be written instead.
                 drop(copies.try_send(recent));
             }
             let entries = shared.learning.lock().learner.statistics().entries;
@@ -60,7 +61,7 @@ pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Resul
     Ok(())
 }
 
-/// The other hosts with a trunk of a gateway bridge on which `host` has one.
+/// Returns the other hosts that have a trunk in the same gateway bridge as a trunk of `host`.
 fn siblings<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
     let hosts = |trunk| site.links_of_trunk(trunk).iter().map(|link| &link.host);
     let own = site.trunks.values().filter(|trunk| hosts(*trunk).any(|one| one == host));
@@ -91,7 +92,8 @@ fn scan(shared: &Shared) -> Vec<RecentMac> {
         let site = shared.site();
         let SiteView { topology, numbering, epoch, .. } = &*site;
         let learning = shared.learning.lock();
-        // If the learner has a different epoch, an entry's numbers may belong to another bridge.
+        // Skip the entries if the learner's epoch differs from the site's: their fids and bridge port IDs could resolve
+        // to another bridge.
         let is_current = learning.learner.epoch() == Some(*epoch);
         let (entries, rest) =
             learning.learner.entries_in(from, BUCKETS, |entry| is_current && !entry.is_static);

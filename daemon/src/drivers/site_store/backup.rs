@@ -14,7 +14,8 @@ impl SiteStore {
         self.content_to_keep(replacement).map(|content| self.backup_path(&content))
     }
 
-    /// Returns the backup path that writing an export would create. Reads the file only if it has changed.
+    /// Returns the backup path that overwriting the site file with generated text would create. Reads the file only if
+    /// it has changed.
     pub fn backup_for_export(&self) -> Option<PathBuf> {
         let stamp = self.stamp()?;
         let known = self.known.lock().backup.clone();
@@ -47,8 +48,8 @@ impl SiteStore {
         let kept: BTreeSet<&str> = user_comments(replacement).collect();
         let is_lost = match self.record_of(Fingerprint::of(&text)) {
             None => Truncation::of(&text) != Some(Truncation::Empty),
-            // One applied document replaces another. The author has both, and a generator that adds timestamps must not
-            // fill the disk with backups.
+            // No backup is needed when one applied document replaces another, since their author has both. Otherwise a
+            // generator that adds timestamp comments would fill the disk with backups.
             Some(note) if note.is_ours && !kept.is_empty() => false,
             Some(_) => user_comments(&text).any(|comment| !kept.contains(comment)),
         };

@@ -13,8 +13,8 @@ use super::{Fingerprint, SiteStore, durable};
 const FINGERPRINTS: usize = 64;
 
 impl SiteStore {
-    /// Returns the last applied document, or `None` if `text` was itself applied earlier: going back to a shorter
-    /// document is not an accident.
+    /// Returns the last applied document, to check `text` for truncation. Returns `None` if `text` was itself applied
+    /// earlier, since reverting to a shorter document is deliberate.
     pub fn document_before(&self, text: &str) -> Option<String> {
         let content = fs::read_to_string(&self.last_document).ok()?;
         let (known, document) = content.split_once('\n')?;

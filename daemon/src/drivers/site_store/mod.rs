@@ -1,4 +1,4 @@
-//! The site file, and the number of its revision.
+//! Stores the site file on disk, together with its revision number.
 //!
 //! The site file is this host's copy of the committed site. The host starts from it before the cluster answers, and an
 //! administrator may edit it. A new version is written to a temporary file, synced and renamed, so that a reader, a
@@ -99,7 +99,7 @@ pub struct SiteStore {
 struct Known {
     /// Stamp of the last file that the daemon wrote.
     written: Option<Stamp>,
-    /// A file stamp, and the backup that overwriting that file with an export would create.
+    /// Cached backup path for overwriting the site file with generated text, with the file stamp for which it is valid.
     backup: Option<(Stamp, Option<PathBuf>)>,
 }
 
@@ -144,7 +144,7 @@ impl SiteStore {
         stamp_of(&self.site)
     }
 
-    /// Whether this is the stamp of the file that was written last.
+    /// Whether `stamp` identifies the site file that the daemon wrote last.
     pub fn wrote(&self, stamp: Stamp) -> bool {
         self.known.lock().written == Some(stamp)
     }
@@ -164,7 +164,7 @@ impl SiteStore {
         text::decode(&octets).map_err(|source| ReadError::NotText { path: path(), source })
     }
 
-    /// Returns the revision of which a file with this fingerprint is a copy, if any.
+    /// Returns the revision recorded for site file content with this fingerprint, if any.
     pub fn revision_of(&self, fingerprint: Fingerprint) -> Option<Revision> {
         self.record_of(fingerprint).map(|record| record.revision)
     }
@@ -178,8 +178,8 @@ impl SiteStore {
         self.records().first().map(|record| record.revision)
     }
 
-    /// Returns the revision on which an edit of the site file is based. That is the last copy, unless the heading names
-    /// an older one, which an editor had open while the file was rewritten.
+    /// Returns the revision on which an edit of the site file is based. That is the last revision written to the file,
+    /// unless the heading in `text` names an older one, as when an editor had the file open while it was rewritten.
     pub fn base_of(&self, text: &str) -> Option<Revision> {
         let last = self.records().into_iter().next()?;
         let older = heading_of(text).filter(|heading| *heading != last.heading);
@@ -239,7 +239,7 @@ impl SiteStore {
     }
 }
 
-/// A record that one content of the site file is a copy of a revision.
+/// A line of the revision file: maps the fingerprint of a site file's content to its revision.
 #[derive(Clone, Copy, Debug)]
 struct CopyRecord {
     revision: Revision,

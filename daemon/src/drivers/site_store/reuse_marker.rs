@@ -1,4 +1,5 @@
-//! Stores the [`Marker`] ahead of each copy of the site, so that a start from that copy knows which peers to distrust.
+//! Stores the reuse [`Marker`] before each write of the site file, so that a daemon that starts from that file knows
+//! which peers to quarantine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use super::{SiteStore, WriteError, durable};
 #[derive(Debug)]
 pub(super) struct MarkerFile {
     path: PathBuf,
-    /// The marker to store next. Never locked during a write, because the control thread sets it.
+    /// The reuse marker to store next. The lock is never held during a disk write, because the control thread takes it.
     wanted: Mutex<Marker>,
     stored: Mutex<Marker>,
 }
@@ -36,7 +37,7 @@ impl MarkerFile {
 }
 
 impl SiteStore {
-    /// The marker that was set last, in this run or an earlier one.
+    /// Returns the most recently set reuse marker, which may come from an earlier run of the daemon.
     pub fn reuse_marker(&self) -> Marker {
         self.reuse.wanted.lock().clone()
     }

@@ -46,7 +46,7 @@ fn manually_edited_site_file_has_no_revision() {
 }
 
 #[test]
-fn old_and_new_content_both_keep_their_revision_after_a_crash() {
+fn old_and_new_site_file_content_keep_their_revisions_after_a_crash() {
     let fixture = fixture();
     fixture.store.write(Revision(7), "old").unwrap();
     let site = fixture.store.path().to_owned();
@@ -59,7 +59,7 @@ fn old_and_new_content_both_keep_their_revision_after_a_crash() {
 }
 
 #[test]
-fn edit_base_revision_comes_from_the_heading_unless_loaded_since() {
+fn site_file_edit_is_based_on_its_heading_revision_or_the_last_loaded_edit() {
     let Fixture { store, directory: _directory } = &fixture();
     assert_eq!(store.base_of("anything"), None);
     let edited = |revision, what: &str| heading(Revision(revision)) + what;

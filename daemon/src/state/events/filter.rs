@@ -16,7 +16,7 @@ pub struct Filter {
     pub actions: Vec<&'static str>,
     /// Only events of at least this severity.
     pub severity: Option<Severity>,
-    /// Only events that concern this resource name, or this name of any kind.
+    /// Only events that concern this object, given as `KIND/NAME`, or as a bare name that matches any kind.
     pub object: Option<String>,
     /// Only changes of this MAC.
     pub mac: Option<MacAddr>,

@@ -1,7 +1,7 @@
 //! The in-memory event log. Each [`Lane`] has its own ring, so that a storm of one kind does not evict the others.
 //!
-//! Each lane numbers its events, including lost ones. A reader holds only a [`Cursor`], and a gap in the numbers is
-//! exactly the count of events that it missed.
+//! Each lane gives its events sequence numbers, including lost events. A reader holds only a [`Cursor`], and a gap in
+//! the sequence is exactly the number of events that it missed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -11,7 +11,7 @@ use super::EventType;
 use crate::state::SiteView;
 use crate::state::conditions::Severity;
 
-/// A bridge port identified by names, which stay valid after its numbers are reused.
+/// A MAC's bridge port, identified by names so that it stays valid after the fid and bridge port ID are reused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MacLocation {
     /// The bridge, or the gateway bridge of a VLAN in transit.
@@ -20,9 +20,10 @@ pub struct MacLocation {
     pub port: Name,
     /// The trunk, access port, host or tunnel.
     pub object: ObjectRef,
-    /// The VID on a trunk; in a transparent bridge, that of the payload.
+    /// The VID on which the MAC was learned: the trunk's VLAN, or the payload's VID in a transparent bridge.
     pub vid: Option<VlanId>,
-    /// The gateway bridge, if this is one of its VLANs regardless of port. A takeover then changes `port`.
+    /// The gateway bridge, if the bridge port stands for one of its VLANs rather than for a fixed trunk or tunnel. In
+    /// that case a takeover changes `port`.
     pub segment: Option<Name>,
 }
 

@@ -107,11 +107,11 @@ impl Event {
 /// The replacement of the workers' tables, from which the event thread derives events.
 #[derive(Debug)]
 pub struct Publication {
-    /// The previous site. `history` and `flushed` use its numbering.
+    /// The previous site. The fids and bridge port IDs in `history` and `flushed` refer to it.
     pub before: Arc<SiteView>,
     /// The new site.
     pub after: Arc<SiteView>,
-    /// The learner's records up to the replacement.
+    /// The MAC changes that the learner recorded before the tables were replaced.
     pub history: History,
     /// The bridge ports whose learned MACs were flushed.
     pub flushed: Vec<FlushedBridgePort>,
@@ -149,7 +149,8 @@ impl Events {
         self.put(Queued::Event(event));
     }
 
-    /// Queues a publication. Call before readers see `publication.after`: the event thread relies on that order.
+    /// Queues a table replacement for the event thread. Call before `publication.after` becomes visible to readers,
+    /// because the event thread relies on that order.
     pub fn record_publication(&self, publication: Publication) {
         self.put(Queued::Publication(publication));
     }

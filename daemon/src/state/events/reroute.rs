@@ -1,5 +1,5 @@
-//! A takeover moves every MAC of a VLAN to another port without touching its entry. That is logged as one event, and
-//! expanded to a per-MAC move only when a MAC's history is requested.
+//! Reroute events: a takeover moves every MAC of a VLAN to another port without changing its table entry. The takeover
+//! is logged as one event, and expanded to a per-MAC move only when a MAC's history is requested.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl Reroute {
 pub fn with_reroutes(mut entries: Vec<Entry>) -> Vec<Entry> {
     entries.sort_by_key(|entry| (entry.time, entry.order));
     let mut history = Vec::new();
-    // The last event of each entry that the MAC has in the table.
+    // The latest event for each table entry that the MAC currently has.
     let mut present: Vec<MacEvent> = Vec::new();
     for entry in entries {
         match &entry.body {

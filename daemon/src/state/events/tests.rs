@@ -90,7 +90,7 @@ fn each_filter_field_selects_the_matching_events() {
 }
 
 #[test]
-fn events_lost_before_since_are_not_reported_as_missed() {
+fn events_lost_before_the_filter_start_time_are_not_reported_as_missed() {
     let mut log = Log::new(WallTime(0));
     log.skip(Lane::Moves, 7, WallTime(5));
     let missed = |since| {
@@ -141,7 +141,7 @@ fn takeover_appears_as_a_move_in_the_history_of_affected_macs() {
 }
 
 #[test]
-fn manual_lists_every_event_type() {
+fn events_doc_page_lists_every_event_type() {
     let page = include_str!("../../../../docs/operate/events.md");
     for what in EventType::ALL {
         let start = format!("| `{}` |", what.kind().name());

@@ -63,7 +63,7 @@ fn local_ports_are_listed_with_their_forwarding_state() {
 }
 
 #[test]
-fn trunk_takes_over_when_the_other_has_no_carrier() {
+fn standby_trunk_forwards_when_the_active_trunk_loses_carrier() {
     let with_eth1_down = states(&["eth1"], "");
     assert!(with_eth1_down.contains(&"trunks/t1 LinkDown".to_owned()), "{with_eth1_down:?}");
     assert!(with_eth1_down.contains(&"trunks/t2 Forwarding 10".to_owned()), "{with_eth1_down:?}");

@@ -175,7 +175,7 @@ fn conditions_of_a_lost_majority_fold_into_one_finding() {
 }
 
 #[test]
-fn underlay_explains_lost_majority_only_if_shared_with_kernel_and_all_down() {
+fn underlay_is_cause_of_no_leader_only_if_kernel_uses_it_and_all_links_fail() {
     let (up0, up1) = ("LINK_DOWN %up0", "LINK_DOWN %up1:40");
     let (leaderless, silent) = ("NO_LEADER host", "MEMBER_SILENT members/gw-b");
     let mut case = Case::new().silent(&["gw-b"]);
@@ -202,7 +202,7 @@ fn trunk_fault_explains_only_the_vlans_waiting_for_that_trunk() {
 }
 
 #[test]
-fn member_fault_explains_the_lag_which_explains_its_trunk() {
+fn lag_member_fault_is_the_root_cause_of_lag_and_trunk_conditions() {
     let (lag, trunk) = ("LAG_MEMBER_OUT lags/bond", "LINK_DOWN trunks/t2");
     let gone = "INTERFACE_GONE interfaces/eth3";
     let down = || Case::new().out("eth3", WhyNot::LinkDown);

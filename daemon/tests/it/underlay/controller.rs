@@ -1,4 +1,4 @@
-//! A client of the API as the controller of one gateway.
+//! Tests in which an API client acts as a gateway's fabric controller.
 
 use proto::v1;
 use proto::v1::gateway_fabric_client::GatewayFabricClient;
@@ -93,7 +93,7 @@ fn wait_for_conditions(client: &Client, wanted: &[&str]) {
 }
 
 #[test]
-fn controller_state_needs_no_revision_and_survives_a_disconnect() {
+fn controller_updates_create_no_site_revision_and_survive_a_disconnect() {
     let scene = Scene::start(SITE, INTERFACES);
     let Scene { client, guest, wire, .. } = &scene;
     scene.address();
@@ -143,7 +143,7 @@ fn controller_state_needs_no_revision_and_survives_a_disconnect() {
 }
 
 #[test]
-fn malformed_update_or_replaced_controller_changes_nothing() {
+fn malformed_fabric_update_or_one_from_a_replaced_controller_is_refused() {
     let scene = Scene::start(SITE, INTERFACES);
     let client = &scene.client;
     let (old, new) = (Controller::attach(client), Controller::attach(client));

@@ -1,13 +1,13 @@
-//! Tracks FRR's health: whether it advertises this host, and whether an entry missing from the mirror was really
-//! withdrawn.
+//! Tracks FRR's health: whether it advertises this host, and whether an entry missing from the kernel mirror devices
+//! was really withdrawn.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use fabric::{Health, Site};
 
-/// The initial routes count as complete after this long without a new one. End-of-RIB is optional, and does not cover
-/// zebra's queue.
+/// The initial routes count as complete after this long without a new route. BGP's End-of-RIB marker is not used: it is
+/// optional, and does not cover zebra's queue.
 pub(super) const QUIET: Duration = Duration::from_secs(2);
 /// Maximum wait for the initial routes, since a large fabric is never quiet.
 pub(super) const MAX_SETTLING: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ pub(crate) struct Neighbor {
     pub sent: u64,
 }
 
-/// FRR's established sessions, or the reason why FRR is not following the mirror.
+/// The result of polling FRR: its established EVPN sessions, or the reason why it is unavailable.
 pub(crate) type Probe = Result<Vec<Neighbor>, String>;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,7 +53,7 @@ impl Bgp {
         self.last_activity = now;
     }
 
-    /// Whether an entry missing from the mirror can be taken as withdrawn.
+    /// Whether BGP has been up long enough to treat an entry that is missing from the kernel as withdrawn.
     pub(super) fn is_trusted(&self, now: Duration) -> bool {
         matches!(self.phase, Phase::Up { trusted_from } if now >= trusted_from)
     }

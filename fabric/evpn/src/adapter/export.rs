@@ -1,8 +1,8 @@
 //! Exports host state to the kernel: the mirror devices, local MACs and the anycast address.
 //!
-//! While bgpd is down, zebra keeps its local MACs and VNIs but ignores the kernel. It would keep advertising entries
-//! removed in the meantime, and attract the traffic of a VLAN that has moved. So MACs and removals wait until FRR
-//! follows the mirror again.
+//! While bgpd is down, zebra keeps its local MACs and VNIs but ignores kernel changes. It would keep advertising
+//! entries removed in the meantime, and attract the traffic of a VLAN that has moved. So MAC changes and removals are
+//! deferred until FRR is running again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,13 +23,15 @@ pub(super) const RETRY: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct State {
     local: BTreeMap<Vni, BTreeSet<IndividualMac>>,
-    /// Whether `local` is complete. Until then, the MACs of an earlier run stay advertised.
+    /// Whether `local` holds all of the host's MACs. Until it does, MACs from an earlier run stay advertised.
     is_complete: bool,
-    /// Local MACs that are newer than any route. Only these displace a remote entry, or two VTEPs would outbid each other forever.
+    /// Local MACs that were learned more recently than any EVPN route for them. Only these replace a remote entry;
+    /// otherwise two VTEPs would take the MAC from each other forever.
     fresh: BTreeSet<(Vni, IndividualMac)>,
     pending: BTreeSet<(Vni, IndividualMac)>,
     is_followed: bool,
-    /// MACs withdrawn since the last probe, and between the two probes before. FRR may have missed these.
+    /// MACs whose withdrawal FRR may have missed: those withdrawn since the last FRR probe, and those withdrawn in the
+    /// probe interval before that.
     unconfirmed: [Vec<(Vni, IndividualMac)>; 2],
     /// VNIs whose requests failed and are skipped until `retry_at`. `None` stands for the anycast address.
     refused: BTreeSet<Option<Vni>>,
@@ -56,7 +58,7 @@ impl State {
         self.pending.extend(advertised);
     }
 
-    /// Queues a MAC for export if its changed mirror entry disagrees with the host.
+    /// Queues a MAC for export if its changed kernel FDB entry and the host disagree on whether it is local.
     pub(super) fn review(&mut self, vni: Vni, mac: IndividualMac, side: Option<Side>) {
         if self.is_local(vni, mac) != (side == Some(Side::Local)) {
             self.pending.insert((vni, mac));
@@ -177,8 +179,8 @@ impl Adapter {
         Some(Endpoint { address, udp_port: site.udp_port })
     }
 
-    /// Adds or removes the anycast address on the taps. FRR advertises it while a device has it, and a tap disappears
-    /// with the daemon.
+    /// Adds or removes the anycast address on the taps. FRR advertises the address while any device has it. Taps are
+    /// used because they disappear when the daemon exits.
     fn anycast_requests(&self) -> Vec<Request> {
         if self.export.refused.contains(&None) {
             return Vec::new();

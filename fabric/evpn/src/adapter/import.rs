@@ -40,10 +40,10 @@ impl Fact {
 pub(super) struct State {
     routes: BTreeMap<IpNet, Vec<NextHop>>,
     next_dump: Duration,
-    /// Entries that disappeared since the last good probe. The next probe may have been answered before they did, so
-    /// they wait for two.
+    /// Entries that disappeared since the last successful FRR probe. They are withdrawn only after two more probes,
+    /// because FRR may have answered the next one before they disappeared.
     missing: BTreeSet<Fact>,
-    /// Entries that had disappeared by the last good probe, and are withdrawn at the next.
+    /// Entries that disappeared before the last successful FRR probe. They are withdrawn at the next successful probe.
     expiring: BTreeSet<Fact>,
     is_synced: bool,
 }

@@ -1,4 +1,4 @@
-//! The adapter's cache of the mirror's kernel state.
+//! The adapter's cache of the kernel's mirror devices and their FDB and neighbour entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,12 +8,12 @@ use fabric::RemoteMac;
 
 use crate::kernel::{Device, Entry, FdbNextHop, IfIndex, Link, Object, Role, Target};
 
-/// The side of the mirror's bridge on which a MAC is.
+/// Whether a MAC in a mirror bridge's FDB is local or remote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
     Local,
     Remote,
-    /// Remote, and advertised as one that never moves (RFC 7432, 15.2).
+    /// A remote MAC that is advertised as sticky: it never moves (RFC 7432, 15.2).
     Sticky,
 }
 
@@ -23,13 +23,13 @@ pub(super) struct Changed {
     pub devices: BTreeSet<Vni>,
     pub peers: BTreeSet<(Vni, IpAddr)>,
     pub macs: BTreeSet<(Vni, IndividualMac)>,
-    /// MACs removed from the local side, which need not be reported to the host.
+    /// Local MACs that were removed from the kernel FDB. These removals are not reported to the host.
     pub unadvertised: Vec<(Vni, IndividualMac)>,
     pub next_hops: bool,
     pub routes: bool,
 }
 
-/// The entries of one VNI.
+/// The cached flood list, FDB and neighbour entries of one VNI.
 #[derive(Debug, Default)]
 struct Tables {
     peers: BTreeSet<IpAddr>,
@@ -44,7 +44,7 @@ struct Tables {
 pub(super) struct Mirror {
     devices: BTreeMap<Device, Link>,
     by_index: BTreeMap<IfIndex, Device>,
-    /// The devices outside the mirrors' group.
+    /// The names of kernel devices that are not in the mirror device group, keyed by interface index.
     others: BTreeMap<IfIndex, String>,
     tables: BTreeMap<Vni, Tables>,
     next_hops: BTreeMap<u32, FdbNextHop>,

@@ -1,5 +1,5 @@
-//! Keeps the mirror and the host in step, without I/O or a clock. Inputs mark what has changed; `export` turns that into requests
-//! to the kernel, and `import` into updates for the host.
+//! Synchronises the kernel's mirror devices with the host, without I/O or a clock. Inputs mark entries as changed;
+//! `export` turns the changes into kernel requests, and `import` into updates for the host.
 
 mod bgp;
 mod export;
@@ -20,7 +20,7 @@ use crate::kernel::{IfIndex, Notice};
 #[derive(Debug, Default)]
 pub(crate) struct Adapter {
     site: Option<Site>,
-    /// The VNIs that should have a mirror.
+    /// The VNIs that should have mirror devices in the kernel.
     vnis: BTreeSet<Vni>,
     mirror: Mirror,
     changed: Changed,

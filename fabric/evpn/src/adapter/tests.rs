@@ -145,7 +145,7 @@ impl Rig {
 }
 
 #[test]
-fn withdrawal_is_reported_after_two_good_probes() {
+fn peer_withdrawal_is_reported_after_two_successful_frr_probes() {
     let mut rig = Rig::up();
     assert_eq!(rig.add([peer(9)]), [Update::Peer(vni(), ip(9))]);
     assert_eq!(rig.delete([peer(9)]), []);
@@ -182,7 +182,7 @@ fn bgp_session_counts_only_if_it_advertises_this_host_to_the_fabric() {
 }
 
 #[test]
-fn continuously_changing_fabric_syncs_after_the_settling_limit() {
+fn initial_sync_completes_after_max_wait_even_if_routes_keep_changing() {
     let mut rig = Rig::restarted();
     (0..1000).find(|&received| {
         rig.probe(Ok(vec![Neighbor { received, ..leaf() }])).contains(&Update::Synced)
@@ -223,7 +223,7 @@ fn externally_deleted_local_mac_is_restored_without_a_withdrawal() {
 }
 
 #[test]
-fn withdrawal_zebra_may_have_missed_is_repeated_when_bgpd_returns() {
+fn mac_withdrawal_just_before_bgpd_outage_is_repeated_after_recovery() {
     let mut rig = Rig::up();
     let advertise = rig.event(Event::Mac(vni(), mac()));
     let withdraw = [Request::Withdraw(vni(), PORT, mac())];

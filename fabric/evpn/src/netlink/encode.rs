@@ -106,12 +106,12 @@ fn enable(device: Device, bridge: IfIndex) -> Vec<Vec<u8>> {
     steps
 }
 
-/// An `ifinfomsg` that sets `flags` and leaves the others.
+/// Encodes an `ifinfomsg` that sets the interface flags in `flags` and leaves all other flags unchanged.
 fn link(flags: u32, attributes: &[DefaultNla]) -> Vec<u8> {
     [&[0; 8][..], &flags.to_ne_bytes(), &flags.to_ne_bytes(), &emitted(&attributes)].concat()
 }
 
-/// An `ndmsg` for an entry that does not age, and that FRR may move.
+/// Encodes an `ndmsg` for a bridge FDB entry that does not age, and that FRR may move to another port.
 fn entry(port: IfIndex, mac: IndividualMac) -> Vec<u8> {
     [
         &[uapi::AF_BRIDGE, 0, 0, 0][..],
@@ -123,7 +123,7 @@ fn entry(port: IfIndex, mac: IndividualMac) -> Vec<u8> {
     .concat()
 }
 
-/// An `ifaddrmsg` for a /32.
+/// Encodes an `ifaddrmsg` for the anycast address, as a /32 on the tap.
 fn anycast(tap: IfIndex, address: Ipv4Addr) -> Vec<u8> {
     let attributes =
         [bytes(libc::IFA_LOCAL, &address.octets()), text(libc::IFA_LABEL, ANYCAST_LABEL)];

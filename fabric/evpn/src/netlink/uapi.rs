@@ -1,4 +1,5 @@
-//! Numbers from Linux's `if_link.h`, `neighbour.h`, `nexthop.h`, `rtnetlink.h` and `veth.h` that `libc` lacks or types otherwise.
+//! Constants from Linux's `if_link.h`, `neighbour.h`, `nexthop.h`, `rtnetlink.h` and `veth.h` that `libc` lacks or
+//! declares with a different type.
 
 pub(super) const AF_UNSPEC: u8 = 0;
 pub(super) const AF_INET: u8 = 2;

@@ -194,7 +194,8 @@ impl<'a> Builder<'a> {
         let (mut table, mut vids): (_, Vec<usize>) = match before {
             None => (uniform(DropReason::VlanUnknown), (0..classes.0.len()).collect()),
             Some((compiled, table)) => {
-                // An entry holds the offset of its domain's bridge ports or of its inner classes, which may have moved.
+                // Re-encode entries that may be stale: each holds an offset to its domain's bridge ports or to its
+                // inner class table, and those may have moved.
                 let is_stale = |word: ClassWord| {
                     word.is_stacked()
                         || word.is_forward()

@@ -12,7 +12,8 @@ use crate::image::{Image, ImageError};
 /// New row storage has 50 % spare capacity plus this many rows.
 const SPARE_ROWS: usize = 16;
 
-/// The VNI table and rows of an [`UnderlayImage`]. The entries still lack the fields from their learning domains.
+/// The VNI table and rows of an [`UnderlayImage`]. The caller fills in each entry's bridge port range and clamp MTU
+/// from its learning domain.
 pub(super) struct Bridges {
     pub(super) vnis: Box<[VniImage]>,
     pub(super) rows: Rows,
@@ -83,7 +84,8 @@ pub(super) fn segments<'a>(
     bridges: impl Iterator<Item = &'a VniTable>,
 ) -> u8 {
     let last = bridges.filter_map(|bridge| bridge.segments.keys().last()).max();
-    // A column index has 16 bits. MACs of segments beyond that are learned on the sending host's bridge port.
+    // A column index has 16 bits, which caps the number of segments. MACs from segments above the cap are learned on
+    // the sending host's bridge port.
     let rows = usize::from(u16::MAX) / table.peers.len().max(1);
     last.map_or(0, |last| last.0).min(u8::try_from(rows.saturating_sub(1)).unwrap_or(u8::MAX))
 }

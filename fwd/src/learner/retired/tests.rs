@@ -8,7 +8,7 @@ fn number(index: u16) -> Number {
     (Fid(7), BridgePortId(index))
 }
 
-/// A model of the numbering and the workers. Times are in half seconds.
+/// A model that records when each ID is retired, quiesced and released. Times are in half seconds.
 #[derive(Default)]
 struct History {
     retired: Vec<Number>,
@@ -52,8 +52,8 @@ impl History {
 }
 
 #[test]
-fn numbers_are_released_in_time_under_continuous_retirement() {
-    // Workers quiesce after every first, second or third publication.
+fn retired_ids_are_released_in_time_while_more_are_retired() {
+    // Workers quiesce once every one, two or three image publications.
     for publications_between in 1..=3 {
         let (mut subject, mut history) = (Retired::default(), History::default());
         for now in 0..200_u32 {
@@ -82,7 +82,7 @@ fn numbers_are_released_in_time_under_continuous_retirement() {
 }
 
 #[test]
-fn nothing_is_released_before_workers_quiesce() {
+fn retired_ids_are_not_released_before_workers_quiesce() {
     let mut subject = Retired::default();
     subject.retire(vec![number(1)], vec![Fid(3)]);
     for _ in 0..5 {
@@ -90,7 +90,7 @@ fn nothing_is_released_before_workers_quiesce() {
     }
     subject.quiesced();
     assert_eq!(subject.sweep_completed(), None, "this sweep began before");
-    // A later publication does not delay the first numbers, and its own are not released with them.
+    // Retiring more IDs does not delay the earlier ones, and the new IDs are not released with them.
     subject.retire(vec![number(1), number(2)], vec![Fid(3)]);
     let released = Released { bridge_ports: vec![number(1)], fids: vec![Fid(3)] };
     assert_eq!(subject.sweep_completed(), Some(released));

@@ -81,7 +81,7 @@ fn structured_macs_spread_uniformly_for_every_seed() {
 }
 
 #[test]
-fn macs_crafted_with_the_seed_collide() {
+fn macs_crafted_from_a_known_hash_seed_collide() {
     let (_, set) = SETS[SETS.len() - 1];
     assert!(clustering(&Seed::predictable(u64::MAX), set, 0) > 1000.0);
 }

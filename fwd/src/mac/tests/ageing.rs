@@ -29,7 +29,7 @@ fn advance_and_sweep(bench: &mut Bench, now: Duration) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
     #[test]
-    fn idle_entry_expires_within_a_fifth_after_the_ageing_time(
+    fn idle_entry_expires_between_100_and_120_percent_of_the_ageing_time(
         ageing in 10_u64..100,
         start in 0_u64..1_000_000,
         mac in 1_u64..0xff_ffff,
@@ -86,7 +86,7 @@ fn age_clock_stalls_until_a_sweep_completes() {
         clock.advance(Duration::from_secs(second));
         assert!(table.epoch(FID, key).steps_since(stamped) <= 1);
     }
-    // Each complete sweep lets the clock advance, and stalled time is not made up.
+    // Each complete sweep lets the clock advance, but the clock does not catch up on the time that it was stalled.
     for iteration in 0..3_u64 {
         clock.sweep_completed();
         let before = table.epoch(FID, key);

@@ -51,10 +51,10 @@ fn table_reaches_documented_load_for_any_mac_pattern() {
 }
 
 #[test]
-fn full_table_refuses_the_largest_port_first_and_evicts_nothing() {
+fn full_table_refuses_the_port_with_most_macs_first_and_evicts_nothing() {
     let mut bench = bench(17);
     let (greedy, modest) = (BridgePortId(1), BridgePortId(2));
-    // Use separate domains, so that the shares are those of the ports.
+    // Use separate domains, so that each port's share of the table is also its domain's share.
     bench.writer.assign_port(Fid(1), greedy, PortId(1));
     bench.writer.assign_port(Fid(2), modest, PortId(2));
     for n in 0..1000 {
@@ -90,7 +90,7 @@ fn invalid_table_size_error_names_the_limits() {
 }
 
 #[test]
-fn log2_for_returns_the_smallest_table_that_fits_one_port() {
+fn log2_for_returns_the_smallest_table_that_holds_the_macs_of_one_port() {
     let mut bench = bench(17);
     let is_new =
         |n: &u64| bench.writer.learn(&event(Fid(1), 0x5254_0000_0000 | n, 1)) == Learned::New;

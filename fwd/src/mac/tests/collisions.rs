@@ -31,9 +31,9 @@ pub(super) fn event(fid: Fid, mac: u64, bridge_port: u16) -> LearnEvent {
 pub(super) fn colliding_keys(count: usize) -> Vec<(Fid, u64)> {
     let seed = Seed::predictable(SEED);
     let image = |n: u64| {
-        // The low bits number the home bucket. The alternate one differs from it by bits 47.. and
-        // 17.. combined, of which only number 1 is not zero here. Overflow classes come from bits
-        // 28..=31; 58..=61 cancel them out of the offset. Bits 34..=46 tell the keys apart.
+        // The low bits select the home bucket. The alternate bucket's offset is bits 47.. XOR bits 17.., in which only
+        // bit 1 can be set here. Bits 28..=31 select the overflow class, and bits 58..=61 cancel them out of the
+        // offset. Bits 34..=46 make the keys distinct.
         let (home, offset, class) = (n & 3, n >> 2 & 1, n >> 3 & 15);
         home | offset << 48 | class << 28 | class << 58 | (n >> 7) << 36
     };
@@ -42,7 +42,7 @@ pub(super) fn colliding_keys(count: usize) -> Vec<(Fid, u64)> {
         (Fid(u16::try_from(key >> 48).unwrap()), key & 0xffff_ffff_ffff)
     };
     let valid = |(fid, mac): &(Fid, u64)| *fid != Fid(0) && *mac != 0 && mac >> 40 & 1 == 0;
-    // Strides over the numbers so that a short list has all homes and classes.
+    // Use a stride, so that even a short list covers all home buckets and overflow classes.
     let keys: Vec<_> =
         (0..1024).map(|n| key((n * 37 % 1024) | ((n & 7) << 10))).filter(valid).collect();
     assert!(keys.len() >= count, "{} keys", keys.len());

@@ -1,4 +1,4 @@
-//! Growth loses nothing and doubles the room.
+//! Tests that growing the MAC table doubles its capacity and loses no entries.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ fn ages_and_moves_in_the_old_table_reach_the_new_one() {
             .find(Scalar, table.hash(FID, mac))
             .map(|hit| (hit.bridge_port().0, hit.age().number()))
     };
-    // A worker that has not seen the new image yet.
+    // Act as a worker that still uses the old table.
     let key = old.hash(FID, 1);
     let now = bench.clock.table().epoch(FID, key);
     let earlier = AgeEpoch::new(now.number() + 6);
@@ -96,7 +96,7 @@ fn crowded_table_keeps_learning_while_it_grows() {
 }
 
 #[test]
-fn concurrent_growth_and_shrinking_are_refused() {
+fn table_refuses_to_shrink_or_to_grow_while_already_growing() {
     let mut bench = bench(18);
     assert_eq!(bench.writer.grow(17), Err(TableError::Size { log2: 17 }));
     bench.writer.grow(18).unwrap();

@@ -72,7 +72,7 @@ fn bucket() -> impl Strategy<Value = (u64, Vec<u64>)> {
 
 proptest! {
     #[test]
-    fn every_simd_kernel_matches_the_same_lanes((identity, words) in bucket()) {
+    fn every_search_kernel_finds_the_same_bucket_slots((identity, words) in bucket()) {
         let bench = bench(17);
         let bucket = bench.table.bucket(3);
         for (lane, word) in words.iter().enumerate() {
@@ -91,7 +91,7 @@ proptest! {
 }
 
 #[test]
-fn every_kernel_finds_the_same_entries_in_a_crowded_table() {
+fn every_search_kernel_finds_the_same_entries_in_a_crowded_table() {
     let mut bench = bench(17);
     let keys = colliding_keys(200);
     for (n, (fid, mac)) in keys.iter().enumerate().take(28) {
@@ -107,9 +107,9 @@ fn every_kernel_finds_the_same_entries_in_a_crowded_table() {
 }
 
 #[test]
-fn entry_with_zero_identity_differs_from_an_empty_slot() {
+fn entry_with_all_zero_key_bits_is_not_mistaken_for_an_empty_slot() {
     let bench = bench(17);
-    // The permuted key is its bucket number alone.
+    // Craft a key whose permuted value is only a bucket index, so that its identity is 0.
     let key = crate::mac::permute::restore(&bench.table.seed, 11);
     let (fid, mac) = (bridge_model::types::Fid((key >> 48) as u16), key & 0xffff_ffff_ffff);
     let hashed = bench.table.hash(fid, mac);

@@ -67,7 +67,7 @@ fn op() -> impl Strategy<Value = Op> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     bridge_port: u16,
-    /// `None` if static.
+    /// The ageing step of the MAC's last frame, or `None` for a static entry.
     age: Option<AgeEpoch>,
 }
 

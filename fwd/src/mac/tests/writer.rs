@@ -35,7 +35,7 @@ fn learning_on_another_bridge_port_moves_the_mac() {
 }
 
 #[test]
-fn worker_move_applies_at_once_and_is_counted_when_reported() {
+fn mac_move_by_a_worker_applies_at_once_and_is_counted_when_reported() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, MAC, 3));
     let key = bench.table.hash(FID, MAC);
@@ -50,7 +50,7 @@ fn worker_move_applies_at_once_and_is_counted_when_reported() {
 }
 
 #[test]
-fn reordered_move_events_give_correct_counts() {
+fn reordered_move_events_give_correct_mac_counts() {
     let mut bench = bench(17);
     bench.writer.learn(&event(FID, MAC, 3));
     let report =
@@ -167,7 +167,7 @@ fn sweep_moves_entries_back_to_their_home_bucket() {
 }
 
 #[test]
-fn mac_count_follows_a_bridge_port_to_its_new_port() {
+fn reassigning_a_bridge_port_to_another_port_transfers_its_mac_count() {
     let mut bench = bench(17);
     bench.writer.assign_port(FID, BridgePortId(3), PortId(1));
     bench.writer.learn(&event(FID, MAC, 3));

@@ -34,7 +34,7 @@ pub enum GrowthStage {
     Copying,
     /// The new table is complete: publish it, then call [`MacWriter::growth_published`].
     Ready,
-    /// Ages are being merged.
+    /// The entries' last-seen times are being merged into the new table.
     Merging,
 }
 
@@ -45,9 +45,8 @@ pub(super) struct Growth {
 }
 
 impl MacWriter {
-    /// Begins to move into a table of 2^`log2` buckets, at least as large as the present one (the
-    /// same size repairs saturated counters). Hashes stay valid. The memory of both is needed until
-    /// the end.
+    /// Starts migrating to a table of 2^`log2` buckets, at least as large as the current one. Migrating to the same
+    /// size resets saturated overflow counters. Hashes stay valid. Both tables stay allocated until the migration ends.
     pub fn grow(&mut self, log2: u32) -> Result<(), TableError> {
         if self.growth.is_some() {
             return Err(TableError::Growing);
@@ -63,7 +62,8 @@ impl MacWriter {
         Ok(())
     }
 
-    /// Works on up to `buckets` old buckets; `None` when no growth is under way (any more).
+    /// Copies or merges up to `buckets` buckets of the old table. Returns the current stage, or `None` if the table is
+    /// not growing.
     pub fn growth_step(&mut self, buckets: u64) -> Option<GrowthStage> {
         for _ in 0..buckets {
             match self.growth.as_ref()?.stage {
@@ -108,8 +108,8 @@ impl MacWriter {
         }
     }
 
-    /// Keeps the old table after the new one refused an entry, which its size makes very unlikely. No worker has seen
-    /// the new table yet.
+    /// Aborts the growth and keeps the old table, in the unlikely case that the new table refused an entry. No worker
+    /// has seen the new table yet.
     pub(super) fn abandon_growth(&mut self) {
         self.growth = None;
         self.live.cursor = 0;

@@ -32,13 +32,14 @@ impl Taps {
         self.image.is_some()
     }
 
-    /// Must be called whenever the worker's image or the captures change.
+    /// Recomputes whether any capture or mirror is active. Call it whenever the worker's image or the captures change.
     pub(super) fn update(&mut self, image: &Arc<Image>) {
         let is_active = image.has_mirrors() || !self.captures.is_empty();
         self.image = is_active.then(|| Arc::clone(image));
     }
 
-    /// Must be called before the worker returns its image, so that the worker never frees it.
+    /// Drops this reference to the image. Call it before the worker hands the image back, so that the image is never
+    /// freed on the worker thread.
     pub(super) fn release_image(&mut self) {
         self.image = None;
     }

@@ -28,8 +28,8 @@ const ICMP_PER_SECOND: u64 = 1_000;
 const HOST_MESSAGES_PER_SECOND: u64 = 20_000;
 /// Copies of ARP and ND frames per second and interface, for bridges with `neighborSuppression`.
 const NEIGHBORS_PER_SECOND: u64 = 1_000;
-/// LACP and marker frames per second and LAG member. A partner sends few, and the ring has room for those of all
-/// members.
+/// Rate limit for LACP and marker frames, per second and LAG member. A partner sends few, and at this rate the ring can
+/// hold the frames of all members.
 const LACP_PER_SECOND: u64 = 50;
 /// Ring slots reserved for BFD.
 const BFD_RESERVE: usize = 64;
@@ -91,7 +91,7 @@ pub(in crate::pipeline) struct ProtocolSender {
     ring: Producer<ProtocolFrame>,
     by_interface: Box<[RateLimits]>,
     too_big: TokenBucket,
-    /// The last switchover copy was lost.
+    /// Whether the last copy of a switchover frame was lost to a full ring.
     missed: bool,
 }
 

@@ -70,7 +70,7 @@ impl DecapInfo {
         (self.0 >> 24 & 0x7f) as usize
     }
 
-    /// Returns the mark's flooded bit, the only one kept: whether other hosts have a copy.
+    /// Returns the frame's mark, reduced to its flooded bit, which says whether other hosts also got a copy.
     #[inline]
     pub(super) const fn mark(self) -> Mark {
         Mark((self.0 >> 24 & 0x80) as u8)
@@ -179,7 +179,7 @@ fn parse_ipv4<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u
 fn parse_ipv6<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
     let head: &[u8; IPV6_HEADER_LEN] = packet.first_chunk()?;
     let length = u16::from_be_bytes([head[4], head[5]]);
-    // CE or ECT(1).
+    // Check for the ECN codepoints CE and ECT(1), which the slow path propagates to the inner packet.
     let is_marked = head[1] >> 4 & 1 != 0;
     if is_marked || packet.len() != IPV6_HEADER_LEN + usize::from(length) {
         return None;
@@ -253,7 +253,8 @@ pub(in crate::pipeline) const fn be16(bytes: u64) -> u64 {
 const fn ipv4_sum(a: u64, b: u64, c: u64) -> u64 {
     const HALF: u64 = 0xffff_ffff;
     let sum = (a & HALF) + (a >> 32) + (b & HALF) + (b >> 32) + c;
-    // The sum has 35 bits, then 20, then too few to equal another multiple of 0xffff.
+    // Two folds suffice. The sum has 35 bits, 20 after the first fold, and after the second is too small to be any
+    // multiple of 0xffff but 0xffff itself.
     let sum = (sum & 0xffff) + (sum >> 16);
     (sum & 0xffff) + (sum >> 16)
 }

@@ -142,7 +142,7 @@ fn decap_burst<F: Frame>(
             missed.insert(index);
         }
     }
-    // Done afterwards, because a call would take registers from the loop above.
+    // Pad and clamp in a separate loop, because a call in the loop above would cause register spills.
     while let Some(index) = unfinished.pop()
         && let Some(frame) = frames.get_mut(index)
     {
@@ -239,7 +239,7 @@ pub(super) fn punt_packet<I: Io>(
 ) {
     let event = ProtocolEvent::Consumed(reason);
     let from = (origin.interface, origin.now);
-    // Reassembly has already copied a fragment.
+    // A fragment is not sent to the protocol thread: reassembly has already copied its payload.
     if reason == PuntReason::Fragment
         || egress.protocol.send_packet(event, link, (frame.bytes(), rx_meta.pop()), from)
     {

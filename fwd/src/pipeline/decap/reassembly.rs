@@ -1,8 +1,8 @@
 //! Rule U14: fragments of tunnel packets are reassembled.
 //!
 //! A fragment's payload is copied into the worker's own memory and its buffer is freed at once, so no frame is held
-//! between iterations. The fragment that completes a packet becomes that packet and continues in its burst, under the
-//! tables and leases of that instant.
+//! between iterations. The reassembled packet is written into the buffer of the fragment that completes it, and
+//! continues in that burst under the current tables and leases.
 
 use std::net::IpAddr;
 
@@ -81,7 +81,7 @@ pub(in crate::pipeline) struct Reassembly {
     payloads: Box<[u8]>,
     /// The slot for the next packet.
     next: usize,
-    /// No packet has an earlier deadline.
+    /// A lower bound on the deadlines of all incomplete packets.
     first_deadline: u64,
     /// The reassembly timeout in ticks: one second.
     timeout: u64,
@@ -168,7 +168,7 @@ pub(crate) fn tunnel_fragment<'f>(
     let is_tunnel = if source.vxlan_port == 0 {
         packet.protocol == PROTOCOL_GRE
     } else {
-        // Only the first fragment has the port.
+        // Only the first fragment contains the UDP destination port.
         let has_port = array(packet.payload, 2) == Some(source.vxlan_port.to_be_bytes());
         packet.protocol == PROTOCOL_UDP && (part.start > 0 || has_port)
     };
@@ -176,8 +176,8 @@ pub(crate) fn tunnel_fragment<'f>(
     (is_tunnel && is_allowed && part.end <= MAX_PAYLOAD_LEN).then_some(fragment)
 }
 
-/// Whether a fragment that matches no pending packet starts one. If the kernel shares the address, a non-initial
-/// fragment may belong to one of its packets.
+/// Whether a fragment that matches no incomplete packet should start a new reassembly. If the kernel shares the link's
+/// address, only an initial fragment does, since any other may belong to a packet for the kernel.
 pub(crate) const fn begins_packet(link: &LinkImage, fragment: &Fragment<'_>) -> bool {
     fragment.part.start == 0 || link.kernel.is_none()
 }

@@ -30,7 +30,8 @@ use crate::pipeline::parse::{Parsed, RxMeta, inner_reserved_reason};
 pub(crate) enum Received {
     /// A tunnel packet for a local bridge.
     Tunnelled(Tunnelled),
-    /// Send to the kernel's entry with this index among the bridge ports, and optionally copy to a protocol.
+    /// Send the frame to the kernel interface, given by its index among the image's bridge ports. With a punt reason,
+    /// also send a copy to the protocol thread.
     Kernel(usize, Option<PuntReason>),
     /// Punt to the protocol thread.
     Consumed(PuntReason),
@@ -151,7 +152,8 @@ fn classify_packet(
             .and_then(|inner| check_anycast(image, &packet, inner)),
         _ => to_kernel(DropReason::TunnelUnexpected),
     };
-    // No bridge has the VNI of a host message, so tunnelled frames need not pay for this check.
+    // Check for host messages last, so that tunnelled frames skip the check. This is safe because no bridge uses the
+    // VNI of host messages.
     if !matches!(received, Ok(Received::Tunnelled(_))) && is_host_message(underlay, &packet) {
         return Ok(Received::Consumed(PuntReason::HostMessage));
     }
@@ -167,8 +169,8 @@ fn is_host_message(underlay: &UnderlayImage, packet: &Packet<'_>) -> bool {
     })
 }
 
-/// Rejects a packet from an anycast VTEP to this host's own address, since the VTEP may have sent it to the siblings
-/// too.
+/// Rejects a packet that an external VTEP sent to this host's own address instead of the expected anycast address,
+/// since the VTEP may have sent it to the siblings too.
 fn check_anycast(
     image: &Image,
     packet: &Packet<'_>,
@@ -191,7 +193,8 @@ fn link_protocol(packet: &Packet<'_>) -> Option<PuntReason> {
     }
 }
 
-/// G4 for a fragment, whose VNI is not visible: whether an external VTEP sent it to a joined group.
+/// Rule G4 for a fragment, whose VNI is not visible: whether an external VTEP sent it to a multicast group that this
+/// host has joined.
 fn is_vtep_to_group(underlay: &UnderlayImage, link: &LinkImage, from: IpAddr, to: IpAddr) -> bool {
     underlay.groups.is_joined(link.id, to)
         && underlay.peer(from).is_some_and(|(_, peer)| !peer.is_host)
@@ -235,7 +238,7 @@ fn ip_header_len(bytes: &[u8], is_v6: bool) -> usize {
     if is_v6 { 40 } else { usize::from(bytes.first().map_or(5, |byte| byte & 15)) * 4 }
 }
 
-/// U10 for VXLAN. The IP payload begins at offset `start`.
+/// Validates a VXLAN packet (rule U10). The IP payload begins at offset `start`.
 fn validate_vxlan(
     underlay: &UnderlayImage,
     packet: &Packet<'_>,
@@ -257,7 +260,7 @@ fn validate_vxlan(
     resolve_bridge(underlay, (peer, source), &inner, packet.ecn, (start, end))
 }
 
-/// U10 for GRE. The IP payload begins at offset `start`.
+/// Validates a GRE packet (rule U10). The IP payload begins at offset `start`.
 fn validate_gre(
     underlay: &UnderlayImage,
     packet: &Packet<'_>,

@@ -14,7 +14,7 @@ use crate::pipeline::scratch::Scratch;
 
 impl<F: Frame> Egress<F> {
     /// Sends a whole burst to one bridge port, doing the common work once. All frames must pop the same number of tags
-    /// and [fit](BridgePortImage::takes) the port.
+    /// and [fit](BridgePortImage::fits) the port's MTU.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(in crate::pipeline) fn forward_burst<I: Io<Frame = F>>(

@@ -64,7 +64,8 @@ impl<F: Frame> Egress<F> {
         for (frame, tx_meta) in frames.iter().zip(tx_metas) {
             let port = tx_meta.port();
             self.taps.capture(Event::Sent, frame, Origin { interface, port, now: ticks });
-            // The control plane may still send by an interface that has just become the port's mirror.
+            // Never mirror to the egress interface itself. The control plane may still send on an interface that has
+            // just become the port's mirror.
             if let Some(to) = self.taps.mirror_of_sent(port)
                 && to.interface() != interface
             {

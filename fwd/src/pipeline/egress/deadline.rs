@@ -18,7 +18,7 @@ use crate::live::{Lease, LiveState, NO_LEASE};
 #[derive(Debug)]
 pub(in crate::pipeline) struct ForwardingDeadline {
     live: Arc<LiveState>,
-    /// The earliest deadline of the leases that frames were received or flooded under since the last flush. After it,
+    /// The earliest deadline among the leases used to receive or flood frames since the last flush. Once it passes,
     /// another host may have forwarded the same frames, unless the leases were extended.
     earliest: u64,
 }

@@ -51,7 +51,7 @@ struct TxBuffer<F> {
     is_listed: bool,
 }
 
-/// The interface, port and time that a frame is counted and sampled for.
+/// The interface, port and time that a frame's counters and drop sample are attributed to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     pub(super) interface: InterfaceId,
@@ -63,7 +63,7 @@ pub(super) struct Origin {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ingress {
     pub(super) interface: InterfaceId,
-    /// The ports that untagged and tagged frames are counted for, unless they have [their own](RxMeta::port).
+    /// The ports that count untagged and tagged frames, unless a frame's metadata [names another port](RxMeta::port).
     pub(super) ports: [PortSlot; 2],
     pub(super) now: u64,
 }
@@ -101,8 +101,9 @@ pub(super) struct Outgoing<'i> {
 /// The reason why a frame is sent to its egress port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delivery {
-    /// Known unicast. If the frame exceeds the MTU, its sender may be notified. Flooded frames get no such reply: it
-    /// could carry the MAC of a host that did get the frame, and teach switches a wrong port for it.
+    /// Known unicast. If the frame exceeds the MTU, its sender may be notified. Flooded frames trigger no notification,
+    /// because its source MAC could belong to a host that did get the frame, and switches would learn that MAC on the
+    /// wrong port.
     Unicast,
     /// The frame is flooded.
     Flood,
@@ -250,7 +251,8 @@ impl<F: Frame> Egress<F> {
         Self::put(&mut tx_buffer.data, frame, tx_meta);
     }
 
-    /// Queues a frame when the TX buffer is empty (and must be listed) or full (and must be sent first).
+    /// Queues a frame in the two uncommon cases: an empty TX buffer must be added to the pending list, and a full one
+    /// must be sent first.
     #[inline(never)]
     fn queue_first<I: Io<Frame = F>>(
         &mut self,

@@ -1,6 +1,7 @@
-//! The only tunnel-to-tunnel forwarding (redundancy rule 6). After a local trunk fails, peers that have not learned of
-//! it still send its segment's frames here. Those frames are redirected, once, to the host that has the segment. So are
-//! frames that an external VTEP sends to an anycast address, since only one sibling receives them.
+//! The only tunnel-to-tunnel forwarding (redundancy rule 6). After a local trunk fails, peers that do not know yet
+//! still send frames for its Ethernet segment here. Those frames are redirected, once, to the host that now serves the
+//! segment. Frames that an external VTEP sends to an anycast address are also redirected, since only one sibling
+//! receives them.
 //!
 //! This runs only where split horizon would drop the frame, so normally forwarded frames pay nothing.
 
@@ -64,7 +65,8 @@ impl Parsed {
 }
 
 impl<F: Frame> Egress<F> {
-    /// Sends the copies of a flooded frame beyond its flood list: for a switchover, and for siblings.
+    /// Sends the extra copies of a flooded frame that its flood list does not cover: to the protocol thread during a
+    /// switchover, and to sibling gateways.
     #[cold]
     pub(super) fn flood_extras<I: Io<Frame = F>>(
         &mut self,

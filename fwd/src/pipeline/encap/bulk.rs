@@ -166,8 +166,8 @@ fn encap_multipath<F: Frame, const POP: usize>(
     )
 }
 
-/// Replaces `POP` bytes of tags with `LEN` bytes of headers. Returns false if the frame lacks headroom, needs padding
-/// or is too long. For a peer with another header format, every frame counts as too long.
+/// Replaces `POP` bytes of tags with `LEN` bytes of tunnel headers. Returns false if the frame lacks headroom, needs
+/// padding or is too long. Also returns false for a peer with another header format, whose `max_plain_frame` is 0.
 #[inline(always)]
 fn put_headers<F: Frame, const POP: usize, const LEN: usize>(
     peer: &PeerImage,
@@ -194,7 +194,7 @@ fn put_headers<F: Frame, const POP: usize, const LEN: usize>(
     put(ip + 4, &template[ip + 4..udp]);
     let length = (scratch.words[0][index] & 0xffff) as u16;
     put(ip + 2, &length.to_le_bytes());
-    // RFC 1624 equation 4, which holds in either byte order.
+    // Update the IPv4 checksum for the length by RFC 1624 equation 4, which holds in either byte order.
     let (checksum, borrow) = path.ip_checksum.overflowing_sub(length);
     put(ip + 10, &checksum.wrapping_sub(borrow.into()).to_le_bytes());
     put(udp, &(load_le64(template, udp) | scratch.words[1][index]).to_le_bytes());

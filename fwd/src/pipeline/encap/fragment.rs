@@ -33,7 +33,7 @@ pub(crate) struct Fragmenter<'i> {
     payload_len: usize,
     /// Bytes of the outer IP header.
     header_len: usize,
-    /// Bytes of the header that each fragment gets in addition.
+    /// Length of the extension header added to each fragment: the IPv6 Fragment header, or 0 for IPv4.
     extension_len: usize,
 }
 
@@ -136,7 +136,7 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Leaves the last fragment in `frame`, and those before it in `copies`.
+    /// Encapsulates and fragments a frame. Leaves the last fragment in `frame` and the earlier ones in `copies`.
     fn make_fragments<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,

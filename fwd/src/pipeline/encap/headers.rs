@@ -146,7 +146,8 @@ impl<'p> ResolvedPath<'p> {
         }
     }
 
-    /// Whether [`find`](Self::find) succeeds for every flow, judging only by the first path.
+    /// A quick check that [`find`](Self::find) will succeed for any flow: the frame fits the MTU and the first path's
+    /// next hop is resolved.
     #[inline]
     pub(super) fn is_surely_resolved(peer: &PeerImage, len: usize) -> bool {
         len <= usize::from(peer.max_frame)
@@ -169,7 +170,7 @@ impl<'p> ResolvedPath<'p> {
     }
 }
 
-/// A kind of tunnel over an IP version, for code that is compiled for each.
+/// A tunnel type and IP version as compile-time constants, so that encapsulation is monomorphised for each.
 trait TunnelKind {
     /// Bytes from the start of the outer IP header to the inner frame.
     const OVERHEAD: usize;
@@ -374,7 +375,8 @@ pub(in crate::pipeline) fn native_sum(bytes: &[u8]) -> u32 {
     let sum = words.fold(sum, |sum, word| {
         sum + word.try_into().map_or(0, |word| u64::from(u32::from_ne_bytes(word)))
     });
-    // Below 2^16 words of 32 bits: the upper half is small, and 2^16 = 1 in this arithmetic.
+    // Fold the sum to 32 bits. With fewer than 2^16 words the upper half is small, and 2^16 equals 1 in one's
+    // complement arithmetic.
     let sum = (sum & 0xffff) + (sum >> 16 & 0xffff) + (sum >> 32);
     u32::try_from(sum).unwrap_or(0)
 }
@@ -384,7 +386,7 @@ pub(in crate::pipeline) fn native_sum(bytes: &[u8]) -> u32 {
 pub(in crate::pipeline) const fn fold(sum: u32) -> u16 {
     let sum = (sum & 0xffff) + (sum >> 16);
     let sum = (sum & 0xffff) + (sum >> 16);
-    // Below 2^16 after two steps.
+    // After two folds the sum fits 16 bits.
     (sum & 0xffff) as u16
 }
 

@@ -133,8 +133,8 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Returns the counter attribution for a frame that cannot be encapsulated, and reports an MTU error for its
-    /// sender.
+    /// Returns the origin to count the drop against when a frame cannot be encapsulated. If the frame exceeds the MTU,
+    /// also asks for its sender to be notified.
     #[cold]
     fn handle_encap_error(&mut self, frame: &F, reason: DropReason, out: &Outgoing<'_>) -> Origin {
         let origin = out.ingress.origin(out.rx_meta);

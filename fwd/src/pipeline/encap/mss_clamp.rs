@@ -22,7 +22,7 @@ fn lower_mss(frame: &mut [u8], mtu: u16) -> Option<()> {
     let ip = InnerIp::of(frame)?;
     let (at, announced) = mss_option(frame, &ip)?;
     let [v4, v6] = HEADERS;
-    // Tags that are payload take room in the tunnel.
+    // VLAN tags carried as payload reduce the room left for the packet in the tunnel.
     let tags = u16::try_from(ip.offset.saturating_sub(HEADER_LEN)).ok()?;
     let fits = mtu.saturating_sub(tags).saturating_sub(if ip.version == 4 { v4 } else { v6 });
     if announced <= fits {

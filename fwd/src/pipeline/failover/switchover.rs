@@ -111,8 +111,8 @@ impl<F: Frame> Worker<F> {
         let ingress = Ingress { interface: NO_INTERFACE, ports: [port; 2], now: self.now };
         let origin = Origin { interface: NO_INTERFACE, port, now: self.now };
         let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
-        // The frame was copied on a standby trunk, before its source was checked. A static-only bridge port has only
-        // static entries.
+        // Enforce the static-only policy here, because the frame was copied on a standby trunk before its source was
+        // checked. Any entry on a static-only bridge port is static.
         if image.policy(bridge_ports, from).static_macs_only
             && image.mac.find(Scalar, keys.0).is_none_or(|hit| hit.bridge_port() != from)
         {

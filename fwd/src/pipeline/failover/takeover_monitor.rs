@@ -17,7 +17,8 @@ fn side(parsed: &Parsed) -> Side {
     if is_from_trunk { Side::Fabric } else { Side::Bridge }
 }
 
-/// Samples the first of `count` classified frames for unicast from the fabric.
+/// Samples the first few of `count` classified frames, and records the destinations of unicast frames that arrived on a
+/// trunk.
 #[cold]
 #[inline(never)]
 pub(in crate::pipeline) fn sample_unicast(

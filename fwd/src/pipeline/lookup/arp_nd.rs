@@ -103,7 +103,7 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
     }
 }
 
-/// ARP, or neighbour discovery over IPv6.
+/// Whether the frame is ARP or IPv6 neighbour discovery, after `pop` bytes of tags.
 #[inline]
 fn is_arp_or_nd(frame: &[u8], pop: usize) -> bool {
     let Some([high, low, rest @ ..]) = frame.get(ADDRESSES_LEN + pop..) else { return false };
@@ -120,8 +120,8 @@ fn is_arp_or_nd(frame: &[u8], pop: usize) -> bool {
     }
 }
 
-/// Returns the request in a frame that would be flooded, and its answer, if the target's MAC is known on another bridge
-/// port and is not the requester (rule S3).
+/// Parses an ARP/ND request that would be flooded and looks up its answer. Succeeds only if the target's MAC is known
+/// on another bridge port and is not the requester's MAC (rule S3).
 pub(crate) fn lookup_request<'i, K: Kernel>(
     kernel: K,
     image: &'i Image,

@@ -104,7 +104,7 @@ fn lookup_one<K: Kernel>(
     if needs_update { None } else { Some(destination(kernel, image, &parsed.class, keys)) }
 }
 
-/// The home buckets of the sources, and those of the destinations.
+/// The home bucket of each frame's source MAC (first array) and destination MAC (second array).
 type Homes<'t> = [[HomeBucket<'t>; BURST]; 2];
 
 /// Hashes the source and destination keys of `count` frames, and computes their home buckets.
@@ -167,8 +167,8 @@ fn probe_one<K: Kernel>(kernel: K, scratch: &mut Scratch, homes: &Homes<'_>, ind
     scratch.candidates[index] = select_unpredictable(is_unchanged, candidate, Candidate::default());
 }
 
-/// Returns the `undecided` frames that may go to the bridge ports [found](find) for them, and stores their actions and
-/// bridge ports. The actions of the other undecided frames are unspecified afterwards.
+/// Returns the `undecided` frames that may be sent to the bridge port that the bulk lookup found, and stores their
+/// actions and bridge ports. The actions of the other undecided frames are unspecified afterwards.
 #[inline(always)]
 pub(in crate::pipeline) fn resolve_known(
     image: &Image,

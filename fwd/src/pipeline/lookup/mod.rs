@@ -124,7 +124,8 @@ pub(crate) fn check_source(
     }
     let policy = image.policy(fid_image.bridge_ports, bridge_port);
     if !policy.learns() {
-        // During a flush, static entries get the next image's numbers just before workers get that image.
+        // Accept a static entry on an unknown bridge port. During a flush, static entries get the next image's bridge
+        // port IDs just before workers get that image.
         let is_renumbered = hit.is_some_and(|hit| {
             hit.is_static()
                 && image.bridge_port(fid_image.bridge_ports, hit.bridge_port()).is_none()
@@ -140,7 +141,7 @@ pub(crate) fn check_source(
         return Source::Pinned;
     }
     let (slot, port_drops) = match parsed.rx_meta.port() {
-        // A peer has no limit of its own.
+        // A tunnel peer has no MAC limit of its own.
         Some(slot) => (slot, false),
         None => interface.port(parsed.rx_meta.tagged()),
     };

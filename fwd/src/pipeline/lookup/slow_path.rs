@@ -22,7 +22,8 @@ pub(in crate::pipeline) struct SlowLookup<'s, F> {
     learn: &'s mut LearnSender,
     egress: &'s mut Egress<F>,
     ingress: &'s Ingress,
-    /// A source entry had another bridge port, so the bulk lookup's results may be outdated.
+    /// Whether a source MAC in this burst was known on another bridge port. If so, the bulk lookup's results may be
+    /// outdated.
     may_have_moved: bool,
     /// The frames that storm control dropped.
     pub(in crate::pipeline) storm_dropped: Lanes,
@@ -142,8 +143,9 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
         waiting - refused
     }
 
-    /// Scans frames of the same class as `parsed` while their destination is unknown and their source is new or
-    /// unchanged. Reports the new sources, and returns the scanned frames.
+    /// Learns from unknown unicast frames that storm control drops. Scans frames of the same class as `parsed` for as
+    /// long as the destination is unknown and the source is new or unchanged. Reports the new sources, and returns the
+    /// scanned frames.
     #[inline(always)]
     fn learn_from_unknown<K: Kernel>(
         &mut self,
@@ -154,7 +156,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
     ) -> Lanes {
         let (homes, iteration) = (self.image.mac.homes(), self.image.live.iteration());
         let bridge_port = (parsed.class.word.fid(), parsed.class.word.bridge_port());
-        // Without an entry the result does not depend on the MAC, so check it once.
+        // For a source without an entry, the source check does not depend on the MAC, so run it once for all frames.
         let if_new = check_source(self.image, self.interface, parsed, None);
         let passes = !matches!(if_new, Source::Drop(_));
         let (mut rest, mut unchanged) = (lanes, Lanes::NONE);

@@ -17,7 +17,7 @@ use crate::image::{ClassEntry, Image, InterfaceImage};
 pub(super) use slow_path::inner_reserved_reason;
 pub(crate) use slow_path::{Admission, Control, Parsed, RxMeta, admit};
 
-/// Bytes for both MACs, two tags and the `EtherType`. A frame this long has no truncated tag stack.
+/// The length of both MACs, two tags and the `EtherType`. A frame at least this long cannot have a truncated tag stack.
 pub(super) const HEAD: usize = 22;
 
 /// The first three bytes of every reserved destination.
@@ -91,7 +91,8 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Parses the first two [words](word) of a frame of the given length. Tags with `tpid` select a class.
+    /// Parses the first 16 bytes of a frame of the given length, passed as two little-endian words. Tags with `tpid`
+    /// select a class.
     #[inline(always)]
     #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
     pub(super) fn read([first, second]: [u64; 2], bytes: u64, tpid: u32) -> Self {

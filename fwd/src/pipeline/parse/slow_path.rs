@@ -21,7 +21,7 @@ pub(crate) struct Parsed {
     pub(crate) dst: u64,
     /// The source address in the low 48 bits.
     pub(crate) src: u64,
-    /// Always a forwarding class.
+    /// The ingress class, which is always a forwarding class.
     pub(crate) class: ClassEntry,
     pub(crate) rx_meta: RxMeta,
 }
@@ -38,8 +38,8 @@ const TAGGED: u64 = 1;
 const OWN_PORT: u64 = 2;
 
 impl RxMeta {
-    /// `pop` is 0, 4 or 8. Only PCP and DEI of `tci` are used. A `tagged` frame is counted for the interface's tagged
-    /// port.
+    /// Creates the metadata of a frame of `len` bytes with `pop` (0, 4 or 8) bytes of tags to pop. Only PCP and DEI of
+    /// `tci` are used. A `tagged` frame is counted for the interface's tagged port.
     #[inline]
     pub(crate) const fn new(len: usize, tci: u16, pop: u8, tagged: bool) -> Self {
         // The length fits 24 bits, since no buffer holds 16 MiB.
@@ -105,8 +105,8 @@ impl RxMeta {
         Self(self.0 & !(0xffff << 8 | TAGGED) | (port.0 as u64) << 8 | OWN_PORT)
     }
 
-    /// Returns the port that the frame is counted for, unless it is a port of the interface. A forwarded frame has one
-    /// only if it was decapsulated.
+    /// Returns the port that the frame is counted for, or `None` if that is the interface's own port. Among forwarded
+    /// frames, only decapsulated ones return `Some`.
     #[inline]
     pub(crate) const fn port(self) -> Option<PortSlot> {
         if self.has_own_port() { Some(PortSlot((self.0 >> 8 & 0xffff) as u16)) } else { None }

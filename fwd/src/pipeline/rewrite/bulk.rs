@@ -44,7 +44,8 @@ pub(in crate::pipeline) fn rewrite_burst<F: Frame>(
         }
         let mut lag_mtu = 0;
         if let Some(lag) = image.lag(&to) {
-            // On an MLAG, a frame that another host flooded may be a third host's to send.
+            // Leave frames that another host flooded to the slow path: on an MLAG, a different host may be responsible
+            // for sending them.
             let flag = u64::from(Mark::NONE.flooded().0);
             lanes = lanes & Lanes::select(count, |index| scratch.class(index).mark() & flag == 0);
             lanes = match pop {

@@ -70,7 +70,8 @@ pub(crate) fn rewrite<F: Frame>(frame: &mut F, pop: usize, tci: u16, to: &Bridge
 #[inline(always)]
 pub(super) fn retag<F: Frame>(frame: &mut F, change: (usize, usize), tci: u16, push: Push) -> bool {
     const TAGGED: usize = ADDRESSES_LEN + TAG_LEN;
-    // Update the buffer's header before writing the frame, or the compiler would reload it.
+    // In each arm, adjust the buffer's bounds before writing the frame's bytes, or the compiler would reload the
+    // buffer's metadata.
     match change {
         (0, 0) => true,
         (4, 0) => {

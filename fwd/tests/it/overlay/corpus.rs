@@ -73,7 +73,7 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
 fn new_pair() -> Pair {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut pair = Pair::of(topology, generate::view(), Isa::detect());
-    // Each frame arrives on every port in turn, and the oracle has no flap damping.
+    // Disable flap damping, which the oracle lacks: replaying each frame on every port makes its source MAC flap.
     pair.bench.learner.set_max_moves(u32::MAX);
     for next_hop in ["192.0.2.2", "10.1.0.9", "2001:db8::2"] {
         pair.resolve(next_hop, Some(MacAddr::from_u64(0x0800_0000_0001)));
@@ -174,7 +174,7 @@ fn replay(pair: &mut Pair, frame: &[u8]) -> u64 {
 }
 
 #[test]
-fn seed_frames_match_the_oracle_plain_and_encapsulated() {
+fn built_in_frames_match_the_oracle_plain_and_encapsulated() {
     let mut pair = new_pair();
     let decapsulated: u64 = SEEDS.iter().map(|frame| replay(&mut pair, frame)).sum();
     assert!(decapsulated >= 3, "{decapsulated}");

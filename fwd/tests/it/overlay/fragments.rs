@@ -35,7 +35,7 @@ const REFUSED: DropReason = DropReason::TunnelFragment;
 struct Site {
     zone: &'static str,
     link: &'static str,
-    /// The port of the host that is built is a trunk.
+    /// Whether the local host's port is a trunk instead of an access port.
     has_trunk: bool,
 }
 
@@ -203,7 +203,7 @@ fn f10_zone_setting_selects_which_frames_are_fragmented() {
 }
 
 #[test]
-fn f10_no_fragment_is_sent_without_buffers_for_all() {
+fn f10_no_fragment_is_sent_unless_there_are_buffers_for_all_of_them() {
     let mut a = PLAIN.host("a");
     a.bench.io.copies_left = Some(3);
     assert_eq!(a.bench.frame(a.now, VM, &packet(9000)), dropped(DropReason::NoBuffer));

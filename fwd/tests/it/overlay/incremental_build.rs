@@ -102,7 +102,7 @@ accessPorts: [{}]",
 }
 
 #[test]
-fn adding_a_vlan_encodes_only_its_domain() {
+fn adding_a_vlan_re_encodes_only_its_learning_domain() {
     let mut bench = Bench::new(vlans(1), generate::view(), Isa::detect());
     for count in 2..=40 {
         let before = bench.image.clone();

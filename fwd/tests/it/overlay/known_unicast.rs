@@ -32,7 +32,7 @@ pub(super) enum Location {
 
 pub(super) const LOCATIONS: [Location; 4] =
     [Location::Trunk, Location::Access, Location::Host, Location::External];
-/// Two VIDs that differ in one bit, as do the peers' addresses. They are also the VNIs.
+/// The VIDs, which are also the VNIs. Like the peers' addresses, they differ in only one bit.
 pub(super) const VIDS: [u16; 2] = [10, 11];
 
 /// Number of MACs per location and VLAN.
@@ -97,7 +97,7 @@ tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
         }
     }
 
-    /// Builds a frame between the MACs with this number at two locations.
+    /// Builds a frame from MAC number `number` at location `from` to the MAC with the same number at location `to`.
     pub(super) fn frame(
         &self,
         (from, to): (Location, Location),
@@ -130,7 +130,7 @@ tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
         ethernet::build(OURS, ROUTER, self.underlay_vid.map(tag).as_slice(), 0x0800, &packet)
     }
 
-    /// Recomputes the outer IP checksum, so that it does not reveal the flipped bit.
+    /// Recomputes the outer IP checksum, so that a frame with a flipped bit is not rejected for its checksum alone.
     fn fix_checksum(&self, frame: &mut [u8]) {
         let header = &mut frame[if self.underlay_vid.is_some() { 18 } else { 14 }..][..20];
         header[10..12].fill(0);
@@ -171,7 +171,7 @@ fn flip_each_bit(mut world: World, locations: &[Location], isa: Isa) {
         let reached = if is_tunnel { &LOCATIONS[..2] } else { &LOCATIONS };
         let reached: Vec<_> = reached.iter().copied().filter(|to| *to != from).collect();
         for bit in 0..bits {
-            // Each of these is randomly uniform or mixed within the burst.
+            // Randomly make each of VID, destination, sender and MAC either uniform or mixed within the burst.
             let vids =
                 if from == Location::Access || random.one_in(2) { &VIDS[..1] } else { &VIDS };
             let locations =

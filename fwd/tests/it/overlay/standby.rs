@@ -175,22 +175,22 @@ fn check(mode: (&str, &str)) {
 }
 
 #[test]
-fn case_63_standby_entries_fail_over_plain_trunks() {
+fn case_63_failover_by_standby_entries_matches_oracle_on_plain_trunks() {
     check(MODES[0]);
 }
 
 #[test]
-fn case_63_standby_entries_fail_over_a_shared_lag() {
+fn case_63_failover_by_standby_entries_matches_oracle_on_an_mlag() {
     check(MODES[1]);
 }
 
 #[test]
-fn case_63_standby_entries_fail_over_stp_with_transit() {
+fn case_63_failover_by_standby_entries_matches_oracle_in_stp_mode_with_transit() {
     check(MODES[2]);
 }
 
 #[test]
-fn case_63_standby_entries_fail_over_stp_without_transit() {
+fn case_63_failover_by_standby_entries_matches_oracle_in_stp_mode_without_transit() {
     check(MODES[3]);
 }
 

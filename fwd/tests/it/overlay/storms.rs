@@ -99,7 +99,7 @@ fn storm_in_one_vlan_uses_no_tokens_of_another() {
 }
 
 #[test]
-fn storm_sources_obey_the_ports_learning_policy() {
+fn macs_seen_during_a_storm_are_learned_according_to_the_port_policy() {
     // The known MACs exactly fill the limit.
     for policy in ["learning: false", "macLimit: 8", "macLimit: 8, macLimitPolicy: drop"] {
         run_storm(&format!("{policy}, stormControl: {{{LIMITS}}}"), Isa::detect());
@@ -107,7 +107,7 @@ fn storm_sources_obey_the_ports_learning_policy() {
 }
 
 #[test]
-fn only_access_ports_pause_after_a_long_fully_dropped_burst() {
+fn only_access_ports_pause_rx_after_storm_control_drops_a_long_burst() {
     let [trunk, access] =
         ["trunk", "vm10"].map(|name| format!("interface: {name}, stormControl: {{{LIMITS}}}"));
     let edits = [("interface: trunk", &*trunk), ("interface: vm10", &*access)];

@@ -186,7 +186,7 @@ fn compare_traces(bench: &mut Bench, seed: u64, steps: u64, coverage: &mut BTree
 
         let after = bench.counters.snapshot();
         let is_fragment = |step: &Step| matches!(step, Step::Fragment | Step::Reassembled { .. });
-        // A trace does not know the fragments that came before.
+        // Skip fragments: a trace cannot see the earlier fragments that the worker holds.
         if !trace.steps.iter().any(is_fragment) {
             assert_eq!(seen, predicted(&trace), "{at}: {frame:02x?} {:?}", trace.steps);
             for (port, reason) in drops(&trace) {

@@ -1,6 +1,6 @@
 use super::*;
 
-/// A tick is a microsecond here.
+/// The idle polling interval in ticks. In these tests a tick is one microsecond.
 const INTERVAL: u64 = 32;
 const LINGERS: u64 = 1000;
 const NIC: usize = 9999;
@@ -35,7 +35,7 @@ fn idle_nic_is_polled_first_in_every_iteration() {
 }
 
 #[test]
-fn a_thousand_idle_vms_cost_a_busy_worker_as_many_polls_as_one() {
+fn busy_worker_spends_as_many_polls_on_1000_idle_vms_as_on_one() {
     for vms in [1, 1000] {
         let mut schedule = host(vms);
         let iterations = (1..=10_000).map(|now| polled(&mut schedule, now, Sweep::Due, &[NIC]));

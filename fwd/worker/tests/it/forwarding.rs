@@ -56,7 +56,7 @@ fn workers_hand_frames_to_the_owner_of_a_single_tx_queue() {
 }
 
 #[test]
-fn three_workers_share_three_devices() {
+fn three_workers_on_three_devices_forward_in_both_directions() {
     check_both_directions(3);
 }
 

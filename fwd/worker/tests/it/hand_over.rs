@@ -48,7 +48,8 @@ impl Gateway {
     }
 }
 
-/// Returns two workers with VM1's link full. Its frames come from the worker that does not own its TX queue.
+/// Returns a two-worker gateway whose link to VM1 is full. Frames for VM1 arrive at the worker that does not own its TX
+/// queue, and so are handed over.
 #[track_caller]
 fn congested(env: &TestEnv) -> (Gateway, [FarEnd; 3]) {
     let (mut gateway, mut far) = Gateway::with_links(env, 2, Sharing::Shared);

@@ -101,7 +101,7 @@ fn device_can_be_detached_and_attached_while_workers_run() {
     assert_eq!(gateway.monitor.state(UP0), LinkState::Up);
 }
 
-/// A measurement: `cargo nextest run --release -p fwd-worker --run-ignored only --no-capture`.
+/// Measures wake-up latency. Run it with `cargo nextest run --release -p fwd-worker --run-ignored only --no-capture`.
 #[test]
 #[ignore = "needs a quiet machine: cargo nextest run --release -p fwd-worker --run-ignored only"]
 fn a_frame_that_wakes_a_sleeping_worker_waits_less_than_100_us() {

@@ -305,8 +305,8 @@ impl Gateway {
 }
 
 impl Drop for Gateway {
-    /// `net_memif` of DPDK 22.11 may crash when both ends of a link are closed at once: one thread closes the device
-    /// while another sees the peer leave. So leave the gateway's ends to process exit.
+    /// Stops the workers, but leaks the gateway's devices until process exit. `net_memif` of DPDK 22.11 may crash when
+    /// both ends of a link are closed at once: one thread closes the device while another sees the peer leave.
     fn drop(&mut self) {
         self.workers.clear();
         self.devices.drain(..).flatten().for_each(std::mem::forget);

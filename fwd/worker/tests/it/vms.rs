@@ -84,7 +84,8 @@ fn two_workers_serve_all_four_queues_of_a_vm() {
     serves_four_queues(2);
 }
 
-/// Set in a process that simulates VMs: the first VM's number, and the socket folder.
+/// The environment variable that makes a child process simulate VMs. It holds the first VM's number and the socket
+/// folder.
 const VM_PROCESS_VAR: &str = "SLUICE_TEST_VMS";
 /// VMs per process. Each takes one of the process's 32 ethdevs and 256 of its mbufs.
 const PER_PROCESS: u16 = 25;
@@ -171,7 +172,7 @@ fn a_host_has_more_vms_than_dpdk_has_ethdevs() {
     assert_eq!(fleet.ports.iter().filter(|(port, _)| port.link() == LinkState::Up).count(), 50);
 }
 
-/// A gateway whose worker never runs out of frames: they circle between two loopback devices.
+/// Returns a gateway whose worker is always busy, with frames looping between two loopback devices.
 fn busy_gateway(env: &TestEnv, name: &str, idle: Vec<(Device, Queues)>) -> Gateway {
     let ring = |end: &str| env.start(&DeviceSpec::ring(&format!("{name}{end}")).unwrap());
     let mut devices = vec![env.start(&DeviceSpec::null(name).unwrap()), ring("1"), ring("2")];
@@ -200,7 +201,7 @@ fn work_done(gateway: &Gateway, thread: &Path) -> [u64; 2] {
     [gateway.counters().accounting().received, times.split(' ').next().unwrap().parse().unwrap()]
 }
 
-/// Also a measurement: two workers run side by side, and one has the VMs as well.
+/// Measures the throughput of two busy workers side by side, one of which also polls 1000 idle VMs.
 #[test]
 #[ignore = "takes a minute: cargo nextest run --release -p fwd-worker --run-ignored only --no-capture thousand"]
 fn a_thousand_idle_vms_take_less_than_a_fifth_from_a_busy_worker() {

@@ -23,7 +23,7 @@ pub(crate) struct Nic {
     pub(crate) settings: NicSettings,
     /// Index of the NIC's kernel interface, if its driver is shared with the kernel.
     pub(crate) kernel_index: Option<u32>,
-    /// This lock is never held during a driver call.
+    /// The NIC's mutable state. This lock is never held during a driver call.
     state: Mutex<State>,
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Control {
     pub(crate) started: bool,
 }
 
-/// A plugged device. Dropped when its handle and all its queues are.
+/// A plugged ethdev. It is unplugged once its handle and all its queues have been dropped.
 #[derive(Debug)]
 pub(crate) struct Core {
     id: EthDevId,
@@ -30,11 +30,11 @@ pub(crate) struct Core {
     nic: Option<Nic>,
     /// The tap's drop count at the time it was plugged.
     initial_drops: u64,
-    /// DPDK's control functions of one device must not run at the same time.
+    /// Serializes DPDK's control calls on this device, which must not run concurrently.
     control: Mutex<Control>,
 }
 
-/// Plugging and unplugging change lists that all devices share.
+/// Serializes plugging and unplugging, which modify DPDK's global device lists.
 static HOT_PLUG: Mutex<()> = Mutex::new(());
 
 impl Core {
@@ -114,7 +114,7 @@ impl Core {
         self.control.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// As [`control`](Self::control), unless another thread is in the driver.
+    /// Like [`control`](Self::control), but returns `None` if another thread holds the lock.
     pub(crate) fn try_control(&self) -> Option<MutexGuard<'_, Control>> {
         match self.control.try_lock() {
             Ok(control) => Some(control),

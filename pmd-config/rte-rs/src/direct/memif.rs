@@ -27,7 +27,7 @@ pub struct MemifServer {
 struct Regions(Vec<Arc<SharedMemory>>);
 
 impl Regions {
-    /// The first `len` bytes of a buffer.
+    /// Returns a pointer to the descriptor's buffer, or `None` unless its first `len` bytes are inside a region.
     #[inline]
     fn at(&self, descriptor: Descriptor, len: u32) -> Option<NonNull<u8>> {
         self.0.get(usize::from(descriptor.region))?.at(descriptor.offset, len)

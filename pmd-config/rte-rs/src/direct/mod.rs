@@ -22,7 +22,7 @@ pub const BATCH: usize = 128;
 
 const CACHE_LINE: usize = 64;
 
-/// Writes a frame into each buffer, and shortens the buffer to it.
+/// Callback that writes a frame into each buffer and truncates the slice to the frame's length.
 pub type Writer<'a> = &'a mut dyn FnMut(&mut [&mut [u8]]);
 /// Callback that inspects a batch of received frames.
 pub type Reader<'a> = &'a mut dyn FnMut(&[&[u8]]);
@@ -58,7 +58,7 @@ impl<T> Batch<T> {
     }
 }
 
-/// The kind of access to prefetch for, on bytes that another core touched last.
+/// Whether to prefetch for reading or for writing. The prefetched bytes were last accessed by another core.
 #[derive(Clone, Copy, Debug)]
 pub enum Access {
     /// Access by a [`Reader`].
@@ -101,7 +101,7 @@ impl Access {
             Self::Write => prefetch_to_write(bytes.as_ptr().wrapping_add(offset)),
         };
         line(0);
-        // Tags and tunnel headers move a frame off the start of its line.
+        // VLAN tags and tunnel headers can shift a frame from the start of its cache line, so it may span more lines.
         let end = bytes.as_ptr().addr() % CACHE_LINE + bytes.len().min(2 * CACHE_LINE);
         if end > CACHE_LINE {
             line(CACHE_LINE);

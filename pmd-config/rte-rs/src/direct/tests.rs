@@ -19,7 +19,7 @@ fn link() -> (MemifServer, Link) {
     (server.join().unwrap().into(), client)
 }
 
-/// Sends every buffer back as it is, and offers it again.
+/// Acts as the client: echoes every received buffer to the server unchanged, and offers the buffer for receiving again.
 fn reflect(client: &Link) {
     let (receive, transmit) = (&client.receive[0], &client.transmit[0]);
     while transmit.head().load(SeqCst) != receive.tail().load(SeqCst) {

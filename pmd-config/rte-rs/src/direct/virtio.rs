@@ -78,11 +78,11 @@ pub struct VirtqueueAddresses {
 pub struct VirtioLayout(pub [VirtqueueAddresses; 2]);
 
 impl VirtioLayout {
-    /// Descriptors of each queue: the most that QEMU offers.
+    /// Number of descriptors per virtqueue: the maximum that QEMU supports.
     pub const SLOTS: u16 = 1024;
 }
 
-/// Wakes a device that does not poll a queue.
+/// Callback that notifies the virtio device of new buffers when it is not polling the queue.
 pub struct Kick(pub Box<dyn Fn() + Send>);
 
 impl fmt::Debug for Kick {
@@ -184,7 +184,7 @@ impl Queue {
     }
 }
 
-/// A guest's network driver, which polls.
+/// A polling virtio-net driver: the guest's end of the link.
 #[derive(Debug)]
 pub struct VirtioDriver {
     receive: Queue,

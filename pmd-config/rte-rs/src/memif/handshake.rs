@@ -14,7 +14,8 @@ use super::message::{Direction, ETHERNET, Limits, Message, RingInfo, VERSION};
 use super::ring::{Descriptor, Ring};
 use crate::SharedMemory;
 
-/// A server sends its limits before it knows the link ID, so they are the same for all links.
+/// The limits that a server announces in its `Hello`. They are the same for all links, because the server sends them
+/// before it knows the link ID.
 const LIMITS: Limits = Limits {
     versions: [VERSION; 2],
     last_region: 255,
@@ -93,7 +94,8 @@ pub fn serve(
     confirm(socket).map(|()| link)
 }
 
-/// [`serve`] without its last message: the client waits for [`confirm`].
+/// Like [`serve`], but does not send the final `Connected` message. The client waits until the caller calls
+/// [`confirm`].
 pub fn negotiate(
     socket: BorrowedFd<'_>,
     accept: impl FnOnce(u32) -> Result<u16, String>,

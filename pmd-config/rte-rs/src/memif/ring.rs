@@ -32,7 +32,7 @@ struct Header {
 
 #[repr(C)]
 pub(super) struct Slot {
-    /// Flags, region and length, starting at the lowest bit.
+    /// The descriptor's flags, region and length, packed in that order from the lowest bit.
     word: AtomicU64,
     offset: AtomicU32,
     _metadata: AtomicU32,
@@ -117,7 +117,7 @@ impl Ring {
         unsafe { self.start.cast().as_ref() }
     }
 
-    /// The address of the slot at a position of `head` or `tail`.
+    /// Returns the address of the slot at `position`, which is taken modulo the ring size.
     #[inline]
     pub const fn address(&self, position: u16) -> NonNull<u8> {
         let offset = HEADER_LEN as usize + (position & self.mask) as usize * SLOT_LEN as usize;

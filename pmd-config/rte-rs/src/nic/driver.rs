@@ -32,7 +32,7 @@ pub(crate) enum QueueCounts {
 /// The header fields that a NIC's flow rules can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Matching {
-    /// No flow rule is relied on.
+    /// Flow rules are not used with this driver.
     Nothing,
     /// The Ethernet type, and UDP ports over IPv4.
     TypeAndUdp4,
@@ -64,8 +64,9 @@ enum Quirk {
 /// Capabilities and quirks of one driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Driver {
-    /// Polling is the default if it is only a register read: interrupts get lost in VMs, and ixgbe masks them for
-    /// seconds after each change. With other drivers a poll is a firmware or kernel command.
+    /// The driver's default link detection. It is polling if a poll is only a register read, because interrupts get
+    /// lost in VMs, and ixgbe masks them for seconds after each change. Drivers whose poll is a firmware or kernel
+    /// command use interrupts.
     pub(crate) link_detection: LinkDetection,
     pub(crate) queue_counts: QueueCounts,
     pub(crate) matching: Matching,

@@ -38,8 +38,8 @@ impl Layout {
         Self { data: 0..pairs, has_control: false, has_express: false }
     }
 
-    /// A layout with one queue pair per worker, up to the NIC's limit. The control queue has priority: NICs with few
-    /// queues are slow enough for fewer workers.
+    /// Returns a layout with one queue pair per worker, capped at the NIC's limit. If queues are scarce, the control
+    /// queue takes precedence over a data queue: such NICs are slow enough to need fewer workers.
     pub(crate) fn for_nic(
         workers: u16,
         capacity: Capacity,

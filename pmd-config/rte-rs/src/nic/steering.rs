@@ -37,7 +37,8 @@ impl fmt::Display for ControlTraffic {
 pub(crate) enum Rule {
     EtherType(u16),
     Destination([u8; 6]),
-    /// igb and ixgbe require the IP protocol in the rule, and i40e rejects a rule that has it.
+    /// Matches a UDP port over IPv4. `names_protocol` adds the IP protocol to the rule, which igb and ixgbe require and
+    /// i40e rejects.
     Udp4 {
         port: u16,
         names_protocol: bool,

@@ -16,8 +16,8 @@ const TUNNEL_MAX: usize = 512;
 /// The transport protocol to segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Transport {
-    /// With classic ECN (RFC 3168), CWR is set only in the first segment; otherwise it is part of a counter and is
-    /// repeated.
+    /// TCP. With classic ECN (RFC 3168), the CWR flag is kept only in the first segment; otherwise it is part of a
+    /// counter and is copied to every segment.
     Tcp {
         has_classic_ecn: bool,
     },

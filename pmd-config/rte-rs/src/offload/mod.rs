@@ -143,7 +143,7 @@ fn checksum_of(before: Sum, payload: &[u8]) -> u16 {
     before.bytes(&sum.to_ne_bytes()).bytes(rest).checksum()
 }
 
-/// In UDP, 0 means that there is no checksum (RFC 768).
+/// Encodes a UDP checksum. A result of 0 is sent as 0xffff, because 0 means "no checksum" (RFC 768).
 const fn for_udp(checksum: u16) -> [u8; 2] {
     if checksum == 0 { [0xff; 2] } else { checksum.to_be_bytes() }
 }

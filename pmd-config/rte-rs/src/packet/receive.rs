@@ -22,9 +22,9 @@ const ADDRESSES_LEN: usize = 12;
 #[derive(Debug)]
 pub(crate) struct Receiver {
     doorbell: Doorbell,
-    /// Number of frames that the doorbell has announced and that are still in the socket.
+    /// Number of frames that the notification ring (`doorbell`) has reported and that are not yet read from the socket.
     announced: usize,
-    /// Length of the longest announced frame.
+    /// Length in bytes of the longest frame that the notification ring reported in its last poll.
     longest: usize,
     /// Messages from the last system call, newest first. Their bytes are in `staging`.
     staged: ArrayVec<Message, BURST>,

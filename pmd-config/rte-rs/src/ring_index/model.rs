@@ -1,6 +1,7 @@
-//! A ring of two slots in loom's memory, on which the cursors' tests explore the interleavings of two ends.
+//! A two-slot model ring for the cursors' loom tests, which explore the interleavings of the ring's two ends.
 //!
-//! The slots are not atomic, so loom fails any access to one that the indexes do not order after the other end's.
+//! The slots are not atomic, so loom reports a data race unless the indexes order each slot access after the other
+//! end's access.
 
 use super::{MemifHeader, RingIndex};
 use loom::cell::Cell;
@@ -9,10 +10,10 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering::{self, Relaxed};
 
 pub(crate) const SLOTS: u16 = 2;
-/// Polls of each end: enough to use a slot a second time.
+/// Number of times that each end polls the ring: enough to reuse a slot.
 const POLLS: u16 = SLOTS + 1;
 
-/// The two ends of a ring. A call polls the ring once and does not wait.
+/// One closure for each end of a ring. Each call polls the ring once without blocking.
 pub(crate) type Ends = [Box<dyn FnMut()>; 2];
 
 /// An access to an index whose ordering is replaced by `Relaxed`.
@@ -44,7 +45,7 @@ pub(crate) struct ModelRing {
     pub(crate) indexes: [Index; 2],
     /// A full slot holds the position at which it was written.
     slots: [Cell<Option<u32>>; SLOTS as usize],
-    /// Number of frames read. Hidden from loom, so that it orders nothing.
+    /// Number of frames read. It is a plain `Cell` that loom does not track, so it adds no synchronization.
     delivered: std::cell::Cell<u16>,
 }
 
@@ -109,7 +110,7 @@ fn explore(start: u32, ends: fn(&Rc<ModelRing>) -> Ends, weakened: [Option<Weake
         (0..POLLS).for_each(|_| first());
         let mut second = thread.join().unwrap();
 
-        // No interleaving may leave the ring stuck.
+        // Check that the ring still delivers frames after this interleaving.
         let before = ring.delivered.get();
         for _ in 0..2 {
             first();

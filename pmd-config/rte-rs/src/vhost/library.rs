@@ -81,7 +81,8 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let mut registry = registry();
         registry.ports.remove(&self.path);
-        // The library does not report the connections that it closes on unregistration.
+        // Remove this port's connections here, because `librte_vhost` does not call back for connections that it closes
+        // on unregistration.
         registry.connections.retain(|_, connection| !Arc::ptr_eq(&connection.port, &self.port));
         registry.slots_taken -= self.role.vhost_slots();
     }

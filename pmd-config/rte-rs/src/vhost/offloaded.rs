@@ -15,7 +15,8 @@ const GUEST_CSUM: u64 = 1 << 1;
 const GUEST_TSO4: u64 = 1 << 7;
 const GUEST_TSO6: u64 = 1 << 8;
 
-/// Limits the work that one frame can cause: 64 KiB in segments of 64 bytes.
+/// Maximum number of segments per frame (64 KiB in segments of 64 bytes), which bounds the work that one frame can
+/// cause.
 const SEGMENTS_MAX: usize = 1024;
 
 /// Returns the virtio features that a VM needs to receive the frame as it is.
@@ -81,7 +82,7 @@ impl Offload {
     /// Parses and validates the [pending](Self::is_pending) offloads of a frame as it was received.
     pub fn of(frame: &Mbuf) -> Result<Self, OffloadError> {
         let (flags, lengths) = (frame.head().ol_flags, frame.head().tx_offload);
-        // `tso_segsz:16 | l4_len:8 | l3_len:9 | l2_len:7`, as vhost.c asserts.
+        // Bit-field layout of `tx_offload`: `tso_segsz:16 | l4_len:8 | l3_len:9 | l2_len:7`, as asserted in vhost.c.
         let start = (lengths & 0x7f) as usize + (lengths >> 7 & 0x1ff) as usize;
         let mss = (lengths >> 24 & 0xffff) as usize;
         let (features, len) = (Some(features_for(frame)), frame.frame_len() as usize);
@@ -99,7 +100,8 @@ impl Offload {
         if wire_len > frame.bytes().len() {
             return Err(OffloadError::TooLong);
         }
-        // The library cannot signal to a VM that CWR applies only to the first segment.
+        // A frame with CWR set is always segmented in software, because `librte_vhost` cannot signal to a VM that CWR
+        // applies only to the first segment.
         let features = features.filter(|_| !offload::has_cwr(frame.bytes(), start));
         Ok(Self {
             features,

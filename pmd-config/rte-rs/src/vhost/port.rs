@@ -26,7 +26,8 @@ pub(super) struct Port {
     control_lock: Mutex<()>,
 }
 
-/// State that changes only with the VM, in one cache line. For a port without a VM, a worker reads nothing else.
+/// The connected VM's device ID, features and enabled rings, in one cache line. While no VM is connected, a worker
+/// reads only this cache line.
 #[derive(Debug)]
 #[repr(align(64))]
 struct Vm {
@@ -105,7 +106,7 @@ impl Port {
         self.vm.vid.load(Ordering::Relaxed) != NO_VM
     }
 
-    /// Whether `vid` is the device that the queues currently serve.
+    /// Whether `vid` is the `librte_vhost` device that the queues currently serve.
     pub(super) fn serves(&self, vid: c_int) -> bool {
         self.vm.vid.load(Ordering::Relaxed) == vid
     }
@@ -123,7 +124,7 @@ impl Port {
         self.vm.vid.store(vid, Ordering::SeqCst);
     }
 
-    /// Withdraws the library's device, and blocks until no thread uses it.
+    /// Makes the `librte_vhost` device unavailable to the queues, and blocks until no thread uses it.
     pub(super) fn stop(&self) {
         self.vm.vid.store(NO_VM, Ordering::SeqCst);
         for side in [&self.receiving, &self.sending] {

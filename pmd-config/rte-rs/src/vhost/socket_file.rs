@@ -103,13 +103,15 @@ pub(super) fn with_private_umask<T>(bind: impl FnOnce() -> T) -> T {
 /// Sets the owner, group and mode of a private socket, without granting anyone else access in between.
 pub(super) fn set_access(socket: &Path, ids: SocketIds, mode: u32) -> Result<(), VhostError> {
     const REMEDY: &str = "give sluiced CAP_CHOWN";
-    // Others may write to the directory, so change this exact file and never follow a symlink.
+    // Other users may write to the directory, so open the socket file once without following symlinks, and change it
+    // through that descriptor.
     let file =
         OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW).open(socket);
     let file = file.ok().filter(|file| file.metadata().is_ok_and(|is| is.file_type().is_socket()));
     let file = file.ok_or_else(|| VhostError::InUse { socket: socket.to_owned() })?;
     let held = format!("/proc/self/fd/{}", file.as_raw_fd());
-    // Set the group before the mode that admits it, and the owner last, because only the owner can set the mode.
+    // Set the group first, then the mode that grants the group access. Set the owner last, because only the owner can
+    // change the mode.
     if ids.group.is_some() {
         chown(&held, None, ids.group).map_err(file_error("set the group of", socket, REMEDY))?;
     }

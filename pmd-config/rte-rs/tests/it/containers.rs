@@ -61,7 +61,8 @@ impl Cable {
         }
     }
 
-    /// Number of frames that the first device delivered beyond those that the kernel passed to it, due to segmentation.
+    /// Number of extra frames created by segmentation: the frames that the first device delivered, minus those that the
+    /// kernel passed to it.
     fn segments_made(&self) -> u64 {
         let table = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap();
         let row = table.lines().find_map(|line| line.trim_start().strip_prefix("v1:")).unwrap();
@@ -123,7 +124,7 @@ fn tcp_in_container_vxlan_passes_between_containers() {
     check_tcp("10.1.0.2", AddressFamily::Inet);
 }
 
-/// Before 6.2, Linux cannot describe UDP segmentation to a packet socket.
+/// Whether the kernel is Linux 6.2 or later. Earlier kernels cannot pass UDP super-frames to a packet socket.
 fn kernel_describes_udp_segmentation() -> bool {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     let numbers = release.split(['.', '-']).map_while(|part| part.parse().ok());
@@ -141,7 +142,8 @@ fn udp_arrives_in_order_with_and_without_segmentation() {
     let (mut buffer, mut refused) = ([0; 2000], 0);
 
     for to in ["[::ffff:10.0.0.2]:53", "[fd00::2]:53"] {
-        // The second case exceeds a burst, and the third is shorter than a frame.
+        // The second case yields more segments than fit in a burst. The third is segmented although it would fit in one
+        // frame.
         let mut expected = Vec::new();
         for (len, size) in [(5, 1400_u16), (40_001, 1000), (250, 100), (1400, 1400)] {
             socket::setsockopt(&client, sockopt::UdpGsoSegment, &i32::from(size)).unwrap();

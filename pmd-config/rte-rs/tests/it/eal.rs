@@ -38,7 +38,7 @@ fn invalid_file_prefix_is_rejected() {
 }
 
 #[test]
-fn missing_hugepages_are_named_with_the_command_that_reserves_them() {
+fn missing_hugepages_error_suggests_command_to_reserve_them() {
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap();
     let reserved = meminfo.lines().find_map(|line| line.strip_prefix("Hugetlb:")).unwrap();
     let reserved_kib: u32 = reserved.trim_end_matches("kB").trim().parse().unwrap();
@@ -118,7 +118,7 @@ fn dpdk_log_is_captured_and_drained() {
 fn interrupt_unblocks_thread_in_system_call() {
     use std::io::{ErrorKind, Read as _, pipe};
     let (mut reader, _writer) = pipe().unwrap();
-    // Not `read_exact`, which would retry after the interrupt.
+    // Use `read`, because `read_exact` would retry after the interrupt.
     let waiting = std::thread::spawn(move || reader.read(&mut [0]).unwrap_err().kind());
 
     while !waiting.is_finished() {

@@ -48,7 +48,7 @@ pub(crate) fn send(world: &World, by: &mut Port, frames: &[Vec<u8>]) {
     assert_eq!(by.tx.transmit(&mut burst), frames.len());
 }
 
-/// Receives until `sent` frames are accounted for, and returns those that were not missed.
+/// Receives until the received, missed and error counters add up to `sent`, and returns the received frames.
 #[track_caller]
 pub(crate) fn account_for(port: &mut Port, sent: u64) -> Vec<Vec<u8>> {
     let (mut received, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
@@ -136,7 +136,7 @@ fn oversized_frame_is_counted_as_error_not_truncated() {
 }
 
 #[test]
-fn outgoing_host_frames_are_not_received() {
+fn packet_socket_does_not_receive_frames_sent_by_its_own_host() {
     let (world, v0, v1) = veth(1500);
     let (mut v0, mut v1) = (world.start(&v0), world.start(&v1));
     v0.wait_for(LinkState::Up);

@@ -74,7 +74,7 @@ fn zero_copy_client_reconnects_without_leaking_buffers() {
         numa_node: None,
     };
     let (shared, other) = (world.pool.clone(), Mempool::new(&world.eal, &other).unwrap());
-    // Positions wrap at 65,536.
+    // Send enough frames for the ring positions to wrap around at 65,536.
     let many: Vec<_> = frames(1500).into_iter().cycle().take(66_000).collect();
 
     for pool in [&shared, &other] {
@@ -163,7 +163,7 @@ fn memif_server_survives_disconnects_under_load() {
     });
 }
 
-/// Sends more than any ring holds: a driver must neither wait nor crash without a peer.
+/// Sends more frames than any ring holds, to check that a driver without a peer neither blocks nor crashes.
 pub(crate) fn send_without_peer(world: &World, port: &mut Port) {
     let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
     for _ in 0..200 {

@@ -131,7 +131,7 @@ fn a_pool_too_small_for_the_mtu_is_refused_before_the_device_starts() {
 }
 
 #[test]
-fn more_queues_than_the_device_has_are_refused_with_the_limit() {
+fn requesting_too_many_queues_fails_and_reports_device_limit() {
     let world = World::new(1500);
     let mut device = Device::plug(&world.eal, &DeviceSpec::ring("r0").unwrap()).unwrap();
 
@@ -142,7 +142,7 @@ fn more_queues_than_the_device_has_are_refused_with_the_limit() {
 }
 
 #[test]
-fn extended_statistics_have_names_and_follow_the_traffic() {
+fn extended_statistics_count_received_frames_as_rx_good_packets() {
     let world = World::new(1500);
     let mut port = world.start(&DeviceSpec::ring("r0").unwrap());
     world.cross_queues(&mut port.tx, &mut port.rx, &frames(1500));

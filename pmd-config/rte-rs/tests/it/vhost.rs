@@ -53,7 +53,7 @@ impl Host {
         self.open(self.spec(0, Role::Server)).unwrap()
     }
 
-    /// A VM on socket 0.
+    /// Starts a virtio-user device that acts as a VM on socket 0.
     fn vm(&self, role: Role) -> Port {
         self.world.start(&DeviceSpec::virtio_user("vm", &self.socket(0), role, 1).unwrap())
     }
@@ -346,7 +346,7 @@ fn device_beyond_vhost_slot_limit_is_rejected_until_slot_is_freed() {
 }
 
 #[test]
-fn open_file_limit_is_raised_to_hard_limit_then_reported() {
+fn open_file_limit_is_raised_and_exceeding_hard_limit_is_an_error() {
     let host = Host::new(1500);
     let limit = [&format!("--pid={}", std::process::id()), "--nofile=100:300"];
     assert!(Command::new("prlimit").args(limit).status().unwrap().success());

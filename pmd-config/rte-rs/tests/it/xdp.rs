@@ -86,7 +86,7 @@ fn frames_that_overflow_the_ring_are_counted() {
 }
 
 #[test]
-fn link_follows_kernel_and_no_frame_is_queued_while_down() {
+fn xdp_link_state_follows_kernel_and_no_frame_is_queued_while_down() {
     let world = veth(1500, 1);
     let (mut v0, mut v1) = ends(&world);
     v0.device.set_link_down().unwrap();

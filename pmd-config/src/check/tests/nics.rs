@@ -14,7 +14,7 @@ fn report(fake: &FakeHost) -> Report {
 }
 
 #[test]
-fn selector_must_match_an_existing_nic() {
+fn pci_selector_that_matches_no_nic_is_rejected() {
     let mut fake = FakeHost::bare();
     assert_problem(
         &fake,

@@ -43,7 +43,7 @@ fn unquoted_dotted_interface_name_suggests_quotes() {
 }
 
 #[test]
-fn errors_are_bounded_and_escaped() {
+fn node_file_errors_are_size_limited_and_escape_control_characters() {
     let mut keys = String::new();
     (0..4094).for_each(|key| write!(keys, "k{key} = 1, ").unwrap());
     let huge = "x".repeat(100_000);

@@ -40,7 +40,7 @@ fn merged(update: &v1::Trunk, mask: &[&str]) -> v1::Trunk {
 }
 
 #[test]
-fn only_the_fields_of_the_mask_change() {
+fn update_changes_only_the_fields_named_in_the_mask() {
     let update = v1::Trunk {
         native_vid: Some(15),
         allowed: vec![v1::VidRange { first: 1, last: 2 }, v1::VidRange { first: 7, last: 8 }],
@@ -148,14 +148,14 @@ proptest! {
 }
 
 #[test]
-fn mask_path_allowed_also_sets_allowed_none() {
+fn masked_update_of_allowed_vlans_also_copies_the_allowed_none_flag() {
     let none = v1::Trunk { allowed_none: Some(true), ..Default::default() };
     let expected = v1::Trunk { allowed: Vec::new(), allowed_none: Some(true), ..trunk() };
     assert_eq!(merged(&none, &["allowed"]), expected);
 }
 
 #[test]
-fn mask_path_allowed_with_vids_clears_allowed_none() {
+fn masked_update_with_allowed_vlans_clears_the_allowed_none_flag() {
     let nothing = v1::Trunk { allowed: Vec::new(), allowed_none: Some(true), ..trunk() };
 
     let merged = merge(&resource(&nothing), &resource(&trunk()), &["allowed".to_owned()]);
@@ -164,7 +164,7 @@ fn mask_path_allowed_with_vids_clears_allowed_none() {
 }
 
 #[test]
-fn description_and_labels_change_only_as_far_as_the_mask_names_them() {
+fn description_and_labels_change_only_if_the_update_mask_names_them() {
     let noted = |description: &str, labels: &[(&str, &str)]| v1::Resource {
         description: description.to_owned(),
         labels: labels

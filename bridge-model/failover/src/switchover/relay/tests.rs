@@ -109,7 +109,7 @@ fn to_fabric(frame: &[u8]) -> Step {
 }
 
 #[test]
-fn nothing_is_replayed_without_the_lease() {
+fn new_df_replays_no_frame_without_a_lease() {
     let ((mut new, mut old), up) = (new_and_old(), frame(BROADCAST, MACHINE, 1));
     new.in_bridge(&up);
     old.in_bridge(&up);
@@ -265,7 +265,7 @@ fn unicast_to_a_mac_unknown_on_some_hosts_is_relayed_once() {
         assert!(matches!(host.sees(unknown, VM, &sent)[..], [Step::ToFabric(..)]));
         assert_eq!(host.sees(unknown, SEGMENT, &sent), [], "it is from there");
     }
-    // The sender has forgotten the destination MAC, but the old forwarder has not.
+    // The sending host no longer has the destination MAC in its table, but the old forwarder still has.
     new_df.in_bridge(&flooded);
     new_df.in_bridge(&other);
     assert_eq!(old_df.sees(FrameOutcome::RemoteSegment(Copies::Elsewhere), SEGMENT, &flooded), []);
@@ -294,7 +294,7 @@ fn relay_ignores_frames_of_other_vlans_and_domains() {
 }
 
 #[test]
-fn frame_forwarded_under_a_newer_image_is_not_replayed() {
+fn frame_forwarded_by_a_worker_with_newer_tables_is_not_replayed() {
     let (mut new_df, mut old_df) = new_and_old();
     let [carried, left] = [1, 2].map(|number| frame(BROADCAST, MACHINE, number));
     old_df.in_bridge(&carried);

@@ -19,7 +19,7 @@ pub(crate) enum Fate {
     Lost,
 }
 
-/// Decides the fate of each frame sent from an end.
+/// A callback that decides whether each frame sent from a link end is lost or arrives, and after what delay.
 pub(crate) type Fates = Box<dyn FnMut(End) -> Fate>;
 
 pub(crate) struct World {

@@ -10,7 +10,7 @@ use protocols::lacp::{Event, Hold, WhyNot};
 use super::links::World;
 use super::world::{MS, S, config, member, system};
 
-/// Returns host `node`'s part of a LAG of system 1.
+/// Returns the configuration of host `node`'s share of an MLAG with system ID 1.
 fn part(node: u8, links: u16) -> GroupConfig {
     let members = (0..links).map(|number| {
         let mut member = member(node, number);
@@ -57,7 +57,7 @@ fn case_36_isolated_host_leaves_the_mlag_and_the_other_stays() {
 }
 
 #[test]
-fn case_41_the_link_of_one_host_goes_down_and_comes_back() {
+fn case_41_one_hosts_mlag_link_leaves_on_link_down_and_rejoins_on_link_up() {
     let mut world = fabric();
     world.link((0, 0), Link::Down);
     world.link((2, 0), Link::Down);
@@ -118,7 +118,7 @@ fn case_43_lowest_member_id_wins_a_partner_mismatch_between_two_hosts() {
     compare(&mut world, &[0, 1]);
     world.run(S);
     assert_eq!((world.open(0), world.open(1)), (vec![0], vec![]));
-    // A host that compares with no other has no partner mismatch.
+    // Once host 1 no longer hears from host 0, it sees no partner mismatch and rejoins.
     compare(&mut world, &[1]);
     world.run(5 * S);
     assert_eq!(world.open(1), [0]);

@@ -13,7 +13,7 @@ fn all_open(world: &World) -> bool {
 }
 
 #[test]
-fn case_11_two_systems_negotiate_within_milliseconds_of_their_links() {
+fn case_11_two_systems_negotiate_lacp_within_milliseconds_of_link_up() {
     let mut world = World::pair(config(1, 2), config(2, 2));
     let took = world.until(5 * S, all_open);
     assert!(took <= 10 * MS, "{took:?}");
@@ -42,7 +42,7 @@ fn case_12_link_without_partner_expires_while_the_other_keeps_working() {
 }
 
 #[test]
-fn case_14_and_15_pairs_of_every_rate_and_mode_work() {
+fn case_14_and_15_lag_forms_and_stays_up_for_each_mix_of_lacp_rate_and_mode() {
     for (left, right) in
         [(Rate::Fast, Rate::Fast), (Rate::Slow, Rate::Slow), (Rate::Fast, Rate::Slow)]
     {
@@ -83,7 +83,7 @@ fn case_18_with_min_links_2_one_flapping_link_takes_both_down_and_up() {
 }
 
 #[test]
-fn case_22_a_storm_of_changes_settles_in_the_last_state() {
+fn case_22_lag_settles_in_the_final_state_after_rapid_drain_toggling() {
     let mut world = World::pair(config(1, 1), config(2, 1));
     world.until(5 * S, all_open);
     for step in 0..25 {
@@ -156,7 +156,7 @@ fn lag_forms_with_crossed_cables_to_one_partner() {
 }
 
 #[test]
-fn case_29_a_cable_between_two_members_of_one_group_carries_nothing() {
+fn case_29_cable_between_two_members_of_one_lag_carries_no_traffic() {
     let mut world = World::new([config(1, 3), config(2, 1)]);
     world.connect((0, 0), (0, 1));
     world.connect((0, 2), (1, 0));

@@ -112,7 +112,7 @@ proptest! {
             apply(&mut world, fault);
         }
         calm(&mut world);
-        // At the slow rate, recovery may take two PDU exchanges plus the wait.
+        // At the slow rate, recovery may take two PDU exchanges plus the aggregate wait.
         world.run(130 * S);
         for node in &world.nodes {
             prop_assert_eq!(node.open(), [0, 1, 2], "{:?}", node.view());
@@ -144,7 +144,8 @@ proptest! {
                     let lately = heard.iter().rev().take_while(|(at, _)| *at + 4 * S >= world.now);
                     let in_sync = lately.clone().any(|(_, pdu)| pdu.actor.state.0 & 8 != 0);
                     let is_open = world.nodes[node].data(member) == Data::Open;
-                    // A restarted node has lost the record of the PDUs that it sent.
+                    // Skip the check after a restart, because a restarted node has lost the record of the PDUs that it
+                    // sent.
                     let restarted = faults.iter().any(|t| matches!(t, Fault::Restart(_)));
                     prop_assert!(!is_open || in_sync || restarted);
                 }
@@ -153,7 +154,7 @@ proptest! {
     }
 
     #[test]
-    fn the_same_events_give_the_same_actions_and_nothing_panics(
+    fn lacp_state_machine_is_deterministic_and_never_panics(
         steps in prop::collection::vec((0..9_u8, 0..4_u16, any::<u8>(), 0..40_000_u64), 1..80),
     ) {
         let mut bench = Bench::up(config(1, 3));

@@ -36,7 +36,7 @@ fn case_27_fallback_opens_one_link_until_a_partner_appears() {
 }
 
 #[test]
-fn case_27_a_host_that_is_held_does_not_fall_back() {
+fn case_27_host_held_out_of_sync_does_not_use_lacp_fallback() {
     let mut bench = in_fallback();
     assert_eq!(bench.node.open(), [0]);
     bench.event(Event::HoldHost(Some(Hold::UplinkLost)));
@@ -46,7 +46,7 @@ fn case_27_a_host_that_is_held_does_not_fall_back() {
 }
 
 #[test]
-fn case_27_a_server_that_reboots_gets_one_link_back_once_its_lacp_has_timed_out() {
+fn case_27_fallback_reopens_one_link_after_a_rebooting_partner_times_out() {
     let mut bench = in_fallback();
     bench.receive_for(3, &[0, 1], P(), 0x3f);
     bench.receive(0, P(), 0x3f);
@@ -76,7 +76,7 @@ fn a_static_lag_follows_carrier_and_sends_nothing() {
 }
 
 #[test]
-fn a_static_lag_keeps_its_minimum_of_links_and_can_be_held() {
+fn static_lag_enforces_min_links_and_closes_when_the_host_drains() {
     let min_links = MinLinks { to_start: 2, to_stay: 2 };
     let mut bench = Bench::up(GroupConfig { min_links, ..without_lacp(2) });
     bench.link(0, Link::Down);
@@ -115,7 +115,7 @@ fn case_28_partner_distributing_without_sync_is_not_used() {
 }
 
 #[test]
-fn case_28_link_closes_when_the_partner_loses_our_state() {
+fn case_28_link_closes_when_the_partner_stops_echoing_our_actor_state() {
     let mut bench = working(1);
     let lost = Partner { about: Some(0), ..P() };
     bench.receive(0, lost, 0x77);
@@ -140,7 +140,7 @@ fn case_29_pdu_with_own_system_id_closes_the_looped_link() {
 }
 
 #[test]
-fn case_36_a_host_that_is_held_back_clears_sync_and_keeps_its_identity() {
+fn case_36_host_held_out_of_the_lag_clears_sync_and_keeps_its_lacp_identity() {
     for hold in [Hold::Starting, Hold::Draining, Hold::UplinkLost] {
         let mut bench = working(2);
         let before = bench.node.last_actor(0);

@@ -99,7 +99,7 @@ fn case_17_individual_port_clears_the_aggregation_bit_and_works_alone() {
 }
 
 #[test]
-fn case_18_all_links_close_below_min_links_and_reopen_at_it() {
+fn case_18_all_links_close_below_min_links_and_reopen_only_at_the_start_threshold() {
     let mut config = config(1, 3);
     config.min_links = MinLinks { to_start: 3, to_stay: 2 };
     let mut bench = Bench::up(config);
@@ -134,7 +134,7 @@ fn case_19_unsent_pdu_is_retried_quickly_at_the_slow_rate() {
 }
 
 #[test]
-fn case_20_a_partner_that_never_gets_in_sync_is_churn_after_a_minute() {
+fn case_20_partner_churn_is_detected_after_a_minute_out_of_sync() {
     let mut bench = Bench::up(config(1, 1));
     bench.receive_for(59, &[0], P(), 0x07);
     assert!(!bench.node.member(0).partner_churn.is_found);
@@ -253,7 +253,7 @@ fn selected_of_four(our_system: System, ours: [u16; 4]) -> Vec<u16> {
 }
 
 #[test]
-fn case_26_port_priorities_of_the_lower_system_select_the_standby_ports() {
+fn case_26_port_priorities_of_the_lower_system_id_select_the_standby_ports() {
     let lower = System { priority: 99, mac: MacAddr::BROADCAST };
     let higher = System { priority: 101, ..lower };
     assert_eq!(selected_of_four(lower, [4, 3, 2, 1]), [2, 3]);
@@ -262,7 +262,7 @@ fn case_26_port_priorities_of_the_lower_system_select_the_standby_ports() {
 }
 
 #[test]
-fn case_26_a_port_that_stands_by_takes_over_from_one_that_fails() {
+fn case_26_standby_port_takes_over_from_a_failed_port() {
     let mut config = config(1, 2);
     config.max_links = 1;
     let mut bench = Bench::up(config);
@@ -296,7 +296,7 @@ fn case_30_closed_member_still_runs_lacp_and_answers_markers() {
 }
 
 #[test]
-fn case_8_markers_are_answered_five_times_a_second() {
+fn case_8_marker_responses_are_limited_to_five_per_second() {
     let mut bench = working(1);
     let request = Marker { kind: MarkerKind::Request, port: 1, system: mac(9, 9), transaction: 1 };
     let frame = request.frame(mac(99, 0));
@@ -348,7 +348,7 @@ fn silent_partner_times_out_after_3_s_fast_or_90_s_slow() {
 }
 
 #[test]
-fn joining_link_waits_two_seconds_for_links_without_a_partner() {
+fn joining_link_waits_up_to_two_seconds_for_other_links_to_find_the_partner() {
     let mut bench = Bench::up(config(1, 2));
     bench.receive(0, P(), 0x0f);
     assert_eq!(bench.node.why_not(0), Some(WhyNot::Joining));
@@ -376,7 +376,7 @@ fn removed_member_sends_a_final_pdu_and_the_others_keep_working() {
 }
 
 #[test]
-fn changing_the_key_restarts_negotiation() {
+fn changing_the_lacp_key_restarts_negotiation() {
     let mut bench = working(1);
     let mut other = config(1, 1);
     other.key = 77;
@@ -404,7 +404,7 @@ fn malformed_pdus_are_counted_and_ignored() {
 }
 
 #[test]
-fn a_partner_that_moved_to_another_port_is_forgotten_where_the_link_is_down() {
+fn partner_port_heard_on_another_link_is_cleared_from_the_down_link() {
     let mut bench = working(2);
     bench.link(0, Link::Down);
     assert!(bench.node.member(0).partner.is_some(), "it may come back");

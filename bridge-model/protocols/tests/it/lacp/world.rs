@@ -35,7 +35,7 @@ pub(crate) fn member(host: u8, number: u16) -> MemberConfig {
     }
 }
 
-/// System `host` with members 0 to `members` - 1: active, fast.
+/// Returns an active, fast-rate LAG configuration for system `host`, with members numbered 0 to `members` - 1.
 pub(crate) fn config(host: u8, members: u16) -> GroupConfig {
     GroupConfig {
         system: system(host),

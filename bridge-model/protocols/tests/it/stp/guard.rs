@@ -104,7 +104,7 @@ fn pvst_bpdu_blocks_only_its_vlan_on_a_trunk() {
 }
 
 #[test]
-fn a_better_root_behind_a_guarded_trunk_blocks_it() {
+fn root_guard_blocks_a_trunk_that_receives_a_superior_root() {
     let mut w = World::new();
     w.frame("t3", &bpdu(0x1000, 0x8000));
     assert_eq!(w.blocked(), [""; 0], "there is nothing to compare with");
@@ -142,7 +142,7 @@ fn blocked_port_recovers_after_a_quiet_time_that_grows_with_each_block() {
 }
 
 #[test]
-fn a_port_opens_at_once_when_its_guard_or_the_port_itself_is_turned_off() {
+fn guard_block_ends_at_once_when_the_guard_or_the_port_is_disabled() {
     for change in ["interface: vm1}", "interface: vm1, bpduGuard: true, admin: down}"] {
         let mut w = World::new();
         w.frame("p1", &bpdu(0x8000, 0x8000));
@@ -192,7 +192,7 @@ fn blocked_port_drops_ingress_and_gets_no_floods_while_others_forward() {
 }
 
 #[test]
-fn case_81_a_pvst_frame_that_arrives_in_another_vlan_is_counted_for_a_while() {
+fn case_81_pvst_bpdu_in_the_wrong_vlan_is_a_pvid_inconsistency_until_it_expires() {
     let site = topology(&SITE.replace("interface: eth2", "interface: eth2, native: 10"));
     let (trunk, native) = (&site.trunks[&name("t1")], &site.trunks[&name("t2")]);
     let mut seen = Inconsistencies::default();
@@ -202,7 +202,8 @@ fn case_81_a_pvst_frame_that_arrives_in_another_vlan_is_counted_for_a_while() {
         });
         listed.collect::<Vec<_>>()
     };
-    // These are no inconsistencies: the right VLAN, a plain BPDU, a non-STP frame, and no known arrival VLAN.
+    // None of these frames is a PVID inconsistency: a PVST+ BPDU in the right VLAN, a plain BPDU, a non-STP frame, and
+    // a BPDU whose arrival VLAN is unknown.
     for frame in [pvst(10), bpdu(0x1000, 0x1000), vec![0; 60], pvst_from(1, "")] {
         seen.frame(SECOND, trunk, &frame);
         assert_eq!(listed(&seen), []);

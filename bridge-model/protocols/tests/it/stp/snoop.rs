@@ -148,7 +148,7 @@ fn flushed_vids(scopes: impl IntoIterator<Item = bridge_model::compile::Scope>) 
 }
 
 #[test]
-fn section_5_a_topology_change_flushes_once_when_its_flag_goes_up() {
+fn section_5_topology_change_flushes_macs_once_when_its_flag_becomes_set() {
     let mut b = Bench::new();
     assert_eq!(b.frame(0, &hex(RST)), []);
     assert_eq!(b.frame(0, &hex(CONFIG_TC)), [0]);
@@ -162,7 +162,7 @@ fn section_5_a_topology_change_flushes_once_when_its_flag_goes_up() {
 }
 
 #[test]
-fn section_5_two_changes_within_a_second_make_two_flushes_a_second_apart() {
+fn section_5_two_topology_changes_within_a_second_flush_one_second_apart() {
     let mut b = Bench::new();
     assert_eq!(b.frame(0, &hex(TCN)), [0]);
     assert_eq!(b.frame(100, &hex(RST)), []);
@@ -192,14 +192,14 @@ fn section_5_per_vlan_spanning_tree_flushes_its_vlan_only() {
 }
 
 #[test]
-fn case_87_a_change_in_one_instance_of_mstp_flushes_all_vlans() {
+fn case_87_topology_change_in_one_mstp_instance_flushes_all_vlans() {
     let mut b = Bench::new();
     assert_eq!(b.frame(0, &mst(0x7c, &[0x7c, 0x7c])), []);
     assert_eq!(b.frame(10, &mst(0x7c, &[0x7c, 0x7d])), [0], "which are its VLANs is not said");
 }
 
 #[test]
-fn section_5_only_spanning_tree_from_a_trunk_can_flush() {
+fn section_5_only_a_topology_change_bpdu_on_a_trunk_flushes_macs() {
     let site = topology(SITE);
     let change = |interface: &str, bytes: &[u8]| {
         snoop::topology_change(&site, &name("h"), &name(interface), bytes)

@@ -129,7 +129,7 @@ fn is_report(frame: &[u8]) -> bool {
 }
 
 #[test]
-fn rfc_3810_the_group_of_each_ipv6_address_is_joined() {
+fn rfc_3810_solicited_node_group_of_each_ipv6_address_is_joined() {
     let (world, table, _) = alone(6);
     assert_eq!(table.peers[0].local, "2001:db8::1".parse::<IpAddr>().unwrap());
     let sent: Vec<_> = world.hosts[0].sent.iter().map(|(_, _, frame)| frame).collect();
@@ -156,7 +156,7 @@ fn rfc_3810_the_group_of_each_ipv6_address_is_joined() {
 }
 
 #[test]
-fn groups_are_joined_again_within_a_minute_and_only_where_we_own_an_ipv6_address() {
+fn mld_joins_repeat_within_a_minute_and_only_on_links_with_our_ipv6_address() {
     let (mut world, mut table, _) = alone(6);
     let start = world.now;
     world.run(3600 * S);
@@ -180,7 +180,7 @@ fn groups_are_joined_again_within_a_minute_and_only_where_we_own_an_ipv6_address
 }
 
 #[test]
-fn a_conflict_is_reported_and_our_address_defended_at_most_every_ten_seconds() {
+fn address_conflict_is_reported_and_defended_at_most_every_ten_seconds() {
     for family in BOTH {
         let (mut world, table, _) = alone(family);
         world.run(20 * S);

@@ -72,7 +72,7 @@ fn gaps(world: &World, host: usize) -> Vec<Duration> {
 }
 
 #[test]
-fn a_trailer_is_reported_once_and_again_before_a_lost_tunnel_comes_up() {
+fn peer_bfd_trailer_is_reported_when_new_and_again_before_the_session_recovers() {
     let trailer = Some(wire::bfd::Trailer { cluster: [7; 16], revision: 9 });
     for family in [4, 6] {
         let (mut world, tables) = established(family, (100, 3));
@@ -95,7 +95,7 @@ fn a_trailer_is_reported_once_and_again_before_a_lost_tunnel_comes_up() {
 }
 
 #[test]
-fn a_session_is_up_as_soon_as_both_have_sent_their_first_packet() {
+fn bfd_session_is_up_as_soon_as_both_ends_have_sent_their_first_packet() {
     for family in [4, 6] {
         let tables = pair(family, Some((100, 3)));
         let mut world = World::new();
@@ -117,7 +117,7 @@ fn a_session_is_up_as_soon_as_both_have_sent_their_first_packet() {
 }
 
 #[test]
-fn section_6_8_7_packets_come_in_75_to_100_percent_of_the_interval() {
+fn section_6_8_7_tx_interval_is_jittered_to_75_to_100_percent() {
     for (multiplier, longest) in [(3, 100 * MS), (1, 90 * MS)] {
         let (mut world, _) = established(4, (100, multiplier));
         world.delay = Duration::ZERO;
@@ -409,7 +409,7 @@ fn neighbours(family: u8, is_own: [bool; 2]) -> [UnderlayTable; 2] {
 }
 
 #[test]
-fn a_session_comes_up_whichever_end_has_an_address_that_is_not_on_the_link() {
+fn bfd_session_comes_up_with_on_link_or_off_link_addresses_at_either_end() {
     for family in [4, 6] {
         for is_own in [[true, false], [false, true], [true, true], [false, false]] {
             let tables = neighbours(family, is_own);
@@ -439,7 +439,7 @@ fn packets_leave_by_the_first_path_whose_next_hop_is_known() {
         table(me, vec![link(0, &[&net(0)]), link(1, &[&net(1)])], vec![peer])
     };
     let mut world = World::new();
-    // No host has 10.0.0.99.
+    // The next hop of host 1's first path, 10.0.0.99, does not exist.
     world.host(&far(1, 99), &[0, 1]);
     world.host(&far(2, 1), &[0, 1]);
     world.until(2 * S, both_up);

@@ -15,7 +15,7 @@ use wire::neighbor::Arp;
 use super::bfd::{bfd, control, controls};
 use super::world::{MS, S, World, before, ip, mac, pair, peer, table as tables, watched};
 
-/// Host 1, host 2's address, and the packet that host 2 sends unless a test changes it.
+/// Test fixture: host 1, host 2's address, and the BFD packet that host 2 sends unless a test changes it.
 struct Scene {
     world: World,
     table: UnderlayTable,
@@ -221,7 +221,7 @@ fn section_6_8_6_invalid_packets_are_discarded() {
 }
 
 #[test]
-fn without_a_udp_checksum_a_packet_is_taken_over_ipv4_only() {
+fn bfd_packet_without_udp_checksum_is_accepted_only_over_ipv4() {
     let mut four = scene();
     four.has_checksum = false;
     four.receive_state(State::Down);
@@ -266,7 +266,7 @@ fn rfc_5881_and_5883_sent_packets_have_the_right_ports_ttl_and_addresses() {
 }
 
 #[test]
-fn a_multihop_session_takes_packets_that_passed_routers() {
+fn multihop_session_accepts_packets_that_passed_routers() {
     let far = peer("far", "192.0.2.1", "10.0.0.9", &[(0, "192.0.2.254")]);
     let link = super::world::link(0, &["192.0.2.1/24"]);
     let table = tables(1, vec![link], vec![far]);
@@ -294,7 +294,7 @@ fn section_6_5_a_poll_is_answered_at_once_whatever_the_state() {
 }
 
 #[test]
-fn section_6_8_3_going_up_starts_a_poll_that_ends_with_its_answer() {
+fn section_6_8_3_session_going_up_starts_a_poll_sequence_that_ends_with_final() {
     let mut scene = scene();
     scene.enter(State::Init);
     let sent = scene.receive_state(State::Up);
@@ -309,7 +309,7 @@ fn section_6_8_3_going_up_starts_a_poll_that_ends_with_its_answer() {
 }
 
 #[test]
-fn section_6_8_3_a_second_change_waits_for_the_end_of_the_first_poll() {
+fn section_6_8_3_second_interval_change_waits_for_the_first_poll_sequence_to_end() {
     let mut scene = scene();
     scene.enter(State::Up);
     scene.peer_packet.is_final = true;
@@ -400,7 +400,7 @@ fn section_6_8_7_peer_in_demand_mode_gets_polls_but_no_periodic_packets() {
 }
 
 #[test]
-fn section_6_8_4_the_detection_time_is_the_peers_multiplier_of_the_slower_interval() {
+fn section_6_8_4_detection_time_is_peer_multiplier_times_the_slower_interval() {
     for (desired_us, multiplier, detection) in
         [(100_000, 3, 300), (400_000, 2, 800), (20_000, 5, 500), (100_000, 1, 100)]
     {

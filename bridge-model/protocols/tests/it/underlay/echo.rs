@@ -130,7 +130,7 @@ fn truncated_jumbo_ping_is_answered_in_full_if_the_rest_is_zero() {
         let frame = request(far, us, table.links[0].mac, &zeros);
         let sent = world.answers(0, |world| world.inject(0, 0, &frame[..1600]));
         assert_eq!(answers(&sent), std::slice::from_ref(&zeros));
-        // The truncated non-zero data is unknown, so there is no reply.
+        // With non-zero data, the part lost to truncation cannot be restored, so there is no reply.
         let pattern = pattern(8952);
         let frame = request(far, us, table.links[0].mac, &pattern);
         let sent = world.answers(0, |world| world.inject(0, 0, &frame[..1600]));

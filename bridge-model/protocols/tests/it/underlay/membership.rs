@@ -21,10 +21,10 @@ enum RecordKind {
     Member,
     Join,
     Leave,
-    /// IGMP version 2, or MLD version 1.
+    /// A membership report of IGMP version 2 or MLD version 1.
     OlderReport,
     OlderLeave,
-    /// IGMP version 1.
+    /// A membership report of IGMP version 1.
     OldestReport,
 }
 
@@ -126,7 +126,7 @@ fn reports(world: &mut World, time: Duration) -> Vec<(IpAddr, RecordKind)> {
 }
 
 #[test]
-fn a_group_is_joined_three_times_kept_without_a_querier_and_left_three_times() {
+fn group_join_and_leave_are_sent_three_times_and_join_is_refreshed_without_querier() {
     for family in BOTH {
         let (mut world, first) = (member(&joining(family, 0)), group(family, 0));
         world.configure(0, &joining(family, 1));
@@ -141,7 +141,7 @@ fn a_group_is_joined_three_times_kept_without_a_querier_and_left_three_times() {
 }
 
 #[test]
-fn a_link_that_comes_back_joins_at_once_and_a_host_that_stops_leaves() {
+fn groups_are_rejoined_on_link_up_and_left_on_shutdown() {
     for family in BOTH {
         let (table, first) = (joining(family, 1), group(family, 0));
         let mut world = member(&table);

@@ -61,7 +61,7 @@ fn first_message_reaches_a_host_that_is_not_a_tunnel_peer() {
 }
 
 #[test]
-fn absent_hosts_cause_a_bounded_number_of_requests_and_are_forgotten() {
+fn messages_to_absent_hosts_cause_bounded_arp_requests_and_their_entries_expire() {
     let tables = pair(4, None).map(without_peers);
     let mut world = world_of(&tables);
     let requests = world.answers(0, |world| {

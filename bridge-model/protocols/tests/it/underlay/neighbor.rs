@@ -409,7 +409,7 @@ fn carrier_loss_clears_neighbours_and_recovery_resolves_them_again() {
 }
 
 #[test]
-fn neighbours_stay_known_when_links_get_other_numbers() {
+fn neighbours_stay_resolved_when_link_ids_change() {
     let [a, b] = pair(4, None);
     let mut world = World::new();
     world.host(&a, &[0, 0]);
@@ -428,7 +428,7 @@ fn neighbours_stay_known_when_links_get_other_numbers() {
 }
 
 #[test]
-fn a_next_hop_that_no_path_uses_any_more_is_forgotten() {
+fn next_hop_that_no_path_uses_is_removed_from_the_neighbor_table() {
     let [a, b] = pair(4, None);
     let mut world = World::new();
     world.host(&a, &[0]);

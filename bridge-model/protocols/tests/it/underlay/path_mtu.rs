@@ -97,7 +97,8 @@ fn binary_search_finds_the_exact_mtu_of_a_black_hole() {
         let mut sizes: Vec<_> = pings(&world).iter().map(|(_, len)| *len).collect();
         assert!(sizes.len() <= 3 * 14, "{sizes:?}");
         sizes.dedup();
-        // One size for the link's MTU, one per halving, and one retry of the last.
+        // The probed sizes are at most the link's MTU, one size per halving of the range, and one retry of the last
+        // failed size.
         let span = usize::from(link_mtu) - if family == 4 { 576 } else { 1280 };
         let halvings = usize::try_from(span.ilog2()).unwrap() + 1;
         assert!(sizes.len() <= 2 + halvings, "{sizes:?}");
@@ -156,7 +157,7 @@ fn mtu_increase_is_probed_every_ten_minutes_with_six_pings() {
 }
 
 #[test]
-fn a_larger_mtu_of_the_link_is_tried_at_once() {
+fn raised_link_mtu_is_probed_at_once() {
     // First case: the path was not narrower than the link.
     let (mut world, mut tables) = routed(4, None, 1500);
     world.run(5 * S);
@@ -258,7 +259,7 @@ fn reply_with_wrong_length_source_or_id_is_ignored() {
 }
 
 #[test]
-fn raise_timer_restarts_when_a_new_mtu_is_found() {
+fn timer_for_probing_a_larger_mtu_restarts_when_a_new_path_mtu_is_found() {
     let (mut world, _) = narrow(4, 1500, 1500);
     world.run(500 * S);
     world.routers[0].mtu = 1400;
@@ -271,7 +272,7 @@ fn raise_timer_restarts_when_a_new_mtu_is_found() {
 }
 
 #[test]
-fn search_triggered_by_random_loss_ends_at_the_same_mtu() {
+fn mtu_search_triggered_by_random_loss_leaves_the_mtu_unchanged() {
     // `lost` long pings are lost in a row, while the short ones pass.
     for lost in [3, 4, 6, 9, 14] {
         let (mut world, _) = narrow(4, 1500, 1500);

@@ -199,7 +199,7 @@ impl World {
         self.settle(host);
     }
 
-    /// Frames that a host sends because of what `act` does.
+    /// Runs `act`, and returns the frames that `host` sends during it.
     pub(crate) fn answers(&mut self, host: usize, act: impl FnOnce(&mut Self)) -> Vec<Vec<u8>> {
         let before = self.hosts[host].sent.len();
         act(self);

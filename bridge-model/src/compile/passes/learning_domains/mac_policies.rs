@@ -7,7 +7,7 @@ use crate::topology::{GatewayBridge, MacPolicy, Topology, TrunkPort};
 #[derive(Debug)]
 pub(super) struct Policies<'a> {
     topology: &'a Topology,
-    /// The trunks, on any host, that restrict their segments. Most sites have none.
+    /// The trunks, on any host, whose MAC policy restricts their segments. Most sites have none.
     strict_trunks: Vec<&'a TrunkPort>,
 }
 
@@ -26,7 +26,8 @@ impl<'a> Policies<'a> {
             Domain::Bridge(name) | Domain::Transparent(name) => {
                 self.topology.bridges.get(name).map_or(own, |bridge| own.and(bridge.mac_policy))
             }
-            // Static MACs belong to bridges, so none could be allowed here.
+            // Ignore `static_macs_only`: static MACs belong to bridges, so a transit VLAN would accept no source at
+            // all.
             Domain::Transit(..) => MacPolicy { static_macs_only: false, ..own },
         }
     }

@@ -130,7 +130,8 @@ impl Plan {
         }
     }
 
-    /// Adds the segments that this host does not forward, reached through the host that does or soon may.
+    /// Adds the segments that this host does not forward. Each is reached through the host that forwards it, or that
+    /// may soon take over.
     fn add_remote_segments(&mut self, local: &Local<'_>) {
         for (key, link) in &local.links {
             let domain = bridge_domain(local, &link.bridge);

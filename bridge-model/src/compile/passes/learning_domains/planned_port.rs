@@ -71,7 +71,7 @@ impl PlannedPort {
         Some(BridgePort { route, split_horizon, segment, redirect, policy })
     }
 
-    /// Builds the standby entry for the bridge port with ID `number`, if it has one.
+    /// Builds the standby entry for the bridge port with ID `id`, if it has one.
     pub(super) fn standby(&self, id: BridgePortId, numbering: &Numbering) -> Option<Standby> {
         let PlannedStandby { link, becomes, is_native } = self.standby.as_deref()?;
         let replacement = BridgePort { policy: self.policy, ..becomes.bridge_port(numbering)? };

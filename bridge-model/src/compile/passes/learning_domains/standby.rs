@@ -46,7 +46,8 @@ pub(super) fn plan(
             let mut port_key = trunk_port_key(trunk.gateway, name, key);
             let policy = MacPolicy { learning: false, ..policies.policy_for(domain, &port_key) };
             if !bridge_ports.contains_key(&port_key) {
-                // Either each trunk is a separate bridge port, or the segment is unreachable.
+                // There is no bridge port to replace, so reserve one. Either each trunk is a separate bridge port, or
+                // the segment is unreachable.
                 port_key = BridgePortKey::Standby(name.clone(), key.vid, key.inner_vid);
                 if let Some(remote) = bridge_ports.get_mut(&segment) {
                     remote.standby =

@@ -39,10 +39,11 @@ pub(super) fn build(
     Some((vni, table))
 }
 
-/// The hosts whose marked frames are attributed to a VLAN link's segment. If this host does not forward it: its DF, the
-/// hosts that share its LAG and, during a switchover, the previous DF.
+/// The hosts whose marked frames are attributed to a VLAN link's segment. If this host does not forward the segment,
+/// they are its DF, the hosts that share its LAG and, during a switchover, the previous DF.
 fn segment_sources(local: &Local<'_>, key: &LinkKey, bridge: &Name) -> SegmentSources {
-    // A source's marked frames are accepted even if it has no bridge port, so apply the quarantine here.
+    // Exclude quarantined hosts here, because a source host's marked frames are accepted even if that host has no
+    // bridge port.
     let quarantine = &local.view.quarantine;
     let peer =
         |host: &Name| local.underlay.peer_id(host).filter(|_| !quarantine.excludes(host, bridge));

@@ -79,7 +79,8 @@ fn transit_vlan_limit_matches_compiler() {
 
 #[test]
 fn bridge_port_limit_matches_compiler() {
-    // Besides the links of `a`, host `b` has two ports, the peer `a` and an external VTEP.
+    // Besides the VLAN links that host `a` forwards, host `b` has four bridge ports: two access ports, the peer `a` and
+    // an external VTEP.
     let base = "
 hosts:
 - {name: a, vtep: 192.0.2.1, underlay: [{interface: e9, addresses: 192.0.2.1/24}]}
@@ -172,7 +173,7 @@ tunnels: [{name: far, zone: edge, remote: 192.0.2.9}]
 }
 
 #[test]
-fn change_is_refused_only_if_it_worsens_host_excess() {
+fn change_is_refused_only_if_it_exceeds_a_host_limit_further() {
     for (before, after, is_refused) in [(7, 8, true), (8, 9, true), (9, 9, false), (9, 8, false)] {
         let [was, is] = [before, after].map(|count| Lint::of(&transparent(count)));
         assert_eq!(!is.worsened(&was).is_empty(), is_refused, "{before} to {after}");
@@ -180,7 +181,7 @@ fn change_is_refused_only_if_it_worsens_host_excess() {
 }
 
 #[test]
-fn removed_transparent_bridges_count_during_change() {
+fn removed_transparent_bridges_count_towards_limit_during_change() {
     let before = transparent_of(0..4);
     for (after, fits) in [(transparent_of(4..7), true), (transparent_of(4..8), false)] {
         let mut numbering = Numbering::default();

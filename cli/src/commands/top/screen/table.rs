@@ -12,7 +12,7 @@ use crate::args::Sort;
 use crate::commands::top::panel::{Column, Order, Panel};
 use crate::commands::top::state::{Scroll, State};
 
-/// Lines for the title and the headings.
+/// Number of lines that a panel's title and column headings take.
 const OVERHEAD: usize = 2;
 const SPACING: u16 = 2;
 /// Minimum width of a numeric column, so that columns do not shift as rates change.

@@ -1,4 +1,4 @@
-//! Group commit: concurrent commands share a flush, and none takes effect before it.
+//! Group commit: concurrent commands share a flush, and no command takes effect before it is flushed.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn start_stalled_voter() -> (Lab, u64, JoinSet<bool>) {
     }
     let has_all = |lab: &Lab| (lab.nodes[&1].status().last_index >= before + CLIENTS).then_some(());
     lab.wait_until("the leader has taken all commands", has_all).await;
-    // Leave time for a premature apply or replication to show.
+    // Wait, so that a command that is wrongly applied or replicated before the flush would be noticed.
     tokio::time::sleep(timing.heartbeat * 4).await;
     (lab, learner, clients)
 }

@@ -188,7 +188,7 @@ async fn change_without_request_id_is_not_retried() {
     let outcome = lab.nodes[&follower].propose(new_bridge("red"), author(), None).await;
     assert_eq!(outcome.unwrap_err().reason, ErrorReason::OutcomeUnknown);
     lab.net.heal();
-    // A second delivery would have been refused, and the refusal reported.
+    // A retry would have been refused as a duplicate, and that refusal returned instead.
     lab.wait_until("it arrived once", |lab| has_bridge(&lab.nodes[&follower], "red").then_some(()))
         .await;
     lab.stop().await;

@@ -36,7 +36,7 @@ async fn reused_log_id_with_different_content_is_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reverted_sole_voter_rejects_changes_after_reaching_cluster() {
+async fn sole_voter_on_old_disk_rejects_changes_once_it_contacts_the_cluster() {
     let mut lab = Lab::new().await;
     let second = lab.join(MemberRole::Gateway).await;
     lab.wait_until_converged().await;
@@ -62,7 +62,7 @@ async fn reverted_sole_voter_rejects_changes_after_reaching_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshot_without_an_applied_change_is_rejected() {
+async fn snapshot_that_lacks_a_locally_applied_change_is_rejected() {
     let mut lab = Lab::with(Timing { snapshot_after: 20, ..Timing::default() }).await;
     let learner = lab.join(MemberRole::Gateway).await;
     lab.wait_until_converged().await;

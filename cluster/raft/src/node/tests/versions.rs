@@ -71,7 +71,7 @@ fn slow(multiplier: u64) -> Failover {
     Failover::new(Duration::from_millis(100), multiplier).unwrap()
 }
 
-/// A change that needs version 2.
+/// A change that needs log version 2.
 fn feature() -> Action {
     put(slow(10), Presence::Any)
 }
@@ -128,7 +128,7 @@ async fn follower_names_outdated_leader_in_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn down_member_blocks_only_first_use_of_a_feature() {
+async fn down_member_blocks_new_feature_only_until_log_version_is_raised() {
     let (mut lab, [_, _, third]) = Lab::of_three().await;
     lab.write(Action::Begin(NodeId(third))).await.unwrap();
     lab.kill(third).await;
@@ -153,7 +153,7 @@ async fn refused_or_no_op_change_keeps_log_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn default_timers_with_another_edit_keep_log_version() {
+async fn setting_default_timers_in_a_larger_change_does_not_raise_log_version() {
     let lab = Lab::new().await;
     let Action::Change(mut change) = new_bridge("red") else { panic!("it is a change") };
     change.edits.push(Edit::Put(Object::Failover(Failover::DEFAULT), Presence::Any));
@@ -164,7 +164,7 @@ async fn default_timers_with_another_edit_keep_log_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn admitted_host_counts_with_its_join_version_until_started() {
+async fn version_check_uses_join_request_of_admitted_host_that_has_not_started() {
     let mut lab = Lab::new().await;
     let old = lab.admit(MemberRole::Host, LogVersion::V1).await.unwrap();
     lab.admit(MemberRole::Host, LogVersion::V2).await.unwrap();

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::cluster::{PeerRequest, PeerResponse, append_response, peer_request, peer_response};
 
-/// Term and member.
+/// A leadership: the term and the leader's member id.
 type Leadership = (u64, u64);
 
 #[derive(Debug, Default)]
@@ -40,8 +40,8 @@ impl Elections {
                 if !self.won.insert(leadership) {
                     return Ok(());
                 }
-                // This is the leader's first message, and its blank entry follows all earlier
-                // entries.
+                // This is the new leader's first message. It carries the leader's blank entry, whose index must not be
+                // below any acknowledged entry.
                 let previous = append.previous.map(|id| id.index);
                 let last = append.entries.last().map(|entry| entry.index).or(previous);
                 if last.is_some_and(|last| last < acknowledged) && !append.entries.is_empty() {

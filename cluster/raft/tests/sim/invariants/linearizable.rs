@@ -12,7 +12,7 @@ use bridge_model::replicated::{Object, Record};
 
 use crate::history::{History, Links, Op, Request, Response};
 
-/// The links after each revision.
+/// The reference model: the VLAN links after each revision.
 struct Model {
     after: BTreeMap<u64, Links>,
 }
@@ -26,7 +26,7 @@ enum Verdict {
 }
 
 fn evaluate(links: &Links, what: &Request) -> Verdict {
-    // A bridge has one link to a gateway bridge.
+    // A bridge may have only one VLAN link to a given gateway bridge.
     let is_free =
         |vid: u16, bridge: &String| links.iter().all(|(other, to)| *other == vid || to != bridge);
     let mut after = links.clone();
@@ -116,7 +116,8 @@ pub(crate) fn check(history: &History, records: &[Arc<Record>]) -> Result<(), St
         let first = before.max().unwrap_or(0);
         if let Some(position) = find_position(&model, &made, op, first)?
             && let Some((when, response)) = &op.response
-            // An operation with an unknown outcome may take effect later, so it orders nothing.
+            // An operation with an unknown outcome may take effect later, so it does not constrain the order of later
+            // operations.
             && *response != Response::Unknown
         {
             answered.push((*when, position));
@@ -125,7 +126,8 @@ pub(crate) fn check(history: &History, records: &[Arc<Record>]) -> Result<(), St
     Ok(())
 }
 
-/// The position of an operation, which must not be before `first`, or the reason why it has none.
+/// The revision at which an operation takes effect, which must not be before `first`. Returns an error if no revision
+/// is consistent with its response.
 fn find_position(
     model: &Model,
     made: &BTreeMap<&str, u64>,

@@ -13,7 +13,7 @@ type Leader = (u64, u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct Logs {
-    /// By index and leader: a digest of the entry, and the leader of the preceding entry.
+    /// Each entry's digest and the leader of the preceding entry, keyed by the entry's index and leader.
     entries: BTreeMap<(u64, Leader), (u64, Option<Leader>)>,
     /// The leader of the entry that was applied at each index.
     applied: BTreeMap<u64, Leader>,

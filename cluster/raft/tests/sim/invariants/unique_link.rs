@@ -45,7 +45,7 @@ impl Sites {
         Ok(())
     }
 
-    /// Forgets a member's revision, because it may restart with an older state.
+    /// Clears the last revision seen on a member that has exited, because it may restart with an older state.
     pub(crate) fn record_exit(&mut self, member: u64) {
         self.last.remove(&member);
     }

@@ -212,9 +212,9 @@ impl Cursor {
 
 /// The source of an object's value at the revision of a listing.
 enum Version<'a> {
-    /// In the current site, unchanged since the given revision.
+    /// The value is in the current site, unchanged since the given revision.
     Current(Revision),
-    /// In the history. `None` if the object did not exist yet.
+    /// The object has changed since, so its old value comes from the history. `None` if the object did not exist yet.
     Replaced(Option<&'a Object>),
 }
 
@@ -243,7 +243,7 @@ mod tests {
 
     type Mirror = BTreeMap<String, Option<v1::resource::Spec>>;
 
-    /// Replaces the site by one that shares about half of its bridges with any other.
+    /// Replaces the site with a random one. Any two such sites share about half of their bridges.
     fn shuffle(member: &FakeMember, random: &mut StdRng) {
         let mut site = Topology::default();
         for at in 0..4 * BATCH_EVENTS {
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn listing_is_consistent_under_concurrent_changes_which_follow_it() {
+    fn listing_is_a_consistent_snapshot_followed_by_concurrent_changes() {
         for seed in 0..8 {
             let (member, mut random) = (FakeMember::new(), StdRng::seed_from_u64(seed));
             shuffle(&member, &mut random);

@@ -157,7 +157,8 @@ fn scalar(field: &Field, value: &Value) -> Result<Option<Value>, String> {
         FieldType::Enum(names) => enum_name(names, &text).map(Value::from).ok_or_else(|| {
             is_not(&format!("one of {}", names.get(1..).unwrap_or_default().join(", ")))
         }),
-        // Parsing has already turned `1.10` into `1.1`, so only an integer is accepted as a string.
+        // Accept an unquoted number for a string field only if it is an integer, because JSON parsing has already
+        // turned `1.10` into `1.1`.
         FieldType::Text if value.is_u64() => Ok(text.as_str().into()),
         FieldType::Text | FieldType::Other | FieldType::Map => {
             Err(is_not("a string: put it in quotes"))

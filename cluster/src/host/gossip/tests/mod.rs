@@ -219,7 +219,7 @@ fn the_loss_of_the_whole_management_network_withdraws_no_mac() {
 }
 
 #[test]
-fn macs_of_a_host_reachable_only_by_hubs_are_withdrawn() {
+fn peer_withdraws_macs_of_a_host_that_only_the_hubs_can_reach() {
     let mut world = settled();
 
     world.passes = Box::new(|from, to| (from.min(to), from.max(to)) != (HOST, NEIGHBOUR));
@@ -241,7 +241,7 @@ fn stalled_host_does_not_mark_its_peers_silent() {
 }
 
 #[test]
-fn macs_follow_any_sequence_of_changes_to_ports_links_and_trunks() {
+fn mac_tables_converge_after_random_port_link_and_trunk_changes() {
     let (mut world, mut rng, first) = (settled(), StdRng::seed_from_u64(seed()), site());
 
     for _ in 0..40 {

@@ -58,7 +58,8 @@ impl Frames {
 
     /// Builds a message from as many queued frames as fit, plus any new counts of missed frames.
     pub(super) fn message(&mut self, shared: &Shared, plan: &Plan) -> v1::CaptureResponse {
-        // Both clocks are read for each message: DPDK knows the rate of the workers' clock only roughly.
+        // Pair the wall clock with the workers' tick counter anew for each message, because DPDK knows the tick rate
+        // only approximately.
         let (wall, ticks) = (shared.clock.system_time(), rte_rs::ticks());
         let mut frames = Vec::new();
         let mut len = 0;

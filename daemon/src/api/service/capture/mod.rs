@@ -51,7 +51,7 @@ impl CaptureService {
         })?;
         let id = CaptureId(self.next_id.fetch_add(1, Ordering::Relaxed));
         let shared = Arc::clone(&self.shared);
-        // Compiling a filter may query DNS, and allocating the rings is slow.
+        // Start on the blocking pool: compiling a filter may query DNS, and allocating the rings is slow.
         let started = tokio::task::spawn_blocking(move || {
             let plan = request::plan(&shared.site(), &request)?;
             Session::start(shared, id, plan, permit)

@@ -115,7 +115,7 @@ impl Names {
             if !site.topology.bridges.contains_key(bridge) {
                 return Err(not_found(&format!("bridges/{bridge}")));
             }
-            // A transparent bridge has a domain for each VID of its payload.
+            // A transparent bridge has one learning domain per payload VID, so select the whole range of fids.
             let fid = |vid| site.numbering.fid_of_bridge(bridge, vid);
             let ends = fid(None).zip(fid(VlanId::new(VlanId::MAX).ok()));
             ids.fids = ends.map(|(first, last)| first..=last);

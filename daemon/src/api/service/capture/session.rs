@@ -79,7 +79,8 @@ impl Session {
             () = async { drop(stopping.wait_for(|is_stopping| *is_stopping).await) } => Some(End::Stopping),
         };
         self.stop();
-        // A client that does not read must not hold the permit forever. Its stream then lacks the final message.
+        // Time out so that a client that stops reading cannot hold the capture permit forever. That client misses the
+        // final message.
         let _ = timeout(LINGER, self.finish(&client, end)).await;
         let (frames, missed) = (self.frames.delivered, self.frames.missed);
         tracing::info!(capture = self.id.0, frames, missed, "a capture has ended");
@@ -95,7 +96,7 @@ impl Session {
         loop {
             // Reserve channel capacity before taking frames, so that none is lost if this future is dropped.
             let room = timeout(POLL, client.reserve()).await;
-            // Check even while the client stalls, because the IDs of removed objects are reused.
+            // Check for site changes even while the client stalls, because the IDs of removed objects are reused.
             if !self.follow_site() {
                 return Some(End::Removed);
             }
@@ -116,7 +117,8 @@ impl Session {
         }
     }
 
-    /// Waits until no worker adds frames, and sends the rest and the reason for the end.
+    /// Waits until all workers have stopped capturing, then sends the remaining frames and the reason why the capture
+    /// ended.
     async fn finish(&mut self, client: &Sender<Message>, end: Option<End>) -> Option<()> {
         while !self.have_workers_stopped() {
             sleep(POLL).await;

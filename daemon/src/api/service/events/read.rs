@@ -15,7 +15,7 @@ use crate::state::events::{Batch, Body, Cursor, Entry, EventType, Filter, with_r
 
 /// Special cursor for the oldest retained event.
 const OLDEST: &str = "oldest";
-/// Events read between checks of the response size. This many fill less than half a response.
+/// Number of events read between checks of the response size. One such batch fills less than half a response.
 const STEP: usize = 64;
 
 /// Limits on the number of newest events to return.
@@ -150,7 +150,8 @@ impl Reader {
     }
 
     fn response(&mut self, mut events: Vec<v1::Event>, batch: &Batch) -> v1::ListEventsResponse {
-        // A flushed MAC is recorded when the sweep finds it, with the time of the flush.
+        // Sort by time: a flushed MAC is logged only when the table sweep reaches it, but carries the earlier time of
+        // the flush.
         events.sort_by_key(|event| event.time.map(|time| (time.seconds, time.nanos)));
         let missed = batch
             .missed

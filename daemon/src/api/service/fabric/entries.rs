@@ -1,4 +1,4 @@
-//! Pages of peers, MACs and routes. A token is the key of the next page's first entry.
+//! Paginated listings of the fabric's peers, MACs and routes. A page token is the key of the next page's first entry.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;

@@ -186,7 +186,8 @@ fn transport(
 
 fn packet(header: &ip::Header, transport: &[u8], fields: &FrameFields) -> Option<Payload> {
     let mut bytes = header.packet(transport)?;
-    // The header was built with Don't Fragment set: clear it and recompute the checksum.
+    // The IPv4 header was built with Don't Fragment set. Unless the request asks for it, clear the flag and recompute
+    // the checksum.
     if header.destination.is_ipv4() && !fields.dont_fragment {
         bytes[6] = 0;
         bytes[10..12].fill(0);

@@ -21,7 +21,8 @@ use crate::api::service::counters::since_clear;
 use crate::api::service::drops::unknown_vlans;
 use crate::state::clock::duration;
 
-/// Maximum number of copies that include their bytes. Applies separately to copies to hosts and to all others.
+/// Maximum number of output copies whose frame bytes are included in the response. Copies sent to other hosts and all
+/// remaining copies each have this limit.
 const COPIES_WITH_BYTES: usize = 64;
 /// Maximum number of dropped copies that are explained.
 const DROPS_MAX: usize = 16;
@@ -77,7 +78,8 @@ fn arrival(context: &TraceContext<'_>) -> String {
         let owner = if port.kind == Kind::Trunk { "gateway bridge" } else { "bridge" };
         _ = write!(text, ", {} of {owner} {}", port.object(), port.bridge);
     }
-    // Whether such a frame is received depends on the device and its buffers, not on the tables.
+    // Warn about a frame above the interface MTU: whether it is received depends on the device and its buffers, not on
+    // the tables.
     let size =
         Header::parse(context.frame).map_or(0, |it| context.frame.len() - it.payload_offset());
     let mtu = context.site.view.interface(context.interface).map(|interface| interface.mtu);

@@ -186,8 +186,8 @@ fn vxlan_over_ipv4_matches_a_known_packet() {
     let port = inner::source_port(inner::flow_hash(&frame)).to_be_bytes();
     let mut head = vec![2, 0, 0, 0, 1, 0, 2, 0, 0, 0, 0, 0xfe, 0x81, 0, 0, 40, 8, 0];
     head.extend([0x45, 0, 0, 96, 0, 0, 0x40, 0, 64, 17]);
-    // Checksum: the words are 4500 0060 0000 4000 4011 c000 0201 c633 64c8, their sum 2 b26d, folded b26f, inverted
-    // 4d90.
+    // The IPv4 header words 4500 0060 0000 4000 4011 c000 0201 c633 64c8 sum to 0x2b26d, which folds to 0xb26f and
+    // inverts to the checksum 0x4d90.
     head.extend([0x4d, 0x90, 192, 0, 2, 1, 198, 51, 100, 200]);
     head.extend([port[0], port[1], 0x12, 0xb5, 0, 76, 0, 0]);
     head.extend([8, 0, 0, 0, 0, 0x13, 0x89, 0]);

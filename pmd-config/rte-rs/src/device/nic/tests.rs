@@ -70,8 +70,8 @@ fn unsupported_offload_error_names_key_driver_and_remedy() {
     }
 }
 
-/// Returns the configuration of a NIC that advertises every offload and has the RSS hash types `hashed`, or the
-/// rejected key.
+/// Configures the offloads of a NIC that advertises all transmit and RSS offloads, with the RSS hash types `hashed`
+/// enabled. Returns the resulting configuration, or the key of the rejected setting.
 fn configured(
     eal: &Eal,
     driver: &str,

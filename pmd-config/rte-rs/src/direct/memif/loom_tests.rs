@@ -1,4 +1,4 @@
-//! The direct server's cursor under loom, against a minimal client.
+//! Loom tests of the direct memif server's ring cursor, against a minimal client.
 
 use super::Cursor;
 use crate::ring_index::model::{self, Ends, ModelRing, SLOTS};
@@ -6,7 +6,7 @@ use crate::ring_index::{MemifHeader as _, RingIndex as _};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
-/// The positions wrap around after the first frame.
+/// Initial ring position, chosen so that it wraps around after the first frame.
 const START: u16 = u16::MAX;
 
 fn client_to_server(ring: &Rc<ModelRing>) -> Ends {

@@ -1,4 +1,4 @@
-//! The virtio driver against a device that the test plays, without DPDK.
+//! Tests of the virtio driver against a simulated device, without DPDK.
 
 use super::*;
 

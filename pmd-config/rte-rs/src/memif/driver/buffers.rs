@@ -1,4 +1,4 @@
-//! Allocates and frees pool buffers by address alone, as vectorized NIC drivers do.
+//! Allocates and frees pool buffers without touching their metadata, as vectorized NIC drivers do.
 //!
 //! A free buffer has one reference, one segment and no `next`. The rest of its first cache line is set when it receives
 //! a frame, and its second cache line is never touched.
@@ -90,13 +90,13 @@ pub(super) unsafe fn set_frame(buffer: *mut rte_mbuf, len: u32) {
         // SAFETY: the caller owns the buffer exclusively, and it has only integers at these aligned offsets.
         unsafe { buffer.wrapping_byte_add(offset).cast::<__m128i>().write_volatile(words) };
     };
-    // `data_off` and `refcnt`, `nb_segs` and `port`, `ol_flags`
+    // Sets `data_off`, `refcnt`, `nb_segs`, `port` and `ol_flags`.
     store(offset_of!(rte_mbuf, data_off), [u32::from(HEADROOM) | 1 << 16, 1, 0, 0]);
-    // `packet_type`, `pkt_len`, `data_len` and `vlan_tci`, `hash`
+    // Sets `packet_type`, `pkt_len`, `data_len`, `vlan_tci` and `hash`.
     store(offset_of!(rte_mbuf, packet_type), [0, len, len, 0]);
 }
 
-/// An address in the second cache line of a frame, or in its only one.
+/// Returns an address in the frame's second cache line, or in its first if the frame fits in one line.
 #[inline]
 pub(super) fn second_line(frame: *const u8, len: u32) -> *const u8 {
     frame.wrapping_add(len.wrapping_sub(1).min(64) as usize)

@@ -1,4 +1,4 @@
-//! A ring whose frames are copied from and to the pool, in either role.
+//! Copying mode of a memif ring, for client or server: frames are copied between the ring's buffers and pool buffers.
 
 use super::buffers::{self, MbufSlot, frame_of, prefetch, prefetch_to_write, second_line};
 use super::cursor::{Cursor, QueueStats, at_most};

@@ -77,7 +77,8 @@ impl<R: MemifHeader> Cursor<R> {
         Self { ring, role, next: Position::START, theirs: Position::START, ours: Position::START }
     }
 
-    /// Reads the peer's position. Marks the ring as broken unless it moved forwards over slots that the peer owns.
+    /// Reads the peer's ring position. Marks the ring as broken if that position moved backwards, or past the slots
+    /// that the peer owns.
     #[inline]
     pub(super) fn load_peer_position(&mut self, stats: &QueueStats) {
         let (position, limit) = match self.role {
@@ -92,8 +93,8 @@ impl<R: MemifHeader> Cursor<R> {
         }
     }
 
-    /// Returns the number of slots from `next` up to `lead` past the peer's position. Rereads that position only if
-    /// fewer than `wanted` are known, because it is in the peer's cache.
+    /// Returns the number of usable slots: from `next` up to `lead` slots past the peer's position. Rereads the peer's
+    /// position only if the cached value gives fewer than `wanted` slots, because the read is a cache miss.
     #[inline]
     pub(super) fn usable(&mut self, lead: u16, wanted: usize, stats: &QueueStats) -> u16 {
         if usize::from(self.known(lead)) < wanted {

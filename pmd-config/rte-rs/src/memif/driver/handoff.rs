@@ -47,7 +47,8 @@ impl<T> Handoff<T> {
     /// No other call of `access` on this handoff runs concurrently.
     #[inline]
     pub(super) unsafe fn access(&self, burst: impl FnOnce(&mut T) -> usize) -> usize {
-        // Check first, or `replace` would rarely see `is_inside` false while a worker polls in a tight loop.
+        // Check `is_open` before setting `is_inside`. Otherwise `replace` would rarely see `is_inside` false while a
+        // worker polls in a tight loop.
         if !self.is_open.load(Ordering::Relaxed) {
             return 0;
         }

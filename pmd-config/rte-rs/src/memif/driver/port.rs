@@ -210,7 +210,8 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         self.port.state().peer = None;
-        // Closing is not enough: the link watchdog may hold the socket too.
+        // Shut the socket down explicitly. Closing it is not enough, because the link watchdog may hold a duplicate
+        // descriptor.
         let _ = self.socket.shutdown(Shutdown::Both);
     }
 }

@@ -97,8 +97,8 @@ pub(super) fn stop_listening(port: &Port) {
     }
 }
 
-/// Accepts connections until the socket is removed. Each connection holds a clone of `path`, so its reference count
-/// counts them.
+/// Accepts connections until the socket is removed. Each connection holds a clone of `path`, so the `Arc`'s reference
+/// count tracks the number of open connections.
 fn accept(listener: &Arc<UnixListener>, path: &Arc<Path>) {
     let devices = || {
         let servers = servers();

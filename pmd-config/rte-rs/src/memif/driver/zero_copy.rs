@@ -79,7 +79,8 @@ impl ZeroCopy {
         count
     }
 
-    /// Prefetches the frames of the next burst, so that they move from the server's core during this one.
+    /// Prefetches the frames of the next burst, so that they arrive from the server's CPU cache while the current burst
+    /// is processed.
     #[inline]
     fn prefetch_burst(&self, frames: usize) {
         let count = at_most(self.cursor.known(0), frames);

@@ -138,7 +138,8 @@ pub(super) struct Channel {
     pub(super) chunk_len: u32,
     /// Whether the NIC accesses the memory directly. Otherwise the kernel sends only during [`kick`](Self::kick).
     pub(super) is_zero_copy: bool,
-    /// Whether frames are waiting for a kick. The receiver does the kick, because the sender may not be called again.
+    /// Whether frames in the transmit ring still need a `kick` system call. The receive queue makes that call, because
+    /// the transmit queue may not be called again.
     pub(super) has_backlog: AtomicBool,
 }
 

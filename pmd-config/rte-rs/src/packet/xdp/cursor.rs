@@ -6,7 +6,8 @@ mod loom_tests;
 use crate::ring_index::RingIndex;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
-/// Both indexes count freely, modulo 2^32. The entries from `consumer` up to `producer` are the consumer's.
+/// The producer and consumer indexes of a ring. Both are free-running, modulo 2^32. The consumer owns the entries from
+/// `consumer` up to `producer`.
 pub(super) struct Cursor<'a, I> {
     pub(super) producer: &'a I,
     pub(super) consumer: &'a I,

@@ -1,4 +1,5 @@
-//! Frame I/O through XDP sockets. The device's packet socket then only holds promiscuous mode.
+//! Frame I/O through XDP sockets. The device's packet socket carries no frames, and only keeps the interface
+//! promiscuous.
 //!
 //! DPDK's `net_af_xdp` is not used: it can block for a second in a receive burst, leaks the buffers in its rings when
 //! closed, and leaves its program on the interface when the process dies.
@@ -20,7 +21,8 @@ use program::Program;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-/// The largest supported `mtu` plus two tags. Above it, the MTU is the likely reason why a driver refuses a program.
+/// The largest supported kernel MTU: the maximum `mtu` plus two VLAN tags. If a driver refuses the XDP program at a
+/// higher MTU, the error names the MTU as the cause.
 const KERNEL_MTU_MAX: u32 = 3008;
 
 /// The XDP program on an interface, and a socket for each of its receive queues.

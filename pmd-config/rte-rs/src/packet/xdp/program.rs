@@ -32,7 +32,7 @@ fn address<T>(pointer: *const T) -> u64 {
     pointer.expose_provenance() as u64
 }
 
-/// `return bpf_redirect_map(sockets, context->rx_queue_index, XDP_DROP)`
+/// Returns the BPF instructions for `return bpf_redirect_map(sockets, context->rx_queue_index, XDP_DROP)`.
 fn instructions(sockets: &OwnedFd) -> [u64; 6] {
     let instruction = |code: u8, to: u8, from: u8, offset: u8, value| {
         pair(u32::from_le_bytes([code, from << 4 | to, offset, 0]), value)
@@ -48,7 +48,8 @@ fn instructions(sockets: &OwnedFd) -> [u64; 6] {
 }
 
 fn bpf(command: u32, fields: &[u64]) -> Result<RawFd, Errno> {
-    // The kernel takes missing fields as zero, but valgrind reads them whatever the size.
+    // Pad the attributes with zeros. The kernel treats missing fields as zero, but valgrind reads them regardless of
+    // the size passed.
     let mut attributes = [0; 16];
     attributes[..fields.len()].copy_from_slice(fields);
     // SAFETY: the size passed is that of `attributes`, and none of the commands used here writes to this process,

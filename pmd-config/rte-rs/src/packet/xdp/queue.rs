@@ -37,7 +37,7 @@ impl Receiver {
             }
         }
         if count == slots.len() {
-            // A full queue must not starve the others.
+            // Rotate the polling order, so that a busy queue does not starve the others.
             self.channels.rotate_left(1);
         }
         count
@@ -143,7 +143,8 @@ impl Sender {
         } else if kick(channel, &self.open) {
             flush(channel, &self.open);
         } else {
-            // Otherwise the frames would be sent when the link returns, long after the lease was checked.
+            // The link is down, so withdraw the queued frames. Otherwise they would be sent when the link returns, long
+            // after the forwarding lease was checked.
             channel.to_send.retract();
             return 0;
         }
@@ -166,7 +167,8 @@ fn kick(channel: &Channel, open: &Open) -> bool {
     !matches!(done, Err(libc::ENETDOWN | libc::ENXIO))
 }
 
-/// Kicks until there is no more progress: the kernel stops after 32 frames, and after a dropped frame.
+/// Kicks the channel until its transmit ring stops draining. One kick sends at most 32 frames, and stops at a dropped
+/// frame.
 fn flush(channel: &Channel, open: &Open) {
     let (mut before, mut waiting) = (usize::MAX, channel.to_send.waiting());
     while (1..before).contains(&waiting) {

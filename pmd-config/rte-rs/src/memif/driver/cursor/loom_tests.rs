@@ -6,7 +6,7 @@ use crate::ring_index::model::{self, Ends, ModelRing, SLOTS};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The positions wrap around after the first frame.
+/// Initial ring position, chosen so that it wraps around after the first frame.
 const START: u16 = u16::MAX;
 
 /// Returns a cursor, and the number of slots that its side owns at the start.

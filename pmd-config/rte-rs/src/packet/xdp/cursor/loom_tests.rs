@@ -1,10 +1,11 @@
-//! The XDP cursor under loom. It also plays the kernel's end, which uses the same orderings (`net/xdp/xsk_queue.h`).
+//! Loom tests of the XDP cursor. The cursor also stands in for the kernel's end, which uses the same memory orderings
+//! (`net/xdp/xsk_queue.h`).
 
 use super::Cursor;
 use crate::ring_index::model::{self, Ends, Index, ModelRing, SLOTS};
 use std::rc::Rc;
 
-/// The indexes wrap around after the first entry.
+/// Initial value of the ring indexes, chosen so that they wrap around after the first entry.
 const START: u32 = u32::MAX;
 
 fn cursor(ring: &ModelRing) -> Cursor<'_, Index> {
