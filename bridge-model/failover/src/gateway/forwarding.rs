@@ -82,6 +82,10 @@ impl Gateway {
         let [before, after] =
             [&view.verdicts, &verdicts].map(|one| self.adopted_by_siblings(one.as_ref()));
         vids::add(&mut lost, &vids::without(&after, &before));
+        // A VID may also return to the host that is entitled to it, which adopts nothing.
+        if let Some(running) = &view.verdicts {
+            vids::add(&mut lost, &self.claims.closing(running));
+        }
         let change = Change { leases, passed_over, verdicts, fenced, needs_lease };
         self.actions.push(Action::Compile(Box::new(change)));
         self.announce_moved(now, &gained, &lost);
