@@ -132,7 +132,7 @@ pub(crate) fn check_weakened(start: u32, ends: fn(&Rc<ModelRing>) -> Ends) {
             let outcome = std::panic::catch_unwind(|| explore(start, ends, weakened));
             let message = outcome.err().and_then(|panic| panic.downcast::<String>().ok());
             let message = message.unwrap_or_default();
-            assert!(message.contains("Causality violation"), "{weakened:?}: {message}");
+            assert!(message.contains("Causality violation"), "a relaxed access passed: {message}");
         }
     }
 }
