@@ -10,6 +10,7 @@ import threading
 import time
 
 from .netns import inside
+from .socket_filter import ignore_host_messages
 from .wire import PROBES, Frame, PcapWriter, mac_bytes
 
 _ETH_P_ALL = 0x0003
@@ -108,7 +109,7 @@ class Recorder:
 
 
 class Port:
-    """One device in a namespace: sends whole frames and records every frame that arrives.
+    """One device in a namespace: sends whole frames and records every frame that arrives, except host messages.
 
     The kernel takes the outer tag off a received frame and reports it beside the data; it is put
     back here, so what is recorded is what was on the wire.
@@ -125,6 +126,7 @@ class Port:
             if not both_directions:
                 self._socket.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 << 20)
+            ignore_host_messages(self._socket)
             index = socket.if_nametoindex(device)
             self._socket.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP,
                                     struct.pack("iHH8s", index, _PACKET_MR_PROMISC, 0, b""))

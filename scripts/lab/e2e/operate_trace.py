@@ -147,9 +147,9 @@ def _compare(report: Report, site: Site, claim: str, port: str, frame: bytes, ve
 
 
 def _is_tunnel_packet(raw: bytes) -> bool:
-    """VXLAN, or a later fragment of it. VNI 0 carries the gateways' own messages, and does not count."""
-    is_ipv4, is_later_fragment = raw[12:14] == b"\x08\x00", int.from_bytes(raw[20:22]) & 0x1FFF > 0
-    return is_ipv4 and (is_later_fragment or (raw[23] == 17 and raw[36:38] == (4789).to_bytes(2) and any(raw[46:49])))
+    """VXLAN, or a later fragment of it."""
+    packet = Ether(raw)
+    return IP in packet and (packet[IP].frag > 0 or (packet[IP].proto == 17 and raw[36:38] == (4789).to_bytes(2)))
 
 
 def _forwarder(report: Report, site: Site) -> str:
