@@ -12,7 +12,7 @@ from ..report import Report
 from .tags import frame
 from .trio import NAMES, Trio
 
-PART = Part(command="soak bridge")
+PART = Part(command="soak bridge", in_ci=False)
 ALL = "ff:ff:ff:ff:ff:ff"
 CLIENT, OWN, FOREIGN, NOBODY = (f"52:54:00:00:00:0{number}" for number in range(1, 5))
 A, B, C = NAMES
@@ -46,15 +46,18 @@ def _is_pinned(trio: Trio, mac: str, host: str) -> bool:
     return f"{mac} is flapping" in trio.gateways[host].cli("status", "-o", "json", check=False).stdout
 
 
-def _two_masters(report: Report, trio: Trio, mac: str, survivor: str) -> None:
-    advert = frame(dst="01:00:5e:00:00:12", src=mac)
-
+def _flap_until_pinned(trio: Trio, mac: str) -> bool:
     def flaps() -> bool:
         for host in (A, B) * 20:
-            trio.guests[host].send(advert)
+            trio.guests[host].send(frame(dst="01:00:5e:00:00:12", src=mac))
             time.sleep(0.01)
         return _is_pinned(trio, mac, A) and _is_pinned(trio, mac, B)
-    report.check(f"{mac} sends on {A} and {B}: both pin it", wait_until(flaps, 30, 0), _places(trio, mac))
+    return bool(wait_until(flaps, 30, 0))
+
+
+def _two_masters(report: Report, trio: Trio, mac: str, survivor: str) -> None:
+    advert = frame(dst="01:00:5e:00:00:12", src=mac)
+    report.check(f"{mac} sends on {A} and {B}: both pin it", _flap_until_pinned(trio, mac), _places(trio, mac))
 
     def follows() -> bool:
         trio.guests[survivor].send(advert)
@@ -69,7 +72,7 @@ def _two_masters(report: Report, trio: Trio, mac: str, survivor: str) -> None:
 
 def _flush(report: Report, trio: Trio) -> None:
     mac = "00:00:5e:00:01:02"
-    was_pinned = _is_pinned(trio, mac, B)
+    was_pinned = _flap_until_pinned(trio, mac)
     trio.gateways[B].cli("fdb", "flush", "--bridge", "web")
     report.check("a flush ends the pin",
                  was_pinned and wait_until(lambda: not _is_pinned(trio, mac, B), FOLLOWS_WITHIN, 0.1), was_pinned)
