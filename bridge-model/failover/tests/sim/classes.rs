@@ -13,12 +13,15 @@ use crate::support::{MS, Random};
 use crate::world::World;
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 5] = [
+const RARE: [(Class, u64); 8] = [
     (Class::WitnessDown, 224),
     (Class::Shrinking, 9),
     (Class::TwoBoxesAndThree, 50),
     (Class::Degraded, 2),
     (Class::Degraded, 42),
+    (Class::Switches, 47),
+    (Class::WrongDiskAndOther, 370),
+    (Class::Alone, 256),
 ];
 
 fn check(class: Class) {
