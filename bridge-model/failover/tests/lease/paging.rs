@@ -15,7 +15,7 @@ use failover::Timing;
 use failover::heartbeat::{Format, Heartbeat, MAX_LEN, Overflow};
 use failover::lease::{Action, Event, LeaseMachine};
 
-use crate::world::{first_assignment, line, vid};
+use crate::fixtures::{first_assignment, line, vid};
 
 /// Members 1 and 2 of an assignment. All other members are silent.
 struct Pair {

@@ -12,7 +12,7 @@ use failover::Timing;
 use failover::heartbeat::{Ack, Coverage, Fence, Flags, Heartbeat};
 use failover::lease::{Action, Event, LeaseMachine, Readiness};
 
-use crate::world::{first_assignment, line, segment, vid};
+use crate::fixtures::{first_assignment, line, segment, vid};
 
 const MS: Duration = Duration::from_millis(1);
 

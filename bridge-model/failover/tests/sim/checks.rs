@@ -9,7 +9,7 @@ use crate::world::World;
 
 pub(crate) type Verdict = Result<(), String>;
 
-fn no_two_hosts_forward_one_vlan(world: &World) -> Verdict {
+pub(crate) fn no_two_hosts_forward_one_vlan(world: &World) -> Verdict {
     world
         .forwarders
         .overlap
@@ -21,7 +21,7 @@ fn describe(Sent { frame, at, copies }: &Sent) -> String {
     format!("{frame:?}, sent at {} ms, arrived {copies:?}", at / MS)
 }
 
-fn no_frame_arrives_twice(world: &World) -> Verdict {
+pub(crate) fn no_frame_arrives_twice(world: &World) -> Verdict {
     let is_excused =
         |sent: &Sent| world.forwarders.split_brains.iter().any(|time| time.contains(&sent.at));
     let mut doubled =

@@ -1,4 +1,4 @@
-//! One test for each class of faults.
+//! One test for each class of faults. The tests of the lease classes are in `leases`.
 //!
 //! `SLUICE_SIM_SEEDS` and `SLUICE_SIM_FROM` choose the seeds. `SLUICE_SIM_SEED` runs one, and prints its trace.
 
@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::checks::check_run;
+use crate::checks::{Verdict, check_run};
 use crate::faults::{Class, Plan};
 use crate::status::{conflicts_are_reported, status_matches_forwarding};
 use crate::support::{MS, Random};
 use crate::world::World;
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 8] = [
+const RARE: [(Class, u64); 9] = [
     (Class::WitnessDown, 224),
     (Class::Shrinking, 9),
     (Class::TwoBoxesAndThree, 50),
@@ -22,17 +22,27 @@ const RARE: [(Class, u64); 8] = [
     (Class::Switches, 47),
     (Class::WrongDiskAndOther, 370),
     (Class::Alone, 256),
+    (Class::Retimed, 496),
 ];
 
 fn check(class: Class) {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    let (shown, from) = (number("SLUICE_SIM_SEED"), number("SLUICE_SIM_FROM").unwrap_or(0));
-    let rare = RARE.into_iter().filter(|(of, _)| *of == class).map(|(_, seed)| seed);
     let usual = match class {
         _ if class.has_probes() => 2,
         _ if class.is_about_leases() => 6,
         _ => 3,
     };
+    run_seeds(class, usual, |world, _| {
+        check_run(world)?;
+        status_matches_forwarding(world)?;
+        conflicts_are_reported(world)
+    });
+}
+
+/// Calls `run` with a new world for each seed, and fails on any violation. `usual` is the default number of seeds.
+pub(crate) fn run_seeds(class: Class, usual: u64, mut run: impl FnMut(&mut World, u64) -> Verdict) {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
+    let (shown, from) = (number("SLUICE_SIM_SEED"), number("SLUICE_SIM_FROM").unwrap_or(0));
+    let rare = RARE.into_iter().filter(|(of, _)| *of == class).map(|(_, seed)| seed);
     let count = number("SLUICE_SIM_SEEDS").unwrap_or(usual);
     let seeds: BTreeSet<u64> = match shown {
         Some(seed) => [seed].into(),
@@ -42,9 +52,7 @@ fn check(class: Class) {
     for &seed in &seeds {
         let mut random = Random::new(seed << 8 | class as u64);
         let mut world = World::new(Plan::new(class, seed, &mut random), random);
-        let verdict = check_run(&mut world)
-            .and_then(|()| status_matches_forwarding(&mut world))
-            .and_then(|()| conflicts_are_reported(&world));
+        let verdict = run(&mut world, seed);
         for (at, line) in world.trace.iter().filter(|_| shown.is_some()) {
             println!("{:>6}.{:03} {line}", at / MS, at % MS / 1000);
         }

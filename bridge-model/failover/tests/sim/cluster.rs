@@ -109,7 +109,7 @@ impl World {
 
     /// Returns the leader and its state if `host` reaches one, and stores that state on the host.
     pub(crate) fn replicate(&mut self, host: usize) -> Option<(NodeId, Arc<Replicated>)> {
-        let cluster = self.cluster_of(host)?;
+        let cluster = self.cluster_of(host).filter(|_| !self.has(host, &[Kind::LogStall]))?;
         let leader =
             self.elect(cluster).filter(|leader| self.connects(host, site::index(*leader)))?;
         let state = Arc::clone(&self.clusters[cluster].state);
@@ -127,7 +127,7 @@ impl World {
 
     /// Commits a proposal from `host` if the host can reach a leader, and returns the entry's log index.
     pub(crate) fn propose(&mut self, host: usize, action: Action) -> Option<u64> {
-        let cluster = self.cluster_of(host)?;
+        let cluster = self.cluster_of(host).filter(|_| !self.has(host, &[Kind::LogStall]))?;
         self.elect(cluster).filter(|leader| self.connects(host, site::index(*leader)))?;
         self.commit(cluster, action)
     }
@@ -163,10 +163,10 @@ impl World {
         Some(identity)
     }
 
-    /// Deletes the trunks of all hosts except `kept` from the site of a cluster, if it has a leader.
-    pub(crate) fn keep_trunks(&mut self, cluster: usize, kept: &[usize]) -> Option<()> {
+    /// Gives a cluster that has a leader a site with the planned timers and only the trunks of the hosts `kept`.
+    pub(crate) fn apply_site(&mut self, cluster: usize, kept: &[usize]) -> Option<()> {
         self.elect(cluster)?;
-        let topology = site::topology(&self.plan, kept);
+        let topology = site::topology(&self.plan, self.now, kept);
         self.clusters[cluster].change(|state, _| state.topology = topology);
         self.count_step();
         Some(())

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bridge_model::topology::Failover;
 use failover::Timing;
 
+use crate::lease_faults;
 use crate::scenarios::Script;
 use crate::site::{Arbitration, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
@@ -82,6 +83,17 @@ pub(crate) enum Kind {
     DeleteOtherTrunks,
     /// An end host replays and forges claims.
     Forgery,
+    /// Like `Mute`, towards this one host only.
+    Cut(usize),
+    /// The host's heartbeats are late by up to 40 ms in 3 % of cases, and this percentage is lost. Unlike `Loss`, the
+    /// fault hits the copies on both paths alike.
+    Noise(u64),
+    /// Each of the host's workers switches to new tables up to 30 ms late.
+    SlowWorkers,
+    /// The host neither receives nor proposes log entries, while its heartbeats pass.
+    LogStall,
+    /// The operator sets these timers in the site, and restores the previous ones when the fault ends.
+    Retime(Failover),
 }
 
 impl Kind {
@@ -222,6 +234,16 @@ pub(crate) enum Class {
     ForgeryAndOther,
     /// Any three temporary faults occur while the witness or the management switch stays off.
     Degraded,
+    /// A [`Scenario`](lease_faults::Scenario) amid late and lost heartbeats. The lease classes begin with this one.
+    Leases,
+    /// Like `Leases`, while the log reaches no host.
+    LeasesWithoutLog,
+    /// Like `Leases`, while the witness is removed, which leaves no arbiters.
+    Retired,
+    /// Like `Leases`, while the timers change and perhaps change back.
+    Retimed,
+    /// The timers change on a healthy cluster, and later a gateway crashes.
+    RetimedThenCrash,
 }
 
 /// The gateways expected to forward at the end of a run, among those that run, have a trunk and are not drained.
@@ -246,7 +268,7 @@ pub(crate) struct Trigger {
 }
 
 impl Class {
-    /// Whether the class tests only leases. The other classes have a [`Script`].
+    /// Whether the faults of the class come from [`Plan::draw`].
     pub(crate) const fn is_about_leases(self) -> bool {
         self as u8 <= Self::Anycast as u8
     }
@@ -343,6 +365,9 @@ impl Plan {
         };
         match plan.draw(random) {
             Some(faults) => plan.faults = faults,
+            None if class as u8 >= Class::Leases as u8 => {
+                lease_faults::write(&mut plan, seed, random);
+            }
             None => Script::write(&mut plan, random),
         }
         plan
@@ -359,6 +384,17 @@ impl Plan {
     /// Returns the locations that have VMs.
     pub(crate) fn vm_locations(&self) -> impl Iterator<Item = usize> + use<> {
         self.layout.forwarding_hosts().chain(self.has_anycast().then_some(EXTERNAL))
+    }
+
+    /// Returns the timers that the operator wants in the site at time `now`.
+    pub(crate) fn timers_at(&self, now: u64) -> Failover {
+        let changed = self.faults.iter().find_map(|fault| match fault.kind {
+            Kind::Retime(timers) if (fault.begin..fault.end.unwrap_or(u64::MAX)).contains(&now) => {
+                Some(timers)
+            }
+            _ => None,
+        });
+        changed.unwrap_or(self.timers)
     }
 
     pub(crate) fn timing(&self) -> Timing {
@@ -400,7 +436,7 @@ impl Plan {
         }
     }
 
-    /// Draws random faults for the class; `None` if the class has a [`Script`].
+    /// Draws random faults for the class; `None` for a lease class or one with a [`Script`].
     fn draw(&self, random: &mut Random) -> Option<Vec<Fault>> {
         let one = random.pick(&[0, 1]);
         let (other, start) = (1 - one, self.ready() + random.below(10 * MS));

@@ -29,6 +29,10 @@ pub(crate) struct Forwarders {
     pub(crate) split_brains: Vec<Range<u64>>,
     /// The first outage after [`Plan::seamless_from`](crate::faults::Plan::seamless_from).
     pub(crate) outage: Option<String>,
+    /// For each VLAN, the past periods without a forwarder.
+    gaps: [Vec<Range<u64>>; 2],
+    /// For each VLAN, when forwarding ended, or when it ends unless a deadline is extended.
+    covered_until: [u64; 2],
     /// When each VLAN was last seen to have a working forwarder.
     up_at: [u64; 2],
     /// For each pair of gateways, the time until which they may be unaware of each other's claims.
@@ -49,6 +53,7 @@ impl World {
                 let verb = if until > self.now { "forwards" } else { "stops" };
                 self.note(format!("h{host}: {verb} VLAN {vlan}"));
             }
+            self.record_gap(vlan);
             if until <= self.now {
                 continue;
             }
@@ -64,6 +69,23 @@ impl World {
                 }
             }
         }
+    }
+
+    fn record_gap(&mut self, vlan: usize) {
+        let until = self.hosts.iter().map(|host| host.forwards_until[vlan]).max().unwrap();
+        let Forwarders { gaps, covered_until, .. } = &mut self.forwarders;
+        let before = covered_until[vlan];
+        if until > self.now && before < self.now {
+            gaps[vlan].push(before..self.now);
+        }
+        covered_until[vlan] = if until > self.now { until } else { before.min(self.now) };
+    }
+
+    /// Returns the longest time since `from` for which a VLAN had no forwarder.
+    pub(crate) fn longest_gap(&self, vlan: usize, from: u64) -> u64 {
+        let open = self.forwarders.covered_until[vlan]..self.now;
+        let gaps = self.forwarders.gaps[vlan].iter().chain([&open]);
+        gaps.map(|gap| gap.end.saturating_sub(gap.start.max(from))).max().unwrap()
     }
 
     pub(crate) fn forwards(&self, host: usize, vlan: usize) -> bool {

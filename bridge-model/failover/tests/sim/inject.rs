@@ -71,6 +71,7 @@ impl World {
             _ if kind == Kind::Stop || POWER_OFF.contains(&kind) => self.start(host),
             Kind::Drain | Kind::ForcedDrain => self.command(Kind::Undrain, host),
             Kind::ForwardAlone => self.run_task(host, None, Task::ForwardAlone(false)),
+            Kind::Retime(_) => self.command(kind, host),
             _ => {}
         }
     }
@@ -84,10 +85,13 @@ impl World {
             Kind::DeleteTrunk => {
                 let others: Vec<usize> =
                     self.plan.layout.gateways().filter(|one| *one != host).collect();
-                self.keep_trunks(ORIGINAL, &others)
+                self.apply_site(ORIGINAL, &others)
             }
             Kind::DeleteOtherTrunks => {
-                self.cluster_of(host).and_then(|cluster| self.keep_trunks(cluster, &[host]))
+                self.cluster_of(host).and_then(|cluster| self.apply_site(cluster, &[host]))
+            }
+            Kind::Retime(_) => {
+                self.apply_site(ORIGINAL, &self.plan.layout.gateways().collect::<Vec<_>>())
             }
             _ => Some(()),
         };

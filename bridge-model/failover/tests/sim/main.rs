@@ -22,6 +22,10 @@ mod forwarders;
 #[cfg(test)]
 mod inject;
 #[cfg(test)]
+mod lease_faults;
+#[cfg(test)]
+mod leases;
+#[cfg(test)]
 mod network;
 #[cfg(test)]
 mod paths;
@@ -38,7 +42,6 @@ mod site;
 #[cfg(test)]
 mod status;
 #[cfg(test)]
-#[path = "../support/mod.rs"]
 mod support;
 #[cfg(test)]
 mod traffic;

@@ -7,9 +7,10 @@ use failover::probing::Probe;
 
 use crate::disk::Identity;
 use crate::faults::Kind;
+use crate::paths::Message;
 use crate::process::Task;
 use crate::site::{self, EXTERNAL, HOSTS, Layout, VOTERS};
-use crate::support::MS;
+use crate::support::{MS, Random};
 use crate::traffic::{BROADCAST, FABRIC, Frame};
 use crate::workers::{Ingress, Mark};
 use crate::world::{SimEvent, World};
@@ -24,7 +25,7 @@ impl World {
     }
 
     fn is_partitioned(&self, from: usize, to: usize) -> bool {
-        self.has(from, &[Kind::Partition, Kind::Mute])
+        self.has(from, &[Kind::Partition, Kind::Mute, Kind::Cut(to)])
             || self.has(to, &[Kind::Partition, Kind::Deaf])
     }
 
@@ -58,9 +59,30 @@ impl World {
     /// Delivers a datagram that is sealed with the sender's key.
     fn deliver(&mut self, from: usize, to: usize, task: Task) {
         let is_lost = self.has(from, &[Kind::Loss]) && self.random.below(5) == 0;
-        if self.share_key(from, to) && !is_lost {
-            self.transmit(SimEvent::Task(to, None, task));
+        if !self.share_key(from, to) || is_lost {
+            return;
         }
+        match self.extra_delay(from, &task) {
+            Some(0) => self.transmit(SimEvent::Task(to, None, task)),
+            Some(delay) => self.at(self.now + delay, SimEvent::Task(to, None, task)),
+            None => {}
+        }
+    }
+
+    /// Returns the delay that [`Kind::Noise`] causes for a datagram; `None` if the datagram is lost.
+    fn extra_delay(&self, from: usize, task: &Task) -> Option<u64> {
+        let losses = self.hosts[from].faults.iter().filter_map(|kind| match kind {
+            Kind::Noise(percent) => Some(*percent),
+            _ => None,
+        });
+        let (Some(loss), Task::Datagram(datagram)) = (losses.max(), task) else { return Some(0) };
+        if !matches!(datagram.message, Message::Heartbeat(_)) {
+            return Some(0);
+        }
+        // Both copies of a heartbeat have the same tag, so they get the same result.
+        let mut random = Random::new(datagram.tag);
+        let delay = if random.below(100) < 3 { random.between(MS * 3 / 10, 40 * MS) } else { 0 };
+        (random.below(100) >= loss).then_some(delay)
     }
 
     pub(crate) fn send_by_management(&mut self, from: usize, to: usize, task: Task) {

@@ -26,7 +26,7 @@ pub(crate) enum Message {
 pub(crate) struct Datagram {
     pub(crate) path: Path,
     /// A stand-in for the authentication tag, which is the same in the copies sent on both paths.
-    tag: u64,
+    pub(crate) tag: u64,
     pub(crate) message: Message,
 }
 

@@ -118,6 +118,8 @@ pub(crate) struct Process {
     role: MemberRole,
     member: Member,
     next_iteration: u64,
+    /// The time stamps of the last two regular heartbeats sent.
+    stamps: [Duration; 2],
     heartbeats: Vec<Heartbeat>,
     orders: Vec<member::Event>,
     pub(crate) overview: Arc<Overview>,
@@ -145,6 +147,7 @@ impl Process {
             role,
             member: if data_plane.is_some() { Member::default() } else { Member::witness() },
             next_iteration: u64::MAX,
+            stamps: [Duration::ZERO; 2],
             heartbeats: Vec::new(),
             orders: Vec::new(),
             overview: Arc::default(),
@@ -161,6 +164,12 @@ impl Process {
             reported_generation: Generation(0),
             data_plane,
         }
+    }
+
+    /// Returns the observed heartbeat interval, rounded to milliseconds.
+    pub(crate) fn interval(&self) -> Duration {
+        let nanos = u64::try_from(self.stamps[1].abs_diff(self.stamps[0]).as_nanos()).unwrap();
+        Duration::from_millis((nanos + MS / 2) / MS)
     }
 
     pub(crate) fn run(&mut self, io: &mut Io<'_>, task: Task) {
@@ -226,6 +235,9 @@ impl Process {
             for action in self.member.handle(io.own, event) {
                 match (action, &mut self.data_plane) {
                     (member::Action::Send(heartbeat), _) => {
+                        if heartbeat.flags.asks && heartbeat.stamp != self.stamps[1] {
+                            self.stamps = [self.stamps[1], heartbeat.stamp];
+                        }
                         self.paths.send(io, heartbeat.to, Message::Heartbeat(heartbeat));
                     }
                     (member::Action::SendDigests(to, frames), _) => {

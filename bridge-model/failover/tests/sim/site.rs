@@ -126,13 +126,13 @@ pub(crate) fn vlan(vid: VlanId) -> usize {
     usize::from(vid != vids()[0])
 }
 
-/// The site, with the trunks of these `gateways`.
-pub(crate) fn topology(plan: &Plan, gateways: &[usize]) -> Arc<Topology> {
-    Arc::new(bridge_model::site::parse("site.yaml", &text(plan, gateways)).unwrap())
+/// The site at time `now`, with the trunks of these `gateways`.
+pub(crate) fn topology(plan: &Plan, now: u64, gateways: &[usize]) -> Arc<Topology> {
+    Arc::new(bridge_model::site::parse("site.yaml", &text(plan, now, gateways)).unwrap())
 }
 
-fn text(plan: &Plan, gateways: &[usize]) -> String {
-    let (layout, timers, probes) = (plan.layout, plan.timers, plan.class.has_probes());
+fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
+    let (layout, timers, probes) = (plan.layout, plan.timers_at(now), plan.class.has_probes());
     let [a, b] = vids();
     let (mut hosts, mut names, mut ports) = (String::new(), String::new(), String::new());
     for host in layout.forwarding_hosts() {

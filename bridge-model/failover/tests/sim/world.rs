@@ -95,7 +95,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(plan: Plan, mut random: Random) -> Self {
-        let topology = site::topology(&plan, &plan.layout.gateways().collect::<Vec<_>>());
+        let topology = site::topology(&plan, 0, &plan.layout.gateways().collect::<Vec<_>>());
         let host = |name| Host {
             clock: Clock::new(&mut random),
             process: None,
@@ -318,7 +318,10 @@ impl World {
     fn carry_out(&mut self, host: usize, output: Output) {
         let run = self.hosts[host].run;
         match output {
-            Output::Later(delay, task) => {
+            Output::Later(mut delay, task) => {
+                if matches!(task, Task::Switch(..)) && self.has(host, &[Kind::SlowWorkers]) {
+                    delay += self.random.below(30 * MS);
+                }
                 self.at(self.now + delay, SimEvent::Task(host, Some(run), task));
             }
             Output::Send(to, task) => self.send_by_management(host, to, task),
