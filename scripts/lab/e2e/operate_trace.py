@@ -1,7 +1,7 @@
 """`sluice trace` against real frames, on two hosts of a cluster with the kernel's VXLAN device as an external VTEP.
 
 Each frame is traced and then sent. What arrives on every cable, and what each host counts as dropped, must be what
-the trace said.
+the trace said. Only what the hosts send of their own accord is left out.
 """
 
 import base64
@@ -22,7 +22,7 @@ from ..management import Management
 from ..netns import PATIENCE, Lab, LabError, wait_until
 from ..parts import Part
 from ..report import Report
-from ..wire import BROADCAST, Tag, ethernet, mac_bytes
+from ..wire import BROADCAST, Frame, Tag, ethernet
 
 PART = Part(command="soak operate")
 A, B, VTEP = "gw-a", "gw-b", "k-3"
@@ -31,6 +31,7 @@ HOSTS = {"t0": A, "a1": A, "t1": B, "b1": B, "b2": B, "b3": B}
 ANN, BOB, SERVER = "52:54:00:00:0a:01", "52:54:00:00:0b:01", "52:54:00:00:10:01"
 NOBODY, FOREIGN, STRANGER = "52:54:00:00:99:99", "52:54:00:00:0f:01", "52:54:00:00:77:77"
 DROPPED, UNAVAILABLE = 11, 6
+RARP = 0x8035
 SITE = {
     "bridges": [{"name": "web", "vni": 5001, "neighborSuppression": True}, {"name": "db", "vni": 5002}],
     "gatewayBridges": [{"name": "gw"}],
@@ -121,29 +122,50 @@ def _copies(journey: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
 
 
 def _compare(report: Report, site: Site, claim: str, port: str, frame: bytes, verdict: str) -> dict[str, Any]:
-    """Traces a frame, sends it, and compares."""
+    """Traces a frame and sends it. Once all that the trace foretold has happened, nothing else may have."""
     code, journey = site.trace("--in", port, "--hex", frame.hex())
     if journey.get("verdict") != verdict or code != (DROPPED if verdict == "dropped" else 0):
         report.check(claim, False, f"exit code {code}: {journey}")
         return journey
-    told = sorted((host, copy["interface"], base64.b64decode(raw)) for host, copy in _copies(journey) for raw in copy["frames"])
-    lost = collections.Counter((hop["host"], drop["reason"], object_name(drop["port"]))
-                               for hop in journey["hops"] for drop in hop["trace"]["drops"])
+    told = collections.Counter(_sent(host, copy["interface"], base64.b64decode(raw))
+                               for host, copy in _copies(journey) for raw in copy["frames"])
+    told.update(_drop(hop["host"], drop["reason"], object_name(drop["port"]))
+                for hop in journey["hops"] for drop in hop["trace"]["drops"])
     recorders = {(HOSTS[name], name): cable.recorder for name, cable in site.cables.items()}
     recorders |= {(name, "up0"): site.fabric.recorder(name) for name in (A, B)}
     marks = {place: recorder.mark() for place, recorder in recorders.items()}
     before = site.drops()
 
-    def seen() -> list[tuple[str, str, bytes]]:
-        return sorted((host, interface, found.raw) for (host, interface), recorder in recorders.items()
+    def seen() -> collections.Counter[str]:
+        # The counters are read first, which leaves time for a copy that the trace did not foretell.
+        events = collections.Counter({_drop(*key): frames for key, frames in (site.drops() - before).items()})
+        events.update(_sent(host, interface, found.raw) for (host, interface), recorder in recorders.items()
                       for found in recorder.since(marks[host, interface], "in")
-                      if interface != "up0" or _is_tunnel_packet(found.raw))
+                      if (interface != "up0" or _is_tunnel_packet(found.raw)) and not _is_announcement(found))
+        return events
 
     site.cables[port].send(frame)
-    # The counters are read first, which leaves time for a copy that the trace did not foretell.
-    report.check(claim, wait_until(lambda: site.drops() - before == lost and seen() == told, PATIENCE / 3),
-                 f"told {told} {lost}\nseen {seen()} {site.drops() - before}")
+    wait_until(lambda: told <= seen(), PATIENCE)
+    happened = seen()
+    report.check(claim, happened == told, "\n".join(
+        f"{what}, {count} x: {event}" for what, events in (("missing", told - happened), ("not foretold", happened - told))
+        for event, count in events.items()))
     return journey
+
+
+def _sent(host: str, interface: str, raw: bytes) -> str:
+    frame = Frame.read(raw)
+    return f"{host} sends on {interface}: {frame.envelope() or frame}\n  {raw.hex()}"
+
+
+def _drop(host: str, reason: str, port: str) -> str:
+    return f"{host} drops on {port}: {reason}"
+
+
+def _is_announcement(frame: Frame) -> bool:
+    """RARP, bare or in a tunnel. Hosts repeat it for a while after a VLAN opens or a tunnel comes up; no traced frame is RARP."""
+    envelope = frame.envelope()
+    return bool((envelope.inner if envelope else frame).ethertype == RARP)
 
 
 def _is_tunnel_packet(raw: bytes) -> bool:
@@ -154,31 +176,36 @@ def _is_tunnel_packet(raw: bytes) -> bool:
 
 def _forwarder(report: Report, site: Site) -> str:
     """The trunk that forwards VLAN 10, once one does."""
-    def forwarding() -> list[str]:
-        return [trunk for trunk in ("t0", "t1") if site.trace("--in", trunk, "--vlan", 10)[0] == 0]
+    forwarding: list[str] = []
 
     def is_settled() -> bool:
+        forwarding[:] = [trunk for trunk in ("t0", "t1") if site.trace("--in", trunk, "--vlan", 10)[0] == 0]
         exits = {copy["port"] for _, copy in _copies(site.trace("--in", "b3")[1])}
-        return len(forwarding()) == 1 and {"accessPorts/a1", "accessPorts/b1", f"trunks/{forwarding()[0]}"} <= exits
+        return len(forwarding) == 1 and {"accessPorts/a1", "accessPorts/b1", f"trunks/{forwarding[0]}"} <= exits
 
     if not report.check("traces find one trunk that forwards VLAN 10", wait_until(is_settled, PATIENCE, 0.2)):
         raise LabError(site.gateways[A].said("status"))
-    return forwarding()[0]
+    return forwarding[0]
 
 
 def _forwarded(report: Report, site: Site, trunk: str) -> None:
     def compare(claim: str, port: str, frame: bytes) -> dict[str, Any]:
         return _compare(report, site, claim, port, frame, "forwarded")
 
+    def wait_learned(mac: str, bridge: str) -> None:
+        """A MAC that is learned between a trace and its frame would change the way of that frame."""
+        wait_until(lambda: all(gateway.macs(mac=mac, bridge=bridge) for gateway in site.gateways.values()), PATIENCE)
+
     flood = compare("a broadcast reaches the ports of both hosts and the VTEP", "a1", _frame(BROADCAST, ANN))
     report.check("its trace has both hosts", [hop["host"] for hop in flood["hops"]] == [A, B], flood)
     compare("a broadcast from the forwarding trunk", trunk, _frame(BROADCAST, SERVER, 10))
     for mac in (ANN, SERVER):
-        wait_until(lambda mac=mac: all(gateway.macs(mac=mac) for gateway in site.gateways.values()), PATIENCE)
+        wait_learned(mac, "web")
     compare("unicast to a port of the other host", "a1", _frame(BOB, ANN))
     compare("unicast from a port of gw-b, traced at gw-a", "b1", _frame(SERVER, BOB))
     compare("unknown unicast", "b1", _frame(NOBODY, BOB))
     compare("a pair of tags is popped", "t0", _frame(BROADCAST, SERVER, 20, 7))
+    wait_learned(SERVER, "db")
     compare("and pushed", "b2", _frame(SERVER, NOBODY))
     cut = compare("a full-size packet crosses in fragments", "a1", _datagram(BOB, 1500))
     report.check("which the trace follows", [len(copy["frames"]) for _, copy in _copies(cut)] == [2, 1], cut)
@@ -243,9 +270,10 @@ def _no_side_effect(report: Report, site: Site) -> None:
     new = "52:54:00:00:55:55"
     codes = [site.trace("--in", "a1", "--src", source, *more)[0]
              for source, more in ((new, ()), (new, ("--vlan", 5)), (SERVER, ()))]
-    site.cables["a1"].send(_frame(BOB, ANN))
-    first = site.cables["b1"].recorder.wait(lambda _: True, PATIENCE, mark)
-    report.check("traces send nothing", codes == [0, DROPPED, 0] and first.raw[6:12] == mac_bytes(ANN), (codes, first))
+    real = _frame(BOB, ANN)
+    site.cables["a1"].send(real)
+    first = site.cables["b1"].recorder.wait(lambda found: not _is_announcement(found), PATIENCE, mark)
+    report.check("traces send nothing", codes == [0, DROPPED, 0] and first is not None and first.raw == real, (codes, first))
     report.check("count nothing", site.drops() == before, site.drops() - before)
     entries = [entry for gateway in site.gateways.values() for entry in gateway.macs(bridge="web")]
     report.check("and learn and move no MAC",
