@@ -76,16 +76,16 @@ class Scene:
     def route(self, command: str, vtep: str, vni: int = VNI) -> None:
         self.gobgp.rib(f"{command} rd {vtep}:{vni} rt {ASN}:{vni} encap vxlan nexthop {vtep}")
 
-    def sent_to(self, station: int) -> list[str]:
-        """The VTEPs that get a frame for a station."""
+    def sent_to(self, station: int, copies: int = 1, seconds: float = 3) -> list[str]:
+        """The VTEPs that get a frame for a station. Waits up to `seconds` for so many copies, and briefly for one too many."""
         with contextlib.closing(Port(self.vm, "eth0")) as vm, contextlib.closing(Port(self.far.namespace, "up0")) as far:
             frame = numbered.frame(_LOCAL, 0, None, station)
             vm.send(frame)
 
             def seen() -> list[str]:
                 return sorted(".".join(map(str, one.raw[30:34])) for one in far.recorder.since() if one.raw[50:] == frame)
-            wait_until(seen, 3)
-            wait_until(lambda: len(seen()) > 1, 0.2)
+            wait_until(lambda: len(seen()) >= copies, seconds)
+            wait_until(lambda: len(seen()) > copies, 0.2)
             return seen()
 
     def is_advertised(self) -> bool:
@@ -124,11 +124,11 @@ class Scene:
         expect(report, "MACs arrive, one behind two leaves, none of an unknown VNI",
                lambda: remote_macs(gateway), {single: [second], multihomed: _LEAVES})
         expect(report, "the VNI has peers now", self.lacks_peers, False)
-        expect(report, "unknown unicast goes to both peers, by a link-local next hop", lambda: self.sent_to(99), _LEAVES)
+        expect(report, "unknown unicast goes to both peers, by a link-local next hop", lambda: self.sent_to(99, 2), _LEAVES)
         expect(report, "a MAC that has never sent a frame is not flooded", lambda: self.sent_to(_SINGLE), [second])
         expect(report, "MAC/IP routes feed suppression",
                lambda: all(address in gateway.said("suppression", "show") for address in addresses), True)
-        [used] = self.sent_to(_MULTIHOMED)
+        [used] = self.sent_to(_MULTIHOMED, seconds=PATIENCE)
         self.route(f"del {per_segment}", used)
         expect(report, "when a leaf leaves the segment, the other gets the frames",
                lambda: self.sent_to(_MULTIHOMED), [vtep for vtep in _LEAVES if vtep != used])
@@ -138,7 +138,8 @@ class Scene:
         report, gateway, single = self.report, self.gateway, numbered.address(_SINGLE)
         self.frr.stop()
         expect(report, "FRR stops, which the gateway notices", lambda: is_up(gateway), False)
-        report.check("it goes on sending to peers and MACs", (self.sent_to(99), self.sent_to(_SINGLE)) == (_LEAVES, _LEAVES[1:]))
+        sent = self.sent_to(99, 2, PATIENCE), self.sent_to(_SINGLE, 1, PATIENCE)
+        report.check("it goes on sending to peers and MACs", sent == (_LEAVES, _LEAVES[1:]), sent)
         self.route(f"del macadv {numbered.address(_MULTIHOMED)} 0.0.0.0 {_ESI} etag 0 label {VNI}", _LEAVES[0])
         self.frr.start()
         wait_up(gateway)

@@ -88,6 +88,7 @@ class Prometheus:
             "rule_files": [str(SHIPPED / "alerts.yml")],
             "scrape_configs": [{"job_name": "sluice", "params": {"vlans": ["all"]}, "static_configs": [{"targets": targets}]}]}))
         self.started = time.time()
+        self._stalls = timers.Stalls()
         with open(lab.path("prometheus.log"), "wb") as log:
             lab.spawn(self.space, "prometheus", f"--config.file={configuration}", f"--storage.tsdb.path={lab.path('tsdb')}",
                       f"--web.listen-address=127.0.0.1:{QUERIES}", stdout=log, stderr=log)
@@ -117,6 +118,13 @@ class Prometheus:
         """The annotations by alert and host."""
         return {(alert["labels"]["alertname"], alert["labels"].get("host", "")): alert["annotations"]
                 for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"}
+
+    def unexplained(self, faults: tuple[Fault, ...] = ()) -> set[str]:
+        """The alerts that fire without a fault of theirs. A machine that has stalled for a lease explains a fail-over."""
+        explained = {fault.alert for fault in faults}
+        if self._stalls.seconds() >= timers.LEASE_SECONDS:
+            explained.add("SluiceFailover")
+        return {alert for alert, _ in self.firing()} - explained
 
     def scrape(self, member: str) -> str:
         return fetch(self.space, self.addresses[member], METRICS, "/metrics?vlans=all")
@@ -228,23 +236,28 @@ def _healthy(report: Report, prometheus: Prometheus) -> None:
            "sgn(sluice_compile_duration_seconds_sum * sluice_programming_duration_seconds_sum)", {A: 1, B: 1})
     _holds(report, prometheus, "no gateway has a warning or an error",
            'sum by (host) (sluice_conditions{severity!="info"})', {A: 0, B: 0})
-    report.check("and no alert fires", not prometheus.firing(), prometheus.firing())
+    # Alerts lag behind the series by an evaluation.
+    report.check("and no alert fires", wait_until(lambda: not prometheus.unexplained(), PATIENCE, 0.2), prometheus.firing())
 
 
 def _faults(report: Report, site: Site, prometheus: Prometheus) -> None:
-    def all_fire() -> bool:
+    # A scrape that takes over a second fails. That ends the alerts of its host, and their `for` begins again.
+    fired: dict[tuple[str, str], dict[str, str]] = {}
+
+    def all_have_fired() -> bool:
         site.flap()
-        return {(fault.alert, fault.host) for fault in FAULTS} <= prometheus.firing().keys()
+        fired.update(prometheus.firing())
+        return {(fault.alert, fault.host) for fault in FAULTS} <= fired.keys()
     site.make_faults()
     _silent_clients(report, site, prometheus)
-    wait_until(all_fire, 2 * PATIENCE, 0.2)
-    firing = prometheus.firing()
+    wait_until(all_have_fired, 8 * PATIENCE, 0.2)
     for fault in FAULTS:
-        annotations = firing.get((fault.alert, fault.host))
-        if report.check(f"{fault.what}: {fault.alert} fires for {fault.host}", annotations is not None, list(firing)):
+        annotations = fired.get((fault.alert, fault.host))
+        if report.check(f"{fault.what}: {fault.alert} fires for {fault.host}", annotations is not None, list(fired)):
             _diagnose(report, site, fault, annotations)
-    others = {alert for alert, _ in firing} - {fault.alert for fault in FAULTS}
-    report.check("no other alert fires", not others, firing)
+    # A stall raises SluiceWorkerStalled until the next scrape.
+    report.check("no other alert fires", wait_until(lambda: not prometheus.unexplained(FAULTS), PATIENCE, 0.2),
+                 prometheus.firing())
 
 
 def _silent_clients(report: Report, site: Site, prometheus: Prometheus) -> None:
@@ -287,14 +300,21 @@ def _promtool_checks_metrics(report: Report, prometheus: Prometheus) -> set[str]
 
 def _failover(report: Report, site: Site, prometheus: Prometheus) -> None:
     forwards = 'sluice_vlan_forwarding{vlan="100"} == 1'
-    before = prometheus.by_host(forwards)
-    if not report.check("one gateway forwards VLAN 100", len(before) == 1, before):
+    failovers = 'sluice_failover_duration_seconds_bucket{cause="failure", le="+Inf"}'
+    before: dict[str, float] = {}
+
+    def has_forwarder() -> bool:
+        nonlocal before
+        before = prometheus.by_host(forwards)
+        return len(before) == 1
+    is_forwarded = wait_until(has_forwarder, PATIENCE, 0.2)
+    if not report.check("one gateway forwards VLAN 100", is_forwarded, before):
         return
     [failed], [survivor] = before, {A, B} - before.keys()
+    earlier = prometheus.by_host(f"last_over_time({failovers}[5m])").get(survivor, 0)
     site.gateways[failed].kill()
     _holds(report, prometheus, f"{failed} is killed, and {survivor} forwards it", forwards, {survivor: 1})
-    _holds(report, prometheus, "the histogram has that fail-over",
-           'sluice_failover_duration_seconds_bucket{cause="failure", le="+Inf"}', {survivor: 1})
+    _holds(report, prometheus, "the histogram has that fail-over", failovers, {survivor: earlier + 1})
     report.check("SluiceFailover fires", wait_until(lambda: ("SluiceFailover", survivor) in prometheus.firing(), PATIENCE, 0.2))
     _holds(report, prometheus, "the witness and the other gateway miss it, and keep their quorum",
            f'sluice_cluster_has_quorum and on (host) sluice_cluster_member_reachable{{member="{failed}"}} == 0',

@@ -24,6 +24,8 @@ PART = Part(weight=Weight.HEAVY, packages=("chromium", "chromium-driver", "libns
             command="soak operate")
 MARKUP = '<img src=x onerror="document.title=1"><b>bold</b> &amp; </td><script>alert(1)</script>'
 STATION, UNLINKED = "52:54:00:12:ab:cd", 999
+# After a slow refresh the page rests for up to 20 s, and a change may have just missed that refresh.
+PAGE_PATIENCE = 20 + 2 * PATIENCE
 FIRST_VIDS = (*range(10, 20), VID, *range(200, 229))
 
 # Run by the Python of `pypi`. Later calls find the authority in the table of headers that the first one has filled.
@@ -125,7 +127,7 @@ class Page:
         """Checks that some element comes to show all these words. If none does, later steps would only wait in vain."""
         def is_shown():
             return any(all(word in text for word in words) for text in self.browser.texts(selector))
-        if not wait_until(is_shown, PATIENCE, 0.3):
+        if not wait_until(is_shown, PAGE_PATIENCE, 0.3):
             shown = self.browser.texts(selector)[:10] or self.browser.texts("body")
             raise LabError(f"not so: {claim}\nno {words} in {shown}\n{self.browser.complaints()}")
         self.report.check(claim, True)
@@ -198,7 +200,7 @@ def _views(page: Page, site: Site, forwarder: str) -> None:
     def has_rates():
         rows = page.browser.evaluate("[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.split('\\t'))")
         return any(row[1].strip() == f"t-{forwarder}" and all(cell[0] in "123456789" for cell in row[6:10]) for row in rows)
-    page.report.check("the trunk has packet and bit rates in both directions", wait_until(has_rates, PATIENCE, 0.2),
+    page.report.check("the trunk has packet and bit rates in both directions", wait_until(has_rates, PAGE_PATIENCE, 0.2),
                       page.browser.texts("tbody tr"))
     page.picture("ports")
     page.browser.click(f'select[name=host] option[value="{COMPUTE}"]')
@@ -286,7 +288,7 @@ def _the_end(page: Page, site: Site, host: str) -> None:
     page.shows("the daemon hangs: the page says so", "#silence", f"{host} does not answer")
     page.picture("silent")
     resume()
-    report.check("and recovers when it goes on", wait_until(lambda: not browser.texts("#silence"), 2 * PATIENCE, 0.2))
+    report.check("and recovers when it goes on", wait_until(lambda: not browser.texts("#silence"), PAGE_PATIENCE, 0.2))
     site.settle()
     site.gateways[host].cli("cluster", "revoke-token", "alice")
     page.shows("a revoked token ends the session", "#sign-in", "the token is invalid")

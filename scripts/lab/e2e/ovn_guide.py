@@ -7,7 +7,7 @@ import shlex
 from pathlib import Path
 
 from .. import numbered
-from ..netns import PATIENCE, wait_until
+from ..netns import PATIENCE, LabError, wait_until
 from ..netns import run as execute
 from ..ovn import OVN_PACKAGES
 from ..parts import Part, Weight
@@ -69,9 +69,14 @@ def _guests(report: Report, pair: OvnPair) -> None:
     pair.reaches("the second guest", "hv-2", 12)
     pair.add_hypervisor(3)
     pair.reaches("a third hypervisor joins", "hv-3", 13)
-    shown = pair.operator("On a gateway")
     wanted = [*(leg.v4 for leg in pair.hypervisors.values()), *map(numbered.address, (11, 12, 13))]
-    report.check("`sluice fabric` shows the hypervisors and the guests", all(word in shown for word in wanted), shown)
+
+    def missing() -> list[str]:
+        shown = pair.operator("On a gateway")
+        return [word for word in wanted if word not in shown]
+    # The frames may have gone by the other gateway, which has its own controller.
+    report.check("`sluice fabric` shows the hypervisors and the guests", wait_until(lambda: not missing(), PATIENCE, 0.2),
+                 missing())
     for name in ("hv-2", "hv-3"):
         pair.chassis[name].unplug()
     pair.chassis["hv-3"].plug("vm-2")
@@ -92,8 +97,11 @@ def _bad_rows(report: Report, pair: OvnPair) -> None:
     start = vtep.stop_controller()
     vtep.ctl("add-ucast-remote", "web", "no-mac", pair.hypervisors["hv-1"].v4, "--", "unbind-ls", name, "gw", str(VID))
     report.check("a row with a bad MAC is a condition", gateway.wait_reason("CONTROLLER_PROBLEM"), gateway.reasons())
-    bindings = vtep.ctl("list-bindings", name, "gw")
-    report.check("a binding that somebody removes is written again", bindings.split() == [f"{VID:04}", "web"], bindings)
+
+    def bindings() -> list[str]:
+        return vtep.ctl("list-bindings", name, "gw").split()
+    report.check("a binding that somebody removes is written again",
+                 wait_until(lambda: bindings() == [f"{VID:04}", "web"], PATIENCE, 0.2), bindings())
     pair.reaches("meanwhile", "hv-1", 11)
     start()
     report.check("the condition goes with the row", gateway.wait_reason("CONTROLLER_PROBLEM", there=False), gateway.reasons())
@@ -190,8 +198,14 @@ def _leaves(pair: OvnPair, name: str, vid: int) -> bool:
 
 
 def _forwarder(pair: OvnPair, vid: int) -> str:
-    wait_until(lambda: len(_forwarders(pair, vid)) == 1, PATIENCE, 0.2)
-    return _forwarders(pair, vid).pop()
+    found: list[str] = []
+
+    def is_one() -> bool:
+        found[:] = _forwarders(pair, vid)
+        return len(found) == 1
+    if not wait_until(is_one, PATIENCE, 0.2):
+        raise LabError(f"the forwarders of VLAN {vid} are {found}")
+    return found[0]
 
 
 def _forwarders(pair: OvnPair, vid: int) -> set[str]:
