@@ -25,6 +25,8 @@ pub struct Round {
 pub(super) struct Watch {
     next: Round,
     due: Duration,
+    /// The end of the watch for a change that was reported after the last move, and so may lead to another.
+    reported_until: Duration,
     /// Some VIDs have moved without a change of leases, which can also happen on a host without leases.
     is_rerouted: bool,
 }
@@ -42,6 +44,7 @@ impl Gateway {
         self.actions.push(Action::BeginWatch);
         let end = now + self.timing().takeover_watch();
         let watch = self.watch.get_or_insert_default();
+        watch.reported_until = end;
         if !watch.has_moved() {
             watch.due = end;
         }
@@ -56,6 +59,7 @@ impl Gateway {
         vids::add(&mut watch.next.gained, gained);
         vids::add(&mut watch.next.lost, lost);
         (watch.next.number, watch.next.skips_reached, watch.due) = (0, false, now);
+        watch.reported_until = now;
     }
 
     /// Sends the first announcement round for VIDs that workers already forward. The control thread sends the later
@@ -99,7 +103,7 @@ impl Gateway {
         }
         let waits = self.timing().announcement_waits();
         let Some(wait) = waits.get(watch.next.number).filter(|_| watch.has_moved()) else {
-            return self.actions.push(Action::EndWatch);
+            return self.end_watch(now, watch.reported_until);
         };
         // Do not announce VIDs that another host forwards by now: that would attract their traffic again.
         match running {
@@ -117,6 +121,16 @@ impl Gateway {
         watch.next.skips_reached = self.is_switchover_complete(now);
         (watch.next.number, watch.due) = (watch.next.number + 1, now + *wait);
         self.watch = Some(watch);
+    }
+
+    /// Concludes the takeover records, and starts a new watch if a later change still needs one. Without it, MAC sync
+    /// would delete the MACs that the old forwarder withdraws.
+    fn end_watch(&mut self, now: Duration, reported_until: Duration) {
+        self.actions.push(Action::EndWatch);
+        if now < reported_until {
+            self.actions.push(Action::BeginWatch);
+            self.watch = Some(Watch { due: reported_until, reported_until, ..Watch::default() });
+        }
     }
 
     /// Whether `running` includes some of the `gained` VIDs, but the deadlines of all of them have expired.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bridge_model::assignment::{Assignments, Generation, VlanGroup, VlanGroupId};
 use bridge_model::compile::Leases;
 use bridge_model::replicated::NodeId;
-use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
+use bridge_model::topology::{RedundancyMode, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
 use super::{Action, Gateway, Host};
@@ -31,7 +31,7 @@ pub(super) struct Need {
     slot: DeadlineSlot,
     generation: Generation,
     pub(super) groups: BTreeMap<VlanGroupId, Requirement>,
-    /// All VLAN groups with a VID that the slot's trunk may carry.
+    /// All VLAN groups with a linked VID of the slot's trunk.
     carried: BTreeSet<VlanGroupId>,
     /// The segment whose claims must be renewed, if a sibling would take over when this host goes silent.
     claim: Option<Name>,
@@ -120,6 +120,7 @@ impl Gateway {
                 && verdict.is_some_and(|verdict| verdict.has_listened)
                 && self.claims.is_shared(segment);
             let claim = (is_exposed || !adopted.is_empty()).then_some(segment);
+            let linked = topology.carried_vids(trunk).intersection(&topology.linked_vids(segment));
             let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
             for interface in here.filter_map(|link| view.interface_id(&link.interface)) {
                 let slot = lag.map_or(DeadlineSlot::Trunk(interface), |lag| {
@@ -128,30 +129,30 @@ impl Gateway {
                 let claimed = Need { claim: claim.cloned(), ..free(slot.clone()) };
                 needs.extend([free(DeadlineSlot::Trunk(interface)), claimed]);
                 let leases = view.leases.as_ref();
-                needs.extend(leases.map(|leases| self.need(leases, slot, trunk, &overruled)));
+                needs.extend(leases.map(|one| self.need(one, slot, segment, &linked, &overruled)));
             }
         }
         needs
     }
 
-    /// Returns the leases that a trunk needs. A trunk without an open VID needs none, so that data can pass to other
-    /// trunks. VIDs that claims have `overruled` need none either.
+    /// Returns the leases that a trunk needs for its open, `linked` VIDs, except those that claims have `overruled`.
+    /// The assignment covers unlinked VIDs too, but their leases must not stop the trunk: they carry no data of a bridge.
     fn need(
         &self,
         leases: &Leases,
         slot: DeadlineSlot,
-        trunk: &TrunkPort,
+        segment: &Name,
+        linked: &VlanSet,
         overruled: &VlanSet,
     ) -> Need {
         let Leases { assignments, hosts, .. } = leases;
-        let open = leases.open.get(&trunk.gateway_bridge).cloned().unwrap_or_default();
-        let open = open.intersection(trunk.allowed.as_ref().unwrap_or(&open)).difference(overruled);
-        let groups = assignments.vlan_groups_of(&trunk.gateway_bridge);
+        let open = leases.open.get(segment).cloned().unwrap_or_default();
+        let open = open.intersection(linked).difference(overruled);
+        let groups = assignments.vlan_groups_of(segment);
         let groups = groups.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
         let groups = groups.map(|(id, group, _)| (id, self.requirement(assignments, hosts, group)));
-        let carried = assignments.vlan_groups_of(&trunk.gateway_bridge).filter(|(_, _, vids)| {
-            trunk.allowed.as_ref().is_none_or(|allowed| !allowed.intersection(vids).is_empty())
-        });
+        let carried = assignments.vlan_groups_of(segment);
+        let carried = carried.filter(|(_, _, vids)| !vids.intersection(linked).is_empty());
         let carried = carried.map(|(id, ..)| id).collect();
         Need {
             slot,

@@ -12,7 +12,9 @@ use crate::vids;
 
 const SITE: &str = "
 hosts: [{name: gw-a}, {name: gw-b}]
+bridges: [{name: a}, {name: b}]
 gatewayBridges: [{name: gw}]
+vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: a}, {gatewayBridge: gw, vid: 20, bridge: b}]
 trunks:
 - {name: t1, gatewayBridge: gw, host: gw-a, interface: p0}
 - {name: t2, gatewayBridge: gw, host: gw-b, interface: p0}
@@ -193,6 +195,38 @@ fn trunk_deadline_is_the_earliest_lease_end_of_all_running_tables() {
     bench.gateway.deadlines.clear();
     assert_eq!(bench.compile(), [10, 20]);
     assert_eq!(deadline(&bench.run()), Duration::ZERO);
+}
+
+#[test]
+fn lease_of_an_unlinked_vid_does_not_limit_the_trunk_deadline() {
+    let mut bench = Bench::new();
+    let shared = DfPair { designated: HERE, backup: Some(THERE) };
+    bench.commit(assignment(7, [(10, DfPair::alone(HERE)), (30, shared)]), None);
+    bench.set_lease(30, LEASE);
+
+    assert_eq!(bench.compile(), [10, 30]);
+    assert_eq!(bench.publish(), NEVER);
+}
+
+#[test]
+fn change_reported_during_announcements_is_watched_for_the_full_time() {
+    let mut bench = Bench::of("gw-a", "p0", None);
+    bench.publish();
+    bench.run();
+    bench.gateway.handle(NOW, Event::Rerouted(only(10)));
+    let (timing, step) = (bench.gateway.timing(), Duration::from_millis(10));
+    let reported = NOW + timing.takeover_watch();
+
+    let mut ends = Vec::new();
+    for now in (0..300).map(|steps| NOW + step * steps) {
+        if now == reported {
+            bench.gateway.begin_watch(now);
+        }
+        let actions = bench.gateway.handle(now, Event::Announce(None));
+        ends.extend((actions.last() == Some(&Action::EndWatch)).then_some(now));
+    }
+
+    assert_eq!(ends, [reported + timing.takeover_watch()]);
 }
 
 #[test]

@@ -134,6 +134,8 @@ pub(crate) fn topology(plan: &Plan, now: u64, gateways: &[usize]) -> Arc<Topolog
 fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
     let (layout, timers, probes) = (plan.layout, plan.timers_at(now), plan.class.has_probes());
     let [a, b] = vids();
+    // Unlinked VIDs get leases too.
+    let allowed = format!("{a}, {b}, 4000-4002");
     let (mut hosts, mut names, mut ports) = (String::new(), String::new(), String::new());
     for host in layout.forwarding_hosts() {
         let ip = vtep(host);
@@ -152,7 +154,7 @@ fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
     }
     let trunk = |host| {
         format!(
-            "{{name: t{host}, gatewayBridge: gw, host: h{host}, interface: trunk, allowed: [{a}, {b}]}}"
+            "{{name: t{host}, gatewayBridge: gw, host: h{host}, interface: trunk, allowed: [{allowed}]}}"
         )
     };
     let mut trunks = gateways.iter().map(trunk).collect::<Vec<_>>().join(",");
@@ -162,7 +164,7 @@ fn text(plan: &Plan, now: u64, gateways: &[usize]) -> String {
         mode = "mlag";
         lags =
             "{name: bond, members: [{host: h0, interface: trunk}, {host: h1, interface: trunk}]}";
-        trunks = format!("{{name: t, gatewayBridge: gw, lag: bond, allowed: [{a}, {b}]}}");
+        trunks = format!("{{name: t, gatewayBridge: gw, lag: bond, allowed: [{allowed}]}}");
     }
     let tunnels = plan.has_anycast().then(|| {
         format!("{{name: x{EXTERNAL}, zone: dc, remote: 192.0.2.99, bridges: [b0, b1], sendsTo: anycast}}")
