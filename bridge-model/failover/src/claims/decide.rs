@@ -87,7 +87,9 @@ impl Segment {
                 let is_silent = now >= self.listening_since + context.hold_time()
                     && runs.clone().all(|run| self.is_silent(now, run));
                 let is_declared = context.is_alone
-                    || self.layout.fails_over_on_silence && context.basis == Basis::Static;
+                    || self.layout.fails_over_on_silence
+                        && context.basis == Basis::Static
+                        && !runs.clone().any(|run| run.may_be_live(now));
                 if is_silent && is_declared { Presence::Absent } else { Presence::Unknown }
             }
         }

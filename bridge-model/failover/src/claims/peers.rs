@@ -33,6 +33,9 @@ pub(super) struct Peer {
     pub(super) claim: Claim,
     pub(super) trust: Trust,
     pub(super) last_heard: Duration,
+    /// When an unverifiable claim of this peer last arrived. A gateway of another cluster sends only such claims on
+    /// the trunk.
+    pub(super) last_heard_unverified: Option<Duration>,
     /// When a claim last showed that the peer is on this segment.
     seen_on_segment: Duration,
     /// The newest time stamp of this host that the peer has echoed.
@@ -53,6 +56,7 @@ impl Peer {
             claim,
             trust,
             last_heard: now,
+            last_heard_unverified: None,
             seen_on_segment: now,
             echo: None,
             is_same_site: false,
@@ -78,6 +82,11 @@ impl Peer {
 
     pub(super) fn is_live(&self, now: Duration) -> bool {
         now < self.last_heard + self.claim.hold_time
+    }
+
+    /// Whether the peer may still be running, going by claims that an end host could have forged.
+    pub(super) fn may_be_live(&self, now: Duration) -> bool {
+        self.last_heard_unverified.is_some_and(|at| now < at + self.claim.hold_time)
     }
 
     pub(super) fn is_expired(&self, now: Duration) -> bool {
@@ -176,6 +185,9 @@ impl Segment {
             && trust >= peer.trust
         {
             peer.overlap.remove(vid);
+        }
+        if (peer.trust, trust) == (Trust::OtherCluster, Trust::Unverified) {
+            peer.last_heard_unverified = Some(now);
         }
         let is_newer = match (trust > Trust::Unverified, peer.is_verified()) {
             (true, false) => true,

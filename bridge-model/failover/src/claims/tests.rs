@@ -372,6 +372,23 @@ fn cl7_only_the_winner_of_a_vlan_conflict_reannounces_macs() {
 }
 
 #[test]
+fn cl5_sibling_of_another_cluster_is_not_silent_while_it_is_heard_on_the_trunk() {
+    let keys = "failoverWithoutWitness: true";
+    let mut net = Net::pair(keys);
+    let shares = net.counts();
+    net.start(2, site(&[1, 2], 100, keys), Some(8));
+    net.run(2);
+
+    net.is_underlay_down = true;
+    net.run(5);
+    assert_eq!(net.counts(), shares);
+
+    net.nodes.remove(&2);
+    net.run(2);
+    assert_eq!(net.counts(), [ALL]);
+}
+
+#[test]
 fn forged_and_replayed_claims_neither_stop_a_forwarder_nor_delay_a_takeover() {
     let mut net = Net::pair("failoverWithoutWitness: true");
     let (recorded, share) = (net.recorded.clone(), net.counts()[0]);
