@@ -2,6 +2,7 @@
 //! VLANs that have already stopped.
 
 mod networks;
+mod stranded;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,6 +94,7 @@ impl Finder {
 pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
     let mut waiting = state.waiting(|host| !missing.gone.contains(host), &missing.trunks_down);
     waiting.extend(state.waiting_after_restore());
+    stranded::add(state, missing, &mut waiting);
     let lost_arbiters = lost_arbiters(state, &missing.gone);
     let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
     if gateways.count() < 2 {
@@ -299,6 +301,24 @@ vlanLinks:
         for missing in [resigned, dead] {
             let found = of(&state, &view(&[1]), &missing);
             assert_eq!(found.weak[0].1, "VLANs 10,20 stop if host gw-1 or its trunk t1 fails");
+        }
+    }
+
+    #[test]
+    fn vlans_that_a_crashed_gateway_had_adopted_wait_for_it() {
+        let state = Replicated { assignments: None, ..state() };
+        let hosts = ["gw-1", "gw-2"].map(|name| name.parse::<Name>().unwrap());
+        for (idle, dead) in [(0, 1), (1, 0)] {
+            let (forwarding, gone) =
+                ([(hosts[idle].clone(), Vids::new())].into(), vec![hosts[dead].clone()]);
+            let missing = Missing { silent: gone.clone(), gone, forwarding, ..Missing::default() };
+
+            let found = of(&state, &view(&[]), &missing);
+
+            let waiting: Vec<String> = found.waiting.iter().map(ToString::to_string).collect();
+            let expected = ["VLANs 10,20 wait for host gw-1", "VLAN 10 waits for host gw-2"];
+            assert_eq!(waiting, [expected[dead]]);
+            assert!(found.weak.iter().all(|(_, text)| !text.contains("10")), "{:?}", found.weak);
         }
     }
 

@@ -151,8 +151,8 @@ conditions! {
     VlansWaiting = "VLANS_WAITING", Error,
         meaning: "The gateways that should forward some VLANs are missing, drained or without a working trunk, and no other gateway may replace them.",
         effect: "No gateway forwards these VLANs, unless the missing host is running and merely cannot reach the cluster.",
-        remedy: "Bring the host or its trunk back, or return a drained host to service (`sluice undrain NAME`). If a host is gone for good, delete its trunks or set `admin: down` on them, so that another gateway with these VLANs forwards them. If the cluster has no leader to make that change, run `sluice cluster forward-alone` on the surviving gateway.",
-        details: "With three or more members that may vote, this means that no gateway with a trunk for these VLANs is available. With fewer nobody replaces a gateway that has crashed (NO_FAILOVER), and the message names the host that the VLANs are assigned to.";
+        remedy: "Bring the host or its trunk back, or return a drained host to service (`sluice undrain NAME`). If the host is off, run `sluice cluster forward-alone` on the surviving gateway. If it is gone for good, delete its trunks or set `admin: down` on them.",
+        details: "With three or more members that may vote, this means that no gateway with a trunk for these VLANs is available. With fewer nobody replaces a gateway that has crashed (NO_FAILOVER), and the message names that gateway.";
     NotProgrammed = "NOT_PROGRAMMED", Error,
         meaning: "A worker has not loaded the newest forwarding tables.",
         effect: "This worker still forwards with the configuration from before the last change.",
@@ -301,7 +301,7 @@ conditions! {
     MemberSilent = "MEMBER_SILENT", Warning,
         meaning: "This host has not heard from another cluster member for several seconds.",
         effect: "What that member last reported may be out of date. Without a majority of the voters, nothing can be changed.",
-        remedy: "Check that the member is running and reachable. If it is gone for good and a majority is left: `sluice cluster remove NAME`.",
+        remedy: "Check that the member is running and reachable. If it is off and VLANs wait for it, run `sluice cluster forward-alone` on the surviving gateway. If it is gone for good and a majority is left: `sluice cluster remove NAME`.",
         details: "Every member reports once a second. The condition is raised after five seconds without a report, or after two if the member's heartbeats are missing too. A member that was removed is not reported.";
     HeartbeatPathLost = "HEARTBEAT_PATH_LOST", Warning,
         meaning: "Another member's heartbeats no longer arrive on one path, while they do on another.",
