@@ -138,7 +138,8 @@ impl Segment {
         let mut claimed = if is_closed { self.layout.shared.clone() } else { VlanSet::default() };
         for peer in self.rivals(context) {
             let mut vids = peer.claimed();
-            if peer.shares_leases(context) {
+            // The static election resumes by a timer, even if the peer has missed the last assignment and keeps its lease.
+            if peer.shares_leases(context) && !context.facts.are_leases_ending {
                 vids = vids.difference(&peer.claim.entitled).union(&peer.won);
             } else if !peer.is_verified() {
                 vids = vids.intersection(&self.layout.shared);

@@ -78,6 +78,8 @@ pub(crate) struct Facts {
     pub(crate) leased: Option<Vids>,
     /// A majority of the arbiters acknowledges this host.
     pub(crate) has_lease: bool,
+    /// The assignment is the last one, and the static election is about to resume.
+    pub(crate) are_leases_ending: bool,
     pub(crate) unusable: BTreeSet<Name>,
     /// The hosts whose heartbeats arrive, and that are not stopping.
     pub(crate) heartbeating: BTreeSet<Name>,

@@ -43,6 +43,7 @@ impl Gateway {
         Facts {
             leased: self.standby.has_leases().then(|| self.leased(now)),
             has_lease: self.has_arbiters() && self.overview.lease.is_some() && age < recent,
+            are_leases_ending: self.static_from.is_some(),
             unusable: self.uplink.unusable.clone(),
             heartbeating: heard.filter_map(|(member, _)| self.hosts.get(member)).cloned().collect(),
         }

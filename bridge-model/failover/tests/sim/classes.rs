@@ -13,7 +13,7 @@ use crate::support::{MS, Random};
 use crate::world::World;
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 9] = [
+const RARE: &[(Class, u64)] = &[
     (Class::WitnessDown, 224),
     (Class::Shrinking, 9),
     (Class::TwoBoxesAndThree, 50),
@@ -23,6 +23,7 @@ const RARE: [(Class, u64); 9] = [
     (Class::WrongDiskAndOther, 360),
     (Class::WrongDiskAndOther, 370),
     (Class::Alone, 256),
+    (Class::Retired, 80),
     (Class::Retimed, 496),
 ];
 
@@ -43,7 +44,7 @@ fn check(class: Class) {
 pub(crate) fn run_seeds(class: Class, usual: u64, mut run: impl FnMut(&mut World, u64) -> Verdict) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let (shown, from) = (number("SLUICE_SIM_SEED"), number("SLUICE_SIM_FROM").unwrap_or(0));
-    let rare = RARE.into_iter().filter(|(of, _)| *of == class).map(|(_, seed)| seed);
+    let rare = RARE.iter().copied().filter(|(of, _)| *of == class).map(|(_, seed)| seed);
     let count = number("SLUICE_SIM_SEEDS").unwrap_or(usual);
     let seeds: BTreeSet<u64> = match shown {
         Some(seed) => [seed].into(),
