@@ -39,5 +39,5 @@ pub mod switchover;
 mod timing;
 mod vids;
 
-pub use timing::{DeriveTiming, Timing};
+pub use timing::Timing;
 pub use vids::Vids;

@@ -266,7 +266,7 @@ impl Member {
 
     /// Starts a new lease machine as member `me`, discarding any earlier identity and leases.
     fn begin(&mut self, now: Duration, me: NodeId, incarnation: Incarnation) {
-        self.leases = Some(LeaseMachine::new(now, me, incarnation, Timing::of));
+        self.leases = Some(LeaseMachine::new(now, me, incarnation));
         self.failed = Failed::default();
         self.drive_leases(now, lease::Event::Configured(self.known.configured));
         self.drive_leases(now, lease::Event::Contacts(self.known.contacts.clone()));

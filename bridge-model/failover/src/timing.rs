@@ -302,9 +302,6 @@ impl Default for Timing {
     }
 }
 
-/// The function that derives a member's timers from the site's setting: [`Timing::of`], except in simulations.
-pub type DeriveTiming = fn(Failover) -> Timing;
-
 #[cfg(test)]
 mod tests {
     use super::*;

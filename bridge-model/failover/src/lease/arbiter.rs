@@ -7,8 +7,8 @@ use std::time::Duration;
 use bridge_model::assignment::{Assignment, Assignments, Generation, Incarnation};
 use bridge_model::replicated::NodeId;
 
+use crate::Timing;
 use crate::heartbeat::{Ack, Fence, Heartbeat};
-use crate::{DeriveTiming, Timing};
 
 /// The time at which a member is fenced in an assignment unless a heartbeat arrives first.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,6 @@ impl DeadTimer {
 /// One member's state as an arbiter.
 #[derive(Debug)]
 pub(super) struct Arbiter {
-    derive: DeriveTiming,
     me: NodeId,
     incarnation: Incarnation,
     assignments: Option<Arc<Assignments>>,
@@ -52,9 +51,8 @@ pub(super) struct Arbiter {
 }
 
 impl Arbiter {
-    pub(super) const fn new(derive: DeriveTiming, me: NodeId, incarnation: Incarnation) -> Self {
+    pub(super) const fn new(me: NodeId, incarnation: Incarnation) -> Self {
         Self {
-            derive,
             me,
             incarnation,
             assignments: None,
@@ -116,7 +114,7 @@ impl Arbiter {
             let old = before.filter(|old| self.remembers && old.admits(member, run))?;
             // An expired timer is absent from the map until the member is heard again.
             let expired =
-                DeadTimer { interval: (self.derive)(old.failover).dead_interval, expires: now };
+                DeadTimer { interval: Timing::of(old.failover).dead_interval, expires: now };
             let timer = running.get(&Fence { member, generation: old.generation });
             Some(timer.unwrap_or(&expired).prolonged(interval))
         };
@@ -134,8 +132,8 @@ impl Arbiter {
     }
 
     fn of_both_assignments(&self, assignments: &Assignments) -> Timing {
-        let present = (self.derive)(assignments.current().failover);
-        assignments.previous().map_or(present, |old| present.blended((self.derive)(old.failover)))
+        let present = Timing::of(assignments.current().failover);
+        assignments.previous().map_or(present, |old| present.blended(Timing::of(old.failover)))
     }
 
     /// Restarts a member's dead timers. A member that does not know the current assignment yet still uses the previous
@@ -151,7 +149,7 @@ impl Arbiter {
             let is_known = assignment.generation == assignments.generation()
                 && heartbeat.committed >= assignment.generation;
             let interval =
-                if is_known { (self.derive)(assignment.failover).dead_interval } else { longer };
+                if is_known { Timing::of(assignment.failover).dead_interval } else { longer };
             let timer = self
                 .dead_timers
                 .entry(Fence { member: heartbeat.from, generation: assignment.generation });

@@ -8,13 +8,12 @@ use bridge_model::assignment::{
     Assignment, Assignments, DfPair, DfTable, Generation, Incarnation, VlanGroup,
 };
 use bridge_model::replicated::NodeId;
-use bridge_model::topology::Failover;
 use bridge_model::types::Name;
 
 use super::arbiter::Arbiter;
 use super::peers::Peers;
+use crate::Timing;
 use crate::heartbeat::{Ack, Fence};
-use crate::{DeriveTiming, Timing};
 
 /// The end of a lease that has no arbiters: 34 years, longer than any process runs.
 const FOREVER: Duration = Duration::from_secs(1 << 30);
@@ -29,7 +28,6 @@ pub(super) struct Evidence<'a> {
 /// One host's state as a lease holder.
 #[derive(Debug)]
 pub(super) struct Holder {
-    derive: DeriveTiming,
     /// The timers in use. The lease duration is not taken from here, but from the lease's assignment.
     pub(super) timing: Timing,
     pub(super) me: NodeId,
@@ -69,10 +67,9 @@ pub(super) struct Holder {
 }
 
 impl Holder {
-    pub(super) fn new(derive: DeriveTiming, me: NodeId, incarnation: Incarnation) -> Self {
+    pub(super) fn new(me: NodeId, incarnation: Incarnation) -> Self {
         Self {
-            derive,
-            timing: derive(Failover::DEFAULT),
+            timing: Timing::default(),
             me,
             incarnation,
             committed: None,
@@ -340,7 +337,7 @@ impl Holder {
             if self.is_unacknowledged(evidence, old, host) {
                 self.unacknowledged
                     .entry(host)
-                    .or_insert(now + (self.derive)(old.failover).dead_interval);
+                    .or_insert(now + Timing::of(old.failover).dead_interval);
             }
             let is_over = self.unacknowledged.get(&host).is_some_and(|end| now >= *end);
             let said_so = evidence.peers.get(host).is_some_and(|peer| {

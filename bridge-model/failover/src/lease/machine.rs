@@ -13,9 +13,9 @@ use bridge_model::types::Name;
 use super::arbiter::Arbiter;
 use super::holder::{Evidence, Holder};
 use super::peers::{Freshness, PeerView, Peers};
+use crate::Timing;
 use crate::heartbeat::Coverage;
 use crate::heartbeat::{Ack, Fence, Flags, Heartbeat};
-use crate::{DeriveTiming, Timing};
 
 /// An input to the [`LeaseMachine`].
 #[derive(Clone, Debug)]
@@ -89,7 +89,6 @@ struct Settled {
 /// The lease state machine of one member. Times are on the member's monotonic clock.
 #[derive(Debug)]
 pub struct LeaseMachine {
-    derive: DeriveTiming,
     configured: Failover,
     /// The timers in use.
     timing: Timing,
@@ -121,15 +120,14 @@ pub struct LeaseMachine {
 
 impl LeaseMachine {
     /// Creates the state machine of a member that has just started.
-    pub fn new(now: Duration, me: NodeId, incarnation: Incarnation, derive: DeriveTiming) -> Self {
+    pub fn new(now: Duration, me: NodeId, incarnation: Incarnation) -> Self {
         Self {
-            derive,
             configured: Failover::DEFAULT,
-            timing: derive(Failover::DEFAULT),
+            timing: Timing::default(),
             me,
             incarnation,
-            arbiter: Arbiter::new(derive, me, incarnation),
-            holder: Holder::new(derive, me, incarnation),
+            arbiter: Arbiter::new(me, incarnation),
+            holder: Holder::new(me, incarnation),
             peers: Peers::default(),
             contacts: BTreeSet::new(),
             readiness: Readiness::Starting,
@@ -198,12 +196,12 @@ impl LeaseMachine {
             .map(|assignments| assignments.current())
             .filter(|assignment| assignment.has_arbiters());
         let present =
-            (self.derive)(assignment.map_or(self.configured, |assignment| assignment.failover));
+            Timing::of(assignment.map_or(self.configured, |assignment| assignment.failover));
         let previous = assignments
             .and_then(|assignments| assignments.previous())
             .filter(|old| old.has_arbiters());
         let timing = previous.map_or(present, |old| {
-            let blended = present.blended((self.derive)(old.failover));
+            let blended = present.blended(Timing::of(old.failover));
             let heard_since = now.saturating_sub(blended.gone);
             let is_any_behind = || self.peers.is_any_behind(old.generation.next(), heard_since);
             let is_changing = blended != present && (!self.is_settled() || is_any_behind());

@@ -28,8 +28,7 @@ struct Pair {
 
 impl Pair {
     fn new(assignment: Assignment, newest: Format) -> Self {
-        let nodes = [1, 2]
-            .map(|me| LeaseMachine::new(Duration::ZERO, NodeId(me), Incarnation(1), Timing::of));
+        let nodes = [1, 2].map(|me| LeaseMachine::new(Duration::ZERO, NodeId(me), Incarnation(1)));
         let mut pair = Self { nodes, now: Duration::ZERO, newest, sent: BTreeSet::new() };
         let assignments = Arc::new(Assignments::new(assignment, None));
         for member in 0..2 {

@@ -28,7 +28,7 @@ struct Member {
 impl Member {
     fn new(me: u64, run: u64) -> Self {
         let now = Duration::from_secs(1);
-        let node = LeaseMachine::new(now, NodeId(me), Incarnation(run), Timing::of);
+        let node = LeaseMachine::new(now, NodeId(me), Incarnation(run));
         let mut member = Self { me, node, now, sent: Vec::new(), sequence: 0 };
         member.event(Event::Contacts([1, 2, 3].map(NodeId).into()));
         member.event(Event::Committed(Arc::new(Assignments::new(first_assignment(1), None))));
@@ -262,7 +262,7 @@ fn a_fenced_member_that_is_still_silent_is_fenced_in_the_next_assignment_at_once
 #[test]
 fn assignment_applied_before_its_commit_arrives_is_claimed_after_the_commit() {
     let now = Duration::ZERO;
-    let mut node = LeaseMachine::new(now, NodeId(1), Incarnation(1), Timing::of);
+    let mut node = LeaseMachine::new(now, NodeId(1), Incarnation(1));
     node.handle(now, Event::Applied(Generation(1)));
     assert_eq!(node.claimed(), Generation(0));
 
