@@ -80,7 +80,7 @@ impl Truncation {
         if self.is_empty() { "empty" } else { "cut_off" }
     }
 
-    /// The recommended action if the document is intended as it is.
+    /// The remedy for a document that only looks truncated.
     pub const fn help(&self) -> &'static str {
         if self.is_empty() {
             "to remove every object on purpose, write `{}`, or use `sluice apply --prune --allow-empty -f FILE`"

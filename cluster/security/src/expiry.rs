@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_ca_is_reported_when_a_certificate_expires_with_it() {
+    fn only_the_ca_is_reported_when_both_expire_at_the_same_time() {
         let found =
             at(&[valid_for_days(Usage::Member, 9), valid_for_days(Usage::PeerCa, 9)], 10 * DAY_MS);
 

@@ -39,7 +39,7 @@ pub(super) struct Thread {
     addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     underlay: BTreeMap<NodeId, IpAddr>,
     duplicates: Duplicates,
-    /// The source of each member's newest heartbeat by UDP.
+    /// The source address of each member's newest UDP heartbeat.
     last_sources: BTreeMap<NodeId, SocketAddr>,
     /// The newest heartbeat format that every member can read.
     format: Format,

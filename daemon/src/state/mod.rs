@@ -128,7 +128,7 @@ pub struct Observed {
     pub trunk_probes: Vec<Condition>,
     /// Conditions derived from the gateways' VLAN claims.
     pub claims: Vec<Condition>,
-    /// Conditions of the last reloaded node file, and of the added interfaces.
+    /// Problems found when the node file and the file of added interfaces were last read.
     pub interface_files: Vec<Condition>,
     /// The LLDP neighbours.
     pub neighbors: Neighbors,
@@ -254,7 +254,7 @@ pub struct Shared {
     pub clock: Clock,
     /// Fixed host settings.
     pub host: HostFacts,
-    /// The site in force.
+    /// The active site configuration.
     site: RwLock<Arc<SiteView>>,
     /// Runtime observations, from which the status is derived.
     pub observed: Mutex<Observed>,
@@ -334,7 +334,7 @@ impl Shared {
         self.programmed.send_if_modified(|old| std::mem::replace(old, revision) != revision);
     }
 
-    /// The site in force.
+    /// The active site configuration.
     pub fn site(&self) -> Arc<SiteView> {
         Arc::clone(&self.site.read())
     }

@@ -271,7 +271,7 @@ impl Hit<'_> {
         self.word.age()
     }
 
-    /// Whether a frame at step `now` requires a [`refresh`](Self::refresh).
+    /// Whether the entry was last seen before the epoch `now`, and so needs a [`refresh`](Self::refresh).
     #[inline]
     pub fn is_stale(&self, now: AgeEpoch) -> bool {
         !self.is_static() && self.age() != now

@@ -1,5 +1,5 @@
-//! Loops over the columns of a burst that become vector code, and sets of frames. A *lane* is a frame's index in
-//! every column.
+//! Vectorisable loops over the columns of a burst, and bit sets of its frames. A *lane* is a frame's index in every
+//! column.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
 use std::ops::{BitAnd, BitOr, BitXor, Sub};

@@ -29,7 +29,7 @@ const BURSTS: usize = 8192 / BURST;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Neighbor {
-    /// Frames between known MACs, as on the good port.
+    /// Frames between known MACs, like the traffic whose rate is measured.
     Ordinary,
     /// Each frame has a new random source MAC and an unknown destination.
     RandomSources,

@@ -57,7 +57,7 @@ pub(crate) fn next_assignment(
         let carries = |host: NodeId| carriers.clone().any(|carrier| carrier == host);
         let was = old.and_then(|old| old.segments.get(name)?.pair(vid));
         match was.filter(|was| was.is_alone() && !has_it(was.designated)) {
-            // The DF forwards without a lease and lacks the newest assignment, so it cannot be stopped.
+            // Keep the DF: it forwards without a lease and lacks the newest assignment, so nothing would stop it.
             Some(was) if carries(was.designated) => was,
             _ if carriers.clone().all(|carrier| carrier == line.designated) => {
                 DfPair::alone(line.designated)

@@ -443,7 +443,7 @@ fn takeover_is_reported_once_if_next_assignment_arrives_before_tables_are_compil
 }
 
 #[test]
-fn vlans_lost_to_a_trunk_failure_count_as_gained_in_the_next_generation() {
+fn vlans_regained_after_a_trunk_failure_are_announced_again() {
     let open = Vids::from([(name("gw"), [vid(10)].into_iter().collect())]);
     let leases = |generation: u64| Leases {
         assignments: Arc::new(Assignments::new(paired(generation), None)),

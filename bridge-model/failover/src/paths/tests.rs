@@ -49,7 +49,7 @@ fn path_is_lost_after_three_silent_seconds_while_another_works() {
 }
 
 #[test]
-fn no_heartbeat_path_is_reported_lost_for_a_down_or_starting_member() {
+fn paths_of_a_down_or_starting_member_are_not_reported_lost() {
     let paths = &mut expecting(&[FIRST, Path::Underlay]);
     assert_eq!(lost_after(paths, 0..100, &[FIRST, Path::Underlay]), []);
     assert_eq!(lost_after(paths, 100..9000, &[]), []);

@@ -1,11 +1,11 @@
 //! Trunk probes: finds a trunk whose link is up while the switch passes nothing (redundancy rule 8).
 //!
 //! In every *round* each trunk sends [`Probe`]s through the physical network, and a [`Report`] to each other trunk of
-//! its gateway bridge over the heartbeat path. A report without a probe indicates a break. The other traffic that the
-//! two trunks receive shows which end is at fault.
+//! its gateway bridge over the heartbeat path. If the report arrives and the probes do not, the path is broken. The
+//! other traffic that the two trunks receive shows which end is at fault.
 //!
-//! The machine can only *withdraw* a trunk of its own host, which then counts as having no carrier. Leases do the rest,
-//! so even a wrong verdict cannot cause two forwarders.
+//! The prober can only *withdraw* a trunk of its own host, which then counts as having no carrier. Leases move the
+//! VLANs, so even a wrong verdict cannot cause two forwarders.
 //!
 //! Silence is counted in rounds, not in time, so a stalled host causes no false verdict at either end.
 
@@ -35,7 +35,7 @@ use trunk::Trunk;
 pub enum Event<'a> {
     /// The site or a link has changed.
     Configured(Host<'a>),
-    /// An authentic probe has arrived on a trunk, in the VLAN that it names.
+    /// An authentic probe has arrived on this trunk, in the VLAN in which it was sent.
     Probe(&'a Name, Probe),
     /// An authentic report has arrived.
     Report(Report),

@@ -257,7 +257,7 @@ proptest! {
         let mut expected = before.clone();
         expected.retain(|_, port| !port.peer().is_some_and(|peer| view.peers_down.contains(peer)));
         prop_assert_eq!(numbers(&without.tables, &numbering), expected);
-        // After any further change, an unreleased ID is not reused.
+        // A retired ID stays reserved in later compiles, until it is released.
         let retired: BTreeSet<(Fid, BridgePortId)> = numbering.retired().into_iter().collect();
         let changed = compile(&other, &up, &mut numbering).unwrap();
         let fids = numbering.retired_fids();

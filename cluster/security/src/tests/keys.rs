@@ -146,7 +146,7 @@ fn no_certificate_outlives_its_ca_and_an_expired_ca_issues_none() {
 }
 
 #[test]
-fn cas_round_trip_through_files_with_owner_only_keys() {
+fn ca_files_round_trip_and_their_keys_are_owner_only() {
     let site = Site::new(CLUSTER);
     let keys = site.keys(1);
     assert!(keys.load_ca(Root::Peer).unwrap().is_none());

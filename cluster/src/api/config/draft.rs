@@ -44,7 +44,7 @@ pub(super) struct Draft {
     steps: BTreeMap<ObjectRef, Vec<usize>>,
     /// The objects that were read from the local state.
     read: Vec<ObjectRef>,
-    /// Each edited object after the steps so far. `None` means deleted.
+    /// The state of each edited object after the steps so far. `None` means deleted.
     edited: BTreeMap<ObjectRef, Option<Object>>,
 }
 

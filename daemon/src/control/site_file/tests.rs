@@ -77,7 +77,7 @@ fn newer_revision_overwrites_a_loaded_edit_whose_copy_is_pending() {
 }
 
 #[test]
-fn copy_pause_grows_under_continuous_changes_up_to_one_minute() {
+fn site_file_write_interval_backs_off_to_one_minute_under_changes() {
     let ms = Duration::from_millis;
     for (took, unchanged, pause) in
         [(100, IDLE_AFTER, 900), (100, ms(99), 9900), (1000, ms(0), 60_000)]

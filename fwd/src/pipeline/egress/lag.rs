@@ -8,8 +8,8 @@ use crate::image::{BridgePortImage, LagImage};
 use crate::live::Lease;
 use crate::pipeline::encap::flow_of;
 
-/// Binds `out.to` to the LAG member that the flow of `frame` hashes to. On an MLAG only one host sends flooded frames,
-/// wherever they were flooded.
+/// Binds `out.to` to the LAG member that the flow of `frame` hashes to. On an MLAG only the DF sends flooded frames,
+/// also those that another host has flooded.
 fn select_member<F: Frame>(
     deadline: &mut ForwardingDeadline,
     frame: &F,

@@ -125,7 +125,7 @@ impl<'s, F: Frame> SlowLookup<'s, F> {
             },
         );
         let refused = if parsed.is_group() {
-            // Nothing is learned from dropped multicast, so order does not matter.
+            // Dropped multicast teaches no MAC, so it can be refused ahead of earlier frames.
             waiting - others
         } else {
             self.learn_from_unknown(kernel, scratch, &parsed, waiting.before(waiting & others))

@@ -129,7 +129,7 @@ fn case_34_a_drain_takes_milliseconds_and_loses_no_frame() {
 }
 
 #[test]
-fn unidirectional_link_is_closed_at_both_ends() {
+fn unidirectional_link_carries_no_data_at_either_end() {
     let mut world = World::pair(config(1, 2), config(2, 2));
     world.until(5 * S, all_open);
     world.fate = Box::new(|end| if end == (1, 1) { Fate::Lost } else { Fate::Arrives(MS) });

@@ -120,7 +120,7 @@ fn ping_flood_from_others_does_not_starve_a_peer() {
 }
 
 #[test]
-fn truncated_jumbo_ping_is_answered_in_full_if_the_rest_is_zero() {
+fn truncated_jumbo_ping_is_answered_in_full_if_the_cut_bytes_are_zero() {
     for family in [4, 6] {
         let (mut world, mut table) = scene(family);
         table.links[0].mtu = 9000;
