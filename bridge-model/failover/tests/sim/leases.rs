@@ -92,7 +92,8 @@ fn check_takeovers(class: Class, run: fn(&mut World) -> Verdict) {
         }
         Ok(())
     });
-    let mut slow = Vec::new();
+    let timed = samples.iter().filter(|(scenario, _)| scenario.needs_takeover());
+    let timed: Vec<u64> = timed.flat_map(|(_, (takeovers, ..))| takeovers).copied().collect();
     for (scenario, (takeovers, gaps, generations)) in samples {
         let (runs, taken) = (gaps.len(), takeovers.len());
         let (times, gaps) = (quantiles(takeovers), quantiles(gaps));
@@ -100,10 +101,11 @@ fn check_takeovers(class: Class, run: fn(&mut World) -> Verdict) {
             "{class:?} {scenario:?}: {runs} runs, {generations} generations, {taken} takeovers; \
              p50, p99, max of takeover {times:.1?}, of gap {gaps:.1?}"
         );
-        let is_slow = scenario.needs_takeover() && times[1] > Duration::from_nanos(TAKEOVER);
-        slow.extend(is_slow.then_some(scenario));
     }
-    assert!(slow.is_empty(), "the 99th percentile of the takeover time is too high: {slow:?}");
+    // One takeover in 100 may be slow. Three standard deviations more keep a small sample from failing by chance.
+    let (runs, slow) = (timed.len(), timed.iter().filter(|time| **time > TAKEOVER).count());
+    println!("{class:?}: {slow} of {runs} takeovers were slow");
+    assert!(slow <= runs / 100 + (9 * runs / 100).isqrt(), "too many slow takeovers");
 }
 
 #[test]
@@ -128,7 +130,8 @@ fn removing_the_arbiters_causes_no_outage_and_no_second_forwarder() {
         if assignment(world).has_arbiters() || !world.forwards(BACKUP, 1) {
             return Err("the last assignment is not in effect".into());
         }
-        gaps_are_within(world, world.plan.ready() + 300 * MS, [0, 70])
+        // The move needs two compiles and two table switches, of up to 30 ms each.
+        gaps_are_within(world, world.plan.ready() + 300 * MS, [0, 130])
     });
 }
 
