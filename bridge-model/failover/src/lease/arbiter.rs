@@ -103,7 +103,7 @@ impl Arbiter {
             assignments.generation()
         };
         self.floor = first;
-        let Timing { grace, dead_interval: interval, .. } = self.of_both_assignments(&assignments);
+        let Timing { grace, dead_interval: interval, .. } = Self::of_both_assignments(&assignments);
         self.grace_end = now + grace;
         self.fenced.retain(|fence| fence.generation >= first);
         self.version = self.version.wrapping_add(1);
@@ -131,7 +131,7 @@ impl Arbiter {
         self.assignments = Some(assignments);
     }
 
-    fn of_both_assignments(&self, assignments: &Assignments) -> Timing {
+    fn of_both_assignments(assignments: &Assignments) -> Timing {
         let present = Timing::of(assignments.current().failover);
         assignments.previous().map_or(present, |old| present.blended(Timing::of(old.failover)))
     }
@@ -144,7 +144,7 @@ impl Arbiter {
         assignments: &Assignments,
         heartbeat: &Heartbeat,
     ) {
-        let longer = self.of_both_assignments(assignments).dead_interval;
+        let longer = Self::of_both_assignments(assignments).dead_interval;
         for assignment in assignments.previous().into_iter().chain([assignments.current()]) {
             let is_known = assignment.generation == assignments.generation()
                 && heartbeat.committed >= assignment.generation;
