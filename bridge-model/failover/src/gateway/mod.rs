@@ -27,7 +27,7 @@ use bridge_model::types::{Epoch, Name};
 use crate::claims::{Claims, Outgoing, Received, Run, Setting, Source};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
-use crate::switchover::digest::FrameDigest;
+use crate::switchover::Unforwarded;
 use crate::{Timing, Vids, vids};
 
 pub use announcements::Round;
@@ -89,7 +89,7 @@ pub enum Event<'a> {
     /// The last announcement round sent this many frames.
     Announced(usize),
     /// The switchover relay has received these frames and has not forwarded them.
-    NotForwarded(Vec<FrameDigest>),
+    NotForwarded(Vec<Unforwarded>),
     /// The claims thread polls with the claims that it has received: on every arrival, and when a poll [is
     /// due](Claims::due).
     Claims(&'a [(Source, Received)]),
@@ -313,7 +313,7 @@ impl Gateway {
             Event::Rerouted(vids) => self.announce_rerouted(now, &vids),
             Event::Announce(running) => self.announce(now, running),
             Event::Announced(frames) => self.allow_for_sending(frames),
-            Event::NotForwarded(frames) => self.send_digests(frames),
+            Event::NotForwarded(frames) => self.send_digests(&frames),
             Event::Claims(received) => self.poll_claims(now, received),
             Event::Set(setting) => self.claims.set(now, setting),
             Event::Stop => self.stop(now),

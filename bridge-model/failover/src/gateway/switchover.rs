@@ -18,8 +18,7 @@ use bridge_model::replicated::NodeId;
 use super::{Action, Gateway};
 use crate::lease::Readiness;
 use crate::member::Order;
-use crate::switchover::Switch;
-use crate::switchover::digest::FrameDigest;
+use crate::switchover::{Switch, Unforwarded};
 use crate::{Timing, Vids, vids};
 
 /// A planned switchover: the VIDs that the current assignment moves away from hosts that still work.
@@ -186,11 +185,24 @@ impl Gateway {
         self.switchover.as_ref().filter(|switchover| switchover.old_forwarders.contains(&me))
     }
 
-    pub(super) fn send_digests(&mut self, frames: Vec<FrameDigest>) {
+    /// Sends each digest to the new forwarder of its VLAN alone. Another host may already be queuing that VLAN for a
+    /// later switchover, and would replay a frame that was forwarded.
+    pub(super) fn send_digests(&mut self, frames: &[Unforwarded]) {
         // Send digests only if this host is an old forwarder in the current switchover. The tables may still be those
         // of an earlier one, whose frames another host has forwarded.
-        if let Some(switchover) = self.own_switchover() {
-            self.send_order(Order::SendDigests(switchover.new_forwarders.clone(), frames));
+        let (Some(switchover), Some(known)) = (self.own_switchover(), self.assignments.clone())
+        else {
+            return;
+        };
+        let forwarder = |frame: &Unforwarded| {
+            Some(known.current().segments.get(&frame.gateway)?.pair(frame.vid)?.designated)
+        };
+        for host in switchover.new_forwarders.clone() {
+            let of_host = frames.iter().filter(|frame| forwarder(frame) == Some(host));
+            let digests: Vec<_> = of_host.map(|frame| frame.digest).collect();
+            if !digests.is_empty() {
+                self.send_order(Order::SendDigests([host].into(), digests));
+            }
         }
     }
 

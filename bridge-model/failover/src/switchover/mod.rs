@@ -3,4 +3,4 @@
 pub mod digest;
 mod relay;
 
-pub use relay::{Relay, Step, Switch};
+pub use relay::{Relay, Step, Switch, Unforwarded};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bridge_model::compile::{SwitchoverRole, SwitchoverTable};
 use bridge_model::switchover::{Copies, FrameOutcome, FrameReport, Side};
 use bridge_model::topology::NativeEgress;
-use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, VlanTag};
+use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId, Name, VlanId, VlanTag};
 use wire::ethernet::{ADDRESSES_LEN, Header, TAG_LEN, has_tag_at};
 
 use super::digest::FrameDigest;
@@ -51,6 +51,14 @@ struct Vlan {
 
 type DigestCounts = HashMap<FrameDigest, i32>;
 
+/// A frame that this host, as old forwarder, has received and not forwarded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unforwarded {
+    pub gateway: Name,
+    pub vid: VlanId,
+    pub digest: FrameDigest,
+}
+
 /// A frame to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -87,8 +95,7 @@ pub struct Relay {
     /// For each digest, the number of such frames that the old forwarders did not forward, minus the number that this
     /// host has forwarded.
     unforwarded: DigestCounts,
-    /// Digests of the frames that this host, as old forwarder, did not forward.
-    own: Vec<FrameDigest>,
+    own: Vec<Unforwarded>,
 }
 
 impl Relay {
@@ -209,7 +216,7 @@ impl Relay {
     }
 
     /// Returns the digests of the frames that this host received and did not forward since the last call.
-    pub fn take_digests(&mut self) -> Vec<FrameDigest> {
+    pub fn take_digests(&mut self) -> Vec<Unforwarded> {
         std::mem::take(&mut self.own)
     }
 
@@ -306,8 +313,12 @@ impl Vlan {
     }
 
     /// Returns the digest of an unforwarded frame, while the new forwarder may still have the frame queued.
-    fn digest_to_report(&self, now: Duration, side: Side, frame: &[u8]) -> Option<FrameDigest> {
-        (now < self.since + self.max_age).then(|| self.digest(side, frame))
+    fn digest_to_report(&self, now: Duration, side: Side, frame: &[u8]) -> Option<Unforwarded> {
+        (now < self.since + self.max_age).then(|| Unforwarded {
+            gateway: self.table.gateway_bridge.clone(),
+            vid: self.table.vid,
+            digest: self.digest(side, frame),
+        })
     }
 
     fn enqueue(&mut self, now: Duration, side: Side, frame: &[u8]) {

@@ -2,6 +2,7 @@
 
 use crate::cluster::ORIGINAL;
 use crate::faults::{Class, Expectation, Kind, SILENT};
+use crate::forwarders::Move;
 use crate::site::{self, Layout};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, FABRIC, SERVER, Sent};
@@ -44,7 +45,13 @@ fn no_frame_is_lost(world: &World) -> Verdict {
 }
 
 fn every_takeover_is_recorded(world: &World) -> Verdict {
-    let moves = || world.forwarders.moves.iter().filter(|one| one.at >= world.plan.ready());
+    let all = &world.forwarders.moves;
+    // The control thread writes the record, so it misses a VLAN that comes and goes within its compiles.
+    let is_brief = |one: &Move| {
+        all.iter()
+            .any(|next| next.vlan == one.vlan && (one.at + 1..one.at + 60 * MS).contains(&next.at))
+    };
+    let moves = || all.iter().filter(|one| one.at >= world.plan.ready() && !is_brief(one));
     let vids = site::vids();
     for one in moves() {
         let made = moves().filter(|other| (other.to, other.vlan) == (one.to, one.vlan)).count();

@@ -90,7 +90,8 @@ impl Host {
     }
 
     fn hears(&mut self, other: &mut Self) {
-        self.relay.receive_digests(self.now, &other.relay.take_digests());
+        let digests: Vec<_> = other.relay.take_digests().iter().map(|one| one.digest).collect();
+        self.relay.receive_digests(self.now, &digests);
     }
 
     fn after(&mut self, time: Duration) -> Vec<Step> {
