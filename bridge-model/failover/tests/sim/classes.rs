@@ -25,6 +25,7 @@ const RARE: &[(Class, u64)] = &[
     (Class::Alone, 256),
     (Class::Retired, 80),
     (Class::TwoDrains, 365),
+    (Class::Switchover, 372),
     (Class::Retimed, 496),
 ];
 

@@ -74,6 +74,9 @@ struct Granted<'a> {
     failed: BTreeSet<&'a Name>,
     /// The VIDs in a switchover, and the DF table of the previous assignment.
     switchover: Option<(&'a VlanSet, &'a DfTable)>,
+    /// This host, while it waits to become DF in a switchover. It compiles ahead of other hosts, so it keeps sending
+    /// other VIDs to their previous DF: their new DF may not be ready.
+    pending_host: Option<&'a Name>,
 }
 
 impl<'a> Granted<'a> {
@@ -85,7 +88,21 @@ impl<'a> Granted<'a> {
         let before =
             leases.assignments.previous().and_then(|assignment| assignment.segments.get(gateway));
         let switchover = leases.switchover.get(gateway).zip(before);
-        Self { table, hosts: &leases.hosts, open, failed, switchover }
+        Self { table, hosts: &leases.hosts, open, failed, switchover, pending_host: None }
+    }
+
+    /// Whether `here` waits to become DF of any VID in a switchover.
+    fn is_pending(&self, here: &Name) -> bool {
+        let mut vids = self.switchover.into_iter().flat_map(|(vids, _)| vids.iter());
+        vids.any(|vid| self.role(vid, here) == Some(SwitchoverRole::PendingDf))
+    }
+
+    /// The new DF of a VID that this host still sends to the previous DF.
+    fn deferred_df(&self, vid: VlanId) -> Option<&'a Name> {
+        let here = self.pending_host?;
+        let pairs = [self.previous_pair(vid)?, self.table?.pair(vid)?];
+        let [old, new] = pairs.map(|pair| self.hosts.get(&pair.designated));
+        new.filter(|new| *new != here && old != Some(here))
     }
 
     /// The VIDs whose DF pair or state differs from `old`.
@@ -102,6 +119,9 @@ impl<'a> Granted<'a> {
             vids.extend(
                 VlanId::all().filter(|vid| self.previous_pair(*vid) != old.previous_pair(*vid)),
             );
+        }
+        if self.pending_host != old.pending_host {
+            vids.add(self.switchover.map_or(&none, |(switchover, _)| switchover));
         }
         vids
     }
@@ -143,8 +163,12 @@ impl<'a> Granted<'a> {
         let pair = self.table.and_then(|table| table.pair(vid));
         let designated = pair.map(|pair| pair.designated);
         let before = self.previous_pair(vid).map(|pair| pair.designated);
-        let forwarders =
-            designated.into_iter().chain(before).chain(pair.and_then(|pair| pair.backup));
+        let both = if self.deferred_df(vid).is_some() {
+            [before, designated]
+        } else {
+            [designated, before]
+        };
+        let forwarders = both.into_iter().flatten().chain(pair.and_then(|pair| pair.backup));
         let mut names: Vec<&'a Name> =
             forwarders.filter_map(|member| self.hosts.get(&member)).collect();
         names.sort_by_key(|host| self.failed.contains(*host));
@@ -175,6 +199,9 @@ impl<'a> DfRoles<'a> {
             if mode == Some(RedundancyMode::Mlag) {
                 df_roles.shared.insert(gateway, trunks);
             }
+        }
+        if df_roles.granted.values().any(|granted| granted.is_pending(&view.host)) {
+            df_roles.granted.values_mut().for_each(|one| one.pending_host = Some(&view.host));
         }
         df_roles
     }
@@ -247,6 +274,11 @@ impl<'a> DfRoles<'a> {
     pub(crate) fn previous_df(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
         let granted = self.granted.get(gateway)?;
         granted.hosts.get(&granted.previous_pair(vid)?.designated)
+    }
+
+    /// The new DF of a VID in a switchover, while this host still sends to the previous one.
+    pub(crate) fn deferred_df(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
+        self.granted.get(gateway)?.deferred_df(vid)
     }
 
     /// The hosts that receive frames flooded to `vid` of a gateway bridge. Includes the backup, so that a takeover

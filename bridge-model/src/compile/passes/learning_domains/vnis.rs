@@ -40,7 +40,7 @@ pub(super) fn build(
 }
 
 /// The hosts whose marked frames are attributed to a VLAN link's segment. If this host does not forward the segment,
-/// they are its DF, the hosts that share its LAG and, during a switchover, the previous DF.
+/// they are its DF, the hosts that share its LAG and, during a switchover, both DFs.
 fn segment_sources(local: &Local<'_>, key: &LinkKey, bridge: &Name) -> SegmentSources {
     // Exclude quarantined hosts here, because a source host's marked frames are accepted even if that host has no
     // bridge port.
@@ -57,6 +57,7 @@ fn segment_sources(local: &Local<'_>, key: &LinkKey, bridge: &Name) -> SegmentSo
     let path = local.hosts_of_segment(key).next();
     let sharing = local.df_roles.sharing(&key.gateway_bridge, key.vid);
     let former = local.df_roles.previous_df(&key.gateway_bridge, key.vid);
-    let sharing = sharing.chain(former).filter_map(peer);
+    let deferred = local.df_roles.deferred_df(&key.gateway_bridge, key.vid);
+    let sharing = sharing.chain(former).chain(deferred).filter_map(peer);
     SegmentSources::Only(path.into_iter().chain(sharing).collect())
 }
