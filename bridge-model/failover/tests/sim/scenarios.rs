@@ -240,10 +240,11 @@ impl<'a> Script<'a> {
             self.after_all(100, 1500);
             self.begin(&[DeleteOtherTrunks], self.one);
         } else {
-            if self.plan.arbitration != Arbitration::Majority {
-                // Wait one hold time, because `forward-alone` is refused while the sibling's last claim is live.
-                self.now += u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap();
-            }
+            // `forward-alone` is refused until the lease has ended or, without one, the sibling's last claim.
+            let (timing, is_leased) =
+                (self.plan.timing(), self.plan.arbitration == Arbitration::Majority);
+            let wait = if is_leased { timing.lease } else { timing.claim_hold() };
+            self.now += u64::try_from(wait.as_nanos()).unwrap();
             alone = Some(self.begin(&[ForwardAlone], self.one));
             self.wait(10, 1500);
             if self.maybe() {
