@@ -8,8 +8,8 @@ use bridge_model::types::Name;
 
 use super::Missing;
 
-/// Adds to `waiting` the VLANs that a missing gateway carries and that no other is forwarding. Without arbiters its
-/// last claim stands, whoever wins the election.
+/// Adds to `waiting` the VLANs that a missing gateway carries and that no other is forwarding. Without arbiters the
+/// missing gateway's last claim overrides the static election.
 pub(super) fn add(state: &Replicated, missing: &Missing, waiting: &mut Vec<Waiting>) {
     let has_arbiters = state.assignments.as_deref().is_some_and(|all| all.current().has_arbiters());
     if has_arbiters || missing.gone.is_empty() {

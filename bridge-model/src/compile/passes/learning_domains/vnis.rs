@@ -40,7 +40,7 @@ pub(super) fn build(
 }
 
 /// The hosts whose marked frames are attributed to a VLAN link's segment. If this host does not forward the segment,
-/// they are its DF, the hosts that share its LAG and, during a switchover, both DFs.
+/// they are its DF (old and new during a switchover) and the hosts that share its LAG.
 fn segment_sources(local: &Local<'_>, key: &LinkKey, bridge: &Name) -> SegmentSources {
     // Exclude quarantined hosts here, because a source host's marked frames are accepted even if that host has no
     // bridge port.
