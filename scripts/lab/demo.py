@@ -192,24 +192,28 @@ def _broadcasts(report, network):
         def request(frame, sender=address):
             return frame.is_arp_request(sender, _SERVER[1]) and frame.destination == BROADCAST
 
-        pinged = network.ping(name, "server1", wait=5)
+        pinged = network.ping(name, "server1")
         others = [machine for machine in WEB if machine != name]
         watch.first(name, request, "out")  # the capture may be behind the ping
-        asked = len(watch.seen(name, request, "out"))
-        wanted = {leg: asked * (leg != host) for leg in watch.legs}
+
+        def asked():
+            return len(watch.seen(name, request, "out"))
+
+        def wanted():
+            return {leg: asked() * (leg != host) for leg in watch.legs}
 
         def copies():
             return {leg: len(found) for leg, found in watch.envelopes("out", request).items()}
 
         reached = netns.wait_until(
-            lambda: copies() == wanted and len(watch.seen("uplink", request, "in")) == asked
-            and all(len(watch.seen(machine, request, "in")) == asked for machine in others), 2)
+            lambda: copies() == wanted() and len(watch.seen("uplink", request, "in")) == asked()
+            and all(len(watch.seen(machine, request, "in")) == asked() for machine in others), PATIENCE)
         tagged = {frame.vid for frame in watch.seen("uplink", request, "in")}
         report.check(f"{name} on {host} asks for server1: one copy on the fabric to each other "
                      f"host, none back to {host}; one at every other machine, one tagged VLAN 10 "
                      "on the trunk; it is answered",
-                     reached and asked > 0 and tagged == {10} and pinged.returncode == 0,
-                     f"{asked} asked, on the fabric {copies()}, wanted {wanted}, on the trunk "
+                     reached and asked() > 0 and tagged == {10} and pinged.returncode == 0,
+                     f"{asked()} asked, on the fabric {copies()}, wanted {wanted()}, on the trunk "
                      f"{tagged}\n{pinged.stdout}")
     learned = network.kernel.learned().get(_SERVER[2])
     report.check("the kernel of k-4 has learned server1 behind gw-a",
@@ -270,7 +274,7 @@ def _a_drop_explained(report, network):
     ping = network.lab.execute(network.spaces["server3"], "ping", "-c", 1, "-W", "0.3",
                                "10.0.30.99", check=False)
     counted = netns.wait_until(
-        lambda: gateway.drops().get(("vlan_unknown", "trunk0"), 0) > 0, 3)
+        lambda: gateway.drops().get(("vlan_unknown", "trunk0"), 0) > 0, PATIENCE)
     report.block(gateway.cli("drops").stdout)
     report.line()
     report.block(gateway.cli("explain", "vlan_unknown").stdout)

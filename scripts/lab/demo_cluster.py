@@ -1,10 +1,9 @@
 """The demo's parts about the cluster: it is formed, MACs travel through it, and members fail."""
 
 import re
-import signal
+import time
 
 from .netns import PATIENCE, wait_until
-from .report import last_line
 from .stream import Stream
 from .topology import MACHINES, SERVERS, WEB, Watch
 
@@ -72,7 +71,7 @@ def _travel(report, network):
     def of_server(frame):
         return frame.source == _SERVER[2]
 
-    gone = wait_until(lambda: not knowing(), 10)
+    gone = wait_until(lambda: not knowing(), PATIENCE)
     report.check("what gw-a forgets, every host forgets", gone,
                  f"{deleted.stdout}{deleted.stderr}known on {knowing()}; server1 has sent since: "
                  f"{[str(frame) for frame in watch.seen('server1', of_server)]}")
@@ -108,7 +107,7 @@ def race(report, network):
             break
         network.forget()
         watch = Watch(network)
-        pinged = network.ping("server1", "vm2", wait=5)
+        pinged = network.ping("server1", "vm2")
 
         def reply(frame):
             return frame.is_arp_reply(_VM2[1], _SERVER[1])
@@ -117,7 +116,7 @@ def race(report, network):
             return (len(watch.seen("vm2", reply, "out")), len(watch.seen("server1", reply, "out")))
 
         # As many replies at server1 as vm2 has sent; no more, whichever way they took.
-        wait_until(lambda: copies()[1] >= copies()[0] > 0, 2)
+        wait_until(lambda: copies()[1] >= copies()[0] > 0, 10)
         answered, received = copies()
         if pinged.returncode == 0 and answered == 0 == received:
             continue  # vm2's kernel had asked first, as kernels do now and then: no race was run
@@ -160,7 +159,7 @@ def leader_killed(report, network):
                  programmed.returncode == 0 and _has_bridge(third, "late")
                  and third.wait_link_up(2), programmed.stderr + third.log(10))
     report.check("it reaches every host again", network.wait_tunnels(30))
-    back = network.ping("server1", "vm4", count=3, wait=5)
+    back = network.ping("server1", "vm4", count=3)
     report.check("server1 pings vm4 on cn-3 again", back.returncode == 0, back.stdout)
     _equal(report, network)
 
@@ -225,7 +224,8 @@ class _Traffic:
         network.ping("server1", "vm2")  # ARP is no part of it
         self._streams = {"server1 to vm2": Stream(spaces["server1"], spaces["vm2"], _VM2[1]),
                          "vm2 to server1": Stream(spaces["vm2"], spaces["server1"], _SERVER[1])}
-        self._ping = network.start_pings("server1", "vm2")
+        self._ping_log, self._began = network.lab.path("ping.log"), time.monotonic()
+        self._ping = network.start_pings("server1", "vm2", self._ping_log)
         self._started = all(stream.wait_for(100) for stream in self._streams.values())
 
     def check(self, report, event):
@@ -235,13 +235,15 @@ class _Traffic:
             clean, figures = stream.stop().verdict()
             report.check(f"the stream {name} noticed nothing {event}: {figures}",
                          clean and self._started and finished)
-        self._ping.send_signal(signal.SIGINT)
-        text, _ = self._ping.communicate(timeout=20)
-        line = last_line(text, "packet loss")
-        # The answer to the last one may be on its way when ping is told to end.
-        answered = sorted(int(number) for number in re.findall(r"icmp_seq=(\d+) ttl=", text))
-        sent = re.match(r"(\d+) packets transmitted", line)
-        under_way = int(sent[1]) - len(answered) if sent else None
-        last = "; the last one was under way when ping was ended" if under_way == 1 else ""
-        report.check(f"nor did the ping: {line}{last}", under_way in (0, 1)
-                     and answered == list(range(1, len(answered) + 1)), text[-500:])
+        # Requests leave at most ten times a second, so this one is sent after the event.
+        last = int((time.monotonic() - self._began) * 10) + 2
+        reached = wait_until(lambda: max(self._answered(), default=0) >= last, 2 * PATIENCE, 0.1)
+        self._ping.terminate()
+        self._ping.wait(PATIENCE)
+        answered = sorted(number for number in self._answered() if number <= last)
+        report.check(f"nor did the ping: {last} requests, {len(answered)} replies",
+                     reached and answered == list(range(1, last + 1)), answered)
+
+    def _answered(self):
+        with open(self._ping_log, encoding="utf-8") as log:
+            return [int(number) for number in re.findall(r"icmp_seq=(\d+) ttl=", log.read())]

@@ -117,7 +117,7 @@ class Gateway:
             time.sleep(0.05)
         raise LabError(f"sluiced was not ready after {seconds:.0f} s:\n{self.log()}")
 
-    def wait_link_up(self, count, seconds=10.0):
+    def wait_link_up(self, count, seconds=30.0):
         """Waits until this many ports forward."""
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
@@ -235,7 +235,7 @@ class Gateway:
         """The peers to which frames are sent."""
         return {name for name, peer in self.peers().items() if peer.get("state") == "STATE_UP"}
 
-    def wait_peers(self, *names, state="STATE_UP", seconds=10.0):
+    def wait_peers(self, *names, state="STATE_UP", seconds=30.0):
         """Waits until these peers are in a state."""
         def there():
             peers = self.peers()

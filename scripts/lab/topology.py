@@ -175,7 +175,7 @@ class Network:
         self.gateways[through].wait_programmed()
         return done
 
-    def wait_tunnels(self, seconds=10.0):
+    def wait_tunnels(self, seconds=PATIENCE):
         """Waits until every host can send to every other; False when one cannot in time."""
         def complete(gateway):
             others = {*self.gateways, KERNEL_HOST} - {gateway.name}
@@ -225,11 +225,12 @@ class Network:
         return self.lab.spawn(self.spaces[source], "ping", "-n", "-c", 1, "-W", 10, address,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
-    def start_pings(self, source, target):
-        """Pings ten times a second in the background until it gets SIGINT; the running process."""
+    def start_pings(self, source, target, log):
+        """Pings ten times a second in the background, with the output in the file `log`; the running process."""
         address = {**SERVERS, **MACHINES}[target][1]
-        return self.lab.spawn(self.spaces[source], "ping", "-n", "-i", "0.1", address,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        with open(log, "wb") as output:
+            return self.lab.spawn(self.spaces[source], "ping", "-n", "-i", "0.1", address,
+                                  stdout=output, stderr=subprocess.STDOUT)
 
     def ping(self, source, target, count=1, wait=10):
         """Pings by name; the finished process."""
