@@ -183,6 +183,14 @@ class Tally:
         """The mark before which every frame has had the time to arrive."""
         return max(0, self._read() - self._ticks(_ON_ITS_WAY))
 
+    def delivered(self, *also):
+        """`settled`, once later frames have reached each sink and each further (way, place). What a stalled host still
+        holds would otherwise look lost."""
+        last = self.settled()
+        ends = [*((name, way.sink) for name, way in self.ways.items()), *also]
+        wait_until(lambda: self._read() and all(self.newest(*end) >= last for end in ends), PATIENCE)
+        return last
+
     def newest(self, way, place):
         """The newest tick whose frame was seen at a place, or -1."""
         return self._newest.get((way, place), -1)

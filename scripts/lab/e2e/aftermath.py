@@ -49,16 +49,16 @@ def _missed(report, pair):
             (pair.segment, name), (pair.stations, "server"), (pair.stations, COMPUTE)))
         for station in (SILENT, UNWANTED):
             machine.send(numbered.frame(station, 0))
-        wait_until(lambda: numbered.address(UNWANTED) in pair.gateways[name].cli("fdb", "show").stdout, 10)
+        wait_until(lambda: numbered.address(UNWANTED) in pair.gateways[name].cli("fdb", "show").stdout, PATIENCE)
         learning("off")
         heal = pair.partition(old)
         report.check(f"case 67: {name} takes over and announces a silent station",
-                     trunk.recorder.wait(_announces(SILENT), 10))
+                     trunk.recorder.wait(_announces(SILENT), PATIENCE))
         learning("on")
         machine.send(numbered.frame(DOUBLED, 0))
         server.send(numbered.frame(DOUBLED, 0, VID))
-        report.check("the switch has missed that, and frames get to the station all the same", wait_until(arrives, 10))
-        seen = wait_until(outcome, 10, 0.1) and outcome()
+        report.check("the switch has missed that, and frames get to the station all the same", wait_until(arrives, PATIENCE))
+        seen = wait_until(outcome, PATIENCE, 0.1) and outcome()
         counts = [sum(map(_announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
         # Whether the frame came before the third round depends on how fast this script runs.
         report.check("it was announced again, and three times one that nobody sends to", counts in ([2, 3], [3, 3]), counts)
@@ -86,7 +86,7 @@ def _foreign(report, pair):
         wait_until(pair.is_redundant, 30, 0.1)
         old = wait_until(is_known_everywhere, 30, 0.2) and sends_to()
         undo = cause(old)
-        follows = wait_until(lambda old=old: sends_to() not in (old, None), 10)
+        follows = wait_until(lambda old=old: sends_to() not in (old, None), PATIENCE)
         report.check(f"{old} is {what}: a foreign endpoint sends to the other gateway for a station that is silent",
                      follows, kernel.learned())
         heir = pair.gateways[next(name for name in GATEWAYS if name != old)]

@@ -17,7 +17,7 @@ from ..fabric import Fabric
 from ..foreign import KernelBridge
 from ..gateway import Gateway
 from ..management import Management
-from ..netns import Lab, LabError, held_up, run, wait_until
+from ..netns import PATIENCE, Lab, LabError, held_up, run, wait_until
 from ..tally import Place, Tally, Way
 from ..witness import Witness
 
@@ -227,7 +227,7 @@ class Pair:
             UP_ONE: Way(above, None, "server", (*beside, *trunks), DOWN_ONE),
             DOWN_ONE: Way(below, VID, machine, beside, UP_ONE)}, places)
 
-    def forwarder(self, seconds=10.0):
+    def forwarder(self, seconds=PATIENCE):
         """The gateway from whose trunk the newest broadcast of the overlay came."""
         before = self.streams.mark()
 

@@ -285,7 +285,7 @@ class Rack(Pair):
         return wait_until(is_down, PATIENCE, 0.1) and not wait_until(lambda: not is_down(), lasting, 0.1)
 
     def lost(self, first):
-        last = self.streams.settled()
+        last = self.streams.delivered()
         return sum(self.streams.lost_at(name, way.sink, first, last) for name, way in self.streams.ways.items())
 
     def violations(self):

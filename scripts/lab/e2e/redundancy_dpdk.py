@@ -8,7 +8,7 @@ import os
 import subprocess
 
 from ..gateway import Gateway
-from ..netns import Lab, LabError, wait_until
+from ..netns import PATIENCE, Lab, LabError, wait_until
 from ..netns import run as execute
 from ..tally import Place, Tally, Way
 from .aggregation import MEMBERS, SITE, VID
@@ -33,7 +33,7 @@ class Bond:
                 f"--portmask={3 << len(members):#x}", "--auto-start",
                 stdin=subprocess.PIPE, stdout=log, stderr=log)
         self._port = len(members) + 1
-        if not wait_until(lambda: "testpmd> " in self.log(), 20):
+        if not wait_until(lambda: "testpmd> " in self.log(), 2 * PATIENCE):
             raise LabError(f"testpmd does not start:\n{self.log()}")
 
     def log(self):
@@ -86,9 +86,9 @@ def run(report):
             TO_SERVER: Way((net.stations, "machine"), None, "server"),
             TO_MACHINE: Way((net.stations, "server"), VID, "machine")},
             {"server": Place(net.stations, "server", VID), "machine": Place(net.stations, "machine")})
-        whole = wait_until(lambda: _partner(net.gateway).startswith("2 of 2"), 20, 0.1)
+        whole = wait_until(lambda: _partner(net.gateway).startswith("2 of 2"), PATIENCE, 0.1)
         report.check(f"both links are in use: {_partner(net.gateway)}", whole, bond.lacp())
-        report.check("frames pass both ways", streams.wait_flow(1, 20), bond.lacp())
+        report.check("frames pass both ways", streams.wait_flow(1, PATIENCE), bond.lacp())
         _lost(report, net, bond, streams)
         _leaves(report, net, bond, streams)
         streams.stop()
@@ -105,18 +105,18 @@ def _lost(report, net, bond, streams):
     member = next(iter(MEMBERS.values()))
     first = streams.mark()
     net.link(member, "down")
-    report.check(f"{member} goes down: the other link carries on", streams.wait_flow(1, 20, first), bond.lacp())
+    report.check(f"{member} goes down: the other link carries on", streams.wait_flow(1, PATIENCE, first), bond.lacp())
     net.link(member, "up")
     report.check("it comes up, and both are in use again",
-                 wait_until(lambda: _partner(net.gateway).startswith("2 of 2"), 20, 0.1), bond.lacp())
-    report.check("frames pass", streams.wait_flow(1, 20, streams.mark()), bond.lacp())
+                 wait_until(lambda: _partner(net.gateway).startswith("2 of 2"), PATIENCE, 0.1), bond.lacp())
+    report.check("frames pass", streams.wait_flow(1, PATIENCE, streams.mark()), bond.lacp())
     _judge(report, f"{member} down and up", streams, first, bond)
 
 
 def _leaves(report, net, bond, streams):
     """The gateway takes leave by clearing Sync; what the driver sends until it has noticed still arrives."""
     last = streams.settled()
-    code = net.gateway.stop()
+    code = net.gateway.stop(PATIENCE)
     report.check(f"the gateway stops in order, exit code {code}", code == 0, bond.lacp())
     newest = streams.newest(TO_MACHINE, "machine")
     lost = streams.outcome(TO_MACHINE, last, max(last, newest)).lost

@@ -68,7 +68,8 @@ def run(report):
         net = aggregation.Network(lab)
         net.gateway.start(aggregation.SITE)
         both = tuple(aggregation.MEMBERS.values())
-        report.check("both links are in use", net.wait_enabled(*both) and net.gateway.wait_link_up(2))
+        report.check("both links are in use", net.wait_enabled(*both) and net.gateway.wait_link_up(2)
+                     and wait_until(lambda: _is_whole(net), PATIENCE, 0.1))
         stranger = Intruder(net.switch_space, CABLE)
         stream = Stream(net.machine.namespace, net.server.namespace, net.server.v4)
         try:
@@ -112,7 +113,7 @@ def _believed(report, net, stranger):
         def says(false=false, words=words):
             stranger.send(false)
             return words in net.gateway.cli("status", check=False).stdout
-        report.check(f"LACP {what}", wait_until(says, 10, 0.05), net.gateway.cli("status", check=False).stdout)
+        report.check(f"LACP {what}", wait_until(says, PATIENCE, 0.05), net.gateway.cli("status", check=False).stdout)
         # What the switch has sent by the link before it heard of that is lost.
         report.check("and a machine reaches the server by the other link",
                      wait_until(lambda: net.machine.reaches(net.server), PATIENCE))
@@ -130,5 +131,6 @@ def _too_much(report, net, stranger):
         report.check(f"{FLOOD} {what}, {rate:.0f} a second: those beyond the budget are dropped and named", over,
                      net.gateway.drops())
         report.check("both links stay in use, and a machine reaches the server",
-                     wait_until(lambda: _is_whole(net), PATIENCE) and net.machine.reaches(net.server),
+                     wait_until(lambda: _is_whole(net), PATIENCE)
+                     and wait_until(lambda: net.machine.reaches(net.server), PATIENCE),
                      net.gateway.cli("status", check=False).stdout)

@@ -106,7 +106,8 @@ def _without_interface(report, pair):
     trunk = next(trunk for trunk in pair.physical()["trunks"] if trunk["host"] == name)
     other.apply(json.dumps({"trunks": [trunk | {"interface": "trnuk"}]}))
     report.check(f"the trunk of {name} names no interface: {other.name} forwards, and says that it alone can",
-                 other.wait_reason("SINGLE_FAILURE") and pair.holder() == other.name, other.reasons())
+                 other.wait_reason("SINGLE_FAILURE") and wait_until(lambda: pair.holder() == other.name, _PATIENCE, 0.1),
+                 other.reasons())
     refused = other.cli("drain", other.name, check=False)
     report.check("and is not drained", refused.returncode != 0, refused.stdout)
     other.apply(json.dumps({"trunks": [trunk]}))
@@ -131,7 +132,7 @@ def steady(report, pair):
     report.check("and are steady once every gateway has its lease", pair.settle())
     first, stalls = streams.mark(), Stalls()
     streams.wait_flow(REARMED_SECONDS, 30, first)
-    last = streams.settled()
+    last = streams.delivered(*((way, place) for way in _WAYS for place in _guests(streams, way)))
     for way in _WAYS:
         outcome, missing = _missed(streams, way, first, last)
         report.check(f"nothing fails, {way}: no frame twice", outcome.once, outcome)
@@ -139,11 +140,14 @@ def steady(report, pair):
                        stalls.seconds(), (outcome, missing))
 
 
+def _guests(streams, way):
+    """The guests beside its sink that must see all of a stream."""
+    return [place for place in streams.ways[way].others if place.startswith("guest") and not streams.ways[way].to]
+
+
 def _missed(streams, way, first, last):
     """What became of a stream, and the guests that have missed something of it."""
-    guests = [place for place in streams.ways[way].others if place.startswith("guest")]
-    missing = {place: lost for place in guests
-               if not streams.ways[way].to and (lost := streams.lost_at(way, place, first, last))}
+    missing = {place: lost for place in _guests(streams, way) if (lost := streams.lost_at(way, place, first, last))}
     return streams.outcome(way, first, last), missing
 
 
@@ -155,9 +159,13 @@ def planned(report, pair):
     lead(pair, name)
     seen = {}
 
+    def has_none():
+        seen["vlans"] = {member["name"]: member.get("forwardedVlans") for member in rest.cluster()["members"]}
+        return seen["vlans"][name] == 0
+
     def cause():
         undo = pair.drain(name)
-        seen["vlans"] = {member["name"]: member.get("forwardedVlans") for member in rest.cluster()["members"]}
+        wait_until(has_none, _PATIENCE, 0.1)
         # The sniffer's records lag behind the wire.
         seen["forwards"] = other if wait_until(lambda: pair.forwarder() == other, _PATIENCE) else name
         seen["led"] = wait_until(lambda: pair.leader() not in (None, name), 20, 0.1)

@@ -66,7 +66,7 @@ def _last(report, bond):
     def changes():
         return execute("ip", "netns", "exec", bond.segment, "cat", f"/sys/class/net/{last}/carrier_changes").stdout
     start = bond.kill(gone)
-    alone = (wait_until(lambda: bond.enabled() == {last}, 10, 0.05)
+    alone = (wait_until(lambda: bond.enabled() == {last}, PATIENCE, 0.05)
              and bond.gateways[last].wait_reason("MEMBER_SILENT"))
     before = changes()
     bond.pause(last, LASTS)
@@ -156,9 +156,9 @@ def _redirected(report, bond):
             execute("bridge", "-n", kernel.namespace, "fdb", "replace", numbered.address(server), "dev", kernel.tunnel,
                     "dst", bond.fabric.legs[name].address(4), "self", "permanent")
             plug = bond.unplug(name)
-            wait_until(lambda other=other: bond.enabled() == {other}, 10, 0.05)
+            wait_until(lambda other=other: bond.enabled() == {other}, PATIENCE, 0.05)
             before = len(seen(0))
-            wait_until(arrives, 10, 0.05)
+            wait_until(arrives, PATIENCE, 0.05)
             for _ in range(_REDIRECTED):
                 far.send(numbered.frame(sender, number, None, server))
             wait_until(lambda number=number: len(seen(number)) >= _REDIRECTED, PATIENCE)

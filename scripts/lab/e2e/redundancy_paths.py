@@ -57,7 +57,8 @@ def _underlay(report, pair):
     gateway = pair.gateways[GATEWAYS[0]]
     mend = pair.drop_host_messages(gateway.name)
     report.check("the underlay drops heartbeats: status names that path, and the one that is left",
-                 gateway.wait_reason(_LOST) and "if the management network fails" in " ".join(gateway.said("status").split()),
+                 gateway.wait_reason(_LOST)
+                 and wait_until(lambda: "if the management network fails" in gateway.said("status"), _PATIENCE, 0.1),
                  gateway.said("status"))
     mend()
     report.check("and both findings end with the fault", _is_well(pair), gateway.reasons())
@@ -70,15 +71,19 @@ def _switch(report, pair):
     report.check("the management switch fails: the path is reported",
                  pair.gateways[old].wait_reason(_LOST) and pair.gateways[COMPUTE].wait_reason("MEMBER_SILENT") and _flows(pair),
                  pair.gateways[old].reasons())
-    last = streams.settled()
+    last = streams.delivered()
     outcomes = [streams.outcome(way, first, last) for way in streams.ways]
     check_lossless(report, "without the management network", sum(one.lost for one in outcomes), stalls.seconds(), outcomes)
     plug = pair.unplug(old)
     report.check(f"the trunk of {old} is cut too: {new} takes over", _flows(pair) and pair.forwarder() == new)
     plug()
     report.check(f"that trunk returns: {new} goes on", _flows(pair) and pair.forwarder() == new)
-    targets = _unicast_targets(pair)
-    report.check(f"{COMPUTE} has heard of the failure, and needs no redirect", targets == {pair.fabric.legs[new].v4}, targets)
+    targets = []
+
+    def is_direct():
+        targets.append(_unicast_targets(pair))
+        return targets[-1] == {pair.fabric.legs[new].v4}
+    report.check(f"{COMPUTE} has heard of the failure, and needs no redirect", wait_until(is_direct, _PATIENCE), targets)
     for heal in heals:
         heal()
     report.check("the switch returns, and so does redundancy", pair.settle() and _is_well(pair))

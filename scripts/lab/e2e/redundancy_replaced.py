@@ -53,7 +53,8 @@ def _remove(report, pair, rest, name):
                  removed and rest.wait_reason("NO_FAILOVER"), rest.reasons())
     # Until leases of the time before are certainly over.
     passes = pair.streams.wait_flow(REARMED_SECONDS, 30, pair.streams.mark())
-    outcomes = {way: pair.streams.outcome(way, first) for way in pair.streams.ways}
+    last = pair.streams.delivered()
+    outcomes = {way: pair.streams.outcome(way, first, last) for way in pair.streams.ways}
     seen = "\n".join(f"{way}: {outcome}" for way, outcome in outcomes.items())
     report.check(f"{name} is removed: no frame twice, and traffic goes on",
                  passes and all(outcome.once for outcome in outcomes.values()), seen)
