@@ -12,7 +12,8 @@ def run(report):
     report.title("A gateway boots from a wrong disk")
     with Rack(report) as rack:
         rack.form(witness=False)
-        rack.check("the static election gives VLANs to both gateways", set(rack.forwarders().values()) == set(GATEWAYS))
+        rack.check("the static election gives VLANs to both gateways",
+                   wait_until(lambda: set(rack.forwarders().values()) == set(GATEWAYS), PATIENCE, 0.1))
         before_leases = rack.snapshot(REBOOTED)
         rack.add_witness()
         rack.kill(REBOOTED)

@@ -25,7 +25,7 @@ def run(report):
             def recorded():
                 return [frame for frame in trunk.recorder.routine.copy() if _MAGIC in frame]
             rack.check(f"CL1: {LOST} forwards, and sends claims into its trunk",
-                       wait_until(lambda: len(recorded()) >= 4, PATIENCE, 0.1) and LOST in rack.forwarders().values())
+                       wait_until(lambda: len(recorded()) >= 4 and LOST in rack.forwarders().values(), PATIENCE, 0.1))
             claims = recorded()[:4]
         _orderly_stop(rack)
         _forward_alone(rack)
@@ -81,7 +81,10 @@ def _false_claims(rack, claims):
             return rack.messages(SURVIVOR, "CLAIM_UNVERIFIED")
         rack.check("an end host replays and forges claims, which are reported", wait_until(is_reported, PATIENCE, 0.2))
     rack.check(f"{SURVIVOR} still forwards alone", rack.forwards_all(SURVIVOR) and rack.messages(SURVIVOR, "FORWARDING_ALONE"))
-    check_lossless(rack.report, "false claims", rack.lost(first), stalls.seconds())
+    last = rack.streams.mark()
+    rack.flows()  # so that no earlier frame is still on its way
+    lost = sum(rack.streams.lost_at(name, way.sink, first, last) for name, way in rack.streams.ways.items())
+    check_lossless(rack.report, "false claims", lost, stalls.seconds())
 
 
 def _others_boot(rack):

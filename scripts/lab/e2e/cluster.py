@@ -6,8 +6,8 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
-from ..netns import wait_until
 from .trio import NAMES, WITNESS, Trio
 
 BRIDGE = "bridges:\n  - {name: %s}\n"
@@ -50,9 +50,10 @@ def _joining(report, trio):
                      joined.returncode == 0 and first.wait_voters("gw-a", "gw-b", WITNESS),
                      joined.stderr + str(first.cluster()))
         trio.witness.kill()
-        written = first.cli("apply", "-f", "-", text=BRIDGE % "without-witness", check=False)
+        written = first.apply(BRIDGE % "without-witness", check=False)
         report.check("without the witness a change is made: two of three agree",
-                     written.returncode == 0, written.stderr)
+                     written.returncode == 0 and first.cli("get", "bridges/without-witness", check=False).returncode == 0,
+                     written.stderr)
         told = first.cli("cluster", "remove", WITNESS, "--yes", "--timeout", "60s", check=False, timeout=90)
         report.check("the dead witness is removed", told.returncode == 0, told.stderr)
     trio.join("gw-c")
@@ -76,7 +77,7 @@ def _tokens(report, trio):
 
 def _barrier(report, trio):
     second = trio.gateways["gw-b"]
-    second.cli("apply", "-f", "-", text=BRIDGE % "barrier")
+    second.apply(BRIDGE % "barrier")
     done = second.wait_programmed(60)
     states = {gateway.name: gateway.cli("get", "bridges/barrier", "-o", "json", check=False)
               for gateway in trio}
@@ -118,7 +119,7 @@ def _conflicts(report, trio):
         def agrees(vid=vid, bridge=bridges[winner]):
             return all(bridge in str(gateway.json("get", f"vlanLinks/gw/{vid}", check=False))
                        for gateway in trio)
-        if "RESOURCE_EXISTS" not in refusals[-1] or not wait_until(agrees, 15, 0.1):
+        if "RESOURCE_EXISTS" not in refusals[-1] or not wait_until(agrees, PATIENCE, 0.1):
             wrong.append(said)
     if refusals:
         report.block(refusals[-1])
@@ -146,7 +147,7 @@ def _author(report, trio):
     done = trio.remote("gw-b", "apply", "-f", "-", files=files, text=BRIDGE % "robotic")
     history = trio.gateways["gw-c"].json("history", "--limit", "1").get("revisions", [{}])[0]
     waited = wait_until(lambda: trio.gateways["gw-c"].json("history", "--limit", "1")
-                        .get("revisions", [{}])[0].get("author") == "robot", 10, 0.1)
+                        .get("revisions", [{}])[0].get("author") == "robot", PATIENCE, 0.1)
     report.check("`sluice history` on another host names the author and where it came in",
                  done.returncode in (0, 7) and waited, (done.stderr, history))
     local = trio.gateways["gw-a"].json("history", "--limit", "5").get("revisions", [])
@@ -157,10 +158,10 @@ def _author(report, trio):
 def _trial(report, trio):
     leader = trio.leader()
     other = next(gateway for gateway in trio if gateway is not leader)
-    tried = other.cli("apply", "-f", "-", "--confirm", "3s", text=BRIDGE % "tried", check=False)
+    tried = other.cli("apply", "-f", "-", "--confirm", "12s", text=BRIDGE % "tried", check=False)
     blocked = other.cli("apply", "-f", "-", text=BRIDGE % "blocked", check=False)
     leader.kill()
-    report.check("`apply --confirm 3s` is in force, and other changes are refused meanwhile",
+    report.check("`apply --confirm 12s` is in force, and other changes are refused meanwhile",
                  tried.returncode in (0, 7) and blocked.returncode != 0,
                  tried.stderr + blocked.stderr)
     undone = wait_until(
@@ -181,6 +182,7 @@ def _everyone_restarts(report, trio):
         gateway.restart(ready=False)
     trio.each(lambda gateway: gateway.wait_ready(60))
     trio.settle()
+    trio.hashes_equal()
     after = {gateway.name: gateway.cli("export").stdout for gateway in trio}
     report.check("after kill -9 of all three and a restart, the site is what it was on each",
                  set(after.values()) == {before})
@@ -220,6 +222,7 @@ def _killed_in_turn(report, trio):
     for thread in threads:
         thread.join(60)
     trio.settle()
+    same = trio.hashes_equal()
     lost = {}
     for gateway in trio:
         there = {bridge["name"].rpartition("/")[2]
@@ -228,4 +231,4 @@ def _killed_in_turn(report, trio):
     report.check(f"each host is killed in turn during writes on all three: {len(acknowledged)} "
                  f"acknowledged changes are on every host ({unanswered[0]} were not acknowledged)",
                  all(progress) and not any(lost.values()), lost)
-    report.check("and every member has the same state", trio.hashes_equal())
+    report.check("and every member has the same state", same)

@@ -136,6 +136,7 @@ def _tokens(report, trio):
     with open(path, "w", encoding="utf-8") as file:
         file.write(made["token"] + "\n")
     files = trio.certificate("for-its-ca", "viewer")
+    trio.hashes_equal()
     reads = trio.remote("gw-c", "get", "bridges", files=files, token_file=path)
     writes = trio.remote("gw-c", "apply", "-f", "-", files=files, token_file=path,
                          text=BRIDGE % "by-token")
@@ -143,7 +144,7 @@ def _tokens(report, trio):
                  (reads.returncode, writes.returncode) == (OK, DENIED),
                  (reads.stderr, writes.stderr))
     trio.any().cli("cluster", "revoke-token", "reader")
-    trio.any().wait_programmed(30)
+    trio.hashes_equal()  # a token is no part of the site, so `sluice wait` does not cover it
     after = trio.remote("gw-c", "get", "bridges", files=files, token_file=path)
     report.check("revoked, it is refused", after.returncode == DENIED, after.stderr)
 

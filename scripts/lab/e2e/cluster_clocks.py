@@ -58,8 +58,8 @@ def run(report):
         report.check("after a boot 400 days ahead, every member names that clock and misses nobody",
                      wait_until(lambda: all(_blames_only_the_clock(gateway) for gateway in trio), 30, 0.1),
                      trio.each(lambda gateway: gateway.reasons()))
-        said = first.said("cluster", "status")
-        report.check("cluster status says how wrong it is", "the clock of gw-a is 400 d ahead" in said, said)
+        told = wait_until(lambda: "the clock of gw-a is 400 d ahead" in first.said("cluster", "status"), 30, 0.1)
+        report.check("cluster status says how wrong it is", told, first.said("cluster", "status"))
 
         clock.set("+0")
         report.check("the cluster is healthy once the clock is corrected",

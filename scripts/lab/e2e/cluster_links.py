@@ -141,7 +141,7 @@ def _all(jobs):
 
 def _applied(trio, pool, prefix):
     """{request id: how often the history has it}, of the ids that begin so."""
-    trio.any().wait_programmed(60)
+    trio.hashes_equal(60)
     return collections.Counter(
         record["requestId"] for record in pool.client().revisions()
         if record.get("requestId", "").startswith(prefix))

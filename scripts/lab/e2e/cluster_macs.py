@@ -2,10 +2,10 @@
 
 import time
 
+from ..netns import PATIENCE, wait_until
 from ..netns import run as run_command
-from ..netns import wait_until
 from .tags import frame
-from .trio import NAMES, Trio
+from .trio import NAMES, SLOW_BFD, Trio
 
 ALL = "ff:ff:ff:ff:ff:ff"
 STATIONS = {name: f"52:54:00:00:0{number}:01" for number, name in enumerate(NAMES, start=1)}
@@ -13,7 +13,7 @@ STATIONS = {name: f"52:54:00:00:0{number}:01" for number, name in enumerate(NAME
 
 def run(report):
     report.title("Stations are shared")
-    with Trio(report) as trio:
+    with Trio(report, bfd=SLOW_BFD) as trio:
         _usable(report, trio)
         _many(report, trio)
         _withdrawn(report, trio)
@@ -24,7 +24,7 @@ def _where(gateway, mac):
     return next((entry["port"] for entry in gateway.macs() if entry["mac"] == mac), None)
 
 
-def _known(trio, mac, host, seconds=10):
+def _known(trio, mac, host, seconds=PATIENCE):
     """Waits until a station is known everywhere: at its port on its host, behind its host on others."""
     wanted = {name: f"p-{host}" if name == host else f"@{host}" for name in NAMES}
     return wait_until(lambda: all(_where(gateway, mac) == wanted[gateway.name]
@@ -46,7 +46,7 @@ def _usable(report, trio):
     report.check("gw-c sends to it without flooding: the frame is at its guest only",
                  sent == {a: 0, b: 1}, sent)
     trio.gateways[a].cli("fdb", "flush", "--bridge", "web")
-    gone = wait_until(lambda: all(_where(g, STATIONS[a]) is None for g in trio), 10, 0.05)
+    gone = wait_until(lambda: all(_where(g, STATIONS[a]) is None for g in trio), PATIENCE, 0.05)
     report.check("what its own host forgets, every host forgets", gone,
                  [g.macs() for g in trio])
     moved = trio.exchange(frame(dst=ALL, src=STATIONS[b]), c, a, b)
@@ -73,7 +73,7 @@ def _have(gateway, macs, port):
 
 def _many(report, trio):
     macs = _burst(trio, "gw-a", 0xA0, 500)
-    wait_until(lambda: _have(trio.gateways["gw-a"], macs, "p-gw-a") == len(macs), 10, 0.1)
+    wait_until(lambda: _have(trio.gateways["gw-a"], macs, "p-gw-a") == len(macs), PATIENCE, 0.1)
     local = _have(trio.gateways["gw-a"], macs, "p-gw-a")
     counts = {}
 
@@ -81,7 +81,7 @@ def _many(report, trio):
         counts.update({name: _have(trio.gateways[name], macs, "@gw-a") for name in NAMES[1:]})
         return all(count == local for count in counts.values())
     report.check(f"{local} stations learned on gw-a are known on both others",
-                 wait_until(shared, 15, 0.1) and local > 400, counts)
+                 wait_until(shared, PATIENCE, 0.1) and local > 400, counts)
 
 
 def _withdrawn(report, trio):
@@ -93,24 +93,24 @@ def _withdrawn(report, trio):
         counts.append(sum(entry["port"] == "@gw-a" for entry
                           in trio.gateways["gw-c"].macs(bridge="web")))
         return counts[-1] == 0
-    withdrawn = wait_until(gone, 15, 0.01)
+    withdrawn = wait_until(gone, PATIENCE, 0.01)
     between = sorted({count for count in counts if 0 < count < counts[0]})
     report.check("the port goes down: gw-c has none of its stations any more, and they went in one "
                  "step", withdrawn and not between, f"counts seen: {counts[:3]}, between {between}")
     run_command("ip", "-n", trio.peers, "link", "set", "gw-a", "up")
-    trio.gateways["gw-a"].wait_link_up(1, 30)
+    trio.wait_guest_port(trio.gateways["gw-a"])
 
 
 def _partition(report, trio):
     """A host is cut off while stations come and go elsewhere."""
     a, b, c = NAMES
     before = _burst(trio, b, 0xB0, 50)
-    wait_until(lambda: _have(trio.gateways[c], before, f"@{b}") == len(before), 15, 0.1)
+    wait_until(lambda: _have(trio.gateways[c], before, f"@{b}") == len(before), PATIENCE, 0.1)
     trio.management.cut(c)
     trio.gateways[c].wait_reason("NO_LEADER", seconds=30)
     meanwhile = _burst(trio, b, 0xB1, 50)
     trio.gateways[b].cli("fdb", "del", before[0], "--bridge", "web")
-    wait_until(lambda: _have(trio.gateways[a], meanwhile, f"@{b}") == len(meanwhile), 15, 0.1)
+    wait_until(lambda: _have(trio.gateways[a], meanwhile, f"@{b}") == len(meanwhile), PATIENCE, 0.1)
     sent = trio.exchange(frame(dst=STATIONS[c], src=STATIONS[a]), a, c)
     report.check("frames go to and from the host that is cut off", sent[c] == 1, sent)
     trio.management.heal(c)

@@ -3,8 +3,8 @@
 import json
 
 from ..management import DEVICE, PEERS, Management
+from ..netns import PATIENCE, wait_until
 from ..netns import run as command
-from ..netns import wait_until
 from .pair import GATEWAYS, WITNESS, Pair, site
 
 LOST = "HEARTBEAT_PATH_LOST"
@@ -59,10 +59,11 @@ def _fail(report, pair, network, bridge):
     report.check(f"{network.network}.0/24 fails: both gateways report the paths to both other members",
                  wait_until(lambda: len(_lost(first)) == len(_lost(second)) == 2, 30, 0.2), first.said("status"))
     report.check("nothing else is reported, and the forwarder stays",
-                 {reason for reason, _ in first.reasons() - before} == {LOST} and forwarder and pair.holder() == forwarder,
-                 first.said("status"))
+                 wait_until(lambda: {reason for reason, _ in first.reasons() - before} == {LOST}, PATIENCE, 0.2)
+                 and forwarder and pair.holder() == forwarder, first.said("status"))
     second.apply(json.dumps({"bridges": [{"name": bridge}]}))
-    report.check("a change reaches every member", first.cli("cluster", "hash", check=False).returncode == 0, first.cluster())
+    report.check("a change reaches every member",
+                 wait_until(lambda: first.cli("cluster", "hash", check=False).returncode == 0, PATIENCE, 0.2), first.cluster())
     relayed = first.cli("ports", "--host", second.name, check=False)
     report.check("a read is relayed", f"p-{second.name}" in relayed.stdout, relayed.stderr)
 

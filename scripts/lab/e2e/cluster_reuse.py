@@ -4,7 +4,7 @@ import itertools
 import shutil
 
 from ..capture import Port
-from ..netns import wait_until
+from ..netns import LabError, wait_until
 from .tags import frame, q
 from .trio import NAMES, VNI, Trio
 
@@ -25,7 +25,7 @@ def run(report):
         trio.management.cut(C)
         outdated.restart()
         first.wait_cluster(lambda cluster: cluster.get("leader") in (A, B))
-        first.apply(trio.site.replace("web", "blue") + LINK, "--prune")
+        _apply(first, trio.site.replace("web", "blue") + LINK, "--prune")
         report.check("the new tenant works between the hosts that know of it", _joined(trio, A, B))
         _apart(report, trio, C, A, f"while {C} has no management")
         named = wait_until(lambda: ("REUSE_WAITING", f"hosts/{C}") in first.reasons(), 30, 0.2)
@@ -43,7 +43,7 @@ def run(report):
 
         report.check(f"{A} forwards the VLAN without management", _joined(trio, "trunk", B))
         second.wait_cluster(lambda cluster: cluster.get("leader") in (B, C))
-        second.apply("bridges: [{name: green, vni: 7}]\n" + LINK.replace("blue", "green"))
+        _apply(second, "bridges: [{name: green, vni: 7}]\n" + LINK.replace("blue", "green"))
         _apart(report, trio, "trunk", B, f"after the VLAN has moved, unknown to {A}")
         trio.management.heal(A)
         report.check(f"{A} is back in the old bridge when it returns", _joined(trio, A, B))
@@ -54,6 +54,17 @@ def run(report):
         shutil.copytree(old_disk, outdated.folder, dirs_exist_ok=True)
         outdated.restart()
         _apart(report, trio, C, A, f"after {C} has booted from an old disk")
+
+
+def _apply(gateway, document, *options):
+    """Returns once this host runs the change. `Gateway.apply` may wait for the host that is cut off, too."""
+    answers = []
+
+    def runs():
+        answers.append(gateway.cli("apply", "-f", "-", *options, text=document, check=False))
+        return answers[-1].returncode == 0
+    if not wait_until(runs, 60, 0.2):
+        raise LabError(f"`sluice apply` on {gateway.name}: {answers[-1].stderr}")
 
 
 def _broadcast(trio, source, target):

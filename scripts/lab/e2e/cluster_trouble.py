@@ -1,11 +1,12 @@
 """Disks that are full or damaged, under members of a cluster and under the site file."""
 
 import os
+import pathlib
 
 from ..disk import Disk
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .tags import frame
-from .trio import NAMES, Trio
+from .trio import NAMES, SLOW_BFD, Trio
 
 ALL = "ff:ff:ff:ff:ff:ff"
 BRIDGE = "bridges:\n  - {name: %s}\n"
@@ -15,7 +16,7 @@ RESERVE_OCTETS = 16 << 20  # with less than this a member accepts no change
 
 def run(report):
     report.title("Disks of a cluster")
-    with Trio(report, formed=False) as trio:
+    with Trio(report, formed=False, bfd=SLOW_BFD) as trio:
         trio.gateways["gw-c"].stop()
         disk = Disk(trio.lab, trio.gateways["gw-c"].path("state"))
         trio.gateways["gw-c"].start(ready=False)
@@ -45,7 +46,7 @@ def _nearly_full(report, trio, disk):
     through = trio.gateways["gw-a"].cli("apply", "-f", "-", text=BRIDGE % "through", check=False)
     report.check("asked of another member, it is made", through.returncode in (0, 7), through.stderr)
     report.check("and the member follows", wait_until(lambda: third.cli(
-        "get", "bridges/through", check=False).returncode == 0, 15, 0.1))
+        "get", "bridges/through", check=False).returncode == 0, PATIENCE, 0.1))
 
 
 def _full(report, trio, disk):
@@ -56,6 +57,8 @@ def _full(report, trio, disk):
                       check=False).returncode for name in names]
     report.check("its disk is full: the others go on", set(made) <= {0, 7}, made)
     report.check("and it forwards", _forwards(trio))
+    wait_until(lambda: third.cli("get", f"bridges/{names[-1]}", check=False).returncode == 0
+               or any(reason == "STORE_UNAVAILABLE" for reason, _ in third.reasons()), PATIENCE, 0.1)
     behind = third.cli("get", f"bridges/{names[-1]}", check=False).returncode != 0
     if behind:
         told = third.wait_reason("STORE_UNAVAILABLE", seconds=20)
@@ -142,6 +145,7 @@ def _site_file_full(report, trio):
     report.check("with space again the next change is copied, and status is silent",
                  second.wait_reason("STATE_NOT_WRITABLE", there=False),
                  second.cli("status", check=False).stdout)
-    with open(second.site_file, encoding="utf-8") as file:
-        text = file.read()
+    copy = pathlib.Path(second.site_file)
+    wait_until(lambda: "again" in copy.read_text(encoding="utf-8"), PATIENCE, 0.1)
+    text = copy.read_text(encoding="utf-8")
     report.check("the site file has it", "again" in text and "copied-399" in text, text[-300:])

@@ -28,7 +28,7 @@ BOTH = {"a1": frame(), "a2": frame()}
 def run(report):
     report.title("Crashes and absences")
     with Rig(report, ("t1", "a1", "a2")) as rig:
-        folders = _dpdk_folders()
+        folders = _dpdk_folders(rig.gateway)
         rig.start(SITE, 3)
         rig.check("before: a broadcast of VLAN 10 reaches both guests", ("t1", frame(q(10))), BOTH)
         _restarts(report, rig)
@@ -36,8 +36,8 @@ def run(report):
         _reload(report, rig)
         _vanishing(report, rig)
         code = rig.gateway.stop()
-        report.check("and leaves no run-time folder of DPDK", _dpdk_folders() == folders,
-                     _dpdk_folders() - folders)
+        report.check("and leaves no run-time folder of DPDK", _dpdk_folders(rig.gateway) == folders,
+                     _dpdk_folders(rig.gateway) - folders)
         report.check("after all that, SIGTERM still ends it with exit code 0", code == 0,
                      f"{code}\n{rig.gateway.log()}")
     _absent_interface(report)
@@ -60,9 +60,12 @@ def _hugepage_files():
     return sum(len(files) for _, _, files in os.walk("/dev/hugepages"))
 
 
-def _dpdk_folders():
-    """What DPDK keeps of daemons with the name of this node."""
-    return set(glob.glob("/var/run/dpdk/sluice-gw-a-*"))
+def _dpdk_folders(gateway):
+    """What DPDK keeps of this daemon. Other parts run a gw-a too: the prefix has the FNV-1a hash of the socket's path."""
+    digest = 0x811C_9DC5
+    for octet in os.fsencode(gateway.socket):
+        digest = (digest ^ octet) * 0x0100_0193 & 0xFFFF_FFFF
+    return set(glob.glob(f"/var/run/dpdk/sluice-{gateway.name}-{digest:08x}*"))
 
 
 def _second_daemon(report, rig):
@@ -81,7 +84,7 @@ def _reload(report, rig):
         file.write(SECOND_LINK)
     gateway.daemon.send_signal(signal.SIGHUP)
     linked = wait_until(
-        lambda: gateway.cli("get", "vlanLinks/gw/11", check=False).returncode == 0, 5)
+        lambda: gateway.cli("get", "vlanLinks/gw/11", check=False).returncode == 0, PATIENCE)
     # The new link is looked at for a moment before it forwards.
     linked = linked and gateway.wait_programmed().returncode == 0
     report.check("SIGHUP reads the site file again", linked, gateway.log(5))
@@ -104,7 +107,8 @@ def _vanishing(report, rig):
     gateway = rig.gateway
     rig.ports["a2"].close()
     run_command("ip", "-n", rig.space, "link", "del", "a2")
-    noticed = wait_until(lambda: gateway.cli("status", check=False).returncode == 12, 10)
+    noticed = wait_until(lambda: (seen := gateway.cli("status", check=False)).returncode == 12 and "a2" in seen.stdout,
+                         PATIENCE)
     status = gateway.cli("status", check=False)
     report.check("an interface that vanishes makes `sluice status` say so, with exit code 12",
                  noticed and "a2" in status.stdout, status.stdout)

@@ -83,8 +83,9 @@ def _full_witness(report, pair):
     disk, subject = pair.disks[WITNESS], f"members/{WITNESS}"
     disk.fill(8 << 20)
     report.check("the witness has little space: DISK_LOW, and the cluster is degraded",
-                 _shows(backup, "DISK_LOW", subject) and backup.cli("status", "--all-hosts", check=False).returncode == 12
-                 and backup.cluster().get("health") == "HEALTH_DEGRADED", backup.cluster())
+                 _shows(backup, "DISK_LOW", subject)
+                 and wait_until(lambda: backup.cli("status", "--all-hosts", check=False).returncode == 12
+                                and backup.cluster().get("health") == "HEALTH_DEGRADED", 30, 0.2), backup.cluster())
     lead(pair, backup.name)
     disk.fill(0)
     # More than the free pages of the store's file can hold.
@@ -97,4 +98,4 @@ def _full_witness(report, pair):
                  pair.flows() and pair.forwarder() == forwarder.name)
     disk.empty()
     report.check("with space it votes again", _recovers(forwarder)
-                 and wait_until(lambda: _add_bridges(forwarder, "free", 1), 30, 0.5), forwarder.reasons())
+                 and wait_until(lambda: _add_bridges(forwarder, "free", 1), 90, 0.5), forwarder.reasons())

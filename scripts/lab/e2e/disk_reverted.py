@@ -4,7 +4,7 @@ docs/operate/recovery.md, with its remedy."""
 import os
 import shutil
 
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .pair import GATEWAYS, WITNESS, Pair, site
 
 
@@ -25,7 +25,7 @@ def run(report):
         report.check("it keeps running, and reports LOG_DIVERGED", keeper.wait_reason("LOG_DIVERGED", seconds=40),
                      keeper.reasons())
         report.check("the other gateway names it, and forwards alone", other.wait_reason("MEMBER_STORE_UNAVAILABLE")
-                     and pair.holder() == other.name, other.reasons())
+                     and wait_until(lambda: pair.holder() == other.name, PATIENCE, 0.2), other.reasons())
 
         saved = keeper.cli("export").stdout
         other.cli("cluster", "remove", keeper.name, "--yes")
@@ -37,7 +37,8 @@ def run(report):
         keeper.apply(saved)
         report.check("after the remedy all three vote, and the site has the changes of both sides",
                      other.wait_voters(*GATEWAYS, WITNESS) and keeper.wait_reason("LOG_DIVERGED", there=False)
-                     and all(other.cli("get", f"bridges/{name}", check=False).returncode == 0 for name in ("kept", "later")))
+                     and wait_until(lambda: all(other.cli("get", f"bridges/{name}", check=False).returncode == 0
+                                                for name in ("kept", "later")), PATIENCE, 0.2))
 
 
 def _add(gateway, bridge):

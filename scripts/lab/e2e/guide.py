@@ -32,6 +32,7 @@ def run(report):
             _example(report, trio, folder, kind, number, text)
         report.check("there are examples of curl and of Python", counts.get("sh", 0) >= 3
                      and counts.get("python", 0) >= 1, counts)
+        trio.hashes_equal()
         links = trio.any().cli("get", "vlanLinks", "-o", "name").stdout
         report.check("what they have made is there, and what they removed is not",
                      "gw/100" in links and "gw/101" in links and "gw/102" not in links, links)

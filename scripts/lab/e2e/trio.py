@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from ..capture import Port
 from ..fabric import Fabric
-from ..gateway import Gateway
+from ..gateway import Gateway, object_name
 from ..management import API, Management
 from ..netns import PATIENCE, Lab, LabError, wait_until
 from ..witness import Witness
@@ -16,16 +16,19 @@ NAMES = ("gw-a", "gw-b", "gw-c")
 WITNESS = "w-1"
 VNI = 5001
 FABRIC_MTU = 1600
+# Outlasts a stall. A tunnel that goes down drops frames, and the MACs behind it are flushed.
+SLOW_BFD = "{interval: 1s, multiplier: 5}"
 
 
-def site(fabric):
+def site(fabric, bfd=None):
     """The site of the trio: one bridge over all three, a guest on each, a trunk on the first."""
     hosts = "\n".join("  - " + json.dumps(fabric.legs[name].host()) for name in NAMES)
     ports = "\n".join(f"  - {{name: p-{name}, bridge: web, host: {name}, interface: guest}}"
                       for name in NAMES)
+    liveness = f", bfd: {bfd}" if bfd else ""
     return (f"hosts:\n{hosts}\n"
             "tunnelZones:\n"
-            f"  - {{name: dc, kind: vxlan, hosts: [{', '.join(NAMES)}]}}\n"
+            f"  - {{name: dc, kind: vxlan{liveness}, hosts: [{', '.join(NAMES)}]}}\n"
             f"bridges:\n  - {{name: web, vni: {VNI}}}\n"
             f"accessPorts:\n{ports}\n"
             "gatewayBridges: [{name: gw}]\n"
@@ -35,7 +38,7 @@ def site(fabric):
 class Trio:
     """The three hosts; a context manager. `formed` has them join, and applies the site."""
 
-    def __init__(self, report, formed=True):
+    def __init__(self, report, formed=True, bfd=None):
         self.report = report
         self.lab = Lab()
         self.lab.__enter__()
@@ -46,7 +49,7 @@ class Trio:
             self.gateways, self.guests, self.spaces = {}, {}, {}
             for number, name in enumerate(NAMES, start=1):
                 self._host(name, number)
-            self.site = site(self.fabric)
+            self.site = site(self.fabric, bfd)
             self.witness = None
             self.start()
             if formed:
@@ -128,16 +131,25 @@ class Trio:
         done = self.any().wait_programmed(60)
         if done.returncode != 0:
             raise LabError(f"not programmed: {done.stderr}")
-        if not all(self.each(lambda gateway: gateway.wait_link_up(1, 30)).values()):
+        if not all(self.each(self.wait_guest_port).values()):
             raise LabError("a port does not forward")
         for name, gateway in self.gateways.items():
             gateway.wait_peers(*(other for other in NAMES if other != name), seconds=30)
             if not gateway.wait_api(30):
                 raise LabError(f"{name} does not serve the API to remote clients")
 
+    def wait_guest_port(self, gateway):
+        """Waits until the port of a gateway's guest forwards."""
+        def forwards():
+            return any(object_name(port["name"]) == f"p-{gateway.name}" and port.get("state") == "STATE_FORWARDING"
+                       for port in gateway.json("ports").get("ports", []))
+        return wait_until(forwards, PATIENCE, 0.05)
+
     def leader(self):
         """The gateway that leads."""
-        name = self.any().cluster()["leader"]
+        name = None
+        while not name:  # an election may begin between the two reads
+            name = self.any().cluster().get("leader")
         return self.gateways[name]
 
     def add_witness(self, number=9):
