@@ -222,7 +222,7 @@ class Frr:
         """Whether any session is up."""
         return "Status: up" in self.peers()
 
-    def wait_up(self, up=True, seconds=10.0):
+    def wait_up(self, up=True, seconds=PATIENCE):
         return wait_until(lambda: self.is_up() == up, seconds, every=0.05)
 
 

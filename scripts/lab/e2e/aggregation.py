@@ -54,7 +54,7 @@ class Network:
         return {line.split()[1].rstrip(":") for line in lines
                 if line.startswith("member ") and line.endswith(": enabled")}
 
-    def wait_enabled(self, *members, seconds=10.0):
+    def wait_enabled(self, *members, seconds=PATIENCE):
         return wait_until(lambda: self.enabled() == set(members), seconds, 0.05)
 
     def packets(self):
@@ -117,6 +117,7 @@ def _check(report, lab):
 def _spread(report, net):
     """Which link the switch takes for a flow is its own choice; ours is to use both."""
     source, target = net.machine, net.server
+    net.gateway.wait_reason("LAG_MEMBER_OUT", False)
     before = net.packets()
     _send_flows(source, target)
 

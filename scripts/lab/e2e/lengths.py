@@ -54,7 +54,9 @@ def _garbage(report, rig):
         source = b"\x52\x54\0" + generator.randbytes(3) if number % 3 else generator.randbytes(6)
         rig.ports["t1" if number % 2 else "a1"].send(head + source + tags + body)
         if number % 32 == 31:  # no more in flight than a ring holds
-            rig.gateway.accounting()
+            goal = before + number + 1
+            if not wait_until(lambda: rig.gateway.accounting()["received"] >= goal, PATIENCE):
+                break
     wait_until(lambda: rig.gateway.accounting()["received"] >= before + GARBAGE, PATIENCE)
     line = rig.gateway.accounting()
     report.check(f"{GARBAGE} frames of garbage leave the accounting difference at 0",

@@ -100,6 +100,7 @@ def _two_trunks(report, site):
     whole = "u1" if cut == "t1" else "t1"
     report.check("and so does this one on the other trunk: a broadcast leaves once and does not come back",
                  site.passes("a1", whole, out=[Tag(10)]))
+    wait_until(lambda: ("loop_cut", cut) in site.gateway.drops(), PATIENCE)
     dropped = {reason for reason, port in site.gateway.drops() if port == cut}
     report.check("what the bridge returns is dropped as loop_cut", "loop_cut" in dropped, dropped)
     execute(*ip, "del", "joined")
@@ -109,6 +110,7 @@ def _two_trunks(report, site):
     site.gateway.apply(SITE)
     report.check("`admin: down` and `up` ends the cut",
                  wait_until(lambda: not site.conditions("LOOP_CUT"), 10, 0.05)
+                 and site.gateway.wait_link_up(len(WIRES))
                  and site.passes("a1", cut, out=[Tag(10)]), site.conditions("LOOP_CUT"))
 
 
@@ -118,8 +120,11 @@ def _trunk_and_access(report, site, switch):
     cuts, took = site.wait("LOOP_CUT")
     report.check(f"a loop between a trunk and an access port: the access port is cut after {took:.1f} s",
                  list(cuts) == ["accessPorts/a1"] and "trunks/t1 VLAN 10" in cuts["accessPorts/a1"], cuts)
-    ports = {port["name"]: port["state"] for port in site.gateway.json("ports")["ports"]}
-    report.check("`sluice ports` shows it", ports.get("accessPorts/a1") == "STATE_SHUT", ports)
+
+    def states():
+        return {port["name"]: port["state"] for port in site.gateway.json("ports")["ports"]}
+    report.check("`sluice ports` shows it",
+                 wait_until(lambda: states().get("accessPorts/a1") == "STATE_SHUT", PATIENCE), states())
     report.check("the trunk goes on", site.passes("u1", "t1", [Tag(10)], [Tag(10)]), cuts)
 
 

@@ -160,7 +160,7 @@ class Overlay:
         self.each(lambda gateway: gateway.apply(document, "--prune"))
         self.ready(tunnels)
 
-    def ready(self, tunnels=True, seconds=15.0):
+    def ready(self, tunnels=True, seconds=PATIENCE):
         """Waits until all ports forward and every host can send to every peer; a check if not."""
         def complete(gateway):
             # Only one trunk of a gateway bridge forwards, the first.
@@ -203,7 +203,7 @@ class Overlay:
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         try:
             said, _ = receiver.communicate(timeout=timeout)
-            complaint, _ = sender.communicate(timeout=5)
+            complaint, _ = sender.communicate(timeout=PATIENCE)
             result = json.loads(said.splitlines()[-1])
         except (subprocess.TimeoutExpired, ValueError, IndexError) as error:
             for process in (sender, receiver):

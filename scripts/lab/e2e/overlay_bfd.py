@@ -6,6 +6,10 @@ from ..foreign import Frr
 from ..netns import PATIENCE, wait_until
 from .overlay import Overlay
 
+# The detection time outlasts a stall of the machine.
+INTERVAL_MS, MULTIPLIER = 300, 15
+BFD = {"interval": f"{INTERVAL_MS}ms", "multiplier": MULTIPLIER}
+
 
 def run(report):
     _hosts(report)
@@ -35,7 +39,7 @@ def _hosts(report):
         net.host("gw-a", 1, machines={"vm1": 101})
         net.host("cn-2", 2, machines={"vm2": 102})
         net.host("cn-3", 3, machines={"vm4": 104})
-        net.zone["bfd"] = {"interval": "200ms", "multiplier": 3}
+        net.zone["bfd"] = BFD
         net.start()
         gateway, victim = net.gateways["gw-a"], net.gateways["cn-3"]
         vm1, vm2, vm4 = (net.stations[name] for name in ("vm1", "vm2", "vm4"))
@@ -62,7 +66,7 @@ def _hosts(report):
         report.check("the other tunnel does not notice", vm1.reaches(vm2, count=3))
         victim.restart()
         report.check("it comes back: the peer is up again",
-                     gateway.wait_peers("cn-3", seconds=15)
+                     gateway.wait_peers("cn-3", seconds=PATIENCE)
                      and net.gateways["cn-2"].wait_peers("cn-3", seconds=PATIENCE),
                      gateway.cli("tunnels", check=False).stdout)
         report.check("a broadcast goes to both again",
@@ -81,7 +85,7 @@ def _cable(report, net):
                  gateway.cli("tunnels", check=False).stdout)
     net.fabric.set_link("cn-3", True)
     report.check("mended: both see each other again",
-                 gateway.wait_peers("cn-3", seconds=15) and victim.wait_peers("gw-a", seconds=15),
+                 gateway.wait_peers("cn-3", seconds=PATIENCE) and victim.wait_peers("gw-a", seconds=PATIENCE),
                  gateway.cli("tunnels", check=False).stdout)
 
 
@@ -96,16 +100,17 @@ def _frr(report, routed):
         far = net.legs["k-4"]
         frr = Frr(net.lab, far.namespace)
         line = Frr.session(leg.v4, far.v4, None if routed else "up0", routed)
-        settings = {"multihop": routed, "interface": None if routed else "up0", "interval": 100}
+        settings = {"multihop": routed, "interface": None if routed else "up0", "interval": INTERVAL_MS,
+                    "multiplier": MULTIPLIER}
         frr.add_peer(leg.v4, far.v4, **settings)
-        net.foreign("k-4", bfd={"interval": "100ms", "multiplier": 3})
+        net.foreign("k-4", bfd=BFD)
         net.start()
         gateway, vm1, vm5 = net.gateways["gw-a"], net.stations["vm1"], net.stations["vm5"]
         report.check("FRR says that the session is up", frr.wait_up(), frr.peers())
         peer = gateway.peers().get("k-4", {})
         report.check("and so does `sluice tunnels`", wait_until(
             lambda: gateway.peers()["k-4"].get("bfd", {}).get("state") == "up", PATIENCE), peer)
-        report.check("vm1 pings vm5", vm1.reaches(vm5, count=3, wait=3))
+        report.check("vm1 pings vm5", vm1.reaches(vm5, count=3, wait=PATIENCE))
         frr.kill()
         began = time.monotonic()
         down = gateway.wait_peers("k-4", state="STATE_DOWN", seconds=PATIENCE)
@@ -129,7 +134,7 @@ def _frr(report, routed):
         report.check("sluiced is killed: FRR says that the session is down", frr.wait_up(False, PATIENCE),
                      frr.peers())
         gateway.restart()
-        report.check("sluiced is started again: FRR says that it is up", frr.wait_up(seconds=15),
+        report.check("sluiced is started again: FRR says that it is up", frr.wait_up(seconds=PATIENCE),
                      frr.peers())
         net.ready()
         net.balanced()

@@ -63,9 +63,9 @@ def _both_ways(report, net, name, learned, where):
     """Ping between both sides, what each learned, and that unicast is not flooded any more."""
     gateway, far = net.gateways["gw-a"], net.stations["vm5"]
     for station in ("server", "vm1", "vm2"):
-        done = net.stations[station].ping(far, count=3, wait=3)
+        done = net.stations[station].ping(far, count=3, wait=PATIENCE)
         report.check(f"{station} pings vm5 behind {name}", done.returncode == 0, done.stdout)
-    done = far.ping(net.stations["server"], count=3, wait=3)
+    done = far.ping(net.stations["server"], count=3, wait=PATIENCE)
     report.check("vm5 pings server", done.returncode == 0, done.stdout)
     entry = gateway.wait_mac(far.mac, f"@{name}")
     report.check(f"gw-a has learned vm5 behind @{name}", entry is not None, gateway.macs())

@@ -95,9 +95,13 @@ def everywhere(inner):
 
 
 def _teach(rig):
+    rig.gateway.cli("fdb", "flush", "--all")
+    _announce(rig)
+
+
+def _announce(rig):
     """The station behind cn-2 says who it is, by ARP and by neighbour discovery."""
     link = rig.link
-    rig.gateway.cli("fdb", "flush", "--all")
     advert = bytes(Ether(src=FAR_GUEST, dst="33:33:00:00:00:01")
                    / IPv6(src=IP6_FAR, dst="ff02::1", hlim=255)
                    / ICMPv6ND_NA(tgt=IP6_FAR, R=0, S=0, O=1)
@@ -128,6 +132,7 @@ def _answered(rig):
               "where it came from, and flooded nowhere", ("a1", asked), {"a1": answer},
               consumed=suppressed)
     rig.check("the same request again is flooded", ("a1", asked), everywhere(asked))
+    _announce(rig)  # from 10 s after its last word, the owner gets the question too
     asked = solicit(GUEST, IP6_GUEST, IP6_FAR)
     advert = bytes(Ether(src=FAR_GUEST, dst=GUEST) / IPv6(src=IP6_FAR, dst=IP6_GUEST, hlim=255)
                    / ICMPv6ND_NA(tgt=IP6_FAR, R=0, S=1, O=1)

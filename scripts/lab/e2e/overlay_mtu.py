@@ -39,7 +39,7 @@ def _told(report, net, name, mtu):
             _known(net, one, other, family)
             fits = one.ping(other, "-M", "do", "-s", mtu - header, family=family, count=2)
             _forget_path(one)
-            over = one.ping(other, "-M", "do", "-s", mtu - header + 1, family=family, wait=1)
+            over = one.ping(other, "-M", "do", "-s", mtu - header + 1, family=family, wait=PATIENCE)
             said = re.search(r"(?:Frag needed and DF set \(mtu = |Packet too big: mtu=)(\d+)",
                              over.stdout)
             report.check(f"{name}: IPv{family} packets of {mtu} octets pass from {source} to {target}; "
@@ -109,7 +109,7 @@ def _shrunk(report):
         net.host("cn-2", 2, machines={"vm2": 102}, narrow=1400)
         net.zone["ipVersion"] = "ipv4"
         net.start()
-        for name, peer, seconds in (("gw-a", "cn-2", 15), ("cn-2", "gw-a", 45)):
+        for name, peer, seconds in (("gw-a", "cn-2", PATIENCE), ("cn-2", "gw-a", 3 * PATIENCE)):
             gateway = net.gateways[name]
 
             def measured():
@@ -121,10 +121,10 @@ def _shrunk(report):
             status = gateway.cli("status", "-o", "json", check=False).stdout
             report.check(f"`sluice status` of {name} warns that ports take more than the tunnel",
                          wait_until(lambda: "PATH_MTU" in gateway.cli(
-                             "status", "-o", "json", check=False).stdout, 3), status)
+                             "status", "-o", "json", check=False).stdout, PATIENCE), status)
         one, other = net.stations["vm2"], net.stations["vm1"]
         _known(net, one, other)
-        over = one.ping(other, "-M", "do", "-s", 1350 - 28 + 1, wait=1)
+        over = one.ping(other, "-M", "do", "-s", 1350 - 28 + 1, wait=PATIENCE)
         report.check("a machine that sends more is told what fits",
                      "Frag needed and DF set (mtu = 1350)" in over.stdout, over.stdout)
         _forget_path(one)

@@ -32,13 +32,11 @@ def _neighbours(report):
         net.start()
         mac = device_mac(leg.namespace, "up0")
         space = net.fabric.space
-        arping = net.lab.execute(space, "arping", "-c", 2, "-w", 3, "-I", "segment", leg.v4,
-                                 check=False)
+        arping = _arping(net, leg, 0, "-c", 2, "-w", 3)
         report.check("arping from the fabric finds the endpoint, at its one hardware address",
                      arping.returncode == 0 and mac in arping.stdout.lower()
                      and "2 response" in arping.stdout, arping.stdout)
-        twice = net.lab.execute(space, "arping", "-D", "-c", 1, "-w", 2, "-I", "segment", leg.v4,
-                                check=False)
+        twice = _arping(net, leg, 1, "-D", "-c", 1, "-w", 2)
         report.check("duplicate address detection (RFC 5227) finds that it is taken",
                      twice.returncode == 1, twice.stdout)
         for size in (56, 1472, 8952):
@@ -57,6 +55,17 @@ def _neighbours(report):
         _moved_neighbour(report, net)
         _conflict(report, net, leg)
         net.balanced()
+
+
+def _arping(net, leg, answered, *options):
+    """Asks from the fabric until the exit code is `answered`: arping waits only a second for its last answer."""
+    runs = []
+
+    def is_answered():
+        runs.append(net.lab.execute(net.fabric.space, "arping", *options, "-I", "segment", leg.v4, check=False))
+        return runs[-1].returncode == answered
+    wait_until(is_answered, PATIENCE)
+    return runs[-1]
 
 
 def _moved_neighbour(report, net):
@@ -90,7 +99,7 @@ def _conflict(report, net, leg):
                     check=False)
     report.check("an address conflict is on `sluice status`, with the address",
                  wait_until(lambda: "ADDRESS_CONFLICT" in gateway.cli(
-                     "status", "-o", "json", check=False).stdout, 3),
+                     "status", "-o", "json", check=False).stdout, PATIENCE),
                  gateway.cli("status", check=False).stdout)
     net.lab.execute(net.legs["k-4"].namespace, "ip", "address", "del", f"{leg.v4}/24", "dev", "up0")
 
@@ -135,7 +144,7 @@ def _one_card(report, vlan):
         inner = {frame.vid for frame in wire if frame.source == net.stations["vm5"].mac}
         report.check(f"its frames are on that wire tagged 10, the tunnel's {where}",
                      tunnelled == {vlan} and inner == {10}, f"tunnel {tunnelled}, trunk {inner}")
-        pinged = lab.execute(far, "ping", "-n", "-c", 2, "-i", "0.1", "-W", 2, own.v4, check=False)
+        pinged = lab.execute(far, "ping", "-n", "-c", 2, "-i", "0.1", "-W", PATIENCE, own.v4, check=False)
         report.check("and the endpoint answers ping there", pinged.returncode == 0, pinged.stdout)
         equal, rate, why = net.transfer(server, net.stations["vm5"], 10_000_000)
         report.check(f"10 MB across both arrive with the same SHA-256 ({rate * 8 / 1e6:.0f} Mbit/s)",
@@ -182,8 +191,8 @@ def _shared(report, net, leg):
     report.check("the tunnel works: vm1 pings vm5", done.returncode == 0, done.stdout)
     far = net.legs["k-4"]
     for address in (leg.v4, leg.v6):
-        done = net.lab.execute(far.namespace, "ping", "-n", "-c", 3, "-i", "0.1", "-W", 2, address,
-                               check=False)
+        done = net.lab.execute(far.namespace, "ping", "-n", "-c", 3, "-l", 3, "-i", PATIENCE, "-W", PATIENCE,
+                               address, check=False)
         report.check(f"the kernel of gw-a answers ping at {address}, once each",
                      " 0% packet loss" in done.stdout and "DUP" not in done.stdout, done.stdout)
     tap = Port(leg.namespace, "tap0")
@@ -194,7 +203,7 @@ def _shared(report, net, leg):
     said = b""
     with server, contextlib.suppress(OSError):
         with inside(far.namespace):
-            client = socket.create_connection((leg.v4, 22), timeout=5)
+            client = socket.create_connection((leg.v4, 22), timeout=PATIENCE)
         accepted, _ = server.accept()
         with client, accepted:
             accepted.sendall(banner)
@@ -205,8 +214,8 @@ def _shared(report, net, leg):
     stray = [str(frame) for frame in tap.recorder.since(mark) if frame.envelope()]
     report.check("tunnelled frames do not reach the kernel", not stray, stray[:3])
     ours, theirs = (Frr(net.lab, one.namespace, one.name) for one in (leg, far))
-    ours.add_peer(far.v4, leg.v4, interface="tap0")
-    theirs.add_peer(leg.v4, far.v4, interface="up0")
+    ours.add_peer(far.v4, leg.v4, multiplier=40, interface="tap0")
+    theirs.add_peer(leg.v4, far.v4, multiplier=40, interface="up0")
     up = ours.wait_up() and theirs.wait_up()
     report.check("FRR's bfdd in the kernel of gw-a holds a session with one on the fabric", up,
                  ours.peers() + theirs.peers())

@@ -5,6 +5,7 @@ from scapy.layers.inet6 import IPv6
 from scapy.layers.l2 import Ether
 from scapy.packet import Raw
 
+from ..netns import PATIENCE, wait_until
 from .judge import tshark_fields
 from .tags import ALL, GUEST, OTHER, SERVER, frame, q
 from .tunnels import VNI, TunnelRig, gre, host, ip4, ip6, mac, site, to, vxlan
@@ -255,6 +256,9 @@ def _spread(report):
     with TunnelRig(report, ("a1",)) as rig:
         rig.silent = {23}
         rig.start(text, 1, ("far",))
+        # The peer is up with its first next hop.
+        wait_until(lambda: all(mac(number) in rig.gateway.said("underlay", "-o", "json") for number in (21, 22)),
+                   PATIENCE)
         flows = [bytes(Ether(dst=ALL, src=GUEST) / IP(src="10.0.10.101", dst="10.0.10.9")
                        / UDP(sport=1024 + seed, dport=9) / Raw(b"x" * 30)) for seed in range(64)]
 

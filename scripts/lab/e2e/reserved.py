@@ -99,6 +99,7 @@ def _consumed(report, rig):
     rig.check("5: a PVST+ BPDU likewise",
               ("t1", tagged(pvst(10), 10)), consumed=("pvst", "t1"))
     rig.check("5: LLDP is consumed on a trunk", ("t1", lldp()), consumed=("lldp", "t1"))
+    wait_until(lambda: rig.gateway.json("ports", "--neighbors").get("neighbors"), PATIENCE)
     neighbors = rig.gateway.json("ports", "--neighbors").get("neighbors", [])
     report.check("and the neighbour is shown",
                  any((object_name(entry.get("port", "")), entry.get("systemName"), entry.get("portId"))

@@ -54,9 +54,11 @@ def run(report):
         rig.gateway.wait_link_up(2)
         _forward(report, rig, "t1", "t2", ALL)
         _forward(report, rig, "t2", "t1", None)
-        entries = rig.gateway.json("status").get("macTable", {}).get("entries")
+
+        def entries():
+            return rig.gateway.json("status", check=False).get("macTable", {}).get("entries")
         report.check("every bridge learned one station on each side",
-                     entries == str(2 * len(VIDS)), f"{entries} entries")
+                     wait_until(lambda: entries() == str(2 * len(VIDS)), PATIENCE, 0.1), f"{entries()} entries")
         line = rig.gateway.accounting()
         report.check("the accounting difference is 0", line["difference"] == 0, line)
 

@@ -88,6 +88,9 @@ def _flooding(rig):
 
 
 def _known(rig):
+    # A new station is entered off the packet path.
+    rig.gateway.wait_mac(GUEST, "a1")
+    rig.gateway.wait_mac(SERVER, "t1", 10)
     rig.check("F1: a known guest gets the frame alone, untagged",
               ("a2", frame(dst=GUEST, src=OTHER)), {"a1": frame(dst=GUEST, src=OTHER)})
     rig.check("F2: a known server gets the frame alone, tagged with its VLAN",
