@@ -143,6 +143,8 @@ class Scene:
         self.route(f"del macadv {numbered.address(_MULTIHOMED)} 0.0.0.0 {_ESI} etag 0 label {VNI}", _LEAVES[0])
         self.frr.start()
         wait_up(gateway)
+        # After an outage the gateway keeps stale entries for 15 s.
+        wait_until(lambda: list(remote_macs(gateway)) == [single], PATIENCE, 0.2)
         expect(report, "FRR is back: what was withdrawn meanwhile goes", lambda: list(remote_macs(gateway)), [single])
         expect(report, "and the local MAC is advertised again", self.is_advertised, True)
 
@@ -158,12 +160,14 @@ class Scene:
         """More notifications than the socket holds, and behind them the loss of a device."""
         self.gateway.daemon.send_signal(signal.SIGSTOP)
         churn = "".join(f"neighbour replace 192.0.2.1 dev guest lladdr 02:00:00:00:00:0{turn % 2}\n" for turn in range(120_000))
-        self.lab.execute(self.space, "ip", "-batch", "-", input=f"{churn}link delete slpt{VNI}\n")
+        self.lab.execute(self.space, "ip", "-batch", "-", input=f"{churn}link delete slpt{VNI}\n", timeout=8 * PATIENCE)
         self.gateway.daemon.send_signal(signal.SIGCONT)
         expect(self.report, "a netlink overrun is noticed",
                lambda: "dropped netlink notifications" in self.gateway.log(1000), True)
         expect(self.report, "a device that was deleted unseen is back with its MAC",
                lambda: f"{numbered.address(_LOCAL)} dev slpt{VNI}" in self.shell("bridge fdb"), True)
+        # BGP runs through the daemon, so its session may have ended meanwhile.
+        wait_up(self.gateway)
         expect(self.report, "and frames go where they did", lambda: self.sent_to(_SINGLE), _LEAVES[1:])
 
     def turn_off(self) -> None:

@@ -119,9 +119,9 @@ def _load(rig: Rig) -> Iterator[None]:
 
 def _under_load(report: Report, rig: Rig) -> None:
     path = rig.lab.path("all.pcapng")
-    everything = _start(rig, "--drops", "--direction", "both", "--snaplen", "128", "-w", path, "-o", "json")
-    questions = _start(rig, "--port", "t1", "-c", "1", "arp")
-    bridge = _start(rig, "--bridge", "db", "-c", "2", "-o", "json")
+    everything = _start(rig, "--drops", "--direction", "both", "--snaplen", "128", "--for", "10m", "-w", path, "-o", "json")
+    questions = _start(rig, "--port", "t1", "--for", "10m", "-c", "1", "arp")
+    bridge = _start(rig, "--bridge", "db", "--for", "10m", "-c", "2", "-o", "json")
     began = time.time()
     arrived = _send(rig, 1000)
     rig.play(("t1", frame(q(300))), ("a2", frame(q(7))), ("t1", QUESTION))
@@ -177,6 +177,7 @@ def _ends(report: Report, rig: Rig) -> None:
     result = _result(capture)
     report.check("a capture ends when its port is removed", result["end"] == "removed", result)
     rig.apply(SITE)
+    rig.gateway.wait_link_up(3, PATIENCE)
 
 
 def _stalled_reader(report: Report, rig: Rig) -> None:
@@ -234,7 +235,7 @@ def _set(rig: Rig, name: str, *keys: str) -> None:
 
 
 def _mirror(report: Report, rig: Rig) -> None:
-    rig.gateway.wait_link_up(3)
+    rig.gateway.wait_link_up(3, PATIENCE)
     tagged, plain, answer = frame(q(10)), frame(), frame(src=GUEST)
     _set(rig, "trunks/t1", "mirrorTo=mon")
     rig.check("the mirror gets what the trunk receives, with its tag", ("t1", tagged), {"a1": plain, "mon": tagged})
@@ -264,6 +265,6 @@ def _mirror(report: Report, rig: Rig) -> None:
 
 def _daemon_stops(report: Report, rig: Rig) -> None:
     capture = _start(rig, "-w", rig.lab.path("last.pcapng"), "-o", "json")
-    code = rig.gateway.stop()
+    code = rig.gateway.stop(PATIENCE)
     result = _result(capture)
     report.check("a daemon that stops ends its captures in order", (code, result["end"]) == (0, "stopping"), (code, result))

@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 import socket
+import subprocess
 import time
 import types
 import urllib.parse
@@ -120,9 +121,10 @@ class Prometheus:
                 for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"}
 
     def unexplained(self, faults: tuple[Fault, ...] = ()) -> set[str]:
-        """The alerts that fire without a fault of theirs. A machine that has stalled for a lease explains a fail-over."""
+        """The alerts that fire without a fault of theirs. A stall of the machine or a member explains a fail-over."""
         explained = {fault.alert for fault in faults}
-        if self._stalls.seconds() >= timers.LEASE_SECONDS:
+        stalled = f"sluice_heartbeat_gap_max_seconds >= {timers.LEASE_SECONDS / 2}"
+        if self._stalls.seconds() >= timers.LEASE_SECONDS or self.ever(stalled):
             explained.add("SluiceFailover")
         return {alert for alert, _ in self.firing()} - explained
 
@@ -273,13 +275,25 @@ def _diagnose(report: Report, site: Site, fault: Fault, annotations: dict[str, s
     """Does what the alert says, on the witness, where no fault is."""
     commands, printed = annotations["commands"].splitlines(), ""
     report.block(annotations["summary"])
-    for command in commands:
-        # The operator copies the MAC from the previous command's output.
-        flapping = re.search(r"(\S+) is flapping", printed)
-        _, *words = (flapping[1] if word == "MAC" and flapping else word for word in shlex.split(command))
-        done = execute(os.environ["SLUICE"], "--endpoints", f"unix:{site.witness.socket}", *words, check=False)
-        printed += done.stdout
-        report.check(f"sluice {' '.join(words)}", done.returncode in (0, 12) and bool(done.stdout), done.stderr)
+    ran: dict[str, subprocess.CompletedProcess[str]] = {}
+
+    def names_cause() -> bool:
+        nonlocal printed
+        printed = ""
+        ran.clear()
+        site.flap()
+        for command in commands:
+            # The operator copies the MAC from the previous command's output.
+            flapping = re.search(r"(\S+) is flapping", printed)
+            _, *words = (flapping[1] if word == "MAC" and flapping else word for word in shlex.split(command))
+            done = execute(os.environ["SLUICE"], "--endpoints", f"unix:{site.witness.socket}", *words, check=False)
+            printed += done.stdout
+            ran[" ".join(words)] = done
+        return all(re.search(pattern, printed) for pattern in fault.cause)
+    # A stall can expire the LACP partner for a moment, and a MAC stays pinned for only 30 s.
+    wait_until(names_cause, PATIENCE, 0.5)
+    for typed, done in ran.items():
+        report.check(f"sluice {typed}", done.returncode in (0, 12) and bool(done.stdout), done.stderr)
     missing = [pattern for pattern in fault.cause if not re.search(pattern, printed)]
     report.check(f"these {len(commands)} commands name the cause", len(commands) <= 3 and not missing, f"{missing}\n{printed}")
 

@@ -175,13 +175,14 @@ def _is_tunnel_packet(raw: bytes) -> bool:
 
 
 def _forwarder(report: Report, site: Site) -> str:
-    """The trunk that forwards VLAN 10, once one does."""
+    """The trunk that forwards VLAN 10, once one does and VLAN 20 is open too."""
     forwarding: list[str] = []
 
     def is_settled() -> bool:
         forwarding[:] = [trunk for trunk in ("t0", "t1") if site.trace("--in", trunk, "--vlan", 10)[0] == 0]
         exits = {copy["port"] for _, copy in _copies(site.trace("--in", "b3")[1])}
-        return len(forwarding) == 1 and {"accessPorts/a1", "accessPorts/b1", f"trunks/{forwarding[0]}"} <= exits
+        return (len(forwarding) == 1 and {"accessPorts/a1", "accessPorts/b1", f"trunks/{forwarding[0]}"} <= exits
+                and site.trace("--in", "t0", "--hex", _frame(BROADCAST, SERVER, 20, 7).hex())[0] == 0)
 
     if not report.check("traces find one trunk that forwards VLAN 10", wait_until(is_settled, PATIENCE, 0.2)):
         raise LabError(site.gateways[A].said("status"))

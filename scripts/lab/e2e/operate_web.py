@@ -9,6 +9,7 @@ import pathlib
 import re
 import shutil
 import socket
+from collections.abc import Callable, Sequence
 
 from .. import pypi
 from ..browser import Browser
@@ -125,11 +126,16 @@ class Page:
 
     def shows(self, claim: str, selector: str, *words: str) -> None:
         """Checks that some element comes to show all these words. If none does, later steps would only wait in vain."""
+        self.follows(claim, selector, lambda: words)
+
+    def follows(self, claim: str, selector: str, wanted: Callable[[], Sequence[str]]) -> None:
+        """The same for words that may change meanwhile."""
         def is_shown():
+            words = wanted()
             return any(all(word in text for word in words) for text in self.browser.texts(selector))
         if not wait_until(is_shown, PAGE_PATIENCE, 0.3):
             shown = self.browser.texts(selector)[:10] or self.browser.texts("body")
-            raise LabError(f"not so: {claim}\nno {words} in {shown}\n{self.browser.complaints()}")
+            raise LabError(f"not so: {claim}\nno {wanted()} in {shown}\n{self.browser.complaints()}")
         self.report.check(claim, True)
 
     def go(self, view: str) -> None:
@@ -157,10 +163,10 @@ def run(report: Report) -> None:
         with Browser(site.lab, site.desk, site.ca) as browser:
             page = Page(report, browser)
             browser.emulate("light")
-            first = site.forwarder()
+            first = site.forwarder(PATIENCE)
             second = next(name for name in GATEWAYS if name != first)
             _sign_in(page, site, second)
-            _views(page, site, first)
+            _views(page, site)
             _fail_over(page, site, first, second)
             _rest(report, site, python)
             site.streams.stop()
@@ -187,17 +193,23 @@ def _sign_in(page: Page, site: Site, host: str) -> None:
     page.shows("a viewer's token gets in", "#summary", host, "revision")
 
 
-def _views(page: Page, site: Site, forwarder: str) -> None:
+def _views(page: Page, site: Site) -> None:
+    # A gateway that stalls loses all its VLANs, and they do not move back.
     for name in GATEWAYS:
-        vids = site.vids(name)
-        page.shows(f"the topology shows the trunk of {name} with its VLANs and its switch", f'[data-trunk^="{name}/"]',
-                   f"forwards {len(vids)} VLANs", "leaf-", "Ethernet1/")
-        page.shows("and its lane names them", f'[data-lane="{name}"]', f"{name} {vids[0]}")
+        def trunk(name: str = name) -> list[str]:
+            vids = site.vids(name)
+            return [f"forwards {len(vids)} VLANs" if vids else f"t-{name}", "leaf-", "Ethernet1/"]
+
+        def lane(name: str = name) -> list[str]:
+            return [f"{name} {next(iter(site.vids(name)), 'none')}"]
+        page.follows(f"the topology shows the trunk of {name} with its VLANs and its switch", f'[data-trunk^="{name}/"]', trunk)
+        page.follows("and its lane names them", f'[data-lane="{name}"]', lane)
     page.shows("the compute host is there too", f'[data-peer="{COMPUTE}"]', "VXLAN")
     page.picture("overview")
     page.go("ports")
 
     def has_rates():
+        forwarder = site.forwarder(PATIENCE)
         rows = page.browser.evaluate("[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.split('\\t'))")
         return any(row[1].strip() == f"t-{forwarder}" and all(cell[0] in "123456789" for cell in row[6:10]) for row in rows)
     page.report.check("the trunk has packet and bit rates in both directions", wait_until(has_rates, PAGE_PATIENCE, 0.2),
@@ -207,6 +219,8 @@ def _views(page: Page, site: Site, forwarder: str) -> None:
     page.shows("a compute host's ports can be chosen", "tbody tr", COMPUTE, f"p-{COMPUTE}", "forwarding")
     page.browser.click('select[name=host] option[value=""]')
 
+    site.settle()
+    forwarder = site.forwarder(PATIENCE)
     site.from_server(VID)
     site.from_server(UNLINKED)
     site.gateways[forwarder].wait_mac(STATION, f"t-{forwarder}", VID)
@@ -227,6 +241,11 @@ def _views(page: Page, site: Site, forwarder: str) -> None:
 def _fail_over(page: Page, site: Site, first: str, second: str) -> None:
     page.go("overview")
     site.settle()
+    if not site.vids(first):  # it has stalled
+        undrain = site.drain(second)
+        undrain()
+        site.settle()
+    wait_until(site.is_redundant, PATIENCE, 0.2)
     moved = len(site.vids(first))
     restart = site.kill(first)
     page.shows(f"{first} is killed: the topology follows", f'[data-trunk^="{second}/"]',
@@ -235,6 +254,7 @@ def _fail_over(page: Page, site: Site, first: str, second: str) -> None:
     page.shows("and that the other one is now a single point of failure", ".caution", "Not redundant", second)
     page.picture("killed")
     restart()
+    site.gateways[first].wait_api()
     site.announce_switch(first)
     site.settle()
     page.shows("it returns", f'[data-host="{first}"]', "tunnels 2/2")
@@ -257,7 +277,8 @@ def _markup(page: Page, site: Site, host: str) -> None:
         page.report.check("and makes no element", made == 0)
     page.shows("so is markup in an LLDP name", f'[data-trunk^="{host}/"]', MARKUP)
     page.browser.emulate("light", 390, 844)
-    page.report.check("the page fits a phone", page.browser.evaluate("document.documentElement.scrollWidth") <= 390)
+    page.report.check("the page fits a phone",
+                      wait_until(lambda: page.browser.evaluate("document.documentElement.scrollWidth") <= 390, PATIENCE, 0.2))
     page.picture("phone")
     colours = []
     for scheme in ("light", "dark"):

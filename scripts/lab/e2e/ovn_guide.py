@@ -92,7 +92,7 @@ def _guests(report: Report, pair: OvnPair) -> None:
 
 
 def _bad_rows(report: Report, pair: OvnPair) -> None:
-    name = pair.holder()
+    name = _forwarder(pair, VID)
     gateway, vtep = pair.gateways[name], pair.vteps[name]
     start = vtep.stop_controller()
     vtep.ctl("add-ucast-remote", "web", "no-mac", pair.hypervisors["hv-1"].v4, "--", "unbind-ls", name, "gw", str(VID))
