@@ -81,10 +81,7 @@ def _false_claims(rack, claims):
             return rack.messages(SURVIVOR, "CLAIM_UNVERIFIED")
         rack.check("an end host replays and forges claims, which are reported", wait_until(is_reported, PATIENCE, 0.2))
     rack.check(f"{SURVIVOR} still forwards alone", rack.forwards_all(SURVIVOR) and rack.messages(SURVIVOR, "FORWARDING_ALONE"))
-    last = rack.streams.mark()
-    rack.flows()  # so that no earlier frame is still on its way
-    lost = sum(rack.streams.lost_at(name, way.sink, first, last) for name, way in rack.streams.ways.items())
-    check_lossless(rack.report, "false claims", lost, stalls.seconds())
+    check_lossless(rack.report, "false claims", rack.lost(first), stalls.seconds())
 
 
 def _others_boot(rack):
