@@ -1,5 +1,6 @@
 """Disks that are full or damaged, under members of a cluster and under the site file."""
 
+import json
 import os
 import pathlib
 
@@ -52,29 +53,28 @@ def _nearly_full(report, trio, disk):
 def _full(report, trio, disk):
     first, third = trio.gateways["gw-a"], trio.gateways["gw-c"]
     disk.fill(0)
-    names = [f"full-{number}" for number in range(30)]
-    made = [first.cli("apply", "-f", "-", text=(BRIDGE % name) + f"    # {'x' * 4000}\n",
-                      check=False).returncode for name in names]
+    made = []
+
+    def is_store_closed():
+        # The first changes may fit into free pages of the store's file.
+        bridges = [{"name": f"full-{len(made)}-{number}"} for number in range(10)]
+        made.append(first.cli("apply", "-f", "-", text=json.dumps({"bridges": bridges}), check=False).returncode)
+        return any(reason == "STORE_UNAVAILABLE" for reason, _ in third.reasons())
+    closed = wait_until(is_store_closed, 4 * PATIENCE, 0.1)
     report.check("its disk is full: the others go on", set(made) <= {0, 7}, made)
+    report.check("it cannot write what they agree on, and says so: STORE_UNAVAILABLE", closed,
+                 third.cli("status", check=False).stdout)
     report.check("and it forwards", _forwards(trio))
-    wait_until(lambda: third.cli("get", f"bridges/{names[-1]}", check=False).returncode == 0
-               or any(reason == "STORE_UNAVAILABLE" for reason, _ in third.reasons()), PATIENCE, 0.1)
-    behind = third.cli("get", f"bridges/{names[-1]}", check=False).returncode != 0
-    if behind:
-        told = third.wait_reason("STORE_UNAVAILABLE", seconds=20)
-        report.check("it cannot write what they agree on, and says so: STORE_UNAVAILABLE", told,
-                     third.cli("status", check=False).stdout)
-    else:
-        report.say("(What was written found place in what the store had allocated before.)")
     disk.empty()
-    back = wait_until(lambda: third.cli("get", f"bridges/{names[-1]}", check=False).returncode == 0,
+    back = wait_until(lambda: third.cli("get", f"bridges/full-{len(made) - 1}-0", check=False).returncode == 0,
                       60, 0.2)
     report.check("when there is space again it catches up without a restart", back,
                  third.cli("status", check=False).stdout)
+    # A write from before the disk was emptied may close the store once more.
+    report.check("accepts changes", wait_until(lambda: third.cli(
+        "apply", "-f", "-", text=BRIDGE % "space", check=False).returncode in (0, 7), 60, 0.2), third.said("status"))
     report.check("says nothing of the store any more",
                  third.wait_reason("STORE_UNAVAILABLE", there=False, seconds=30))
-    written = third.cli("apply", "-f", "-", text=BRIDGE % "space", check=False)
-    report.check("accepts changes", written.returncode in (0, 7), written.stderr)
     report.check("and every member has the same state", trio.hashes_equal())
 
 
