@@ -132,7 +132,7 @@ def _answered(rig):
               "where it came from, and flooded nowhere", ("a1", asked), {"a1": answer},
               consumed=suppressed)
     rig.check("the same request again is flooded", ("a1", asked), everywhere(asked))
-    _announce(rig)  # from 10 s after its last word, the owner gets the question too
+    _announce(rig)  # an entry older than 10 s is verified with its owner
     asked = solicit(GUEST, IP6_GUEST, IP6_FAR)
     advert = bytes(Ether(src=FAR_GUEST, dst=GUEST) / IPv6(src=IP6_FAR, dst=IP6_GUEST, hlim=255)
                    / ICMPv6ND_NA(tgt=IP6_FAR, R=0, S=1, O=1)
