@@ -307,7 +307,7 @@ conditions! {
         meaning: "Another member's heartbeats no longer arrive on one path, while they do on another.",
         effect: "Forwarding and fail-over go on by the other path. A gateway that is heard only on the underlay may be unable to follow changes.",
         remedy: "Repair the path that the message names. A cluster address must pass UDP, and the underlay must pass tunnel packets with VNI 0.",
-        details: "It is raised after three seconds, or longer with slow fail-over timers. The underlay is a path between gateways of release 0.3.0 or later that share a tunnel zone.";
+        details: "It is raised after three seconds, or longer with slow fail-over timers. The underlay is a path between gateways that share a tunnel zone.";
     MemberRefuses = "MEMBER_REFUSES", Warning,
         meaning: "Another member cannot run a revision that the cluster has committed.",
         effect: "That member runs only a part of the revision, or an older one.",

@@ -270,7 +270,7 @@ const FAMILIES: &[Family] = &[
     Family::gauge(
         "sluice_cluster_member_clock_skew_seconds",
         &["member"],
-        "How far the member's wall clock is from the cluster time, in either direction. Absent for a member that is not reachable or runs a release before 0.3.0.",
+        "How far the member's wall clock is from the cluster time, in either direction. Absent for a member that is not reachable or reports no clock.",
         |sample, out| {
             sample.members.iter().try_for_each(|one| {
                 one.clock_skew.map_or(Ok(()), |skew| out.seconds(&[one.name.as_str()], skew))
