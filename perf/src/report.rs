@@ -49,7 +49,7 @@ impl Points {
             Self::Tunnel(_) => {
                 "in process, one core, no device: a source writes UDP packets in tagged frames of \
                  64 octets, or the same in a tunnel's packets, into 512 buffers of 2 KiB, bursts \
-                 of 32, learning on, stations in random order, one bridge and one VNI for each \
+                 of 64, learning on, stations in random order, one bridge and one VNI for each \
                  VLAN; TSC cycles per packet, median (least, most) of the runs"
             }
             Self::Flood(_) => {

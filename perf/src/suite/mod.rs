@@ -118,7 +118,7 @@ const SPECS: [Spec; 16] = [
         id: "P2",
         question: "What does a larger MAC table cost?",
         method: "In process, one core, no device: a source writes frames of 64 octets, the real burst function forwards \
-                 them 32 at a time, a sink takes them back; every frame has to leave where it should. The same loop \
+                 them 64 at a time, a sink takes them back; every frame has to leave where it should. The same loop \
                  without the forwarder is the empty loop, which is never subtracted.",
         run: in_process::mac_counts,
     },
