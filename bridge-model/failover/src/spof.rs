@@ -1,8 +1,8 @@
 //! Finds single points of failure: VLANs that the loss of one host, trunk, arbiter or network would stop. Also finds
 //! VLANs that have already stopped.
 
+mod adopted;
 mod networks;
-mod stranded;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,7 +94,7 @@ impl Finder {
 pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
     let mut waiting = state.waiting(|host| !missing.gone.contains(host), &missing.trunks_down);
     waiting.extend(state.waiting_after_restore());
-    stranded::add(state, missing, &mut waiting);
+    adopted::add(state, missing, &mut waiting);
     let lost_arbiters = lost_arbiters(state, &missing.gone);
     let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
     if gateways.count() < 2 {

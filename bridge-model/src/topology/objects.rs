@@ -265,7 +265,7 @@ site_keys! {
         name: Name => Key::new("name", NAME).identity();
         /// The gateway bridge that it belongs to.
         gateway_bridge: Name => Key::new("gatewayBridge", NAME);
-        /// What carries it; `None` is a trunk that is not cabled yet.
+        /// The interface or LAG that carries the trunk; `None` if it is not cabled yet.
         attachment: Option<Attachment> = None => ATTACHMENT;
         /// The VIDs that it carries; frames of others are dropped as vlan_unknown.
         /// In transit, the default also has a native VLAN that leaves untagged.
@@ -305,7 +305,7 @@ site_keys! {
             .note("See [Loop probes](../redundancy/spanning-tree.md#loop-probes).");
         /// Each link of the trunk announces the host, the port, the VLANs and the LAG by LLDP.
         lldp: bool = true => Key::new("lldp", BOOL).note("See [LLDP](../setup/trunks.md#lldp).");
-        /// Where copies of its frames go.
+        /// Port mirroring: the destination of copies of its frames.
         mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }
     fn unattached(name: Name, gateway_bridge: Name);
@@ -357,7 +357,7 @@ site_keys! {
     /// Carries the frames of one VID of a gateway bridge into one bridge.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct VlanLink {
-        /// Which VID of which gateway bridge.
+        /// The gateway bridge and the VID.
         key: LinkKey => Group::<LinkKey, _>::inline();
         /// The bridge.
         bridge: Name => Key::new("bridge", NAME);
@@ -375,7 +375,7 @@ site_keys! {
         name: Name => Key::new("name", NAME).identity();
         /// The bridge that it belongs to.
         bridge: Name => Key::new("bridge", NAME);
-        /// What it is plugged into; `None` is a port that is not plugged in yet.
+        /// The port's interface; `None` if it is not plugged in yet.
         binding: Option<Binding> => BINDING;
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
         admin: AdminState = AdminState::Up => Key::new("admin", ADMIN);
@@ -396,7 +396,7 @@ site_keys! {
         /// shows a loop.
         loop_probes: bool = true => Key::new("loopProbes", BOOL)
             .note("See [Loop probes](../redundancy/spanning-tree.md#loop-probes).");
-        /// Where copies of its frames go.
+        /// Port mirroring: the destination of copies of its frames.
         mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }
     pub fn new(name: Name, bridge: Name, binding: Option<Binding>);
@@ -428,7 +428,7 @@ site_keys! {
     /// A MAC that the administrator has fixed to a port.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct StaticMac {
-        /// Which MAC of which bridge.
+        /// The bridge and the MAC address.
         key: StaticKey => Group::<StaticKey, _>::inline();
         /// The trunk, access port or tunnel that the MAC is behind, on any host.
         port: Name => Key::new("port", NAME)

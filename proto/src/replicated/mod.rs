@@ -6,19 +6,19 @@
 //! This module must not depend on how the state machine processes these values.
 
 mod answer;
+mod assignment;
 mod change;
 mod command;
 mod failure;
 mod members;
 mod record;
 mod refusal;
-mod rights;
 mod rotation;
 mod state;
 
 use prost::Message as _;
 
-use rights::{decode_assignment, decode_assignments};
+use assignment::{decode_assignment, decode_assignments};
 
 pub use answer::answer;
 pub use change::change;
