@@ -36,8 +36,8 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             ("The object does not exist.", "See what exists with `sluice get KIND`.")
         }
         ErrorReason::NotInThisRelease => (
-            "The site model accepts this, but the data plane of this release does not implement it.",
-            "Leave it out; the message names the object.",
+            "A host runs a release that lacks the method, or the log version that the cluster uses.",
+            "Upgrade the host that the message names, or check the name of the method.",
         ),
         ErrorReason::LimitExceeded => (
             "The request exceeds a limit of this host.",
