@@ -141,6 +141,7 @@ fn not_collecting(open: &InterfaceImage) -> InterfaceImage {
         lag_member: u16::MAX,
         transit: 0,
         is_in_transit: false,
+        holds_frames: false,
         reserved: Box::new(ReservedImage {
             link_local,
             registration: [drop; 16],

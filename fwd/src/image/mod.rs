@@ -125,6 +125,8 @@ pub(crate) struct InterfaceImage {
     transit: u16,
     /// These are the tables of a trunk's transit variant.
     pub(crate) is_in_transit: bool,
+    /// Arriving frames wait in the receive queue, because this is an access port without carrier.
+    pub(crate) holds_frames: bool,
     pub(crate) reserved: Box<ReservedImage>,
 }
 

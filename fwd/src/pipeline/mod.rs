@@ -157,6 +157,12 @@ impl<F: Frame> Worker<F> {
         self.receiver.current.image.epoch()
     }
 
+    /// Whether the frames that arrive on `interface` are to wait in its receive queue for a later image (rule 2.3).
+    #[inline]
+    pub fn holds_frames(&self, interface: InterfaceId) -> bool {
+        self.receiver.current.image.interface(interface).holds_frames
+    }
+
     /// Forwards the frames that `interface` received, in order. `frames` is empty afterwards: every frame is in a TX
     /// buffer, punted or dropped. `now` must never decrease. Returns how long to pause the RX queue.
     #[inline]

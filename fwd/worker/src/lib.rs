@@ -20,6 +20,7 @@ mod backoff;
 mod capture;
 mod frame;
 mod handle;
+mod hold;
 mod io;
 mod links;
 mod offload;

@@ -4,6 +4,7 @@ use crate::backoff::{Backoff, Sharing};
 use crate::capture::CaptureCommands;
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
+use crate::hold::Hold;
 use crate::io::DpdkIo;
 use crate::offload;
 use crate::originate::Originated;
@@ -47,6 +48,7 @@ struct Polled {
     interface: InterfaceId,
     queue: RxQueue,
     pause: Pause,
+    hold: Hold,
 }
 
 /// One worker, on its own thread.
@@ -70,7 +72,8 @@ impl Loop {
         let interface = attachment.interface;
         for queue in attachment.receive.drain(..) {
             let polling = Polling::paced_if(queue.is_vhost());
-            self.receive.add(Polled { interface, queue, pause: Pause::NONE }, polling);
+            let polled = Polled { interface, queue, pause: Pause::NONE, hold: Hold::NEW };
+            self.receive.add(polled, polling);
         }
         self.io.attach(attachment);
     }
@@ -141,12 +144,13 @@ impl Loop {
         self.rings.taps.poll(&mut self.worker);
         let iteration = Iteration { now, pace: self.pace, sweep };
         let mut burst: FrameBurst<MbufFrame> = ArrayVec::new();
-        let mut busy = self.receive.poll(&iteration, |Polled { interface, queue, pause }| {
+        let mut busy = self.receive.poll(&iteration, |Polled { interface, queue, pause, hold }| {
             if pause.skip_poll() && sweep != Sweep::All {
                 // The paused queue has a backlog, so report it as busy to prevent a sleep.
                 return true;
             }
-            let has_frames = queue.receive(&mut burst) > 0;
+            let is_held = self.worker.holds_frames(*interface);
+            let has_frames = hold.poll(is_held, || queue.receive(&mut burst) > 0);
             if has_frames && queue.has_offloads() {
                 *pause =
                     offload::forward(&mut self.worker, &mut self.io, *interface, &mut burst, now);

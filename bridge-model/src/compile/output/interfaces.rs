@@ -24,6 +24,9 @@ pub struct InterfaceTable {
     pub reserved: ReservedTable,
     /// The classes that apply while another host is the DF. With `None`, data frames are dropped then.
     pub transit: Option<Box<TransitClasses>>,
+    /// Whether arriving frames wait in the receive queue for tables in which the link is up (rule 2.3). Never set for a
+    /// trunk or the underlay, where a late BPDU, claim or BFD packet would count as a current one.
+    pub holds_frames: bool,
 }
 
 /// The classes of frames that pass from trunk to trunk without entering a bridge.

@@ -79,6 +79,8 @@ impl Builder<'_> {
         let (link_port, first_link_port) = self.link_ports(id);
         // LACP tracks the link state of a LAG member itself, and decides whether it accepts frames.
         let is_down = view.link == Link::Down && trunk.is_none_or(|trunk| trunk.lag.is_none());
+        let is_access_only =
+            access.is_some() && trunk.is_none() && matches!(self.on_underlay(id), OnUnderlay::No);
         let (untagged, tagged, reserved) = if is_down {
             let drop = Class::Drop(DropReason::RxLinkDown);
             (drop.clone(), TaggedClasses::All(drop), reserved::drop_all(DropReason::RxLinkDown))
@@ -102,6 +104,7 @@ impl Builder<'_> {
             tagged_port: trunk_port.or(access_port).or(first_link_port),
             reserved,
             transit: self.transit(ports).filter(|_| !is_down).map(Box::new),
+            holds_frames: is_down && is_access_only,
         }
     }
 

@@ -95,6 +95,23 @@ fn c7_tagged_underlay_link_coexists_with_access_port_or_trunk() {
 }
 
 #[test]
+fn only_an_access_port_alone_on_a_down_link_holds_frames() {
+    let holds = |text: &str, view: &HostView| {
+        compiled(&topology(text), view).tables.interfaces.iter().any(|table| table.holds_frames)
+    };
+    let with_trunk = format!(
+        "{SITE}gatewayBridges: [{{name: gw}}]\n\
+         trunks: [{{name: t, gatewayBridge: gw, host: h, interface: vm1}}]\n"
+    );
+    assert!(holds(SITE, &down("vm1")));
+    assert!(!holds(SITE, &here()), "the link is up");
+    assert!(!holds(SITE, &down("eth1")), "nothing is bound");
+    assert!(!holds(SITE, &down("up0")), "an underlay link");
+    assert!(!holds(&on_vlan("vm1"), &down("vm1")), "beside an underlay link");
+    assert!(!holds(&with_trunk, &down("vm1")), "beside a trunk");
+}
+
+#[test]
 fn c7_kernel_tap_accepts_only_untagged_frames() {
     let text = on_vlan("eth1").replace("'2001:db8::1/64']}]", "'2001:db8::1/64'], kernel: tap0}]");
     let found = site(&text);

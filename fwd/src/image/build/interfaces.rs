@@ -89,6 +89,7 @@ impl<'a> Builder<'a> {
             lag_member: 0,
             transit: 0,
             is_in_transit: false,
+            holds_frames: interface.holds_frames,
             reserved: Box::new(self.reserved(&interface.reserved)?),
         })
     }
@@ -137,6 +138,7 @@ impl<'a> Builder<'a> {
             lag_member: 0,
             transit: 0,
             is_in_transit: false,
+            holds_frames: false,
             reserved: Box::new(ReservedImage {
                 link_local: [action; 16],
                 registration: [action; 16],

@@ -78,6 +78,33 @@ fn frames_for_a_down_link_count_as_tx_link_down() {
 }
 
 #[test]
+fn access_port_frames_wait_for_link_up_and_trunk_frames_are_dropped() {
+    let env = TestEnv::new();
+    let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);
+    let [up0, vm1, vm2] = &mut far;
+    gateway.publish_with_links_down(&["up0", "vm1"]);
+    gateway.wait(|gateway| gateway.publisher.is_quiescent());
+
+    // Counters appear at the end of an iteration, which has polled every queue.
+    up0.send(&frame(0xff, 1, Some(10), 0));
+    gateway.wait(|gateway| gateway.dropped(DropReason::RxLinkDown) == 1);
+    vm1.send(&frame(0xff, 2, None, 0));
+    for serial in 1..3 {
+        up0.send(&frame(0xff, 1, Some(10), serial));
+        gateway.wait(|gateway| gateway.dropped(DropReason::RxLinkDown) > u64::from(serial));
+    }
+    gateway.republish();
+    gateway.wait(|gateway| gateway.publisher.is_quiescent());
+
+    up0.expect(&frame(0xff, 2, Some(10), 0));
+    vm2.expect(&frame(0xff, 2, None, 0));
+    gateway.wait(|gateway| gateway.learner.statistics().entries == 1);
+    gateway.stop();
+    let accounting = gateway.counters().accounting();
+    assert_eq!((accounting.received, accounting.dropped, accounting.difference()), (4, 3, 0));
+}
+
+#[test]
 fn full_device_drops_frames_without_blocking_the_worker() {
     let env = TestEnv::new();
     let (mut gateway, mut far) = Gateway::with_links(&env, 1, Sharing::Shared);

@@ -179,7 +179,7 @@ impl Gateway {
         let mut learner = Learner::new(&options).unwrap();
         let ticks_per_second = rte_rs::ticks_per_second(&env.eal);
         let epoch = Epoch(1);
-        let image = build(&mut learner, &mut slots, epoch, ticks_per_second);
+        let image = build(&mut learner, &mut slots, epoch, ticks_per_second, &[]);
         let (publisher, receivers) = publication(workers, &image);
         let links = Links::new(INTERFACES.len());
         let (devices, queues): (Vec<_>, Vec<_>) =
@@ -277,8 +277,14 @@ impl Gateway {
 
     /// Publishes the same tables as a new image.
     pub(crate) fn republish(&mut self) {
+        self.publish_with_links_down(&[]);
+    }
+
+    /// Publishes tables in which the named interfaces have no carrier.
+    pub(crate) fn publish_with_links_down(&mut self, down: &[&str]) {
         self.epoch.0 += 1;
-        let image = build(&mut self.learner, &mut self.slots, self.epoch, self.ticks_per_second);
+        let image =
+            build(&mut self.learner, &mut self.slots, self.epoch, self.ticks_per_second, down);
         self.publisher.publish(&image);
     }
 
@@ -318,13 +324,14 @@ fn build(
     slots: &mut CounterSlots,
     epoch: Epoch,
     ticks_per_second: u64,
+    down: &[&str],
 ) -> Arc<Image> {
     let topology = site::parse("site", SITE).unwrap();
     let interface = |name: &str| InterfaceView {
         name: name.parse().unwrap(),
         mtu: 1500,
         mac: MacAddr::ZERO,
-        link: Link::Up,
+        link: if down.contains(&name) { Link::Down } else { Link::Up },
     };
     let view = HostView::new("gw".parse().unwrap(), INTERFACES.map(interface).into());
     let compiled = compile(&topology, &view, &mut Numbering::default()).unwrap();
