@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use bridge_model::compile::{HostView, Link, Scope, UnderlayTable};
 use bridge_model::types::{MacAddr, Name};
 use failover::gateway::{Event, Host};
+use pmd_config::node::Kind;
 
 use crate::drivers::failover::LeaseKeeper;
+use crate::drivers::kernel_taps::link_local::{self, Identifier};
 use crate::drivers::protocols::Report;
 use crate::state::SiteView;
+use crate::state::interface::Interface;
 use crate::state::interfaces::Interfaces;
 
 /// Applies one report to `view`. Returns true if the site must be recompiled.
@@ -57,18 +60,20 @@ pub(super) fn forget_removed(view: &mut HostView, table: &UnderlayTable) {
 }
 
 /// Gives each kernel tap the MAC of its underlay link, because the kernel accepts only frames addressed to the
-/// interface's own MAC.
+/// interface's own MAC. The tap's link-local address follows.
 pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
     for link in &table.links {
         let Some(kernel) = link.kernel else { continue };
         let Some(interface) = interfaces.get(kernel) else { continue };
-        if interface.mac() == link.mac || link.mac == MacAddr::ZERO {
+        let old_mac = interface.mac();
+        if old_mac == link.mac || link.mac == MacAddr::ZERO {
             continue;
         }
         match interface.share_mac(link.mac) {
             Ok(true) => {
                 let (name, mac) = (&interface.name, link.mac);
                 tracing::info!(interface = %name, %mac, "tap has the address of its underlay link");
+                renew_link_local(interface, old_mac, interfaces.get(link.interface));
             }
             Ok(false) => {}
             Err(error) => {
@@ -76,6 +81,16 @@ pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
                 tracing::error!(interface = %name, %error, "cannot share the address of the underlay link");
             }
         }
+    }
+}
+
+/// Replaces the link-local address that `tap` derived from `old_mac`, now that it has the MAC of `uplink`.
+fn renew_link_local(tap: &Interface, old_mac: MacAddr, uplink: Option<&Interface>) {
+    let Some(index) = tap.kernel_index() else { return };
+    let is_shared = uplink.is_some_and(|one| matches!(one.config.kind, Kind::AfPacket { .. }));
+    let identifier = if is_shared { Identifier::Alternate } else { Identifier::Standard };
+    if let Err(error) = link_local::replace(index, old_mac, tap.mac(), identifier) {
+        tracing::error!(interface = %tap.name, %error, "cannot give the tap its link-local address");
     }
 }
 

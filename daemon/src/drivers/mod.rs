@@ -7,6 +7,7 @@ pub mod events;
 pub mod fabric;
 pub mod failover;
 pub mod interface_files;
+pub mod kernel_taps;
 pub mod link_watchdog;
 pub mod mac_learning;
 pub mod mac_sync;

@@ -20,6 +20,7 @@ use crate::api::recovery::Recovery;
 use crate::api::{self, ApiHandle};
 use crate::drivers::fabric;
 use crate::drivers::failover::LeaseKeeper;
+use crate::drivers::kernel_taps;
 use crate::drivers::link_watchdog::LinkWatchdog;
 use crate::drivers::mac_sync;
 use crate::drivers::recent_macs;
@@ -102,6 +103,7 @@ pub fn run(node_path: &Path) -> Result<(), FatalError> {
         if let Some(address) = engine.listeners.metrics {
             tokio::spawn(api::metrics::serve(address, Arc::clone(&engine.shared), cluster.clone()));
         }
+        kernel_taps::start(&engine.shared, &engine.listeners.state).map_err(|why| error(&why))?;
         let line = status_line(&engine.shared);
         tracing::info!(socket = %engine.listeners.socket.display(), status = line, "ready");
         systemd::ready(&line);

@@ -1,6 +1,7 @@
 //! Underlay tests with one gateway and a Linux network namespace as its neighbour.
 
 mod controller;
+mod tap_restart;
 
 use std::fs;
 use std::process::{Child, Command, Stdio};

@@ -149,12 +149,14 @@ class Scene:
         expect(report, "and the local MAC is advertised again", self.is_advertised, True)
 
         indexes = "cat /sys/class/net/sl*/ifindex"
-        before = self.shell(indexes)
+        link_local = "ip -6 -brief address show dev tap0 scope link"
+        before, address = self.shell(indexes), self.shell(link_local)
         gateway.kill()
         gateway.restart()
         wait_up(gateway)
         expect(report, "a new daemon forwards again", lambda: self.sent_to(_SINGLE), _LEAVES[1:])
         report.check("with the mirror of the old one", self.shell(indexes) == before)
+        report.check("and the same link-local address", self.shell(link_local) == address, (address, self.shell(link_local)))
 
     def overrun(self) -> None:
         """More notifications than the socket holds, and behind them the loss of a device."""

@@ -1,0 +1,80 @@
+//! Keeps the IP addresses of the underlay links' kernel taps the same from one run to the next.
+//!
+//! A tap disappears with the daemon, and its successor starts with a random MAC and no addresses. [`link_local`] derives
+//! the link-local address from the link's MAC. The thread `sluice-taps` restores the site's addresses, as `keeper`
+//! decides.
+
+mod keeper;
+pub mod link_local;
+mod netlink;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use bridge_model::compile::UnderlayLinkTable;
+use nix::errno::Errno;
+
+use self::keeper::{Keeper, Tap};
+use self::netlink::Monitor;
+use crate::state::Shared;
+
+/// Starts the thread, which runs until the process exits and keeps its file in the folder `state`.
+///
+/// Call this as the daemon announces readiness: start-up scripts run then, and their grace period begins with this call.
+///
+/// # Errors
+/// The thread cannot be spawned.
+pub fn start(shared: &Arc<Shared>, state: &Path) -> io::Result<()> {
+    let (shared, path) = (Arc::clone(shared), state.join("tap-addresses"));
+    let thread = std::thread::Builder::new().name("sluice-taps".to_owned());
+    thread.spawn(move || run(&shared, &path)).map(drop)
+}
+
+fn run(shared: &Shared, path: &Path) {
+    let monitor = match Monitor::open() {
+        Ok(monitor) => monitor,
+        Err(error) => {
+            tracing::warn!(%error, "cannot open a netlink socket, so taps lose their addresses at a restart");
+            return;
+        }
+    };
+    let mut keeper = Keeper::parse(&fs::read_to_string(path).unwrap_or_default());
+    loop {
+        let taps = open_taps(shared);
+        for tap in keeper.take_due(shared.now(), &taps) {
+            restore(&tap);
+        }
+        if keeper.has_unrecorded(&taps)
+            && let Ok(assigned) = netlink::addresses()
+            && keeper.record(&taps, &assigned)
+            && let Err(error) = atomic_file::publish(path, keeper.to_text().as_bytes())
+        {
+            tracing::warn!(path = %path.display(), %error, "cannot save the addresses of the taps, so a restart loses them");
+        }
+        monitor.wait();
+    }
+}
+
+/// Returns the open taps of the underlay links, each with its link's addresses.
+fn open_taps(shared: &Shared) -> Vec<Tap> {
+    let (site, interfaces) = (shared.site(), shared.interfaces.all());
+    let tap_of = |link: &UnderlayLinkTable| {
+        let tap = interfaces.get(link.kernel?).filter(|interface| interface.is_tap())?;
+        let index = tap.kernel_index()?;
+        Some(Tap { name: tap.name.clone(), index, addresses: link.addresses.clone() })
+    };
+    site.tables.underlay.links.iter().filter_map(tap_of).collect()
+}
+
+fn restore(tap: &Tap) {
+    for &address in &tap.addresses {
+        match netlink::add(tap.index, address) {
+            Ok(()) => tracing::info!(interface = %tap.name, %address, "tap address restored"),
+            Err(Errno::EEXIST) => {}
+            Err(error) => {
+                tracing::error!(interface = %tap.name, %address, %error, "cannot restore the tap's address: add it with `ip address add`");
+            }
+        }
+    }
+}
