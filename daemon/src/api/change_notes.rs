@@ -1,14 +1,14 @@
 //! Site-wide checks of a change: limits and warnings, including those of other hosts.
 
-use bridge_model::preflight::lint::{Line, Lint, Warning};
+use bridge_model::preflight::lint::{Line, Lint, Warning, vlan_moves};
 use bridge_model::topology::Topology;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
 use crate::state::Shared;
 
-/// Returns the notes for the response to a change that results in `site`: this host's compiler notes, the warnings and
-/// hints of `sluice check`, and the members that are not following changes.
+/// Returns the notes for the response to a change that results in `site`: this host's compiler notes, the VLANs that
+/// may move to another trunk, the warnings and hints of `sluice check`, and the members that are not following changes.
 ///
 /// # Errors
 /// The change takes a host over a limit.
@@ -24,7 +24,8 @@ pub(super) fn notes(
     let noted = notes.iter().filter_map(|note| note.split(' ').next());
     let warnings = after.warnings.fold(&before.warnings, noted);
     let hints = after.hints.fold(&before.hints, []);
-    notes.extend(warnings.iter().chain(&hints).map(ToString::to_string));
+    let moves = vlan_moves(before.site(), site);
+    notes.extend(moves.iter().chain(&warnings).chain(&hints).map(ToString::to_string));
     let observed = shared.observed.lock();
     notes.extend(observed.cluster.refusals.iter().map(ToString::to_string));
     Ok(notes)

@@ -65,6 +65,7 @@ def run(report):
         _refused(rig)
         _stacks(rig)
         _judged_by_tshark(report, rig)
+        _trunk_for_a_vm(report, rig)
 
 
 def _flooding(rig):
@@ -172,3 +173,11 @@ def _judged_by_tshark(report, rig):
     inner = tshark_fields(rig.pcap("a1"), "vlan.id")
     report.check("tshark finds one tag on access port a1, the inner 77, and no other",
                  sorted(row[0] for row in inner if row[0]) == ["77"], inner)
+
+
+def _trunk_for_a_vm(report, rig):
+    trunk = "trunks: [{name: fw, gatewayBridge: gw, host: gw-a, interface: fw}]\n"
+    for command in ("diff", "apply"):
+        done = rig.gateway.cli(command, "-f", "-", text=trunk, check=False)
+        report.check(f"`{command}` names the trunk that may lose its VLANs to a new one",
+                     "trunks/fw: it may take VLANs 10,20 from trunks/t1" in " ".join(done.stdout.split()), done)

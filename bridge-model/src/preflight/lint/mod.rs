@@ -7,6 +7,7 @@
 
 mod capacity;
 mod findings;
+mod moves;
 mod report;
 mod rules;
 mod span;
@@ -15,6 +16,7 @@ mod warning;
 
 pub use capacity::{Excess, Limit};
 pub use findings::Findings;
+pub use moves::vlan_moves;
 pub use report::{Line, SHOWN_PER_PROBLEM};
 pub use rules::unused_seeds;
 pub use warning::{Incompatibility, Problem, Warning};
