@@ -207,7 +207,8 @@ impl Member {
 
     /// Returns how to treat data frames. A port that left cleanly keeps collecting until the partner confirms that it
     /// has stopped sending, or frames in flight would be lost. The wait is bounded: Open vSwitch never confirms, and
-    /// sends a copy of every flooded frame to a port that it took out of the LAG.
+    /// sends a copy of every flooded frame to a port that it took out of the LAG. A port that waits for an expired
+    /// partner collects too, because the partner starts to send as soon as it hears us.
     pub(super) fn wanted_data(&mut self, now: Duration) -> Data {
         if self.mux.state == MuxState::Working {
             (self.has_worked, self.lingers_until) = (true, None);
@@ -225,7 +226,8 @@ impl Member {
             && self.receiver.is_matched
             && !partner.has(State::DEFAULTED);
         (self.has_worked, self.lingers_until) = (lingers, until.filter(|_| lingers));
-        if lingers { Data::Collecting } else { Data::Closed }
+        let awaits_partner = self.mux.state == MuxState::Attached && self.receiver.has_stale_sync;
+        if lingers || awaits_partner { Data::Collecting } else { Data::Closed }
     }
 
     /// Runs the timers, and returns the PDU to send, if any.

@@ -14,10 +14,12 @@
 //! that include the host's number ([`bridge_model::lacp::port_number`]). A host never changes that
 //! identity. It leaves by [`Event::HoldHost`], which clears only the Sync bit.
 //!
-//! Three things differ from the standard:
+//! Four things differ from the standard:
 //!
 //! * A port whose partner has timed out clears Sync at once, because partners go by that bit alone
 //!   and would keep sending.
+//! * A port does not start to distribute while its partner signals Expired. Open vSwitch signals
+//!   Sync and Collecting in that state, but drops our frames.
 //! * A port without a partner carries nothing, unless it may fall back.
 //! * Ports join without the aggregate wait once every port whose link is up has heard the same
 //!   partner.
@@ -306,7 +308,9 @@ fn member_view(member: &Member) -> MemberView {
     let why_not = member.refusal.or(match member.mux.state {
         MuxState::Working => None,
         MuxState::Detached | MuxState::Waiting => Some(WhyNot::Joining),
-        MuxState::Attached if member.receiver.is_matched => Some(WhyNot::PartnerNotInSync),
+        MuxState::Attached if member.receiver.is_matched && !member.receiver.has_stale_sync => {
+            Some(WhyNot::PartnerNotInSync)
+        }
         MuxState::Attached => Some(WhyNot::NotMatched),
     });
     let [actor_churn, partner_churn] =

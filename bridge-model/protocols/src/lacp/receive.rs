@@ -85,12 +85,15 @@ pub(super) enum Identity {
 pub(super) struct Receiver {
     pub(super) state: ReceiveState,
     /// The partner; all zero if there is none. Its `SYNC` bit is set only while its PDUs describe
-    /// us correctly.
+    /// us correctly, and not while `has_stale_sync` holds.
     pub(super) partner: Participant,
     /// The partner's last PDU described this port correctly.
     pub(super) is_matched: bool,
     /// The partner's last PDU showed this port as in sync.
     pub(super) believes_in_sync: bool,
+    /// The partner's last PDU signalled Sync together with Expired while this port was not distributing. An expired
+    /// partner has not heard us, and drops our frames whatever its other bits say.
+    pub(super) has_stale_sync: bool,
     /// When the partner times out.
     pub(super) deadline: Option<Duration>,
 }
@@ -102,6 +105,7 @@ impl Receiver {
             partner: DEFAULT_PARTNER,
             is_matched: false,
             believes_in_sync: false,
+            has_stale_sync: false,
             deadline: None,
         }
     }
@@ -168,8 +172,14 @@ impl Receiver {
             || pdu.partner.is_same_port(actor)
                 && aggregation(pdu.partner.state) == aggregation(actor.state);
         self.believes_in_sync = pdu.partner.state.has(State::SYNC);
+        let is_distributing = is_same && actor.state.has(State::DISTRIBUTING);
+        self.has_stale_sync = self.is_matched
+            && !is_distributing
+            && pdu.actor.state.has(State::SYNC.with(State::EXPIRED));
         self.partner = pdu.actor;
-        if !self.is_matched {
+        // Our next PDU echoes the cleared bit, which makes the partner reply at once (`update_NTT`). A change of its
+        // Expired bit alone would not be sent before its next periodic PDU.
+        if !self.is_matched || self.has_stale_sync {
             self.partner.state = self.partner.state.without(State::SYNC);
         }
         self.state = self.state.after(ReceiveEvent::Pdu);

@@ -1,7 +1,7 @@
 //! Tests of one LAG against a scripted partner: links that must be rejected, and links that work without a partner.
 
 use bridge_model::compile::Link;
-use bridge_model::lacp::{Fallback, GroupConfig, MinLinks, Mode};
+use bridge_model::lacp::{Fallback, GroupConfig, MinLinks, Mode, Rate};
 use protocols::lacp::{Data, Event, Hold, WhyNot};
 use wire::lacpdu::State;
 
@@ -119,6 +119,49 @@ fn case_28_link_closes_when_the_partner_stops_echoing_our_actor_state() {
     let mut bench = working(1);
     let lost = Partner { about: Some(0), ..P() };
     bench.receive(0, lost, 0x77);
+    assert_eq!(bench.node.data(0), Data::Closed);
+}
+
+#[test]
+fn returning_link_only_collects_until_the_partner_clears_expired() {
+    for (rate, about) in [(Rate::Fast, 0x37), (Rate::Slow, 0x35)] {
+        let mut bench = working(2);
+        bench.event(Event::Configure(GroupConfig { rate, ..config(1, 2) }));
+        bench.link(0, Link::Down);
+        bench.receive_for(2, &[1], P(), 0x3d);
+        bench.link(0, Link::Up);
+        // Open vSwitch sends this PDU when it notices the carrier, and again each second until it hears us.
+        let expired = Partner { about: Some(about), ..P() };
+        for _ in 0..2 {
+            bench.node.sent.clear();
+            bench.receive(0, expired, 0xbd);
+            assert_eq!((bench.node.open(), bench.node.data(0)), (vec![1], Data::Collecting));
+            assert_eq!(bench.node.why_not(0), Some(WhyNot::NotMatched));
+            let (_, reply) = bench.node.pdus(0).pop().unwrap();
+            assert!(reply.actor.state.has(State::SYNC), "the partner needs our Sync to start");
+            assert!(!reply.partner.state.has(State::SYNC), "a wrong echo prompts its next PDU");
+            bench.receive_for(1, &[1], P(), 0x3d);
+        }
+        bench.receive(0, P(), 0x3d);
+        assert_eq!(bench.node.open(), [0, 1]);
+    }
+}
+
+#[test]
+fn expired_partner_stops_a_distributing_link_only_by_clearing_sync() {
+    let mut bench = working(1);
+    bench.receive_for(3, &[0], P(), 0xbf);
+    assert_eq!((bench.node.open(), bench.node.distributions), (vec![0], 1));
+    bench.receive(0, P(), 0x87);
+    assert_eq!(bench.node.data(0), Data::Closed);
+}
+
+#[test]
+fn link_stops_collecting_when_an_expired_partner_falls_silent() {
+    let mut bench = Bench::up(config(1, 1));
+    bench.receive(0, P(), 0xbd);
+    assert_eq!(bench.node.data(0), Data::Collecting);
+    bench.run(3 * S);
     assert_eq!(bench.node.data(0), Data::Closed);
 }
 
