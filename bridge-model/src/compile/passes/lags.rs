@@ -1,5 +1,6 @@
 //! Compiles the LACP configuration of each LAG that carries a trunk of this host.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
 use wire::lacpdu::{Port, System};
@@ -11,33 +12,31 @@ use crate::compile::resolve::{Local, LocalTrunk};
 use crate::election;
 use crate::lacp::{Aggregation, Fallback, GroupConfig, MemberConfig, MinLinks, port_number};
 use crate::topology::{Lag, RedundancyMode};
-use crate::types::{IndividualMac, InterfaceId, MacAddr, Name};
+use crate::types::{InterfaceId, MacAddr, Name};
 
 /// The LACP priority of every port. The choice of standby links is not configurable.
 const PORT_PRIORITY: u16 = 0x8000;
 
 /// Builds the tables of the LAGs whose trunk is up, ordered by trunk name.
 pub(crate) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<LagTable> {
+    let keys = assign_keys(local.view, local.trunks.iter().filter_map(|trunk| trunk.lag).collect());
     let up = local.trunks.iter().filter(|trunk| trunk.is_up);
     let tables = up.filter_map(|trunk| {
         let lag = trunk.lag?;
         let port = numbering.port_id(&trunk.trunk.name)?;
         let is_shared = trunk.gateway.mode == RedundancyMode::Mlag;
-        let config = config(local.view, trunk, lag);
+        let config = config(local.view, trunk, lag, *keys.get(&lag.name)?);
         Some(LagTable { name: lag.name.clone(), port, is_shared, config })
     });
     tables.collect()
 }
 
-fn config(view: &HostView, trunk: &LocalTrunk<'_>, lag: &Lag) -> GroupConfig {
+fn config(view: &HostView, trunk: &LocalTrunk<'_>, lag: &Lag, key: u16) -> GroupConfig {
     let options = lag.lacp;
     let links = options.min_links.get();
     GroupConfig {
-        system: System {
-            priority: options.system_priority,
-            mac: options.system.map_or_else(|| system_mac(view, lag), IndividualMac::get),
-        },
-        key: options.key.map_or_else(|| key_of(&lag.name), NonZeroU16::get),
+        system: System { priority: options.system_priority, mac: system_mac(view, lag) },
+        key,
         mode: options.mode,
         rate: options.rate,
         min_links: MinLinks { to_start: links, to_stay: links },
@@ -69,10 +68,13 @@ fn host_index(view: &HostView, lag: &Lag) -> Option<u8> {
     u8::try_from(at).ok()
 }
 
-/// The LACP system MAC. Like a switch, a host uses one system MAC for all LAGs that only it has. Hosts that share a LAG
-/// must agree on the MAC, so they derive a locally administered address (bit 1 of the first byte, IEEE 802 clause 8.4)
-/// from the LAG's name and first member.
+/// The LACP system MAC. By default a host, like a switch, uses one system MAC for all LAGs that only it has. Hosts that
+/// share a LAG must agree on the MAC, so they derive a locally administered address (bit 1 of the first byte, IEEE 802
+/// clause 8.4) from the LAG's name and first member.
 fn system_mac(view: &HostView, lag: &Lag) -> MacAddr {
+    if let Some(configured) = lag.lacp.system {
+        return configured.get();
+    }
     if lag.hosts().len() > 1 {
         let first = lag.members.first().map(ToString::to_string).unwrap_or_default();
         let [_, _, bytes @ ..] = election::weight(first.bytes(), &lag.name).to_be_bytes();
@@ -82,6 +84,28 @@ fn system_mac(view: &HostView, lag: &Lag) -> MacAddr {
         return MacAddr::new(address);
     }
     view.system_id
+}
+
+/// Returns the LACP key of each of this host's LAGs. A partner may bundle LAGs that have the same system and key, so a
+/// derived key that is taken gives way to the lowest free one. Configured keys stay, and so do the keys of LAGs on
+/// several hosts, which must agree whatever their release and their other LAGs.
+fn assign_keys<'a>(view: &HostView, mut lags: Vec<&'a Lag>) -> BTreeMap<&'a Name, u16> {
+    let is_fixed = |lag: &Lag| lag.lacp.key.is_some() || lag.hosts().len() > 1;
+    let preferred = |lag: &Lag| {
+        (system_mac(view, lag), lag.lacp.key.map_or_else(|| key_of(&lag.name), NonZeroU16::get))
+    };
+    lags.sort_by_cached_key(|lag| (!is_fixed(lag), lag.name.clone()));
+    let mut reserved: BTreeSet<_> = lags.iter().copied().map(preferred).collect();
+    let (mut seen, mut keys) = (BTreeSet::new(), BTreeMap::new());
+    for lag in lags {
+        let (mac, mut key) = preferred(lag);
+        if !seen.insert((mac, key)) && !is_fixed(lag) {
+            key = (1..=u16::MAX).find(|free| !reserved.contains(&(mac, *free))).unwrap_or(key);
+            reserved.insert((mac, key));
+        }
+        keys.insert(&lag.name, key);
+    }
+    keys
 }
 
 /// Derives the LACP key, which distinguishes the LAGs of one system, from the LAG's name.

@@ -76,6 +76,34 @@ fn lacp_config_comes_from_site_with_host_defaults() {
 }
 
 #[test]
+fn derived_lacp_key_changes_only_if_another_lag_of_the_system_has_it() {
+    // The names `bond48` and `bond585` both hash to this key.
+    const HASHED: u16 = 10010;
+    let own_system = ", systemId: \"02:00:00:00:00:07\"";
+    for (options, other_host, expected) in [
+        ("", "", [HASHED, 1]),
+        (", key: 7", "", [HASHED, 7]),
+        (", key: 10010", "", [1, HASHED]),
+        (own_system, "", [HASHED, HASHED]),
+        ("", ", {host: i, interface: eth2}", [HASHED, HASHED]),
+    ] {
+        let site = topology(&format!(
+            "hosts: [{{name: h}}, {{name: i}}]
+gatewayBridges: [{{name: g1}}, {{name: g2, mode: mlag}}]
+lags:
+- {{name: bond48, members: [{{host: h, interface: eth1}}]}}
+- {{name: bond585, members: [{{host: h, interface: eth2}}{other_host}]{options}}}
+trunks:
+- {{name: t1, gatewayBridge: g1, lag: bond48}}
+- {{name: t2, gatewayBridge: g2, lag: bond585}}"
+        ));
+        let lags = compiled(&site, &here(false)).tables.lags;
+        let keys: Vec<u16> = lags.iter().map(|lag| lag.config.key).collect();
+        assert_eq!(keys, expected, "{options}{other_host}");
+    }
+}
+
+#[test]
 fn lag_is_static_or_falls_back_only_if_configured() {
     for (options, expected) in [
         ("", (Mode::Active, Fallback::Never)),
