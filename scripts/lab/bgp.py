@@ -79,8 +79,9 @@ class GoBgp:
             "neighbors": [{"config": {"neighbor-address": leg.router4, "peer-as": ASN},
                            "timers": {"config": {"connect-retry": 1}},
                            "afi-safis": [{"config": {"afi-safi-name": "l2vpn-evpn"}}]}]}))
-        lab.spawn(leg.namespace, "gobgpd", "-t", "json", "-f", file, "--api-hosts", "127.0.0.1:50051", "--pprof-disable",
-                  stdout=subprocess.DEVNULL)
+        daemon = lab.spawn(leg.namespace, "gobgpd", "-t", "json", "-f", file, "--api-hosts", "127.0.0.1:50051",
+                           "--pprof-disable", stdout=subprocess.DEVNULL)
+        run_ahead(daemon.pid)  # the leaf's hold time is 9 s
 
     def rib(self, command: str) -> str:
         deadline = time.monotonic() + PATIENCE

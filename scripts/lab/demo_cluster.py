@@ -3,7 +3,7 @@
 import re
 import time
 
-from .netns import PATIENCE, wait_until
+from .netns import PATIENCE, run_ahead, wait_until
 from .stream import Stream
 from .topology import MACHINES, SERVERS, WEB, Watch
 
@@ -226,6 +226,7 @@ class _Traffic:
                          "vm2 to server1": Stream(spaces["vm2"], spaces["server1"], _SERVER[1])}
         self._ping_log, self._began = network.lab.path("ping.log"), time.monotonic()
         self._ping = network.start_pings("server1", "vm2", self._ping_log)
+        run_ahead(self._ping.pid)  # `check` waits until its count has caught up with the clock
         self._started = all(stream.wait_for(100) for stream in self._streams.values())
 
     def check(self, report, event):

@@ -141,7 +141,7 @@ def _lost(report, net, member):
     for stream in streams.values():
         stream.wait_for(500)
     report.check(f"{member} goes down: the other link carries on, and the status says why",
-                 gone and shown and net.machine.reaches(net.server),
+                 gone and shown and net.machine.reaches(net.server, wait=PATIENCE),
                  net.gateway.cli("status", check=False).stdout)
     net.link(member, "up")
     back = net.wait_enabled(*MEMBERS.values()) and net.gateway.wait_reason("LAG_MEMBER_OUT", False)

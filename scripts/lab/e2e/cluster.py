@@ -158,12 +158,15 @@ def _author(report, trio):
 def _trial(report, trio):
     leader = trio.leader()
     other = next(gateway for gateway in trio if gateway is not leader)
-    tried = other.cli("apply", "-f", "-", "--confirm", "12s", text=BRIDGE % "tried", check=False)
+    held = other.cli("apply", "-f", "-", "--confirm", "1h", text=BRIDGE % "held", check=False)
     blocked = other.cli("apply", "-f", "-", text=BRIDGE % "blocked", check=False)
+    ended = other.cli("rollback", check=False)
+    report.check("`apply --confirm 1h` is in force, and other changes are refused until `rollback`",
+                 {held.returncode, ended.returncode} <= {0, 7} and "TRIAL_PENDING" in blocked.stderr,
+                 held.stderr + blocked.stderr + ended.stderr)
+    tried = other.cli("apply", "-f", "-", "--confirm", "10s", text=BRIDGE % "tried", check=False)
     leader.kill()
-    report.check("`apply --confirm 12s` is in force, and other changes are refused meanwhile",
-                 tried.returncode in (0, 7) and blocked.returncode != 0,
-                 tried.stderr + blocked.stderr)
+    report.check("`apply --confirm 10s` is accepted", tried.returncode in (0, 7), tried.stderr)
     undone = wait_until(
         lambda: other.cli("get", "bridges/tried", check=False).returncode == 3, 60, 0.1)
     report.check("the leader is killed meanwhile: unconfirmed, the change is undone nevertheless",

@@ -8,7 +8,7 @@ import ssl
 import time
 
 from ..management import API, PEERS
-from ..netns import inside, run as run_command
+from ..netns import PATIENCE, inside, run as run_command
 from ..parts import Part, Weight
 from .trio import Trio
 
@@ -41,7 +41,7 @@ def _answer(trio, port, ca=None, certificate=None, headers=None):
         context.load_cert_chain(*certificate)
     try:
         with inside(trio.spaces["gw-b"]):
-            raw = socket.create_connection((gateway.address, port), timeout=10)
+            raw = socket.create_connection((gateway.address, port), timeout=PATIENCE)
         with context.wrap_socket(raw) as wire:
             request = "GET /v1/bridges HTTP/1.1\r\nHost: gateway\r\nConnection: close\r\n" + "".join(
                 f"{name}: {value}\r\n" for name, value in (headers or {}).items()) + "\r\n"
@@ -73,7 +73,7 @@ def _strangers(report, trio):
     report.check("the members' port: the certificate of a client of the API does not open it",
                  code == 0, (code, said))
     with inside(trio.spaces["gw-b"]):
-        plain = socket.create_connection((trio.gateways["gw-a"].address, API), timeout=10)
+        plain = socket.create_connection((trio.gateways["gw-a"].address, API), timeout=PATIENCE)
     with plain:
         plain.sendall(b"GET /v1/bridges HTTP/1.1\r\nHost: x\r\n\r\n")
         try:
