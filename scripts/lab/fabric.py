@@ -6,6 +6,7 @@ route. Segment: one Ethernet segment, on which hosts reach each other directly. 
 captured at the fabric's end of it.
 """
 
+import contextlib
 import dataclasses
 
 from .capture import Port
@@ -13,6 +14,7 @@ from .netns import PATIENCE, inside, run, write_sysctl
 
 SEGMENT = 0  # the third octet of the addresses of a segment
 ROUTER = 254  # the last octet of the fabric's own addresses
+_SOLICITATIONS = 3  # the kernel's default, one a second
 
 
 @dataclasses.dataclass(frozen=True)
@@ -204,8 +206,15 @@ class Station:
     def ping(self, other, *options, family=4, count=1, wait=5, check=False):
         """Pings another station, or an address; the finished process."""
         target = other if isinstance(other, str) else other.address(family)
+        # A ping that must be answered also ends when the kernel gives up asking for the neighbour.
+        self._set_solicitations(int(wait) if wait >= PATIENCE else _SOLICITATIONS)
         return self.lab.execute(self.namespace, "ping", "-n", "-c", count, "-i", "0.1", "-W", wait,
                                 *options, target, check=check)
+
+    def _set_solicitations(self, count: int) -> None:
+        with inside(self.namespace), contextlib.suppress(FileNotFoundError):  # a test may have removed the device
+            for family in ("ipv4", "ipv6"):
+                write_sysctl(f"net/{family}/neigh/{self.device}/mcast_solicit", count)
 
     def ping_all(self, other, *options, family=4, count=3):
         """Pings for a check that every one is answered. They leave together, since ping waits for the last answer

@@ -182,6 +182,7 @@ class Frr:
         with open(f"{self.folder}/{daemon}.out", "ab") as log:
             self._daemons[daemon] = self._lab.spawn(self.namespace, *self._commands[daemon],
                                                     stdout=log, stderr=log)
+        run_ahead(self._daemons[daemon].pid)
         if not wait_listening(socket_path):
             with open(f"{self.folder}/{daemon}.out", encoding="utf-8", errors="replace") as log:
                 raise LabError(f"{daemon} did not start: {log.read()[-2000:]}")
@@ -189,7 +190,7 @@ class Frr:
     def kill(self, daemon="bfdd"):
         """kill -9: it says no goodbye."""
         self._daemons[daemon].kill()
-        self._daemons[daemon].wait(5)
+        self._daemons[daemon].wait(PATIENCE)
 
     def tell(self, *commands, daemon="bfdd"):
         """Types commands at a daemon's terminal; its answers as one text."""

@@ -132,10 +132,10 @@ class Gateway:
         with open(self.log_file, encoding="utf-8", errors="replace") as file:
             return "".join(file.readlines()[-lines:])
 
-    def stop(self, seconds=10.0):
+    def stop(self, seconds=30.0):
         """SIGTERM; returns the exit code, or None when it had to be killed."""
         clean = stop_process(self.daemon.pid, seconds)
-        code = self.daemon.wait(5)
+        code = self.daemon.wait(30)
         return code if clean else None
 
     def kill(self):

@@ -42,9 +42,9 @@ class Management:
         self.heal(name)
         return address
 
-    def cut(self, name):
-        """From now on the host reaches nobody here, and nobody reaches it."""
-        run("ip", "-n", self.space, "link", "set", name, "nomaster")
+    def cut(self, *names):
+        """From now on these hosts reach nobody here, and nobody reaches them. One command cuts them all."""
+        run("ip", "-n", self.space, "-batch", "-", input="".join(f"link set {name} nomaster\n" for name in names))
 
     def mute(self, name):
         """What the host sends vanishes; it still hears the others."""

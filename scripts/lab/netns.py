@@ -19,6 +19,7 @@ import struct
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator
 
 PREFIX = "sluice-lab"
 NETNS_DIR = "/run/netns"
@@ -70,6 +71,19 @@ def run_ahead(pid=0):
     ahead of these still."""
     with contextlib.suppress(OSError):
         os.setpriority(os.PRIO_PROCESS, pid, -10)
+
+
+@contextlib.contextmanager
+def running_ahead() -> Iterator[None]:
+    """`run_ahead` for the calling thread during the body, for a few steps that must keep pace with a daemon's timer.
+    Threads and processes that it starts meanwhile keep that priority."""
+    before = os.getpriority(os.PRIO_PROCESS, 0)
+    run_ahead()
+    try:
+        yield
+    finally:
+        with contextlib.suppress(OSError):
+            os.setpriority(os.PRIO_PROCESS, 0, before)
 
 
 def stolen_seconds():

@@ -36,7 +36,7 @@ class Stream:
     def sent(self):
         return self._sent
 
-    def wait_for(self, more, seconds=10.0):
+    def wait_for(self, more, seconds=PATIENCE):
         """Waits until this many further datagrams were sent; True when they were."""
         goal = self._sent + more
         return wait_until(lambda: self._sent >= goal, seconds)
@@ -54,10 +54,10 @@ class Stream:
     def stop(self, lossy=False):
         """Ends the stream once what was sent has arrived; a `lossy` one at once."""
         self._stopping = True
-        self._threads[1].join(5)
+        self._threads[1].join(PATIENCE)
         wait_until(lambda: lossy or len(self._received) >= self._sent, PATIENCE)
         self._stopped = True
-        self._threads[0].join(5)
+        self._threads[0].join(PATIENCE)
         self._sink.close()
         self._source.close()
         return self

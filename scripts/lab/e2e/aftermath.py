@@ -7,7 +7,7 @@ import time
 
 from .. import numbered
 from ..capture import Port
-from ..netns import PATIENCE, run as execute, wait_until
+from ..netns import PATIENCE, run as execute, running_ahead, wait_until
 from .pair import COMPUTE, GATEWAYS, REARMED_SECONDS, VID
 
 _RARP = 0x8035
@@ -44,7 +44,9 @@ def _missed(report, pair):
         server.send(numbered.frame(0, 0, VID, SILENT))
         return machine.recorder.wait(lambda frame: frame.destination == numbered.address(SILENT), 0.01)
 
-    with contextlib.ExitStack() as stack:
+    # The switch must learn again before the third round, and the frames must arrive before the record closes:
+    # 1.8 and 2.7 s after the first announcement on the lab's timers.
+    with running_ahead(), contextlib.ExitStack() as stack:
         trunk, server, machine = (stack.enter_context(contextlib.closing(Port(*place))) for place in (
             (pair.segment, name), (pair.stations, "server"), (pair.stations, COMPUTE)))
         for station in (SILENT, UNWANTED):
@@ -52,12 +54,13 @@ def _missed(report, pair):
         wait_until(lambda: numbered.address(UNWANTED) in pair.gateways[name].cli("fdb", "show").stdout, PATIENCE)
         learning("off")
         heal = pair.partition(old)
-        report.check(f"case 67: {name} takes over and announces a silent station",
-                     trunk.recorder.wait(_announces(SILENT), PATIENCE))
+        announced = trunk.recorder.wait(_announces(SILENT), PATIENCE)
         learning("on")
         machine.send(numbered.frame(DOUBLED, 0))
         server.send(numbered.frame(DOUBLED, 0, VID))
-        report.check("the switch has missed that, and frames get to the station all the same", wait_until(arrives, PATIENCE))
+        reached = wait_until(arrives, PATIENCE)
+        report.check(f"case 67: {name} takes over and announces a silent station", announced)
+        report.check("the switch has missed that, and frames get to the station all the same", reached)
         seen = wait_until(outcome, PATIENCE, 0.1) and outcome()
         counts = [sum(map(_announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
         # Whether the frame came before the third round depends on how fast this script runs.

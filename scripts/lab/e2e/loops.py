@@ -12,6 +12,7 @@ from ..wire import BROADCAST, Tag, ethernet
 
 WIRES = ("t1", "u1", "a1", "a2")
 STATION = "52:54:00:00:55:01"
+_CLEARED_SECONDS = 20  # less than the 30 s after which a blocked port opens by itself
 SITE = """\
 hosts: [{name: gw-a}]
 bridges: [{name: web}, {name: db}]
@@ -109,7 +110,7 @@ def _two_trunks(report, site):
     site.gateway.apply(down)
     site.gateway.apply(SITE)
     report.check("`admin: down` and `up` ends the cut",
-                 wait_until(lambda: not site.conditions("LOOP_CUT"), 10, 0.05)
+                 wait_until(lambda: not site.conditions("LOOP_CUT"), _CLEARED_SECONDS, 0.05)
                  and site.gateway.wait_link_up(len(WIRES))
                  and site.passes("a1", cut, out=[Tag(10)]), site.conditions("LOOP_CUT"))
 
@@ -142,7 +143,7 @@ def _guard(report, site, switch):
                  address in shut.get("accessPorts/a1", ""), (shut, sender))
     site.gateway.apply(SITE)
     report.check("without the guard the port opens",
-                 wait_until(lambda: not site.conditions("GUARD_SHUT"), 10, 0.05), site.conditions("GUARD_SHUT"))
+                 wait_until(lambda: not site.conditions("GUARD_SHUT"), _CLEARED_SECONDS, 0.05), site.conditions("GUARD_SHUT"))
 
 
 def _new_link(report, site, switch):
@@ -159,4 +160,4 @@ def _new_link(report, site, switch):
     switch.vsctl("del-port", "phy", "t1")
     site.gateway.apply(SITE, "--prune")
     report.check("without the link there is no cut",
-                 wait_until(lambda: not site.conditions("LOOP_CUT"), 10, 0.05), site.conditions("LOOP_CUT"))
+                 wait_until(lambda: not site.conditions("LOOP_CUT"), _CLEARED_SECONDS, 0.05), site.conditions("LOOP_CUT"))

@@ -23,7 +23,7 @@ from ..fabric import Fabric
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..management import Management
-from ..netns import PATIENCE, Lab, LabError, inside, wait_until
+from ..netns import PATIENCE, Lab, LabError, inside, run_ahead, wait_until
 from ..netns import run as execute
 from ..parts import Part
 from ..report import Report
@@ -91,8 +91,10 @@ class Prometheus:
         self.started = time.time()
         self._stalls = timers.Stalls()
         with open(lab.path("prometheus.log"), "wb") as log:
-            lab.spawn(self.space, "prometheus", f"--config.file={configuration}", f"--storage.tsdb.path={lab.path('tsdb')}",
-                      f"--web.listen-address=127.0.0.1:{QUERIES}", stdout=log, stderr=log)
+            server = lab.spawn(self.space, "prometheus", f"--config.file={configuration}",
+                               f"--storage.tsdb.path={lab.path('tsdb')}", f"--web.listen-address=127.0.0.1:{QUERIES}",
+                               stdout=log, stderr=log)
+        run_ahead(server.pid)  # a scrape has one second
 
     def wait_ready(self) -> None:
         def is_ready() -> bool:

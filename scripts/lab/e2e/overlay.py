@@ -190,8 +190,11 @@ class Overlay:
             return wait_until(settled, PATIENCE, every=0.1)
         return self.report.check(claim, all(self.each(zero).values()), lines)
 
-    def transfer(self, source, target, octets, family=4, timeout=60):
-        """One TCP transfer of random octets; (equal, octets per second, what went wrong)."""
+    def transfer(self, source, target, octets, family=4, timeout=10 * PATIENCE):
+        """One TCP transfer of random octets; (equal, octets per second, what went wrong).
+
+        Its pace may be that of the lab's own switch. A transfer that stands still ends long before `timeout`.
+        """
         path, digest = self._bulk(octets)
         address = target.address(family)
         words = [sys.executable, "-m", "lab.transfer"]

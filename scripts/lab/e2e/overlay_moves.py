@@ -1,17 +1,20 @@
 """Stations that move between a port here and a peer, static ones, and answers for known addresses."""
 
 import socket
+import time
 
 from scapy.layers.inet6 import (ICMPv6ND_NA, ICMPv6ND_NS, ICMPv6NDOptDstLLAddr,
                                 ICMPv6NDOptSrcLLAddr, IPv6)
 from scapy.layers.l2 import ARP, Ether
 
 from ..netns import PATIENCE, wait_until
+from ..wire import mac_bytes
 from .overlay_wire import FAR, FAR_GUEST, HOSTS, PEERS, PORTS, ZONE
 from .tags import ALL, GUEST, SERVER, frame, q
 from .tunnels import VNI, TunnelRig, ip4, site, to, vxlan
 
 STATIC = "52:54:00:00:77:77"
+_VERIFIED_AFTER = 9  # seconds: the 10 s of rule S6, less a tick of its timer
 
 
 def _document(**bridge):
@@ -120,25 +123,34 @@ def _flooded(rig):
     rig.check("so is a neighbour solicitation", ("a1", asked), everywhere(asked))
 
 
+def _check_answer(rig, claim, asked, answer, announced):
+    """`announced` is a time before the owner last spoke. If that is long ago, the owner may get the question as unicast."""
+    outcome = rig.play(("a1", asked))
+    copies = {"a1": [answer]}
+    if "up0" in outcome.copies and time.monotonic() - announced >= _VERIFIED_AFTER:
+        copies["up0"] = [to(2, mac_bytes(FAR_GUEST) + asked[6:])]
+    found = outcome.differences(copies, {}, {("neighbor_suppressed", "a1"): 1})
+    rig.report.check(claim, not found, found)
+
+
 def _answered(rig):
+    announced = time.monotonic()
     _teach(rig)
-    suppressed = ("neighbor_suppressed", "a1")
     asked = arp(1, GUEST, IP_GUEST, IP_FAR)
     answer = arp(2, FAR_GUEST, IP_FAR, IP_GUEST, GUEST, GUEST)
     rig.known(FAR_GUEST, "@cn-2")
     wait_until(lambda: [entry["state"] for entry in rig.gateway.json("suppression", "show", "--mac", FAR_GUEST)["entries"]]
                == ["STATE_ANSWERED"] * 2, PATIENCE)
-    rig.check("suppression on: an ARP request for a known station behind a peer is answered "
-              "where it came from, and flooded nowhere", ("a1", asked), {"a1": answer},
-              consumed=suppressed)
+    _check_answer(rig, "suppression on: an ARP request for a known station behind a peer is answered "
+                  "where it came from, and flooded nowhere", asked, answer, announced)
     rig.check("the same request again is flooded", ("a1", asked), everywhere(asked))
+    announced = time.monotonic()
     _announce(rig)  # an entry older than 10 s is verified with its owner
     asked = solicit(GUEST, IP6_GUEST, IP6_FAR)
     advert = bytes(Ether(src=FAR_GUEST, dst=GUEST) / IPv6(src=IP6_FAR, dst=IP6_GUEST, hlim=255)
                    / ICMPv6ND_NA(tgt=IP6_FAR, R=0, S=1, O=1)
                    / ICMPv6NDOptDstLLAddr(lladdr=FAR_GUEST))
-    rig.check("a neighbour solicitation is answered by an advertisement", ("a1", asked),
-              {"a1": advert}, consumed=suppressed)
+    _check_answer(rig, "a neighbour solicitation is answered by an advertisement", asked, advert, announced)
     for claim, raw in (
             ("an ARP request for an unknown address", arp(1, GUEST, IP_GUEST, "10.0.10.200")),
             ("a gratuitous ARP request", arp(1, GUEST, IP_GUEST, IP_GUEST)),

@@ -17,7 +17,7 @@ from ..fabric import Fabric
 from ..foreign import KernelBridge
 from ..gateway import Gateway
 from ..management import Management
-from ..netns import PATIENCE, Lab, LabError, held_up, run, wait_until
+from ..netns import PATIENCE, Lab, LabError, held_up, run, running_ahead, wait_until
 from ..tally import Place, Tally, Way
 from ..witness import Witness
 
@@ -183,7 +183,7 @@ class Pair:
         """No gateway knows of a single failure that would stop the VLAN."""
         return not any(reason == "SINGLE_FAILURE" for name in GATEWAYS for reason, _ in self.gateways[name].reasons())
 
-    def holder(self):
+    def holder(self, seconds=PATIENCE):
         """The gateway that says that it forwards; None if there is not just one."""
         found = []
 
@@ -191,7 +191,7 @@ class Pair:
             found[:] = [name for name in GATEWAYS if self.gateways[name].daemon.poll() is None
                         and any(port.get("forwardingVids") for port in self.gateways[name].json("ports")["ports"])]
             return len(found) == 1
-        return found[0] if wait_until(one, 10, 0.05) else None
+        return found[0] if wait_until(one, seconds, 0.05) else None
 
     def foreign_endpoint(self):
         """The kernel's VXLAN device as one more end of the bridge; it floods to nobody."""
@@ -294,7 +294,7 @@ class Pair:
     def drain_late(self, name):
         """The same of a host whose worker gets a CPU only now and then, while the rest of it runs."""
         worker = self.gateways[name].worker()
-        with concurrent.futures.ThreadPoolExecutor(1) as beside:
+        with running_ahead(), concurrent.futures.ThreadPoolExecutor(1) as beside:
             drain = beside.submit(self.drain, name)
             while not drain.done():
                 with held_up(worker):

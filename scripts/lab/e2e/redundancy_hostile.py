@@ -4,7 +4,9 @@ What breaks the standard's format changes nothing. What keeps it is believed, as
 what was heard, the other link carries on, and the partner's next word puts it right.
 """
 
+import contextlib
 import socket
+import threading
 import time
 
 from ..aggregate import Lacpdu
@@ -44,6 +46,23 @@ class Intruder:
     def send(self, *frames):
         for raw in frames:
             self._socket.send(raw)
+
+    @contextlib.contextmanager
+    def repeating(self, raw):
+        """Sends a frame ten times a second during the body, however long its steps take."""
+        ended = threading.Event()
+
+        def repeat():
+            while not ended.wait(0.1):
+                self.send(raw)
+        self.send(raw)
+        thread = threading.Thread(target=repeat)
+        thread.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            thread.join()
 
     def close(self):
         self._socket.close()
@@ -110,10 +129,11 @@ def _believed(report, net, stranger):
              "keeps the link out of sync"),
             ("of another system: the link leads elsewhere", switch.but(actor_system=STRANGER).bytes(), STRANGER),
             ("of the gateway itself: the cable leads back", gateway.bytes(), "loops back to this LAG")):
-        def says(false=false, words=words):
-            stranger.send(false)
+        def says(words=words):
             return words in net.gateway.cli("status", check=False).stdout
-        report.check(f"LACP {what}", wait_until(says, PATIENCE, 0.05), net.gateway.cli("status", check=False).stdout)
+        with stranger.repeating(false):
+            is_said = wait_until(says, PATIENCE, 0.05)
+        report.check(f"LACP {what}", is_said, net.gateway.cli("status", check=False).stdout)
         # What the switch has sent by the link before it heard of that is lost.
         report.check("and a machine reaches the server by the other link",
                      wait_until(lambda: net.machine.reaches(net.server), PATIENCE))

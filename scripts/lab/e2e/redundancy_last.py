@@ -65,7 +65,7 @@ def _comes_back(report, pair, names, lasting, passing):
 
 def _blackholed(report, pair):
     """Carrier and no way: only BFD can tell. It comes last, since tunnels are slow to return from it."""
-    name = pair.holder() or GATEWAYS[0]  # in mode `mlag` both forward
+    name = pair.holder(10) or GATEWAYS[0]  # in mode `mlag` both forward
     pair.blackhole(name)
     is_alone = pair.gateways[name].wait_peers(*(set(pair.gateways) - {name}), state="STATE_DOWN", seconds=_PATIENCE)
     report.check(f"the underlay of {name} leads to nobody: the other gateway forwards", is_alone and _flows(pair, 1),

@@ -67,7 +67,9 @@ def _underlay(report, pair):
 def _switch(report, pair):
     (old, new), streams = _roles(pair), pair.streams
     first, stalls = streams.mark(), Stalls()
-    heals = [pair.cut(name) for name in (*GATEWAYS, COMPUTE, WITNESS)]
+    members = (*GATEWAYS, COMPUTE, WITNESS)
+    # Together: a gateway that is cut off before the others hands its VLAN over.
+    pair.management.cut(*members)
     report.check("the management switch fails: the path is reported",
                  pair.gateways[old].wait_reason(_LOST) and pair.gateways[COMPUTE].wait_reason("MEMBER_SILENT") and _flows(pair),
                  pair.gateways[old].reasons())
@@ -84,8 +86,8 @@ def _switch(report, pair):
         targets.append(_unicast_targets(pair))
         return targets[-1] == {pair.fabric.legs[new].v4}
     report.check(f"{COMPUTE} has heard of the failure, and needs no redirect", wait_until(is_direct, _PATIENCE), targets)
-    for heal in heals:
-        heal()
+    for name in members:
+        pair.management.heal(name)
     report.check("the switch returns, and so does redundancy", pair.settle() and _is_well(pair))
 
 
