@@ -61,8 +61,12 @@ def _walk(report, network, port, vid):
                 entry is not None and entry["bridge"] == "web")
 
     remote = compute.wait_mac(_SERVER[2], "@gw-a", vid)
+    # server1 stops asking, so that step 3 compares counts that stand still.
+    ping.terminate()
+    ping.communicate()
+    run("ip", "-n", network.spaces["server1"], "neighbour", "flush", "dev", "eth0")
     _flooded(report, watch, remote)
-    _answered(report, network, watch, ping, vid)
+    _answered(report, network, watch, vid)
 
 
 def _flooded(report, watch, remote):
@@ -75,7 +79,7 @@ def _flooded(report, watch, remote):
                 {name: len(found) for name, found in delivered.items()})
 
     def complete():
-        # server1 asks again until it is answered: everybody got as many as the wire carried.
+        # server1 has asked repeatedly: everybody got as many as the wire carried.
         asked = len(watch.seen("uplink", _request, "out"))
         return (asked > 0
                 and all(len(watch.seen(name, _request, "in")) == asked for name in WEB)
@@ -104,18 +108,24 @@ def _flooded(report, watch, remote):
                 and all(envelope.vni == WEB_VNI for envelope in envelopes) and remote is not None)
 
 
-def _answered(report, network, watch, ping, vid):
+def _answered(report, network, watch, vid):
     """Steps 4 to 6: the reply goes one way only."""
     network.set_answers_arp("vm2", True)
-    pinged, _ = ping.communicate(timeout=20)
+    ping = network.ping("server1", "vm2")
     answer = watch.first("vm2", _reply, "out")
     others = [name for name in WEB if name != "vm2" and watch.seen(name, _reply)]
     frame = watch.first("uplink", _reply, "in")
-    # Each wire has a capture of its own, and that of the fabric may be the last to have it.
-    netns.wait_until(lambda: watch.envelopes("out", _reply)["gw-a"], PATIENCE)
+
+    def replies():
+        # More than one if server1 asked again before the first reply arrived.
+        return len(watch.seen("vm2", _reply, "out"))
+
+    # Each wire has a capture of its own, and any of them may be the last to have the reply.
+    netns.wait_until(lambda: replies() == len(watch.envelopes("out", _reply)["gw-a"])
+                     == len(watch.seen("uplink", _reply, "in")), PATIENCE)
     delivered = watch.envelopes("out", _reply)
     tunnelled = {name: len(found) for name, found in delivered.items()}
-    only = {name: int(name == "gw-a") for name in tunnelled}
+    only = {name: replies() * (name == "gw-a") for name in tunnelled}
     report.step(4, "vm2 answers. The reply is unicast to server1, whom cn-2 has just learned behind "
                 "its tunnel to gw-a, so it goes one way only.",
                 "the reply leaves vm2; one VXLAN copy to gw-a, none to others; no other machine "
@@ -135,7 +145,7 @@ def _answered(report, network, watch, ping, vid):
             "trunk0 and pushes the tag.")
     report.step(5, what, f"one copy on the wire from eth1, {tag}",
                 [str(frame or "nothing"), f"copies: {count}"],
-                frame is not None and frame.vid == vid and count == 1)
+                frame is not None and frame.vid == vid and count == replies())
 
     frame = watch.first("server1", _reply, "out")
     learned = network.switch.learned().get((10, mac_bytes(_VM2[2])))
@@ -143,7 +153,7 @@ def _answered(report, network, watch, ping, vid):
                 "server1, untagged.",
                 "the reply at server1; vm2 known on the switch's uplink; the ping succeeds",
                 [str(frame or "nothing"), f"switch: vm2 behind {learned}",
-                 "ping: " + last_line(pinged, "packet loss")],
+                 "ping: " + last_line(ping.stdout, "packet loss")],
                 frame is not None and frame.vid is None and learned == "uplink"
                 and ping.returncode == 0)
 

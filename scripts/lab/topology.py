@@ -147,13 +147,15 @@ class Network:
         run("ip", "-n", space, "address", "add", f"{address}/24", "dev", "eth0")
         with inside(space):  # ask again soon, and for long
             write_sysctl("net/ipv4/neigh/eth0/retrans_time_ms", 300)
-            write_sysctl("net/ipv4/neigh/eth0/mcast_solicit", 30)
+            write_sysctl("net/ipv4/neigh/eth0/mcast_solicit", 100)
 
     def _machine(self, name, host, address, mac):
         space = self.spaces[name] = self.lab.namespace(name)
         self.lab.veth((host, name), (space, "eth0"))
         run("ip", "-n", space, "link", "set", "eth0", "address", mac)
         run("ip", "-n", space, "address", "add", f"{address}/24", "dev", "eth0")
+        with inside(space):
+            write_sysctl("net/ipv4/neigh/eth0/mcast_solicit", int(PATIENCE))
         port = Port(space, "eth0", self.lab.path(f"{name}.pcap"), both_directions=True)
         self.machines[name] = port.recorder
         self.lab.on_close(port.close)
@@ -232,7 +234,7 @@ class Network:
             return self.lab.spawn(self.spaces[source], "ping", "-n", "-i", "0.1", address,
                                   stdout=output, stderr=subprocess.STDOUT)
 
-    def ping(self, source, target, count=1, wait=10):
+    def ping(self, source, target, count=1, wait=PATIENCE):
         """Pings by name; the finished process."""
         address = {**SERVERS, **MACHINES}[target][1]
         return self.lab.execute(self.spaces[source], "ping", "-n", "-c", count, "-i", "0.1",
