@@ -11,7 +11,7 @@ import time
 
 from .netns import inside
 from .socket_filter import ignore_host_messages
-from .wire import PROBES, Frame, PcapWriter, mac_bytes
+from .wire import PROBES, QUERIER, Frame, PcapWriter, mac_bytes
 
 _ETH_P_ALL = 0x0003
 _SOL_PACKET = 263
@@ -26,11 +26,14 @@ _AT_ONCE = 4096  # frames in one look: a storm has no end
 _PROBES = mac_bytes(PROBES)
 _LLDP = mac_bytes("01:80:c2:00:00:0e")
 _LLDP_WITHDRAWN = bytes.fromhex("060200000000")  # a time to live of 0, and the end
+_QUERY = bytes.fromhex("000001" + QUERIER.replace(":", ""))  # the end of either all-hosts MAC, and the source's prefix
+_INNER_ADDRESSES_END = 90  # in the longest tunnel headers
 
 
 def _is_routine(raw):
-    """Whether it is a gateway's probe or LLDP frame."""
-    return raw.startswith(_PROBES) or raw.startswith(_LLDP) and (b"Sluice " in raw or _LLDP_WITHDRAWN in raw)
+    """Whether it is a gateway's probe, LLDP frame or multicast query, the last also in a tunnel."""
+    return (raw.startswith(_PROBES) or _QUERY in raw[:_INNER_ADDRESSES_END]
+            or raw.startswith(_LLDP) and (b"Sluice " in raw or _LLDP_WITHDRAWN in raw))
 
 
 @dataclasses.dataclass
@@ -48,14 +51,14 @@ class Seen:
 
 class Recorder:
     """An append-only list of captured frames that can be waited on, without the probes and LLDP that gateways send
-    all the time. The file has these, too."""
+    all the time, and their multicast queries. The file has these, too."""
 
     def __init__(self, name, pcap=None, catch_up=lambda: None):
         """`catch_up` adds what has arrived and is not recorded yet, so that a look never misses a frame that was there."""
         self.name = name
         self._catch_up = catch_up
         self._seen = []
-        self.routine = collections.deque(maxlen=64)  # the newest probes, claims and LLDP frames
+        self.routine = collections.deque(maxlen=64)  # the newest probes, claims, LLDP frames and queries
         self._changed = threading.Condition()
         self._pcap = PcapWriter(pcap) if pcap else None
 

@@ -10,6 +10,7 @@ import struct
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 PROBES = "03:53:4c:50:52:42"  # where gateways send the probes by which they find loops
+QUERIER = "02:53:4c"  # the prefix of the MACs from which gateways send IGMP and MLD queries
 MINIMUM_OCTETS = 60  # IEEE 802.3 minimum without the FCS
 TPIDS = (0x8100, 0x88A8)
 ETHERTYPE_IPV4 = 0x0800

@@ -4,7 +4,9 @@
 //! VTEPs. A host that was fenced or cut off announces its own VMs through the other gateways, which have flushed those
 //! MACs.
 
+mod queries;
 mod recent;
+mod trunk_moves;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,9 @@ use bridge_model::compile::{
 use bridge_model::topology::{LinkKey, Topology, VlanLink, VlanSet};
 use bridge_model::types::{BridgePortId, Fid, Name};
 
+pub use self::queries::Queries;
 pub use self::recent::{MacSide, RecentMac, RecentMacs};
+pub use self::trunk_moves::{TrunkMoves, TrunkVids};
 use crate::Vids;
 use crate::gateway::{Host, Round};
 

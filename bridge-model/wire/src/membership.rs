@@ -1,5 +1,6 @@
 //! The host side of IGMP (RFC 1112, RFC 2236, RFC 3376) and MLD (RFC 2710, RFC 3810): parses queries and builds
-//! reports. Groups are joined for all sources, so no report lists any.
+//! reports. Groups are joined for all sources, so no report lists any. Also builds the queries of a bridge that is not
+//! the querier.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -30,6 +31,13 @@ const REPORT_LEN: usize = 8;
 const RECORD_LEN: usize = 4;
 /// Maximum response time for an IGMP version 1 query, which does not specify one (RFC 2236 section 4).
 const IGMP_V1_RESPONSE: Duration = Duration::from_secs(10);
+/// Maximum response time of a proxy query, in tenths of a second.
+const PROXY_RESPONSE_TENTHS: u8 = 5;
+/// The source of an MLD proxy query. RFC 4541 suggests the unspecified address, but hosts discard a query that is not
+/// from a link-local one (RFC 3810 section 5.1.14). The lowest address wins the querier election, so this one loses.
+const PROXY_SOURCE_V6: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0xffff, 0xffff, 0xffff, 0xffff);
+/// The default query interval (RFC 3376 section 8.2, RFC 3810 section 9.2).
+const QUERY_INTERVAL_SECONDS: u8 = 125;
 
 /// The MAC that packets for a group are sent to (RFC 1112 section 6.4, RFC 2464 section 7).
 pub fn group_mac(group: IpAddr) -> MacAddr {
@@ -238,32 +246,53 @@ impl Reporter {
             message.resize(if is_v4 { 4 } else { 8 }, 0);
             push_address(&mut message, group);
         }
-        self.encapsulate(to, message)
+        encapsulate(self.mac, self.address, to, message)
     }
+}
 
-    /// Fills in the message's checksum and wraps it in a frame, with TTL 1 and a router alert.
-    fn encapsulate(&self, to: IpAddr, mut message: Vec<u8>) -> Option<Vec<u8>> {
-        let sum = match to {
-            IpAddr::V4(_) => checksum::internet(&message),
-            IpAddr::V6(_) => icmpv6_checksum(self.address, to, &message),
-        };
-        message.get_mut(2..4)?.copy_from_slice(&sum.to_be_bytes());
-        let (protocol, options) = match to {
-            IpAddr::V4(_) => (PROTOCOL_IGMP, &ROUTER_ALERT_V4[..]),
-            IpAddr::V6(_) => (PROTOCOL_HOP_BY_HOP, &ROUTER_ALERT_V6[..]),
-        };
-        let header = ip::Header::new(self.address, to, protocol, 1);
-        let mut packet = header.packet(&[options, &message].concat())?;
-        if to.is_ipv4() {
-            // Extend the IPv4 header to include the router alert option.
-            let head = packet.get_mut(..IPV4_HEADER_LEN + options.len())?;
-            head[..2].copy_from_slice(&[0x46, IGMP_TOS]);
-            head[10..12].fill(0);
-            let sum = checksum::internet(head);
-            head[10..12].copy_from_slice(&sum.to_be_bytes());
-        }
-        Some(ethernet::build(group_mac(to), self.mac, &[], header.ether_type(), &packet))
+/// Builds an untagged IGMPv3 and an MLDv2 general query, for a bridge that is not the querier (RFC 4541 section 2.1.1).
+/// Hosts answer within half a second.
+///
+/// Older hosts understand these versions too, whereas an older query would make every host fall back to its version
+/// (RFC 3376 section 7.2.1, RFC 3810 section 8.2.1). The robustness variable is 0, which stands for the default.
+pub fn proxy_queries(mac: MacAddr) -> Vec<Vec<u8>> {
+    let [high, low] = (u16::from(PROXY_RESPONSE_TENTHS) * 100).to_be_bytes();
+    let no_sources = [0, QUERY_INTERVAL_SECONDS, 0, 0];
+    let igmp = [&[IGMP_QUERY, PROXY_RESPONSE_TENTHS, 0, 0][..], &[0; 4], &no_sources].concat();
+    let mld = [&[MLD_QUERY, 0, 0, 0, high, low, 0, 0][..], &[0; 16], &no_sources].concat();
+    let frames = [
+        encapsulate(mac, Ipv4Addr::UNSPECIFIED.into(), IpAddr::from([224, 0, 0, 1]), igmp),
+        encapsulate(mac, PROXY_SOURCE_V6.into(), IpAddr::from([0xff02, 0, 0, 0, 0, 0, 0, 1]), mld),
+    ];
+    let pad = |mut frame: Vec<u8>| {
+        frame.resize(frame.len().max(ethernet::MIN_FRAME_LEN), 0);
+        frame
+    };
+    frames.into_iter().flatten().map(pad).collect()
+}
+
+/// Fills in the message's checksum and wraps it in a frame, with TTL 1 and a router alert.
+fn encapsulate(mac: MacAddr, from: IpAddr, to: IpAddr, mut message: Vec<u8>) -> Option<Vec<u8>> {
+    let sum = match to {
+        IpAddr::V4(_) => checksum::internet(&message),
+        IpAddr::V6(_) => icmpv6_checksum(from, to, &message),
+    };
+    message.get_mut(2..4)?.copy_from_slice(&sum.to_be_bytes());
+    let (protocol, options) = match to {
+        IpAddr::V4(_) => (PROTOCOL_IGMP, &ROUTER_ALERT_V4[..]),
+        IpAddr::V6(_) => (PROTOCOL_HOP_BY_HOP, &ROUTER_ALERT_V6[..]),
+    };
+    let header = ip::Header::new(from, to, protocol, 1);
+    let mut packet = header.packet(&[options, &message].concat())?;
+    if to.is_ipv4() {
+        // Extend the IPv4 header to include the router alert option.
+        let head = packet.get_mut(..IPV4_HEADER_LEN + options.len())?;
+        head[..2].copy_from_slice(&[0x46, IGMP_TOS]);
+        head[10..12].fill(0);
+        let sum = checksum::internet(head);
+        head[10..12].copy_from_slice(&sum.to_be_bytes());
     }
+    Some(ethernet::build(group_mac(to), mac, &[], header.ether_type(), &packet))
 }
 
 fn push_address(message: &mut Vec<u8>, address: IpAddr) {

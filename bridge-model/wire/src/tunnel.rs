@@ -33,7 +33,8 @@ impl Mark {
     /// No segment and not flooded.
     pub const NONE: Self = Self(0);
     /// Marks a frame that was redirected by a host whose trunk has failed, or that received it on an anycast address.
-    /// The frame's source MAC is therefore not behind the sending host. No Ethernet segment has this number.
+    /// The frame's source MAC is therefore not behind the sending host. No Ethernet segment has this number. A host
+    /// also marks its own multicast queries like this, so that their source is not learned.
     ///
     /// Only a frame without a mark is redirected. This excludes frames that were already redirected, flooded frames,
     /// which other hosts also have, and frames from an Ethernet segment, which could loop back to it.

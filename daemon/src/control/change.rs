@@ -175,6 +175,7 @@ impl Control {
             published: now,
         });
         let (before, after) = (self.shared.site(), Arc::clone(&site));
+        self.notify_trunk_moves(&before, &after);
         self.shared.events.record_publication(Publication {
             before,
             after,

@@ -46,6 +46,7 @@ use std::sync::Arc;
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::{BridgePortId, Epoch, Fid, InterfaceId};
 use rtrb::Producer;
+use wire::tunnel::Mark;
 
 use crate::counters::{CounterWriter, PortSlot, TxMeta};
 use crate::events::{DropSample, ProtocolFrame, PuntFrame};
@@ -265,12 +266,13 @@ impl<F: Frame> Worker<F> {
 
     /// Sends a control plane frame to one bridge port, as if the learning domain had forwarded it. `frame` must not
     /// have the tags that the port pushes. If the bridge port is retired, or is a peer that is down, the frame is
-    /// dropped as [`DropReason::NoDestination`].
+    /// dropped as [`DropReason::NoDestination`]. `mark` is sent to another host.
     pub fn inject<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,
         fid: Fid,
         bridge_port: BridgePortId,
+        mark: Mark,
         frame: F,
     ) {
         self.egress.counters.count_originated();
@@ -285,7 +287,7 @@ impl<F: Frame> Worker<F> {
         let rx_meta = RxMeta::new(frame.pkt_len(), 0, 0, false);
         // Ingress bridge port 0 means that there is no sender to notify of an MTU error.
         let class = ClassEntry::without_domain(ClassWord::forward(fid, BridgePortId(0)));
-        let (class, ingress) = (&class, &ingress);
+        let (class, ingress) = (&ClassEntry { mark, ..class }, &ingress);
         let out = Outgoing {
             image,
             rx_meta,

@@ -12,6 +12,7 @@ use fwd::heap::HeapFrame;
 use fwd::mac::Isa;
 use fwd::{Frame as _, ProtocolEvent};
 use wire::inner::{InnerIp, mss_option};
+use wire::tunnel::Mark;
 
 use crate::bench::{Bench, Observed};
 use crate::generate::{self, name, vid};
@@ -334,7 +335,7 @@ fn mss_is_clamped_for_tunnels_but_not_for_local_ports() {
 }
 
 fn inject(bench: &mut Bench, (fid, bridge_port): (Fid, BridgePortId), data: &[u8]) -> Observed {
-    bench.worker.inject(&mut bench.io, fid, bridge_port, HeapFrame::new(data));
+    bench.worker.inject(&mut bench.io, fid, bridge_port, Mark::NONE, HeapFrame::new(data));
     bench.worker.flush(&mut bench.io, 1);
     assert!(bench.worker.is_idle());
     bench.observe()
@@ -356,6 +357,17 @@ fn injected_frame_is_tagged_or_encapsulated_like_a_forwarded_one() {
     let snapshot = bench.counters.snapshot();
     assert_eq!((snapshot.originated, snapshot.accounting().sent), (3, 3));
     assert_eq!(peer(&bench, "h2").tx.frames, 1);
+}
+
+#[test]
+fn injected_frame_carries_its_mark_to_another_host() {
+    let mut bench = bench();
+    let (fid, to_peer) = bridge_port(&bench, &Name::of_peer(&name("h2")));
+    let (mark, data) = (Mark::REDIRECTED.flooded(), frame(BROADCAST, None, 60));
+    bench.worker.inject(&mut bench.io, fid, to_peer, mark, HeapFrame::new(&data));
+    bench.worker.flush(&mut bench.io, 1);
+    // The mark is the last byte before the inner frame.
+    assert_eq!(bench.observe().sent[0].1[53], mark.0);
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub(crate) enum Originated {
         frame: MbufFrame,
     },
     /// Send to a bridge port. The pipeline adds that port's tags or tunnel headers.
-    Inject { fid: Fid, bridge_port: BridgePortId, frame: MbufFrame },
+    Inject { fid: Fid, bridge_port: BridgePortId, mark: Mark, frame: MbufFrame },
     /// Forward by destination MAC, as if received on a bridge port.
     Relay {
         /// The learning domain and ingress bridge port.
@@ -88,7 +88,18 @@ impl Originator {
         bridge_port: BridgePortId,
         frame: &[u8],
     ) -> Result<(), OriginateError> {
-        self.push(frame, |frame| Originated::Inject { fid, bridge_port, frame })
+        self.inject_marked(fid, bridge_port, Mark::NONE, frame)
+    }
+
+    /// Like [`Self::inject`], with the mark to send if the bridge port is a tunnel to another host.
+    pub fn inject_marked(
+        &mut self,
+        fid: Fid,
+        bridge_port: BridgePortId,
+        mark: Mark,
+        frame: &[u8],
+    ) -> Result<(), OriginateError> {
+        self.push(frame, |frame| Originated::Inject { fid, bridge_port, mark, frame })
     }
 
     /// Queues a frame for forwarding as if it had arrived on a bridge port: see [`fwd::Worker::relay`].

@@ -8,6 +8,7 @@ import time
 from .. import numbered
 from ..capture import Port
 from ..netns import PATIENCE, run as execute, running_ahead, wait_until
+from ..wire import ETHERTYPE_IPV4, ETHERTYPE_IPV6, QUERIER, Frame
 from .pair import COMPUTE, GATEWAYS, REARMED_SECONDS, VID
 
 _RARP = 0x8035
@@ -68,7 +69,20 @@ def _missed(report, pair):
         report.check("status says that one station was reached, and counts a frame that came from both sides",
                      seen and (seen.get("reached"), seen.get("duplicates"), seen.get("doubledVids"))
                      == (1, "1", [{"first": VID, "last": VID}]), seen)
+        _queried(report, pair, machine)
         heal()
+
+
+def _queried(report, pair, machine):
+    """The multicast queries of a takeover, at a guest behind a tunnel."""
+    def families():
+        frames = map(Frame.read, machine.recorder.routine.copy())
+        return {frame.ethertype for frame in frames if frame.source.startswith(QUERIER)}
+
+    report.check("a guest of another host gets an IGMP and an MLD query",
+                 wait_until(lambda: families() == {ETHERTYPE_IPV4, ETHERTYPE_IPV6}, PATIENCE), families())
+    shown = pair.gateways[COMPUTE].cli("fdb", "show").stdout
+    report.check("and its host does not learn their source", f"{QUERIER}:" not in shown, shown)
 
 
 def _foreign(report, pair):

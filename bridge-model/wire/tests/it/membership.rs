@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use wire::ip::Packet;
-use wire::membership::{Query, Record, Reporter, Version, group_mac};
+use wire::membership::{Query, Record, Reporter, Version, group_mac, proxy_queries};
 use wire::types::MacAddr;
 
 use crate::support::{addr, hex, ones_sum, upper_sum};
@@ -107,6 +107,26 @@ fn corrupt_or_off_link_query_is_ignored() {
         payload[at] ^= 0x01;
         assert!(Query::is_type_of(&packet(source, &payload)));
         assert_eq!(Query::parse(&packet(source, &payload)), None);
+    }
+}
+
+#[test]
+fn proxy_queries_are_valid_general_queries_of_the_newest_versions() {
+    let mac = MacAddr::new([2, 0, 0, 0, 0, 1]);
+    let last = "fe80::ffff:ffff:ffff:ffff";
+    let wanted = [
+        ("0.0.0.0", "224.0.0.1", 60, igmp("1105 0000 00000000 007d 0000")),
+        (last, "ff02::1", 90, mld(last, ALERT, &format!("8200 0000 01f4 0000 {ANY} 007d 0000"))),
+    ];
+    let frames = proxy_queries(mac);
+    assert_eq!(frames.len(), wanted.len());
+    for (frame, (from, to, len, payload)) in frames.iter().zip(wanted) {
+        assert_eq!(frame[..12], [group_mac(addr(to)).octets(), mac.octets()].concat());
+        let ether_type = u16::from_be_bytes([frame[12], frame[13]]);
+        let sent = Packet::parse(ether_type, &frame[14..]).unwrap().unwrap();
+        assert_eq!((sent.source, sent.destination, frame.len()), (addr(from), addr(to), len));
+        assert_eq!(sent.payload, payload);
+        assert_eq!(Query::parse(&sent), Some(query(Version::IgmpV3MldV2, None, 500, 0)));
     }
 }
 

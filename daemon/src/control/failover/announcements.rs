@@ -1,20 +1,19 @@
-//! Builds RARP announcements from the MAC table and the recent MACs, and adds the takeover monitor's results to the
-//! takeover records.
+//! Builds RARP announcements from the MAC table and the recent MACs, sends the multicast queries that follow them, and
+//! adds the takeover monitor's results to the takeover records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bridge_model::types::{Fid, MacAddr};
 use failover::Timing;
-use failover::announce::{Audience, Plan, Site};
+use failover::announce::{Audience, Plan, Queries, Site};
 use failover::gateway::Round;
 use fwd::mac::EntryView;
 use fwd::{LiveState, TakeoverMonitor};
 use parking_lot::Mutex;
-use wire::rarp;
 
 use crate::drivers::failover::LeaseKeeper;
-use crate::drivers::protocols::{Announcement, ProtocolHandle};
+use crate::drivers::protocols::{Announcement, Content, ProtocolHandle};
 use crate::state::takeovers::Outcome;
 use crate::state::{Shared, SiteView};
 
@@ -23,20 +22,23 @@ pub(super) struct Announcer {
     live: Arc<LiveState>,
     /// MACs announced to the physical network since the takeover monitor started.
     announced: Mutex<BTreeMap<Fid, BTreeSet<u64>>>,
+    queries: Mutex<Queries>,
     send: Box<dyn Fn(Vec<Announcement>) + Send + Sync>,
 }
 
 impl Announcer {
     pub(super) fn new(shared: Arc<Shared>, protocol: &ProtocolHandle) -> Self {
         let live = Arc::clone(shared.learning.lock().learner.live());
-        Self { shared, live, announced: Mutex::default(), send: Box::new(protocol.announcer()) }
+        let (announced, queries) = (Mutex::default(), Mutex::default());
+        Self { shared, live, announced, queries, send: Box::new(protocol.announcer()) }
     }
 
     pub(super) fn start_monitor(&self, keeper: &LeaseKeeper) {
         self.live.takeover_monitor().begin(keeper.ticks(Timing::DUPLICATE_WINDOW));
     }
 
-    /// Sends one round of RARP announcements, and returns the number of frames sent.
+    /// Sends one round of RARP announcements, and returns the number of frames sent. The round's multicast queries are
+    /// left to [`Self::send_queries`], so that they delay no MAC.
     pub(super) fn announce(&self, round: &Round) -> usize {
         let site = self.shared.site();
         let plan = Plan::new(compiled(&site), round);
@@ -49,7 +51,24 @@ impl Announcer {
         }
         let count = frames.len();
         (self.send)(frames);
-        count + self.announce_recent(&plan)
+        let recent = self.announce_recent(&plan);
+        self.queries.lock().add(compiled(&site), round);
+        count + recent
+    }
+
+    /// Sends the multicast queries that are due.
+    pub(super) fn send_queries(&self) {
+        let site = self.shared.site();
+        let ports = self.queries.lock().take_due(self.shared.now(), compiled(&site));
+        if ports.is_empty() {
+            return;
+        }
+        let mut frames = Vec::new();
+        for query in Queries::frames(&site.view.host) {
+            let query = Content::Query(query.into());
+            frames.extend(ports.iter().map(|(fid, port)| (*fid, *port, query.clone())));
+        }
+        (self.send)(frames);
     }
 
     /// Announces the recently seen MACs that are not in the MAC table. Their end hosts may be gone, so takeover records
@@ -64,8 +83,7 @@ impl Announcer {
         drop(learning);
         let mut frames = Vec::new();
         for (mac, (fid, Audience::Fabric(ports) | Audience::Tunnels(ports))) in wanted {
-            let frame = rarp::announcement(mac.get());
-            frames.extend(ports.iter().map(|port| (fid, *port, frame)));
+            frames.extend(ports.iter().map(|port| (fid, *port, Content::Rarp(mac.get()))));
         }
         let count = frames.len();
         (self.send)(frames);
@@ -95,8 +113,8 @@ impl Announcer {
                 monitor.watch_mac(fid, mac);
                 announced.entry(fid).or_default().insert(mac);
             }
-            let frame = rarp::announcement(MacAddr::from_u64(mac));
-            frames.extend(ports.iter().map(|port| (fid, *port, frame)));
+            let mac = MacAddr::from_u64(mac);
+            frames.extend(ports.iter().map(|port| (fid, *port, Content::Rarp(mac))));
         }
     }
 

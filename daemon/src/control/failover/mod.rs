@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use bridge_model::compile::Leases;
-use bridge_model::topology::VlanSet;
+use bridge_model::topology::{Kind, VlanSet};
 use bridge_model::types::Name;
-use failover::announce::vids_of_peer;
+use failover::announce::{TrunkMoves, TrunkVids, vids_of_peer};
 use failover::gateway::{self, Action, Change, Event, Gateway, Host};
 use fwd_worker::WorkerHandle;
 
@@ -22,8 +22,8 @@ use super::{Control, events};
 use crate::drivers::claims::ClaimsThread;
 use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::protocols::ProtocolHandle;
-use crate::state::Shared;
 use crate::state::takeovers::Takeover;
+use crate::state::{Shared, SiteView};
 
 pub(super) struct FailoverDriver {
     pub(super) keeper: Arc<LeaseKeeper>,
@@ -33,6 +33,7 @@ pub(super) struct FailoverDriver {
     common: Arc<Common>,
     takeover: Option<JoinHandle<()>>,
     claims: Option<ClaimsThread>,
+    trunk_moves: TrunkMoves,
 }
 
 impl FailoverDriver {
@@ -53,7 +54,14 @@ impl FailoverDriver {
         });
         let takeover = Some(takeover::spawn(Arc::clone(&common))?);
         let claims = Some(ClaimsThread::spawn(Arc::clone(shared), Arc::clone(&keeper), protocol)?);
-        Ok(Self { keeper, marks: None, common, takeover, claims })
+        Ok(Self {
+            keeper,
+            marks: None,
+            common,
+            takeover,
+            claims,
+            trunk_moves: TrunkMoves::default(),
+        })
     }
 
     /// Stops the takeover thread and the claims thread.
@@ -112,8 +120,18 @@ impl Control {
         self.execute(self.failover.keeper.handle(Event::TunnelUp(vids)));
     }
 
+    /// Notifies the fail-over state machine of the VIDs that new tables move between this host's trunks.
+    pub(super) fn notify_trunk_moves(&mut self, before: &SiteView, after: &SiteView) {
+        let (was, is) = (trunk_vids(before), trunk_vids(after));
+        let moved = self.failover.trunk_moves.follow(&after.topology, &was, &is);
+        if !moved.is_empty() {
+            self.execute(self.failover.keeper.handle(Event::Rerouted(moved)));
+        }
+    }
+
     pub(super) fn follow_announcements(&mut self) {
         self.execute(self.failover.keeper.handle(Event::Announce(self.view.leases.as_ref())));
+        self.failover.common.announcer.send_queries();
     }
 
     pub(super) fn execute(&mut self, actions: Vec<Action>) {
@@ -145,6 +163,15 @@ impl Control {
         self.view.verdicts = change.verdicts;
         self.republish(&flushes);
     }
+}
+
+fn trunk_vids(site: &SiteView) -> TrunkVids {
+    let mut vids = TrunkVids::new();
+    for trunk in site.ports.iter().filter(|port| port.kind == Kind::Trunk) {
+        let of_interface = vids.entry(trunk.interface.clone()).or_default();
+        of_interface.insert(trunk.bridge.clone(), trunk.forwarding.clone());
+    }
+    vids
 }
 
 impl Common {

@@ -33,7 +33,7 @@ use bridge_model::compile::{FloodGroups, LagTable, Link, SwitchoverTable, Tables
 use bridge_model::lacp::RemoteLagState;
 use bridge_model::replicated::ClusterId;
 use bridge_model::types::{
-    BridgePortId, Epoch, Fid, InterfaceId, Name, PortId, Revision, SharedMap,
+    BridgePortId, Epoch, Fid, InterfaceId, MacAddr, Name, PortId, Revision, SharedMap,
 };
 use cluster::inbox::Inbox;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
@@ -43,7 +43,6 @@ use protocols::lacp::{Hold, WhyNot};
 use protocols::suppression::{Domains, Seeds};
 use rtrb::Consumer;
 use wire::bfd::{Diagnostic, Trailer};
-use wire::rarp;
 
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::clock::Clock;
@@ -131,8 +130,17 @@ fn protocol_table(table: &UnderlayTable) -> UnderlayTable {
     }
 }
 
-/// A RARP frame, with the learning domain and bridge port to send it to.
-pub type Announcement = (Fid, BridgePortId, [u8; rarp::LEN]);
+/// A frame that makes switches relearn, with the learning domain and bridge port to send it to.
+pub type Announcement = (Fid, BridgePortId, Content);
+
+/// The frame of an [`Announcement`].
+#[derive(Clone, Debug)]
+pub enum Content {
+    /// A RARP frame from this MAC.
+    Rarp(MacAddr),
+    /// An IGMP or MLD query. Other hosts do not learn its source.
+    Query(Arc<[u8]>),
+}
 
 /// A command from the control thread to the protocol thread.
 #[derive(Debug)]
@@ -277,7 +285,7 @@ impl ProtocolHandle {
         self.orders.put(Order::Trailer(trailer));
     }
 
-    /// Returns a function with which any thread can queue paced MAC announcements. It does not block.
+    /// Returns a function with which any thread can queue paced announcements. It does not block.
     pub fn announcer(&self) -> impl Fn(Vec<Announcement>) + Send + Sync + use<> {
         let orders = Arc::clone(&self.orders);
         move |frames| orders.put(Order::Announce(frames))

@@ -326,6 +326,7 @@ impl Thread {
         let has_work = !self.facts.table.links.is_empty()
             || !self.lags.is_empty()
             || !self.relay.is_empty()
+            || !self.transmitter.announcements.is_empty()
             || !self.facts.suppress.is_empty();
         let longest = if has_work { SLEEP } else { SLEEP_IDLE };
         let due = self.due().map(|due| due.saturating_sub(self.clock.now()));

@@ -5,16 +5,18 @@ use std::collections::VecDeque;
 use bridge_model::types::InterfaceId;
 use fwd::counters::PortSlot;
 use fwd_worker::{OriginateError, Originator};
+use wire::rarp;
+use wire::tunnel::Mark;
 
-use super::Announcement;
+use super::{Announcement, Content};
 
-/// Maximum MAC announcements per iteration, which gives about ten thousand a second.
+/// Maximum announcements per iteration, which gives about ten thousand a second.
 const ANNOUNCE_BATCH: usize = 16;
 
 pub(super) struct Transmitter {
     /// Transmit handle of each worker.
     pub(super) originators: Vec<Originator>,
-    /// MAC announcements waiting to be sent.
+    /// Announcements waiting to be sent.
     pub(super) announcements: VecDeque<Announcement>,
     pub(super) sent: u64,
     /// Number of frames that no worker accepted.
@@ -42,15 +44,22 @@ impl Transmitter {
         sent
     }
 
-    /// Sends the next batch of MAC announcements.
+    /// Sends the next batch of announcements.
     pub(super) fn announce(&mut self) {
         for _ in 0..ANNOUNCE_BATCH {
-            let Some((fid, bridge_port, frame)) = self.announcements.pop_front() else { return };
+            let Some((fid, bridge_port, content)) = self.announcements.pop_front() else { return };
             let originator = self.originators.first_mut();
-            let result = originator.map(|originator| originator.inject(fid, bridge_port, &frame));
+            let result = originator.map(|originator| match &content {
+                Content::Rarp(mac) => {
+                    originator.inject(fid, bridge_port, &rarp::announcement(*mac))
+                }
+                Content::Query(frame) => {
+                    originator.inject_marked(fid, bridge_port, Mark::REDIRECTED.flooded(), frame)
+                }
+            });
             if matches!(result, Some(Err(OriginateError::Full))) {
                 // The worker's ring is full, as is common just after a takeover. Retry in the next iteration.
-                return self.announcements.push_front((fid, bridge_port, frame));
+                return self.announcements.push_front((fid, bridge_port, content));
             }
             self.count_sent(matches!(result, Some(Ok(()))));
         }
