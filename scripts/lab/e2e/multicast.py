@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 from ..fabric import Station
 from ..gateway import Gateway, object_name
-from ..netns import PATIENCE, Lab, inside, run as execute, wait_until, write_sysctl
+from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
+from ..netns import run as execute
 from ..report import Report
 
 SITE = """\
