@@ -29,7 +29,7 @@ pub struct Queries {
     /// Oldest first, each domain at most once.
     queue: VecDeque<Fid>,
     queued: BTreeSet<Fid>,
-    /// When the last batch will have been sent.
+    /// When the last batch and the announcements will have been sent.
     busy_until: Duration,
 }
 
@@ -51,6 +51,12 @@ impl Queries {
                 }
             }
         }
+    }
+
+    /// Lets `count` announcements go first. Queries would otherwise pile up behind them, and delay the next round.
+    pub fn yield_to(&mut self, now: Duration, count: usize) {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        self.busy_until = self.busy_until.max(now) + Timing::ANNOUNCEMENT_PACE * count;
     }
 
     /// Returns the bridge ports to query now, at the pace of announcements. They are selected from the present `site`,
@@ -218,6 +224,16 @@ vlanLinks:
         let sent = Duration::from_millis(10);
         let times = [Duration::ZERO, sent.saturating_sub(Duration::from_nanos(1)), sent, sent * 2];
         assert_eq!(times.map(|now| queries.take_due(now, site).len()), [BATCH, 0, 4, 0]);
+    }
+
+    #[test]
+    fn queries_wait_until_the_announcements_are_sent() {
+        let compiled = Compiled::new(SITE);
+        let (site, mut queries) = (compiled.site(), Queries::default());
+        queries.yield_to(Duration::ZERO, 10_000);
+        queries.add(site, &compiled.round());
+        let times = [Duration::from_millis(999), Duration::from_secs(1)];
+        assert_eq!(times.map(|now| queries.take_due(now, site).len()), [0, 4]);
     }
 
     #[test]

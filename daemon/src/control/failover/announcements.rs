@@ -51,9 +51,11 @@ impl Announcer {
         }
         let count = frames.len();
         (self.send)(frames);
-        let recent = self.announce_recent(&plan);
-        self.queries.lock().add(compiled(&site), round);
-        count + recent
+        let count = count + self.announce_recent(&plan);
+        let mut queries = self.queries.lock();
+        queries.yield_to(self.shared.now(), count);
+        queries.add(compiled(&site), round);
+        count
     }
 
     /// Sends the multicast queries that are due.
