@@ -160,17 +160,17 @@ impl LocalState<'_> {
         let is_transit = |fid: Fid| self.tables.fids.get(fid.index()).is_some_and(|t| t.is_transit);
         if let Some(TaggedClasses::Trunk { classes, .. }) = table.map(|table| &table.tagged) {
             for vid in VlanId::all() {
-                match classes.get(vid) {
+                match outer_class(classes.get(vid)) {
                     Class::Forward { fid, .. }
                         if linked.is_some_and(|linked| linked.contains(vid))
                             && is_transit(*fid) =>
                     {
                         standby = true;
                     }
-                    Class::Forward { .. } | Class::Stacked(_) => {
+                    Class::Forward { .. } => {
                         forwarding.insert(vid);
                     }
-                    Class::Underlay(_) | Class::Kernel(_) => {}
+                    Class::Underlay(_) | Class::Kernel(_) | Class::Stacked(_) => {}
                     Class::Drop(reason) => standby |= *reason == DropReason::TrunkStandby,
                 }
             }
@@ -205,6 +205,16 @@ impl LocalState<'_> {
             (true, Link::Up) => PortState::Forwarding,
         }
     }
+}
+
+/// The class that decides whether a trunk forwards a VID. The pairs of a QinQ VID move together, so the first one stands
+/// for all that are in service.
+fn outer_class(class: &Class) -> &Class {
+    let Class::Stacked(inner) = class else { return class };
+    let mut pairs = VlanId::all().map(|vid| inner.get(vid));
+    pairs
+        .find(|pair| matches!(pair, Class::Forward { .. } | Class::Drop(DropReason::TrunkStandby)))
+        .unwrap_or(class)
 }
 
 #[cfg(test)]

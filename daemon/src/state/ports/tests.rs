@@ -24,7 +24,11 @@ accessPorts:
 /// Returns the ports of gw-a as `name state VIDs`, with the interfaces `down` lacking carrier and `absent` lacking a
 /// device.
 fn states(down: &[&str], absent: &str) -> Vec<String> {
-    let topology = site::parse("site.yaml", SITE).unwrap();
+    states_in(SITE, down, absent)
+}
+
+fn states_in(site_text: &str, down: &[&str], absent: &str) -> Vec<String> {
+    let topology = site::parse("site.yaml", site_text).unwrap();
     let interface = |name: &str| InterfaceView {
         name: name.parse().unwrap(),
         mtu: 1500,
@@ -71,6 +75,12 @@ fn standby_trunk_forwards_when_the_active_trunk_loses_carrier() {
     let with_eth2_down = states(&["eth2"], "");
     assert!(with_eth2_down.contains(&"trunks/t1 Forwarding 10".to_owned()), "{with_eth2_down:?}");
     assert!(with_eth2_down.contains(&"trunks/t2 LinkDown".to_owned()), "{with_eth2_down:?}");
+}
+
+#[test]
+fn only_one_trunk_forwards_a_qinq_vid() {
+    let plain = states(&[], "");
+    assert_eq!(states_in(&SITE.replace("vid: 10,", "vid: 10, innerVid: 7,"), &[], ""), plain);
 }
 
 #[test]
