@@ -10,8 +10,9 @@ mod netlink;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::{fs, io};
+use std::{fs, io, mem};
 
+use atomic_file::Mode;
 use bridge_model::compile::UnderlayLinkTable;
 use nix::errno::Errno;
 
@@ -40,20 +41,33 @@ fn run(shared: &Shared, path: &Path) {
         }
     };
     let mut keeper = Keeper::parse(&fs::read_to_string(path).unwrap_or_default());
+    let (mut taps, mut is_notified) = (Vec::new(), false);
+    let (mut is_unsaved, mut has_warned) = (false, false);
     loop {
-        let taps = open_taps(shared);
+        let before = mem::replace(&mut taps, open_taps(shared));
         for tap in keeper.take_due(shared.now(), &taps) {
             restore(&tap);
         }
-        if keeper.has_unrecorded(&taps)
+        if (is_notified || taps != before)
+            && keeper.has_unrecorded(&taps)
             && let Ok(assigned) = netlink::addresses()
-            && keeper.record(&taps, &assigned)
-            && let Err(error) = atomic_file::publish(path, keeper.to_text().as_bytes())
         {
-            tracing::warn!(path = %path.display(), %error, "cannot save the addresses of the taps, so a restart loses them");
+            is_unsaved |= keeper.record(&taps, &assigned);
         }
-        monitor.wait();
+        if is_unsaved {
+            let saved = save(path, &keeper);
+            if let (Err(error), false) = (&saved, has_warned) {
+                tracing::warn!(path = %path.display(), %error, "cannot save the addresses of the taps yet, so a restart would lose them");
+            }
+            (is_unsaved, has_warned) = (saved.is_err(), saved.is_err());
+        }
+        is_notified = monitor.wait();
     }
+}
+
+fn save(path: &Path, keeper: &Keeper) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    atomic_file::replace(path, &temporary, Mode::Exact(0o644), keeper.to_text().as_bytes())
 }
 
 /// Returns the open taps of the underlay links, each with its link's addresses.

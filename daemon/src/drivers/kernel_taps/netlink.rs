@@ -37,12 +37,16 @@ impl Monitor {
         Ok(Self(fd))
     }
 
-    /// Waits for a notification or the timeout, and discards all queued notifications.
-    pub(super) fn wait(&self) {
-        let mut flags = MsgFlags::empty();
-        while socket::recv(self.0.as_raw_fd(), &mut [0], flags).is_ok() {
-            flags = MsgFlags::MSG_DONTWAIT;
+    /// Waits for a notification or the timeout, and discards all queued notifications. Returns whether an address may
+    /// have changed, which includes an overflow of the socket.
+    pub(super) fn wait(&self) -> bool {
+        let receive = |flags| socket::recv(self.0.as_raw_fd(), &mut [0], flags);
+        let first = receive(MsgFlags::empty());
+        let mut is_notified = first != Err(Errno::EAGAIN);
+        while matches!(receive(MsgFlags::MSG_DONTWAIT), Ok(_) | Err(Errno::ENOBUFS)) {
+            is_notified = true;
         }
+        is_notified
     }
 }
 
@@ -111,7 +115,7 @@ fn decode(payload: &[u8]) -> Option<(u32, IpNet)> {
     let [_, prefix_len, _, _, index @ ..] = *header;
     let attribute = NlasIterator::new(attributes)
         .map_while(Result::ok)
-        .find(|one| one.kind() == libc::IFA_ADDRESS)?;
+        .find(|one| matches!(one.kind(), libc::IFA_ADDRESS | libc::IFA_LOCAL))?;
     let address = IpNet::new(parse_ip(attribute.value()).ok()?, prefix_len).ok()?;
     Some((u32::from_ne_bytes(index), address))
 }
@@ -120,4 +124,29 @@ fn emitted(value: &impl Emitable) -> Vec<u8> {
     let mut buffer = vec![0; value.buffer_len()];
     value.emit(&mut buffer);
     buffer
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::IpAddr;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn address_message_round_trips(index: u32, ip: IpAddr, prefix_len in 0..=32_u8) {
+            let address = IpNet::new(ip, prefix_len).unwrap();
+            prop_assert_eq!(decode(&encode(index, address)), Some((index, address)));
+        }
+
+        #[test]
+        fn damaged_address_message_is_rejected_or_decoded(at in 0..28_usize, byte: u8, len in 0..=28_usize) {
+            let mut payload = encode(1, "2001:db8::1/64".parse().unwrap());
+            payload[at] = byte;
+            payload.truncate(len);
+            prop_assert!(decode(&payload).is_none() || len >= IFADDRMSG_LEN + 8);
+        }
+    }
 }
