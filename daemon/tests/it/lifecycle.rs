@@ -73,7 +73,9 @@ fn reload_adds_a_vlan_without_frame_loss_on_an_existing_vlan() {
             }
             let status = client.status();
             let is_programmed = status.applied_revision == status.revision;
-            (status.vlan_link_count == wanted && is_programmed).then_some(())
+            // The workers may run the site before the daemon has finished with its file.
+            let is_loaded = gateway.log().matches("the site file is loaded").count() > round;
+            (status.vlan_link_count == wanted && is_programmed && is_loaded).then_some(())
         });
     }
     while expected < sent {
