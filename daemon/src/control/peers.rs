@@ -65,15 +65,14 @@ pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
     for link in &table.links {
         let Some(kernel) = link.kernel else { continue };
         let Some(interface) = interfaces.get(kernel) else { continue };
-        let old_mac = interface.mac();
-        if old_mac == link.mac || link.mac == MacAddr::ZERO {
+        if interface.mac() == link.mac || link.mac == MacAddr::ZERO {
             continue;
         }
         match interface.share_mac(link.mac) {
             Ok(true) => {
                 let (name, mac) = (&interface.name, link.mac);
                 tracing::info!(interface = %name, %mac, "tap has the address of its underlay link");
-                renew_link_local(interface, old_mac, interfaces.get(link.interface));
+                renew_link_local(interface, interfaces.get(link.interface));
             }
             Ok(false) => {}
             Err(error) => {
@@ -84,12 +83,12 @@ pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
     }
 }
 
-/// Replaces the link-local address that `tap` derived from `old_mac`, now that it has the MAC of `uplink`.
-fn renew_link_local(tap: &Interface, old_mac: MacAddr, uplink: Option<&Interface>) {
+/// Replaces the link-local address of `tap`, now that it has the MAC of `uplink`.
+fn renew_link_local(tap: &Interface, uplink: Option<&Interface>) {
     let Some(index) = tap.kernel_index() else { return };
     let is_shared = uplink.is_some_and(|one| matches!(one.config.kind, Kind::AfPacket { .. }));
     let identifier = if is_shared { Identifier::Alternate } else { Identifier::Standard };
-    if let Err(error) = link_local::replace(index, old_mac, tap.mac(), identifier) {
+    if let Err(error) = link_local::replace(index, tap.mac(), identifier) {
         tracing::error!(interface = %tap.name, %error, "cannot give the tap its link-local address");
     }
 }

@@ -7,7 +7,6 @@ use std::net::Ipv6Addr;
 
 use bridge_model::types::MacAddr;
 use ipnet::{IpNet, Ipv6Net};
-use nix::errno::Errno;
 
 use super::netlink;
 
@@ -33,20 +32,30 @@ impl Identifier {
     }
 }
 
-/// Replaces the link-local address derived from the MAC `old` by one derived from `new`, on the interface `index`.
+/// Whether `address` is a link-local address that either [`Identifier`] has derived from some MAC.
+fn is_derived(address: IpNet) -> bool {
+    let IpNet::V6(net) = address else { return false };
+    let bytes = net.addr().octets();
+    matches!(bytes, [0xfe, 0x80, 0, 0, 0, 0, 0, 0, _, _, _, 0xff, 0xfe | 0xff, _, _, _])
+}
+
+/// Replaces the link-local addresses that the interface `index` has derived from earlier MACs by one derived from `mac`.
+/// The earlier MAC is not always known: a routing daemon may bring the tap up before DPDK has set its own.
+///
 /// Does nothing if there is no such address: IPv6 is then off, or the host generates its addresses in another way.
 ///
 /// # Errors
-/// The kernel refuses the new address.
-pub fn replace(index: u32, old: MacAddr, new: MacAddr, identifier: Identifier) -> nix::Result<()> {
-    let remove = |former: Identifier| netlink::remove(index, former.address(old)).is_ok();
-    if !(remove(Identifier::Standard) || remove(Identifier::Alternate)) {
+/// The kernel refuses a request.
+pub fn replace(index: u32, mac: MacAddr, identifier: Identifier) -> nix::Result<()> {
+    let mut outdated = netlink::addresses()?;
+    outdated.retain(|(interface, address)| *interface == index && is_derived(*address));
+    if outdated.is_empty() {
         return Ok(());
     }
-    match netlink::add(index, identifier.address(new)) {
-        Err(Errno::EEXIST) => Ok(()),
-        result => result,
+    for (_, address) in outdated {
+        netlink::remove(index, address)?;
     }
+    netlink::add(index, identifier.address(mac))
 }
 
 #[cfg(test)]
@@ -58,5 +67,18 @@ mod tests {
         let mac = MacAddr::new([0x96, 0x2e, 0xef, 0x2f, 0x9d, 0x3f]);
         assert_eq!(Identifier::Standard.address(mac).to_string(), "fe80::942e:efff:fe2f:9d3f/64");
         assert_eq!(Identifier::Alternate.address(mac).to_string(), "fe80::942e:efff:ff2f:9d3f/64");
+    }
+
+    #[test]
+    fn only_link_local_addresses_from_a_mac_are_replaced() {
+        for (address, expected) in [
+            ("fe80::942e:efff:fe2f:9d3f/64", true),
+            ("fe80::942e:efff:ff2f:9d3f/64", true),
+            ("fe80::1/64", false),
+            ("2001:db8::942e:efff:fe2f:9d3f/64", false),
+            ("169.254.0.1/16", false),
+        ] {
+            assert_eq!(is_derived(address.parse().unwrap()), expected, "{address}");
+        }
     }
 }
