@@ -17,7 +17,7 @@ from . import catalog
 
 CPUS = len(os.sched_getaffinity(0))
 # Parts wait most of the time.
-JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 3 * CPUS))
+JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 2 * CPUS))
 
 
 def main(names):
