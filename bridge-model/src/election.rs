@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use crate::types::{Name, VlanId};
+use crate::types::{MacAddr, Name, VlanId};
 
 /// Returns the candidate with the highest weight for `vid` (rendezvous hashing), so removing a candidate moves only its
 /// own VLANs. Ties, which are rare with a 64-bit hash, go to the smaller name.
@@ -37,6 +37,13 @@ pub fn weight(key: impl IntoIterator<Item = u8>, name: &Name) -> u64 {
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^ (hash >> 31)
+}
+
+/// Derives an individual, locally administered MAC (IEEE 802 clause 8.4) from the [`weight`] of key and name.
+pub fn derived_mac(key: impl IntoIterator<Item = u8>, name: &Name) -> MacAddr {
+    let [_, _, mut bytes @ ..] = weight(key, name).to_be_bytes();
+    bytes[0] = bytes[0] & 0xfc | 0x02;
+    MacAddr::new(bytes)
 }
 
 #[cfg(test)]

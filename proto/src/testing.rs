@@ -11,10 +11,10 @@ use bridge_model::lacp::{Mode, Rate};
 use bridge_model::replicated::Object;
 use bridge_model::topology::{
     AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, ControlPlane,
-    Direction, Failover, Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag, LinkKey,
-    MacPolicy, Mirror, NativeEgress, RedundancyMode, ReservedPolicy, Route, Seed, SendsTo,
-    StaticKey, StaticMac, StormControl, Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind,
-    TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
+    Direction, Failover, Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag,
+    LinkAttachment, LinkKey, MacPolicy, Mirror, NativeEgress, RedundancyMode, ReservedPolicy,
+    Route, Seed, SendsTo, StaticKey, StaticMac, StormControl, Topology, TrunkPort, Tunnel,
+    TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
 };
 use bridge_model::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -91,9 +91,13 @@ fn host() -> impl Strategy<Value = Host> {
         format!("{address}/{length}").parse::<ipnet::IpNet>().unwrap()
     });
     let net = net.boxed();
-    let link = (name(), option::of(vid()), vec(net.clone(), 0..3), option::of(name()));
-    let link = link.prop_map(|(interface, vlan, addresses, kernel)| UnderlayLink {
-        interface,
+    let attachment = prop_oneof![
+        name().prop_map(LinkAttachment::Interface),
+        name().prop_map(LinkAttachment::Lag),
+    ];
+    let link = (attachment, option::of(vid()), vec(net.clone(), 0..3), option::of(name()));
+    let link = link.prop_map(|(attachment, vlan, addresses, kernel)| UnderlayLink {
+        attachment,
         vlan,
         addresses,
         kernel,

@@ -148,7 +148,7 @@ impl Oracle {
             let transit = Transit::new(frame, header, popped);
             let received = match side {
                 Side::Wire(link) => self.site.receive(&link, &transit, popped)?,
-                Side::Kernel(link) => return Ok(self.site.send_from_kernel(&link, &transit)),
+                Side::Kernel(link) => return Ok(link.send_from_kernel(&transit)),
             };
             return match received {
                 Received::Decapsulated(inner) => self.forward_inner(*inner),
@@ -158,6 +158,11 @@ impl Oracle {
                     Ok(outcome)
                 }
             };
+        }
+        // The underlay needs LACP whatever the state of a trunk on the same LAG.
+        if ports.underlay_lag && control == Some(reserved_addresses::ReservedClass::LinkLocal(0x2))
+        {
+            return Ok(Outcome::Consumed(PuntReason::SlowProtocol));
         }
         self.site.check_admin(ports, &header, control.is_some())?;
         // 2.4: reserved destinations.

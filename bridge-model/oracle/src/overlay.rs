@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::net::IpAddr;
 
-use bridge_model::compile::{BridgePortKey, InterfaceView, Link};
+use bridge_model::compile::BridgePortKey;
 use bridge_model::topology::{
     Bridge, Host, IpFamily, LinkKey, Route, Tunnel, TunnelKind, TunnelZone, UdpChecksum,
     UnderlayLink,
 };
-use bridge_model::types::{InterfaceId, Name};
+use bridge_model::types::{InterfaceId, MacAddr, Name};
 use wire::ethernet::HEADER_LEN;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN, UDP_HEADER_LEN};
 use wire::tunnel::{GRE_HEADER_LEN, VXLAN_HEADER_LEN};
@@ -71,8 +71,11 @@ impl Peer<'_> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Underlay<'a> {
     pub(super) link: &'a UnderlayLink,
+    /// The egress interface. For a LAG, its first member.
     pub(super) interface: InterfaceId,
-    pub(super) view: &'a InterfaceView,
+    pub(super) mac: MacAddr,
+    /// The smallest MTU of the link's interfaces.
+    pub(super) mtu: u16,
     /// The kernel interface that gets all other traffic, if it exists.
     pub(super) kernel: Option<InterfaceId>,
 }
@@ -160,12 +163,35 @@ impl Site {
         links
             .iter()
             .filter_map(|link| {
-                let interface = self.view.interface_id(&link.interface)?;
-                let view = self.view.interface(interface)?;
+                let interfaces = self.interfaces_of(link);
+                let interface = *interfaces.first()?;
+                let mac = match link.attachment.lag() {
+                    Some(lag) => self.view.lag_mac(lag),
+                    None => self.view.interface(interface)?.mac,
+                };
+                let mtu = interfaces.into_iter().map(|id| self.mtu(id)).min()?;
                 let kernel = link.kernel.as_ref().and_then(|name| self.view.interface_id(name));
-                Some(Underlay { link, interface, view, kernel })
+                Some(Underlay { link, interface, mac, mtu, kernel })
             })
             .collect()
+    }
+
+    /// The underlay links whose frames arrive on an interface.
+    pub(super) fn underlay_on(&self, interface: InterfaceId) -> Vec<Underlay<'_>> {
+        let mut links = self.underlay();
+        links.retain(|link| self.interfaces_of(link.link).contains(&interface));
+        links
+    }
+
+    /// The interfaces of an underlay link that exist.
+    fn interfaces_of(&self, link: &UnderlayLink) -> Vec<InterfaceId> {
+        let names = self.topology.interfaces_of_link(link);
+        names.filter_map(|name| self.view.interface_id(name)).collect()
+    }
+
+    /// The MTU of an interface, or 0 if it does not exist.
+    pub(super) fn mtu(&self, interface: InterfaceId) -> u16 {
+        self.view.interface(interface).map_or(0, |view| view.mtu)
     }
 
     /// Whether an underlay address belongs to this host, as a link address or a VTEP address.
@@ -209,7 +235,9 @@ impl Site {
     /// Returns the link with carrier that an address is on: the one with the longest prefix, and the first on a tie.
     fn link_towards(&self, address: IpAddr) -> Option<Underlay<'_>> {
         let mut best: Option<(u8, Underlay<'_>)> = None;
-        for link in self.underlay().into_iter().filter(|link| link.view.link == Link::Up) {
+        for link in
+            self.underlay().into_iter().filter(|link| self.view.is_up(&link.link.attachment))
+        {
             for prefix in link.link.addresses.iter().filter(|prefix| prefix.contains(&address)) {
                 if best.is_none_or(|(longest, _)| prefix.prefix_len() > longest) {
                     best = Some((prefix.prefix_len(), link));
@@ -227,10 +255,10 @@ impl Site {
     /// Returns the path MTU to a peer for outer IP packets, in bytes; `None` without a path.
     pub(super) fn path_mtu(&self, peer: &Peer<'_>) -> Option<usize> {
         if let Some(link) = peer.group_link {
-            return Some(link.view.mtu.into());
+            return Some(link.mtu.into());
         }
         let paths = self.paths(peer.remote);
-        let mtu = paths.iter().map(|path| path.link.view.mtu).min()?;
+        let mtu = paths.iter().map(|path| path.link.mtu).min()?;
         let probed = self.view.path_mtus.get(peer.name).copied().unwrap_or(u16::MAX);
         Some(usize::from(mtu.min(probed)))
     }

@@ -30,6 +30,8 @@ pub(super) struct Ports<'a> {
     pub(super) access: Option<&'a AccessPort>,
     /// The interface has an underlay link.
     pub(super) underlay: bool,
+    /// The interface is a member of a LAG that has an underlay link.
+    pub(super) underlay_lag: bool,
 }
 
 /// The interface or peer address that a bridge port is bound to.
@@ -52,19 +54,21 @@ impl Site {
         let here = Binding { host: self.view.host.clone(), interface: view.name.clone() };
         let topology = &self.topology;
         let trunk = topology.trunk_on(&here);
+        let links = self.underlay_on(interface);
+        let underlay = !links.is_empty();
+        let underlay_lag = links.iter().any(|link| link.link.attachment.lag().is_some());
         // LACP, not the carrier, decides whether a LAG member is used.
-        if view.link == Link::Down && trunk.is_none_or(|trunk| trunk.binding().is_some()) {
+        let is_lag_member = underlay_lag || trunk.is_some_and(|trunk| trunk.binding().is_none());
+        if view.link == Link::Down && !is_lag_member {
             return Err(DropReason::RxLinkDown);
         }
         let mut accesses = topology.access_ports.values();
         let access = accesses.find(|access| access.binding.as_ref() == Some(&here));
-        let links = self.underlay();
-        let underlay = links.iter().any(|link| link.interface == interface);
-        let kernel = links.iter().any(|link| link.kernel == Some(interface));
+        let kernel = self.underlay().iter().any(|link| link.kernel == Some(interface));
         if trunk.is_none() && access.is_none() && !underlay && !kernel {
             return Err(DropReason::PortUnbound);
         }
-        Ok(Ports { trunk, access, underlay })
+        Ok(Ports { trunk, access, underlay, underlay_lag })
     }
 
     pub(super) fn bridge(&self, name: &Name) -> Option<&Bridge> {

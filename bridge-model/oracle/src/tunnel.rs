@@ -208,7 +208,7 @@ impl Site {
         let tags: Vec<VlanTag> = tag.into_iter().collect();
         let ether_type =
             if peer.remote.is_ipv4() { ip::ETHER_TYPE_IPV4 } else { ip::ETHER_TYPE_IPV6 };
-        let bytes = ethernet::build(next_hop, path.link.view.mac, &tags, ether_type, &packet);
+        let bytes = ethernet::build(next_hop, path.link.mac, &tags, ether_type, &packet);
         Ok(Copy { interface: path.link.interface, bytes })
     }
 

@@ -75,7 +75,7 @@ impl Site {
                 None => Ok(Some((Side::Kernel(*link), 0))),
             };
         }
-        let here: Vec<_> = links.iter().filter(|link| link.interface == interface).collect();
+        let here = self.underlay_on(interface);
         if here.is_empty() {
             return Ok(None);
         }
@@ -87,7 +87,7 @@ impl Site {
             Some(tag) => (named_vid(tag)?, 1),
         };
         let link = here.into_iter().find(|here| here.link.vlan == vid);
-        Ok(link.map(|link| (Side::Wire(*link), popped)))
+        Ok(link.map(|link| (Side::Wire(link), popped)))
     }
 
     /// U1 to U10: processes a frame received on an underlay link.
@@ -104,18 +104,18 @@ impl Site {
                 self.decapsulate(&outer).map(|inner| Received::Decapsulated(Box::new(inner)))
             }
             Verdict::Fragment => Ok(Received::Fragment(
-                link.kernel.map(|kernel| self.send_bypass(transit, kernel, &[])),
+                link.kernel.map(|kernel| self.send_to_kernel(transit, kernel)),
             )),
             Verdict::Consumed(reason) => done(Outcome::Consumed(reason)),
             Verdict::Protocol(reason) => match link.kernel {
                 Some(kernel) => {
-                    let outcome = self.send_bypass(transit, kernel, &[]);
+                    let outcome = self.send_to_kernel(transit, kernel);
                     Ok(Received::Done(outcome, vec![Notice::Copied(reason)]))
                 }
                 None => done(Outcome::Consumed(reason)),
             },
             Verdict::NotOurs(reason) => match link.kernel {
-                Some(kernel) => done(self.send_bypass(transit, kernel, &[])),
+                Some(kernel) => done(self.send_to_kernel(transit, kernel)),
                 None => Err(reason),
             },
         }
@@ -131,7 +131,7 @@ impl Site {
         let header = &transit.header;
         // U1: unicast must be addressed to the link's MAC.
         let is_group = header.destination.is_group();
-        if !is_group && header.destination != link.view.mac {
+        if !is_group && header.destination != link.mac {
             return Err(DropReason::NotForUs);
         }
         let not_ours = |reason| Ok(Verdict::NotOurs(reason));
@@ -223,27 +223,30 @@ impl Site {
         self.peers().iter().any(|peer| peer.zone.kind == TunnelKind::Gre)
     }
 
-    /// U13: sends a frame from the kernel on its link, with the link's tag.
-    pub(super) fn send_from_kernel(&self, link: &Underlay<'_>, transit: &Transit<'_>) -> Outcome {
-        let tag = link.link.vlan.map(|vid| VlanTag::new(Tpid::CTag, vid, Priority::default()));
-        let tags: Vec<VlanTag> = tag.into_iter().collect();
-        self.send_bypass(transit, link.interface, &tags)
+    fn send_to_kernel(&self, transit: &Transit<'_>, kernel: InterfaceId) -> Outcome {
+        send_bypass(transit, (kernel, self.mtu(kernel)), &[])
     }
+}
 
-    /// Passes a frame between the underlay and the kernel. It belongs to no bridge, so an MTU error is not reported.
-    fn send_bypass(
-        &self,
-        transit: &Transit<'_>,
-        interface: InterfaceId,
-        push: &[VlanTag],
-    ) -> Outcome {
-        let mtu = self.view.interface(interface).map_or(0, |view| view.mtu);
-        let exit = Exit::Interface(interface);
-        let copy = transit.for_egress(push, mtu).map(|bytes| Copy { interface, bytes });
-        let mut egress = EgressCopies::default();
-        egress.push(copy.map_err(|reason| Refused { exit, reason, reported_mtu: None }));
-        egress.finish().0
+impl Underlay<'_> {
+    /// U13: sends a frame from the kernel on this link, with the link's tag.
+    pub(super) fn send_from_kernel(&self, transit: &Transit<'_>) -> Outcome {
+        let tag = self.link.vlan.map(|vid| VlanTag::new(Tpid::CTag, vid, Priority::default()));
+        send_bypass(transit, (self.interface, self.mtu), tag.as_slice())
     }
+}
+
+/// Passes a frame between the underlay and the kernel. It belongs to no bridge, so an MTU error is not reported.
+fn send_bypass(
+    transit: &Transit<'_>,
+    (interface, mtu): (InterfaceId, u16),
+    push: &[VlanTag],
+) -> Outcome {
+    let exit = Exit::Interface(interface);
+    let copy = transit.for_egress(push, mtu).map(|bytes| Copy { interface, bytes });
+    let mut egress = EgressCopies::default();
+    egress.push(copy.map_err(|reason| Refused { exit, reason, reported_mtu: None }));
+    egress.finish().0
 }
 
 fn is_neighbor_discovery(packet: &Packet<'_>) -> bool {

@@ -251,7 +251,7 @@ conditions! {
         effect: "Frames to further MACs are flooded. Further peers are not reached.",
         remedy: "Filter what the controller sends to this host and have it synchronise again, or raise the limit that the message names.";
     PortWaiting = "PORT_WAITING", Warning,
-        meaning: "A port is bound to an interface that is neither in the node file nor was added.",
+        meaning: "A port or LAG is bound to an interface that is neither in the node file nor was added.",
         effect: "The port carries no traffic until the interface exists.",
         remedy: "Add the interface (`sluice interface add`), or correct `interface` in the site file.";
     InterfaceOverridden = "INTERFACE_OVERRIDDEN", Warning,
@@ -337,7 +337,7 @@ conditions! {
         remedy: "Lower the MTU of the end hosts to what the tunnels carry, or raise the MTU of the underlay. `mssClamp: true` on the bridge helps TCP only.";
     LagMemberOut = "LAG_MEMBER_OUT", Warning,
         meaning: "One or more LAG members carry no traffic.",
-        effect: "The other LAG members carry the traffic, with less bandwidth. If none is left, the trunk is down.",
+        effect: "The other LAG members carry the traffic, with less bandwidth. If none is left, the trunk and the underlay links on the LAG are down.",
         remedy: "See the message for the cause. Plug in the cable, or configure LACP on that switch port as on the others.",
         details: "The message gives the cause for each LAG member, such as an LACP partner that has timed out, or a link that leads to a different switch than the others.";
     LagHearsLacp = "LAG_HEARS_LACP", Warning,
@@ -387,9 +387,9 @@ conditions! {
         effect: "The NIC drops these frames, so no drop reason counts them.",
         remedy: "Check the cable, the optics, and that `fec` and `mtu` match the switch port. The driver's counters say which error it is (`sluice ports --interfaces -o json`).";
     NotPromiscuous = "NOT_PROMISCUOUS", Warning,
-        meaning: "A NIC that carries a port cannot be put into promiscuous mode.",
+        meaning: "A NIC that carries a port, or is a LAG member, cannot be put into promiscuous mode.",
         effect: "The NIC may drop unicast frames for any MAC but its own, so end hosts behind Sluice cannot be reached. Broadcasts still arrive.",
-        remedy: "For a virtual function, run `ip link set PF vf N trust on spoofchk off` on its host and restart sluiced. Otherwise use this NIC for the underlay only.";
+        remedy: "For a virtual function, run `ip link set PF vf N trust on spoofchk off` on its host and restart sluiced. Otherwise use this NIC only for an underlay link without a LAG.";
     MacTableFull = "MAC_TABLE_FULL", Warning,
         meaning: "The MAC table is at least 90% full.",
         effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",

@@ -129,7 +129,7 @@ fn port(site: &Topology, index: &Index, port: &AccessPort) -> bool {
 fn is_for_ports(site: &Topology, index: &Index, binding: &Binding) -> bool {
     let Some(host) = site.hosts.get(&binding.host) else { return false };
     let is_underlay = host.underlay.iter().any(|link| {
-        link.interface == binding.interface || link.kernel.as_ref() == Some(&binding.interface)
+        [link.attachment.interface(), link.kernel.as_ref()].contains(&Some(&binding.interface))
     });
     !is_underlay && !index.is_lag_member(binding) && !index.is_mirror_target(&binding.interface)
 }

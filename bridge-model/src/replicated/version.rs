@@ -105,6 +105,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_fabric(object))
         .max(of_trunk_probes(object))
         .max(of_witnessless_failover(object))
+        .max(of_underlay_lags(object))
         .max(of_outer_headers(object))
         .max(of_mac_policy(object))
         .max(of_mirror(object))
@@ -152,6 +153,12 @@ fn of_fabric(object: &Object) -> LogVersion {
 fn of_witnessless_failover(object: &Object) -> LogVersion {
     let is_newer =
         matches!(object.bare(), Object::GatewayBridge(gateway) if gateway.failover_without_witness);
+    if is_newer { LogVersion::V3 } else { LogVersion::V1 }
+}
+
+fn of_underlay_lags(object: &Object) -> LogVersion {
+    let Object::Host(host) = object.bare() else { return LogVersion::V1 };
+    let is_newer = host.underlay.iter().any(|link| link.attachment.lag().is_some());
     if is_newer { LogVersion::V3 } else { LogVersion::V1 }
 }
 
@@ -232,6 +239,17 @@ mod tests {
             let site = crate::site::parse("test", &text).unwrap();
             assert_eq!(of_object(&site.all_objects()[0]), version);
             assert_eq!(Action::Restore(Box::new(site)).log_version(), version);
+        }
+    }
+
+    #[test]
+    fn underlay_link_on_a_lag_needs_log_version_3() {
+        for (key, version) in [("interface: up0", LogVersion::V1), ("lag: bond0", LogVersion::V3)] {
+            let text = format!(
+                "hosts: [{{name: a, underlay: [{{{key}, addresses: 192.0.2.1/24}}]}}]\n\
+                 lags: [{{name: bond0, members: [{{host: a, interface: eth1}}]}}]"
+            );
+            assert_eq!(of_site(&crate::site::parse("test", &text).unwrap()), version, "{key}");
         }
     }
 

@@ -3,7 +3,7 @@
 use super::keys::{Group, Key, site_keys};
 use super::values::{COUNT, NAME, OVER_LIMIT, VID};
 use crate::compile::{MacLimit, OverLimit};
-use crate::topology::{Attachment, Binding};
+use crate::topology::{Attachment, Binding, LinkAttachment};
 use crate::types::{Name, VlanId};
 
 site_keys! {
@@ -78,6 +78,35 @@ pub(crate) const ATTACHMENT: Group<AttachmentKeys, Option<Attachment>> = Group {
         Some(Attachment::Interface(it)) => AttachmentKeys { binding: Some(it), lag: None },
         Some(Attachment::Lag(it)) => AttachmentKeys { binding: None, lag: Some(it) },
         None => AttachmentKeys { binding: None, lag: None },
+    },
+};
+
+site_keys! {
+    pub(crate) struct LinkAttachmentKeys {
+        /// The interface, by its name in the host's node file. It may also carry a trunk, so one NIC
+        /// is enough for a host.
+        interface: Option<Name> = None => Key::optional("interface", NAME).unset("required without `lag`");
+        /// The LAG that carries the link, instead of `interface`. All its members have to be on this
+        /// host. It may also carry a trunk, except in mode `mlag`.
+        lag: Option<Name> = None => Key::optional("lag", NAME)
+            .note("See [Two NICs in one LAG](../setup/underlay.md#two-nics-in-one-lag).");
+    }
+}
+
+pub(crate) const LINK_ATTACHMENT: Group<LinkAttachmentKeys, LinkAttachment> = Group {
+    join: |LinkAttachmentKeys { interface, lag }, object| {
+        if interface.is_some() && lag.is_some() {
+            let message = "an underlay link is on an interface or on a LAG";
+            object.refuse("lag", message, "remove one of the two");
+        }
+        object.require_either("interface", "lag");
+        // Without a name the link is unreadable, and this value is discarded.
+        let interface = interface.unwrap_or(Name::VACANT);
+        lag.map_or(LinkAttachment::Interface(interface), LinkAttachment::Lag)
+    },
+    split: |attachment| LinkAttachmentKeys {
+        interface: attachment.interface().cloned(),
+        lag: attachment.lag().cloned(),
     },
 };
 

@@ -84,6 +84,15 @@ impl<'n, 'e> Object<'n, 'e> {
         self.optional(key, read)
     }
 
+    /// Reports that `key` is missing, and marks the mapping as unreadable, unless it has `key` or `alternative`.
+    pub(super) fn require_either(&mut self, key: &str, alternative: &str) {
+        if !(self.has(key) || self.has(alternative)) {
+            let message = format!("the {} has no `{key}`", self.noun);
+            self.refuse_whole("missing_key", message, format!("add `{key}` or `{alternative}`"));
+            self.is_readable = false;
+        }
+    }
+
     /// Whether every value requested so far could be read.
     pub(super) const fn is_readable(&self) -> bool {
         self.is_readable

@@ -3,7 +3,7 @@
 //! The replicated state machine applies these rules to stored log entries, so the rules must not change. A new rule
 //! belongs in a check that runs before a change is proposed: see docs/adr/0036-log-versions.md.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::{
@@ -75,6 +75,12 @@ impl Topology {
         let mut add = |from: ObjectRef, field, kind, target: &Name| {
             visit(from, field, ref_to(kind, target));
         };
+        for host in self.hosts.values() {
+            let lags = host.underlay.iter().filter_map(|link| link.attachment.lag());
+            for lag in lags.collect::<BTreeSet<_>>() {
+                add(ref_to(Kind::Host, &host.name), "underlay", Kind::Lag, lag);
+            }
+        }
         for lag in self.lags.values() {
             for member in &lag.members {
                 add(ref_to(Kind::Lag, &lag.name), "members", Kind::Host, &member.host);

@@ -6,12 +6,12 @@ use ipnet::IpNet;
 
 use super::check::{Errors, ref_to};
 use super::{
-    Attachment, Binding, FieldPath, Host, IpFamily, Kind, ObjectRef, OverlayError, Route, Topology,
-    TrunkPort, UnderlayLink, unfit_for_host,
+    Attachment, Binding, FieldPath, Host, IpFamily, Kind, Lag, ObjectRef, OverlayError,
+    RedundancyMode, Route, Topology, TrunkPort, UnderlayLink, unfit_for_host,
 };
 use crate::types::{Name, Tpid};
 
-/// The ports on one interface.
+/// The ports on one interface or LAG.
 #[derive(Default)]
 pub(super) struct Ports<'a> {
     lag: Option<&'a Name>,
@@ -68,8 +68,9 @@ impl Topology {
         let mut seen = BTreeSet::new();
         for (index, link) in host.underlay.iter().enumerate() {
             let object = ref_to(Kind::Host, &host.name);
-            if !seen.insert((&link.interface, link.vlan)) {
-                let (spot, label) = (FieldPath::link(index, "interface"), link.label());
+            // An interface and a LAG of the same name would give their links the same name too.
+            if !seen.insert((link.attachment.name(), link.vlan)) {
+                let (spot, label) = (FieldPath::link(index, link.attachment.key()), link.label());
                 errors.push(OverlayError::UnderlayTwice { object, spot, label }.into());
                 continue;
             }
@@ -78,14 +79,44 @@ impl Topology {
                 let object = object.clone();
                 errors.push(OverlayError::UnderlayWithoutAddress { object, spot, label }.into());
             }
-            let binding = Binding { host: host.name.clone(), interface: link.interface.clone() };
-            if let Some(ports) = ports.get(&binding) {
-                errors.extend(self.collision((index, link), binding, ports).map(Into::into));
-            }
+            let binding =
+                Binding { host: host.name.clone(), interface: link.attachment.name().clone() };
+            let error = if link.attachment.lag().is_some() {
+                // A missing LAG is reported with the other references.
+                self.lag_of_link(link).and_then(|lag| self.lag_error((index, link), binding, lag))
+            } else {
+                ports.get(&binding).and_then(|ports| self.collision((index, link), binding, ports))
+            };
+            errors.extend(error.map(Into::into));
         }
     }
 
-    /// The conflict, if any, between an underlay link and the ports on its interface.
+    /// The reason, if any, that `lag` cannot carry an underlay link.
+    fn lag_error(
+        &self,
+        (index, link): (usize, &UnderlayLink),
+        binding: Binding,
+        lag: &Lag,
+    ) -> Option<OverlayError> {
+        let (object, spot) = (ref_to(Kind::Host, &binding.host), FieldPath::link(index, "lag"));
+        let other = ref_to(Kind::Lag, &lag.name);
+        if lag.members.is_empty() {
+            return Some(OverlayError::UnderlayLagEmpty { object, spot, other });
+        }
+        if let Some(member) = lag.members.iter().find(|member| member.host != binding.host) {
+            let member = member.clone();
+            return Some(OverlayError::UnderlayLagShared { object, spot, member, other });
+        }
+        let trunk = self.trunk_on_lag(&lag.name)?;
+        let gateway = self.gateway_bridges.get(&trunk.gateway_bridge);
+        if gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag) {
+            let (lag, other) = (other, ref_to(Kind::Trunk, &trunk.name));
+            return Some(OverlayError::UnderlayBesideMlag { object, spot, lag, other });
+        }
+        self.collision((index, link), binding, &Ports { trunk: Some(trunk), ..Ports::default() })
+    }
+
+    /// The conflict, if any, between an underlay link and the ports on its interface or LAG.
     fn collision(
         &self,
         (index, link): (usize, &UnderlayLink),
@@ -99,7 +130,7 @@ impl Topology {
             let other = lag
                 .or_else(|| native.map(|trunk| ref_to(Kind::Trunk, &trunk.name)))
                 .or_else(|| ports.access.map(|port| ref_to(Kind::AccessPort, &port.name)))?;
-            let spot = FieldPath::link(index, "interface");
+            let spot = FieldPath::link(index, link.attachment.key());
             return Some(OverlayError::UntaggedTaken { object, spot, binding, other });
         };
         let spot = FieldPath::link(index, "vlan");
@@ -127,7 +158,8 @@ impl Topology {
 
 /// Checks that a tap to the kernel serves one link and carries nothing else.
 fn check_kernel(host: &Host, ports: &BTreeMap<&Binding, Ports<'_>>, errors: &mut Errors) {
-    let links: BTreeSet<&Name> = host.underlay.iter().map(|link| &link.interface).collect();
+    let links: BTreeSet<&Name> =
+        host.underlay.iter().filter_map(|link| link.attachment.interface()).collect();
     let mut seen = BTreeSet::new();
     for (index, link) in host.underlay.iter().enumerate() {
         let Some(kernel) = &link.kernel else { continue };

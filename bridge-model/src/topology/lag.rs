@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU16;
 
-use super::{Attachment, Binding, Topology, TrunkPort};
+use super::{Attachment, Binding, Topology, TrunkPort, UnderlayLink};
 use crate::lacp::{Mode, Rate};
 use crate::site::keys::{Group, Key, site_keys};
 use crate::site::values::{
@@ -34,7 +34,7 @@ site_keys! {
         /// uses every LAG member that has carrier.
         mode: Mode = Mode::Active => Key::new("lacp", LACP_MODE).api(&["passive", "noLacp"])
             .note("Of the keys below it reads only `minLinks`. See [Without LACP](../redundancy/mlag.md#without-lacp).");
-        /// While no LAG member hears an LACP partner, one of them carries the trunk alone, as a server
+        /// While no LAG member hears an LACP partner, one of them carries all traffic, as a server
         /// needs to boot from the network.
         fallback: bool = false => Key::new("fallback", BOOL);
         /// How often the switch is asked to send LACPDUs: every second, or every 30 seconds. A link
@@ -97,6 +97,26 @@ impl Topology {
             Some(Attachment::Lag(lag)) => self.lags.get(lag),
             Some(Attachment::Interface(_)) | None => None,
         }
+    }
+
+    /// The trunk that a LAG carries.
+    pub fn trunk_on_lag(&self, lag: &Name) -> Option<&TrunkPort> {
+        let mut trunks = self.trunks.values();
+        trunks.find(|trunk| matches!(&trunk.attachment, Some(Attachment::Lag(name)) if name == lag))
+    }
+
+    /// The interfaces that carry an underlay link: one, or the members of its LAG.
+    pub fn interfaces_of_link<'a>(
+        &'a self,
+        link: &'a UnderlayLink,
+    ) -> impl Iterator<Item = &'a Name> {
+        let members = self.lag_of_link(link).into_iter().flat_map(|lag| &lag.members);
+        link.attachment.interface().into_iter().chain(members.map(|member| &member.interface))
+    }
+
+    /// The LAG that carries an underlay link.
+    pub fn lag_of_link(&self, link: &UnderlayLink) -> Option<&Lag> {
+        self.lags.get(link.attachment.lag()?)
     }
 
     /// The trunk that an interface carries, alone or as a LAG member.

@@ -101,7 +101,9 @@ impl Topology {
             ports.filter_map(|(binding, ports)| Some((binding.clone(), ports.any()?))).collect();
         for host in self.hosts.values() {
             let links = host.underlay.iter();
-            for interface in links.flat_map(|link| link.kernel.iter().chain([&link.interface])) {
+            for interface in
+                links.flat_map(|link| link.kernel.iter().chain(link.attachment.interface()))
+            {
                 let binding = Binding { host: host.name.clone(), interface: interface.clone() };
                 users.insert(binding, ref_to(Kind::Host, &host.name));
             }

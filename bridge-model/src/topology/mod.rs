@@ -49,8 +49,8 @@ pub use objects::{
     VlanLink,
 };
 pub use overlay::{
-    BfdTimers, Host, IpFamily, Route, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
-    UnderlayLink, Vtep, unfit_for_host, unfit_for_link,
+    BfdTimers, Host, IpFamily, LinkAttachment, Route, Tunnel, TunnelDscp, TunnelKind, TunnelZone,
+    UdpChecksum, UnderlayLink, Vtep, unfit_for_host, unfit_for_link,
 };
 pub use overlay_error::{FieldPath, OverlayError};
 pub use seed::{InvalidSeed, Seed};

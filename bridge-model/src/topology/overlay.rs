@@ -6,6 +6,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use super::{ControlPlane, Fragmentation, SendsTo};
+use crate::site::groups::LINK_ATTACHMENT;
 use crate::site::keys::{Key, site_keys};
 use crate::site::overlay::{
     ADDRESS, BFD, BFD_INTERVAL, BFD_MULTIPLIER, CHECKSUM, CONTROL_PLANE, DESTINATION, DSCP,
@@ -81,8 +82,8 @@ site_keys! {
         /// one. The underlay has to route it to each of them.
         anycast_vtep: Option<IpAddr> = None => Key::optional("anycastVtep", ADDRESS)
             .note("See [A pair as one VTEP](../integrate/external-vteps.md#a-pair-as-one-vtep).");
-        /// The interfaces, or VLANs of them, on which the host speaks IP for its tunnels. It answers
-        /// ARP, neighbour discovery and ping there.
+        /// The interfaces or LAGs, or VLANs of them, on which the host speaks IP for its tunnels. It
+        /// answers ARP, neighbour discovery and ping there.
         underlay: Vec<UnderlayLink> = Vec::new()
             => Key::new("underlay", UNDERLAY).nested(UnderlayLink::keys)
             .note("See [The underlay](../setup/underlay.md).");
@@ -92,15 +93,55 @@ site_keys! {
     pub fn new(name: Name);
 }
 
+/// The interface or LAG that carries an underlay link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LinkAttachment {
+    /// An interface of the link's host.
+    Interface(Name),
+    /// A LAG whose members are all on the link's host.
+    Lag(Name),
+}
+
+impl LinkAttachment {
+    /// The name of the interface or LAG.
+    pub const fn name(&self) -> &Name {
+        let (Self::Interface(name) | Self::Lag(name)) = self;
+        name
+    }
+
+    /// The interface, unless the link is on a LAG.
+    pub const fn interface(&self) -> Option<&Name> {
+        match self {
+            Self::Interface(name) => Some(name),
+            Self::Lag(_) => None,
+        }
+    }
+
+    /// The LAG, if the link is on one.
+    pub const fn lag(&self) -> Option<&Name> {
+        match self {
+            Self::Interface(_) => None,
+            Self::Lag(name) => Some(name),
+        }
+    }
+
+    /// The site-file key that holds the name.
+    pub(super) const fn key(&self) -> &'static str {
+        match self {
+            Self::Interface(_) => "interface",
+            Self::Lag(_) => "lag",
+        }
+    }
+}
+
 site_keys! {
-    /// An interface, or one VLAN of it, on which a host speaks IP for its tunnels.
+    /// An interface or LAG, or one VLAN of it, on which a host speaks IP for its tunnels.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct UnderlayLink {
-        /// The interface, by its name in the host's node file. It may also carry a trunk, so one NIC
-        /// is enough for a host.
-        interface: Name => Key::new("interface", NAME);
-        /// The VLAN of the interface that the underlay is on; its tag is 0x8100. No port of the
-        /// interface may carry the same VLAN.
+        /// The interface or LAG that carries the link.
+        attachment: LinkAttachment => LINK_ATTACHMENT;
+        /// The VLAN of the interface or LAG that the underlay is on; its tag is 0x8100. No port there
+        /// may carry the same VLAN.
         vlan: Option<VlanId> = None => Key::optional("vlan", VID).unset("untagged");
         /// The host's own addresses on the link, IPv4 or IPv6. Addresses in their subnets are reached
         /// without a router.
@@ -114,10 +155,15 @@ site_keys! {
 }
 
 impl UnderlayLink {
-    /// The link's name for users: `interface` or `interface:VLAN`.
+    /// The link's name for users: that of its interface or LAG, followed by `:VLAN` if it is tagged.
     pub fn label(&self) -> String {
-        self.vlan
-            .map_or_else(|| self.interface.to_string(), |vlan| format!("{}:{vlan}", self.interface))
+        let name = self.attachment.name();
+        self.vlan.map_or_else(|| name.to_string(), |vlan| format!("{name}:{vlan}"))
+    }
+
+    /// The name of the port that counts the link's packets.
+    pub fn port_name(&self) -> Name {
+        Name::of_underlay(self.attachment.name(), self.vlan)
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::error_macro::site_errors;
-use super::{Binding, IpFamily, ObjectRef, Route};
+use super::{Binding, IpFamily, Kind, ObjectRef, Route};
 use crate::types::VlanId;
 
 /// The location of a faulty value within an object.
@@ -88,7 +88,7 @@ site_errors! {
         /// The interface and VLAN.
         label: String,
     } = "underlay_twice",
-        meaning: "A host has two underlay links on the same VLAN of one interface.",
+        meaning: "A host has two underlay links on the same VLAN of one interface or LAG.",
         message: ("{object}: underlay link {label} is listed twice"),
         help: ("write one link with the addresses of both"),
         spot: *spot, other: None;
@@ -111,7 +111,7 @@ site_errors! {
     } = "underlay_untagged_taken",
         meaning: "An untagged underlay link is on an interface whose untagged frames belong to an access port, to a trunk's native VLAN or to a LAG.",
         message: ("{object}: untagged frames of {binding} already belong to {other}"),
-        help: ("put the underlay on a VLAN (`vlan`) or on another interface than {binding}, or change {other}"),
+        help: ("{}", lag_hint(binding, other).unwrap_or_else(|| format!("put the underlay on a VLAN (`vlan`) or on another interface than {binding}, or change {other}"))),
         spot: *spot, other: Some(other);
     VlanTaken {
         object: ObjectRef,
@@ -123,7 +123,7 @@ site_errors! {
     } = "underlay_vlan_taken",
         meaning: "An underlay link is on a VLAN that a port of the same interface carries: a trunk by its allowed list, a VLAN link or its native VLAN; an access port of a bridge whose tags are payload; or a LAG.",
         message: ("{object}: VLAN {vlan} of {binding} already belongs to {other}"),
-        help: ("choose another `vlan` for the underlay, or take VLAN {vlan} from {other}"),
+        help: ("{}", lag_hint(binding, other).unwrap_or_else(|| format!("choose another `vlan` for the underlay, or take VLAN {vlan} from {other}"))),
         spot: *spot, other: Some(other);
     UnderlayTpid {
         object: ObjectRef,
@@ -135,6 +135,34 @@ site_errors! {
         meaning: "An underlay VLAN, which is tagged 0x8100, shares an interface with a trunk whose tags are 0x88a8. An interface can use only one TPID.",
         message: ("{object}: {other} on {binding} has tpid 0x88a8, and VLAN {vlan} of the underlay is tagged 0x8100"),
         help: ("put the underlay on another interface, leave out `vlan`, or change `tpid` of {other}"),
+        spot: *spot, other: Some(other);
+    UnderlayLagEmpty { object: ObjectRef, spot: FieldPath, other: ObjectRef } = "underlay_lag_empty",
+        meaning: "An underlay link is on a LAG without members, so it cannot send anything.",
+        message: ("{object}: the underlay is on {other}, which has no members"),
+        help: ("list interfaces of {object} in `members` of {other}"),
+        spot: *spot, other: Some(other);
+    UnderlayLagShared {
+        object: ObjectRef,
+        spot: FieldPath,
+        /// A LAG member on another host.
+        member: Binding,
+        /// The LAG.
+        other: ObjectRef,
+    } = "underlay_lag_shared",
+        meaning: "An underlay link is on a LAG that has a member on another host. The switch would send some of this host's tunnel packets to that host.",
+        message: ("{object}: the underlay is on {other}, whose member {member} is on another host"),
+        help: ("give the underlay an interface or a LAG that only {object} has"),
+        spot: *spot, other: Some(other);
+    UnderlayBesideMlag {
+        object: ObjectRef,
+        spot: FieldPath,
+        lag: ObjectRef,
+        /// The trunk.
+        other: ObjectRef,
+    } = "underlay_beside_mlag",
+        meaning: "An underlay link shares a LAG with a trunk in mode `mlag`. A host keeps such a LAG out of use until its underlay works, so neither would come up.",
+        message: ("{object}: the underlay shares {lag} with {other}, whose gateway bridge is in mode mlag"),
+        help: ("give the underlay an interface or a LAG of its own, or use mode `lease`"),
         spot: *spot, other: Some(other);
     KernelTaken {
         object: ObjectRef,
@@ -262,4 +290,11 @@ site_errors! {
 /// Names `other`, the current owner of an address or interface, in a message about `object`.
 fn holder(object: &ObjectRef, other: &ObjectRef) -> String {
     if object == other { "another link of this host".to_owned() } else { other.to_string() }
+}
+
+/// The fix for an underlay link on the interface `binding`, if `other` is the LAG that has this member.
+fn lag_hint(binding: &Binding, other: &ObjectRef) -> Option<String> {
+    let (lag, interface) = (&other.id, &binding.interface);
+    (other.kind == Kind::Lag)
+        .then(|| format!("write `lag: {lag}` in place of `interface: {interface}`"))
 }

@@ -54,7 +54,7 @@ impl Name {
         Self(format_compact!("@{object}"))
     }
 
-    /// The port name of an underlay link: `%interface` or `%interface:VLAN`.
+    /// The port name of an underlay link: `%` and its interface or LAG, followed by `:VLAN` if it is tagged.
     pub fn of_underlay(interface: &Self, vlan: Option<VlanId>) -> Self {
         match vlan {
             None => Self(format_compact!("%{interface}")),

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bridge_model::site;
 use bridge_model::topology::{
-    AccessPort, BfdTimers, Binding, Bridge, GatewayBridge, Host, IpFamily, Kind, Prune, Route,
-    Seed, StaticKey, StaticMac, Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind, TunnelZone,
-    UdpChecksum, UnderlayLink, VlanSet, Vtep, unfit_for_host,
+    AccessPort, BfdTimers, Binding, Bridge, GatewayBridge, Host, IpFamily, Kind, LinkAttachment,
+    Prune, Route, Seed, StaticKey, StaticMac, Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind,
+    TunnelZone, UdpChecksum, UnderlayLink, VlanSet, Vtep, unfit_for_host,
 };
 use bridge_model::types::{MacAddr, Name, Tpid, VlanId, Vni};
 use ipnet::IpNet;
@@ -83,7 +83,7 @@ fn link(machine: usize) -> impl Strategy<Value = UnderlayLink> {
         prop::option::weighted(0.2, kernel),
     )
         .prop_map(|(interface, vlan, addresses, kernel)| UnderlayLink {
-            interface: name(interface),
+            attachment: LinkAttachment::Interface(name(interface)),
             vlan,
             addresses,
             kernel: kernel.map(name),
@@ -297,7 +297,7 @@ fn assert_limits(site: &Topology) {
         for link in &host.underlay {
             assert!(!link.addresses.is_empty());
             let here = |binding: &Binding| {
-                binding.host == host.name && binding.interface == link.interface
+                binding.host == host.name && binding.interface == *link.attachment.name()
             };
             for trunk in site.trunks.values().filter(|t| t.binding().is_some_and(here)) {
                 match link.vlan {
@@ -315,7 +315,7 @@ fn assert_limits(site: &Topology) {
             let Some(kernel) = &link.kernel else { continue };
             let users = host.underlay.iter().filter(|other| other.kernel.as_ref() == Some(kernel));
             assert_eq!(users.count(), 1);
-            assert!(host.underlay.iter().all(|other| other.interface != *kernel));
+            assert!(host.underlay.iter().all(|other| other.attachment.name() != kernel));
         }
     }
     for a in site.hosts.values() {

@@ -19,7 +19,8 @@ use crate::kind::Kind;
 use crate::output::{Colour, Output, Report, enum_word, grouped, indented, utc_time};
 
 /// Kinds that refer to other objects, with each referring field and its target kind.
-const REFERENCES: [(Kind, &[(&str, Kind)]); 7] = [
+const REFERENCES: [(Kind, &[(&str, Kind)]); 8] = [
+    (Kind::Host, &[("underlay", Kind::Lag)]),
     (Kind::Lag, &[("members", Kind::Host)]),
     (
         Kind::Trunk,
@@ -112,8 +113,10 @@ fn names(value: &Value, name: &str) -> bool {
     match value {
         Value::String(text) => text == name,
         Value::Array(items) => items.iter().any(|item| names(item, name)),
-        // A LAG member refers to its host.
-        Value::Object(member) => member.get("host").is_some_and(|host| names(host, name)),
+        // A LAG member refers to its host, and an underlay link to its LAG.
+        Value::Object(item) => {
+            item.get("host").or_else(|| item.get("lag")).is_some_and(|value| names(value, name))
+        }
         _ => false,
     }
 }

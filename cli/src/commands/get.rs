@@ -422,7 +422,8 @@ fn trunk_cells(trunk: &Trunk) -> Vec<String> {
 fn host_cells(host: &Host) -> Vec<String> {
     let link = |link: &host::UnderlayLink| {
         let vlan = link.vlan.map_or_else(String::new, |vlan| format!(":{vlan}"));
-        format!("{}{vlan} {}", link.interface, link.addresses.join(" "))
+        let on = if link.lag.is_empty() { &link.interface } else { &link.lag };
+        format!("{on}{vlan} {}", link.addresses.join(" "))
     };
     let route = |route: &host::Route| format!("{} via {}", route.to, route.via.join(" "));
     vec![

@@ -235,6 +235,7 @@ fn gateway_host() -> Host {
     let texts = |texts: &[&str]| texts.iter().copied().map(str::to_owned).collect();
     let untagged = host::UnderlayLink {
         interface: "up0".to_owned(),
+        lag: String::new(),
         vlan: None,
         addresses: texts(&["192.0.2.1/24", "2001:db8::1/64"]),
         kernel: String::new(),

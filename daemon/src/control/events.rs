@@ -31,6 +31,12 @@ fn users(site: &SiteView, name: &Name) -> Vec<String> {
             users.push(port.object().to_string());
         }
     }
+    // A LAG without a trunk has no port.
+    if users.is_empty()
+        && let Some(link) = site.links_on_lag_member(name).next()
+    {
+        users.push(ObjectRef::new(Kind::Lag, link.attachment.name()).to_string());
+    }
     users
 }
 

@@ -83,10 +83,13 @@ pub(super) fn share_addresses(interfaces: &Interfaces, table: &UnderlayTable) {
     }
 }
 
-/// Replaces the link-local address of `tap`, now that it has the MAC of `uplink`.
+/// Replaces the link-local address of `tap`, now that it has the MAC of the link on `uplink`.
 fn renew_link_local(tap: &Interface, uplink: Option<&Interface>) {
     let Some(index) = tap.kernel_index() else { return };
-    let is_shared = uplink.is_some_and(|one| matches!(one.config.kind, Kind::AfPacket { .. }));
+    // A LAG has a MAC of its own, which no kernel interface of its members answers to.
+    let is_shared = uplink.is_some_and(|one| {
+        matches!(one.config.kind, Kind::AfPacket { .. }) && one.mac() == tap.mac()
+    });
     let identifier = if is_shared { Identifier::Alternate } else { Identifier::Standard };
     if let Err(error) = link_local::replace(index, tap.mac(), identifier) {
         tracing::error!(interface = %tap.name, %error, "cannot give the tap its link-local address");

@@ -1,9 +1,9 @@
 //! The LACP system ID of this host. It is chosen once and kept in the state folder: a switch takes a
-//! LAG down when the ID changes.
+//! LAG down when the ID changes, and the MAC of an underlay link on a LAG is derived from it.
 
 use std::path::Path;
 
-use bridge_model::election::weight;
+use bridge_model::election::derived_mac;
 use bridge_model::types::{IndividualMac, MacAddr, Name};
 use pmd_config::node::Kind;
 
@@ -50,10 +50,8 @@ fn is_individual(mac: &MacAddr) -> bool {
 
 /// The lowest of `own_macs`, or else a locally administered MAC made from the host's identity.
 fn choose(own_macs: &[MacAddr], machine: &[u8], host: &Name) -> MacAddr {
-    own_macs.iter().copied().filter(is_individual).min().unwrap_or_else(|| {
-        let [_, _, first, b, c, d, e, f] = weight(machine.iter().copied(), host).to_be_bytes();
-        MacAddr::new([first & 0xfc | 0x02, b, c, d, e, f])
-    })
+    let lowest = own_macs.iter().copied().filter(is_individual).min();
+    lowest.unwrap_or_else(|| derived_mac(machine.iter().copied(), host))
 }
 
 #[cfg(test)]

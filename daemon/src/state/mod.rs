@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use bridge_model::compile::{HostView, Note, Numbering, Tables};
 use bridge_model::replicated::{RotationProgress, Waiting, WallTime};
-use bridge_model::topology::Topology;
+use bridge_model::topology::{Topology, UnderlayLink};
 use bridge_model::types::{BridgePortId, Epoch, Fid, Name, Revision};
 use cluster::api::{MemberRefusal, VlanFault};
 use cluster::inbox::Inbox;
@@ -78,6 +78,22 @@ pub struct SiteView {
     pub notes: Vec<Note>,
     /// Time at which the tables were published.
     pub published: Duration,
+}
+
+impl SiteView {
+    /// The underlay links that the site gives this host, whether or not their interfaces exist.
+    pub fn underlay_links(&self) -> &[UnderlayLink] {
+        self.topology.hosts.get(&self.view.host).map_or(&[], |host| &host.underlay)
+    }
+
+    /// The underlay links whose LAG has `interface` as a member.
+    pub fn links_on_lag_member<'s>(
+        &'s self,
+        interface: &'s Name,
+    ) -> impl Iterator<Item = &'s UnderlayLink> {
+        let on_lags = self.underlay_links().iter().filter(|link| link.attachment.lag().is_some());
+        on_lags.filter(move |link| self.topology.interfaces_of_link(link).any(|on| on == interface))
+    }
 }
 
 /// The state of the site file relative to the running site.

@@ -9,7 +9,7 @@ use std::iter::successors;
 use std::net::IpAddr;
 
 use bridge_model::compile::{Note, PeerTable};
-use bridge_model::topology::{Host, Kind, ObjectRef, UnderlayLink};
+use bridge_model::topology::{Host, Kind, LinkAttachment, ObjectRef, UnderlayLink};
 use bridge_model::types::Name;
 use failover::paths::Path;
 use protocols::lacp::{Hold, WhyNot};
@@ -85,7 +85,7 @@ impl<'a> CauseFinder<'a> {
     }
 
     fn links(&self) -> &'a [UnderlayLink] {
-        self.host.map_or(&[], |host| &host.underlay)
+        self.facts.site.underlay_links()
     }
 
     /// Returns the condition that explains why an interface is not configured on this host, if any.
@@ -98,10 +98,29 @@ impl<'a> CauseFinder<'a> {
     /// first underlay link's `LINK_DOWN` is used.
     fn interface(&self, interface: &Name) -> Option<Cause> {
         let device = [Reason::InterfaceGone, Reason::InterfaceAbsent];
-        let mut links = self.links().iter().filter(|link| link.interface == *interface);
+        let mut links =
+            self.links().iter().filter(|link| link.attachment.interface() == Some(interface));
         self.find_any(&device, &format!("interfaces/{interface}"))
             .or_else(|| self.find(Reason::UnderlayMissing, &self.waiting_link(interface)))
-            .or_else(|| links.find_map(|link| self.find(Reason::LinkDown, name(link).as_str())))
+            .or_else(|| links.find_map(|link| self.link_down(link)))
+    }
+
+    fn link_down(&self, link: &UnderlayLink) -> Option<Cause> {
+        self.find(Reason::LinkDown, link.port_name().as_str())
+    }
+
+    /// Returns the condition that shows an underlay link to be down. A LAG that has lost only some members is not.
+    fn link(&self, link: &UnderlayLink) -> Option<Cause> {
+        match &link.attachment {
+            LinkAttachment::Interface(interface) => self.interface(interface),
+            LinkAttachment::Lag(lag) => {
+                let members = self.facts.site.topology.interfaces_of_link(link);
+                let object = ObjectRef::new(Kind::Lag, lag).to_string();
+                let down = self.link_down(link);
+                down.map(|down| self.find(Reason::LagMemberOut, &object).unwrap_or(down))
+                    .or_else(|| first_if_all(members.map(|member| self.interface(member))))
+            }
+        }
     }
 
     /// Returns the condition object name for an underlay link whose interface is not configured.
@@ -149,12 +168,12 @@ impl<'a> CauseFinder<'a> {
         let leads = |link: &&UnderlayLink| {
             link.addresses.iter().any(|network| hops.iter().any(|hop| network.contains(*hop)))
         };
-        self.links().iter().filter(leads).find_map(|link| self.interface(&link.interface))
+        self.links().iter().filter(leads).find_map(|link| self.link(link))
     }
 
     /// Returns the first link's fault, if all underlay links have failed.
     fn underlay(&self) -> Option<Cause> {
-        first_if_all(self.links().iter().map(|link| self.interface(&link.interface)))
+        first_if_all(self.links().iter().map(|link| self.link(link)))
     }
 
     /// Returns the condition that shows this host to be outside the cluster's majority.
@@ -164,11 +183,14 @@ impl<'a> CauseFinder<'a> {
 
     fn underlay_links(&mut self) {
         for link in self.links() {
-            let (fault, name) = (self.interface(&link.interface), name(link));
+            let (fault, name) = (self.link(link), link.port_name());
             self.explain(Reason::LinkDown, name.as_str(), fault.clone());
             self.explain(Reason::DropsCapacity, name.as_str(), fault);
-            let waiting = self.waiting_link(&link.interface);
-            self.explain(Reason::UnderlayMissing, &waiting, self.undefined(&link.interface));
+            let site = self.facts.site;
+            for interface in site.topology.interfaces_of_link(link) {
+                let waiting = self.waiting_link(interface);
+                self.explain(Reason::UnderlayMissing, &waiting, self.undefined(interface));
+            }
         }
     }
 
@@ -318,10 +340,6 @@ impl<'a> CauseFinder<'a> {
             self.explain(Reason::NotActive, &entry.to_string(), cause);
         }
     }
-}
-
-fn name(link: &UnderlayLink) -> Name {
-    Name::of_underlay(&link.interface, link.vlan)
 }
 
 /// Returns the first of `faults` if none of them is `None`. A condition that is only partly explained remains a

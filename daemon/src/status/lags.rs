@@ -24,7 +24,7 @@ pub(super) struct LeftOut {
 pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
     for (name, view) in &shared.protocols.get().lags {
         let object = ObjectRef::new(Kind::Lag, name).to_string();
-        // With no link in use, the trunk's own condition reports that it is down.
+        // With no link in use, the condition of the trunk or underlay link reports that it is down.
         if let Some(partner) = view.partner.filter(|_| view.distributing > 0) {
             let (used, all) = (view.distributing, view.members.len());
             let is_shared = site.tables.lags.iter().any(|lag| lag.name == *name && lag.is_shared);
@@ -49,6 +49,11 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
     }
 }
 
+/// The message of `LINK_DOWN` for a trunk or underlay link on `lag`.
+pub(super) fn down_message(lag: &Name) -> String {
+    format!("no link of LAG {lag} is in use")
+}
+
 /// Returns the remedy for the first member without carrier, if its peer is a program instead of a cable.
 pub(super) fn peer_remedy(shared: &Shared, view: &GroupView) -> Option<String> {
     let interfaces = shared.interfaces.all();
@@ -59,7 +64,7 @@ pub(super) fn peer_remedy(shared: &Shared, view: &GroupView) -> Option<String> {
 fn without_lacp(view: &GroupView, site: &SiteView) -> Option<String> {
     if let Some(member) = view.fallback {
         let name = &site.view.interface(member)?.name;
-        return Some(format!("no LACP partner answers, so {name} carries the trunk alone"));
+        return Some(format!("no LACP partner answers, so {name} carries all traffic"));
     }
     let (used, all) = (view.distributing, view.members.len());
     (view.mode == Mode::Static && used > 0)

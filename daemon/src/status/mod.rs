@@ -217,9 +217,7 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
                 (Reason::LinkDown, format!("interface {} has no carrier", port.interface))
             }
             PortState::LinkDown if is_drained(port) => continue,
-            PortState::LinkDown => {
-                (Reason::LinkDown, format!("no link of LAG {} is in use", port.interface))
-            }
+            PortState::LinkDown => (Reason::LinkDown, lags::down_message(&port.interface)),
             PortState::AdminDown => {
                 (Reason::AdminDown, "the port or its bridge is set to `admin: down`".to_owned())
             }
@@ -313,6 +311,9 @@ fn remedy(note: &Note, site: &SiteView) -> Option<&'static str> {
         Note::TreeWithoutTransit { .. } => Some(
             "Set `transit: true` on the gateway bridge, or give each host only one of its trunks.",
         ),
+        Note::UnderlayWaiting { interface, .. } if site.topology.lags.contains_key(interface) => {
+            Some("A LAG has this name: write `lag` in place of `interface` on the underlay link.")
+        }
         Note::MirrorWaiting { .. } => {
             Some("Add the interface (`sluice interface add`), or correct or remove `mirrorTo`.")
         }

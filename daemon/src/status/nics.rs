@@ -37,13 +37,15 @@ fn nic_conditions(
         let message = format!("{damaged_rate:.1} frames/s arrive damaged or too long");
         list.push(condition(Reason::ReceiveErrors, message));
     }
-    // Only ports need promiscuous mode. An underlay link needs just its own MAC.
+    // An underlay link needs promiscuous mode only on a LAG, whose MAC is not that of a member.
+    let port = site.ports.iter().find(|port| {
+        port.members.contains(name) || port.members.is_empty() && port.interface == *name
+    });
+    let link = || site.links_on_lag_member(name).next().map(|link| link.port_name().to_string());
     if !nic.is_promiscuous
-        && let Some(port) = site.ports.iter().find(|port| {
-            port.members.contains(name) || port.members.is_empty() && port.interface == *name
-        })
+        && let Some(user) = port.map(|port| port.object().to_string()).or_else(link)
     {
-        let message = format!("{} needs promiscuous mode, which this NIC refuses", port.object());
+        let message = format!("{user} needs promiscuous mode, which this NIC refuses");
         list.push(condition(Reason::NotPromiscuous, message));
     }
     list
@@ -70,21 +72,24 @@ mod tests {
     };
 
     fn reasons(interface: &str, nic: &NicReport, damaged_rate: f64) -> Vec<Reason> {
-        let site = "hosts: [{name: gw-a}]\ngatewayBridges: [{name: gw}]\n\
-                    lags: [{name: bond0, members: [{host: gw-a, interface: eth2}]}]\n\
+        let site = "hosts: [{name: gw-a, underlay: [{interface: eth3, addresses: 192.0.2.1/24},\n\
+                    \x20 {lag: bond1, addresses: 198.51.100.1/24}]}]\ngatewayBridges: [{name: gw}]\n\
+                    lags: [{name: bond0, members: [{host: gw-a, interface: eth2}]},\n\
+                    \x20 {name: bond1, members: [{host: gw-a, interface: eth4}]}]\n\
                     trunks: [{name: t1, gatewayBridge: gw, host: gw-a, interface: eth1},\n\
                     \x20 {name: t2, gatewayBridge: gw, lag: bond0}]";
-        let site = testing::shared(site, &["eth1", "eth2", "eth3"]).site();
+        let site = testing::shared(site, &["eth1", "eth2", "eth3", "eth4"]).site();
         let found = nic_conditions(&interface.parse().unwrap(), nic, &site, damaged_rate);
         found.into_iter().map(|condition| condition.reason).collect()
     }
 
     #[test]
-    fn non_promiscuous_nic_is_reported_only_if_a_port_uses_it() {
+    fn non_promiscuous_nic_is_reported_only_if_a_port_or_lag_uses_it() {
         let filtering = NicReport { is_promiscuous: false, ..GOOD };
         assert_eq!(reasons("eth1", &filtering, 0.0), [Reason::NotPromiscuous]);
         assert_eq!(reasons("eth2", &filtering, 0.0), [Reason::NotPromiscuous]);
         assert_eq!(reasons("eth3", &filtering, 0.0), []);
+        assert_eq!(reasons("eth4", &filtering, 0.0), [Reason::NotPromiscuous]);
         assert_eq!(reasons("eth1", &GOOD, 0.0), []);
     }
 

@@ -9,7 +9,7 @@ use bridge_model::text::abridge;
 use bridge_model::types::{Name, UnderlayId};
 use protocols::underlay::{NeighborState, NeighborView};
 
-use super::HOST;
+use super::{HOST, lags};
 use crate::state::conditions::{Condition, Reason};
 use crate::state::interface::{Interface, Presence};
 use crate::state::peers;
@@ -35,9 +35,7 @@ pub(super) fn conditions(
 }
 
 fn link_name(site: &SiteView, link: UnderlayId) -> Option<Name> {
-    let link = site.tables.underlay.links.get(link.index())?;
-    let interface = site.view.interface(link.interface)?;
-    Some(Name::of_underlay(&interface.name, link.vlan))
+    site.tables.link_name(site.tables.underlay.links.get(link.index())?).cloned()
 }
 
 /// Returns the object name used in a next hop's conditions: `underlay/LINK/ADDRESS`.
@@ -45,16 +43,23 @@ pub(super) fn next_hop_object(site: &SiteView, path: &PathTable) -> Option<Strin
     Some(format!("underlay/{}/{}", link_name(site, path.link)?, path.next_hop))
 }
 
-/// Adds conditions for underlay links without carrier.
+/// Adds conditions for underlay links without carrier, or whose LAG is down.
 pub(super) fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
     let interfaces = shared.interfaces.all();
-    for (at, link) in (0_u16..).zip(&site.tables.underlay.links) {
+    for link in &site.tables.underlay.links {
+        let Some(name) = site.tables.link_name(link) else { continue };
+        if let Some(lag) = site.tables.lag_of(link.interface) {
+            if !site.view.lags_up.contains(&lag.name) {
+                let message = lags::down_message(&lag.name);
+                list.push(Condition::new(Reason::LinkDown, name.as_str(), message));
+            }
+            continue;
+        }
         let Some(interface) = interfaces.get(link.interface) else { continue };
         // A missing device has its own condition.
         if interface.presence() != Presence::Present || Interface::is_up(interface) {
             continue;
         }
-        let Some(name) = link_name(site, UnderlayId(at)) else { continue };
         let message = format!("underlay interface {} has no carrier", interface.name);
         let remedy = interface
             .peer_remedy()

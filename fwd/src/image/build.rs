@@ -96,6 +96,7 @@ pub(super) struct UnderlayInputs<'b> {
     pub(super) peers: &'b [PeerImage],
     /// The encoded interfaces, indexed by [`InterfaceId`].
     pub(super) interfaces: &'b [InterfaceImage],
+    pub(super) lags: &'b Lags,
     /// Actions for reserved destinations inside tunnels.
     pub(super) reserved: Option<Box<ReservedImage>>,
 }
@@ -162,6 +163,7 @@ impl Image {
                 domains: &mut builder.domains,
                 peers: &peers,
                 interfaces: &interfaces,
+                lags: &builder.lags,
                 reserved,
             },
         )?;
@@ -239,10 +241,12 @@ impl<'a> Builder<'a> {
     /// omitted. Interfaces with an underlay link are skipped, because they parse tags like a trunk even if their port
     /// is not one.
     fn trunks(&self, changed: &[Fid]) -> BTreeSet<PortId> {
-        let links = &self.tables.underlay.links;
+        let links = self.tables.underlay.links.iter();
+        let on_underlay: Vec<InterfaceId> =
+            links.flat_map(|link| self.tables.interfaces_of_link(link)).collect();
         let interfaces = self.tables.interfaces.iter().enumerate().filter(|(at, interface)| {
             matches!(interface.tagged, TaggedClasses::Trunk { .. })
-                && links.iter().all(|link| link.interface.index() != *at)
+                && on_underlay.iter().all(|id| id.index() != *at)
         });
         let fids = changed.iter().filter_map(|fid| self.tables.fids.get(fid.index()));
         let bridge_ports = fids.flat_map(|fid| {
@@ -360,16 +364,21 @@ impl<'a> Builder<'a> {
             self.exits.groups.insert(*vni, (at, slot));
         }
         let has_same_peers = |image: &&Image| {
-            let Source { tables: Tables { underlay: before, .. }, exits, .. } = &*image.source;
+            let Source { tables: Tables { underlay: before, lags, .. }, exits, .. } =
+                &*image.source;
             (&before.peers, &before.links, &before.groups.by_vni)
                 == (&underlay.peers, &underlay.links, groups)
+                && *lags == self.tables.lags
                 && (&exits.peers, &exits.groups) == (&self.exits.peers, &self.exits.groups)
         };
         if let Some(image) = self.previous.filter(has_same_peers) {
             return Ok(Arc::clone(&image.peers));
         }
-        let (registry, link) =
-            (self.live.underlay(), |path: &PathTable| underlay.links.get(path.link.index()));
+        let registry = self.live.underlay();
+        let link = |path: &PathTable| {
+            let link = underlay.links.get(path.link.index())?;
+            Some((link, self.lags.of(link.interface).map(|lag| Arc::clone(&lag.state))))
+        };
         let peers = underlay.peers.iter().zip(&self.exits.peers).map(|(peer, slot)| {
             let name = || format!("peer {}", peer.name);
             if let Some(path) = peer.paths.iter().find(|path| link(path).is_none()) {
@@ -379,7 +388,8 @@ impl<'a> Builder<'a> {
                 .ok_or_else(|| dangling(name(), "address", peer.remote))
         });
         let groups = groups.values().zip(&self.exits.groups).map(|(group, (vni, (_, slot)))| {
-            groups::as_peer(underlay, group, *slot, registry)
+            PeerImage::build(group, *slot, registry, link)
+                .inspect(|peer| groups::resolve(peer, group.remote))
                 .ok_or_else(|| dangling("a flood list", "flood group", vni))
         });
         peers.chain(groups).collect()

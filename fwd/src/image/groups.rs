@@ -4,13 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use bridge_model::compile::{FloodGroups, PathTable, PeerTable, UnderlayTable};
+use bridge_model::compile::FloodGroups;
 use bridge_model::types::UnderlayId;
 use wire::membership::group_mac;
 
 use super::PeerImage;
-use crate::counters::PortSlot;
-use crate::underlay::UnderlayRegistry;
 
 /// The multicast groups that this host receives.
 #[derive(Debug)]
@@ -48,18 +46,10 @@ impl GroupsImage {
     }
 }
 
-/// Encodes a flood group as a peer. No protocol updates this peer's state: it is always up, and its MAC is derived from
-/// the group's multicast address.
-pub(super) fn as_peer(
-    underlay: &UnderlayTable,
-    group: &PeerTable,
-    slot: PortSlot,
-    registry: &UnderlayRegistry,
-) -> Option<PeerImage> {
-    let link = |path: &PathTable| underlay.links.get(path.link.index());
-    let peer = PeerImage::build(group, slot, registry, link)?;
+/// Completes the peer that encodes the flood group `address`. No protocol updates this peer's state: it is always up,
+/// and its MAC is derived from the multicast address.
+pub(super) fn resolve(peer: &PeerImage, address: IpAddr) {
     for path in &peer.paths {
-        path.next_hop.set(Some(group_mac(group.remote)));
+        path.next_hop.set(Some(group_mac(address)));
     }
-    Some(peer)
 }

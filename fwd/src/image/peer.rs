@@ -11,6 +11,7 @@ use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark, VXLAN_FLAG_VNI};
 
 use crate::counters::PortSlot;
+use crate::lag::AtomicLag;
 use crate::underlay::{AtomicPeer, NextHop, UnderlayRegistry};
 
 /// Length of the longest header in bytes: Ethernet with a tag, IPv6, UDP, VXLAN.
@@ -103,7 +104,7 @@ pub(crate) struct PathImage {
     /// The header template. These fields are zero: destination MAC, lengths, checksums, UDP source port, flow label,
     /// VNI, ECN, and a copied DSCP.
     pub(crate) header: [u8; MAX_HEADER],
-    /// The egress interface.
+    /// The egress interface, unless the path is on a LAG.
     pub(crate) interface: InterfaceId,
     /// The sum of the words of the IPv4 header, not folded.
     pub(crate) ip_sum: u32,
@@ -112,6 +113,8 @@ pub(crate) struct PathImage {
     pub(crate) format: Format,
     /// The checksum of the template's IPv4 header, as a little-endian word.
     pub(crate) ip_checksum: u16,
+    /// The LAG that carries the path's link.
+    lag: Option<Arc<AtomicLag>>,
 }
 
 const _: () = assert!(size_of::<PathImage>() == 128, "two cache lines");
@@ -122,13 +125,13 @@ pub(super) fn is_vxlan_v4(peer: &PeerTable) -> bool {
 }
 
 impl PeerImage {
-    /// Encodes a peer whose frames are counted for `slot`. `link` looks up an underlay link. Returns `None` if a link
-    /// is missing or the address families differ.
+    /// Encodes a peer whose frames are counted for `slot`. `link` looks up an underlay link and its LAG. Returns `None`
+    /// if a link is missing or the address families differ.
     pub(crate) fn build<'l>(
         peer: &PeerTable,
         slot: PortSlot,
         registry: &UnderlayRegistry,
-        link: impl Fn(&PathTable) -> Option<&'l UnderlayLinkTable>,
+        link: impl Fn(&PathTable) -> Option<(&'l UnderlayLinkTable, Option<Arc<AtomicLag>>)>,
     ) -> Option<Self> {
         let mut sum = WordSum::default();
         sum.add_address(peer.local);
@@ -193,10 +196,17 @@ impl PeerImage {
 }
 
 impl PathImage {
+    /// Returns the egress interface for a flow hash; `None` if the path is on a LAG without a distributing member.
+    #[inline]
+    pub(crate) fn egress(&self, hash: u16) -> Option<InterfaceId> {
+        // The upper bits of the hash have selected the path, so its flows differ mostly in the lower bits.
+        self.lag.as_ref().map_or(Some(self.interface), |lag| lag.select_member(hash.swap_bytes()))
+    }
+
     fn build(
         peer: &PeerTable,
         path: &PathTable,
-        link: &UnderlayLinkTable,
+        (link, lag): (&UnderlayLinkTable, Option<Arc<AtomicLag>>),
         registry: &UnderlayRegistry,
     ) -> Option<Self> {
         let mut header = Vec::with_capacity(MAX_HEADER);
@@ -260,6 +270,7 @@ impl PathImage {
             next_hop: registry.next_hop((link.interface, link.vlan, path.next_hop)),
             format,
             ip_checksum,
+            lag,
         })
     }
 }

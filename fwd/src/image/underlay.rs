@@ -14,7 +14,7 @@ mod bridges;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use bridge_model::compile::{Encapsulation, PeerTable, UnderlayLinkTable, UnderlayTable};
+use bridge_model::compile::{Encapsulation, PeerTable, Tables, UnderlayLinkTable, UnderlayTable};
 use bridge_model::topology::SendsTo;
 use bridge_model::types::{BridgePortId, Fid, InterfaceId, SegmentId, Tpid, UnderlayId, VlanId};
 use wire::ethernet::{HEADER_LEN, TAG_LEN};
@@ -24,11 +24,12 @@ use self::bridges::{Bridges, segments};
 use super::build::UnderlayInputs;
 use super::error::dangling;
 use super::groups::GroupsImage;
+use super::lag::Lags;
 use super::peer::is_vxlan_v4;
 use super::rows::Rows;
 use super::{
     BridgePortImage, BridgePortRange, ClassEntry, ClassWord, FidImage, Image, ImageError,
-    PeerImage, Push, ReservedImage,
+    InterfaceImage, PeerImage, Push, ReservedImage,
 };
 use crate::counters::PortSlot;
 use crate::pipeline::is_reserved;
@@ -38,7 +39,9 @@ use crate::underlay::AtomicPeer;
 #[derive(Clone, Debug)]
 pub(crate) struct UnderlayImage {
     /// The underlay links, indexed by [`UnderlayId`].
-    pub(crate) links: Box<[LinkImage]>,
+    links: Box<[LinkImage]>,
+    /// Each link once for every interface that its frames arrive on.
+    by_interface: Box<[(InterfaceId, LinkImage)]>,
     /// The peers' ingress data, indexed by [`PeerId`](bridge_model::types::PeerId).
     pub(crate) sources: Box<[SourceImage]>,
     /// Local addresses, ascending.
@@ -59,6 +62,8 @@ pub(crate) struct UnderlayImage {
     pub(crate) has_vxlan_v4: bool,
     /// Some peer is reached by GRE.
     pub(crate) has_gre: bool,
+    /// Some link is on a LAG.
+    pub(crate) has_lag: bool,
     /// Actions for reserved destinations inside tunnels.
     pub(crate) reserved: Option<Box<ReservedImage>>,
     pub(crate) groups: Arc<GroupsImage>,
@@ -75,7 +80,6 @@ pub(crate) struct LinkImage {
     /// The link's MAC in wire order, in the upper 48 bits of a little-endian word. If the MAC could be a reserved
     /// address, this holds a value that matches no frame.
     pub(crate) raw_mac: u64,
-    pub(crate) interface: InterfaceId,
     /// The VLAN, or 0.
     pub(crate) vlan: u16,
     /// Index of the link's egress entry among the image's bridge ports.
@@ -179,13 +183,13 @@ impl UnderlayImage {
         table: &UnderlayTable,
         facts: UnderlayInputs<'_>,
     ) -> Result<Self, ImageError> {
-        let UnderlayInputs { tables, slots, previous, domains, peers, interfaces, reserved } =
+        let UnderlayInputs { tables, slots, previous, domains, peers, interfaces, lags, reserved } =
             facts;
         let slot = |port: bridge_model::types::PortId| {
             let slot = slots.get(port.index()).copied();
             slot.ok_or_else(|| dangling("the underlay", "port", port))
         };
-        let mut links = Vec::with_capacity(table.links.len());
+        let (mut links, mut by_interface) = (Vec::new(), Vec::new());
         for (index, link) in table.links.iter().enumerate() {
             let number = u16::try_from(index).map_err(|_| ImageError::TooMany {
                 what: "underlay links",
@@ -193,14 +197,10 @@ impl UnderlayImage {
                 limit: usize::from(u16::MAX),
             })?;
             let id = UnderlayId(number);
-            links.push(link_image(
-                id,
-                link,
-                slot(link.port)?,
-                tables,
-                interfaces,
-                &mut domains.bridge_ports,
-            )?);
+            let (host, to) = ((tables, interfaces, lags), &mut domains.bridge_ports);
+            let image = link_image(id, link, slot(link.port)?, host, to)?;
+            by_interface.extend(tables.interfaces_of_link(link).into_iter().map(|on| (on, image)));
+            links.push(image);
         }
         let sources =
             table.peers.iter().zip(peers).map(|(peer, image)| source(peer, image)).collect();
@@ -233,6 +233,7 @@ impl UnderlayImage {
         vxlan_ports.sort_unstable();
         Ok(Self {
             links: links.into(),
+            by_interface: by_interface.into(),
             sources,
             local: local.into(),
             by_v4: Index::new(v4.collect()),
@@ -245,6 +246,7 @@ impl UnderlayImage {
             vxlan_ports: vxlan_ports.into(),
             has_vxlan_v4: table.peers.iter().any(is_vxlan_v4),
             has_gre: table.peers.iter().any(|peer| peer.encapsulation == Encapsulation::Gre),
+            has_lag: table.links.iter().any(|link| lags.of(link.interface).is_some()),
             reserved,
             groups,
         })
@@ -271,6 +273,13 @@ impl UnderlayImage {
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn link(&self, link: UnderlayId) -> Option<&LinkImage> {
         self.links.get(link.index())
+    }
+
+    /// Returns the first underlay link on an interface or its LAG.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+    pub(crate) fn first_link_on(&self, interface: InterfaceId) -> Option<&LinkImage> {
+        self.by_interface.iter().find(|(on, _)| *on == interface).map(|(_, link)| link)
     }
 
     /// Whether `address` is a local address.
@@ -438,8 +447,7 @@ fn link_image(
     id: UnderlayId,
     link: &UnderlayLinkTable,
     slot: PortSlot,
-    tables: &bridge_model::compile::Tables,
-    interfaces: &[super::InterfaceImage],
+    (tables, interfaces, lags): (&Tables, &[InterfaceImage], &Lags),
     bridge_ports: &mut Vec<BridgePortImage>,
 ) -> Result<LinkImage, ImageError> {
     let name = || format!("underlay link {id}");
@@ -452,7 +460,8 @@ fn link_image(
         bridge_ports.len() - 1
     };
     let push = link.vlan.map_or(Push::NONE, |vlan| Push::one(Tpid::CTag, vlan));
-    let out = BridgePortImage::new((link.interface, mtu_of(link.interface)?), (slot, 0), push, 0);
+    let egress = lags.egress_of(link.interface, mtu_of(link.interface)?);
+    let out = BridgePortImage::new(egress, (slot, 0), push, 0);
     let kernel = match link.kernel {
         None => None,
         Some(kernel) => {
@@ -465,8 +474,8 @@ fn link_image(
     let mac = link.mac.to_u64();
     // The lower 16 bits of a real `raw_mac` are always 0, so the value 1 matches no frame.
     let raw_mac = if is_reserved(mac) { 1 } else { mac.swap_bytes() & !0xffff };
-    let (interface, vlan) = (link.interface, link.vlan.map_or(0, VlanId::get));
-    Ok(LinkImage { id, slot, mac, raw_mac, interface, vlan, egress: add(out), kernel })
+    let vlan = link.vlan.map_or(0, VlanId::get);
+    Ok(LinkImage { id, slot, mac, raw_mac, vlan, egress: add(out), kernel })
 }
 
 fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bridge_model::text::{Quoted, is_keyword};
 use bridge_model::topology::{
-    Ageing, BfdTimers, Bridge, ControlPlane, Fragmentation, Host, IpFamily, Route, SendsTo, Tunnel,
-    TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
+    Ageing, BfdTimers, Bridge, ControlPlane, Fragmentation, Host, IpFamily, LinkAttachment, Route,
+    SendsTo, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
 };
 use bridge_model::types::{Name, Vni};
 
@@ -31,7 +31,8 @@ fn each<T>(path: &str, texts: &[String], read: impl Fn(&str, &str) -> Read<T>) -
 impl From<&Host> for v1::Host {
     fn from(host: &Host) -> Self {
         let link = |link: &UnderlayLink| v1::host::UnderlayLink {
-            interface: link.interface.to_string(),
+            interface: text(link.attachment.interface()),
+            lag: text(link.attachment.lag()),
             vlan: link.vlan.map(raw),
             addresses: texts(&link.addresses),
             kernel: text(link.kernel.as_ref()),
@@ -79,8 +80,16 @@ pub fn host(path: &str, id: Name, host: &v1::Host) -> Read<Host> {
 }
 
 fn underlay_link(path: &str, link: &v1::host::UnderlayLink) -> Read<UnderlayLink> {
+    let attachment = match optional_name(&format!("{path}.lag"), &link.lag)? {
+        None => LinkAttachment::Interface(name(&format!("{path}.interface"), &link.interface)?),
+        Some(lag) if link.interface.is_empty() => LinkAttachment::Lag(lag),
+        Some(_) => {
+            let why = "an underlay link is on an interface or on a LAG: clear one of the two";
+            return Err(bad(&format!("{path}.lag"), &why));
+        }
+    };
     Ok(UnderlayLink {
-        interface: name(&format!("{path}.interface"), &link.interface)?,
+        attachment,
         vlan: optional_vid(&format!("{path}.vlan"), link.vlan)?,
         addresses: each(&format!("{path}.addresses"), &link.addresses, |path, text| {
             let why = "expected an address with its prefix, such as 192.0.2.1/24";

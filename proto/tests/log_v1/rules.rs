@@ -35,6 +35,12 @@ macro_rules! rules {
                     | OverlayError::GroupWithoutVni { .. }
                     | OverlayError::GroupInTwoZones { .. },
                 ) => "Overlay.FloodGroup",
+                // Only an underlay link with `lag`, which needs log version 3, can break these rules.
+                TopologyError::Overlay(
+                    OverlayError::UnderlayLagEmpty { .. }
+                    | OverlayError::UnderlayLagShared { .. }
+                    | OverlayError::UnderlayBesideMlag { .. },
+                ) => "Overlay.UnderlayLag",
             }
         }
     };

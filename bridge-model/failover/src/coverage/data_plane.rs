@@ -80,8 +80,12 @@ impl DataPlane<'_> {
 
     fn has_lost_underlay(self) -> bool {
         let links = &self.tables.underlay.links;
-        self.is_cut_off
-            || !links.is_empty() && !links.iter().any(|link| self.is_working(link.interface))
+        let is_up = |id: InterfaceId| {
+            let lag = self.tables.lag_of(id);
+            self.is_working(id) && lag.is_none_or(|lag| self.host.view.lags_up.contains(&lag.name))
+        };
+        let mut interfaces = links.iter().flat_map(|link| self.tables.interfaces_of_link(link));
+        self.is_cut_off || !links.is_empty() && !interfaces.any(is_up)
     }
 
     fn is_tunnelled(self, domain: &FidTable) -> bool {

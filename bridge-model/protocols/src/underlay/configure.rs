@@ -53,6 +53,19 @@ impl Machine {
         self.schedule_all();
     }
 
+    /// Announces the addresses and groups of a link again, after its frames have moved to another LAG member. Members
+    /// that the switch does not bundle, as during LACP fallback, are different ports to it.
+    pub fn announce_again(&mut self, now: Duration, id: UnderlayId) {
+        let Some(link) = self.net.link(id).filter(|link| link.has_carrier) else { return };
+        if link.owner == Owner::Us {
+            for ip in link.addresses.iter().map(ipnet::IpNet::addr) {
+                self.announcer.insert((id, ip), Address::new(now, ip));
+                self.schedule.set(Timer::Announce(id, ip), Some(now));
+            }
+        }
+        self.rejoin_groups(now, id);
+    }
+
     /// Returns the current ID of a link, if it has carrier.
     fn number(&self, key: LinkKey) -> Option<UnderlayId> {
         let link = self.net.links.iter().find(|link| link.key == key)?;

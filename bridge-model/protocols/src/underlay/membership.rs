@@ -177,6 +177,14 @@ impl Machine {
         }
     }
 
+    /// Reports all groups of a link at once, instead of at the next refresh.
+    pub(super) fn rejoin_groups(&mut self, now: Duration, link: UnderlayId) {
+        for (_, membership) in self.memberships.iter_mut().filter(|((on, _), _)| *on == link) {
+            membership.refresh_at = Some(now);
+        }
+        self.schedule_memberships();
+    }
+
     pub(super) fn schedule_memberships(&mut self) {
         for ((link, family), membership) in &self.memberships {
             self.schedule.set(Timer::Membership(*link, *family), membership.due());

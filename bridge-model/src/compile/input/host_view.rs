@@ -8,9 +8,10 @@ use super::controller_objects::Learned;
 use super::left_out::LeftOut;
 use crate::assignment::{Assignment, Assignments, DfPair};
 use crate::catalog::reason::DropReason;
+use crate::election;
 use crate::replicated::NodeId;
 use crate::reuse::Quarantine;
-use crate::topology::{LinkKey, VlanSet};
+use crate::topology::{LinkAttachment, LinkKey, VlanSet};
 use crate::types::{InterfaceId, MacAddr, Name, VlanId};
 
 /// Whether a device has carrier.
@@ -108,7 +109,7 @@ pub struct HostView {
     /// The overrides of DF roles that result from gateways' claims. `None` if the compiled tables will not be loaded
     /// into workers.
     pub verdicts: Option<Verdicts>,
-    /// The LAGs that can send frames. A trunk on any other LAG counts as having no carrier.
+    /// The LAGs that can send frames. A trunk or underlay link on any other LAG counts as having no carrier.
     pub lags_up: BTreeSet<Name>,
     /// The MLAGs that this host is about to leave. It still accepts their frames, but sends through the other hosts.
     pub lags_left: BTreeSet<Name>,
@@ -163,7 +164,7 @@ impl Leases {
 impl HostView {
     /// Maximum number of interfaces on a host.
     pub const INTERFACES_MAX: usize = 2048;
-    /// Maximum number of LAGs that carry a trunk of one host.
+    /// Maximum number of LAGs that carry a trunk or an underlay link of one host.
     pub const LAGS_MAX: usize = 256;
 
     /// The LACP system ID for offline compiles. The daemon gives each host its own.
@@ -194,6 +195,23 @@ impl HostView {
     pub fn interface_id(&self, name: &Name) -> Option<InterfaceId> {
         let index = self.interfaces.iter().position(|interface| interface.name == *name)?;
         u16::try_from(index).ok().map(InterfaceId)
+    }
+
+    /// Whether the interface of an underlay link exists and has carrier, or its LAG can send.
+    pub fn is_up(&self, attachment: &LinkAttachment) -> bool {
+        match attachment {
+            LinkAttachment::Interface(name) => {
+                self.interfaces.iter().any(|one| one.name == *name && one.link == Link::Up)
+            }
+            LinkAttachment::Lag(name) => self.lags_up.contains(name),
+        }
+    }
+
+    /// The MAC of the underlay links on a LAG. It is not that of a member, which may be absent at a start, be replaced,
+    /// or leave the LAG and appear on another switch port.
+    pub fn lag_mac(&self, lag: &Name) -> MacAddr {
+        let host = self.host.as_str().bytes().chain([b'/']);
+        election::derived_mac(self.system_id.octets().into_iter().chain(host), lag)
     }
 
     /// The interface with ID `id`.

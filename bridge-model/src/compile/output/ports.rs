@@ -24,7 +24,7 @@ pub struct PortTable {
 pub struct LagTable {
     /// The LAG's name in the topology.
     pub name: Name,
-    /// The trunk that runs on the LAG.
+    /// The port that counts LACPDUs: the trunk if it is up, or else the first underlay link.
     pub port: PortId,
     /// Whether other hosts also have links in the LAG. If so, any host sends known unicast to it, but only the DF
     /// floods.

@@ -16,17 +16,15 @@ use super::learning_domains::FidTable;
 use super::ports::{LagTable, MirrorTable, PortTable};
 use super::standby::{FailedOver, Standby};
 use super::switchover::SwitchoverTable;
-use super::underlay::UnderlayTable;
+use super::underlay::{UnderlayLinkTable, UnderlayTable};
 use crate::catalog::reason::DropReason;
 use crate::topology::LinkKey;
-use crate::types::{Fid, SharedVec};
+use crate::types::{Fid, InterfaceId, Name, SharedVec};
 
 /// Everything that the workers of one host read. A clone shares all large parts.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Tables {
     /// The interface tables, indexed by [`InterfaceId`].
-    ///
-    /// [`InterfaceId`]: crate::types::InterfaceId
     pub interfaces: Vec<InterfaceTable>,
     /// The ports of this host, by [`PortId`]. The ID of a removed port keeps its last name until it is reused; nothing
     /// refers to it.
@@ -35,8 +33,8 @@ pub struct Tables {
     pub ports: SharedVec<PortTable>,
     /// The learning domains, indexed by [`Fid`]. Element 0 is unused and empty.
     pub fids: SharedVec<FidTable>,
-    /// The LAGs whose trunk is up. As an egress interface, a LAG member represents the whole LAG, and carries nothing
-    /// else.
+    /// The LAGs that carry an underlay link, or a trunk that is up. As an egress interface, a LAG member represents the
+    /// whole LAG, and carries nothing else.
     pub lags: Vec<LagTable>,
     /// The underlay links, tunnel peers and VNIs of this host.
     pub underlay: UnderlayTable,
@@ -47,6 +45,22 @@ pub struct Tables {
 }
 
 impl Tables {
+    /// The LAG that has `interface` as a member.
+    pub fn lag_of(&self, interface: InterfaceId) -> Option<&LagTable> {
+        self.lags.iter().find(|lag| lag.interfaces().any(|member| member == interface))
+    }
+
+    /// The interfaces that carry an underlay link: one, or the members of its LAG.
+    pub fn interfaces_of_link(&self, link: &UnderlayLinkTable) -> Vec<InterfaceId> {
+        let lag = self.lag_of(link.interface);
+        lag.map_or_else(|| vec![link.interface], |lag| lag.interfaces().collect())
+    }
+
+    /// The name of an underlay link, such as `%up0` or `%bond0:40`.
+    pub fn link_name(&self, link: &UnderlayLinkTable) -> Option<&Name> {
+        self.ports.get(link.port.index()).map(|port| &port.name)
+    }
+
     /// Returns these tables with standby entries applied. This is the reference implementation of the fail-over that
     /// the data plane applies to its own encoding of the tables.
     #[must_use]

@@ -36,11 +36,12 @@ pub struct UnderlayTable {
     pub reserved: Option<ReservedTable>,
 }
 
-/// An IP link on an interface, or on one VLAN of it.
+/// An IP link on an interface or LAG, or on one VLAN of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnderlayLinkTable {
     /// The port that counts the link's non-tunnel packets, named by [`Name::of_underlay`].
     pub port: PortId,
+    /// The egress interface. A LAG member represents its whole LAG.
     pub interface: InterfaceId,
     /// The VLAN tag (TPID 0x8100, priority 0) of all frames on the link; `None` if untagged.
     pub vlan: Option<VlanId>,

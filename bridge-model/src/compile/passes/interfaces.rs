@@ -78,9 +78,11 @@ impl Builder<'_> {
         let native = trunk.and_then(|trunk| trunk.trunk.native);
         let (link_port, first_link_port) = self.link_ports(id);
         // LACP tracks the link state of a LAG member itself, and decides whether it accepts frames.
-        let is_down = view.link == Link::Down && trunk.is_none_or(|trunk| trunk.lag.is_none());
-        let is_access_only =
-            access.is_some() && trunk.is_none() && matches!(self.on_underlay(id), OnUnderlay::No);
+        let on_underlay = self.on_underlay(id);
+        let is_lag_member =
+            on_underlay == OnUnderlay::Lag || trunk.is_some_and(|trunk| trunk.lag.is_some());
+        let is_down = view.link == Link::Down && !is_lag_member;
+        let is_access_only = access.is_some() && trunk.is_none() && on_underlay == OnUnderlay::No;
         let (untagged, tagged, reserved) = if is_down {
             let drop = Class::Drop(DropReason::RxLinkDown);
             (drop.clone(), TaggedClasses::All(drop), reserved::drop_all(DropReason::RxLinkDown))
@@ -88,7 +90,7 @@ impl Builder<'_> {
             (
                 self.untagged(ports),
                 self.tagged(ports),
-                reserved::build(self.local, trunk, access, self.on_underlay(id), self.numbering),
+                reserved::build(self.local, trunk, access, on_underlay, self.numbering),
             )
         };
         InterfaceTable {
@@ -129,12 +131,11 @@ impl Builder<'_> {
 
     fn on_underlay(&self, id: InterfaceId) -> OnUnderlay {
         let underlay = &self.local.underlay;
-        if underlay.links_on(id).next().is_some() {
-            OnUnderlay::Link
-        } else if underlay.kernel_of(id).is_some() {
-            OnUnderlay::Kernel
-        } else {
-            OnUnderlay::No
+        match underlay.links_on(id).next() {
+            Some((_, link)) if link.lag.is_some() => OnUnderlay::Lag,
+            Some(_) => OnUnderlay::Link,
+            None if underlay.kernel_of(id).is_some() => OnUnderlay::Kernel,
+            None => OnUnderlay::No,
         }
     }
 

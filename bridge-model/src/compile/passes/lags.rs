@@ -1,4 +1,4 @@
-//! Compiles the LACP configuration of each LAG that carries a trunk of this host.
+//! Compiles the LACP configuration of each LAG that carries a trunk or an underlay link of this host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
@@ -8,7 +8,7 @@ use wire::lacpdu::{Port, System};
 use crate::compile::input::HostView;
 use crate::compile::numbering::Numbering;
 use crate::compile::output::LagTable;
-use crate::compile::resolve::{Local, LocalTrunk};
+use crate::compile::resolve::Local;
 use crate::election;
 use crate::lacp::{Aggregation, Fallback, GroupConfig, MemberConfig, MinLinks, port_number};
 use crate::topology::{Lag, RedundancyMode};
@@ -17,21 +17,28 @@ use crate::types::{InterfaceId, MacAddr, Name};
 /// The LACP priority of every port. The choice of standby links is not configurable.
 const PORT_PRIORITY: u16 = 0x8000;
 
-/// Builds the tables of the LAGs whose trunk is up, ordered by trunk name.
+/// Builds the tables of the LAGs in use: those whose trunk is up, by trunk name, then those of underlay links.
 pub(crate) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<LagTable> {
-    let keys = assign_keys(local.view, local.trunks.iter().filter_map(|trunk| trunk.lag).collect());
-    let up = local.trunks.iter().filter(|trunk| trunk.is_up);
-    let tables = up.filter_map(|trunk| {
-        let lag = trunk.lag?;
-        let port = numbering.port_id(&trunk.trunk.name)?;
+    let (trunks, links) = (&local.trunks, &local.underlay.links);
+    let of_links = links.iter().filter_map(|link| link.lag);
+    let all = trunks.iter().filter_map(|trunk| trunk.lag).chain(of_links);
+    let keys = assign_keys(local.view, all.collect());
+    let trunks = trunks.iter().filter(|trunk| trunk.is_up).map(|trunk| {
         let is_shared = trunk.gateway.mode == RedundancyMode::Mlag;
-        let config = config(local.view, trunk, lag, *keys.get(&lag.name)?);
+        (trunk.lag, &trunk.trunk.name, &trunk.interfaces, is_shared)
+    });
+    let links = links.iter().map(|link| (link.lag, &link.port, &link.interfaces, false));
+    let mut seen = BTreeSet::new();
+    let tables = trunks.chain(links).filter_map(|(lag, port, interfaces, is_shared)| {
+        let lag = lag.filter(|lag| seen.insert(lag.name.clone()))?;
+        let port = numbering.port_id(port)?;
+        let config = config(local.view, interfaces, lag, *keys.get(&lag.name)?);
         Some(LagTable { name: lag.name.clone(), port, is_shared, config })
     });
     tables.collect()
 }
 
-fn config(view: &HostView, trunk: &LocalTrunk<'_>, lag: &Lag, key: u16) -> GroupConfig {
+fn config(view: &HostView, interfaces: &[InterfaceId], lag: &Lag, key: u16) -> GroupConfig {
     let options = lag.lacp;
     let links = options.min_links.get();
     GroupConfig {
@@ -42,7 +49,7 @@ fn config(view: &HostView, trunk: &LocalTrunk<'_>, lag: &Lag, key: u16) -> Group
         min_links: MinLinks { to_start: links, to_stay: links },
         max_links: u16::MAX,
         fallback: if options.fallback { Fallback::OneLink } else { Fallback::Never },
-        members: trunk.interfaces.iter().filter_map(|id| member(view, lag, *id)).collect(),
+        members: interfaces.iter().filter_map(|id| member(view, lag, *id)).collect(),
     }
 }
 
@@ -69,19 +76,14 @@ fn host_index(view: &HostView, lag: &Lag) -> Option<u8> {
 }
 
 /// The LACP system MAC. By default a host, like a switch, uses one system MAC for all LAGs that only it has. Hosts that
-/// share a LAG must agree on the MAC, so they derive a locally administered address (bit 1 of the first byte, IEEE 802
-/// clause 8.4) from the LAG's name and first member.
+/// share a LAG must agree on the MAC, so they derive it from the LAG's name and first member.
 fn system_mac(view: &HostView, lag: &Lag) -> MacAddr {
     if let Some(configured) = lag.lacp.system {
         return configured.get();
     }
     if lag.hosts().len() > 1 {
         let first = lag.members.first().map(ToString::to_string).unwrap_or_default();
-        let [_, _, bytes @ ..] = election::weight(first.bytes(), &lag.name).to_be_bytes();
-        let [first, rest @ ..] = bytes;
-        let mut address = [first & 0xfc | 0x02, 0, 0, 0, 0, 0];
-        address[1..].copy_from_slice(&rest);
-        return MacAddr::new(address);
+        return election::derived_mac(first.bytes(), &lag.name);
     }
     view.system_id
 }
@@ -95,6 +97,7 @@ fn assign_keys<'a>(view: &HostView, mut lags: Vec<&'a Lag>) -> BTreeMap<&'a Name
         (system_mac(view, lag), lag.lacp.key.map_or_else(|| key_of(&lag.name), NonZeroU16::get))
     };
     lags.sort_by_cached_key(|lag| (!is_fixed(lag), lag.name.clone()));
+    lags.dedup_by(|a, b| a.name == b.name);
     let mut reserved: BTreeSet<_> = lags.iter().copied().map(preferred).collect();
     let (mut seen, mut keys) = (BTreeSet::new(), BTreeMap::new());
     for lag in lags {

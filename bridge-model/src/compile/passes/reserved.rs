@@ -21,12 +21,14 @@ pub(super) fn drop_all(reason: DropReason) -> ReservedTable {
 }
 
 /// The role of an interface in the underlay.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnUnderlay {
     /// The interface is not part of the underlay.
     No,
     /// The interface carries underlay links.
     Link,
+    /// The interface is a member of a LAG that carries underlay links.
+    Lag,
     /// The interface is a tap to the kernel.
     Kernel,
 }
@@ -40,15 +42,20 @@ pub(super) fn build(
     underlay: OnUnderlay,
     numbering: &Numbering,
 ) -> ReservedTable {
-    match (trunk, access, underlay) {
+    let mut table = match (trunk, access, underlay) {
         (Some(trunk), ..) if !trunk.is_up => drop_all(DropReason::AdminDown),
         (Some(trunk), ..) => on_trunk(local, trunk, numbering),
         (None, Some(access), _) if !access.is_up => drop_all(DropReason::AdminDown),
         (None, Some(_), _) => on_access(),
-        (None, None, OnUnderlay::Link) => on_underlay(),
+        (None, None, OnUnderlay::Link | OnUnderlay::Lag) => on_underlay(),
         (None, None, OnUnderlay::Kernel) => drop_all(DropReason::Reserved),
         (None, None, OnUnderlay::No) => drop_all(DropReason::PortUnbound),
+    };
+    // The underlay needs LACP even if the LAG has no trunk, or one that is administratively down.
+    if underlay == OnUnderlay::Lag {
+        table.link_local[0x2] = ReservedAction::Consume(PuntReason::SlowProtocol);
     }
+    table
 }
 
 /// The actions for reserved destinations inside a tunnel. They are those of an access port, except that loop probes are

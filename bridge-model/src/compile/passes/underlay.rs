@@ -25,8 +25,8 @@ pub(crate) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut Under
         port: port_of(&link.port),
         interface: link.interface,
         vlan: link.link.vlan,
-        mac: link.view.mac,
-        mtu: link.view.mtu,
+        mac: link.mac,
+        mtu: link.mtu,
         addresses: link.link.addresses.clone(),
         kernel: link.kernel,
     });

@@ -4,30 +4,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::compile::input::{HostView, InterfaceView, Link, covering};
+use crate::compile::input::{HostView, covering};
 use crate::compile::numbering::Numbering;
 use crate::compile::output::{Encapsulation, Note, PathTable, PeerTable};
 use crate::topology::{
-    Host, IpFamily, Kind, ObjectRef, Route, SendsTo, Topology, Tunnel, TunnelKind, TunnelZone,
+    Host, IpFamily, Kind, Lag, ObjectRef, Route, SendsTo, Topology, Tunnel, TunnelKind, TunnelZone,
     UdpChecksum, UnderlayLink,
 };
-use crate::types::{InterfaceId, Name, PeerId, PortId, SharedMap, UnderlayId};
+use crate::types::{InterfaceId, MacAddr, Name, PeerId, PortId, SharedMap, UnderlayId};
 
-/// An underlay link whose interface exists.
+/// An underlay link whose interface exists, or at least one member of whose LAG does.
 #[derive(Debug)]
 pub(crate) struct LocalLink<'a> {
     pub(crate) link: &'a UnderlayLink,
     /// The port that counts the link's packets.
     pub(crate) port: Name,
+    /// The egress interface. For a LAG, the first member represents all of them.
     pub(crate) interface: InterfaceId,
-    pub(crate) view: &'a InterfaceView,
+    /// The ingress interfaces.
+    pub(crate) interfaces: Vec<InterfaceId>,
+    pub(crate) lag: Option<&'a Lag>,
+    pub(crate) mac: MacAddr,
+    /// The smallest MTU of the interfaces, in bytes.
+    pub(crate) mtu: u16,
+    has_carrier: bool,
     pub(crate) kernel: Option<InterfaceId>,
-}
-
-impl LocalLink<'_> {
-    fn has_carrier(&self) -> bool {
-        self.view.link == Link::Up
-    }
 }
 
 /// The far end of a tunnel of this host.
@@ -92,6 +93,8 @@ pub(crate) struct Underlay<'a> {
     pub(crate) zones: Vec<&'a TunnelZone>,
     /// Interfaces that underlay links name but the node file lacks.
     missing: BTreeSet<&'a Name>,
+    /// The same for members of a LAG whose other members carry the link, each with its LAG.
+    missing_members: BTreeSet<(&'a Name, &'a Name)>,
     /// Links whose tap to the kernel is missing from the node file.
     without_kernel: Vec<(&'a UnderlayLink, &'a Name)>,
 }
@@ -108,7 +111,7 @@ impl<'a> Underlay<'a> {
         let Some(host) = topology.hosts.get(&view.host) else { return Self::default() };
         let mut underlay = Self { host: Some(host), ..Self::default() };
         for link in &host.underlay {
-            underlay.add_link(view, link);
+            underlay.add_link(topology, view, link);
         }
         let index = topology.index();
         underlay.zones =
@@ -141,27 +144,36 @@ impl<'a> Underlay<'a> {
         underlay
     }
 
-    fn add_link(&mut self, view: &'a HostView, link: &'a UnderlayLink) {
-        let found = |name| {
-            let id = view.interface_id(name)?;
-            Some((id, view.interface(id)?))
-        };
-        let Some((interface, interface_view)) = found(&link.interface) else {
-            let kernel = link.kernel.as_ref().filter(|kernel| found(kernel).is_none());
-            self.missing.extend(kernel.into_iter().chain([&link.interface]));
+    fn add_link(&mut self, topology: &'a Topology, view: &'a HostView, link: &'a UnderlayLink) {
+        let (mut interfaces, mut missing) = (Vec::new(), Vec::new());
+        for name in topology.interfaces_of_link(link) {
+            match view.interface_id(name) {
+                Some(id) => interfaces.push(id),
+                None => missing.push(name),
+            }
+        }
+        let kernel = link.kernel.as_ref().and_then(|name| view.interface_id(name));
+        let missing_kernel = link.kernel.as_ref().filter(|_| kernel.is_none());
+        let found = interfaces.first().and_then(|id| Some((*id, view.interface(*id)?)));
+        let Some((interface, first)) = found else {
+            self.missing.extend(missing.into_iter().chain(missing_kernel));
             return;
         };
-        if let Some(kernel) = &link.kernel
-            && found(kernel).is_none()
-        {
-            self.without_kernel.push((link, kernel));
-        }
+        self.missing_members.extend(missing.into_iter().map(|name| (link.attachment.name(), name)));
+        self.without_kernel.extend(missing_kernel.map(|name| (link, name)));
+        let lag = topology.lag_of_link(link);
+        let views = interfaces.iter().filter_map(|id| view.interface(*id));
+        let mtu = views.map(|one| one.mtu).min().unwrap_or_default();
         self.links.push(LocalLink {
             link,
-            port: Name::of_underlay(&link.interface, link.vlan),
+            port: link.port_name(),
             interface,
-            view: interface_view,
-            kernel: link.kernel.as_ref().and_then(found).map(|(id, _)| id),
+            interfaces,
+            lag,
+            mac: lag.map_or(first.mac, |lag| view.lag_mac(&lag.name)),
+            mtu,
+            has_carrier: view.is_up(&link.attachment),
+            kernel,
         });
     }
 
@@ -183,7 +195,7 @@ impl<'a> Underlay<'a> {
         };
         let paths = self.paths(view, remote);
         let links = paths.iter().filter_map(|path| self.links.get(path.link.index()));
-        let smallest = links.map(|link| link.view.mtu).min();
+        let smallest = links.map(|link| link.mtu).min();
         let probed = view.path_mtus.get(name).copied().unwrap_or(u16::MAX);
         let table = PeerTable {
             name: name.clone(),
@@ -227,9 +239,8 @@ impl<'a> Underlay<'a> {
         let configured = routes.iter().map(|route| (route.to, paths(route)));
         let learned = covering(&view.fabric.routes, to).map(|(prefix, hops)| {
             let paths = hops.iter().filter_map(|hop| {
-                let (link, _) = self
-                    .links_where(|on| on.has_carrier() && on.link.label() == hop.link)
-                    .next()?;
+                let (link, _) =
+                    self.links_where(|on| on.has_carrier && on.link.label() == hop.link).next()?;
                 Some(PathTable { link, next_hop: hop.address })
             });
             (*prefix, paths.take(Route::MAX_NEXT_HOPS).collect())
@@ -243,7 +254,7 @@ impl<'a> Underlay<'a> {
     /// link in site order.
     fn link_to(&self, address: IpAddr) -> Option<UnderlayId> {
         let numbered = self.links.iter().zip((0..).map(UnderlayId));
-        let prefixes = numbered.filter(|(link, _)| link.has_carrier()).flat_map(|(link, id)| {
+        let prefixes = numbered.filter(|(link, _)| link.has_carrier).flat_map(|(link, id)| {
             let holding = link.link.addresses.iter().filter(|prefix| prefix.contains(&address));
             holding.map(move |prefix| (std::cmp::Reverse(prefix.prefix_len()), id))
         });
@@ -252,8 +263,10 @@ impl<'a> Underlay<'a> {
 
     /// Maps the port of each link and peer to its binding, so that a peer whose address changes loses its learned MACs.
     pub(crate) fn bindings(&self) -> SharedMap<Name, String> {
-        let links =
-            self.links.iter().map(|link| (link.port.clone(), link.link.interface.to_string()));
+        let links = self
+            .links
+            .iter()
+            .map(|link| (link.port.clone(), link.link.attachment.name().to_string()));
         let mut bindings = self.peers.bindings.clone();
         bindings.extend(links);
         bindings
@@ -266,16 +279,15 @@ impl<'a> Underlay<'a> {
 
     /// The untagged link on an interface.
     pub(crate) fn untagged_on(&self, on: InterfaceId) -> Option<UnderlayId> {
-        let matches = |link: &LocalLink<'_>| link.interface == on && link.link.vlan.is_none();
-        self.links_where(matches).next().map(|(id, _)| id)
+        self.links_on(on).find(|(_, link)| link.link.vlan.is_none()).map(|(id, _)| id)
     }
 
-    /// The links on an interface, with their IDs.
+    /// The links on an interface or its LAG, with their IDs.
     pub(crate) fn links_on(
         &self,
         on: InterfaceId,
     ) -> impl Iterator<Item = (UnderlayId, &LocalLink<'a>)> {
-        self.links_where(move |link| link.interface == on)
+        self.links_where(move |link| link.interfaces.contains(&on))
     }
 
     /// The link for which `interface` is the tap to the kernel.
@@ -301,6 +313,10 @@ impl<'a> Underlay<'a> {
         for interface in &self.missing {
             let (host, interface) = (host.name.clone(), (*interface).clone());
             notes.push(Note::UnderlayWaiting { host, interface });
+        }
+        for &(lag, interface) in &self.missing_members {
+            let (port, interface) = (ObjectRef::new(Kind::Lag, lag), interface.clone());
+            notes.push(Note::Waiting { port, interface });
         }
         for (link, interface) in &self.without_kernel {
             let (host, link) = (host.name.clone(), link.label());

@@ -200,7 +200,13 @@ impl Loads {
             let gateway = site.gateway_bridges.get(&trunk.gateway_bridge);
             trunk.admin.is_up() && gateway.is_some_and(|gateway| gateway.admin.is_up())
         });
-        for host in up.filter_map(|trunk| site.lag_of_trunk(trunk)).flat_map(Lag::hosts) {
+        let links = site.hosts.values().flat_map(|host| &host.underlay);
+        let in_use: BTreeMap<&Name, &Lag> = up
+            .filter_map(|trunk| site.lag_of_trunk(trunk))
+            .chain(links.filter_map(|link| site.lag_of_link(link)))
+            .map(|lag| (&lag.name, lag))
+            .collect();
+        for host in in_use.into_values().flat_map(Lag::hosts) {
             loads.entry(host.clone()).or_default().lags += 1;
         }
         let old = std::mem::replace(&mut self.trunk_loads, Arc::new(loads));

@@ -92,7 +92,11 @@ impl<'a> Search<'a> {
 
     fn overlay(&mut self) {
         let Self { before, site, index, .. } = *self;
-        self.stale.add(Kind::Host, versions(&before.hosts, &site.hosts).map(|host| &host.name));
+        for host in versions(&before.hosts, &site.hosts) {
+            self.stale.add(Kind::Host, [&host.name]);
+            self.stale.has_trunks |=
+                host.underlay.iter().any(|link| link.attachment.lag().is_some());
+        }
         let mut zones = BTreeSet::new();
         for tunnel in versions(&before.tunnels, &site.tunnels) {
             self.stale.add(Kind::Tunnel, [&tunnel.name]);

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use bridge_model::topology::{
-    BfdTimers, Fragmentation, Host, IpFamily, Route, Topology, Tunnel, TunnelDscp, TunnelKind,
-    TunnelZone, UdpChecksum, UnderlayLink, Vtep,
+    BfdTimers, Fragmentation, Host, IpFamily, LinkAttachment, Route, Topology, Tunnel, TunnelDscp,
+    TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
 };
 use bridge_model::types::VlanId;
 use proptest::prelude::*;
@@ -117,7 +117,7 @@ fn link(addresses: &'static [&'static str]) -> impl Strategy<Value = UnderlayLin
     let kernel = prop::option::weighted(0.35, Just(INTERFACES[5]));
     (interface, vlan, addresses, kernel).prop_map(|(interface, vlan, addresses, kernel)| {
         UnderlayLink {
-            interface: name(interface),
+            attachment: LinkAttachment::Interface(name(interface)),
             vlan: vlan.map(|vlan| VlanId::new(vlan).unwrap()),
             addresses: addresses.iter().map(|net| net.parse().unwrap()).collect(),
             kernel: kernel.map(name),

@@ -38,10 +38,10 @@ pub(super) fn with_users(shared: &Shared, actions: Actions) -> Vec<v1::Interface
             }
         }
     }
-    for link in site.topology.hosts.get(&shared.host.name).iter().flat_map(|host| &host.underlay) {
-        for interface in link.kernel.iter().chain([&link.interface]) {
+    for link in site.underlay_links() {
+        for interface in link.kernel.iter().chain(site.topology.interfaces_of_link(link)) {
             if let Some(change) = changes.get_mut(interface.as_str()) {
-                change.ports.push(format!("%{}", link.label()));
+                change.ports.push(link.port_name().to_string());
             }
         }
     }

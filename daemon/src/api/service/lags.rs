@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bridge_model::lacp::Mode;
 use bridge_model::text::Shortened;
-use bridge_model::topology::{Attachment, Binding, Kind, Lag, ObjectRef};
+use bridge_model::topology::{Binding, Kind, Lag, ObjectRef};
 use cluster::api::not_found;
 use proto::v1;
 use proto::v1::gateway_lags_server::GatewayLags;
@@ -53,8 +53,9 @@ impl GatewayLags for LagService {
 }
 
 fn status(site: &SiteView, lag: &Lag, group: Option<&GroupView>) -> v1::LagStatus {
-    let attachment = Some(Attachment::Lag(lag.name.clone()));
-    let trunk = site.topology.trunks.values().find(|trunk| trunk.attachment == attachment);
+    let trunk = site.topology.trunk_on_lag(&lag.name);
+    let has_link =
+        site.underlay_links().iter().any(|link| link.attachment.lag() == Some(&lag.name));
     let (here, elsewhere): (Vec<&Binding>, Vec<&Binding>) =
         lag.members.iter().partition(|link| link.host == site.view.host);
     let member = |link: &Binding| {
@@ -64,9 +65,10 @@ fn status(site: &SiteView, lag: &Lag, group: Option<&GroupView>) -> v1::LagStatu
             Some(member_status(group, member))
         });
         let reason = match (trunk, id) {
-            (None, _) => "no trunk uses the LAG",
-            (Some(_), None) => "this host has no such interface",
-            (Some(_), Some(_)) => "the trunk is administratively down",
+            (None, _) if !has_link => "no trunk or underlay link uses the LAG",
+            (_, None) => "this host has no such interface",
+            _ if has_link => "the LAG is starting",
+            _ => "the trunk is administratively down",
         };
         let idle = || v1::LagMemberStatus {
             state: State::Down.into(),

@@ -145,12 +145,12 @@ pub(super) fn interface(
     };
     let bound = site.ports.iter().filter(is_bound);
     let bound = bound.map(|port| port.object().to_string());
-    // An underlay link uses up to two interfaces: the one that carries its traffic, and the one that connects it to the
-    // kernel.
+    // An underlay link uses the interfaces that carry its traffic, and the one that connects it to the kernel.
     let links = site.tables.underlay.links.iter();
-    let links = links.filter(|link| link.interface == id || link.kernel == Some(id));
-    let links = links.filter_map(|link| site.tables.ports.get(link.port.index()));
-    let links = links.map(|port| port.name.to_string());
+    let links = links.filter(|link| {
+        link.kernel == Some(id) || site.tables.interfaces_of_link(link).contains(&id)
+    });
+    let links = links.filter_map(|link| site.tables.link_name(link)).map(ToString::to_string);
     let driver_counters = if all { interface.extended_statistics() } else { Vec::new() };
     v1::Interface {
         name: interface.name.to_string(),

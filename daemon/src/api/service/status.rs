@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bridge_model::compile::{Link, PeerTable};
+use bridge_model::compile::PeerTable;
 use cluster::api::health;
 use proto::v1;
 
@@ -104,10 +104,8 @@ fn peers(shared: &Shared, site: &SiteView) -> Option<v1::PeerCount> {
 
 /// Counts the underlay links that the site gives this host, whether or not their interfaces exist.
 fn underlay_links(site: &SiteView) -> Option<v1::PortCount> {
-    let links = &site.topology.hosts.get(&site.view.host)?.underlay;
-    let interfaces = links.iter().filter_map(|link| site.view.interface_id(&link.interface));
-    let interfaces = interfaces.filter_map(|id| site.view.interface(id));
-    let up = interfaces.filter(|interface| interface.link == Link::Up).count();
+    let links = site.underlay_links();
+    let up = links.iter().filter(|link| site.view.is_up(&link.attachment)).count();
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     (!links.is_empty()).then(|| v1::PortCount { total: count(links.len()), up: count(up) })
 }

@@ -52,12 +52,9 @@ impl Sources<'_> {
     }
 
     fn link_name(&self, link: UnderlayId) -> String {
-        self.site.tables.underlay.links.get(link.index()).map_or_else(String::new, |link| {
-            let interface = self.site.view.interface(link.interface);
-            interface.map_or_else(String::new, |interface| {
-                Name::of_underlay(&interface.name, link.vlan).to_string()
-            })
-        })
+        let tables = &self.site.tables;
+        let name = tables.underlay.links.get(link.index()).and_then(|link| tables.link_name(link));
+        name.map(ToString::to_string).unwrap_or_default()
     }
 
     fn next_hop(&self, path: &PathTable) -> v1::NextHop {
@@ -164,19 +161,25 @@ impl Sources<'_> {
             self.site.view.interface(id).map(|interface| interface.name.to_string())
         };
         let interfaces = self.shared.interfaces.all();
-        let interface = interfaces.get(link.interface);
+        let (interface, link_up) = match self.site.tables.lag_of(link.interface) {
+            Some(lag) => (lag.name.to_string(), self.site.view.lags_up.contains(&lag.name)),
+            None => (
+                name_of(link.interface).unwrap_or_default(),
+                interfaces.get(link.interface).is_some_and(Interface::is_up),
+            ),
+        };
         let name = self.link_name(id);
         let counted =
             self.site.tables.ports.get(link.port.index()).map(|port| self.counted(&port.name));
         let neighbors = self.seen.neighbors.iter().filter(|neighbor| neighbor.link == id);
         v1::UnderlayLink {
             name,
-            interface: name_of(link.interface).unwrap_or_default(),
+            interface,
             vlan: link.vlan.map(|vlan| vlan.get().into()),
             addresses: link.addresses.iter().map(ToString::to_string).collect(),
             mac: link.mac.to_string(),
             mtu: link.mtu.into(),
-            link_up: interface.is_some_and(Interface::is_up),
+            link_up,
             kernel: link.kernel.and_then(name_of).unwrap_or_default(),
             neighbors: neighbors.map(|neighbor| self.neighbor(neighbor)).collect(),
             counters: counted.as_ref().map(|counted| counters(counted.port.rx, counted.port.tx)),

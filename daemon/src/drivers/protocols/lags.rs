@@ -37,6 +37,13 @@ struct Lag {
     is_up: bool,
 }
 
+impl Lag {
+    /// The distributing member that sends the protocol thread's frames, so that they stay in order.
+    fn egress(&self) -> Option<InterfaceId> {
+        self.group.distribution().member(0)
+    }
+}
+
 #[derive(Debug)]
 struct Member {
     atomic: Arc<AtomicLagMember>,
@@ -132,8 +139,22 @@ impl Lags {
     /// Returns the egress interface for data addressed to `interface`: for a LAG member, any distributing member of its
     /// LAG; otherwise `interface` itself.
     pub(super) fn egress(&self, interface: InterfaceId) -> Option<InterfaceId> {
-        let lag = self.lags.values().find(|lag| lag.members.contains_key(&interface));
-        lag.map_or(Some(interface), |lag| lag.group.distribution().member(0))
+        self.with_member(interface).map_or(Some(interface), Lag::egress)
+    }
+
+    /// Same as [`egress`](Self::egress), but `None` too for an interface without carrier that is in no LAG. A LAG stays
+    /// up while its traffic moves from a failed member to another.
+    pub(super) fn egress_if_up(
+        &self,
+        interface: InterfaceId,
+        links: &Links,
+    ) -> Option<InterfaceId> {
+        let alone = || links.is_up(interface).then_some(interface);
+        self.with_member(interface).map_or_else(alone, Lag::egress)
+    }
+
+    fn with_member(&self, interface: InterfaceId) -> Option<&Lag> {
+        self.lags.values().find(|lag| lag.members.contains_key(&interface))
     }
 
     /// Returns the name of the LAG that `member` belongs to.
@@ -180,17 +201,25 @@ impl Lags {
         self.lags.iter().filter(|(_, lag)| lag.is_shared).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Signals all partners to stop sending, while still accepting frames in flight.
-    pub(super) fn drain(&mut self, now: Duration) {
-        for name in self.lags.keys().cloned().collect::<Vec<_>>() {
+    /// Signals partners to stop sending, while still accepting frames in flight. Spares the LAGs with a member in
+    /// `except`.
+    pub(super) fn drain(&mut self, now: Duration, except: &[InterfaceId]) {
+        let names: Vec<Name> = self.without(except).map(|(name, _)| name.clone()).collect();
+        for name in names {
             self.handle(now, &name, Event::HoldHost(Some(Hold::Draining)));
         }
     }
 
-    /// Whether every LAG member is closed.
-    pub(super) fn is_drained(&self) -> bool {
+    /// Whether every member of the LAGs that [`drain`](Self::drain) does not spare is closed.
+    pub(super) fn is_drained(&self, except: &[InterfaceId]) -> bool {
         let closed = |lag: &Lag| lag.group.view().members.iter().all(|m| m.data == Data::Closed);
-        self.lags.values().all(closed)
+        self.without(except).all(|(_, lag)| closed(lag))
+    }
+
+    /// Returns the LAGs that have none of `interfaces` as a member.
+    fn without(&self, interfaces: &[InterfaceId]) -> impl Iterator<Item = (&Name, &Lag)> {
+        let lags = self.lags.iter();
+        lags.filter(move |(_, lag)| !interfaces.iter().any(|id| lag.members.contains_key(id)))
     }
 
     /// Returns the current state of each LAG, by name.
@@ -234,7 +263,7 @@ impl Lags {
             let change = if is_open { MemberChange::Joined } else { MemberChange::Left(why_not()) };
             self.reports.push(Report::LagMember { name: name.clone(), interface, change });
         }
-        let is_up = lag.group.distribution().member(0).is_some();
+        let is_up = lag.egress().is_some();
         if std::mem::replace(&mut lag.is_up, is_up) != is_up {
             let link = if is_up { Link::Up } else { Link::Down };
             self.reports.push(Report::Lag { name: name.clone(), link });

@@ -3,6 +3,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use bridge_model::types::InterfaceId;
 use cluster::inbox::Inbox;
 use failover::Timing;
 use failover::switchover::Relay;
@@ -117,10 +118,14 @@ impl Thread {
             self.follow_time();
             std::thread::park_timeout(if frames { SLEEP_BUSY } else { self.sleep_time() });
         }
-        self.drain_lags();
+        // The LAGs of the underlay go last, because they carry the frames in flight and the notice to the peers.
+        let underlay: Vec<_> = self.facts.table.links.iter().map(|link| link.interface).collect();
+        self.drain_lags(&underlay);
         let now = self.clock.now();
         self.underlay.machine.shutdown(now);
         self.act(now);
+        self.lags.drain(now, &[]);
+        self.act_for_lags(now);
     }
 
     /// Processes queued orders, installing only the newest site. Returns true if the thread must exit.
@@ -182,12 +187,13 @@ impl Thread {
         let is_underlay_new = facts.table != self.facts.table;
         let is_view_new = is_underlay_new || facts.lags != self.facts.lags;
         self.facts = facts;
+        // The LAGs come first, because they decide whether the underlay links on them are up.
+        self.lags.configure(now, &self.facts.lags, (self.live.lags(), &self.links));
         if is_underlay_new {
             self.underlay.bind_slots(&self.facts.table, &self.live);
-            self.underlay.configure(now, &self.facts.table, &self.links);
+            self.underlay.configure(now, &self.facts.table, (&self.lags, &self.links));
             self.act(now);
         }
-        self.lags.configure(now, &self.facts.lags, (self.live.lags(), &self.links));
         self.follow_uplink();
         self.lags.hold_shared(now, self.hold());
         self.act_for_lags(now);
@@ -202,8 +208,10 @@ impl Thread {
     /// changed.
     fn follow_uplink(&mut self) -> bool {
         let links = &self.facts.table.links;
-        let has_no_link =
-            !links.is_empty() && !links.iter().any(|link| self.links.is_up(link.interface));
+        let has_no_link = !links.is_empty()
+            && links
+                .iter()
+                .all(|link| self.lags.egress_if_up(link.interface, &self.links).is_none());
         let (hold, link) = (self.uplink.hold(), self.uplink.link());
         let peers = (&self.facts.table, &self.underlay.peers, &self.underlay.machine);
         self.uplink.follow(has_no_link, peers, &self.leases);
@@ -229,12 +237,10 @@ impl Thread {
             }
             self.act_for_lags(now);
         }
-        if !self.underlay.has_carrier_changed(&self.facts.table, &self.links) {
-            return;
-        }
         let now = self.clock.now();
-        self.underlay.configure(now, &self.facts.table, &self.links);
-        self.act(now);
+        if self.underlay.follow_links(now, &self.facts.table, (&self.lags, &self.links)) {
+            self.act(now);
+        }
     }
 
     /// Processes the frames from the workers. Returns true if there were any.
@@ -311,7 +317,7 @@ impl Thread {
         }
         if now.saturating_sub(self.published) >= PUBLISH_INTERVAL {
             if self.underlay.set_idle_hosts(self.board.idle_hosts()) {
-                self.underlay.configure(now, &self.facts.table, &self.links);
+                self.underlay.configure(now, &self.facts.table, (&self.lags, &self.links));
                 self.act(now);
             }
             self.publish_view(now);
@@ -342,7 +348,7 @@ impl Thread {
     }
 
     fn act(&mut self, now: Duration) {
-        self.underlay.act(now, &self.facts, &mut self.transmitter, &self.leases);
+        self.underlay.act(now, (&self.facts, &self.lags), &mut self.transmitter, &self.leases);
     }
 
     fn send_messages(&mut self) {
@@ -366,11 +372,13 @@ impl Thread {
     }
 
     /// Signals LAG partners to stop sending, and keeps processing frames until they have or the timeout expires.
-    fn drain_lags(&mut self) {
+    /// Spares the LAGs with a member in `except`.
+    fn drain_lags(&mut self, except: &[InterfaceId]) {
         let begin = self.clock.now();
-        self.lags.drain(begin);
+        self.lags.drain(begin, except);
         self.act_for_lags(begin);
-        while !self.lags.is_drained() && self.clock.now().saturating_sub(begin) < Timing::LAG_LEAVE
+        while !self.lags.is_drained(except)
+            && self.clock.now().saturating_sub(begin) < Timing::LAG_LEAVE
         {
             self.take_frames();
             self.send_messages();

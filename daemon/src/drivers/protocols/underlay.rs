@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use bridge_model::compile::UnderlayTable;
 use bridge_model::replicated::ClusterId;
-use bridge_model::types::{Name, Revision, UnderlayId, VlanId};
+use bridge_model::types::{InterfaceId, Name, Revision, UnderlayId, VlanId};
 use fwd::LiveState;
 use fwd::underlay::{AtomicPeer, NextHop, NextHopKey};
 use fwd_worker::Links;
 use protocols::underlay::{Action, Machine};
 use wire::ethernet::ADDRESSES_LEN;
 
+use super::lags::Lags;
 use super::transmitter::Transmitter;
 use super::{Facts, Report};
 use crate::drivers::failover::LeaseKeeper;
@@ -26,8 +27,8 @@ const TPID: [u8; 2] = [0x81, 0x00];
 
 pub(super) struct Underlay {
     pub(super) machine: Machine,
-    /// The carrier of each underlay link, as last given to the state machine.
-    links_up: Vec<bool>,
+    /// The interface or LAG member by which each underlay link sends; `None` if the link is down.
+    egress: Vec<Option<InterfaceId>>,
     /// The shared slots of the table's next hops. Holding them keeps them from being pruned between two images.
     next_hops: BTreeMap<(UnderlayId, IpAddr), (NextHopKey, Arc<NextHop>)>,
     /// The shared slots of the table's peers.
@@ -41,7 +42,7 @@ impl Underlay {
     pub(super) fn new(seed: u64, reports: mpsc::Sender<Report>) -> Self {
         Self {
             machine: Machine::new(seed),
-            links_up: Vec::new(),
+            egress: Vec::new(),
             next_hops: BTreeMap::new(),
             peers: BTreeMap::new(),
             idle_hosts: Arc::default(),
@@ -77,9 +78,39 @@ impl Underlay {
     }
 
     /// Gives the state machine the table and the carrier of its links.
-    pub(super) fn configure(&mut self, now: Duration, table: &UnderlayTable, links: &Links) {
-        self.links_up = table.links.iter().map(|link| links.is_up(link.interface)).collect();
-        self.machine.configure(now, table, &self.links_up);
+    pub(super) fn configure(
+        &mut self,
+        now: Duration,
+        table: &UnderlayTable,
+        (lags, links): (&Lags, &Links),
+    ) {
+        self.egress =
+            table.links.iter().map(|link| lags.egress_if_up(link.interface, links)).collect();
+        let links_up: Vec<bool> = self.egress.iter().map(Option::is_some).collect();
+        self.machine.configure(now, table, &links_up);
+    }
+
+    /// Follows links that have gone up or down, or have moved to another LAG member. Returns whether any has.
+    pub(super) fn follow_links(
+        &mut self,
+        now: Duration,
+        table: &UnderlayTable,
+        (lags, links): (&Lags, &Links),
+    ) -> bool {
+        let (mut has_moved, mut has_carrier_changed) = (false, false);
+        for ((link, egress), id) in table.links.iter().zip(&mut self.egress).zip(0_u16..) {
+            let before = std::mem::replace(egress, lags.egress_if_up(link.interface, links));
+            if before.is_some() != egress.is_some() {
+                has_carrier_changed = true;
+            } else if before != *egress {
+                has_moved = true;
+                self.machine.announce_again(now, UnderlayId(id));
+            }
+        }
+        if has_carrier_changed {
+            self.configure(now, table, (lags, links));
+        }
+        has_moved || has_carrier_changed
     }
 
     /// Sets the hosts that need no BFD. Returns whether the state machine must be reconfigured.
@@ -92,10 +123,6 @@ impl Underlay {
         has_changed
     }
 
-    pub(super) fn has_carrier_changed(&self, table: &UnderlayTable, links: &Links) -> bool {
-        table.links.iter().zip(&self.links_up).any(|(link, up)| links.is_up(link.interface) != *up)
-    }
-
     pub(super) fn expire_conflicts(&mut self, now: Duration) {
         self.conflicts.retain(|conflict| now.saturating_sub(conflict.at) < CONFLICT_SHOWN);
     }
@@ -104,13 +131,13 @@ impl Underlay {
     pub(super) fn act(
         &mut self,
         now: Duration,
-        facts: &Facts,
+        (facts, lags): (&Facts, &Lags),
         transmitter: &mut Transmitter,
         keeper: &LeaseKeeper,
     ) {
         while let Some(action) = self.machine.poll() {
             match action {
-                Action::Send { link, frame } => send(transmitter, facts, link, &frame),
+                Action::Send { link, frame } => send(transmitter, (facts, lags), link, &frame),
                 Action::Resolved { link, next_hop, mac } => {
                     if let Some((_, shared_slot)) = self.next_hops.get(&(link, next_hop)) {
                         shared_slot.set(Some(mac));
@@ -160,13 +187,21 @@ impl Underlay {
     }
 }
 
-fn send(transmitter: &mut Transmitter, facts: &Facts, link: UnderlayId, frame: &[u8]) {
+fn send(
+    transmitter: &mut Transmitter,
+    (facts, lags): (&Facts, &Lags),
+    link: UnderlayId,
+    frame: &[u8],
+) {
     let at = link.index();
     let table = facts.table.links.get(at);
     let (Some(link), Some(Some((slot, _)))) = (table, facts.ports.get(at)) else { return };
     let tagged = link.vlan.map(|vlan| tagged(frame, vlan));
     let frame = tagged.as_deref().unwrap_or(frame);
-    transmitter.send(at, link.interface, *slot, frame);
+    match lags.egress(link.interface) {
+        Some(interface) => _ = transmitter.send(interface.index(), interface, *slot, frame),
+        None => transmitter.count_sent(false),
+    }
 }
 
 /// Returns `frame` with the tag of an underlay VLAN, priority 0.

@@ -45,7 +45,7 @@ pub(super) fn classify<F: Frame>(
 ) -> Option<ClassEntry> {
     let underlay = &image.underlay;
     let mut decap_info = [DecapInfo::NONE; BURST];
-    let link = underlay.links.iter().find(|link| link.interface == ingress.interface);
+    let link = underlay.first_link_on(ingress.interface);
     if let Some(link) = link.filter(|link| is_classified_to(interface, link))
         && !vxlan_burst::parse_burst(underlay, link, frames, scratch, &mut decap_info)
     {

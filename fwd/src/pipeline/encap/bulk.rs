@@ -99,6 +99,9 @@ fn encap_vxlan_v4<F: Frame, const POP: usize>(
     );
     // Until a frame is encapsulated, its egress interface number identifies its peer.
     match &*peer.paths {
+        _ if image.underlay.has_lag => {
+            encap_multipath::<F, POP, true>(&image.peers, frames, scratch, lanes)
+        }
         [path] if all_equal(&scratch.egress_ifs, frames.len(), |egress_if| egress_if.0) => {
             match path.format {
                 Format::VxlanV4 => {
@@ -107,7 +110,7 @@ fn encap_vxlan_v4<F: Frame, const POP: usize>(
                 _ => encap_single_path::<F, POP, TAGGED>(peer, path, frames, scratch, lanes),
             }
         }
-        _ => encap_multipath::<F, POP>(&image.peers, frames, scratch, lanes),
+        _ => encap_multipath::<F, POP, false>(&image.peers, frames, scratch, lanes),
     }
 }
 
@@ -136,8 +139,9 @@ fn encap_single_path<F: Frame, const POP: usize, const LEN: usize>(
     )
 }
 
+/// Selects a path for each frame and, with `HAS_LAG`, a member of the path's LAG.
 #[inline(never)]
-fn encap_multipath<F: Frame, const POP: usize>(
+fn encap_multipath<F: Frame, const POP: usize, const HAS_LAG: bool>(
     peers: &[PeerImage],
     frames: &mut [F],
     scratch: &mut Scratch,
@@ -150,18 +154,23 @@ fn encap_multipath<F: Frame, const POP: usize>(
             let Some(peer) = peers.get(scratch.bridge_port(index).image().as_tunnel().0) else {
                 return false;
             };
-            let Some(path) = peer.path((scratch.flows[index] & 0xffff) as u16) else {
-                return false;
-            };
+            let hash = (scratch.flows[index] & 0xffff) as u16;
+            let Some(path) = peer.path(hash) else { return false };
             let Some(route) = path.next_hop.address().map(|next_hop| (path, next_hop)) else {
                 return false;
             };
-            match path.format {
+            let egress_if = if HAS_LAG { path.egress(hash) } else { Some(path.interface) };
+            let Some(egress_if) = egress_if else { return false };
+            let is_done = match path.format {
                 Format::VxlanV4 => {
                     put_headers::<F, POP, UNTAGGED>(peer, route, frame, scratch, index)
                 }
                 _ => put_headers::<F, POP, TAGGED>(peer, route, frame, scratch, index),
+            };
+            if HAS_LAG && is_done {
+                scratch.egress_ifs[index] = egress_if;
             }
+            is_done
         },
     )
 }

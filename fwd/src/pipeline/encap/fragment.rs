@@ -81,12 +81,14 @@ impl<'i> Fragmenter<'i> {
         to: &BridgePortImage,
     ) -> Result<InterfaceId, DropReason> {
         frame.pad_to(padded_len(frame.pkt_len(), self.pop) + self.pop);
-        let route = ResolvedPath::find(self.peer, Flow::of(frame.bytes(), self.pop), 0)?;
+        let flow = Flow::of(frame.bytes(), self.pop);
+        let route = ResolvedPath::find(self.peer, flow, 0)?;
+        let interface = route.path.egress(flow.hash).ok_or(DropReason::TxLinkDown)?;
         let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
         let key = self.peer.key(self.vni, mark);
         // A device cannot offload the checksum of a fragmented datagram.
         let is_done = encapsulate(frame, self.pop, (self.peer, key), &route, clamp, || false);
-        is_done.then_some(route.path.interface).ok_or(DropReason::NoBuffer)
+        is_done.then_some(interface).ok_or(DropReason::NoBuffer)
     }
 
     /// Cuts an [encapsulated](Self::encapsulate) frame down to one fragment. Returns `None` if there is no headroom.

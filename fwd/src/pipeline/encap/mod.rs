@@ -51,13 +51,14 @@ pub(crate) fn encap_for_peer<F: Frame>(
         pad(frame, pop + MIN_FRAME_LEN);
     }
     let route = ResolvedPath::find(peer, flow, frame.pkt_len() - pop)?;
+    let interface = route.path.egress(flow.hash).ok_or(DropReason::TxLinkDown)?;
     let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
     let key = peer.key(vni, mark);
-    let is_offloaded = || offloads(to.port(), route.path.interface);
+    let is_offloaded = || offloads(to.port(), interface);
     if !encapsulate(frame, pop, (peer, key), &route, clamp, is_offloaded) {
         return Err(DropReason::NoBuffer);
     }
-    Ok(route.path.interface)
+    Ok(interface)
 }
 
 /// Returns a fragmentation plan if the frame failed only the MTU check and may be fragmented.

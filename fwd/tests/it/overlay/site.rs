@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use bridge_model::topology::{
-    AccessPort, BfdTimers, Binding, Fragmentation, Host, IpFamily, Route, Seed, StaticKey,
-    StaticMac, Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
-    UnderlayLink, Vtep,
+    AccessPort, BfdTimers, Binding, Fragmentation, Host, IpFamily, LinkAttachment, Route, Seed,
+    StaticKey, StaticMac, Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind, TunnelZone,
+    UdpChecksum, UnderlayLink, Vtep,
 };
 use bridge_model::types::{Name, Vni};
 
@@ -125,8 +125,9 @@ fn links(random: &mut Random, topology: &mut Topology) {
     ];
     for (number, addresses) in both.into_iter().enumerate() {
         for _ in 0..6 {
+            let on = interface(random.below(usize::from(INTERFACES)) as u16);
             let link = UnderlayLink {
-                interface: interface(random.below(usize::from(INTERFACES)) as u16),
+                attachment: LinkAttachment::Interface(on),
                 vlan: random.one_in(2).then(|| vid(random.pick(&[40, 40, 41, 10]))),
                 addresses: addresses.iter().map(|a| a.parse().unwrap()).collect(),
                 kernel: random

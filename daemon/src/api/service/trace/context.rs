@@ -2,7 +2,7 @@
 
 use bridge_model::compile::{Location, PeerTable, UnderlayLinkTable};
 use bridge_model::topology::TrunkPort;
-use bridge_model::types::{BridgePortId, Fid, InterfaceId, Name, UnderlayId, Vni};
+use bridge_model::types::{BridgePortId, Fid, InterfaceId, UnderlayId, Vni};
 use fwd::counters::{Owner, PortSlot};
 use fwd::trace::{Route, Step, Trace};
 use wire::ethernet::Header;
@@ -25,8 +25,7 @@ pub(super) struct TraceContext<'c> {
 
 /// Returns the name of an underlay link, such as `%up0` or `%up0:40`.
 pub(super) fn link_name(site: &SiteView, link: &UnderlayLinkTable) -> String {
-    let interface = site.view.interface(link.interface);
-    interface.map(|it| Name::of_underlay(&it.name, link.vlan).to_string()).unwrap_or_default()
+    site.tables.link_name(link).map(ToString::to_string).unwrap_or_default()
 }
 
 /// Formats up to `count` tags of a frame: `VLAN 100`, `VLAN 100.20` or `untagged`.

@@ -1,6 +1,6 @@
 //! Turns a trace request into frames and their ingress interface.
 
-use bridge_model::compile::{PeerTable, UnderlayLinkTable};
+use bridge_model::compile::{LagTable, PeerTable, UnderlayLinkTable};
 use bridge_model::nearest::nearest;
 use bridge_model::text::Quoted;
 use bridge_model::topology::{Binding, Topology};
@@ -38,7 +38,7 @@ pub(super) fn arrival(
 ) -> Result<Arrival, Failure> {
     let port = request.port.trim();
     if port.starts_with('@') || port.starts_with("tunnels/") {
-        return from_tunnel(shared, site, &field::peer_name("port", port)?, request);
+        return from_tunnel(shared, (site, image), &field::peer_name("port", port)?, request);
     }
     if request.vni.is_some() {
         return Err(field::bad("vni", &"it needs a tunnel as the port, such as @gw-b").into());
@@ -47,7 +47,10 @@ pub(super) fn arrival(
         let mut links = site.tables.underlay.links.iter();
         let link = links.find(|link| link_name(site, link) == port);
         let link = link.ok_or_else(|| unknown(site, port))?;
-        (link.interface, Tagging { vid: link.vlan, ..Tagging::default() })
+        (
+            collecting_member(site, image, link.interface),
+            Tagging { vid: link.vlan, ..Tagging::default() },
+        )
     } else {
         let interface = interface(site, image, port)?;
         (interface, tagging(site, interface))
@@ -85,16 +88,21 @@ fn interface(site: &SiteView, image: &Image, text: &str) -> Result<InterfaceId, 
     let named = site.ports.iter().find(|port| port.name == name);
     let on_lag =
         || site.ports.iter().find(|port| port.interface == name && !port.members.is_empty());
+    let underlay_lag = || {
+        let lag = site.tables.lags.iter().find(|lag| lag.name == name)?;
+        Some(collecting_member(site, image, lag.interfaces().next()?))
+    };
     match named.or_else(on_lag) {
         Some(port) => interface_of(site, image, port),
-        None => site.view.interface_id(&name).ok_or_else(|| not_here(site, &name)),
+        None => {
+            site.view.interface_id(&name).or_else(underlay_lag).ok_or_else(|| not_here(site, &name))
+        }
     }
 }
 
 /// Returns the port's interface. For a LAG, prefers a member that is collecting.
 fn interface_of(site: &SiteView, image: &Image, port: &PortView) -> Result<InterfaceId, Failure> {
-    let mut members = port.members.iter().filter_map(|member| site.view.interface_id(member));
-    members.find(|member| is_collecting(image, *member)).or(port.interface_id).ok_or_else(|| {
+    port.interface_id.map(|id| collecting_member(site, image, id)).ok_or_else(|| {
         let (object, host, interface) = (port.object(), &site.view.host, &port.interface);
         let message = format!(
             "{object} receives nothing, because {host} has no interface {interface}: see `sluice \
@@ -102,6 +110,12 @@ fn interface_of(site: &SiteView, image: &Image, port: &PortView) -> Result<Inter
         );
         Failure::new(v1::ErrorReason::ResourceNotFound, message)
     })
+}
+
+/// Returns a collecting member of the LAG that `interface` belongs to, or else `interface` itself.
+fn collecting_member(site: &SiteView, image: &Image, interface: InterfaceId) -> InterfaceId {
+    let mut members = site.tables.lag_of(interface).into_iter().flat_map(LagTable::interfaces);
+    members.find(|member| is_collecting(image, *member)).unwrap_or(interface)
 }
 
 /// Returns the default tagging of `interface`: the TPID of its trunk, if it has one.
@@ -147,7 +161,7 @@ fn unknown(site: &SiteView, name: &str) -> Failure {
 
 fn from_tunnel(
     shared: &Shared,
-    site: &SiteView,
+    (site, image): (&SiteView, &Image),
     name: &Name,
     request: &v1::TraceFrameRequest,
 ) -> Result<Arrival, Failure> {
@@ -173,7 +187,7 @@ fn from_tunnel(
         seen.neighbor(path.link, path.next_hop).filter(|_| is_on_link)?.mac
     });
     let frames = frames.iter().map(|frame| outer::delivered(frame, link, last_hop)).collect();
-    Ok(Arrival { interface: link.interface, frames })
+    Ok(Arrival { interface: collecting_member(site, image, link.interface), frames })
 }
 
 /// Returns the link on which a peer's packets arrive: the one with the VTEP address, or else the link towards the peer.

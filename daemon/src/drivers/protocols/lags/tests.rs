@@ -134,10 +134,10 @@ fn lag_is_up_while_any_member_is_up() {
 fn drain_stops_the_lacp_partner_before_closing_members() {
     let mut world = World::new();
     world.run(Duration::from_secs(4));
-    world.lags.drain(world.now);
-    assert!(!world.lags.is_drained(), "what is on its way is still taken");
+    world.lags.drain(world.now, &[]);
+    assert!(!world.lags.is_drained(&[]), "what is on its way is still taken");
     assert_eq!(world.run(Duration::from_millis(500)), [Link::Down]);
-    assert!(world.lags.is_drained());
+    assert!(world.lags.is_drained(&[]));
     assert!(world.switch.view().members.iter().all(|member| member.data != Data::Open));
 }
 
@@ -152,4 +152,30 @@ fn removing_a_lag_or_member_notifies_the_partner() {
     assert_eq!(world.run(Duration::from_millis(500)), [Link::Down]);
     assert_eq!(world.switch.view().distributing, 0);
     assert!(world.lags.is_empty());
+}
+
+#[test]
+fn drain_spares_a_lag_that_carries_the_underlay() {
+    let (mut world, underlay) = (World::new(), [InterfaceId(0)]);
+    world.run(Duration::from_secs(4));
+    world.lags.drain(world.now, &underlay);
+    assert!(world.lags.is_drained(&underlay));
+    assert_eq!(world.run(Duration::from_secs(1)), []);
+    assert_eq!(world.switch.view().distributing, 2);
+}
+
+#[test]
+fn link_on_a_lag_is_up_while_any_member_distributes() {
+    let mut world = World::new();
+    let egress = |world: &World| world.lags.egress_if_up(InterfaceId(0), &world.links);
+    assert_eq!(egress(&world), None, "carrier is not enough before LACP has converged");
+    world.run(Duration::from_secs(4));
+
+    let first = egress(&world).unwrap();
+    world.links.set(first, false);
+    assert!(egress(&world).is_some(), "the LAG has yet to notice");
+    world.link(first.0, Link::Down);
+    assert_eq!(egress(&world), Some(InterfaceId(1 - first.0)));
+    world.link(1 - first.0, Link::Down);
+    assert_eq!(egress(&world), None);
 }

@@ -87,7 +87,8 @@ struct Bench {
 impl Bench {
     fn new(table: PeerTable, vlan: Option<u16>) -> Self {
         let (registry, link) = (UnderlayRegistry::default(), link(vlan));
-        let image = PeerImage::build(&table, PortSlot(7), &registry, |_| Some(&link)).unwrap();
+        let image =
+            PeerImage::build(&table, PortSlot(7), &registry, |_| Some((&link, None))).unwrap();
         for (number, path) in table.paths.iter().enumerate() {
             let next_hop = registry.next_hop((link.interface, link.vlan, path.next_hop));
             next_hop.set(Some(MacAddr::from_u64(ROUTER + number as u64)));
