@@ -17,6 +17,9 @@ use x509_parser::x509::X509Name;
 /// The DNS name in every member certificate. A joining host, which knows no member IDs yet, verifies this name.
 pub const MEMBER_DNS_NAME: &str = "sluice-member";
 
+/// The DNS name in every API server certificate that a cluster issues, so that one channel can span its members.
+pub const API_DNS_NAME: &str = "sluice-api";
+
 /// Maximum length of a client name, in bytes.
 const CLIENT_NAME_LIMIT: usize = 63;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bridge_model::replicated::CaId;
 use cluster_security::audit::{Audit, Bounds};
 use cluster_security::files::{self, KeyDirectory};
-use cluster_security::identity::{issuer_id, server_names};
+use cluster_security::identity::{API_DNS_NAME, issuer_id, server_names};
 use cluster_security::pki::{self, Root};
 use cluster_security::reload::Material;
 use cluster_security::tls;
@@ -62,9 +62,9 @@ impl Cluster {
     }
 }
 
-/// Issues the API server's certificate if there is none, or if the cluster-issued one is due for renewal or does not
-/// match the key. A certificate from another issuer is the operator's to renew. Returns whether a certificate was
-/// issued.
+/// Issues the API server's certificate if there is none, or if the cluster-issued one is due for renewal, does not
+/// match the key or lacks [`API_DNS_NAME`]. A certificate from another issuer is the operator's to renew. Returns
+/// whether a certificate was issued.
 pub(crate) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool, Failure> {
     let keys = shared.directory.lock_keys()?;
     let files = &keys.files;
@@ -85,17 +85,30 @@ pub(crate) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool,
         Err(error) => return Err(unusable(&format!("cannot read {}: {error}", path.display()))),
     };
     let key = files.server_key().map_err(|error| unusable(&error))?;
+    let issue = |names: &[String]| -> Result<(), Failure> {
+        let certificate = ca.issue_server(&key, names, now).map_err(|error| unusable(&error))?;
+        files.save_server(&certificate).map_err(|error| unusable(&error))?;
+        reload(shared)
+    };
     match present {
         Some(own) if !key.matches(&own) => {
             tracing::warn!(path = %path.display(), "the certificate does not match its key and is issued again");
         }
-        Some(own) if !pki::renewal_due(&own, now).unwrap_or(false) => return Ok(false),
+        Some(own) if !pki::renewal_due(&own, now).unwrap_or(false) => {
+            let mut names = server_names(&own);
+            if names.iter().any(|name| name == API_DNS_NAME) {
+                return Ok(false);
+            }
+            names.push(API_DNS_NAME.to_owned());
+            // The certificate still works, so a full disk must not keep the API from starting.
+            let added = issue(&names).inspect_err(|error| {
+                tracing::warn!(%error, "cannot add the name {API_DNS_NAME} to the API's certificate");
+            });
+            return Ok(added.is_ok());
+        }
         _ => {}
     }
-    let certificate = ca.issue_server(&key, &api_names(&shared.options, address), now);
-    let certificate = certificate.map_err(|error| unusable(&error))?;
-    files.save_server(&certificate).map_err(|error| unusable(&error))?;
-    reload(shared).map(|()| true)
+    issue(&api_names(&shared.options, address)).map(|()| true)
 }
 
 /// If a retired CA issued the API server's certificate, reissues it from the new CA with the same names. Then reloads
@@ -138,5 +151,7 @@ fn api_names(options: &Options, address: SocketAddr) -> Vec<String> {
     }
     names.sort();
     names.dedup();
+    // Last, because the first name is also the certificate's subject.
+    names.push(API_DNS_NAME.to_owned());
     names
 }

@@ -5,7 +5,7 @@ use std::sync::Barrier;
 
 use cluster_raft::transport::{Callee, Lane};
 use cluster_security::files::KeyDirectory;
-use cluster_security::identity::{MemberIdentity, key_digest};
+use cluster_security::identity::{API_DNS_NAME, MemberIdentity, key_digest, server_names};
 use cluster_security::pki::{PrivateKey, Root};
 use cluster_security::reload::Material;
 use proto::cluster::{self, peer_error, peer_request, peer_response};
@@ -89,6 +89,24 @@ async fn member_certificate_is_accepted_only_if_its_key_is_in_the_member_list() 
     a.cluster().remove(author(), &name("gw-b")).await.unwrap();
     let removed = gossip_as(&tls, identity, &a).await;
     assert!(is_refused(removed.as_ref()), "{removed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_certificate_of_an_earlier_release_gains_the_shared_name_and_keeps_its_own() {
+    let a = founder().await;
+    let files = files(&a);
+    let names = || {
+        a.cluster().api_tls(API).unwrap();
+        let chain = cluster_security::files::read_certificates(&files.server_paths().certificate);
+        server_names(&chain.unwrap()[0])
+    };
+    assert_eq!(names().last().unwrap(), API_DNS_NAME);
+
+    let (ca, key) = (files.load_ca(Root::Client).unwrap().unwrap(), files.server_key().unwrap());
+    let earlier = ca.issue_server(&key, &["gw.example".to_owned()], (a.options.wall)()).unwrap();
+    files.save_server(&earlier).unwrap();
+
+    assert_eq!(names(), ["gw.example", API_DNS_NAME]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
