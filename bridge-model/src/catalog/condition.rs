@@ -269,7 +269,7 @@ conditions! {
     BridgeSplit = "BRIDGE_SPLIT", Warning,
         meaning: "A bridge has ports on several hosts with no tunnel between them: the bridge has no VNI, or the hosts share no tunnel zone.",
         effect: "Ports of the bridge on different hosts cannot reach each other.",
-        remedy: "Set `vni` on the bridge, and put the hosts into one of `tunnelZones`.";
+        remedy: "Set `vni` on the bridge, and put the hosts into one of `tunnelZones`. If OVN has not bound the bridge, add its `vtep` ports there instead.";
     SiteFileEdited = "SITE_FILE_EDITED", Warning,
         meaning: "The site file was edited on disk and has not been loaded.",
         effect: "The gateway keeps its previous configuration. Changes are refused so that the edit is not lost.",

@@ -280,7 +280,9 @@ fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
             }
             Note::NoUnderlay { host, .. } => (Reason::UnderlayMissing, format!("hosts/{host}")),
             Note::NoRoute { peer, .. } => (Reason::TunnelNoRoute, peer.to_string()),
-            Note::NoVni { bridge, .. } | Note::NoCommonZone { bridge, .. } => {
+            Note::NoVni { bridge, .. }
+            | Note::NotBound { bridge, .. }
+            | Note::NoCommonZone { bridge, .. } => {
                 (Reason::BridgeSplit, format!("bridges/{bridge}"))
             }
             Note::TooNarrowForIpv6 { bridge, .. } => (Reason::PathMtu, format!("bridges/{bridge}")),
@@ -302,8 +304,11 @@ fn remedy(note: &Note, site: &SiteView) -> Option<&'static str> {
         zone.control_plane == ControlPlane::Ovsdb && zone.hosts.contains(&site.view.host)
     };
     match note {
+        Note::NotBound { .. } => Some(
+            "Give the bridge a port of type `vtep` in OVN for each gateway. OVN then chooses the VNI (`sluice fabric`).",
+        ),
         Note::NoVni { .. } if zones.any(is_of_ovn) => Some(
-            "Give the bridge a port of type `vtep` in OVN, which then chooses the VNI (`sluice fabric`).",
+            "Set `vni` on the bridge, and the same number as `requested-tnl-key` of its network in OVN.",
         ),
         Note::StaticNotInForce { .. } => Some(
             "Bring its port up (`sluice ports`, `sluice tunnels`), correct `port`, or remove the entry.",

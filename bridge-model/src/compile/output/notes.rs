@@ -120,6 +120,12 @@ pub enum Note {
          on each host; set `vni` on the bridge"
     )]
     NoVni { bridge: Name, others: Hosts },
+    /// A bridge whose only port is a VLAN link waits for its VNI from OVN.
+    #[error(
+        "bridges/{bridge} has no VNI, because OVN has not bound it on hosts/{host}: no frame passes \
+         between its VLAN and OVN"
+    )]
+    NotBound { bridge: Name, host: Name },
     /// A bridge is on several hosts that do not tunnel to each other.
     #[error(
         "bridges/{bridge} has ports here and on {others}, with which this host shares no tunnel zone: \

@@ -4,7 +4,7 @@ use super::transit_gaps;
 use super::transit_gaps::LinkGaps;
 use crate::compile::output::{FidTable, Hosts, Note};
 use crate::compile::resolve::{Local, LocalTrunk};
-use crate::topology::{GatewayBridge, Kind, ObjectRef, RedundancyMode};
+use crate::topology::{ControlPlane, GatewayBridge, Kind, ObjectRef, RedundancyMode};
 use crate::types::{Name, SharedMap};
 
 /// The minimum link MTU of IPv6 (RFC 8200 section 5), in bytes.
@@ -111,10 +111,20 @@ fn partition_note(local: &Local<'_>, bridge: &Name) -> Option<Note> {
     if hosts.is_empty() {
         return None;
     }
+    // A bridge with further ports needs `vni` anyway, because a VNI from OVN is not used between hosts.
+    if !has_vni && local.index.attachment_count(&bridge.name) == 1 && follows_ovn(local) {
+        return Some(Note::NotBound { bridge: bridge.name.clone(), host: local.view.host.clone() });
+    }
     let (bridge, others) = (bridge.name.clone(), Hosts(hosts.into_iter().cloned().collect()));
     Some(if has_vni {
         Note::NoCommonZone { bridge, others }
     } else {
         Note::NoVni { bridge, others }
     })
+}
+
+fn follows_ovn(local: &Local<'_>) -> bool {
+    let zones = local.index.zones_of_host(&local.view.host);
+    let mut zones = zones.filter_map(|zone| local.topology.tunnel_zones.get(zone));
+    zones.any(|zone| zone.control_plane == ControlPlane::Ovsdb)
 }
