@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 20] = [
+const FILES: [&str; 21] = [
     "v1/capture",
     "v1/cluster",
     "v1/config",
@@ -18,6 +18,7 @@ const FILES: [&str; 20] = [
     "v1/host",
     "v1/interfaces",
     "v1/lags",
+    "v1/readiness",
     "v1/redundancy",
     "v1/resources",
     "v1/state",

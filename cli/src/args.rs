@@ -199,7 +199,7 @@ pub(crate) enum Command {
     /// Simulate a failure and measure the fail-over
     #[command(subcommand)]
     Drill(Drill),
-    /// Wait until the workers run the current configuration
+    /// Wait until the workers run the current configuration, or until VLAN links pass frames
     Wait(Wait),
     /// Collect state, configuration and logs for a bug report, without secrets; needs no daemon
     SupportBundle(SupportBundle),

@@ -19,6 +19,7 @@ use proto::v1::gateway_events_client::GatewayEventsClient;
 use proto::v1::gateway_fabric_client::GatewayFabricClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_lags_client::GatewayLagsClient;
+use proto::v1::gateway_readiness_client::GatewayReadinessClient;
 use proto::v1::gateway_recovery_client::GatewayRecoveryClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
@@ -210,6 +211,10 @@ impl Client {
     /// Client of the manual recovery service.
     pub(crate) fn recovery(&self) -> GatewayRecoveryClient<Connection> {
         GatewayRecoveryClient::new(self.channel.clone())
+    }
+
+    pub(crate) fn readiness(&self) -> GatewayReadinessClient<Connection> {
+        GatewayReadinessClient::new(self.channel.clone())
     }
 
     pub(crate) fn lags(&self) -> GatewayLagsClient<Connection> {

@@ -21,6 +21,8 @@ pub enum Update {
         /// The VNI, or `None` to remove it.
         vni: Option<Vni>,
     },
+    /// Says that a bridge is bound to the network with this VNI and that its peers have been sent, or withdraws that.
+    Bound(Name, Option<Vni>),
     /// Adds a VTEP to a VNI. The addresses of Sluice's own hosts are ignored.
     Peer(Vni, IpAddr),
     /// Removes a VTEP from a VNI. MACs behind it are not used until it returns.

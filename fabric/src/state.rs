@@ -22,6 +22,7 @@ pub struct Fabric {
     /// This host's part of the site, as sent to the controller.
     pub(crate) site: Site,
     pub(crate) vnis: Facts<Name, Vni, { limits::VNIS }>,
+    pub(crate) bound: Facts<Name, Vni, { limits::VNIS }>,
     pub(crate) peers: Facts<(Vni, IpAddr), (), { limits::PEERS }>,
     pub(crate) routes: Facts<IpNet, Vec<NextHop>, { limits::ROUTES }>,
     pub(crate) reported: Facts<String, String, { limits::PROBLEMS }>,
@@ -70,6 +71,7 @@ impl Fabric {
             site: zone.site.clone(),
             zone,
             vnis: Facts::default(),
+            bound: Facts::default(),
             peers: Facts::default(),
             routes: Facts::default(),
             reported: Facts::default(),
@@ -102,6 +104,7 @@ impl Fabric {
             Update::Resync => self.resync(),
             Update::Synced => self.sweep(),
             Update::Vni { bridge, vni } => self.is_outdated |= self.vnis.set(bridge, vni),
+            Update::Bound(bridge, vni) => self.is_outdated |= self.bound.set(bridge, vni),
             Update::Peer(_, vtep) if self.zone.site.host_vteps.contains(&vtep) => {}
             Update::Peer(vni, vtep) => self.is_outdated |= self.peers.set((vni, vtep), Some(())),
             Update::PeerGone(vni, vtep) => self.is_outdated |= self.peers.set((vni, vtep), None),
@@ -141,6 +144,7 @@ impl Fabric {
             self.progress = Progress::Resyncing;
         }
         self.vnis.begin_round();
+        self.bound.begin_round();
         self.peers.begin_round();
         self.routes.begin_round();
         self.reported.begin_round();
@@ -156,6 +160,7 @@ impl Fabric {
         }
         self.is_outdated |=
             self.vnis.sweep().len() + self.peers.sweep().len() + self.routes.sweep().len() > 0;
+        self.is_outdated |= !self.bound.sweep().is_empty();
         self.reported.sweep();
         self.macs.sweep();
     }

@@ -29,6 +29,9 @@ impl Fabric {
             let site = self.choose_vnis(&mut learned, &mut derived);
             self.add_tunnels(&mut learned, &mut derived);
             self.add_routes(&mut learned, &mut derived);
+            let bound = self.bound.range(..);
+            let bound = bound.filter(|(name, vni)| derived.bridges.get(*vni) == Some(*name));
+            learned.bound = bound.map(|(name, vni)| (name.clone(), *vni)).collect();
             let before = &self.derived.learned;
             derived.learned =
                 if **before == learned { Arc::clone(before) } else { Arc::new(learned) };

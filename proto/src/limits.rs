@@ -37,6 +37,12 @@ pub const SNAPSHOT_BYTES: usize = 512 << 20;
 /// Maximum number of watches on one member, for each role and for the local socket.
 pub const WATCHES: usize = 256;
 
+/// Maximum number of links that one `WaitReady` names.
+pub const WAIT_LINKS: usize = 10_000;
+
+/// Maximum timeout of `WaitReady`. It stays below the time within which the server must begin a response.
+pub const WAIT_LONGEST: Duration = Duration::from_secs(100);
+
 /// Default duration of a capture.
 pub const CAPTURE_DEFAULT: Duration = Duration::from_secs(60);
 

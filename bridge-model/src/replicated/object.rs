@@ -70,7 +70,7 @@ fn vid(text: &str) -> Option<VlanId> {
 
 impl LinkKey {
     /// Parses the ID of a VLAN link, such as `gw/10` or `gw/10.20`.
-    pub(crate) fn from_id(id: &str) -> Option<Self> {
+    pub fn from_id(id: &str) -> Option<Self> {
         let (gateway, vids) = id.split_once('/')?;
         let (outer, inner) = match vids.split_once('.') {
             Some((outer, inner)) => (outer, Some(vid(inner)?)),

@@ -72,6 +72,8 @@ pub(crate) struct Wait {
 pub(crate) enum Condition {
     /// Every worker of every host runs tables that contain the objects
     Programmed,
+    /// Frames pass on the VLAN links, or on all links of the site
+    Ready,
 }
 
 pub(super) fn target(text: &str) -> Result<Target, String> {

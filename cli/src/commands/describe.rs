@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::findings::condition_text;
-use super::get;
+use super::{get, ready};
 use crate::args::Describe;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -138,6 +138,14 @@ fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
     if let Some(status) = &resource.status {
         let programmed = format!("{} (revision {})", get::programmed(status), status.revision);
         lines.push(("Programmed".to_owned(), programmed));
+        if let Some(link) = &status.readiness {
+            let [_, forwarder, vni] = ready::cells(Some(link));
+            let state =
+                if link.ready { "yes".to_owned() } else { format!("no, {}", ready::fault(link)) };
+            let rows = [("Ready", state), ("Forwarder", forwarder), ("VNI in use", vni)];
+            let rows = rows.into_iter().filter(|(_, value)| !value.is_empty());
+            lines.extend(rows.map(|(label, value)| (label.to_owned(), value)));
+        }
         if let Some(mtu) = status.effective_mtu {
             lines.push(("Effective MTU".to_owned(), mtu.to_string()));
         }

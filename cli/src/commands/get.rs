@@ -18,7 +18,7 @@ use proto::v1::{
 
 use super::apply::as_json;
 use super::check::format_errors;
-use super::interface;
+use super::{interface, ready};
 use crate::args::{Get, Listed, Target};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -288,7 +288,11 @@ fn headings(kind: Kind) -> &'static [&'static str] {
 /// Builds the table of objects, including whether each is programmed.
 fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
     let mut all = headings(kind).to_vec();
-    all.extend(["PROGRAMMED", "CONDITION"]);
+    all.push("PROGRAMMED");
+    if kind == Kind::VlanLink {
+        all.extend(["READY", "FORWARDER", "VNI"]);
+    }
+    all.push("CONDITION");
     if format == Format::Wide {
         all.extend(["DESCRIPTION", "LABELS"]);
     }
@@ -300,6 +304,9 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
         cells.extend(resource.spec.as_ref().map(|spec| cells_of(spec, mtu)).unwrap_or_default());
         cells.resize(headings(kind).len(), String::new());
         cells.push(status.map(programmed).unwrap_or_default());
+        if kind == Kind::VlanLink {
+            cells.extend(ready::cells(status.and_then(|status| status.readiness.as_ref())));
+        }
         let worst = status.and_then(|status| status.conditions.first());
         cells.push(worst.map_or_else(String::new, |worst| match worst.severity() {
             Severity::Info | Severity::Unspecified => worst.reason.clone(),

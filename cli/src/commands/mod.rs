@@ -33,6 +33,7 @@ mod lldp;
 mod notes;
 mod offline;
 mod ports;
+mod ready;
 mod redundancy;
 mod request;
 mod set;

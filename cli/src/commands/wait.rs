@@ -10,7 +10,7 @@ use proto::v1::{
 };
 use serde::Serialize;
 
-use super::get;
+use super::{get, ready};
 use crate::args::{Condition, Target, Wait};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -32,13 +32,12 @@ struct Reached {
     revision: String,
 }
 
-/// Waits until every worker of every host runs the objects, or the whole site.
+/// Waits until every worker of every host runs the objects, or the whole site, or until VLAN links are ready.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: Wait,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let Condition::Programmed = given.condition;
     let objects = given
         .objects
         .into_iter()
@@ -50,6 +49,9 @@ pub(super) async fn run<W: Write>(
             ))),
         })
         .collect::<Result<Vec<_>, _>>()?;
+    if given.condition == Condition::Ready {
+        return ready::wait(client, &objects, out).await;
+    }
     let mut names: Vec<String> =
         objects.iter().map(|(kind, name)| resource_name(*kind, name)).collect();
     if names.is_empty() {

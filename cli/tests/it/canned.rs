@@ -132,6 +132,7 @@ fn resource(name: &str, spec: Spec) -> Resource {
         hosts: vec![progress("gw-a", 57), progress("gw-b", 57)],
         create_revision: 12,
         update_revision: 41,
+        readiness: name.starts_with("vlanLinks/").then(|| crate::readiness::link(name)),
         ..ResourceStatus::default()
     };
     let etag = "41".to_owned();

@@ -19,6 +19,7 @@ mod golden_files;
 mod host;
 mod interfaces;
 mod offline;
+mod readiness;
 mod requests;
 mod server;
 mod sluice;

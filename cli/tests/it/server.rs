@@ -9,6 +9,7 @@ use proto::v1::gateway_cluster_server::{GatewayCluster, GatewayClusterServer};
 use proto::v1::gateway_config_server::{GatewayConfig, GatewayConfigServer};
 use proto::v1::gateway_events_server::GatewayEventsServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
+use proto::v1::gateway_readiness_server::GatewayReadinessServer;
 use proto::v1::gateway_state_server::{GatewayState, GatewayStateServer};
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
 use proto::v1::gateway_trace_server::GatewayTraceServer;
@@ -73,6 +74,7 @@ impl Daemon {
                     .add_service(GatewayStateServer::new(api.clone()))
                     .add_service(GatewayInterfacesServer::new(api.clone()))
                     .add_service(GatewaySuppressionServer::new(api.clone()))
+                    .add_service(GatewayReadinessServer::new(api.clone()))
                     .add_service(GatewayTraceServer::new(api.clone()))
                     .add_service(GatewayClusterServer::new(api))
                     .serve_with_incoming(UnixListenerStream::new(listener));

@@ -74,6 +74,10 @@ macro_rules! method_table {
             "/sluice.v1.GatewayConfig/Watch" => Viewer, Local,
                 rest: (Get "/v1:watch", Query, watch);
 
+            "/sluice.v1.GatewayReadiness/WaitReady" => Viewer, Local,
+                rest: (Post "/v1:waitReady", Body, wait_ready);
+            "/sluice.v1.GatewayReadiness/GetHostReadiness" => Viewer, Relayed;
+
             "/sluice.v1.GatewayState/GetStatus" => Viewer, Relayed,
                 rest: (Get "/v1/status", GetStatusRequest -> Status);
             "/sluice.v1.GatewayState/ListPorts" => Viewer, Relayed,

@@ -23,6 +23,7 @@ mod credentials;
 mod failures;
 mod health;
 mod page;
+mod readiness;
 mod relay;
 mod rest;
 mod server;
@@ -33,8 +34,9 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::topology::{ObjectRef, Topology};
+use bridge_model::topology::{LinkKey, ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
+use failover::readiness::HostLinks;
 use proto::failure::Failure;
 use proto::v1;
 
@@ -114,6 +116,11 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// may include other conditions too.
     fn conditions_of(&self, _objects: &[ObjectRef]) -> Vec<v1::Condition> {
         self.conditions()
+    }
+
+    /// Returns the state of these VLAN links in this host's running tables. A witness runs none.
+    fn examine_links(&self, _links: &[LinkKey]) -> HostLinks {
+        HostLinks::default()
     }
 
     /// Returns the effective MTU of `bridge`, if it uses tunnels on this host.

@@ -29,6 +29,7 @@ use proto::limits::{APPLY_REQUEST_BYTES, REQUEST_BYTES};
 use proto::v1;
 use proto::v1::gateway_cluster_server::GatewayCluster as _;
 use proto::v1::gateway_config_server::GatewayConfig as _;
+use proto::v1::gateway_readiness_server::GatewayReadiness as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_stream::StreamExt as _;
@@ -38,6 +39,7 @@ use self::body::body;
 use self::query::Query;
 use super::caller::caller;
 use super::config::SizeBudget;
+use super::readiness::ReadinessService;
 use super::{ClusterService, ConfigService, ReadTarget, Relay};
 
 /// The state shared by the REST handlers.
@@ -213,6 +215,11 @@ async fn confirm(State(services): State<Services>, request: HttpRequest) -> Hand
 
 async fn rollback(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
     handle_post(request, async |request| services.config.rollback(request).await).await
+}
+
+async fn wait_ready(State(services): State<Services>, request: HttpRequest) -> HandlerResult {
+    let service = ReadinessService::new(services.config);
+    handle_post(request, async |request| service.wait_ready(request).await).await
 }
 
 async fn export(State(services): State<Services>, parts: Parts) -> HandlerResult {

@@ -20,6 +20,7 @@ use proto::limits::{
 use proto::v1::gateway_cluster_server::GatewayClusterServer;
 use proto::v1::gateway_config_server::GatewayConfigServer;
 use proto::v1::gateway_credentials_server::GatewayCredentialsServer;
+use proto::v1::gateway_readiness_server::GatewayReadinessServer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -33,6 +34,7 @@ use tonic_health::server::HealthReporter;
 use tower::Layer as _;
 
 use super::credentials::CredentialsService;
+use super::readiness::ReadinessService;
 use super::{
     Backend, ClusterService, ConfigService, LocalHost, Relay, authority, relay, rest, web,
 };
@@ -125,6 +127,7 @@ impl Api {
             "sluice.v1.GatewayConfig",
             "sluice.v1.GatewayCluster",
             "sluice.v1.GatewayCredentials",
+            "sluice.v1.GatewayReadiness",
         ];
         let names: Arc<[String]> =
             names.iter().chain(extra_names).map(|name| (*name).to_owned()).collect();
@@ -150,6 +153,7 @@ impl Api {
             .add_service(config_server(REQUEST_BYTES))
             .add_service(cluster_server)
             .add_service(GatewayCredentialsServer::new(credentials))
+            .add_service(GatewayReadinessServer::new(ReadinessService::new(config.clone())))
             .add_service(health_service)
             .add_service(reflection().build_v1().map_err(invalid)?)
             .add_service(reflection().build_v1alpha().map_err(invalid)?);

@@ -10,9 +10,10 @@ use bridge_model::replicated::{
     Action, Answer, Author, ClusterId, Command, Member, MemberRole, NodeId, Replicated, RequestId,
     WallTime,
 };
-use bridge_model::topology::Topology;
+use bridge_model::topology::{LinkKey, Topology};
 use bridge_model::types::{Name, Revision};
 use cluster_raft::node::{NodeStatus, Proposed, Timing};
+use failover::readiness::{HostLinks, Readiness};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use proto::failure::Failure;
@@ -243,6 +244,8 @@ pub(super) struct FakeHost {
     pub(super) file_revision: Mutex<Option<Revision>>,
     /// Whether the site file was edited.
     pub(super) edited: Mutex<bool>,
+    /// The state of the VLAN links that the host runs.
+    pub(super) links: Mutex<BTreeMap<LinkKey, Readiness>>,
 }
 
 #[tonic::async_trait]
@@ -276,6 +279,9 @@ impl LocalHost for FakeHost {
     fn conditions(&self) -> Vec<v1::Condition> {
         let object = "bridges/web".to_owned();
         vec![v1::Condition { reason: "TEST".to_owned(), object, ..Default::default() }]
+    }
+    fn examine_links(&self, _: &[LinkKey]) -> HostLinks {
+        HostLinks { revision: self.applied(), links: self.links.lock().clone() }
     }
     fn effective_mtu(&self, _: &Name) -> Option<u32> {
         Some(1450)

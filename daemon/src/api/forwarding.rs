@@ -1,19 +1,24 @@
-//! Reports to the cluster which VLANs the workers forward, and which other gateways this host can reach.
+//! Tells the cluster which VLANs the workers forward, which links are ready, and which gateways this host can reach.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use bridge_model::compile::PeerTable;
+use bridge_model::topology::LinkKey;
 use bridge_model::types::{InterfaceId, Name};
 use cluster::api::VlanFault;
 use cluster::host::Cluster;
 use failover::Vids;
 use failover::coverage::{DataPlane, FRESH, Sightings, trunk_hosts};
 use failover::gateway::Host;
+use failover::readiness::{Examiner, HostLinks};
 use wire::bfd::State;
 
 use crate::drivers::failover::LeaseKeeper;
 use crate::state::Shared;
+use crate::state::peers::{self, PeerState};
 use crate::state::workers::WorkerView;
 use crate::status::STALLED;
 
@@ -39,6 +44,27 @@ pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<LeaseKeep
 
 /// The linked VLANs that the workers forward at this instant.
 pub(super) fn vlans(shared: &Shared, keeper: &LeaseKeeper) -> Vids {
+    with_data_plane(shared, keeper, |plane| plane.forwarded(|slot| keeper.is_open(slot)))
+}
+
+/// The state of these VLAN links at this instant.
+pub(super) fn examine_links(shared: &Shared, keeper: &LeaseKeeper, keys: &[LinkKey]) -> HostLinks {
+    // Read the revision first, so that it is no newer than the tables.
+    let revision = *shared.programmed().borrow();
+    let is_controller_down = shared.fabric.is_down.load(Ordering::Relaxed);
+    let seen = shared.protocols.get();
+    let links = with_data_plane(shared, keeper, |plane| {
+        let is_up = |peer: &PeerTable| peers::state(plane.host.view, &seen, peer) == PeerState::Up;
+        Examiner { plane, is_controller_down }.examine(keys, |slot| keeper.is_open(slot), is_up)
+    });
+    HostLinks { revision, links }
+}
+
+fn with_data_plane<T>(
+    shared: &Shared,
+    keeper: &LeaseKeeper,
+    read: impl FnOnce(DataPlane<'_>) -> T,
+) -> T {
     let site = shared.site();
     let (failed_over, is_cut_off) =
         keeper.with_gateway(|gateway| (gateway.failed_over(), gateway.is_cut_off()));
@@ -49,7 +75,7 @@ pub(super) fn vlans(shared: &Shared, keeper: &LeaseKeeper) -> Vids {
         stalled: &stalled_interfaces(shared),
         is_cut_off,
     };
-    plane.forwarded(|slot| keeper.is_open(slot))
+    read(plane)
 }
 
 /// Returns the number of VLAN links that the workers forward.

@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::preflight::truncation::{Baseline, Tolerance};
-use bridge_model::topology::{ObjectRef, Topology};
+use bridge_model::topology::{LinkKey, ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
 use cluster::api::LocalHost;
+use failover::readiness::HostLinks;
 use parking_lot::Mutex;
 use proto::failure::Failure;
 use proto::v1;
 use proto::v1::ErrorReason;
 
-use crate::api::change_notes;
 use crate::api::service::condition;
+use crate::api::{change_notes, forwarding};
 use crate::control::ControlHandle;
 use crate::control::errors;
+use crate::drivers::failover::LeaseKeeper;
 use crate::drivers::site_store::SiteStore;
 use crate::state::Shared;
 use crate::state::conditions::Condition;
@@ -40,13 +42,19 @@ pub struct Local {
     shared: Arc<Shared>,
     control: ControlHandle,
     files: SiteStore,
+    leases: Arc<LeaseKeeper>,
     /// The last complete site that was submitted as text.
     offered: Mutex<Option<SiteText>>,
 }
 
 impl Local {
-    pub fn new(shared: Arc<Shared>, control: ControlHandle, files: SiteStore) -> Self {
-        Self { shared, control, files, offered: Mutex::new(None) }
+    pub fn new(
+        shared: Arc<Shared>,
+        control: ControlHandle,
+        files: SiteStore,
+        leases: Arc<LeaseKeeper>,
+    ) -> Self {
+        Self { shared, control, files, leases, offered: Mutex::new(None) }
     }
 
     /// Returns the source text of `site`, if it was recently submitted as text.
@@ -164,6 +172,10 @@ impl LocalHost for Local {
 
     fn conditions_of(&self, objects: &[ObjectRef]) -> Vec<v1::Condition> {
         self.conditions_to_proto(&status::conditions_of(&self.shared, self.shared.now(), objects))
+    }
+
+    fn examine_links(&self, links: &[LinkKey]) -> HostLinks {
+        forwarding::examine_links(&self.shared, &self.leases, links)
     }
 
     fn effective_mtu(&self, bridge: &Name) -> Option<u32> {

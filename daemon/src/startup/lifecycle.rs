@@ -78,6 +78,7 @@ pub fn run(node_path: &Path) -> Result<(), FatalError> {
             Arc::clone(&engine.shared),
             engine.control.clone(),
             engine.files.clone(),
+            Arc::clone(&engine.leases),
         ));
         let mac_sync_thread = mac_sync::spawn(Arc::clone(&engine.shared), cluster.clone())
             .map_err(|why| error(&why))?;

@@ -48,6 +48,8 @@ pub(crate) struct Networks {
 #[derive(Debug)]
 struct Network {
     vni: Vni,
+    /// Whether the host was told that the bridge is bound.
+    is_bound: bool,
     peers: BTreeSet<IpAddr>,
     macs: BTreeMap<IndividualMac, RemoteMac>,
 }
@@ -79,13 +81,16 @@ impl Networks {
                 && taken.insert(vni)
             {
                 updates.push(Update::Vni { bridge: name.clone(), vni: Some(vni) });
-                let network = Network { vni, peers: BTreeSet::new(), macs: BTreeMap::new() };
-                self.reported.insert(name.clone(), network);
+                let (peers, macs) = (BTreeSet::new(), BTreeMap::new());
+                self.reported.insert(name.clone(), Network { vni, is_bound: false, peers, macs });
             }
             match (key, self.reported.get_mut(name)) {
                 (Some((uuid, Key::Vni(vni))), Some(network)) if bridge.vni == Some(vni) => {
                     if followed.get(&uuid) != Some(name) || network.peers.is_empty() {
                         network.replace(replica.remotes.get(&uuid), updates);
+                    }
+                    if !std::mem::replace(&mut network.is_bound, true) {
+                        updates.push(Update::Bound(name.clone(), Some(vni)));
                     }
                     self.followed.insert(uuid, name.clone());
                 }
@@ -110,6 +115,9 @@ impl Networks {
                     key => key == Key::Vni(network.vni),
                 };
             if !stays || bridge.and_then(|bridge| bridge.vni) != Some(network.vni) {
+                if std::mem::take(&mut network.is_bound) {
+                    updates.push(Update::Bound(name.clone(), None));
+                }
                 network.replace(None, updates);
             }
             if !stays {

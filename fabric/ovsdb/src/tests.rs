@@ -73,6 +73,7 @@ struct Rig {
     site: Site,
     database: Value,
     vnis: BTreeMap<Name, Vni>,
+    bound: BTreeMap<Name, Vni>,
     /// The peers, each with the bridge that had its VNI when it was reported.
     peers: BTreeMap<(Vni, IpAddr), Name>,
     macs: BTreeMap<(Vni, IndividualMac), IpAddr>,
@@ -104,6 +105,7 @@ impl Rig {
             site,
             database: json!({}),
             vnis: BTreeMap::new(),
+            bound: BTreeMap::new(),
             peers: BTreeMap::new(),
             macs: BTreeMap::new(),
             health: Health::Up,
@@ -237,6 +239,8 @@ impl Rig {
                 assert_eq!(self.vnis.insert(bridge, vni), None);
             }
             Update::Vni { bridge, vni: None } => assert!(self.vnis.remove(&bridge).is_some()),
+            Update::Bound(bridge, Some(vni)) => assert_eq!(self.bound.insert(bridge, vni), None),
+            Update::Bound(bridge, None) => assert!(self.bound.remove(&bridge).is_some()),
             Update::Peer(vni, vtep) => {
                 assert_eq!(self.peers.insert((vni, vtep), self.bridge_of(vni)), None);
             }
@@ -282,6 +286,21 @@ fn database_that_already_matches_the_site_is_not_written() {
     assert_eq!(rig.state(), SERVED);
     assert!(!rig.reports_problem(""));
     assert_eq!((rig.health, rig.sent), (Health::Up, vec![]));
+}
+
+#[test]
+fn bridge_is_bound_while_ovn_gives_it_the_vni_in_force() {
+    let bound = |rig: &Rig| rig.bound.keys().map(ToString::to_string).collect::<Vec<_>>();
+    let mut rig = Rig::served();
+    rig.disconnect();
+    assert_eq!(bound(&rig), ["db", "web"]);
+    rig.connect();
+    rig.commit([key(DB, Some(0))]);
+    assert_eq!(bound(&rig), ["web"]);
+    rig.pin("web", 9);
+    assert!(rig.bound.is_empty());
+    rig.commit([key(WEB, Some(9))]);
+    assert_eq!(bound(&rig), ["web"]);
 }
 
 #[test]

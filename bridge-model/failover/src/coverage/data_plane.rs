@@ -46,12 +46,12 @@ impl DataPlane<'_> {
         forwarded
     }
 
-    fn is_working(self, id: InterfaceId) -> bool {
+    pub(crate) fn is_working(self, id: InterfaceId) -> bool {
         let has_carrier = self.host.view.interface(id).is_some_and(|one| one.link == Link::Up);
         has_carrier && !self.stalled.contains(&id)
     }
 
-    fn deadline_slot(self, trunk: &TrunkPort, id: InterfaceId) -> DeadlineSlot {
+    pub(crate) fn deadline_slot(self, trunk: &TrunkPort, id: InterfaceId) -> DeadlineSlot {
         let gateway = self.host.topology.gateway_bridges.get(&trunk.gateway_bridge);
         let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);
         let lag = self.host.topology.lag_of_trunk(trunk).filter(|_| is_mlag);
@@ -78,7 +78,7 @@ impl DataPlane<'_> {
         vids
     }
 
-    fn has_lost_underlay(self) -> bool {
+    pub(crate) fn has_lost_underlay(self) -> bool {
         let links = &self.tables.underlay.links;
         let is_up = |id: InterfaceId| {
             let lag = self.tables.lag_of(id);

@@ -27,6 +27,8 @@ pub struct Learned {
     pub vnis: BTreeMap<Name, Vni>,
     /// The VNI under which the controller listed each bridge's peers, for the bridges in `tunnels`.
     pub peer_vnis: BTreeMap<Name, Vni>,
+    /// The bridges that the controller has bound to a network, each with its VNI. Only readiness reads this.
+    pub bound: BTreeMap<Name, Vni>,
     /// The routes whose prefix contains the address of a tunnel peer.
     pub routes: BTreeMap<IpNet, Vec<NextHop>>,
 }

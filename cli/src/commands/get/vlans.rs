@@ -6,10 +6,10 @@ use std::io::Write;
 use bridge_model::replicated::Object;
 use bridge_model::topology::{Kind, ObjectRef, Topology, TrunkPort, VlanLink, VlanSet};
 use bridge_model::types::{Name, VlanId, Vni};
-use proto::v1::{ListPortsRequest, Port};
+use proto::v1::{LinkReadiness, ListPortsRequest, Port};
 use serde::Serialize;
 
-use super::super::vlan_range;
+use super::super::{ready, vlan_range};
 use super::{Criteria, Site, export, whole_site};
 use crate::args::Get;
 use crate::client::Client;
@@ -46,6 +46,8 @@ struct Vlan {
     access_ports: Vec<String>,
     /// The link's description, or else the bridge's.
     description: String,
+    /// `None` if the daemon is older than release 0.3.0.
+    readiness: Option<LinkReadiness>,
 }
 
 /// Shows all VLANs, or those of `list`: `100-199`, `gw` or `gw/100-199`.
@@ -71,7 +73,14 @@ pub(super) async fn run<W: Write>(
         }
         Err(failure) => return Err(failure),
     };
-    let value = Vlans { vlans: describe(&site, &links, &ports), revision: revision.to_string() };
+    let resources = super::list(client, Kind::VlanLink).await?.resources.into_iter();
+    let mut readiness: BTreeMap<_, _> =
+        resources.filter_map(|link| Some((link.name, link.status?.readiness?))).collect();
+    let mut vlans = describe(&site, &links, &ports);
+    for vlan in &mut vlans {
+        vlan.readiness = readiness.remove(&vlan.name);
+    }
+    let value = Vlans { vlans, revision: revision.to_string() };
     let names = value.vlans.iter().map(|vlan| vlan.name.clone()).collect();
     let text = table(&value.vlans, out.format).text();
     out.report(&Report { value: &value, names, text })?;
@@ -158,6 +167,7 @@ fn describe(site: &Topology, links: &[&VlanLink], ports: &[Port]) -> Vec<Vlan> {
             forwarding_trunks: names(&forwards),
             access_ports: access_ports.get(&link.bridge).cloned().unwrap_or_default(),
             description: described.map(|it| it.description.clone()).unwrap_or_default(),
+            readiness: None,
         }
     };
     links.iter().map(vlan).collect()
@@ -173,6 +183,7 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
         "TRUNKS",
         "FORWARDS HERE",
         "ACCESS PORTS",
+        "READY",
     ];
     let wide = format == Format::Wide;
     if wide {
@@ -187,15 +198,17 @@ fn table(vlans: &[Vlan], format: Format) -> Table {
     let mut table = Table::new(&headings);
     for vlan in vlans {
         let inner = vlan.inner_vid.map_or_else(String::new, |inner| format!(".{inner}"));
+        let [is_ready, _, vni_in_use] = ready::cells(vlan.readiness.as_ref());
         let mut cells = vec![
             format!("{}{inner}", vlan.vid),
             vlan.gateway_bridge.clone(),
             vlan.bridge.clone(),
-            vlan.vni.map_or_else(String::new, |vni| vni.to_string()),
+            vlan.vni.map_or(vni_in_use, |vni| vni.to_string()),
             vlan.status.to_owned(),
             listed(&vlan.trunks),
             listed(&vlan.forwarding_trunks),
             listed(&vlan.access_ports),
+            is_ready,
         ];
         if wide {
             cells.extend([listed(&vlan.native_on), vlan.description.clone()]);

@@ -33,6 +33,7 @@ use self::draft::{Draft, DraftError, RequestedStep};
 pub(super) use self::size_limit::SizeBudget;
 pub use self::watch::StreamPermit;
 use super::caller::AccessControl;
+use super::readiness::Surveyor;
 use super::{Backend, LocalHost, failures, wire};
 use cluster_security::audit::{Audit, Audited};
 
@@ -118,6 +119,11 @@ impl ConfigService {
         let made =
             self.changer.change(change, change_options(author, request, validate_only)?).await;
         made.map(|outcome| outcome.revision).map_err(|rejected| rejected.failure)
+    }
+
+    pub(super) fn surveyor(&self) -> Surveyor {
+        let Changer { backend, host, .. } = &self.changer;
+        Surveyor { backend: Arc::clone(backend), host: Arc::clone(host) }
     }
 
     fn backend(&self) -> &dyn Backend {

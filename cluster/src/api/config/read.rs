@@ -43,6 +43,8 @@ pub(super) struct Statuses<'a> {
     conditions: HashMap<String, Vec<v1::Condition>>,
     hosts: Vec<Progress>,
     is_brief: bool,
+    /// The readiness of VLAN links, by resource name.
+    readiness: HashMap<String, v1::LinkReadiness>,
 }
 
 impl<'a> Statuses<'a> {
@@ -64,6 +66,14 @@ impl<'a> Statuses<'a> {
             conditions,
             hosts: progress(state, backend, applied),
             is_brief: false,
+            readiness: HashMap::new(),
+        }
+    }
+
+    pub(super) fn with_readiness(self, links: Vec<v1::LinkReadiness>) -> Self {
+        Self {
+            readiness: links.into_iter().map(|link| (link.name.clone(), link)).collect(),
+            ..self
         }
     }
 
@@ -103,6 +113,7 @@ impl<'a> Statuses<'a> {
             hosts,
             create_revision: stamp.map(|stamp| stamp.created.0).unwrap_or_default(),
             update_revision: changed.0,
+            readiness: self.readiness.get(&resource.name).cloned(),
         });
     }
 

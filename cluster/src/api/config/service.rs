@@ -2,7 +2,9 @@
 
 use bridge_model::preflight::capacity::DOCUMENT_BYTES;
 use bridge_model::preflight::truncation;
-use bridge_model::replicated::Action;
+use bridge_model::replicated::{Action, Replicated};
+use bridge_model::topology::{Kind, LinkKey, ObjectRef};
+use cluster_security::Caller;
 use proto::failure::Failure;
 use proto::field::{self, bad};
 use proto::resource;
@@ -46,6 +48,19 @@ impl ConfigService {
         let revision = state.revision.0;
         let document = in_background(move || truncation::export(&state.topology)).await?;
         Ok(v1::ExportResponse { revision, document })
+    }
+
+    /// Returns the readiness of the VLAN links among `objects`.
+    async fn readiness(
+        &self,
+        caller: &Caller,
+        state: &Replicated,
+        objects: &[ObjectRef],
+    ) -> Vec<v1::LinkReadiness> {
+        let keys: Vec<LinkKey> = (objects.iter().filter(|object| object.kind == Kind::VlanLink))
+            .filter_map(|link| LinkKey::from_id(&link.id))
+            .collect();
+        self.surveyor().survey(caller, state, &keys).await
     }
 }
 
@@ -145,11 +160,16 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::GetResourceRequest>,
     ) -> Result<Response<v1::Resource>, Status> {
         caller::authorise_read(request.extensions(), path::GET_RESOURCE)?;
+        let caller = caller::caller(request.extensions())?;
         let name = request.into_inner().name;
         let object = resource::object("name", &name)?;
         let state = self.backend().state();
         let found = read::get_resource(&state, self.backend(), self.host(), &object);
-        Ok(Response::new(found.ok_or_else(|| failures::not_found(&name))?))
+        let mut found = found.ok_or_else(|| failures::not_found(&name))?;
+        if let Some(status) = &mut found.status {
+            status.readiness = self.readiness(&caller, &state, &[object]).await.pop();
+        }
+        Ok(Response::new(found))
     }
 
     async fn list_resources(
@@ -157,13 +177,16 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::ListResourcesRequest>,
     ) -> Result<Response<v1::ListResourcesResponse>, Status> {
         caller::authorise_read(request.extensions(), path::LIST_RESOURCES)?;
+        let caller = caller::caller(request.extensions())?;
         let budget = SizeBudget::of(&request)?;
         let request = request.into_inner();
         let len = field::page_len("page_size", request.page_size)?;
         let state = self.backend().state();
         // Fetch one extra name to detect whether another page follows.
         let names = read::matching_objects(&state, &request, len + 1)?;
+        let readiness = self.readiness(&caller, &state, &names).await;
         let statuses = read::Statuses::new(&state, self.backend(), self.host(), &names);
+        let statuses = statuses.with_readiness(readiness);
         let statuses = if request.brief_status { statuses.brief() } else { statuses };
         Ok(Response::new(statuses.page(&names, len, budget)))
     }

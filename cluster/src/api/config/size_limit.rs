@@ -29,7 +29,7 @@ impl SizeBudget {
     pub(in crate::api) const UNLIMITED: Self = Self(usize::MAX);
 
     /// Returns the budget for the response size that the sender of `request` accepts.
-    pub(super) fn of<T>(request: &Request<T>) -> Result<Self, BadField> {
+    pub(in crate::api) fn of<T>(request: &Request<T>) -> Result<Self, BadField> {
         if let Some(budget) = request.extensions().get() {
             return Ok(*budget);
         }
@@ -49,7 +49,7 @@ impl SizeBudget {
     }
 
     /// Deducts a list element of this size if it fits, and returns whether it did.
-    pub(super) const fn try_spend(&mut self, bytes: usize) -> bool {
+    pub(in crate::api) const fn try_spend(&mut self, bytes: usize) -> bool {
         let fits = bytes + ELEMENT_BYTES <= self.0;
         if fits {
             self.spend(bytes + ELEMENT_BYTES);

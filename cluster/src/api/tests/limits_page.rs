@@ -148,6 +148,8 @@ fn documented_limits_match_the_constants() {
         ("request id", field::REQUEST_ID_LIMIT),
         ("entries on a page", field::PAGE_LIMIT),
         ("watches", limits::WATCHES),
+        ("one `WaitReady`", limits::WAIT_LINKS),
+        ("one `WaitReady`", limits::WAIT_LONGEST.as_secs().try_into().unwrap()),
         ("connections of one listener", limits::CONNECTIONS),
         ("requests of one connection", limits::STREAMS as usize),
         ("snapshot", limits::SNAPSHOT_BYTES),
