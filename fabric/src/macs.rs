@@ -2,6 +2,10 @@
 //!
 //! The most recent information wins: a new update from the controller moves a MAC, and so does a frame. A repeated
 //! update never moves it back.
+//!
+//! OVN is trusted less. It lists the MAC of an `external` port behind a network node, although that server is on the
+//! VLAN, and its rows do not show the port's type. So its MAC is installed only once a frame from an external VTEP has
+//! confirmed it. Until then, frames to the MAC are flooded and a takeover does not announce it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -9,6 +13,7 @@ use std::net::IpAddr;
 use std::ops::{RangeBounds, RangeInclusive};
 use std::time::Duration;
 
+use bridge_model::topology::ControlPlane;
 use bridge_model::types::{MacAddr, Vni};
 
 use crate::facts::Facts;
@@ -50,6 +55,8 @@ pub(crate) struct Macs {
     pub(crate) remote: Facts<MacKey, RemoteMac, { limits::MACS }>,
     /// The VTEP behind which each remote MAC was last installed.
     pub(crate) active: BTreeMap<MacKey, IpAddr>,
+    /// OVN's MACs that were last seen behind an external VTEP.
+    confirmed: BTreeSet<MacKey>,
     pub(crate) local: BTreeSet<MacKey>,
     /// Whether `local` has been compared with the whole table.
     pub(crate) is_complete: bool,
@@ -94,9 +101,21 @@ impl Macs {
         }
     }
 
-    fn place(&mut self, key: MacKey, is_again: bool, table: &mut impl MacTable) {
+    /// Records where a MAC of OVN's is now, and returns whether it is confirmed. A flush or ageing changes nothing.
+    fn confirm(&mut self, key: MacKey, location: MacLocation) -> bool {
+        match self.remote.get(&key).map(|_| location) {
+            Some(MacLocation::Unknown) => {}
+            Some(MacLocation::External) => _ = self.confirmed.insert(key),
+            Some(MacLocation::Local | MacLocation::OtherHost) | None => {
+                self.confirmed.remove(&key);
+            }
+        }
+        self.confirmed.contains(&key)
+    }
+
+    fn place(&mut self, key: MacKey, is_again: bool, is_trusted: bool, table: &mut impl MacTable) {
         let vteps = self.remote.get(&key).map_or(&[][..], |remote| &remote.vteps);
-        let usable = vteps.iter().copied().filter(|vtep| table.reaches(key.0, *vtep));
+        let usable = vteps.iter().copied().filter(|vtep| is_trusted && table.reaches(key.0, *vtep));
         self.refused.remove(&key);
         let Some(vtep) = usable.max_by_key(|vtep| weight(key.1, *vtep)) else {
             if vteps.is_empty() {
@@ -148,23 +167,25 @@ impl Fabric {
 
     /// Reconciles up to `limit` queued MACs. Returns true if more may be queued.
     pub fn reconcile(&mut self, now: Duration, table: &mut impl MacTable, limit: usize) -> bool {
-        let macs = &mut self.macs;
+        let (macs, is_ovn) = (&mut self.macs, self.zone.source == ControlPlane::Ovsdb);
         for _ in 0..limit {
             let Some((key, is_again)) = macs.due.pop_first() else {
                 macs.is_complete = macs.is_scanned;
                 return false;
             };
-            macs.place(key, is_again, table);
+            let was_trusted = !is_ovn || macs.confirmed.contains(&key);
+            let is_trusted = !is_ovn || macs.confirm(key, table.locate(key));
+            macs.place(key, is_again, is_trusted, table);
             let is_local = table.locate(key) == MacLocation::Local;
             let has_changed =
                 if is_local { macs.local.insert(key) } else { macs.local.remove(&key) };
             if let Some(outbox) = self.outbox.as_mut().filter(|_| has_changed) {
                 outbox.record(key, is_local);
             }
-            if is_local && macs.remote.get(&key).is_some() {
-                macs.contested.entry(key).or_insert(now);
-            } else {
+            if !is_local || macs.remote.get(&key).is_none() {
                 macs.contested.remove(&key);
+            } else if was_trusted {
+                macs.contested.entry(key).or_insert(now);
             }
         }
         true

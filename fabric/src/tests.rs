@@ -119,6 +119,13 @@ impl Host {
         self.apply([]);
     }
 
+    /// Learns a MAC from a frame of an external VTEP.
+    fn learn_behind(&mut self, number: u32, vtep: u32) {
+        self.table.entries.insert(key(number), Some(ip(vtep)));
+        self.fabric.touch(key(number));
+        self.apply([]);
+    }
+
     fn reasons(&self, seconds: u64) -> Vec<Reason> {
         self.fabric
             .conditions(Duration::from_secs(seconds))
@@ -150,6 +157,56 @@ fn local_mac_moves_on_new_remote_update_and_is_reported_duplicate_on_repeated_on
     host.apply([behind(1, &[9])]);
     assert_eq!(host.fabric.events(), [Event::MacGone(vni(1), mac(1))]);
     assert_eq!((host.table.entries[&key(1)], host.reasons(10)), (Some(ip(9)), vec![]));
+}
+
+fn ovn_host() -> Host {
+    Host::of(&SITE.replace("api", "ovsdb"), [peer(8), peer(9), behind(1, &[8])])
+}
+
+#[test]
+fn mac_of_an_external_port_is_neither_installed_nor_a_duplicate() {
+    let mut host = ovn_host();
+    assert!(host.table.entries.is_empty());
+    host.set_local(1, true);
+    // The port moves to another network node.
+    host.apply([behind(1, &[9])]);
+    assert_eq!((host.table.entries[&key(1)], host.reasons(10)), (None, vec![]));
+    host.set_local(1, false);
+    assert_eq!((host.table.entries.len(), host.table.writes), (0, 0));
+}
+
+#[test]
+fn ovn_mac_that_a_frame_has_confirmed_follows_migrations_and_outlasts_a_flush() {
+    let mut host = ovn_host();
+    host.learn_behind(1, 8);
+    host.apply([behind(1, &[9])]);
+    assert_eq!(host.table.entries[&key(1)], Some(ip(9)));
+    host.set_local(1, false);
+    assert_eq!(host.table.entries[&key(1)], Some(ip(9)));
+    // The guest is deleted, and a server takes its MAC.
+    host.apply([Update::MacGone(vni(1), mac(1))]);
+    host.apply([behind(1, &[8])]);
+    assert!(host.table.entries.is_empty());
+}
+
+#[test]
+fn ovn_mac_that_was_seen_on_both_sides_is_a_duplicate_until_its_local_entry_goes() {
+    let mut host = ovn_host();
+    host.learn_behind(1, 8);
+    host.set_local(1, true);
+    host.set_local(1, true);
+    assert_eq!(host.reasons(10), [Reason::FabricMacDuplicate]);
+    host.set_local(1, false);
+    assert_eq!((host.table.entries.len(), host.reasons(10)), (0, vec![]));
+}
+
+#[test]
+fn bridge_is_bound_only_under_its_undisputed_vni() {
+    let bound = |raw| Update::Bound("web".parse().unwrap(), Some(vni(raw)));
+    let mut host = Host::new([bound(1)]);
+    assert_eq!(host.table.learned.bound["web"], vni(1));
+    host.apply([bound(2)]);
+    assert!(host.table.learned.bound.is_empty());
 }
 
 #[test]
